@@ -4,24 +4,24 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tracing::{debug, info, warn};
 
 use super::link::{Calling, Link};
 use super::mesh::Peers;
-use super::tcp::{Pace, repeat_soon, set_up};
+use super::tcp::{Pace, expect_answers, repeat_soon, set_up};
 use crate::config::{Address, Host};
 use crate::tls::{explain, principal_of, server_name};
 use crate::wire::{Answer, HELLO_BYTES_MAX, Hello, Lane, WireError, read_message, write_message};
 
 /// The shortest pause between attempts.
 const BACKOFF_MIN: Duration = Duration::from_millis(10);
-/// Connections to one address that are being tried at a time.
+/// Attempts that run side by side.
 const ATTEMPTS_AT_ONCE: usize = 4;
 /// How long a member may be out of reach before the log says so.
 const TELL_AFTER: Duration = Duration::from_secs(1);
@@ -66,7 +66,8 @@ async fn keep_calling(peers: Arc<Peers>, link: Arc<Link>, lane: Lane) {
                     state.one_way_since = Some(std::time::Instant::now());
                     state.refused = None;
                 });
-                let why = carry(&peers, &link, lane, stream, pace).await;
+                let why =
+                    carry(&peers, &link, lane, stream, pace).await.unwrap_or_else(|error| explain(&error));
                 info!(member = %link.name, lane = lane.name(), why, "disconnected");
                 if began.elapsed() > pace.backoff_max {
                     backoff = BACKOFF_MIN;
@@ -83,7 +84,8 @@ async fn keep_calling(peers: Arc<Peers>, link: Arc<Link>, lane: Lane) {
             }
         };
         link.with_state(|state| state.calling.insert(lane, Calling::Failed(why)));
-        rest(&link, lane, backoff).await;
+        // A call that nobody answered was pause enough.
+        rest(&link, lane, backoff.saturating_sub(began.elapsed()).max(BACKOFF_MIN)).await;
         backoff = (backoff * 2).min(pace.backoff_max);
     }
 }
@@ -120,13 +122,21 @@ async fn rest(link: &Link, lane: Lane, backoff: Duration) {
     }
 }
 
-async fn call(peers: &Peers, link: &Link, lane: Lane, pace: Pace) -> Result<TlsStream<TcpStream>, CallError> {
+async fn call(
+    peers: &Arc<Peers>,
+    link: &Arc<Link>,
+    lane: Lane,
+    pace: Pace,
+) -> Result<TlsStream<TcpStream>, CallError> {
     let configuration = peers.shared.configuration.get();
     let member = configuration.formation.member(&link.name).ok_or(CallError::Unknown)?;
     let mut failure = CallError::Unknown;
     for address in &member.addresses {
-        let attempt = timeout(pace.connect_within, call_at(peers, link, lane, pace, address)).await;
-        match attempt {
+        let attempt = || {
+            let (peers, link, address) = (Arc::clone(peers), Arc::clone(link), address.clone());
+            async move { call_at(&peers, &link, lane, pace, &address).await }
+        };
+        match timeout(pace.connect_within, hedged(pace.call_again_after, attempt)).await {
             Ok(Ok(stream)) => return Ok(stream),
             Ok(Err(error @ (CallError::Refused(_) | CallError::Strange(_)))) => return Err(error),
             Ok(Err(error)) => failure = error,
@@ -148,7 +158,7 @@ async fn call_at(
 ) -> Result<TlsStream<TcpStream>, CallError> {
     let unreachable =
         |error: &io::Error| CallError::Unreachable { address: address.to_string(), why: explain(error) };
-    let stream = connect(address, pace.again_after).await.map_err(|e| unreachable(&e))?;
+    let stream = hedged(pace.again_after, || connect(address.clone())).await.map_err(|e| unreachable(&e))?;
     repeat_soon(&stream);
     set_up(&stream, pace).map_err(|e| unreachable(&e))?;
     let tls = peers.shared.tls.get().client(&link.name).ok_or(CallError::Unknown)?;
@@ -177,23 +187,24 @@ async fn call_at(
     }
 }
 
-/// Connects, or says why not. Where the first packet is lost TCP repeats it only after a second; so if nobody answers soon
-/// another connection is tried beside it, and the first that comes about counts.
-async fn connect(address: &Address, again_after: Duration) -> io::Result<TcpStream> {
+/// What the first attempt to end comes to. While none has, another is begun beside them now and then: until TCP has measured a round
+/// trip, it repeats a lost packet only after a second or more.
+async fn hedged<F>(again_after: Duration, attempt: impl Fn() -> F) -> F::Output
+where
+    F: Future<Output: Send> + Send + 'static,
+{
     let mut attempts = JoinSet::new();
     loop {
         if attempts.len() < ATTEMPTS_AT_ONCE {
-            attempts.spawn(connect_once(address.clone()));
+            attempts.spawn(attempt());
         }
-        match timeout(again_after, attempts.join_next()).await {
-            Ok(Some(Ok(connected))) => return connected,
-            Ok(Some(Err(ended))) => return Err(io::Error::other(ended)),
-            Ok(None) | Err(_) => {}
+        if let Ok(Some(Ok(ended))) = timeout(again_after, attempts.join_next()).await {
+            return ended;
         }
     }
 }
 
-async fn connect_once(address: Address) -> io::Result<TcpStream> {
+async fn connect(address: Address) -> io::Result<TcpStream> {
     match &address.host {
         Host::Ip(ip) => TcpStream::connect((*ip, address.port)).await,
         Host::Name(name) => TcpStream::connect((name.as_str(), address.port)).await,
@@ -201,29 +212,57 @@ async fn connect_once(address: Address) -> io::Result<TcpStream> {
 }
 
 /// Sends what there is to send until the connection ends; says why it did.
-async fn carry(peers: &Peers, link: &Link, lane: Lane, stream: TlsStream<TcpStream>, pace: Pace) -> String {
-    let (mut read, mut write) = tokio::io::split(stream);
+async fn carry(
+    peers: &Peers,
+    link: &Link,
+    lane: Lane,
+    mut stream: TlsStream<TcpStream>,
+    pace: Pace,
+) -> io::Result<String> {
     let outbox = &link.outboxes[&lane];
     let mut renewals = peers.renewals.subscribe();
-    let mut byte = [0_u8; 1];
+    let (mut byte, mut is_idle) = ([0_u8; 1], true);
     loop {
         let batch = tokio::select! {
             batch = outbox.take() => batch,
-            ended = read.read(&mut byte) => return match ended {
-                Ok(0) => "the other side has closed it".into(),
-                Ok(_) => "the other side sent data out of turn".into(),
-                Err(error) => explain(&error),
-            },
-            _ = renewals.changed() => return "reconnecting after a reload".into(),
+            ended = stream.read(&mut byte) => return Ok(match ended? {
+                0 => "the other side has closed it".into(),
+                _ => "the other side sent data out of turn".into(),
+            }),
+            _ = renewals.changed() => return Ok("reconnecting after a reload".into()),
+            () = sleep(pace.idle_after()), if !is_idle => {
+                expect_answers(stream.get_ref().0, None)?;
+                is_idle = true;
+                continue;
+            }
         };
+        if std::mem::take(&mut is_idle) {
+            expect_answers(stream.get_ref().0, Some(pace.unanswered_max))?;
+        }
         let sending = async {
-            tokio::io::AsyncWriteExt::write_all(&mut write, &batch).await?;
-            tokio::io::AsyncWriteExt::flush(&mut write).await
+            stream.write_all(&batch).await?;
+            stream.flush().await
         };
         match timeout(pace.unanswered_max, sending).await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => return explain(&error),
-            Err(_elapsed) => return format!("nothing could be sent for {:?}", pace.unanswered_max),
+            Ok(sent) => sent?,
+            Err(_elapsed) => return Ok(format!("nothing could be sent for {:?}", pace.unanswered_max)),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn an_attempt_that_hangs_is_overtaken() {
+        let begun = Cell::new(0);
+        let attempt = || {
+            let number = begun.replace(begun.get() + 1);
+            async move { if number == 2 { number } else { std::future::pending().await } }
+        };
+        assert_eq!(hedged(Duration::from_millis(1), attempt).await, 2);
     }
 }

@@ -18,6 +18,8 @@ pub struct Pace {
     pub connect_within: Duration,
     /// How long a connection may be tried until another one is tried beside it.
     pub again_after: Duration,
+    /// The same of a whole call, with its handshakes.
+    pub call_again_after: Duration,
     /// The longest pause between attempts to reach a member.
     pub backoff_max: Duration,
     /// How long what was sent may stay unacknowledged until the connection counts as dead.
@@ -26,6 +28,8 @@ pub struct Pace {
 
 /// Where no ticket says how soon it matters.
 const EXPIRE_WITHOUT_TICKETS: Duration = Duration::from_secs(60);
+/// One each for TCP, TLS and the hello.
+const ROUND_TRIPS_OF_CALL: u32 = 3;
 
 impl Pace {
     /// Of the tickets of `formation`.
@@ -36,19 +40,26 @@ impl Pace {
         let share = |of: u32, least_ms: u64, most_s: u64| {
             (expire / of).clamp(Duration::from_millis(least_ms), Duration::from_secs(most_s))
         };
+        let again_after = share(30, 200, 1);
         Self {
             connect_within: share(4, 500, 5),
-            again_after: share(30, 200, 1),
+            again_after,
+            call_again_after: again_after.max(formation.rtt_max * ROUND_TRIPS_OF_CALL),
             backoff_max: share(8, 100, 5),
             unanswered_max: share(8, 1000, 5),
         }
     }
+
+    /// How long after the last write a connection is idle: by then that was acknowledged, or the connection has ended.
+    pub(super) fn idle_after(self) -> Duration {
+        Duration::from_secs(self.unanswered_max.as_secs()) + PROBE_EVERY
+    }
 }
 
-/// Probes of an idle connection that may stay unanswered.
-const KEEPALIVE_PROBES: u32 = 3;
-/// The kernel counts these times in whole seconds.
-const KEEPALIVE_UNIT: Duration = Duration::from_secs(1);
+/// Probes of an idle connection that may stay unanswered. Where 30 % of all packets are lost, every second one does.
+const PROBES_MAX: u32 = 8;
+/// The kernel counts this in whole seconds.
+const PROBE_EVERY: Duration = Duration::from_secs(1);
 
 /// Lets TCP repeat what is lost without waiting longer each time, six times over. Little is ever on its way here, so nothing
 /// is congested by that; and the pauses cost leases. Connections inherit it from what they were accepted by. A kernel that does
@@ -65,14 +76,21 @@ pub(crate) fn repeat_soon(socket: impl AsFd) {
 /// Those of `setsockopt(2)`.
 pub(super) fn set_up(stream: &TcpStream, pace: Pace) -> io::Result<()> {
     stream.set_nodelay(true)?;
-    let unanswered_ms = u32::try_from(pace.unanswered_max.as_millis()).unwrap_or(u32::MAX);
-    sockopt::set_tcp_user_timeout(stream, unanswered_ms)?;
     sockopt::set_socket_keepalive(stream, true)?;
-    let idle = (pace.unanswered_max / 2).max(KEEPALIVE_UNIT);
-    sockopt::set_tcp_keepidle(stream, idle)?;
-    sockopt::set_tcp_keepintvl(stream, (idle / KEEPALIVE_PROBES).max(KEEPALIVE_UNIT))?;
-    sockopt::set_tcp_keepcnt(stream, KEEPALIVE_PROBES)?;
+    sockopt::set_tcp_keepidle(stream, pace.idle_after())?;
+    sockopt::set_tcp_keepintvl(stream, PROBE_EVERY)?;
+    sockopt::set_tcp_keepcnt(stream, PROBES_MAX)?;
     Ok(())
+}
+
+/// Ends the connection if what is sent is not acknowledged `within` this time. An idle one must have no such limit: it overrides the
+/// count of probes (tcp(7), `TCP_USER_TIMEOUT`), so that one lost probe would be the end.
+///
+/// # Errors
+/// Those of `setsockopt(2)`.
+pub(super) fn expect_answers(stream: &TcpStream, within: Option<Duration>) -> io::Result<()> {
+    let ms = within.map_or(0, |within| u32::try_from(within.as_millis()).unwrap_or(u32::MAX));
+    Ok(sockopt::set_tcp_user_timeout(stream, ms)?)
 }
 
 #[cfg(test)]
@@ -94,6 +112,7 @@ mod tests {
             Pace {
                 connect_within: ms(750),
                 again_after: ms(200),
+                call_again_after: ms(200),
                 backoff_max: ms(375),
                 unanswered_max: ms(1000)
             }
