@@ -61,13 +61,19 @@ fn line(ticket: &TicketStatus, status: &Status, places: &Places) -> String {
     let pending = own.is_some_and(|local| local.state == "arming");
     let lease = match own {
         Some(local) => local.remaining_ms.or(pending.then_some(ticket.expire_ms)),
-        None => ticket.guard_remaining_ms.map(|guard| guard.saturating_sub(ticket.acquire_after_ms)),
+        None => guarded_ms(ticket, holder).map(|guard| guard.saturating_sub(ticket.acquire_after_ms)),
     };
     // It is lost, and nobody has taken it over yet.
     let Some(lease) = lease.filter(|lease| *lease > 0) else { return nobody };
     let expires = say::at(i64::try_from(lease).unwrap_or(i64::MAX));
     let pending = if pending { format!(" (commit pending until {expires})") } else { String::new() };
     format!("ticket: {name}, leader: {leader}, expires: {expires}{pending}\n")
+}
+
+/// How long the lease of `holder` is still guarded. A site that is back from a split guards nothing at first; others have told it of theirs.
+fn guarded_ms(ticket: &TicketStatus, holder: &str) -> Option<u64> {
+    let told = ticket.round.iter().flat_map(|round| &round.leased).filter(|leased| leased.holder == holder);
+    told.map(|leased| leased.remaining_ms).chain(ticket.guard_remaining_ms).max()
 }
 
 /// `booth peers`.
