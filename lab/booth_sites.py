@@ -315,12 +315,13 @@ class BoothSites:
         return self.tail.last.get(TICKET)
 
     def expect_at(self, site, within_s):
+        """Without a site: at either."""
         since = time.monotonic()
 
         def is_written():
             last = self.last()
-            return last is not None and last.site == site and self.tail.is_steady(TICKET, since, 2 * PAUSE_S)
-        until(f"{RESOURCE} runs at {site}", is_written, within_s)
+            return last is not None and site in (None, last.site) and self.tail.is_steady(TICKET, since, 2 * PAUSE_S)
+        until(f"{RESOURCE} runs at {site or 'a site'}", is_written, within_s)
 
     def expect_nothing_runs(self, within_s=ACTED_S):
         until(f"{RESOURCE} runs nowhere", lambda: not writers_of(str(self.writes)), within_s)
