@@ -25,7 +25,7 @@ Commands:
   tree-check          the daemons must depend on no command line parser, certificate making or simulator; the arbitrator
                       on no fencing either; the simulator on nothing that touches the machine
   fuzz [ARGS]         build and run the fuzz targets: `cargo xtask fuzz --help`
-  protocol-check      the protocol, the deadman and the shell around them must depend on nothing but serde, siphasher,
+  protocol-check      the protocol, the deadman and the shell around them must depend on nothing but serde, maps, hashes,
                       thiserror and the macro of planted bugs
 ";
 
@@ -136,7 +136,7 @@ fn keep_out(package: &str, tree: &BTreeSet<String>, unwanted: &[&str]) -> Result
 const PURE: [&str; 4] = ["sitegate-types", "sitegate-protocol", "sitegate-deadman", "sitegate-shell"];
 
 /// All that they may depend on beside each other, with what these bring along themselves.
-const IN_PURE: [&str; 11] = [
+const IN_PURE: [&str; 16] = [
     // A macro that is `false`, where no bugs are planted:
     "sitegate-mutant",
     "serde",
@@ -145,6 +145,12 @@ const IN_PURE: [&str; 11] = [
     "siphasher",
     "thiserror",
     "thiserror-impl",
+    // Maps, with a hash that is the same in every run:
+    "equivalent",
+    "hashbrown",
+    "indexmap",
+    "litemap",
+    "rustc-hash",
     // Of serde's derive macro, at compile time:
     "proc-macro2",
     "quote",

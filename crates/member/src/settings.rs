@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sitegate_protocol::{
-    Conditions, Drift, LocalTicket, MemberId, Role, Settings, Span, Takeover, TicketName,
+    Conditions, Drift, LocalTicket, MemberId, Role, Settings, Span, Table, Takeover, TicketName,
 };
 use sitegate_protocol::{TicketSettings, Timing, Twice};
 
@@ -119,7 +119,7 @@ pub fn timing(formation: &Formation) -> Timing {
 
 /// The tickets.
 #[must_use]
-pub fn tickets(formation: &Formation) -> BTreeMap<TicketName, TicketSettings> {
+pub fn tickets(formation: &Formation) -> Table<TicketName, TicketSettings> {
     let tickets = formation.tickets.iter();
     tickets.map(|(name, terms)| (name.clone(), ticket_settings(terms, formation))).collect()
 }
@@ -169,9 +169,9 @@ fn conditions(terms: &Terms, formation: &Formation) -> Option<Arc<Conditions>> {
 fn local_tickets(
     configuration: &Configuration,
     runnable: Option<&BTreeMap<TicketName, Fencing>>,
-) -> BTreeMap<TicketName, LocalTicket> {
+) -> Table<TicketName, LocalTicket> {
     if configuration.me().role == config::Role::Arbitrator {
-        return BTreeMap::new();
+        return Table::new();
     }
     let of = |name: &TicketName| {
         let written = configuration.local.tickets.get(name);

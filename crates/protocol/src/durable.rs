@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{Identity, Incarnation, Life, Lsn, MemberId, TicketName};
 use crate::register::Register;
 use crate::value::{Identities, Key};
+use sitegate_types::Table;
 
 /// What a member must not forget.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -18,7 +19,7 @@ pub struct Durable {
     /// The newest life of every other member that it has heard from itself.
     pub lives: BTreeMap<MemberId, Life>,
     /// All registers. Emptied, never deleted.
-    pub registers: BTreeMap<Key, Register>,
+    pub registers: Table<Key, Register>,
     /// Tickets that this site does not want for now, each with the version of the intent at the time.
     pub resting: BTreeMap<TicketName, u64>,
 }
@@ -68,7 +69,7 @@ impl Durable {
             },
             met: BTreeMap::new(),
             lives: BTreeMap::new(),
-            registers: BTreeMap::new(),
+            registers: Table::new(),
             resting: BTreeMap::new(),
         }
     }
@@ -89,9 +90,7 @@ impl Durable {
             Record::Register(key, register) => {
                 let mut register = register.clone();
                 // One command has the same wish for many tickets: they are neighbours, and share it.
-                if let Some((_, neighbour)) = self.registers.range(..key).next_back() {
-                    register.share(neighbour);
-                }
+                self.registers.neighbours(key).take(2).for_each(|neighbour| register.share(neighbour));
                 self.registers.insert(key.clone(), register);
             }
             Record::Resting(ticket, version) => {

@@ -66,7 +66,7 @@ pub use quorum::{majority, readmitters, witnesses};
 pub use refusal::Refusal;
 pub use register::{Accepted, Outbid, Register, Vote};
 pub use settings::{LocalTicket, Role, Settings, TicketSettings, Timing, Twice};
-pub use sitegate_types::{Boot, Deadline, Drift, Guard, Now, Raw, Span, Timeouts, is_foreign};
+pub use sitegate_types::{Boot, Deadline, Drift, Guard, Now, Raw, Span, Table, Timeouts, is_foreign};
 pub use step::Step;
 pub use turn::{Committing, Turn};
 pub use value::{Author, Claim, Identities, Intent, Key, Standby, StandbyMode, Value, Wanted};

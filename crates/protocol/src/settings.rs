@@ -10,7 +10,7 @@ use crate::attributes::{Conditions, Prerequisite};
 use crate::ids::{MemberId, TicketName};
 use crate::ownership::{Takeover, Tenancy};
 use crate::quorum::majority;
-use sitegate_types::{Drift, Span};
+use sitegate_types::{Drift, Span, Table};
 
 /// The whole formation, the same on every member, and this member's part in it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -24,9 +24,9 @@ pub struct Settings {
     /// Whether to trust the own disk after an unproven start when too few answer within `Timing::recovery_wait`.
     pub trust_disk: bool,
     /// The tickets of the formation.
-    pub tickets: BTreeMap<TicketName, TicketSettings>,
+    pub tickets: Table<TicketName, TicketSettings>,
     /// What this site can run; nothing on an arbitrator.
-    pub local: BTreeMap<TicketName, LocalTicket>,
+    pub local: Table<TicketName, LocalTicket>,
 }
 
 /// A member's role.

@@ -2,11 +2,10 @@
 
 mod manual;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sitegate_protocol::{
-    Asked, Comparison, Conditions, Drift, LocalTicket, MemberId, Prerequisite, Role, Settings, Span,
+    Asked, Comparison, Conditions, Drift, LocalTicket, MemberId, Prerequisite, Role, Settings, Span, Table,
     Takeover, TicketName, TicketSettings, Timing,
 };
 
@@ -48,7 +47,7 @@ pub struct Plan {
     pub(crate) manual: Option<ManualPlan>,
     pub(crate) settings: Settings,
     /// The tickets as the configuration had and will have them: other E, A and takeover.
-    pub(crate) editions: Vec<BTreeMap<TicketName, TicketSettings>>,
+    pub(crate) editions: Vec<Table<TicketName, TicketSettings>>,
     pub(crate) network: NetworkPlan,
     pub(crate) fence: FencePlan,
     pub(crate) faults: FaultPlan,
@@ -177,7 +176,7 @@ impl Plan {
     /// The settings as `member` has them, after it has read edition `edition` of the configuration.
     pub(crate) fn settings_of(&self, member: MemberId, edition: usize) -> Settings {
         let site = self.settings.members.get(&member) == Some(&Role::Site);
-        let local = if site { self.settings.local.clone() } else { BTreeMap::new() };
+        let local = if site { self.settings.local.clone() } else { Table::new() };
         let tickets = self.editions[edition % self.editions.len()].clone();
         Settings { me: member, local, tickets, ..self.settings.clone() }
     }
@@ -315,7 +314,7 @@ fn draw_conditions(seed: u64, settings: &Settings) -> Option<Arc<Conditions>> {
 }
 
 /// Administrators change their minds about times, now to more, now to less.
-fn draw_editions(rng: &mut Rng, settings: &Settings) -> Vec<BTreeMap<TicketName, TicketSettings>> {
+fn draw_editions(rng: &mut Rng, settings: &Settings) -> Vec<Table<TicketName, TicketSettings>> {
     let first = settings.tickets.clone();
     let mut edition = || {
         let change = |ticket: &TicketSettings, rng: &mut Rng| TicketSettings {

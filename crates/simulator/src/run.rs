@@ -223,7 +223,7 @@ impl World {
     }
 
     fn longest_lease(&self) -> Time {
-        let tickets = self.plan.editions.iter().flat_map(|edition| edition.values());
+        let tickets = self.plan.editions.iter().flat_map(sitegate_protocol::Table::values);
         let leases = tickets.map(|t| t.expire.plus(t.acquire_after).as_nanos());
         leases.max().unwrap_or(0) * 5 / 4
     }

@@ -4,6 +4,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use core::cmp::Ordering;
 use core::fmt;
+use core::hash::{Hash, Hasher};
 
 use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -20,7 +21,7 @@ pub const REASON_BYTES_MAX: usize = 200;
 ///
 /// In the order of their texts. Ten thousand of them stand in many maps: mostly one number tells them apart, and no memory but their own
 /// is read.
-#[derive(Clone, PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Name {
     /// The first 16 bytes, padded with zeros, which no name contains.
     head: [u8; SHORT_BYTES_MAX],
@@ -59,6 +60,14 @@ impl Name {
     pub fn file_name(&self) -> String {
         // No name holds a `%` itself.
         self.as_str().replace('/', "%2f")
+    }
+}
+
+impl Hash for Name {
+    #[inline]
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        state.write(&self.head);
+        self.long.hash(state);
     }
 }
 

@@ -1,9 +1,11 @@
 //! Timers on both clocks: a table with one time at which its owner wants to be called next. Early calls are harmless.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
+use core::hash::Hash;
 use core::mem;
 
+use crate::table::Table;
 use crate::time::{Boot, Deadline, Now, Raw};
 
 /// The earliest time on each clock at which somebody wants to be called.
@@ -25,19 +27,19 @@ impl Timeouts {
 
 /// What is due when. `T` says what.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Timers<T: Ord> {
-    due: BTreeMap<T, Timeouts>,
+pub struct Timers<T: Hash + Ord> {
+    due: Table<T, Timeouts>,
     boot: BTreeSet<(Boot, T)>,
     raw: BTreeSet<(Raw, T)>,
 }
 
-impl<T: Ord> Default for Timers<T> {
+impl<T: Hash + Ord> Default for Timers<T> {
     fn default() -> Self {
-        Self { due: BTreeMap::new(), boot: BTreeSet::new(), raw: BTreeSet::new() }
+        Self { due: Table::new(), boot: BTreeSet::new(), raw: BTreeSet::new() }
     }
 }
 
-impl<T: Ord + Clone> Timers<T> {
+impl<T: Hash + Ord + Clone> Timers<T> {
     /// Sets `timer`, in place of what it was set to. Without a time it rests.
     pub fn set(&mut self, timer: T, at: Timeouts) {
         if at == Timeouts::default() {

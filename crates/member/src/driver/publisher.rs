@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use sitegate_protocol::{Attributes, Member, MemberId, Now, TicketName, TicketView};
+use sitegate_protocol::{Attributes, Member, MemberId, Now, Table, TicketName, TicketView};
 use tokio::sync::watch;
 
 use crate::snapshot::{Published, Snapshot};
@@ -14,7 +14,7 @@ pub(super) struct Publisher {
     /// As of the last [`Publisher::freeze`].
     latest: Snapshot,
     /// What may have changed since.
-    changed: BTreeSet<TicketName>,
+    changed: Table<TicketName>,
     /// Tickets whose fencing fails.
     failing: BTreeSet<TicketName>,
     readers: watch::Sender<Option<Arc<Snapshot>>>,
@@ -26,20 +26,20 @@ impl Publisher {
     pub(super) fn new(member: &Member, now: Now) -> (Self, Published) {
         let (readers, reader) = watch::channel(None);
         let latest = Snapshot::new(member.view(), now);
-        let changed = member.tickets().into_iter().collect();
+        let changed = member.tickets().into_iter().map(|ticket| (ticket, ())).collect();
         (Self { latest, changed, failing: BTreeSet::new(), readers, said: Vec::new() }, reader)
     }
 
     /// The member has handled an event.
     pub(super) fn handled(&mut self, member: &Member) {
-        self.changed.extend(member.changed().cloned());
+        self.changed.extend(member.changed().map(|ticket| (ticket.clone(), ())));
     }
 
     /// Fencing `ticket` fails, or has succeeded.
     pub(super) fn fencing(&mut self, ticket: &TicketName, fails: bool) {
         let news = if fails { self.failing.insert(ticket.clone()) } else { self.failing.remove(ticket) };
         if news {
-            self.changed.insert(ticket.clone());
+            self.changed.insert(ticket.clone(), ());
         }
     }
 
@@ -49,7 +49,7 @@ impl Publisher {
         let before = self.latest.position;
         self.latest.position += 1;
         let mut news = false;
-        for ticket in std::mem::take(&mut self.changed) {
+        for (ticket, ()) in std::mem::take(&mut self.changed) {
             let view = member.ticket_view(&ticket);
             let said = said_at(&view, self.latest.view.me);
             if said.is_some()

@@ -4,9 +4,9 @@ mod guard;
 mod renewal;
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
+use litemap::LiteMap;
 use sitegate_mutant::planted;
 
 use super::context::Context;
@@ -19,17 +19,17 @@ use crate::register::{Accepted, Register, Vote};
 use crate::support::Support;
 use crate::touched::Touched;
 use crate::value::{Intent, Key, StandbyMode, Value, Wanted};
-use sitegate_types::Now;
+use sitegate_types::{Now, Table};
 
 /// What a member has promised, and whose leases it keeps others from breaking.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Acceptor {
     support: Support,
-    parked: BTreeMap<TicketName, BTreeMap<MemberId, Parked>>,
+    parked: Table<TicketName, LiteMap<MemberId, Parked>>,
     /// Who was passed over when the last guard of a ticket ended: the same proposal, sent again, is late.
-    passed_over: BTreeMap<TicketName, Vec<(MemberId, Ballot)>>,
+    passed_over: Table<TicketName, Vec<(MemberId, Ballot)>>,
     /// Promises that this very process gave and nobody has used yet: repeated if asked again.
-    answered: BTreeMap<Key, (Ballot, Nonce)>,
+    answered: Table<Key, (Ballot, Nonce)>,
     pub(super) touched: Touched,
 }
 
@@ -55,9 +55,9 @@ impl Acceptor {
         }
         Self {
             support,
-            parked: BTreeMap::new(),
-            passed_over: BTreeMap::new(),
-            answered: BTreeMap::new(),
+            parked: Table::new(),
+            passed_over: Table::new(),
+            answered: Table::new(),
             touched: Touched::default(),
         }
     }

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use super::context::Context;
 use crate::attributes::{Attribute, Attributes, Date, Occasion, Prerequisite};
 use crate::ids::{MemberId, TicketName};
-use crate::value::{Key, Value};
+use crate::value::Key;
 use sitegate_types::{Boot, Now, Span};
 
 /// A prerequisite, and the attribute that it asks for, if that is set.
@@ -23,20 +23,8 @@ impl Context {
         if !self.memory.has_attributes() {
             return Vec::new();
         }
-        let members = &self.settings.members;
-        let (Some((&first, _)), Some((&last, _))) = (members.first_key_value(), members.last_key_value())
-        else {
-            return Vec::new();
-        };
-        let of = |site| Key::Attributes(ticket.clone(), site);
-        let registers = self.memory.durable().registers.range(of(first)..=of(last));
-        let said = registers.filter_map(|(key, register)| match (key, &register.accepted()?.value) {
-            (Key::Attributes(_, site), Value::Attributes(attributes)) => {
-                Some((*site, Arc::clone(attributes)))
-            }
-            _ => None,
-        });
-        said.collect()
+        let said = |&site| Some((site, Arc::clone(self.attributes(ticket, site)?)));
+        self.settings.members.keys().filter_map(said).collect()
     }
 
     /// What `site` lacks to have `ticket` on that occasion, as far as this member knows.

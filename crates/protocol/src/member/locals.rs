@@ -1,19 +1,19 @@
 //! What a site keeps about its tickets.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use super::ticket::Local;
 use crate::ids::TicketName;
 use crate::touched::Touched;
+use sitegate_types::Table;
 
 /// A map that remembers what was changed: neither heartbeats nor checkers of invariants need to look at the rest.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Locals {
-    /// Boxed: the nodes of the map are partly empty, and a `Local` is large.
-    of: BTreeMap<TicketName, Box<Local>>,
-    loose: BTreeSet<TicketName>,
+    /// Boxed: the table has room for more than there are, and a `Local` is large.
+    of: Table<TicketName, Box<Local>>,
+    loose: Table<TicketName>,
     pub(super) touched: Touched,
 }
 
@@ -31,7 +31,7 @@ impl Locals {
     pub(super) fn or_default(&mut self, ticket: &TicketName) -> &mut Local {
         self.touched.add(ticket);
         self.loosen(ticket);
-        self.of.entry(ticket.clone()).or_default()
+        self.of.or_default(ticket.clone())
     }
 
     pub(super) fn names(&self) -> Vec<TicketName> {
@@ -41,19 +41,17 @@ impl Locals {
     /// The tickets that heartbeats and acks look at one by one: those whose tenure is in no cohort, and all of which something
     /// has changed since the last heartbeat.
     pub(super) fn loose(&self) -> Vec<TicketName> {
-        self.loose.iter().cloned().collect()
+        self.loose.keys().cloned().collect()
     }
 
     /// The same, with what is kept about them.
     pub(super) fn loose_ones(&self) -> impl Iterator<Item = &Local> {
-        self.loose.iter().filter_map(|ticket| self.get(ticket))
+        self.loose.keys().filter_map(|ticket| self.get(ticket))
     }
 
     /// Has the next heartbeats and acks look at `ticket`.
     pub(super) fn loosen(&mut self, ticket: &TicketName) {
-        if !self.loose.contains(ticket) {
-            self.loose.insert(ticket.clone());
-        }
+        self.loose.insert(ticket.clone(), ());
     }
 
     /// Nothing about `ticket` concerns heartbeats until something changes.

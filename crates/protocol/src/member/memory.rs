@@ -1,6 +1,5 @@
 //! What a member knows for good: all that survives a crash, which of it is on the disk, and which is known to be chosen.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::ops::Bound;
 
@@ -10,6 +9,7 @@ use crate::ids::{Ballot, Lsn};
 use crate::register::{Accepted, Register};
 use crate::touched::Touched;
 use crate::value::Key;
+use sitegate_types::Table;
 
 /// The durable state as this process has it, ahead of the disk by what is being committed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -19,25 +19,29 @@ pub(super) struct Memory {
     /// Whether this life and the epoch are on the disk: before that it says nothing at all.
     header_durable: bool,
     /// Registers whose last change is not durable yet, and the step that made it.
-    unsaved: BTreeMap<Key, u64>,
+    unsaved: Table<Key, u64>,
     /// Registers of which the accepted value is not known to be chosen: mostly few.
-    open: BTreeSet<Key>,
+    open: Table<Key>,
+    /// The register that sorts last.
+    last: Option<Key>,
     chosen_digest: Digest,
     pub(super) touched: Touched,
 }
 
 impl Memory {
     pub(super) fn new(durable: Durable, lsn: Lsn) -> Self {
+        let last = durable.registers.keys().next_back().cloned();
         let mut memory = Self {
-            open: durable.registers.keys().cloned().collect(),
+            open: durable.registers.keys().map(|key| (key.clone(), ())).collect(),
+            last,
             durable,
             lsn,
             header_durable: false,
-            unsaved: BTreeMap::new(),
+            unsaved: Table::new(),
             chosen_digest: Digest(0),
             touched: Touched::default(),
         };
-        let claims = memory.open.iter().rev().take_while(|key| matches!(key, Key::Claim(..)));
+        let claims = memory.open.keys().rev().take_while(|key| matches!(key, Key::Claim(..)));
         for claim in claims.cloned().collect::<Vec<_>>() {
             memory.mark_claim(&claim);
         }
@@ -70,6 +74,9 @@ impl Memory {
             if ballot(self.accepted(key)) != ballot(register.accepted()) {
                 self.reopen(key);
             }
+            if self.last.as_ref() < Some(key) {
+                self.last = Some(key.clone());
+            }
         }
         self.durable.apply(record);
         if let Record::Register(key @ Key::Claim(..), _) = record {
@@ -82,7 +89,7 @@ impl Memory {
         if let Some(ballot) = self.chosen_at(key) {
             self.chosen_digest.remove(chosen_hash(key, ballot));
         }
-        self.open.insert(key.clone());
+        self.open.insert(key.clone(), ());
     }
 
     /// Everything up to step `serial` is durable, as the store's commit `lsn`.
@@ -122,13 +129,13 @@ impl Memory {
 
     /// Whether any site has ever held a manual ticket: mostly none has.
     pub(super) fn has_claims(&self) -> bool {
-        matches!(self.durable.registers.last_key_value(), Some((Key::Claim(..), _)))
+        matches!(self.last, Some(Key::Claim(..)))
     }
 
     /// Whether there may be attributes of any ticket: their registers sort last, but for claims. Mostly there are none, and they are looked
     /// for often.
     pub(super) fn has_attributes(&self) -> bool {
-        matches!(self.durable.registers.last_key_value(), Some((Key::Attributes(..) | Key::Claim(..), _)))
+        matches!(self.last, Some(Key::Attributes(..) | Key::Claim(..)))
     }
 
     /// The highest ballot promised.
@@ -139,7 +146,7 @@ impl Memory {
     /// What was accepted last at `ballot` is chosen. True if that is news.
     pub(super) fn mark_chosen(&mut self, key: &Key, ballot: Ballot) -> bool {
         let current = self.accepted(key).is_some_and(|accepted| accepted.ballot == ballot);
-        if !current || !self.open.remove(key) {
+        if !current || self.open.remove(key).is_none() {
             return false;
         }
         self.touched.add_key(key);
@@ -149,7 +156,7 @@ impl Memory {
 
     /// The ballot at which the accepted value is known to be chosen.
     pub(super) fn chosen_at(&self, key: &Key) -> Option<Ballot> {
-        self.accepted(key).filter(|_| !self.open.contains(key)).map(|accepted| accepted.ballot)
+        self.accepted(key).filter(|_| !self.open.contains_key(key)).map(|accepted| accepted.ballot)
     }
 
     /// The same of all registers within `keys`.
@@ -158,7 +165,11 @@ impl Memory {
         keys: (Bound<Key>, Bound<Key>),
     ) -> impl Iterator<Item = (&'m Key, Ballot)> {
         let accepted = |(key, register): (&'m Key, &'m Register)| Some((key, register.accepted()?.ballot));
-        self.durable.registers.range(keys).filter_map(accepted).filter(|(key, _)| !self.open.contains(*key))
+        self.durable
+            .registers
+            .range(keys)
+            .filter_map(accepted)
+            .filter(|(key, _)| !self.open.contains_key(*key))
     }
 
     /// A digest of all that is known to be chosen, at which ballot.

@@ -3,9 +3,10 @@
 
 mod repeat;
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
+use litemap::LiteMap;
 use sitegate_mutant::planted;
 
 use super::context::Context;
@@ -18,7 +19,7 @@ use crate::register::Accepted;
 use crate::timer::Timer;
 use crate::touched::Touched;
 use crate::value::{Key, Value};
-use sitegate_types::{Boot, Now, Span};
+use sitegate_types::{Boot, Now, Span, Table};
 
 /// The longest pause after lost rounds, as a power of two of `Timing::retry`.
 const BACKOFF_DOUBLINGS_MAX: u32 = 4;
@@ -26,8 +27,8 @@ const BACKOFF_DOUBLINGS_MAX: u32 = 4;
 /// The rounds of this member, and how long it stays out of its rivals' way.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Proposer {
-    rounds: BTreeMap<Key, Round>,
-    contention: BTreeMap<Key, Contention>,
+    rounds: Table<Key, Round>,
+    contention: Table<Key, Contention>,
     pub(super) touched: Touched,
 }
 
@@ -86,7 +87,7 @@ impl Proposer {
             phase: Phase::Preparing(Promises::default()),
             nacks: BTreeSet::new(),
             repeats: 0,
-            leased: BTreeMap::new(),
+            leased: LiteMap::new(),
         };
         self.rounds.insert(key.clone(), round);
         self.touched.add_key(key);
@@ -140,7 +141,7 @@ impl Proposer {
     pub(super) fn give_way(&mut self, cx: &Context, now: Now, key: &Key, candidate: MemberId) {
         if candidate != cx.me() && cx.is_site() {
             let until = now.boot.plus(cx.settings.timing.step().times(2));
-            let contention = self.contention.entry(key.clone()).or_default();
+            let contention = self.contention.or_default(key.clone());
             contention.until = contention.until.max(until);
         }
     }
@@ -170,8 +171,9 @@ impl Proposer {
         if !is_quorum(cx, key, &counted, outsiders) {
             return None;
         }
-        let round = self.rounds.remove(key)?;
-        let Phase::Preparing(mut promises) = round.phase.clone() else { return None };
+        let mut round = self.rounds.remove(key)?;
+        let Phase::Preparing(promises) = &mut round.phase else { return None };
+        let mut promises = core::mem::take(promises);
         promises.0.retain(|id, _| counted.contains(id));
         Some((round, promises))
     }
@@ -197,7 +199,7 @@ impl Proposer {
     /// Nothing to propose now; whoever tries again at once would find the same.
     pub(super) fn abandon(&mut self, cx: &mut Context, now: Now, key: &Key) {
         cx.timers.cancel(&Timer::Round(key.clone()));
-        self.contention.entry(key.clone()).or_default().until = now.boot.plus(cx.settings.timing.retry());
+        self.contention.or_default(key.clone()).until = now.boot.plus(cx.settings.timing.retry());
     }
 
     /// Counts a vote. True if it was for the round that runs.
@@ -236,7 +238,7 @@ impl Proposer {
 
     /// Somebody has accepted something at this ballot: the next round has to be above it.
     pub(super) fn saw(&mut self, key: &Key, ballot: Ballot) {
-        let contention = self.contention.entry(key.clone()).or_default();
+        let contention = self.contention.or_default(key.clone());
         contention.seen = contention.seen.max(ballot);
     }
 
@@ -257,7 +259,7 @@ impl Proposer {
         let Some(round) = self.rounds.get_mut(key).filter(|round| round.ballot == ballot) else {
             return Refused::Late;
         };
-        let contention = self.contention.entry(key.clone()).or_default();
+        let contention = self.contention.or_default(key.clone());
         contention.seen = contention.seen.max(promised);
         round.nacks.insert(from);
         let settings = &cx.settings;
@@ -290,7 +292,7 @@ impl Proposer {
     /// won, and better ones, the time to finish: a higher ballot now would only split the votes.
     pub(super) fn lose(&mut self, cx: &mut Context, now: Now, key: &Key) {
         let timing = cx.settings.timing;
-        let contention = self.contention.entry(key.clone()).or_default();
+        let contention = self.contention.or_default(key.clone());
         contention.failures = (contention.failures + 1).min(BACKOFF_DOUBLINGS_MAX);
         let longest = timing.retry().times(1 << contention.failures).as_nanos();
         contention.until = now.boot.plus(Span::from_nanos(cx.rng.below(longest.max(1))));

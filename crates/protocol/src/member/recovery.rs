@@ -97,7 +97,7 @@ impl Member {
         let mut registers = self.cx.memory.durable().registers.clone();
         registers.values_mut().for_each(Register::doubt);
         for (key, witness) in recovery.registers() {
-            registers.entry(key.clone()).or_default().recover(witness);
+            registers.or_default(key.clone()).recover(witness);
         }
         for (key, mut register) in registers {
             let own = register.clone();
@@ -185,9 +185,9 @@ impl Context {
             return;
         }
         let all = &self.memory.durable().registers;
-        let later = all.iter().filter(|(key, _)| after.as_ref().is_none_or(|a| *key > a));
+        let later = all.first(RECOVER_PAGE + 1, |key, _| Some(key) > after.as_ref());
         let mut registers: Vec<(Key, Register)> =
-            later.take(RECOVER_PAGE + 1).map(|(key, register)| (key.clone(), register.clone())).collect();
+            later.map(|(key, register)| (key.clone(), register.clone())).collect();
         let last = registers.len() <= RECOVER_PAGE;
         registers.truncate(RECOVER_PAGE);
         self.reply(from, nonce, Body::RecoverPage { after, registers, last, sureness });

@@ -180,7 +180,7 @@ impl Member {
             },
             agreed,
             accepting,
-            leased: round.leased.clone(),
+            leased: round.leased.iter().map(|(by, lease)| (*by, *lease)).collect(),
         })
     }
 }

@@ -1,8 +1,9 @@
 //! A round: what one proposal is for, and how far it has come.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
+use litemap::LiteMap;
 use sitegate_mutant::planted;
 
 use super::context::Context;
@@ -24,7 +25,7 @@ pub(super) struct Round {
     pub(super) nacks: BTreeSet<MemberId>,
     pub(super) repeats: u32,
     /// Who guards whose lease against it, until when.
-    pub(super) leased: BTreeMap<MemberId, (MemberId, Boot)>,
+    pub(super) leased: LiteMap<MemberId, (MemberId, Boot)>,
 }
 
 /// What a round is for.
@@ -65,7 +66,7 @@ pub(super) enum Phase {
 
 /// Who has promised, and what each reported with that.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Promises(pub(super) BTreeMap<MemberId, Promised>);
+pub(super) struct Promises(pub(super) LiteMap<MemberId, Promised>);
 
 /// What an acceptor reported with its promise.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

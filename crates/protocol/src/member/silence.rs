@@ -4,12 +4,12 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use crate::ids::{MemberId, TicketName};
-use sitegate_types::Span;
+use sitegate_types::{Span, Table};
 
 /// Tickets that are to be looked at so long after the last heartbeat of their holder.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Silences {
-    of: BTreeMap<TicketName, (MemberId, Span)>,
+    of: Table<TicketName, (MemberId, Span)>,
     by_site: BTreeMap<MemberId, BTreeSet<(Span, TicketName)>>,
 }
 

@@ -1,8 +1,8 @@
 //! The votes for a proposal, each with the sending that it answers: together they are the bases of a lease.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
+use litemap::LiteMap;
 use sitegate_mutant::planted;
 
 use crate::ids::{MemberId, Nonce};
@@ -15,7 +15,7 @@ const ATTEMPTS_MAX: usize = 16;
 pub(super) struct Votes {
     last_attempt: u32,
     attempts: Vec<(u32, Now)>,
-    pub(super) by: BTreeMap<MemberId, BallotVote>,
+    pub(super) by: LiteMap<MemberId, BallotVote>,
 }
 
 /// A vote: it counts for this process of the acceptor only.

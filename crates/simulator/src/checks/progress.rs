@@ -60,7 +60,7 @@ impl World {
         let of_ticket = |t: &sitegate_protocol::TicketSettings| {
             self.failover_within(t.expire, t.acquire_after, true) + t.acquire_after.as_nanos()
         };
-        let tickets = self.plan.editions.iter().flat_map(|edition| edition.values());
+        let tickets = self.plan.editions.iter().flat_map(sitegate_protocol::Table::values);
         let failover = tickets.map(of_ticket).max().unwrap_or(0);
         let local = self.plan.settings.local.values();
         let check = local.clone().filter_map(|l| l.check).max().map_or(0, Span::as_nanos);
@@ -97,7 +97,7 @@ impl World {
     /// of the two rounds may lose once to another.
     fn revoke_within(&self) -> Time {
         let timing = &self.plan.settings.timing;
-        let tickets = self.plan.editions.iter().flat_map(|edition| edition.values());
+        let tickets = self.plan.editions.iter().flat_map(sitegate_protocol::Table::values);
         let fencing = tickets.map(|t| t.acquire_after.as_nanos()).max().unwrap_or(0);
         let round = 4 * timing.retry().as_nanos();
         self.plan.faults.stop_max + fencing + 6 * round + LOOK

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use sitegate_deadman::Schedule;
 use sitegate_protocol::{
-    Boot, Command, Deadline, Drift, LocalTicket, MemberId, Now, Raw, Role, Settings, Span, Takeover,
+    Boot, Command, Deadline, Drift, LocalTicket, MemberId, Now, Raw, Role, Settings, Span, Table, Takeover,
     TicketName, TicketSettings, Timing,
 };
 
@@ -175,8 +175,8 @@ impl World {
             manual: None,
         };
         let local = LocalTicket { check: None, check_hold: Span::from_nanos(EXPIRE) };
-        let local: BTreeMap<TicketName, LocalTicket> =
-            if self.is_site(i) { BTreeMap::from([(db(), local)]) } else { BTreeMap::new() };
+        let local: Table<TicketName, LocalTicket> =
+            if self.is_site(i) { Table::from([(db(), local)]) } else { Table::new() };
         Settings {
             me: id(i),
             members,
@@ -188,7 +188,7 @@ impl World {
                 recovery_wait: Span::from_nanos(UNITS),
             },
             trust_disk: false,
-            tickets: BTreeMap::from([(db(), ticket)]),
+            tickets: Table::from([(db(), ticket)]),
             local,
         }
     }

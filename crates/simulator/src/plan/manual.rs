@@ -1,8 +1,6 @@
 //! A manual ticket beside the others.
 
-use std::collections::BTreeMap;
-
-use sitegate_protocol::{Settings, TicketName, TicketSettings, Twice};
+use sitegate_protocol::{Settings, Table, TicketName, TicketSettings, Twice};
 
 use crate::rng::Rng;
 
@@ -20,10 +18,10 @@ pub(crate) struct ManualPlan {
 pub(super) fn draw_manual(
     seed: u64,
     settings: &mut Settings,
-    editions: &mut [BTreeMap<TicketName, TicketSettings>],
+    editions: &mut [Table<TicketName, TicketSettings>],
 ) -> Option<ManualPlan> {
     let mut rng = Rng::new(seed.rotate_left(32) ^ 0x6d61);
-    let (name, like) = settings.tickets.first_key_value().filter(|_| rng.percent(30))?;
+    let (name, like) = settings.tickets.iter().next().filter(|_| rng.percent(30))?;
     let twice = if rng.percent(70) { Twice::Fence } else { Twice::Alarm };
     let like = TicketSettings { manual: Some(twice), conditions: None, ..like.clone() };
     let ticket = TicketName::new("manual").ok()?;

@@ -57,7 +57,7 @@ impl Acceptor {
         guard: Guard,
     ) {
         self.touched.add(ticket);
-        let parked = self.parked.entry(ticket.clone()).or_default();
+        let parked = self.parked.or_default(ticket.clone());
         let remaining = guard.remaining(now);
         if parked.get(&from).is_none_or(|old| old.ballot < candidate.ballot || old.nonce != candidate.nonce) {
             parked.insert(from, candidate);
@@ -136,7 +136,7 @@ impl Acceptor {
 
     /// `member` lives this life now: what an earlier one has asked for is void.
     pub(in crate::member) fn outlived(&mut self, member: MemberId, life: Life) {
-        for (ticket, parked) in &mut self.parked {
+        for (ticket, parked) in self.parked.iter_mut() {
             if parked.get(&member).is_some_and(|candidate| candidate.nonce != life.nonce) {
                 parked.remove(&member);
                 self.touched.add(ticket);
