@@ -32,11 +32,12 @@ pub struct Packet {
 /// `frame` as messages with their lengths: one, or as many as it takes to keep each within [`PACKET_BYTES_MAX`].
 #[must_use]
 pub fn packets(sent: Boot, frame: Frame) -> Vec<Vec<u8>> {
-    let whole = with_length(&encode(&Packet { sent, frame: frame.clone() }));
+    let packet = Packet { sent, frame };
+    let whole = with_length(&encode(&packet));
     if whole.len() <= PACKET_BYTES_MAX {
         return vec![whole];
     }
-    let Frame { header, bodies } = frame;
+    let Frame { header, bodies } = packet.frame;
     in_parts(&header, bodies)
         .into_iter()
         .map(|bodies| with_length(&encode(&Packet { sent, frame: Frame { header: header.clone(), bodies } })))

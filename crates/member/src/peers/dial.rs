@@ -168,7 +168,8 @@ async fn call_at(
     if let Ok(peer) = principal_of(chain) {
         link.with_state(|state| state.certificate_ends = Some(peer.validity.not_after));
     }
-    let hello = Hello::new(&peers.shared.configuration.get().formation, lane, peers.shared.boot);
+    let ours = peers.shared.configuration.get();
+    let hello = Hello::with_digest(&ours.formation, ours.digest(), lane, peers.shared.boot);
     write_message(&mut stream, &hello.encode()).await.map_err(|e| unreachable(&e))?;
     let answer = read_message(&mut stream, HELLO_BYTES_MAX).await;
     let answer = match answer {

@@ -100,7 +100,8 @@ async fn greet(
 ) -> Result<Option<Greeted>, WireError> {
     let Some(message) = read_message(stream, HELLO_BYTES_MAX).await? else { return Ok(None) };
     let hello = Hello::decode(&message)?;
-    let answer = hello.answer(&peers.shared.configuration.get().formation);
+    let ours = peers.shared.configuration.get();
+    let answer = hello.answer(&ours.formation, ours.digest());
     write_message(stream, &answer.encode()).await?;
     match answer {
         Answer::Welcome { .. } => {

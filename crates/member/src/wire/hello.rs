@@ -95,19 +95,25 @@ impl Hello {
     /// The hello of a member with `formation`.
     #[must_use]
     pub fn new(formation: &Formation, lane: Lane, boot: u128) -> Self {
+        Self::with_digest(formation, FormationDigest::of(formation), lane, boot)
+    }
+
+    /// The same where its digest is known: that of ten thousand tickets takes milliseconds.
+    #[must_use]
+    pub fn with_digest(formation: &Formation, digest: FormationDigest, lane: Lane, boot: u128) -> Self {
         Self {
             oldest: VERSION_OLDEST,
             newest: VERSION_NEWEST,
             id_map: *FormationDigest::of_id_map(formation).as_bytes(),
-            configuration: *FormationDigest::of(formation).as_bytes(),
+            configuration: *digest.as_bytes(),
             lane,
             boot,
         }
     }
 
-    /// What a member with `formation` answers.
+    /// What a member with `formation`, which has this digest, answers.
     #[must_use]
-    pub fn answer(&self, formation: &Formation) -> Answer {
+    pub fn answer(&self, formation: &Formation, digest: FormationDigest) -> Answer {
         if self.id_map != *FormationDigest::of_id_map(formation).as_bytes() {
             return Answer::Refused(Refused::IdMap);
         }
@@ -115,7 +121,7 @@ impl Hello {
         if version < self.oldest || version < VERSION_OLDEST {
             return Answer::Refused(Refused::Version { oldest: VERSION_OLDEST, newest: VERSION_NEWEST });
         }
-        Answer::Welcome { version, configuration: *FormationDigest::of(formation).as_bytes() }
+        Answer::Welcome { version, configuration: *digest.as_bytes() }
     }
 
     /// Its bytes.
@@ -163,21 +169,25 @@ mod tests {
     #[test]
     fn other_members_are_refused_and_other_times_are_not() {
         let ours = formation("1s", "lyon");
+        let digest = FormationDigest::of(&ours);
         let hello = |of: &Formation| Hello::new(of, Lane::Bulk, 1);
-        assert!(matches!(hello(&ours).answer(&ours), Answer::Welcome { version: 1, .. }));
+        assert!(matches!(hello(&ours).answer(&ours, digest), Answer::Welcome { version: 1, .. }));
         let slower = formation("2s", "lyon");
-        let Answer::Welcome { configuration, .. } = hello(&slower).answer(&ours) else {
+        let Answer::Welcome { configuration, .. } = hello(&slower).answer(&ours, digest) else {
             panic!("another heartbeat is no other formation")
         };
         assert_ne!(configuration, hello(&slower).configuration);
         let other = formation("1s", "nice");
-        assert_eq!(hello(&other).answer(&ours), Answer::Refused(Refused::IdMap));
+        assert_eq!(hello(&other).answer(&ours, digest), Answer::Refused(Refused::IdMap));
     }
 
     #[test]
     fn versions_are_agreed() {
         let ours = formation("1s", "lyon");
-        let of = |oldest, newest| Hello { oldest, newest, ..Hello::new(&ours, Lane::Pulse, 1) }.answer(&ours);
+        let digest = FormationDigest::of(&ours);
+        let of = |oldest, newest| {
+            Hello { oldest, newest, ..Hello::new(&ours, Lane::Pulse, 1) }.answer(&ours, digest)
+        };
         assert!(matches!(of(1, 9), Answer::Welcome { version: 1, .. }));
         assert!(matches!(of(2, 9), Answer::Refused(Refused::Version { oldest: 1, newest: 1 })));
         assert!(matches!(of(0, 0), Answer::Refused(Refused::Version { .. })));

@@ -79,8 +79,9 @@ impl Cohorts {
         supporters: &Supporters,
     ) -> Option<CohortId> {
         let has_room = |cohort: &Cohort| {
-            let alike = cohort.expire == tenure.expire && same_processes(&cohort.supporters, supporters);
-            alike && cohort.tickets.len() < MEMBERS_MAX
+            cohort.tickets.len() < MEMBERS_MAX
+                && cohort.expire == tenure.expire
+                && same_processes(&cohort.supporters, supporters)
         };
         let mut none_has_room = true;
         for (&id, cohort) in self.of.iter_mut().filter(|(_, cohort)| has_room(cohort)) {

@@ -91,8 +91,10 @@ impl Commands {
             return;
         };
         let (ticket, site, id) = (ticket.clone(), *site, *id);
-        let check = cx.settings.local.values().filter_map(|local| local.check).max().unwrap_or_default();
-        if now.since_at_most(*since) > retry.times(WILLING_WITHIN).plus(check) {
+        let is_late = |check| now.since_at_most(*since) > retry.times(WILLING_WITHIN).plus(check);
+        // The other site's check is not known here. Finding the longest of ours takes a walk through all tickets.
+        let longest = || cx.settings.local.values().filter_map(|local| local.check).max().unwrap_or_default();
+        if is_late(cx.check_within(&ticket)) && is_late(longest()) {
             return self.answer(cx, command, Reply::Refused(CommandRefusal::Unreachable(site)));
         }
         if asked.is_none_or(|at| now.boot.since(at) >= retry) {
