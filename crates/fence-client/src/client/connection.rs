@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, BufWriter};
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::{mpsc, oneshot};
 
@@ -82,9 +82,10 @@ impl Waiting {
     }
 }
 
-pub(super) async fn write_lines(mut to: OwnedWriteHalf, mut queue: mpsc::Receiver<String>) {
+pub(super) async fn write_lines(to: OwnedWriteHalf, mut queue: mpsc::Receiver<String>) {
+    let mut to = BufWriter::new(to);
     while let Some(line) = queue.recv().await {
-        if to.write_all(line.as_bytes()).await.is_err() {
+        if to.write_all(line.as_bytes()).await.is_err() || (queue.is_empty() && to.flush().await.is_err()) {
             return;
         }
     }

@@ -8,7 +8,7 @@ use sitegate_fence_client::request::{
     LINE_BYTES_MAX, REPLY_BYTES_MAX, Reply, Request, parse_request, reply_line,
 };
 use sitegate_shell::fence::ClientId;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Interest};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, BufWriter, Interest};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
@@ -187,19 +187,24 @@ impl Session {
 }
 
 /// Ends when there is nothing more to write, or nobody who reads.
-async fn write_lines(mut to: OwnedWriteHalf, mut queue: mpsc::Receiver<Line>) {
+async fn write_lines(to: OwnedWriteHalf, mut queue: mpsc::Receiver<Line>) {
+    let mut to = BufWriter::new(to);
     let mut look = tokio::time::interval(LOOK_FOR_READER);
     loop {
         tokio::select! {
             line = queue.recv() => {
                 let Some((line, room)) = line else { return };
-                if !matches!(timeout(WRITE_WITHIN, to.write_all(line.as_bytes())).await, Ok(Ok(()))) {
+                let written = async {
+                    to.write_all(line.as_bytes()).await?;
+                    if queue.is_empty() { to.flush().await } else { Ok(()) }
+                };
+                if !matches!(timeout(WRITE_WITHIN, written).await, Ok(Ok(()))) {
                     return;
                 }
                 drop(room);
             }
             _ = look.tick() => {
-                let ready = timeout(WRITE_WITHIN, to.ready(Interest::WRITABLE)).await;
+                let ready = timeout(WRITE_WITHIN, to.get_ref().ready(Interest::WRITABLE)).await;
                 if !matches!(ready, Ok(Ok(ready)) if !ready.is_write_closed()) {
                     return;
                 }
