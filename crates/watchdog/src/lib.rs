@@ -4,8 +4,6 @@
 //! [`Watchdog::open`] starts it. From then on it has to be [petted](Watchdog::pet), and only [`Watchdog::disarm`] stops it: closing
 //! it in any other way, by a crash say, leaves it counting.
 
-mod ioctl;
-
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt};
@@ -112,7 +110,7 @@ impl Watchdog {
     fn set_timeout(&self, timeout: Duration) -> Result<(), WatchdogError> {
         let asked = timeout.as_secs();
         let seconds = i32::try_from(asked).unwrap_or(i32::MAX);
-        let taken = ioctl::set_timeout(&self.device, seconds).map_err(io::Error::from);
+        let taken = sitegate_sys::set_watchdog_timeout(&self.device, seconds).map_err(io::Error::from);
         let taken = taken.and_then(|taken| u64::try_from(taken).map_err(io::Error::other));
         let error = match taken {
             Ok(takes) if takes <= asked => return Ok(()),

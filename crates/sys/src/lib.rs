@@ -1,4 +1,4 @@
-//! The one thing about a watchdog that cannot be done by writing to it (Linux, Documentation/watchdog/watchdog-api.rst).
+//! The calls to kernel and C library that have no safe wrapper.
 //!
 //! This is the only `unsafe` code of the project.
 #![allow(unsafe_code)]
@@ -12,8 +12,12 @@ use rustix::ioctl::{Opcode, Updater, ioctl, opcode};
 /// `WDIOC_SETTIMEOUT`, `_IOWR('W', 6, int)`.
 const SET_TIMEOUT: Opcode = opcode::read_write::<c_int>(b'W', 6);
 
-/// Asks the device for a time-out, in seconds; gives the one that it took, which may be another.
-pub(crate) fn set_timeout(device: impl AsFd, seconds: c_int) -> io::Result<c_int> {
+/// Asks a watchdog for a time-out, in seconds; gives the one that it took, which may be another (Linux,
+/// Documentation/watchdog/watchdog-api.rst).
+///
+/// # Errors
+/// Those of `ioctl(2)`.
+pub fn set_watchdog_timeout(device: impl AsFd, seconds: c_int) -> io::Result<c_int> {
     let mut seconds = seconds;
     // SAFETY: the opcode is that of linux/watchdog.h, whose argument is one int that the kernel reads and writes. It is
     // borrowed for the call alone.
