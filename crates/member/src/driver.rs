@@ -21,6 +21,7 @@ use crate::shared::Shared;
 use crate::site::SiteEnd;
 use crate::store::{Proof, Store};
 
+mod burst;
 mod disk;
 mod effects;
 mod ended;

@@ -26,7 +26,7 @@ pub struct Snapshot {
 pub type Published = watch::Receiver<Option<Arc<Snapshot>>>;
 
 /// Tickets by name.
-pub type Tickets = RedBlackTreeMapSync<TicketName, Arc<Ticket>>;
+pub type Tickets = RedBlackTreeMapSync<TicketName, Ticket>;
 
 /// One ticket.
 #[derive(Clone, Debug, PartialEq)]
@@ -77,6 +77,9 @@ impl Snapshot {
     pub fn put(&mut self, name: &TicketName, view: TicketView, failing: bool) -> bool {
         let before = self.tickets.get(name);
         let same = before.filter(|before| before.failing == failing && before.stands_as(&view));
+        if same.is_some_and(|same| same.view == view) {
+            return false;
+        }
         let position = same.map_or(self.position, |same| same.position);
         let news = same.is_none();
         if let Some(before) = before {
@@ -84,7 +87,7 @@ impl Snapshot {
         }
         let ticket = Ticket { view, failing, position };
         self.counts.count(&ticket, true);
-        self.tickets.insert_mut(name.clone(), Arc::new(ticket));
+        self.tickets.insert_mut(name.clone(), ticket);
         news
     }
 }
@@ -165,7 +168,7 @@ impl Ticket {
                 &view.round,
                 &view.claims,
             )
-            && local.as_ref().map(still) == view.local.as_ref().map(still)
+            && local.as_deref().map(still) == view.local.as_deref().map(still)
     }
 }
 
@@ -236,7 +239,7 @@ mod tests {
             check: "none",
         };
         for (state, armed) in [("arming", 0), ("held", 1), ("resuming", 0)] {
-            let local = Some(LocalView { state, ..local.clone() });
+            let local = Some(Box::new(LocalView { state, ..local.clone() }));
             assert!(snapshot.put(&name, TicketView { local, ..held.clone() }, false));
             assert_eq!((snapshot.counts.armed, snapshot.counts.here), (armed, 1), "{state}");
         }

@@ -113,7 +113,7 @@ pub struct TicketView {
     /// Candidates that wait for its end.
     pub parked: Vec<MemberId>,
     /// What this site is doing; nothing on an arbitrator.
-    pub local: Option<LocalView>,
+    pub local: Option<Box<LocalView>>,
     /// The round that this member runs about it.
     pub round: Option<Box<RoundView>>,
     /// The sites that say that they hold it, if it is a manual one.

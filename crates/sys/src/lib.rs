@@ -27,3 +27,13 @@ pub fn set_watchdog_timeout(device: impl AsFd, seconds: c_int) -> io::Result<c_i
     unsafe { ioctl(device, request) }?;
     Ok(seconds)
 }
+
+/// Gives the pages that the allocator has free back to the kernel (malloc_trim(3)); by itself glibc does that only at the end of its
+/// heap. Other threads' allocations wait meanwhile. With other C libraries it does nothing.
+pub fn trim_heap() {
+    #[cfg(target_env = "gnu")]
+    // SAFETY: it takes no pointer, touches nothing that is allocated, and is thread-safe.
+    unsafe {
+        libc::malloc_trim(0);
+    }
+}

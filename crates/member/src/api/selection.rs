@@ -96,7 +96,7 @@ impl Selection {
             behind(name) && !ticket.is_forgotten() && self.has(name, ticket)
         };
         let chosen = snapshot.tickets.iter().filter(|(name, ticket)| is_shown(name, ticket));
-        let mut tickets: Vec<_> = chosen.map(|(name, ticket)| (name, &**ticket)).take(limit + 1).collect();
+        let mut tickets: Vec<_> = chosen.take(limit + 1).collect();
         let more = tickets.len() > limit;
         tickets.truncate(limit);
         Page { more: tickets.last().filter(|_| more).map(|(name, _)| name.to_string()), tickets }

@@ -45,6 +45,9 @@ impl Driver {
         self.service.alive();
         self.shared.suspicion.look_at_wall();
         self.tell_date();
+        if self.publisher.burst.is_over() {
+            sitegate_sys::trim_heap();
+        }
         let Some(leap) = self.shared.suspicion.verdict() else { return };
         error!(?leap, "this machine was paused or restored from a snapshot: all other clocks have moved on");
         let draft = Draft::new(

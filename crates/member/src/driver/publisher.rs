@@ -6,6 +6,7 @@ use std::sync::Arc;
 use sitegate_protocol::{Attributes, Member, MemberId, Now, Table, TicketName, TicketView};
 use tokio::sync::watch;
 
+use super::burst::Burst;
 use crate::snapshot::{Published, Snapshot};
 
 /// See the module.
@@ -20,6 +21,7 @@ pub(super) struct Publisher {
     readers: watch::Sender<Option<Arc<Snapshot>>>,
     /// What is said about tickets at this member's site, as far as that was news.
     said: Vec<(TicketName, Arc<Attributes>)>,
+    pub(super) burst: Burst,
 }
 
 impl Publisher {
@@ -27,7 +29,17 @@ impl Publisher {
         let (readers, reader) = watch::channel(None);
         let latest = Snapshot::new(member.view(), now);
         let changed = member.tickets().into_iter().map(|ticket| (ticket, ())).collect();
-        (Self { latest, changed, failing: BTreeSet::new(), readers, said: Vec::new() }, reader)
+        (
+            Self {
+                latest,
+                changed,
+                failing: BTreeSet::new(),
+                readers,
+                said: Vec::new(),
+                burst: Burst::default(),
+            },
+            reader,
+        )
     }
 
     /// The member has handled an event.
@@ -48,6 +60,7 @@ impl Publisher {
         self.latest.view = member.view();
         let before = self.latest.position;
         self.latest.position += 1;
+        self.burst.count(self.changed.len());
         let mut news = false;
         for (ticket, ()) in std::mem::take(&mut self.changed) {
             let view = member.ticket_view(&ticket);

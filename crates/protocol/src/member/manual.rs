@@ -1,5 +1,6 @@
 //! What a site keeps about a manual ticket (docs/protocol.md, "Manual tickets").
 
+use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
@@ -19,7 +20,7 @@ pub(super) struct Manual {
     /// Whose turn it is to be entrusted with something: another with each errand.
     pub(super) turn: Option<RequestId>,
     /// What the last one was answered: that may have been lost, and is asked for again.
-    pub(super) answered: Option<(MemberId, RequestId, Reply)>,
+    pub(super) answered: Option<Box<(MemberId, RequestId, Reply)>>,
 }
 
 /// Who has passed a command on, in which process, and of which request.

@@ -91,7 +91,7 @@ impl Member {
             attributes: self.cx.all_attributes(ticket),
             guard: self.acceptor.support().guard_view(ticket),
             parked: self.acceptor.parked(ticket).collect(),
-            local: self.cx.is_site().then(|| self.local_view(ticket)),
+            local: self.cx.is_site().then(|| Box::new(self.local_view(ticket))),
             round: self.round_view(ticket).map(Box::new),
             claims: Vec::new(),
         }
@@ -116,7 +116,7 @@ impl Member {
             attributes: self.cx.all_attributes(ticket),
             guard: None,
             parked: Vec::new(),
-            local,
+            local: local.map(Box::new),
             round: None,
             claims,
         }

@@ -1,6 +1,5 @@
 //! What a command waits for, and what holds once it is done: a sentence each.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use sitegate_protocol::{Change, Command, Done, MemberId, StandbyMode, TicketName};
@@ -195,7 +194,7 @@ fn wish(command: &Command, request: u64, tickets: Option<&Tickets>, names: &Name
 
 /// Which tenures command `request` vouched for, by what it wrote.
 fn attested(site: MemberId, request: u64, tickets: Option<&Tickets>, names: &Names) -> String {
-    let wrote = |(name, ticket): (&TicketName, &Arc<Ticket>)| {
+    let wrote = |(name, ticket): (&TicketName, &Ticket)| {
         let intent = ticket.view.intent.as_ref().filter(|intent| intent.request == request)?;
         Some(format!("{name} (token {})", intent.attested?))
     };
@@ -235,7 +234,7 @@ mod tests {
         };
         let intent = Intent { attested, request: REQUEST, ..Intent::initial() };
         let mut snapshot = example::snapshot(&[]);
-        let view = TicketView { ownership, intent: Some(Arc::new(intent)), ..nothing_known() };
+        let view = TicketView { ownership, intent: Some(std::sync::Arc::new(intent)), ..nothing_known() };
         snapshot.put(&db(), view, false);
         snapshot.tickets
     }

@@ -290,7 +290,7 @@ impl Site<'_> {
     }
 
     fn answer_caller(&mut self, local: &mut Local, (to, nonce, id): Caller, reply: Reply) {
-        local.manual.answered = Some((to, id, reply.clone()));
+        local.manual.answered = Some((to, id, reply.clone()).into());
         self.cx.reply(to, nonce, Body::Entrusted { id, reply });
     }
 

@@ -29,7 +29,7 @@ impl Site<'_> {
     ) {
         let (from, nonce, id) = caller;
         if let Some((_, _, reply)) =
-            local.manual.answered.as_ref().filter(|(to, of, _)| (*to, *of) == (from, id))
+            local.manual.answered.as_deref().filter(|(to, of, _)| (*to, *of) == (from, id))
         {
             let reply = reply.clone();
             return self.cx.reply(from, nonce, Body::Entrusted { id, reply });
