@@ -139,6 +139,7 @@ pub fn take(configuration: &Configuration, store: &[u8]) -> Result<(), HandOverE
         own.incarnation = here.incarnation;
         lsn = store.commit([Record::Own(own.clone())].iter())?;
     }
+    store.adopt_file()?;
     let _lock = store.take_place()?;
     unmark(&local.state_dir)?;
     Ok(Proof::open(&local.runtime_dir, &boot_id()?, own.identity)?.write(lsn)?)
@@ -168,6 +169,7 @@ mod tests {
         });
         init(&one).unwrap();
         let mut loaded = opened(&one);
+        loaded.store.adopt_file().unwrap();
         let born = Some(Identities { epoch: Epoch(0), of: BTreeMap::new() });
         let own = Own { formation: born, incarnation: Incarnation(4), ..loaded.durable.own.clone() };
         let lsn = loaded.store.commit([Record::Own(own.clone())].iter()).unwrap();
@@ -207,6 +209,7 @@ mod tests {
         assert!(matches!(give(&one, WITHIN), Err(HandOverError::NotNewest)), "it is not here any more");
         take(&two, &store).unwrap();
         assert_eq!(opened(&two).durable, before);
+        assert!(!opened(&two).store.is_copy().unwrap(), "it counts there after a reboot, too");
         assert!(is_proven(&two) && !is_proven(&one));
         assert_eq!((duty(&one), duty(&two)), (Duty::Recover, Duty::None));
     }

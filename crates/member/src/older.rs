@@ -1,5 +1,5 @@
 //! A site of several nodes has a store on each. The one on a node that is not the seat is an older one: whoever sees the seat elsewhere marks it,
-//! and an operator can vouch that it is the newest all the same.
+//! a copy marks itself, and an operator can vouch that it is the newest all the same.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -7,6 +7,7 @@ use std::path::Path;
 
 use sitegate_host::durable::{self, DurableError};
 use sitegate_protocol::{Duty, Incarnation, Record, Store as _};
+use tracing::warn;
 
 use crate::config::Configuration;
 use crate::store::{CommitError, Loaded, OpenError, Owner, open};
@@ -40,6 +41,21 @@ pub fn mark_older(state_dir: &Path, incarnation: Incarnation) -> Result<(), Dura
         return Ok(());
     }
     durable::write(&state_dir.join(FILE), incarnation.0.to_string().as_bytes())
+}
+
+/// Marks a store that is a copy, unless it is `proven` to have all that was committed: the member may have gone on with the original.
+/// Two copies that took themselves for the newest could agree that a tenure had never been (docs/protocol.md, "Forgetting").
+pub(crate) fn mark_copy(loaded: &Loaded, state_dir: &Path, proven: bool) -> Result<(), OlderError> {
+    let own = &loaded.durable.own;
+    if !proven && own.formation.is_some() && loaded.store.is_copy()? {
+        warn!(
+            "the store in {} is a copy, and may lack votes: this member asks the others before it votes. If too few of them can \
+             answer and it was copied after the daemon last ran, stop the daemon and run `sitegate site vouch --newest-disk`",
+            state_dir.display()
+        );
+        mark_older(state_dir, own.incarnation)?;
+    }
+    Ok(loaded.store.adopt_file()?)
 }
 
 /// What the mark says, if there is one.
@@ -81,6 +97,7 @@ pub(crate) fn unmark(state_dir: &Path) -> Result<(), DurableError> {
 /// [`OlderError`]; then nothing is changed.
 pub fn vouch(configuration: &Configuration) -> Result<bool, OlderError> {
     let mut loaded = open(&configuration.local.state_dir, &Owner::of(configuration))?;
+    mark_copy(&loaded, &configuration.local.state_dir, false)?;
     heed_mark(&mut loaded, &configuration.local.state_dir)?;
     let mut own = loaded.durable.own;
     if own.duty != Duty::Recover {

@@ -12,6 +12,7 @@ use sitegate_host::durable::{DurableError, LockFile, sync_parent};
 use sitegate_protocol::{Durable, Identity, Lsn, Record};
 
 mod contents;
+mod copy;
 mod error;
 mod layout;
 mod owner;
@@ -269,6 +270,10 @@ impl Store {
         Ok(lock)
     }
 
+    fn failed(&self, source: redb::Error) -> CommitError {
+        CommitError::Store { file: self.file.clone(), source: Box::new(source) }
+    }
+
     /// Returns the sum of what is there now.
     fn write<'r>(&self, records: impl Iterator<Item = &'r Record>, lsn: Lsn) -> Result<Sum, redb::Error> {
         let mut sum = self.sum;
@@ -299,9 +304,7 @@ impl sitegate_protocol::Store for Store {
 
     fn commit<'r>(&mut self, records: impl Iterator<Item = &'r Record>) -> Result<Lsn, CommitError> {
         let lsn = Lsn(self.lsn.0 + 1);
-        let written = self.write(records, lsn);
-        self.sum = written
-            .map_err(|source| CommitError::Store { file: self.file.clone(), source: Box::new(source) })?;
+        self.sum = self.write(records, lsn).map_err(|source| self.failed(source))?;
         self.lsn = lsn;
         Ok(lsn)
     }

@@ -369,8 +369,8 @@ fn a_closed_connection_abandons_the_command_and_keeps_the_wish() {
     assert_eq!(daemons[0].ticket("db")["intent_version"], 1);
 }
 
+/// Files that are there are written over.
 fn copy(from: &std::path::Path, to: &std::path::Path) {
-    let _ = std::fs::remove_dir_all(to);
     std::fs::create_dir_all(to).unwrap();
     for entry in std::fs::read_dir(from).unwrap() {
         let entry = entry.unwrap();
@@ -429,6 +429,24 @@ fn a_disk_that_was_put_back_is_noticed_by_its_proof() {
     lyon.wait_for_log(&["may have forgotten: looks for witnesses before it votes"]);
     lyon.wait_for_log(&["has found enough witnesses"]);
     wait_for("lyon to know again", || (again.ticket("db")["holder"] == "paris").then_some(()));
+}
+
+#[test]
+fn a_copy_of_a_store_knows_that_it_is_one_with_nobody_to_tell_it() {
+    let (formation, mut daemons) = Formation::started();
+    let lyon = put_back(&formation, &mut daemons, false);
+    if lyon.state_dir().metadata().unwrap().created().is_err() {
+        return eprintln!("skipped: this file system does not say when files were created");
+    }
+    assert!(!lyon.log().contains("is a copy"), "the original is none");
+    drop(daemons);
+    std::fs::rename(lyon.directory.join("old-state/store.redb"), lyon.state_dir().join("store.redb"))
+        .unwrap();
+    let _alone = lyon.start();
+    lyon.wait_for_log(&["is a copy"]);
+    let incarnation =
+        wait_for("lyon to answer", || lyon.api().try_get("/v1/status")?.json()["incarnation"].as_u64());
+    assert!(incarnation > 1_000_000, "it lives as one that knows its disk to be older");
 }
 
 #[test]

@@ -30,7 +30,7 @@ use crate::driver::{self, Driver, Ended, Handle, Parts};
 use crate::hand_over::{hand_over, open_once_free, successor};
 use crate::journal::content::{Nothing, Process};
 use crate::journal::{Content, Draft, Journal, Moment};
-use crate::older::heed_mark;
+use crate::older::{heed_mark, mark_copy};
 use crate::peers::{Inbox, Peers};
 use crate::port::{Port, listen};
 use crate::service::Service;
@@ -114,8 +114,6 @@ fn find(configuration: &Configuration) -> Result<Found, Failure> {
         Failure::new(exit, &error, error.advice())
     })?;
     let machine = |error: &dyn std::error::Error, hint: &str| Failure::new(Exit::Failed, error, hint);
-    heed_mark(&mut loaded, &local.state_dir)
-        .map_err(|e| machine(&e, "the state directory must be writable"))?;
     make_runtime_dir(&local.runtime_dir)
         .map_err(|e| machine(&e, "correct `runtime-dir` in member.toml, or its owner and mode"))?;
     // Left over from a stop that came to nothing.
@@ -123,6 +121,9 @@ fn find(configuration: &Configuration) -> Result<Found, Failure> {
     let boot_id = boot_id().map_err(|e| machine(&e, "is /proc mounted?"))?;
     let proof = Proof::open(&local.runtime_dir, &boot_id, loaded.durable.own.identity)
         .map_err(|e| machine(&e, "correct the owner and mode of `runtime-dir`"))?;
+    mark_copy(&loaded, &local.state_dir, proof.proves(loaded.lsn))
+        .and_then(|()| heed_mark(&mut loaded, &local.state_dir))
+        .map_err(|e| machine(&e, "the state directory must be writable"))?;
     let journal = Journal::open(&local.state_dir.join(JOURNAL))
         .map_err(|e| machine(&e, "correct the owner and mode of `state-dir`"))?;
     let proven = proof.proves(loaded.lsn);

@@ -19,7 +19,9 @@ pub(super) const META: TableDefinition<&str, &[u8]> = TableDefinition::new("meta
 pub(super) const META_FORMAT: &str = "format";
 /// Postcard of [`OwnerRecord`](super::owner::OwnerRecord).
 pub(super) const META_OWNER: &str = "owner";
+/// When the file was created in which a daemon last worked with it: ns since 1970, 128 bits, little endian. Missing before that.
+pub(super) const META_FILE: &str = "file";
 /// The count of commits, 64 bits, little endian.
 pub(super) const META_LSN: &str = "lsn";
-/// The [`Sum`](super::sum::Sum) of all records and of the rest of [`META`] but itself and the format, 128 bits, little endian.
+/// The [`Sum`](super::sum::Sum) of all records and of the rest of [`META`] but itself, the format and the file, 128 bits, little endian.
 pub(super) const META_SUM: &str = "sum";
