@@ -4,6 +4,7 @@ import json
 import shutil
 import signal
 import time
+from functools import partial
 
 from machine import HERE, until
 from network import address, mac
@@ -572,17 +573,52 @@ def corosync_frozen(lab):
     beyond_pacemaker(lab)
 
 
+def frozen_on_one(program, on_dc, lab):
+    """One of the cluster's daemons hangs on the node that decides, or on the other one, while the ticket is lost."""
+    lab.end_daemon("paris")
+    cib = lab.seat("paris").cib()
+    dc = cib.find(f"configuration/nodes/node[@id='{cib.get('dc-uuid')}']").get("uname")
+    next(node for node in lab.clusters["paris"] if (node.name == dc) == on_dc).signal_all(program, signal.SIGSTOP)
+    beyond_pacemaker(lab)
+
+
 def cib_slow(lab):
     """Every write to the CIB takes 300 ms, and every third one fails."""
+    lose_with_cibadmin(lab, 0.3, "N % 3 == 1")
+    settle(lab)
+
+
+def cibadmin_fails(lab):
+    """Three times in a row: the fourth write is in time, and no node has to end."""
+    lose_with_cibadmin(lab, 0, "N <= 3")
+    if not all(node.init for node in lab.clusters["paris"]):
+        raise RuntimeError("the next level had its turn")
+    settle(lab)
+
+
+def cibadmin_late(lab):
+    """By 3 s: too slow for a proof within the level."""
+    lose_with_cibadmin(lab, 3)
+    beyond_pacemaker(lab)
+
+
+def cibadmin_hangs(lab):
+    lose_with_cibadmin(lab, 1000)
+    beyond_pacemaker(lab)
+
+
+def lose_with_cibadmin(lab, seconds, fails="0"):
+    """As slow_cibadmin.sh takes them; until lyon has the ticket."""
+    lab.end_daemon("paris")
     for node in lab.clusters["paris"]:
+        node.write("/run/slow-cibadmin", f"{seconds} {fails}\n")
+        node.write("/run/writes-to-cib", "")
         node.must("mv", "/usr/sbin/cibadmin", "/usr/sbin/cibadmin.real")
         node.must("cp", HERE / "slow_cibadmin.sh", "/usr/sbin/cibadmin")
-    lab.end_daemon("paris")
     lab.expect_at("lyon")
     for node in lab.clusters["paris"]:
         if node.init:
             node.must("mv", "/usr/sbin/cibadmin.real", "/usr/sbin/cibadmin")
-    settle(lab)
 
 
 def settle(lab):
@@ -600,8 +636,11 @@ def settle(lab):
 
 SCENARIOS = {function.__name__.replace("_", "-"): function for function in (
     moved, revoked, daemon_killed, granted_by_hand, start_slow, start_forgotten, stop_fails, stop_hangs, constraint_gone, unmanaged, maintenance, cib_slow, cib_frozen, controller_frozen,
+    cibadmin_fails, cibadmin_late, cibadmin_hangs,
     corosync_frozen, grant_late, passive_node_dead, seat_dead, seat_moved, node_replaced, seat_lost, deputy_frozen, line_cut, line_lost, deputy_missing, started_by_hand, split, split_written, split_fenced, two_seats,
     site_dead, sites_dead, daemon_frozen, without_quorum, seats_dead, seats_crashed, seat_dead_alone, many_lost, slow_beside)}
+SCENARIOS |= {f"{what}-frozen-{where}": partial(frozen_on_one, program, where == "on-dc") for where in ("on-dc", "elsewhere")
+              for what, program in {"cib": "pacemaker-based", "controller": "pacemaker-controld", "corosync": "corosync"}.items()}
 
 
 def fits(name, options):
