@@ -20,6 +20,8 @@ pub(super) struct Local {
     pub(super) receipt: Option<Token>,
     /// A token that this process proposed and never armed: nothing runs under it.
     pub(super) never_armed: Option<Token>,
+    /// The last tenure before that proposal, if the ticket had prerequisites then.
+    pub(super) preceding: Option<Token>,
     /// A tenure of this site that others know and its own register does not: proposed by an earlier life.
     pub(super) hearsay: Option<Token>,
     /// What the fence daemon said of the resource, until it is acted on.
@@ -98,6 +100,14 @@ pub(super) struct Waiter {
     pub(super) heard: Now,
     /// The round that was running when it came: that one began too early.
     pub(super) after: Ballot,
+}
+
+impl Local {
+    /// The last tenure, where the register has `token`: what this very process has proposed in vain was none. Nothing if
+    /// it is not known what came before that.
+    pub(super) fn last_tenure(&self, token: Token) -> Option<Token> {
+        if self.never_armed == Some(token) { self.preceding } else { Some(token) }
+    }
 }
 
 impl State {

@@ -4,7 +4,8 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use sitegate_protocol::{
-    Ballot, Body, Command, CommandRefusal, Done, Key, Note, Register, Reply, RequestId, Wanted,
+    Ballot, Body, Command, CommandRefusal, Comparison, Conditions, Done, Key, Note, Prerequisite, Register,
+    Reply, RequestId, Wanted,
 };
 
 use super::*;
@@ -136,20 +137,43 @@ fn promises_from_before_and_after_a_wish_begin_no_tenure() {
     assert!(!s.noted(fifth, |note| matches!(note, Note::Acquired(..))));
 }
 
+/// As soon as the others have promised paris a ballot, they promise a higher one: only tiebreak, if an arbitrator cannot ask for that.
+fn outbid_paris(s: &mut Stage, key: &Key) {
+    for (from, to) in [(LYON, TIEBREAK), (TIEBREAK, LYON)] {
+        let promised = |s: &Stage| s.world.nodes[to].disk.durable.registers.get(key).map(Register::promised);
+        s.wait_for(SECOND, "paris is promised its ballot", |s| promised(s) > Some(Ballot::ZERO));
+        let ballot = Ballot::new(9, id_of(from).get());
+        let other = Body::Prepare { key: key.clone(), ballot, rank: 0 };
+        s.world.arrive(to, from, s.frame_of(from, to, other));
+    }
+}
+
+/// Paris may not take the ticket by itself. It has voted for its own first proposal, which is outbid.
+#[test]
+fn a_grant_outlasts_a_proposal_that_came_to_nothing() {
+    let (asked, comparison) = (sitegate_protocol::Asked::Takeover, Comparison::Equal);
+    let prerequisites =
+        vec![Prerequisite { asked, name: "replica".into(), comparison, value: "ok".into(), max_age: None }];
+    let conditions = Arc::new(Conditions { prerequisites, ..Conditions::default() });
+    let mut s = Stage::born_with(without_check(with_ticket(|ticket| {
+        ticket.conditions = Some(Arc::clone(&conditions));
+    })));
+    let is_first = |body: &Body| matches!(body, Body::Accept { key: Key::Ownership(_), ballot, .. } if ballot.round() == 1);
+    s.world.lost = Some(Box::new(move |_, to, frame| to == LYON && frame.bodies.iter().any(is_first)));
+    s.ask(PARIS, Command::Grant(db(), id_of(PARIS)));
+    outbid_paris(&mut s, &Key::Ownership(db()));
+    s.wait_for(SECOND, "paris has voted for itself", |s| s.written(PARIS).is_some());
+    let in_vain = s.written(PARIS);
+    s.wait_for(10 * SECOND, "paris holds", |s| s.holder() == Some(PARIS));
+    assert!(s.token(PARIS) > in_vain);
+}
+
 /// Paris proposes its tenure along with the wish for it. Somebody else has promises for another wish by then.
 #[test]
 fn a_tenure_is_not_chosen_without_the_wish_that_it_was_proposed_with() {
     let mut s = Stage::born_with(without_check(plan(vec![db()], 5 * MS, MS)));
     s.ask(PARIS, Command::Grant(db(), id_of(PARIS)));
-    let wish = Key::Intent(db());
-    for (from, to) in [(LYON, TIEBREAK), (TIEBREAK, LYON)] {
-        let promised =
-            |s: &Stage| s.world.nodes[to].disk.durable.registers.get(&wish).map(Register::promised);
-        s.wait_for(SECOND, "paris is promised its ballot", |s| promised(s) > Some(Ballot::ZERO));
-        let ballot = Ballot::new(9, id_of(from).get());
-        let other = Body::Prepare { key: wish.clone(), ballot, rank: 0 };
-        s.world.arrive(to, from, s.frame_of(from, to, other));
-    }
+    outbid_paris(&mut s, &Key::Intent(db()));
     s.run(12 * MS);
     let asked = |s: &Stage| s.round(PARIS).is_some_and(|round| round.accepting);
     s.wait_for(20 * MS, "paris asks for votes", asked);

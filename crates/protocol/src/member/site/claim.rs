@@ -56,11 +56,16 @@ impl Site<'_> {
         match round.aim {
             Aim::Acquire if mode.unwrap_or(StandbyMode::Online) == StandbyMode::Online => {
                 let said = known.attributes.accepted.as_ref().and_then(|a| a.value.attributes());
-                if self.is_kept_away(now, ticket, &wish, found.token(), said.map(|said| &**said)) {
+                let last = local
+                    .last_tenure(found.token())
+                    .filter(|_| !planted!(GrantUsedUp))
+                    .unwrap_or(found.token());
+                if self.is_kept_away(now, ticket, &wish, last, said.map(|said| &**said)) {
                     // By what this site may not know yet: then it has to, or it would go on trying.
                     self.begin_round(now, &Key::Attributes(ticket.clone(), self.cx.me()), 0, Aim::Complete);
                     return None;
                 }
+                local.preceding = (!self.cx.settings.prerequisites(ticket).is_empty()).then_some(last);
                 self.acquisition(now, ticket, local, round.ballot, &found, &wish)
             }
             Aim::Renew | Aim::Resume => self.continuation(ticket, local, &found),

@@ -6,7 +6,7 @@ use super::Site;
 use crate::attributes::{Attributes, Occasion};
 use crate::durable::Record;
 use crate::event::CheckId;
-use crate::ids::{Ballot, MemberId, TicketName, Token};
+use crate::ids::{MemberId, TicketName, Token};
 use crate::member::round::{Aim, Phase};
 use crate::member::ticket::{Local, Readiness, State};
 use crate::message::Body;
@@ -147,15 +147,10 @@ impl Site<'_> {
 
     /// The same by what this site knows.
     fn knows_to_be_kept_away(&self, now: Now, ticket: &TicketName, local: &Local) -> bool {
-        let last = self.last_tenure(ticket, local);
+        let token = self.cx.ownership(ticket).token();
+        let last = local.last_tenure(token).unwrap_or(token);
         let said = self.cx.attributes(ticket, self.cx.me()).map(|said| &**said);
         self.cx.intent(ticket).is_some_and(|intent| self.is_kept_away(now, ticket, intent, last, said))
-    }
-
-    /// What this very site has proposed in vain was none.
-    fn last_tenure(&self, ticket: &TicketName, local: &Local) -> Token {
-        let last = self.cx.ownership(ticket).token();
-        if local.never_armed == Some(last) { Ballot::ZERO.token() } else { last }
     }
 
     fn withdraw(&mut self, ticket: &TicketName) {
@@ -244,7 +239,8 @@ impl Site<'_> {
 
     /// How much longer another site has for a ticket that somebody has just given it: the network may be slower than expected.
     fn courtesy(&self, ticket: &TicketName, local: &Local) -> Span {
-        let (me, last) = (self.cx.me(), self.last_tenure(ticket, local));
+        let (me, last) =
+            (self.cx.me(), local.last_tenure(self.cx.ownership(ticket).token()).unwrap_or_default());
         let given = |intent: &Intent| {
             intent.wanted.preferred().flatten().is_some_and(|to| to != me && intent.gives(to, last))
         };
