@@ -36,6 +36,8 @@ DRIFT = 0.001
 SETTLED_S = 3
 # Each heartbeat has another deadline: looked at more often than they come, none is missed.
 LOOK_EVERY_S = 0.01
+DAEMONS = {"holder": ("paris", "sitegated"), "fenced": ("paris", "sitegate-fenced"),
+           "other": ("lyon", "sitegated"), "arbitrator": ("tiebreak", "sitegate-arbitrator")}
 # What docs/figures.md calls them, and what is aimed at with 10 000 tickets.
 ROWS = {
     "grant_ms": ("grant one: ms", None),
@@ -55,6 +57,9 @@ ROWS = {
     "resident_arbitrator": ("resident, sitegate-arbitrator: MiB", 16),
     "status_ms": ("GET /v1/status: ms", 100),
     "restart_s": ("SIGTERM of all, start, until all are renewed: s", 1),
+    "restarted_holder": ("resident after that, sitegated of the holder: MiB", 40),
+    "restarted_fenced": ("resident after that, its sitegate-fenced: MiB", 24),
+    "restarted_arbitrator": ("resident after that, sitegate-arbitrator: MiB", 16),
     "failover_s": ("failover of all, beyond the lease: s", 0.3),
     "late_ms": (f"{READERS} readers: latest heartbeat, ms late", 100),
     "answers": (f"{READERS} readers: answers/s", None),
@@ -93,6 +98,8 @@ def with_tickets(crowd, options, found, say):
         say("ending and starting all daemons")
         found["restart_s"] = restart(crowd, granted)
         same(granted, held(crowd, "paris"))
+        time.sleep(2 * SETTLED_S)
+        found.update(resident(crowd, "restarted"))
         say("killing the holder")
         found["failover_s"] = fail_over(crowd)
     finally:
@@ -145,13 +152,15 @@ def idle(crowd, seconds):
     first, before, sent_before = look()
     time.sleep(seconds)
     last, after, sent = look()
-    of = {"idle_holder": ("paris", "sitegated"), "idle_fenced": ("paris", "sitegate-fenced"),
-          "idle_other": ("lyon", "sitegated"), "idle_arbitrator": ("tiebreak", "sitegate-arbitrator")}
-    resident = crowd.resident_mib()
-    return {**{row: 100 * (after[key] - before[key]) / (last - first) for row, key in of.items()},
-            **{row.replace("idle", "resident"): resident[key] for row, key in of.items() if row != "idle_other"},
+    return {**{f"idle_{daemon}": 100 * (after[key] - before[key]) / (last - first) for daemon, key in DAEMONS.items()},
+            **resident(crowd, "resident"),
             "bytes": (sent["bytes"] - sent_before["bytes"]) / (last - first),
             "frames": (sent["messages"] - sent_before["messages"]) / (last - first)}
+
+
+def resident(crowd, row):
+    mib = crowd.resident_mib()
+    return {f"{row}_{daemon}": mib[key] for daemon, key in DAEMONS.items()}
 
 
 def status_ms(crowd):

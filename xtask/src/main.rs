@@ -21,7 +21,7 @@ Commands:
   mutants [--json] [--runs N] [NAME…]
                       plant one bug after the other, and say what killed it
   lab [ARGS]          build all programs in release and hurt them in namespaces, as root: `lab/run.py ARGS`
-  bench [ARGS]        build all programs in release and measure what many tickets cost: `lab/bench.py ARGS`
+  bench [ARGS]        build all programs as they are shipped and measure what many tickets cost: `lab/bench.py ARGS`
   tree-check          the daemons must depend on no command line parser, certificate making or simulator; the arbitrator
                       on no fencing either; the simulator on nothing that touches the machine
   fuzz [ARGS]         build and run the fuzz targets: `cargo xtask fuzz --help`
@@ -36,8 +36,8 @@ fn main() -> ExitCode {
         Some("playground") => playground(arguments.collect()),
         Some("mutants") => words(arguments).and_then(mutants::run),
         Some("fuzz") => fuzz::fuzz(arguments),
-        Some("lab") => python("lab/run.py", arguments.collect()),
-        Some("bench") => python("lab/bench.py", arguments.collect()),
+        Some("lab") => python("lab/run.py", "release", arguments.collect()),
+        Some("bench") => python("lab/bench.py", "dist", arguments.collect()),
         Some("tree-check") => tree_check(),
         Some("protocol-check") => protocol_check(),
         Some("help" | "-h" | "--help") => {
@@ -65,24 +65,24 @@ fn words(arguments: impl Iterator<Item = OsString>) -> Result<Vec<String>, Strin
 const WITH_PROGRAMS: [&str; 4] = ["sitegate", "sitegate-site", "sitegate-fence", "sitegate-arbitrator"];
 
 fn playground(arguments: Vec<OsString>) -> Result<(), String> {
-    let mut play = Command::new(build_programs()?.join("sitegate"));
+    let mut play = Command::new(build_programs("release")?.join("sitegate"));
     play.arg("playground").args(arguments);
     become_it(play)
 }
 
 /// Runs a script of the project with all programs.
-fn python(script: &str, arguments: Vec<OsString>) -> Result<(), String> {
-    let programs = build_programs()?;
+fn python(script: &str, profile: &str, arguments: Vec<OsString>) -> Result<(), String> {
+    let programs = build_programs(profile)?;
     let mut python = Command::new("python3");
     let script = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..").join(script);
     python.arg(script).arg("--programs").arg(programs).args(arguments);
     become_it(python)
 }
 
-/// The directory with all programs, in release.
-fn build_programs() -> Result<PathBuf, String> {
+/// The directory with all programs, built in that profile.
+fn build_programs(profile: &str) -> Result<PathBuf, String> {
     let mut build = cargo();
-    build.args(["build", "--release", "--bins"]);
+    build.args(["build", "--profile", profile, "--bins"]);
     for package in WITH_PROGRAMS {
         build.args(["--package", package]);
     }
@@ -90,7 +90,7 @@ fn build_programs() -> Result<PathBuf, String> {
     if !built.success() {
         return Err("the build failed".to_owned());
     }
-    Ok(target_directory()?.join("release"))
+    Ok(target_directory()?.join(profile))
 }
 
 /// Takes this process's place, so that Ctrl-C and the exit code are the other's own.
