@@ -188,21 +188,30 @@ async fn call_at(
     }
 }
 
-/// What the first attempt to end comes to. While none has, another is begun beside them now and then: until TCP has measured a round
-/// trip, it repeats a lost packet only after a second or more.
-async fn hedged<F>(again_after: Duration, attempt: impl Fn() -> F) -> F::Output
+/// The first attempt that succeeds, or the last that fails. Until one has ended, another is begun beside them now and then: before TCP
+/// has measured a round trip, it repeats a lost packet only after a second or more.
+async fn hedged<T: Send + 'static, E: Send + 'static, F>(
+    again_after: Duration,
+    attempt: impl Fn() -> F,
+) -> Result<T, E>
 where
-    F: Future<Output: Send> + Send + 'static,
+    F: Future<Output = Result<T, E>> + Send + 'static,
 {
     let mut attempts = JoinSet::new();
-    loop {
+    let mut ended = loop {
         if attempts.len() < ATTEMPTS_AT_ONCE {
             attempts.spawn(attempt());
         }
         if let Ok(Some(Ok(ended))) = timeout(again_after, attempts.join_next()).await {
-            return ended;
+            break ended;
         }
+    };
+    while ended.is_err()
+        && let Some(Ok(next)) = attempts.join_next().await
+    {
+        ended = next;
     }
+    ended
 }
 
 async fn connect(address: Address) -> io::Result<TcpStream> {
@@ -262,8 +271,8 @@ mod tests {
         let begun = Cell::new(0);
         let attempt = || {
             let number = begun.replace(begun.get() + 1);
-            async move { if number == 2 { number } else { std::future::pending().await } }
+            async move { if number == 2 { Ok::<_, ()>(number) } else { std::future::pending().await } }
         };
-        assert_eq!(hedged(Duration::from_millis(1), attempt).await, 2);
+        assert_eq!(hedged(Duration::from_millis(1), attempt).await, Ok(2));
     }
 }

@@ -50,9 +50,10 @@ impl Pace {
         }
     }
 
-    /// How long after the last write a connection is idle: by then that was acknowledged, or the connection has ended.
+    /// How long after the last write a connection is idle: by then that was acknowledged, or the connection has ended. The kernel counts
+    /// `unanswered_max` only from its first retransmission.
     pub(super) fn idle_after(self) -> Duration {
-        Duration::from_secs(self.unanswered_max.as_secs()) + PROBE_EVERY
+        Duration::from_secs((2 * self.unanswered_max).as_secs()) + PROBE_EVERY
     }
 }
 
