@@ -54,6 +54,8 @@ class PacemakerLab:
     def seat(self, site):
         """The node with sitegated; the first one while there is none."""
         nodes = [node for node in self.clusters[site] if node.init]
+        if not nodes:
+            raise RuntimeError(f"no node of {site} has power: look for 'last resort' in history.jsonl")
         return next((node for node in nodes if node.has("sitegated")), nodes[0])
 
     def other(self, site):
