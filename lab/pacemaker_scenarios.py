@@ -399,6 +399,54 @@ def slow_beside(lab):
     back(lab)
 
 
+def slow_before(lab):
+    """While a resource takes 3 s to stop, sitegate grants another ticket, and `crm_ticket` revokes one that sitegate knows nothing of.
+    The log has when each was done: it tells what waits for Pacemaker alone."""
+    seat, nodes = lab.seat("paris"), lab.clusters["paris"]
+    bare = {"constraints": '<rsc_ticket id="c_bare" rsc="r_bare" ticket="bare" loss-policy="stop"/>',
+            "resources": '<primitive id="r_bare" class="ocf" provider="pacemaker" type="Dummy"/>'}
+    seat.must("crm_ticket", "--ticket", "bare", "--grant", "--force")
+    for scope, xml in reversed(bare.items()):
+        seat.must("cibadmin", "--create", "--scope", scope, "--xml-text", xml)
+    until("r_bare runs", lambda: ("start", "0") in last_operations(seat, "r_bare"), COMMAND_S_MAX)
+    for node in nodes:
+        node.must("dd", f"of=/run/writers/{RESOURCE}.stop-slow", feed="3\n")
+
+    def stops():
+        return any(status == "-1" for _, status in last_operations(seat, RESOURCE))
+
+    lab.wish("paris", "revoke", TICKET, "--no-wait")
+    until("its stop is under way", stops, COMMAND_S_MAX)
+    began = time.monotonic()
+    seat.must("crm_ticket", "--ticket", "bare", "--revoke", "--force")
+    lab.wish("paris", "grant", SPARE, "--site", "paris", "--no-wait")
+    lab.log("slow before", **first_times(began, granted_s=lambda: granted_in(seat, f"ticket-{SPARE}"), slow_s=lambda: not stops(),
+                                         bare_s=lambda: ("start", "0") not in last_operations(seat, "r_bare")))
+    for node in nodes:
+        node.must("rm", f"/run/writers/{RESOURCE}.stop-slow")
+    for scope, xml in bare.items():
+        seat.must("cibadmin", "--delete", "--scope", scope, "--xml-text", xml)
+    lab.wish("paris", "revoke", SPARE, TICKET)
+    lab.wish("paris", "grant", TICKET, "--site", "paris")
+    lab.expect_at("paris")
+
+
+def last_operations(node, resource):
+    """On each node of its cluster, with their status: 0 if done, -1 if under way."""
+    return [(last.get("operation"), last.get("op-status")) for last in node.cib().findall(f".//lrm_rsc_op[@id='{resource}_last_0']")]
+
+
+def first_times(began, **conditions):
+    """Seconds until each was first seen to hold."""
+    times = {}
+
+    def all_held():
+        times.update({name: round(time.monotonic() - began, 2) for name, holds in conditions.items() if name not in times and holds()})
+        return len(times) == len(conditions)
+    until(", ".join(conditions), all_held, COMMAND_S_MAX)
+    return times
+
+
 def states(lab, node):
     """How the fence daemon there stands with each ticket."""
     said = json.loads(node.must(lab.program("sitegate"), "fence", "status", "--json", "--fenced-socket", "/run/sitegate-fenced/fenced.sock"))
@@ -638,11 +686,12 @@ SCENARIOS = {function.__name__.replace("_", "-"): function for function in (
     moved, revoked, daemon_killed, granted_by_hand, start_slow, start_forgotten, stop_fails, stop_hangs, constraint_gone, unmanaged, maintenance, cib_slow, cib_frozen, controller_frozen,
     cibadmin_fails, cibadmin_late, cibadmin_hangs,
     corosync_frozen, grant_late, passive_node_dead, seat_dead, seat_moved, node_replaced, seat_lost, deputy_frozen, line_cut, line_lost, deputy_missing, started_by_hand, split, split_written, split_fenced, two_seats,
-    site_dead, sites_dead, daemon_frozen, without_quorum, seats_dead, seats_crashed, seat_dead_alone, many_lost, slow_beside)}
+    site_dead, sites_dead, daemon_frozen, without_quorum, seats_dead, seats_crashed, seat_dead_alone, many_lost, slow_beside, slow_before)}
 SCENARIOS |= {f"{what}-frozen-{where}": partial(frozen_on_one, program, where == "on-dc") for where in ("on-dc", "elsewhere")
               for what, program in {"cib": "pacemaker-based", "controller": "pacemaker-controld", "corosync": "corosync"}.items()}
 
 
 def fits(name, options):
     """Whether a scenario can be had with these options."""
-    return {"many-lost": options.beside > 0, "slow-beside": options.beside > 0, "seat-dead-alone": options.arbitrators == 2, "seats-dead": options.both, "seats-crashed": options.both, "without-quorum": not options.both, "grant-late": not options.both, "started-by-hand": not options.promotable}.get(name, True)
+    return {"many-lost": options.beside > 0, "slow-beside": options.beside > 0, "seat-dead-alone": options.arbitrators == 2, "seats-dead": options.both, "seats-crashed": options.both, "without-quorum": not options.both, "grant-late": not options.both, "started-by-hand": not options.promotable,
+            "slow-before": not options.promotable}.get(name, True)
