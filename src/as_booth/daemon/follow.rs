@@ -18,7 +18,7 @@ use crate::terminal::failure::{Failure, with_causes};
 /// Takes over what booth.conf says by now, and tells whether anything has changed. The member has still to read it.
 ///
 /// # Errors
-/// The files are wrong, or do not go together; then they are as before.
+/// The files are wrong, or do not go together; then they are as before. Or the fence daemon has refused its new one.
 pub(super) async fn take_over(own: &Own) -> Result<bool, String> {
     let directory = directory();
     let changes = changes(own, &directory)

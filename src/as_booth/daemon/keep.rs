@@ -25,7 +25,9 @@ pub(super) async fn run(own: &Own, mut lock: Taken) -> Result<(), Failure> {
     let mut hang_up = listen(SignalKind::hangup())?;
     let changed = follow::take_over(own).await;
     let (mut member, mut said, mut state) = (Member::start(own).await, String::new(), "starting");
-    if take(changed) && matches!(member, Member::Unit(_)) {
+    // If it is the fence daemon that has refused its file, the others are new all the same.
+    let failed = changed.is_err();
+    if (take(changed) || failed) && matches!(member, Member::Unit(_)) {
         // It may have run before.
         take(member.reload().await);
     }
