@@ -23,7 +23,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from crowd import ANSWER_S_MAX, MEMBERS, Crowd, Unix
+from crowd import ANSWER_S_MAX, MEMBERS, Crowd
 from grants import one_grant
 from leases import cohorts, deadlines
 from machine import until
@@ -45,6 +45,9 @@ ROWS = {
     "etcd_ms": ("a lease and a key of etcd, in the same minute: ms", None),
     "grant_all_s": ("grant all, one command: s", 3),
     "grant_each_s": (f"grant all, {CLIENTS} clients with one at a time: s", 8),
+    "each_holder": ("resident after that, sitegated of the holder: MiB", 40),
+    "each_fenced": ("resident after that, its sitegate-fenced: MiB", 24),
+    "each_arbitrator": ("resident after that, sitegate-arbitrator: MiB", 16),
     "revoke_all_s": ("revoke all, one command: s", None),
     "idle_holder": ("idle, sitegated of the holder: % of a core", 1),
     "idle_fenced": ("idle, its sitegate-fenced: % of a core", 1),
@@ -87,6 +90,8 @@ def with_tickets(crowd, options, found, say):
         found.update(one_grant(crowd))
         say("granting one at a time")
         found["grant_each_s"] = grant_each(crowd)
+        time.sleep(SETTLED_S)
+        found.update(resident(crowd, "each"))
         found["revoke_all_s"] = crowd.wish("revoke", "*")
         say("granting all at once")
         found["grant_all_s"] = crowd.wish("grant", "*", "--site", "paris")
@@ -96,7 +101,7 @@ def with_tickets(crowd, options, found, say):
         found.update(idle(crowd, options.idle))
         found["status_ms"] = status_ms(crowd)
         say("ending and starting all daemons")
-        found["restart_s"] = restart(crowd, granted)
+        found["restart_s"] = restart(crowd)
         same(granted, held(crowd, "paris"))
         time.sleep(2 * SETTLED_S)
         found.update(resident(crowd, "restarted"))
@@ -127,19 +132,8 @@ def same(granted, now):
 
 
 def grant_each(crowd):
-    def lane(number):
-        connection = Unix(crowd.socket("paris"))
-        for ticket in crowd.tickets[number::CLIENTS]:
-            wish = json.dumps({"command": "grant", "ticket": ticket, "site": "paris"})
-            connection.request("POST", "/v1/commands", wish, {"Content-Type": "application/json"})
-            answer = connection.getresponse().read()
-            if b'"done"' not in answer:
-                raise RuntimeError(f"grant {ticket}: {answer[-300:]}")
-        connection.close()
-
     began = time.monotonic()
-    with ThreadPoolExecutor(CLIENTS) as pool:
-        list(pool.map(lane, range(CLIENTS)))
+    crowd.commands([{"command": "grant", "ticket": ticket, "site": "paris"} for ticket in crowd.tickets], CLIENTS)
     return time.monotonic() - began
 
 
@@ -169,33 +163,38 @@ def status_ms(crowd):
     return 1000 * (time.monotonic() - began)
 
 
-def restart(crowd, granted):
+def restart(crowd):
     """From the end of all until the holder has a deadline for each ticket that no heartbeat before can have given."""
+    def all_deadlines():
+        shared = cohorts(runtime)
+        found = [deadline for file in (runtime / "leases.d").glob("??") for deadline in deadlines(file, shared)]
+        assert len(found) == len(crowd.tickets)
+        return found
+
     runtime = crowd.fenced_run("paris")
     crowd.end(how=signal.SIGTERM)
-    files = list((runtime / "leases.d").iterdir())
-    before = [deadline for file in files for deadline in deadlines(file, cohorts(runtime))]
-    assert len(before) == len(granted)
-    began = time.monotonic()
+    last, began = max(all_deadlines()), time.monotonic()
     crowd.start()
-
-    def renewed():
-        shared = cohorts(runtime)
-        # What is renewed stays so: each file is looked at until it is.
-        while files and min(deadlines(files[-1], shared), default=0) > max(before):
-            files.pop()
-        return not files
-    until("all are renewed", renewed, ANSWER_S_MAX)
-    return time.monotonic() - began
+    until_held(crowd, "paris")
+    took = time.monotonic() - began
+    if min(all_deadlines()) <= last:
+        raise RuntimeError("a ticket counts as held that was not renewed")
+    return took
 
 
 def fail_over(crowd):
-    """From the end of the lease, as the others count it after a kill, until the other site holds all."""
-    began = time.monotonic()
+    """From the end of the lease, which the others count from the holder's last heartbeat, until the other site holds all."""
+    def deadline_s():
+        return deadlines(file, cohorts(runtime))[0] / 1e9
+
+    runtime = crowd.fenced_run("paris")
+    file = min((runtime / "leases.d").iterdir())
+    before = deadline_s()
+    until("a heartbeat", lambda: deadline_s() > before, ANSWER_S_MAX)
     crowd.end(["paris"])
+    heartbeat = deadline_s() - crowd.expire_s * (1 - DRIFT)
     until_held(crowd, "lyon")
-    lease = (crowd.expire_s + crowd.acquire_after_s) * (1 + DRIFT) / (1 - DRIFT)
-    return time.monotonic() - began - lease
+    return time.clock_gettime(time.CLOCK_BOOTTIME) - heartbeat - (crowd.expire_s + crowd.acquire_after_s) * (1 + DRIFT)
 
 
 def read_by_many(crowd, options, found, say):

@@ -6,6 +6,7 @@ Two sites and an arbitrator, over TLS. Needs neither root nor namespaces.
 import http.client
 import json
 import os
+import selectors
 import signal
 import socket
 import subprocess
@@ -153,6 +154,31 @@ class Crowd:
         self.run("sitegate", *arguments, "--timeout", f"{ANSWER_S_MAX}s", "--socket", self.socket("paris"))
         return time.monotonic() - began
 
+    def commands(self, wishes, clients):
+        """Has so many clients give paris one command after the other. Without threads and `http.client`, which would take a processor
+        away from the daemons."""
+        waiting = wishes[::-1]
+        with selectors.DefaultSelector() as busy:
+            def go_on(client):
+                if not waiting:
+                    return client.close()
+                body = json.dumps(waiting.pop())
+                client.sendall("POST /v1/commands HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n"
+                               f"Content-Length: {len(body)}\r\n\r\n{body}".encode())
+                busy.register(client, selectors.EVENT_READ, bytearray())
+
+            for _ in range(clients):
+                client = socket.socket(socket.AF_UNIX)
+                client.connect(str(self.socket("paris")))
+                go_on(client)
+            while busy.get_map():
+                if not (ready := busy.select(ANSWER_S_MAX)):
+                    raise TimeoutError(f"no answer to a command within {ANSWER_S_MAX} s")
+                for (client, _, _, answer), _ in ready:
+                    if is_done(answer, client.recv(1 << 16)):
+                        busy.unregister(client)
+                        go_on(client)
+
     def metric(self, name, family):
         lines = self.get(name, "/metrics").decode().splitlines()
         return sum(float(line.rsplit(" ", 1)[1]) for line in lines if line.startswith(family))
@@ -175,9 +201,18 @@ class Crowd:
         return {key: resident_mib(daemon.pid) for key, daemon in self.daemons.items()}
 
 
+def is_done(answer, more):
+    """Adds to the answer to a command, which comes in chunks; whether that was the last."""
+    answer += more
+    is_over = not more or answer.endswith(b"\r\n0\r\n\r\n") or not answer.startswith(b"HTTP/1.1 200")
+    if is_over and b'"done"' not in answer:
+        raise RuntimeError(f"a command has failed: {answer[-300:]}")
+    return is_over
+
+
 def processor_s(pid):
-    fields = Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+    """By the clock that clock_getcpuclockid(3) gives: /proc counts in steps of 10 ms, more than an idle daemon takes in many seconds."""
+    return time.clock_gettime(~pid << 3 | 2)
 
 
 def resident_mib(pid):

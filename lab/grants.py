@@ -50,6 +50,8 @@ def median_ms(once):
 def grant(crowd):
     """Seconds from the command until it is done; then the ticket is free again."""
     connection = Unix(crowd.socket("paris"))
+    # As etcd's client is.
+    connection.connect()
 
     def command(wish):
         body = json.dumps({"ticket": crowd.tickets[0], **wish})
