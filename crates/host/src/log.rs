@@ -5,15 +5,17 @@ use std::io::{self, Write};
 use std::panic::PanicHookInfo;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread;
 use std::time::Duration;
 
 use serde::Deserialize;
+use tokio::sync::mpsc::{Receiver, Sender, channel};
+use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
-use tracing_subscriber::{EnvFilter, Layer, Registry, fmt, reload};
+use tracing_subscriber::{Layer, Registry, fmt, reload};
 
 use crate::journald::JournalLines;
 
@@ -53,12 +55,12 @@ pub struct Logging {
 
 /// Lets a reload change what is logged.
 #[derive(Clone, Debug)]
-pub struct LogFilter(reload::Handle<EnvFilter, Registry>);
+pub struct LogFilter(reload::Handle<Targets, Registry>);
 
 impl LogFilter {
     /// Logs from now on what `log` says. Its format stays what it was.
     pub fn change(&self, log: &Log) {
-        let parsed = EnvFilter::builder().parse(&log.filter).map_err(|error| error.to_string());
+        let parsed = parse_filter(&log.filter);
         let changed = parsed.and_then(|filter| self.0.reload(filter).map_err(|error| error.to_string()));
         if let Err(error) = changed {
             tracing::warn!("the log's filter stays what it was: {error}");
@@ -66,12 +68,30 @@ impl LogFilter {
     }
 }
 
+/// Reads a filter: levels with commas between them, each for all modules or as `MODULE=LEVEL`. For all it is `info` otherwise.
+///
+/// # Errors
+/// What is no level. The library would take that for a module, and log nothing else.
+pub fn parse_filter(text: &str) -> Result<Targets, String> {
+    let level = |word: &str| {
+        let level = word.parse::<LevelFilter>().ok().filter(|_| !word.is_empty());
+        level.ok_or_else(|| format!("\"{word}\" is not a level"))
+    };
+    let mut parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
+    parts.try_fold(Targets::new().with_default(LevelFilter::INFO), |filter, part| {
+        match part.split_once('=') {
+            Some((module, word)) => Ok(filter.with_target(module.trim(), level(word.trim())?)),
+            None => Ok(filter.with_default(level(part)?)),
+        }
+    })
+}
+
 /// Starts logging, once per process. Panics go to the log from then on.
 ///
 /// # Errors
 /// If there is no thread for it, or logging has begun already.
 pub fn start(log: &Log) -> io::Result<Logging> {
-    let filter = EnvFilter::builder().parse(&log.filter).map_err(io::Error::other)?;
+    let filter = parse_filter(&log.filter).map_err(io::Error::other)?;
     let (filter, handle) = reload::Layer::new(filter);
     let lines = Lines::start(io::stderr())?;
     let layer = fmt::layer().with_writer(lines.clone()).with_ansi(false);
@@ -111,7 +131,7 @@ impl Logging {
 
 #[derive(Clone, Debug)]
 struct Lines {
-    queue: SyncSender<Message>,
+    queue: Sender<Message>,
     dropped: Arc<AtomicU64>,
 }
 
@@ -123,10 +143,10 @@ enum Message {
 
 impl Lines {
     fn start(to: impl Write + Send + 'static) -> io::Result<Self> {
-        let (queue, messages) = sync_channel(LINES_MAX);
+        let (queue, messages) = channel(LINES_MAX);
         let dropped = Arc::new(AtomicU64::new(0));
         let lost = Arc::clone(&dropped);
-        thread::Builder::new().name("log".to_owned()).spawn(move || write_lines(to, &messages, &lost))?;
+        thread::Builder::new().name("log".to_owned()).spawn(move || write_lines(to, messages, &lost))?;
         Ok(Self { queue, dropped })
     }
 
@@ -154,8 +174,8 @@ impl Lines {
     }
 }
 
-fn write_lines(mut to: impl Write, messages: &Receiver<Message>, dropped: &AtomicU64) {
-    for message in messages {
+fn write_lines(mut to: impl Write, mut messages: Receiver<Message>, dropped: &AtomicU64) {
+    while let Some(message) = messages.blocking_recv() {
         match message {
             Message::Line(line) => {
                 let lost = dropped.swap(0, Ordering::Relaxed);
@@ -223,5 +243,19 @@ mod tests {
         }
         assert!(lost > 0);
         assert_eq!(written + lost, LINES_MAX as u64 + 1000);
+    }
+
+    #[test]
+    fn a_misspelt_level_does_not_silence_the_log() {
+        assert_eq!(parse_filter("inof").unwrap_err(), "\"inof\" is not a level");
+        assert!(
+            parse_filter("sitegate_membr=debug,")
+                .unwrap()
+                .would_enable("sitegate_member", &tracing::Level::INFO)
+        );
+        let filter = parse_filter("warn, sitegate_member=debug").unwrap();
+        assert!(filter.would_enable("sitegate_member::driver", &tracing::Level::DEBUG));
+        assert!(filter.would_enable("rustls", &tracing::Level::WARN));
+        assert!(!filter.would_enable("rustls", &tracing::Level::INFO));
     }
 }

@@ -17,8 +17,7 @@ use super::model::{
     DEFAULT_STATE_DIR, DEFAULT_STATUS_EVERY, SOCKET_NAME, SOCKET_PATH_BYTES_MAX,
 };
 use super::resource::Resource;
-use sitegate_host::log::{Log, LogFormat};
-use tracing_subscriber::EnvFilter;
+use sitegate_host::log::{Log, LogFormat, parse_filter};
 
 use crate::plan::{Level, Plan};
 
@@ -158,7 +157,7 @@ impl Check<'_> {
 
     fn log(&mut self, raw: RawLog) -> Log {
         if let Some(filter) = &raw.filter
-            && let Err(error) = EnvFilter::builder().parse(filter.get_ref())
+            && let Err(error) = parse_filter(filter.get_ref())
         {
             let hint = "write a level (error, warn, info, debug, trace), or per module as in \"info,sitegate_fence=debug\"";
             self.problem(filter.span(), format!("not a log filter: {error}"), hint);

@@ -6,9 +6,8 @@ use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 use sitegate_host::diagnostic::{ConfigError, Diagnostic, Problems, Source, Spanned, nearest};
-use sitegate_host::log::{Log, LogFormat};
+use sitegate_host::log::{Log, LogFormat, parse_filter};
 use sitegate_protocol::TicketName;
-use tracing_subscriber::EnvFilter;
 
 use super::address::PORT_DEFAULT;
 use super::formation::Formation;
@@ -241,7 +240,7 @@ fn resolve_listen(
 
 fn resolve_log(section: LogSection, source: &Source, problems: &mut Problems) -> Log {
     if let Some(filter) = &section.filter
-        && let Err(error) = EnvFilter::builder().parse(filter.get_ref())
+        && let Err(error) = parse_filter(filter.get_ref())
     {
         let hint = "write a level (error, warn, info, debug, trace), or per module as in \"info,sitegate_member=debug\"";
         problems.add(Diagnostic::at(source, filter.span(), format!("not a log filter: {error}")).hint(hint));
