@@ -4,6 +4,8 @@ use alloc::vec::{IntoIter, Vec};
 use core::fmt;
 use core::hash::{Hash, Hasher};
 use core::ops::{Index, RangeBounds};
+use core::sync::atomic::AtomicUsize;
+use core::sync::atomic::Ordering::Relaxed;
 
 use indexmap::IndexMap;
 use rustc_hash::FxBuildHasher;
@@ -15,41 +17,73 @@ const SPARE_MAX: usize = 256;
 ///
 /// Like a `BTreeMap` it shows nothing of how it came about: it is compared, hashed and gone through in the order of its keys. That takes
 /// a sort, so it is for what is looked up often and listed seldom. Its hash has no secret: keys come from the configuration and from members.
-#[derive(Clone)]
-pub struct Table<K, V = ()>(IndexMap<K, V, FxBuildHasher>);
+pub struct Table<K, V = ()> {
+    entries: IndexMap<K, V, FxBuildHasher>,
+    /// Where the last two searches have ended. Thousands of tickets are mostly dealt with in the order in which they lie here, each several
+    /// times: looking there first saves a hash and up to three cache misses. Two, as a ticket has two registers.
+    fingers: [AtomicUsize; 2],
+}
 
 impl<K: Hash + Ord, V> Table<K, V> {
     /// An empty one, which has allocated nothing.
     #[must_use]
     pub const fn new() -> Self {
-        Self(IndexMap::with_hasher(FxBuildHasher))
+        Self::of(IndexMap::with_hasher(FxBuildHasher))
+    }
+
+    const fn of(entries: IndexMap<K, V, FxBuildHasher>) -> Self {
+        Self { entries, fingers: [AtomicUsize::new(0), AtomicUsize::new(0)] }
+    }
+
+    /// Where `key` lies.
+    fn find(&self, key: &K) -> Option<usize> {
+        for finger in &self.fingers {
+            let last = finger.load(Relaxed);
+            for place in [last, last + 1] {
+                if self.entries.get_index(place).is_some_and(|(there, _)| there == key) {
+                    finger.store(place, Relaxed);
+                    return Some(place);
+                }
+            }
+        }
+        let place = self.entries.get_index_of(key)?;
+        let [newer, older] = &self.fingers;
+        older.store(newer.load(Relaxed), Relaxed);
+        newer.store(place, Relaxed);
+        Some(place)
+    }
+
+    /// Lays the entries out in the order of their keys, without room to spare. It changes nothing but speed and size.
+    pub fn tidy(&mut self) {
+        self.entries.sort_unstable_keys();
+        self.entries.shrink_to_fit();
     }
 
     /// How many entries it has.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.0.len()
+        self.entries.len()
     }
 
     /// Whether it has none.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.entries.is_empty()
     }
 
     /// Whether it has `key`.
     pub fn contains_key(&self, key: &K) -> bool {
-        self.0.contains_key(key)
+        self.find(key).is_some()
     }
 
     /// The value of `key`.
     pub fn get(&self, key: &K) -> Option<&V> {
-        self.0.get(key)
+        self.find(key).map(|place| &self.entries[place])
     }
 
     /// The same, to be changed.
     pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
-        self.0.get_mut(key)
+        self.find(key).map(|place| &mut self.entries[place])
     }
 
     /// The same, which is made if there is none.
@@ -57,46 +91,61 @@ impl<K: Hash + Ord, V> Table<K, V> {
     where
         V: Default,
     {
-        self.0.entry(key).or_default()
+        if let Some(place) = self.find(&key) {
+            return &mut self.entries[place];
+        }
+        self.grow();
+        self.entries.entry(key).or_default()
     }
 
     /// Sets the value of `key`; gives the one that it had.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
-        self.0.insert(key, value)
+        if let Some(known) = self.get_mut(&key) {
+            return Some(core::mem::replace(known, value));
+        }
+        self.grow();
+        self.entries.insert(key, value)
     }
 
     /// Takes `key` out; gives its value.
     pub fn remove(&mut self, key: &K) -> Option<V> {
-        let value = self.0.swap_remove(key)?;
+        let value = self.entries.swap_remove(key)?;
         self.shrink();
         Some(value)
     }
 
     /// Takes out all but those to `keep`.
     pub fn retain(&mut self, keep: impl Fn(&K, &V) -> bool) {
-        self.0.retain(|key, value| keep(key, value));
+        self.entries.retain(|key, value| keep(key, value));
         self.shrink();
     }
 
+    /// A large one grows by an eighth: doubling would leave megabytes unused.
+    fn grow(&mut self) {
+        if self.len() >= 8 * SPARE_MAX && self.len() == self.entries.capacity() {
+            self.entries.reserve_exact(self.len() / 8);
+        }
+    }
+
     fn shrink(&mut self) {
-        if self.0.capacity() > SPARE_MAX + 8 * self.0.len() {
-            self.0.shrink_to(2 * self.0.len());
+        if self.entries.capacity() > SPARE_MAX + 8 * self.entries.len() {
+            self.entries.shrink_to(2 * self.entries.len());
         }
     }
 
     /// The values that were put in before that of `key`, latest first: for sharing memory with them. Nothing else may depend on it.
     pub fn neighbours(&self, key: &K) -> impl Iterator<Item = &V> {
-        self.0[..self.0.get_index_of(key).unwrap_or(self.len())].values().rev()
+        self.entries[..self.find(key).unwrap_or(self.len())].values().rev()
     }
 
     /// The entries within `keys`, in their order. Looks at all there are.
     pub fn range(&self, keys: impl RangeBounds<K>) -> IntoIter<(&K, &V)> {
-        sorted(self.0.iter().filter(|(key, _)| keys.contains(*key)))
+        sorted(self.entries.iter().filter(|(key, _)| keys.contains(*key)))
     }
 
     /// The first so many entries that are `wanted`, in the order of their keys. Looks at all there are, and sorts only those.
     pub fn first(&self, count: usize, wanted: impl Fn(&K, &V) -> bool) -> IntoIter<(&K, &V)> {
-        let mut entries: Vec<_> = self.0.iter().filter(|(key, value)| wanted(key, value)).collect();
+        let mut entries: Vec<_> = self.entries.iter().filter(|(key, value)| wanted(key, value)).collect();
         if count < entries.len() {
             entries.select_nth_unstable_by_key(count, |(key, _)| *key);
         }
@@ -105,12 +154,12 @@ impl<K: Hash + Ord, V> Table<K, V> {
 
     /// All entries, in the order of their keys.
     pub fn iter(&self) -> IntoIter<(&K, &V)> {
-        sorted(self.0.iter())
+        sorted(self.entries.iter())
     }
 
     /// The same, to be changed.
     pub fn iter_mut(&mut self) -> IntoIter<(&K, &mut V)> {
-        sorted(self.0.iter_mut())
+        sorted(self.entries.iter_mut())
     }
 
     /// All keys, in their order.
@@ -135,6 +184,12 @@ fn sorted<K: Ord, V>(entries: impl Iterator<Item = (K, V)>) -> IntoIter<(K, V)> 
     entries.into_iter()
 }
 
+impl<K: Clone, V: Clone> Clone for Table<K, V> {
+    fn clone(&self) -> Self {
+        Self { entries: self.entries.clone(), fingers: Default::default() }
+    }
+}
+
 impl<K: Hash + Ord, V> Default for Table<K, V> {
     fn default() -> Self {
         Self::new()
@@ -143,7 +198,7 @@ impl<K: Hash + Ord, V> Default for Table<K, V> {
 
 impl<K: Hash + Ord, V: PartialEq> PartialEq for Table<K, V> {
     fn eq(&self, other: &Self) -> bool {
-        self.0 == other.0
+        self.entries == other.entries
     }
 }
 
@@ -165,13 +220,13 @@ impl<K: Hash + Ord, V> Index<&K> for Table<K, V> {
     type Output = V;
 
     fn index(&self, key: &K) -> &V {
-        &self.0[key]
+        &self.entries[key]
     }
 }
 
 impl<K: Hash + Ord, V> FromIterator<(K, V)> for Table<K, V> {
     fn from_iter<I: IntoIterator<Item = (K, V)>>(entries: I) -> Self {
-        Self(entries.into_iter().collect())
+        Self::of(entries.into_iter().collect())
     }
 }
 
@@ -183,7 +238,7 @@ impl<K: Hash + Ord, V, const N: usize> From<[(K, V); N]> for Table<K, V> {
 
 impl<K: Hash + Ord, V> Extend<(K, V)> for Table<K, V> {
     fn extend<I: IntoIterator<Item = (K, V)>>(&mut self, entries: I) {
-        self.0.extend(entries);
+        self.entries.extend(entries);
     }
 }
 
@@ -192,7 +247,7 @@ impl<K: Hash + Ord, V> IntoIterator for Table<K, V> {
     type IntoIter = IntoIter<Self::Item>;
 
     fn into_iter(self) -> Self::IntoIter {
-        sorted(self.0.into_iter())
+        sorted(self.entries.into_iter())
     }
 }
 
@@ -229,6 +284,22 @@ mod tests {
         for key in 0..10_000 {
             assert_eq!(table.remove(&key), Some(()));
         }
-        assert!(table.0.capacity() <= SPARE_MAX);
+        assert!(table.entries.capacity() <= SPARE_MAX);
+    }
+
+    #[test]
+    fn it_agrees_with_a_tree_wherever_the_last_search_has_ended() {
+        let (mut table, mut tree) = (Table::new(), alloc::collections::BTreeMap::new());
+        for step in 0..40_000_u32 {
+            let key = if step % 3 == 0 { step * 7919 % 5000 } else { step / 4 % 5000 };
+            match step % 7 {
+                0 => assert_eq!(table.remove(&key), tree.remove(&key)),
+                1 | 2 => assert_eq!(table.insert(key, step), tree.insert(key, step)),
+                3 => assert_eq!(table.or_default(key), tree.entry(key).or_default()),
+                _ if step % 1000 == 0 => table.tidy(),
+                _ => assert_eq!(table.get(&key), tree.get(&key)),
+            }
+        }
+        assert!(table.iter().eq(&tree));
     }
 }

@@ -29,7 +29,8 @@ pub(super) struct Memory {
 }
 
 impl Memory {
-    pub(super) fn new(durable: Durable, lsn: Lsn) -> Self {
+    pub(super) fn new(mut durable: Durable, lsn: Lsn) -> Self {
+        durable.registers.tidy();
         let last = durable.registers.keys().next_back().cloned();
         let mut memory = Self {
             open: durable.registers.keys().map(|key| (key.clone(), ())).collect(),
