@@ -1,9 +1,8 @@
 //! Timers on both clocks: a table with one time at which its owner wants to be called next. Early calls are harmless.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use core::hash::Hash;
-use core::mem;
+use core::hash::{Hash, Hasher};
 
 use crate::table::Table;
 use crate::time::{Boot, Deadline, Now, Raw};
@@ -26,16 +25,20 @@ impl Timeouts {
 }
 
 /// What is due when. `T` says what.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug)]
 pub struct Timers<T: Hash + Ord> {
-    due: Table<T, Timeouts>,
-    boot: BTreeSet<(Boot, T)>,
-    raw: BTreeSet<(Raw, T)>,
+    due: Table<T, (Timeouts, Serial)>,
+    boot: BTreeMap<(Boot, Serial), T>,
+    raw: BTreeMap<(Raw, Serial), T>,
+    last: Serial,
 }
+
+/// Tells apart timers that are due at the same time, faster than their names do. Nothing else depends on it.
+type Serial = u64;
 
 impl<T: Hash + Ord> Default for Timers<T> {
     fn default() -> Self {
-        Self { due: Table::new(), boot: BTreeSet::new(), raw: BTreeSet::new() }
+        Self { due: Table::new(), boot: BTreeMap::new(), raw: BTreeMap::new(), last: 0 }
     }
 }
 
@@ -45,13 +48,11 @@ impl<T: Hash + Ord + Clone> Timers<T> {
         if at == Timeouts::default() {
             return self.cancel(&timer);
         }
-        let known = self.due.get_mut(&timer).map(|known| mem::replace(known, at));
-        let before = known.unwrap_or_default();
-        replace(&mut self.boot, before.boot, at.boot, &timer);
-        replace(&mut self.raw, before.raw, at.raw, &timer);
-        if known.is_none() {
-            self.due.insert(timer, at);
-        }
+        self.last += 1;
+        let (before, serial) = self.due.get(&timer).copied().unwrap_or((Timeouts::default(), self.last));
+        replace(&mut self.boot, before.boot, at.boot, serial, &timer);
+        replace(&mut self.raw, before.raw, at.raw, serial, &timer);
+        self.due.insert(timer, (at, serial));
     }
 
     /// Sets `timer` on the boot clock alone.
@@ -66,23 +67,18 @@ impl<T: Hash + Ord + Clone> Timers<T> {
 
     /// Lets `timer` rest.
     pub fn cancel(&mut self, timer: &T) {
-        if let Some(at) = self.due.remove(timer) {
-            replace(&mut self.boot, at.boot, None, timer);
-            replace(&mut self.raw, at.raw, None, timer);
+        if let Some((at, serial)) = self.due.remove(timer) {
+            replace(&mut self.boot, at.boot, None, serial, timer);
+            replace(&mut self.raw, at.raw, None, serial, timer);
         }
     }
 
     /// Takes out all that are due.
     pub fn take_due(&mut self, now: Now) -> Vec<T> {
         let mut due = Vec::new();
-        while let Some(timer) = pop_due(&mut self.boot, now.boot) {
-            let raw = self.due.remove(&timer).and_then(|at| at.raw);
-            replace(&mut self.raw, raw, None, &timer);
-            due.push(timer);
-        }
-        while let Some(timer) = pop_due(&mut self.raw, now.raw) {
-            let boot = self.due.remove(&timer).and_then(|at| at.boot);
-            replace(&mut self.boot, boot, None, &timer);
+        while let Some(timer) = pop_due(&mut self.boot, now.boot).or_else(|| pop_due(&mut self.raw, now.raw))
+        {
+            self.cancel(&timer);
             due.push(timer);
         }
         due.sort_unstable();
@@ -92,27 +88,52 @@ impl<T: Hash + Ord + Clone> Timers<T> {
     /// When the first is due on each clock.
     #[must_use]
     pub fn next(&self) -> Timeouts {
-        Timeouts { boot: self.boot.first().map(|(at, _)| *at), raw: self.raw.first().map(|(at, _)| *at) }
+        Timeouts {
+            boot: self.boot.first_key_value().map(|((at, _), _)| *at),
+            raw: self.raw.first_key_value().map(|((at, _), _)| *at),
+        }
+    }
+}
+
+impl<T: Hash + Ord> Timers<T> {
+    fn times(&self) -> impl Iterator<Item = (&T, Timeouts)> {
+        self.due.iter().map(|(timer, (at, _))| (timer, *at))
+    }
+}
+
+impl<T: Hash + Ord> PartialEq for Timers<T> {
+    fn eq(&self, other: &Self) -> bool {
+        self.times().eq(other.times())
+    }
+}
+
+impl<T: Hash + Ord> Eq for Timers<T> {}
+
+impl<T: Hash + Ord> Hash for Timers<T> {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.due.len().hash(state);
+        self.times().for_each(|time| time.hash(state));
     }
 }
 
 /// Takes out the first timer if it is due on this clock.
-fn pop_due<C: Copy + Ord, T: Ord>(due: &mut BTreeSet<(C, T)>, now: C) -> Option<T> {
-    let (at, _) = due.first()?;
-    if *at > now {
-        return None;
-    }
-    due.pop_first().map(|(_, timer)| timer)
+fn pop_due<C: Copy + Ord, T>(due: &mut BTreeMap<(C, Serial), T>, now: C) -> Option<T> {
+    Some(due.first_entry().filter(|first| first.key().0 <= now)?.remove())
 }
 
 /// Moves `timer` on one clock.
-fn replace<C: Ord, T: Ord + Clone>(due: &mut BTreeSet<(C, T)>, before: Option<C>, at: Option<C>, timer: &T) {
+fn replace<C: Ord, T: Clone>(
+    due: &mut BTreeMap<(C, Serial), T>,
+    before: Option<C>,
+    at: Option<C>,
+    serial: Serial,
+    timer: &T,
+) {
     if before == at {
         return;
     }
-    let moved = before.and_then(|before| due.take(&(before, timer.clone())));
+    let moved = before.and_then(|before| due.remove(&(before, serial)));
     if let Some(at) = at {
-        let timer = moved.map_or_else(|| timer.clone(), |(_, timer)| timer);
-        due.insert((at, timer));
+        due.insert((at, serial), moved.unwrap_or_else(|| timer.clone()));
     }
 }
