@@ -24,6 +24,8 @@ const COMMANDS_MAX: usize = 1024;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Commands {
     pending: BTreeMap<CommandId, Pending>,
+    /// Those of them that give a ticket to a site, by ticket.
+    giving: BTreeSet<(TicketName, CommandId)>,
     vouched: Vec<Vouched>,
 }
 
@@ -119,6 +121,9 @@ impl Commands {
         if self.pending.is_empty() {
             cx.timers.set_boot(Timer::Commands, now.boot.plus(cx.settings.timing.retry()));
         }
+        if let Command::Grant(ticket, _) | Command::Move(ticket, _) = &pending.command {
+            self.giving.insert((ticket.clone(), id));
+        }
         self.pending.insert(id, pending);
         Ok(())
     }
@@ -178,12 +183,16 @@ impl Commands {
 
     /// Whoever gave the command no longer waits.
     pub(super) fn abandon(&mut self, id: CommandId) {
-        self.pending.remove(&id);
+        if let Some(Command::Grant(ticket, _) | Command::Move(ticket, _)) =
+            self.pending.remove(&id).map(|pending| pending.command)
+        {
+            self.giving.remove(&(ticket, id));
+        }
     }
 
     fn answer(&mut self, cx: &mut Context, id: CommandId, reply: Reply) {
         if !matches!(reply, Reply::Recorded) {
-            self.pending.remove(&id);
+            self.abandon(id);
         }
         cx.out.answer(id, reply);
     }

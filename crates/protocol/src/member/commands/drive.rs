@@ -75,11 +75,11 @@ impl Commands {
 
     /// The commands that wait until some site holds `ticket`.
     pub(in crate::member) fn awaiting(&self, ticket: &TicketName) -> Vec<CommandId> {
-        let waits = |pending: &Pending| match &pending.command {
-            Command::Grant(of, _) | Command::Move(of, _) => of == ticket && pending.stage == Stage::Awaiting,
-            _ => false,
-        };
-        self.pending.iter().filter(|(_, pending)| waits(pending)).map(|(id, _)| *id).collect()
+        let giving =
+            self.giving.range((ticket.clone(), CommandId(0))..=(ticket.clone(), CommandId(u64::MAX)));
+        let waits =
+            |id: &CommandId| self.pending.get(id).is_some_and(|pending| pending.stage == Stage::Awaiting);
+        giving.map(|(_, id)| *id).filter(waits).collect()
     }
 
     fn drive_asking(&mut self, cx: &mut Context, now: Now, command: CommandId) {
