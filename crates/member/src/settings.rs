@@ -119,9 +119,14 @@ pub fn timing(formation: &Formation) -> Timing {
 
 /// The tickets.
 #[must_use]
-pub fn tickets(formation: &Formation) -> Table<TicketName, TicketSettings> {
-    let tickets = formation.tickets.iter();
-    tickets.map(|(name, terms)| (name.clone(), ticket_settings(terms, formation))).collect()
+pub fn tickets(formation: &Formation) -> Table<TicketName, Arc<TicketSettings>> {
+    let mut last: Option<(&Arc<Terms>, Arc<TicketSettings>)> = None;
+    let tickets = formation.tickets.iter().map(|(name, terms)| {
+        last.take_if(|(before, _)| *before != terms);
+        let (_, settings) = last.get_or_insert_with(|| (terms, Arc::new(ticket_settings(terms, formation))));
+        (name.clone(), Arc::clone(settings))
+    });
+    tickets.collect()
 }
 
 /// A duration as the protocol has it; 584 years and more are as good as for ever.

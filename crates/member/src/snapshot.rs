@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use rpds::RedBlackTreeMapSync;
+use immutable_chunkmap::map::Map;
 use sitegate_protocol::{LocalView, MemberId, Now, Takeover, TicketName, TicketView, View, Wanted};
 use tokio::sync::watch;
 
@@ -20,13 +20,15 @@ pub struct Snapshot {
     pub counts: Counts,
     /// Counts the publications that brought a change of some ticket: each ticket is at the position of its last.
     pub position: u64,
+    /// What was put in last. Tickets that change together mostly stand alike, and share their memory.
+    last: Option<Arc<Ticket>>,
 }
 
 /// Where readers find the latest; nothing before the first commit.
 pub type Published = watch::Receiver<Option<Arc<Snapshot>>>;
 
-/// Tickets by name.
-pub type Tickets = RedBlackTreeMapSync<TicketName, Ticket>;
+/// Tickets by name, in chunks: a change copies one of those.
+pub type Tickets = Map<TicketName, Arc<Ticket>, 32>;
 
 /// One ticket.
 #[derive(Clone, Debug, PartialEq)]
@@ -64,7 +66,7 @@ impl Snapshot {
     /// Of a member with no tickets yet.
     #[must_use]
     pub fn new(view: View, at: Now) -> Self {
-        Self { at, view, tickets: Tickets::new_sync(), counts: Counts::default(), position: 0 }
+        Self { at, view, tickets: Tickets::new(), counts: Counts::default(), position: 0, last: None }
     }
 
     /// What is known of `ticket`.
@@ -87,7 +89,9 @@ impl Snapshot {
         }
         let ticket = Ticket { view, failing, position };
         self.counts.count(&ticket, true);
-        self.tickets.insert_mut(name.clone(), ticket);
+        let ticket = self.last.take().filter(|last| **last == ticket).unwrap_or_else(|| Arc::new(ticket));
+        self.tickets.insert_cow(name.clone(), Arc::clone(&ticket));
+        self.last = Some(ticket);
         news
     }
 }
@@ -243,5 +247,16 @@ mod tests {
             assert!(snapshot.put(&name, TicketView { local, ..held.clone() }, false));
             assert_eq!((snapshot.counts.armed, snapshot.counts.here), (armed, 1), "{state}");
         }
+    }
+
+    #[test]
+    fn tickets_share_memory_as_long_as_they_stand_alike() {
+        let mut snapshot = Snapshot::new(example::view(), example::now(0));
+        let [db, web] = ["db", "web"].map(|name| TicketName::new(name).unwrap());
+        snapshot.put(&db, example::ticket_view(), false);
+        snapshot.put(&web, example::ticket_view(), false);
+        assert!(Arc::ptr_eq(&snapshot.tickets[&db], &snapshot.tickets[&web]));
+        snapshot.put(&web, example::ticket_view(), true);
+        assert_eq!((snapshot.tickets[&db].failing, snapshot.tickets[&web].failing), (false, true));
     }
 }

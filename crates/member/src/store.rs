@@ -32,8 +32,8 @@ use owner::OwnerRecord;
 use sum::Sum;
 
 /// How much of the database is kept in memory, in bytes: all of a small formation, and of ten thousand tickets what one
-/// failover touches. redb's own default is 1 GiB.
-const CACHE_BYTES: usize = 1024 * 1024;
+/// slice of a failover touches. redb's own default is 1 GiB.
+const CACHE_BYTES: usize = 512 * 1024;
 
 /// Room for most records as they are encoded.
 const RECORD_BYTES: usize = 128;

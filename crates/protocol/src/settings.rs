@@ -23,8 +23,8 @@ pub struct Settings {
     pub timing: Timing,
     /// Whether to trust the own disk after an unproven start when too few answer within `Timing::recovery_wait`.
     pub trust_disk: bool,
-    /// The tickets of the formation.
-    pub tickets: Table<TicketName, TicketSettings>,
+    /// The tickets of the formation. Most have the same settings, and share them.
+    pub tickets: Table<TicketName, Arc<TicketSettings>>,
     /// What this site can run; nothing on an arbitrator.
     pub local: Table<TicketName, LocalTicket>,
 }

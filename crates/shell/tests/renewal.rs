@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
+use std::sync::Arc;
 
 use sitegate_protocol::{
     Boot, Caller, CheckResult, Command, CommandId, Drift, Durable, Effects, Event, FenceEvent, Frame,
@@ -185,7 +186,7 @@ fn caller() -> Caller {
 
 fn settings(me: MemberId, tickets: usize) -> Settings {
     let role = |id| if id == 3 { Role::Arbitrator } else { Role::Site };
-    let ticket = TicketSettings {
+    let ticket = Arc::new(TicketSettings {
         expire: Span::from_secs(20),
         acquire_after: Span::from_secs(8),
         takeover: Takeover::Timed,
@@ -194,7 +195,7 @@ fn settings(me: MemberId, tickets: usize) -> Settings {
         takeover_limit: 3,
         conditions: None,
         manual: None,
-    };
+    });
     let local = LocalTicket { check: Some(Span::from_millis(100)), check_hold: Span::from_secs(8) };
     Settings {
         me,

@@ -3,6 +3,7 @@
 
 use std::cell::RefCell;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use sitegate_protocol::{
     Command, Event, Frame, MemberId, Role, Settings, Span, StandbyMode, TicketName, TicketSettings,
@@ -227,10 +228,18 @@ fn formation(head: [u8; HEAD]) -> Plan {
     let heartbeats = heartbeat.times(4).plus(timing.rtt_max.times(2)).plus(Span::from_millis(60));
     let sites: Vec<MemberId> = plan.settings.sites().collect();
     let edition = |more: u64| {
-        let change = |(name, ticket): (&TicketName, &TicketSettings)| {
+        let change = |(name, ticket): (&TicketName, &Arc<TicketSettings>)| {
             let expire = heartbeats.plus(Span::from_millis(more));
             let acquire_after = fenced_within.plus(Span::from_millis(more / 2));
-            (name.clone(), TicketSettings { expire, acquire_after, order: sites.clone(), ..ticket.clone() })
+            (
+                name.clone(),
+                Arc::new(TicketSettings {
+                    expire,
+                    acquire_after,
+                    order: sites.clone(),
+                    ..(**ticket).clone()
+                }),
+            )
         };
         plan.settings.tickets.iter().map(change).collect()
     };

@@ -47,7 +47,7 @@ pub struct Plan {
     pub(crate) manual: Option<ManualPlan>,
     pub(crate) settings: Settings,
     /// The tickets as the configuration had and will have them: other E, A and takeover.
-    pub(crate) editions: Vec<Table<TicketName, TicketSettings>>,
+    pub(crate) editions: Vec<Table<TicketName, Arc<TicketSettings>>>,
     pub(crate) network: NetworkPlan,
     pub(crate) fence: FencePlan,
     pub(crate) faults: FaultPlan,
@@ -148,7 +148,11 @@ impl Plan {
         }
         let mut settings = draw_settings(&mut rng, &members, &tickets, drift_ppm, &fence, disks);
         let conditions = draw_conditions(options.seed, &settings);
-        settings.tickets.values_mut().for_each(|ticket| ticket.conditions.clone_from(&conditions));
+        settings
+            .tickets
+            .values_mut()
+            .map(Arc::make_mut)
+            .for_each(|ticket| ticket.conditions.clone_from(&conditions));
         let network = draw_network(&mut rng, options.faults);
         let commands = if theme == Theme::Wishes { 4 } else { 1 };
         let faults = FaultPlan {
@@ -289,7 +293,7 @@ fn draw_settings(
         members: members.iter().map(|m| (m.id, m.role)).collect(),
         timing,
         trust_disk: !disks,
-        tickets: tickets.iter().map(|name| (name.clone(), ticket(rng))).collect(),
+        tickets: tickets.iter().map(|name| (name.clone(), Arc::new(ticket(rng)))).collect(),
         local: tickets.iter().map(|name| (name.clone(), local(rng))).collect(),
     }
 }
@@ -314,7 +318,7 @@ fn draw_conditions(seed: u64, settings: &Settings) -> Option<Arc<Conditions>> {
 }
 
 /// Administrators change their minds about times, now to more, now to less.
-fn draw_editions(rng: &mut Rng, settings: &Settings) -> Vec<Table<TicketName, TicketSettings>> {
+fn draw_editions(rng: &mut Rng, settings: &Settings) -> Vec<Table<TicketName, Arc<TicketSettings>>> {
     let first = settings.tickets.clone();
     let mut edition = || {
         let change = |ticket: &TicketSettings, rng: &mut Rng| TicketSettings {
@@ -322,7 +326,7 @@ fn draw_editions(rng: &mut Rng, settings: &Settings) -> Vec<Table<TicketName, Ti
             acquire_after: ticket.acquire_after.plus(Span::from_millis(rng.range(0, 2000))),
             ..ticket.clone()
         };
-        first.iter().map(|(name, ticket)| (name.clone(), change(ticket, rng))).collect()
+        first.iter().map(|(name, ticket)| (name.clone(), Arc::new(change(ticket, rng)))).collect()
     };
     vec![first.clone(), edition(), edition()]
 }

@@ -215,7 +215,7 @@ fn overhear(
 /// A ticket that is not like others.
 fn with_ticket(change: impl Fn(&mut TicketSettings)) -> Plan {
     let mut plan = plan(vec![db()], 5 * MS, MS);
-    plan.settings.tickets.values_mut().for_each(change);
+    plan.settings.tickets.values_mut().map(Arc::make_mut).for_each(change);
     plan.editions = vec![plan.settings.tickets.clone()];
     plan
 }

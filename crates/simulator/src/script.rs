@@ -1,5 +1,7 @@
 //! Scenes: runs without chance, told as text. Each shows one exchange of the protocol (docs/protocol.md).
 
+use std::sync::Arc;
+
 use sitegate_protocol::{
     Command, Drift, Identity, LocalTicket, MemberId, Role, Settings, Span, Takeover, TicketName,
     TicketSettings, Timing, Twice,
@@ -233,7 +235,7 @@ impl Stage {
 pub(crate) fn manual() -> Plan {
     let mut plan = without_check(plan(vec![db()], 5 * MS, MS));
     for tickets in plan.editions.iter_mut().chain([&mut plan.settings.tickets]) {
-        tickets.values_mut().for_each(|ticket| ticket.manual = Some(Twice::Fence));
+        tickets.values_mut().map(Arc::make_mut).for_each(|ticket| ticket.manual = Some(Twice::Fence));
     }
     plan
 }
@@ -260,7 +262,7 @@ pub(crate) fn plan(tickets: Vec<TicketName>, one_way: Time, commit: Time) -> Pla
         commit_max: Span::from_millis(10),
         recovery_wait: Span::from_secs(10),
     };
-    let ticket = TicketSettings {
+    let ticket = Arc::new(TicketSettings {
         expire: Span::from_secs(5),
         acquire_after: Span::from_secs(2),
         takeover: Takeover::Timed,
@@ -269,7 +271,7 @@ pub(crate) fn plan(tickets: Vec<TicketName>, one_way: Time, commit: Time) -> Pla
         takeover_limit: 3,
         conditions: None,
         manual: None,
-    };
+    });
     let local = LocalTicket { check: Some(Span::from_millis(100)), check_hold: Span::from_secs(8) };
     let settings = Settings {
         me: member(1),

@@ -225,7 +225,7 @@ impl Api {
                 continue;
             }
             let pattern = WildMatch::new(wanted);
-            let known = observed.snapshot.tickets.iter().filter(|(_, ticket)| is_meant(ticket));
+            let known = observed.snapshot.tickets.into_iter().filter(|(_, ticket)| is_meant(ticket));
             let known = known.map(|(name, _)| name);
             let before = chosen.len();
             chosen.extend(known.filter(|name| pattern.matches(name.as_str())).cloned());

@@ -101,7 +101,7 @@ mod tests {
         };
         let conditions =
             Conditions { never: vec![MemberId::new(1).unwrap()], prerequisites: vec![lag.clone()] };
-        settings.tickets.get_mut(&db).unwrap().conditions = Some(Arc::new(conditions));
+        Arc::make_mut(settings.tickets.get_mut(&db).unwrap()).conditions = Some(Arc::new(conditions));
         let view = example::ticket_view();
         let kept = |view: &TicketView| kept_away(&db, view, &settings, &names);
         assert_eq!(

@@ -95,8 +95,8 @@ impl Selection {
         let is_shown = |name: &TicketName, ticket: &Ticket| {
             behind(name) && !ticket.is_forgotten() && self.has(name, ticket)
         };
-        let chosen = snapshot.tickets.iter().filter(|(name, ticket)| is_shown(name, ticket));
-        let mut tickets: Vec<_> = chosen.take(limit + 1).collect();
+        let chosen = snapshot.tickets.into_iter().filter(|(name, ticket)| is_shown(name, ticket));
+        let mut tickets: Vec<_> = chosen.take(limit + 1).map(|(name, ticket)| (name, &**ticket)).collect();
         let more = tickets.len() > limit;
         tickets.truncate(limit);
         Page { more: tickets.last().filter(|_| more).map(|(name, _)| name.to_string()), tickets }

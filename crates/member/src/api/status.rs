@@ -201,7 +201,7 @@ impl Api {
     async fn consistent(&self, name: TicketName) -> Result<Status, ApiError> {
         let (ownership, intent) = self.inspect(name.clone()).await?;
         let observed = self.look().await?;
-        let known = observed.snapshot.tickets.get(&name).cloned();
+        let known = observed.snapshot.tickets.get(&name).cloned().map(Arc::unwrap_or_clone);
         let known = known.unwrap_or_else(|| Ticket { view: nothing_known(), failing: false, position: 0 });
         let view = TicketView { ownership, intent: Some(Arc::new(intent)), chosen: true, ..known.view };
         let tickets = vec![self.ticket(&name, &Ticket { view, ..known }, &observed)];

@@ -103,16 +103,18 @@ impl FormationFile {
             let hint = "let one ticket gate what always moves together";
             problems.add(Diagnostic::of_file(source.file(), cause).hint(hint));
         }
-        let mut tickets = BTreeMap::new();
+        let mut tickets = Vec::new();
         let mut before: Option<Arc<Terms>> = None;
         for (name, entry) in &self.ticket {
             let (at, WrittenTicket(name)) = (name.span(), name.get_ref());
             let terms = entry.resolve(name, at, &self.ticket_defaults, &setting, &mut problems);
             let Some(terms) = terms else { continue };
             let terms = before.take().filter(|before| **before == terms).unwrap_or_else(|| Arc::new(terms));
-            tickets.insert(name.clone(), Arc::clone(&terms));
+            tickets.push((name.clone(), Arc::clone(&terms)));
             before = Some(terms);
         }
+        // Built at one go its nodes are full.
+        let tickets = BTreeMap::from_iter(tickets);
         let recovery_wait =
             resolve_recovery_wait(self.recovery_wait.as_ref(), &tickets, &setting, &mut problems);
         let Setting { heartbeat, rtt_max, drift, .. } = setting;

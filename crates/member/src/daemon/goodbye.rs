@@ -39,7 +39,7 @@ pub(super) async fn say_goodbye(handle: Handle, shared: Arc<Shared>) {
 }
 
 fn armed(snapshot: &Snapshot, now: Now) -> impl Iterator<Item = (&TicketName, Deadline)> {
-    snapshot.tickets.iter().filter_map(move |(name, ticket)| {
+    snapshot.tickets.into_iter().filter_map(move |(name, ticket)| {
         let deadline = snapshot.view.deadline(ticket.view.local.as_ref()?)?;
         (!deadline.has_passed(now)).then_some((name, deadline))
     })

@@ -46,6 +46,11 @@ impl Outbox {
     }
 
     pub(super) fn next_to_self(&mut self) -> Option<Body> {
+        /// Messages that there stays room for: one event can lead to one about each ticket.
+        const KEPT_MAX: usize = 256;
+        if self.loopback.is_empty() {
+            self.loopback.shrink_to(KEPT_MAX);
+        }
         self.loopback.pop_front()
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
+use std::sync::Arc;
 
 use sitegate_protocol::{Command, Ownership, Span, Takeover, Tenancy, TicketName, Token, Wanted};
 
@@ -57,7 +58,7 @@ impl World {
     /// seconds, two lost rounds with the longest pause after each, a rest after a failed health check.
     pub(crate) fn aftermath_within(&self) -> Time {
         let timing = &self.plan.settings.timing;
-        let of_ticket = |t: &sitegate_protocol::TicketSettings| {
+        let of_ticket = |t: &Arc<sitegate_protocol::TicketSettings>| {
             self.failover_within(t.expire, t.acquire_after, true) + t.acquire_after.as_nanos()
         };
         let tickets = self.plan.editions.iter().flat_map(sitegate_protocol::Table::values);

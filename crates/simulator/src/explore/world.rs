@@ -1,6 +1,7 @@
 //! A small world: who there is, how their clocks run, what may go wrong how often, and for how long it is looked at.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use sitegate_deadman::Schedule;
 use sitegate_protocol::{
@@ -164,7 +165,7 @@ impl World {
 
     pub(crate) fn settings(&self, i: usize) -> Settings {
         let members: BTreeMap<MemberId, Role> = (1..).map(member).zip(self.roles.iter().copied()).collect();
-        let ticket = TicketSettings {
+        let ticket = Arc::new(TicketSettings {
             expire: Span::from_nanos(EXPIRE),
             acquire_after: Span::from_nanos(ACQUIRE_AFTER),
             takeover: self.takeover,
@@ -173,7 +174,7 @@ impl World {
             takeover_limit: 3,
             conditions: None,
             manual: None,
-        };
+        });
         let local = LocalTicket { check: None, check_hold: Span::from_nanos(EXPIRE) };
         let local: Table<TicketName, LocalTicket> =
             if self.is_site(i) { Table::from([(db(), local)]) } else { Table::new() };

@@ -1,6 +1,7 @@
 //! The formation that is asked about, and the plan of a run of it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use sitegate_protocol::{
     LocalTicket, MemberId, Role, Settings, Span, Table, TicketName, TicketSettings, Timing,
@@ -24,7 +25,7 @@ pub struct Setup {
     /// Whether members ever trust an unproven disk.
     pub trust_disk: bool,
     /// The tickets. Each is granted to the first site of its order.
-    pub tickets: Table<TicketName, TicketSettings>,
+    pub tickets: Table<TicketName, Arc<TicketSettings>>,
     /// What a frame takes from member to member: at least, and at most.
     pub delay: (Span, Span),
     /// How many frames of a million are lost for good.

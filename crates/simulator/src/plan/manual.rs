@@ -1,5 +1,7 @@
 //! A manual ticket beside the others.
 
+use std::sync::Arc;
+
 use sitegate_protocol::{Settings, Table, TicketName, TicketSettings, Twice};
 
 use crate::rng::Rng;
@@ -18,12 +20,12 @@ pub(crate) struct ManualPlan {
 pub(super) fn draw_manual(
     seed: u64,
     settings: &mut Settings,
-    editions: &mut [Table<TicketName, TicketSettings>],
+    editions: &mut [Table<TicketName, Arc<TicketSettings>>],
 ) -> Option<ManualPlan> {
     let mut rng = Rng::new(seed.rotate_left(32) ^ 0x6d61);
     let (name, like) = settings.tickets.iter().next().filter(|_| rng.percent(30))?;
     let twice = if rng.percent(70) { Twice::Fence } else { Twice::Alarm };
-    let like = TicketSettings { manual: Some(twice), conditions: None, ..like.clone() };
+    let like = Arc::new(TicketSettings { manual: Some(twice), conditions: None, ..(**like).clone() });
     let ticket = TicketName::new("manual").ok()?;
     if let Some(local) = settings.local.get(name).cloned() {
         settings.local.insert(ticket.clone(), local);
@@ -33,7 +35,7 @@ pub(super) fn draw_manual(
     }
     let turns = rng.percent(30);
     if let Some(other) = editions.get_mut(1).and_then(|tickets| tickets.get_mut(&ticket)).filter(|_| turns) {
-        other.manual = None;
+        Arc::make_mut(other).manual = None;
     }
     Some(ManualPlan { ticket, unasked: rng.percent(40), turns })
 }

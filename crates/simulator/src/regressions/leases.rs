@@ -77,7 +77,7 @@ fn a_deaf_holder_is_failed_over_in_one_and_a_half_e_and_a() {
 fn reload(s: &mut Stage, expire: Span) {
     for i in 0..s.world.nodes.len() {
         let mut settings = s.world.nodes[i].settings.clone();
-        settings.tickets.values_mut().for_each(|ticket| ticket.expire = expire);
+        settings.tickets.values_mut().map(Arc::make_mut).for_each(|ticket| ticket.expire = expire);
         s.world.nodes[i].settings = settings.clone();
         s.world.deliver(i, Event::Reload(settings.into()));
     }

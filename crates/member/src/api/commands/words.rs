@@ -66,8 +66,9 @@ fn holder(ticket: &TicketName, tickets: &Tickets) -> Option<MemberId> {
 
 /// What `site` holds yet and is to give up; `None` if nothing.
 fn gives_up(site: MemberId, tickets: &Tickets, names: &Names) -> Option<String> {
-    let held =
-        tickets.iter().filter(|(_, ticket)| ticket.view.ownership.held().is_some_and(|t| t.site == site));
+    let held = tickets
+        .into_iter()
+        .filter(|(_, ticket)| ticket.view.ownership.held().is_some_and(|t| t.site == site));
     let held: Vec<&str> = held.map(|(ticket, _)| ticket.as_str()).collect();
     (!held.is_empty()).then(|| format!("{} still gives up {}", names.name(site), held.join(", ")))
 }
@@ -194,11 +195,12 @@ fn wish(command: &Command, request: u64, tickets: Option<&Tickets>, names: &Name
 
 /// Which tenures command `request` vouched for, by what it wrote.
 fn attested(site: MemberId, request: u64, tickets: Option<&Tickets>, names: &Names) -> String {
-    let wrote = |(name, ticket): (&TicketName, &Ticket)| {
+    let wrote = |name: &TicketName, ticket: &Ticket| {
         let intent = ticket.view.intent.as_ref().filter(|intent| intent.request == request)?;
         Some(format!("{name} (token {})", intent.attested?))
     };
-    let what: Vec<String> = tickets.into_iter().flat_map(|all| all.iter()).filter_map(wrote).collect();
+    let what: Vec<String> =
+        tickets.into_iter().flatten().filter_map(|(name, ticket)| wrote(name, ticket)).collect();
     let site = names.name(site);
     if what.is_empty() {
         return format!("{site} is attested dead");

@@ -67,7 +67,7 @@ fn named(
     is: impl Fn(&Ticket) -> bool,
     label: impl Fn(&TicketName, &Ticket) -> String,
 ) -> String {
-    let all = observed.snapshot.tickets.iter().filter(|(_, ticket)| is(ticket));
+    let all = observed.snapshot.tickets.into_iter().filter(|(_, ticket)| is(ticket));
     few(all.map(|(name, ticket)| label(name, ticket)))
 }
 
