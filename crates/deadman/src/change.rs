@@ -11,7 +11,9 @@ impl Deadman {
     /// Adds a resource of which nothing is armed, with its last receipt, so that its tokens go on growing. One that is there
     /// already stays as it is.
     pub fn add(&mut self, name: Name, schedule: Schedule, receipt: Option<Arc<Receipt>>) {
-        self.resources.entry(name).or_insert(Resource { schedule, tenure: Tenure::Unarmed, receipt });
+        if !self.resources.contains_key(&name) {
+            self.resources.insert(name, Resource { schedule, tenure: Tenure::Unarmed, receipt });
+        }
     }
 
     /// Forgets a resource of which nothing is armed or being fenced. Gives its last receipt, which [`add`](Self::add) has to be

@@ -2,7 +2,7 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
-use sitegate_types::{Activity, CohortId, Deadline, Name, Notice, Now, Refusal, Timers, Token};
+use sitegate_types::{Activity, CohortId, Deadline, Name, Notice, Now, Refusal, Table, Timers, Token};
 
 use crate::cohort::Cohort;
 use crate::lease::{Changes, Lease, Leases};
@@ -16,7 +16,7 @@ pub const RETRY_PAUSE_NS: u64 = 2_000_000_000;
 /// The deadman of one site: all its resources. The contract is at the head of this crate.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Deadman {
-    pub(crate) resources: BTreeMap<Name, Resource>,
+    pub(crate) resources: Table<Name, Resource>,
     pub(crate) cohorts: BTreeMap<CohortId, Cohort>,
     pub(crate) last_cohort: CohortId,
     pub(crate) plans: Plans,

@@ -4,7 +4,7 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
 use sitegate_mutant::planted;
-use sitegate_types::{Activity, CohortId, Name, Now, Reason, Timers};
+use sitegate_types::{Activity, CohortId, Name, Now, Reason, Table, Timers};
 
 use crate::deadman::Deadman;
 use crate::lease::{Lease, Leases};
@@ -28,7 +28,7 @@ impl Deadman {
         leases: &Leases,
     ) -> Self {
         let mut open = Vec::new();
-        let mut resources = BTreeMap::new();
+        let mut resources = Table::new();
         for (name, schedule) in schedules {
             let record = records.remove(&name).unwrap_or_default();
             if let Some(token) = record.open {

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize, Serializer};
 use sitegate_fence_client::wire::{Name, Receipt, Token};
 use sitegate_host::durable::{self, DurableError};
+use sitegate_types::Table;
 
 use sitegate_deadman::Record;
 
@@ -33,7 +34,7 @@ pub struct Journal {
     file: File,
     length: u64,
     rewritten_length: u64,
-    records: BTreeMap<Name, Record>,
+    records: Table<Name, Record>,
     receipts: VecDeque<Receipt>,
     /// This boot of the machine.
     boot: Arc<str>,
@@ -41,7 +42,7 @@ pub struct Journal {
 }
 
 /// In which boot of the machine each open token was first written down.
-pub type Boots = BTreeMap<Name, (Token, Arc<str>)>;
+pub type Boots = Table<Name, (Token, Arc<str>)>;
 
 /// What was found in the state directory.
 #[derive(Debug)]
@@ -100,7 +101,9 @@ impl Journal {
     /// # Errors
     /// If it cannot be written.
     pub fn begin(dir: &Path, loaded: &Loaded, boot: &str) -> Result<Self, DurableError> {
-        let (records, receipts) = (loaded.records.clone(), loaded.receipts.clone());
+        let records: Table<_, _> =
+            loaded.records.iter().map(|(name, record)| (name.clone(), record.clone())).collect();
+        let receipts = loaded.receipts.clone();
         let (boot, mut boots) = (Arc::from(boot), loaded.boots.clone());
         for (resource, record) in &records {
             note_boot(&mut boots, resource, record, &boot);
@@ -207,6 +210,7 @@ pub fn parse(bytes: &[u8]) -> Loaded {
     };
     loaded.begun = Some(begun);
     let lines: Vec<&[u8]> = batches.split_inclusive(|b| *b == b'\n').collect();
+    let mut last_boot: Option<Arc<str>> = None;
     for (index, line) in lines.iter().enumerate() {
         match parse_batch(line) {
             Ok(entries) => {
@@ -216,7 +220,12 @@ pub fn parse(bytes: &[u8]) -> Loaded {
                     if let Some(new) = receipt.as_ref().filter(|new| known != Some(new)) {
                         keep_receipt(&mut loaded.receipts, new);
                     }
-                    match open.zip(boot.map(Arc::from)) {
+                    // Thousands were armed in the same boot.
+                    let boot = boot.map(|boot| {
+                        last_boot.take_if(|last| **last != boot);
+                        Arc::clone(last_boot.get_or_insert_with(|| boot.into()))
+                    });
+                    match open.zip(boot) {
                         Some(known) => loaded.boots.insert(resource.clone(), known),
                         None => loaded.boots.remove(&resource),
                     };
@@ -303,12 +312,7 @@ impl<'a, R: Iterator<Item = (&'a Name, &'a Record)> + Clone> Serialize for Batch
 }
 
 /// A journal with the same content: first the receipts that are history, then the newest records.
-fn whole(
-    boot: &str,
-    records: &BTreeMap<Name, Record>,
-    receipts: &VecDeque<Receipt>,
-    boots: &Boots,
-) -> Vec<u8> {
+fn whole(boot: &str, records: &Table<Name, Record>, receipts: &VecDeque<Receipt>, boots: &Boots) -> Vec<u8> {
     let past: Vec<(&Name, Record)> = receipts
         .iter()
         .map(|receipt| (&receipt.resource, Record { open: None, receipt: Some(Arc::new(receipt.clone())) }))

@@ -236,6 +236,8 @@ impl Check<'_> {
         let start = raw.start.map(|hook| self.start(hook, &plan));
         let (stop, status) = (raw.stop.map(|hook| self.hook(hook)), raw.status.map(|hook| self.hook(hook)));
         let join = raw.join.map(|join| self.join(join));
+        // Boxed, since thousands of resources may have none.
+        let [start, stop, status] = [start, stop, status].map(|hook| hook.map(Box::new));
         Resource { start, stop, status, join, plan }
     }
 

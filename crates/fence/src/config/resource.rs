@@ -15,11 +15,11 @@ pub(super) const DEFAULT_JOIN_WITHIN: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Resource {
     /// Starts it.
-    pub start: Option<Hook>,
+    pub start: Option<Box<Hook>>,
     /// Stops it gracefully.
-    pub stop: Option<Hook>,
+    pub stop: Option<Box<Hook>>,
     /// Tells whether it runs here: exits with 0 if so, with 3 if not.
-    pub status: Option<Hook>,
+    pub status: Option<Box<Hook>>,
     /// Who may join it.
     pub join: Option<Join>,
     /// Makes certain that it no longer runs.
@@ -57,7 +57,7 @@ pub enum Work {
 
 impl Resource {
     pub(super) fn hooks(&self) -> impl Iterator<Item = &Hook> {
-        [&self.start, &self.stop, &self.status].into_iter().flatten()
+        [&self.start, &self.stop, &self.status].into_iter().filter_map(Option::as_deref)
     }
 
     /// The units of systemd that hooks and levels name.

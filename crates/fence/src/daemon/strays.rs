@@ -21,7 +21,7 @@ impl Core {
     /// Looks whether anything runs that is not armed, where there is something to look with.
     pub(super) fn look_for_strays(&mut self) {
         let resources = self.plans.config.resources.iter();
-        let looked_at: Vec<(Name, Hook)> = resources
+        let looked_at: Vec<(Name, Box<Hook>)> = resources
             .filter_map(|(name, resource)| Some((name.clone(), resource.status.clone()?)))
             .filter(|(name, _)| !self.looks.is_under_way(name))
             .filter(|(name, _)| self.is_unarmed(name))
@@ -60,7 +60,7 @@ impl Core {
         within: Duration,
     ) -> Option<impl Future<Output = bool> + Send + use<>> {
         let hook = self.plans.config.resources[resource].status.clone()?;
-        let hook = Hook { within: hook.within.min(within), ..hook };
+        let hook = Hook { within: hook.within.min(within), ..*hook };
         let status = self.status_of(resource.clone(), &hook, RunId(boot_ns()));
         Some(async move {
             let (_cancel, cancelled) = oneshot::channel();

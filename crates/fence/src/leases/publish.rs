@@ -17,7 +17,7 @@ pub struct Published {
     path: PathBuf,
     boot_id: String,
     /// The line of each resource, by the file in `leases.d` that it stands in.
-    lines: BTreeMap<u8, BTreeMap<Name, String>>,
+    lines: BTreeMap<u8, BTreeMap<Name, Box<str>>>,
     cohorts: BTreeMap<CohortId, Deadline>,
     /// Files in `leases.d` that are not as they have to be.
     unwritten: BTreeSet<u8>,
@@ -48,7 +48,7 @@ impl Published {
             let bucket = bucket_of(name);
             let lines = self.lines.entry(bucket).or_default();
             match lease {
-                Some(lease) => drop(lines.insert(name.clone(), line(name, lease))),
+                Some(lease) => drop(lines.insert(name.clone(), line(name, lease).as_str().into())),
                 None => drop(lines.remove(name)),
             }
             self.unwritten.insert(bucket);
@@ -70,7 +70,10 @@ impl Published {
     pub fn publish_all(&mut self, leases: &Leases) -> Result<(), DurableError> {
         self.lines.clear();
         for (name, lease) in leases {
-            self.lines.entry(bucket_of(name)).or_default().insert(name.clone(), line(name, lease));
+            self.lines
+                .entry(bucket_of(name))
+                .or_default()
+                .insert(name.clone(), line(name, lease).as_str().into());
         }
         self.unwritten = (0..=u8::MAX).collect();
         self.write()
@@ -93,7 +96,7 @@ impl Published {
             let path = bucket_path(&self.path, bucket);
             match self.lines.get(&bucket).filter(|lines| !lines.is_empty()) {
                 Some(lines) => {
-                    let text: String = lines.values().map(String::as_str).collect();
+                    let text: String = lines.values().map(AsRef::as_ref).collect();
                     durable::replace(&path, text.as_bytes())?;
                 }
                 None => remove(&path)?,

@@ -27,7 +27,8 @@ fn history() -> Vec<Moment> {
         for batch in [names.iter().map(armed).collect::<Vec<_>>(), names.iter().map(fenced).collect()] {
             journal.append(batch.iter().map(|(name, record)| (name, record))).unwrap();
             let bytes = fs::read(dir.path().join(FILE_NAME)).unwrap();
-            let (records, receipts) = (journal.records.clone(), journal.receipts.clone());
+            let (records, receipts) =
+                (journal.records.clone().into_iter().collect(), journal.receipts.clone());
             moments.push(Moment { bytes, records, receipts });
         }
     }
