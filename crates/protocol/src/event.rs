@@ -62,7 +62,7 @@ pub enum CheckResult {
 /// What the shell must do. All of it stands on a finished commit.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Effects {
-    /// One frame per peer.
+    /// One frame per peer and slice.
     pub frames: Vec<(MemberId, Frame)>,
     /// For the fence daemon, in this order.
     pub orders: Vec<Order>,

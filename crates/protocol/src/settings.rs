@@ -12,6 +12,10 @@ use crate::ownership::{Takeover, Tenancy};
 use crate::quorum::majority;
 use sitegate_types::{Drift, Span, Table};
 
+/// Messages in a frame at most, and records and orders that fill a turn. What concerns thousands of tickets goes through the members in
+/// slices, so that all of them and the fence daemon work at the same time, and heartbeats pass in between.
+pub(crate) const SLICE: usize = 1024;
+
 /// The whole formation, the same on every member, and this member's part in it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Settings {
@@ -111,6 +115,12 @@ impl Settings {
     #[must_use]
     pub fn n(&self) -> usize {
         self.members.len()
+    }
+
+    /// [`Timing::step`], and a commit for each further slice in which all tickets at once would be voted on.
+    #[must_use]
+    pub fn step(&self) -> Span {
+        self.timing.step().plus(self.timing.commit_max.times((self.tickets.len() / SLICE) as u64))
     }
 
     /// How many make a majority.

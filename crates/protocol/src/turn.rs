@@ -12,6 +12,7 @@ use crate::event::Effects;
 use crate::frame::Frame;
 use crate::ids::{Lsn, MemberId};
 use crate::member::Member;
+use crate::settings::SLICE;
 use crate::step::{Address, Send, Step, Urgency};
 use sitegate_types::{Deadline, Now};
 
@@ -76,6 +77,12 @@ impl Turn {
         !self.records.is_empty()
     }
 
+    /// Whether further events should wait for the next turn.
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        self.records.len() + self.rest.orders.len() >= SLICE
+    }
+
     /// What will be committed.
     pub fn records(&self) -> impl Iterator<Item = &Record> {
         self.records.values()
@@ -133,7 +140,7 @@ fn join<T>(all: &mut Vec<T>, more: Vec<T>) {
     }
 }
 
-/// One frame per peer; replies to a process that has gone are in a frame of their own, which the next one ignores.
+/// One frame per peer and slice; replies to a process that has gone are in a frame of their own, which the next one ignores.
 fn frames(member: &Member, mut sends: Vec<Send>) -> Vec<(MemberId, Frame)> {
     let addressee = |send: &Send| match send.address {
         Address::Whoever => (send.to, member.nonce_of(send.to)),
@@ -144,7 +151,7 @@ fn frames(member: &Member, mut sends: Vec<Send>) -> Vec<(MemberId, Frame)> {
     let mut last = None;
     for send in sends {
         let (to, nonce) = addressee(&send);
-        match frames.last_mut().filter(|_| last == Some((to, nonce))) {
+        match frames.last_mut().filter(|(_, frame)| last == Some((to, nonce)) && frame.bodies.len() < SLICE) {
             Some((_, frame)) => frame.bodies.push(send.body),
             None => frames.push((to, Frame { header: member.header(to, nonce), bodies: vec![send.body] })),
         }

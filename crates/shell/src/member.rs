@@ -1,6 +1,6 @@
 //! A member's loop: what happened goes in, what it led to is committed, and only then done.
 //!
-//! One turn takes everything that has queued up, and one commit covers it. While a commit runs, heartbeats and their answers are
+//! One turn takes what has queued up until it is full, and one commit covers it. While a commit runs, heartbeats and their answers are
 //! still handled, as they write nothing, and answered at once: a slow disk must not make others believe that we are gone. Everything
 //! else waits in bounded queues, and behind those the network waits.
 
@@ -223,7 +223,7 @@ impl MemberPump {
     }
 
     fn take_event(&mut self) -> Option<Event> {
-        if self.committing && !planted!(EventsDuringCommit) {
+        if (self.committing && !planted!(EventsDuringCommit)) || self.turn.is_full() {
             return self.lanes.take_urgent();
         }
         if self.taken >= EVENTS_PER_TURN_MAX {

@@ -1,4 +1,4 @@
-//! What it takes to renew many tickets: three members without network, disks or clocks, whose fence daemons take every order.
+//! What it takes to renew many tickets, and to take them over: three members without network, disks or clocks, whose fence daemons take every order.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -25,8 +25,29 @@ fn renewal_takes_steps_for_each_cohort_and_none_for_each_ticket() {
     assert!(many < one + 4 * cohorts * PERIODS, "{one} allocations for one ticket, {many} for ten thousand");
 }
 
+#[test]
+fn a_failover_of_thousands_goes_in_slices() {
+    let mut formation = granted(4000);
+    formation.nodes.remove(0);
+    let before = formation.nodes[1].disk.0.len();
+    formation.run(HEARTBEAT.times(30));
+    let [lyon, arbitrator] = &formation.nodes[..] else { panic!("two are left") };
+    assert!(names(4000).iter().all(|ticket| lyon.pump.member().holds(ticket).is_some()));
+    assert_eq!(
+        arbitrator.disk.0[before..before + 5],
+        [4000, 1024, 1024, 1024, 928],
+        "one commit for the promises, four for the votes"
+    );
+}
+
 /// Allocations in some periods in which nothing happens but that the tickets of one site are renewed.
 fn renewal(tickets: usize) -> u64 {
+    let mut formation = granted(tickets);
+    allocation_counter::measure(|| formation.run(HEARTBEAT.times(PERIODS))).count_total
+}
+
+/// Paris holds so many.
+fn granted(tickets: usize) -> Formation {
     let mut formation = Formation::new(tickets);
     formation.run(HEARTBEAT.times(5));
     for ticket in names(tickets) {
@@ -35,7 +56,7 @@ fn renewal(tickets: usize) -> u64 {
     formation.run(HEARTBEAT.times(10));
     let paris = &formation.nodes[0].pump;
     assert!(names(tickets).iter().all(|ticket| paris.member().holds(ticket).is_some()));
-    allocation_counter::measure(|| formation.run(HEARTBEAT.times(PERIODS))).count_total
+    formation
 }
 
 struct Formation {
@@ -52,15 +73,15 @@ struct Node {
     disk: Disk,
 }
 
-/// Forgets everything: nothing starts again here.
-struct Disk(Lsn);
+/// Knows only how many records each commit had: nothing starts again here.
+struct Disk(Vec<usize>);
 
 impl Store for Disk {
     type Error = Infallible;
 
-    fn commit<'r>(&mut self, _: impl Iterator<Item = &'r Record>) -> Result<Lsn, Infallible> {
-        self.0.0 += 1;
-        Ok(self.0)
+    fn commit<'r>(&mut self, records: impl Iterator<Item = &'r Record>) -> Result<Lsn, Infallible> {
+        self.0.push(records.count());
+        Ok(Lsn(self.0.len() as u64))
     }
 }
 
@@ -100,7 +121,7 @@ impl Formation {
             for from in 0..self.nodes.len() {
                 let id = self.nodes[from].id;
                 for (to, frame) in std::mem::take(&mut self.nodes[from].said) {
-                    let to = self.nodes.iter_mut().find(|node| node.id == to).expect("a member");
+                    let Some(to) = self.nodes.iter_mut().find(|node| node.id == to) else { continue };
                     let frame = ValidFrame::check(frame, id, &to.settings).expect("a valid frame");
                     to.heard.push_back(Event::Frame(frame));
                 }
@@ -120,7 +141,7 @@ impl Node {
         if settings.is_site(id) {
             heard.push_back(Event::Fence(FenceEvent::Up(Vec::new())));
         }
-        Self { id, settings, pump, heard, said: Vec::new(), disk: Disk(Lsn(0)) }
+        Self { id, settings, pump, heard, said: Vec::new(), disk: Disk(Vec::new()) }
     }
 
     fn next_timeout(&self, now: Now) -> Option<Boot> {

@@ -10,7 +10,7 @@ use crate::wire::{Lane, PACKET_BYTES_MAX};
 /// Messages that wait on the pulse lane: heartbeats older than these renew next to nothing.
 const PULSE_MESSAGES_MAX: usize = 8;
 /// Messages that wait on the bulk lane; the protocol says again what was dropped.
-const BULK_MESSAGES_MAX: usize = 64;
+const BULK_MESSAGES_MAX: usize = 128;
 /// Bytes that wait on one lane: what one failover of ten thousand tickets sends to one member, and some more.
 const BYTES_MAX: usize = 8 * PACKET_BYTES_MAX;
 /// Bytes that are handed to the connection at a time.

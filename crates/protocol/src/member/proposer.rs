@@ -140,7 +140,7 @@ impl Proposer {
     /// at most, and to ask for votes: a ballot of its own would split them.
     pub(super) fn give_way(&mut self, cx: &Context, now: Now, key: &Key, candidate: MemberId) {
         if candidate != cx.me() && cx.is_site() {
-            let until = now.boot.plus(cx.settings.timing.step().times(2));
+            let until = now.boot.plus(cx.settings.step().times(2));
             let contention = self.contention.or_default(key.clone());
             contention.until = contention.until.max(until);
         }
@@ -300,7 +300,7 @@ impl Proposer {
         if round.is_some_and(|round| round.wish().is_some() && contention.seen <= round.ballot) {
             contention.until = now.boot; // its wish was outbid: nobody else is after the ticket by that
         } else if let Some(round) = round {
-            let step = timing.step();
+            let step = cx.settings.step();
             contention.until = contention.until.plus(step.times(u64::from(round.rank.max(1))));
             if let Some((_, until)) = round.leased.values().min_by_key(|(_, until)| *until) {
                 // Somebody renews a lease: trying before it can end would only outbid what its holder has to say.

@@ -49,7 +49,9 @@ impl World {
         // Of the last one that is left when one is lost: the others may rest after a failed check.
         let rank = self.plan.settings.sites().count() as u64 - 1;
         let round = timing.rtt_max.as_nanos() * 3 / 2 + 2 * timing.commit_max.as_nanos();
-        stretched(silence + expire.plus(acquire_after).as_nanos()) + rank * timing.step().as_nanos() + round
+        stretched(silence + expire.plus(acquire_after).as_nanos())
+            + rank * self.plan.settings.step().as_nanos()
+            + round
     }
 
     /// How long it takes at most, after faults have stopped and everybody votes, until what is wanted is held: a failover
@@ -66,7 +68,7 @@ impl World {
         let local = self.plan.settings.local.values();
         let check = local.clone().filter_map(|l| l.check).max().map_or(0, Span::as_nanos);
         let rest = local.clone().next().map_or(0, |l| l.check_hold.as_nanos());
-        let ranks = self.nodes.len() as u64 * (timing.step().as_nanos() + check);
+        let ranks = self.nodes.len() as u64 * (self.plan.settings.step().as_nanos() + check);
         failover + ranks + 2 * PAUSE_MAX * timing.retry().as_nanos() + 2 * SECOND + rest
     }
 
@@ -82,7 +84,7 @@ impl World {
         let drift = u64::from(timing.drift.ppm());
         let apart = 2 * lease * drift / (1_000_000 - drift);
         let round_trip = 2 * self.plan.network.delay_max;
-        let apart_within_step = apart + round_trip <= timing.step().as_nanos();
+        let apart_within_step = apart + round_trip <= self.plan.settings.step().as_nanos();
         let votes_left = self.nodes.len() - 1 - rivals >= sitegate_protocol::majority(self.nodes.len());
         let as_configured = round_trip <= timing.rtt_max.as_nanos();
         let alone = rivals == 0 || (votes_left && apart_within_step && as_configured);

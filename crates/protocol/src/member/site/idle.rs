@@ -203,7 +203,7 @@ impl Site<'_> {
     fn awaited_silence(&self, now: Now, ticket: &TicketName, rank: u8) -> Option<(MemberId, Span)> {
         let (holder, heard, guard) = self.acceptor.renewed_by(ticket)?;
         let is_held = self.cx.ownership(ticket).held().is_some_and(|tenancy| tenancy.site == holder);
-        let after = self.cx.settings.timing.step().times(u64::from(rank));
+        let after = self.cx.settings.step().times(u64::from(rank));
         let silence = guard.plus(after).minus(self.lead(ticket));
         (is_held && holder != self.cx.me() && now.boot < heard.boot.plus(silence))
             .then_some((holder, silence))
@@ -211,7 +211,7 @@ impl Site<'_> {
 
     /// How long before a guard ends this site begins, so that it is parked when it does.
     fn lead(&self, ticket: &TicketName) -> Span {
-        self.cx.check_within(ticket).plus(self.cx.settings.timing.step().times(2))
+        self.cx.check_within(ticket).plus(self.cx.settings.step().times(2))
     }
 
     /// When to look again if something keeps this site from trying now.
@@ -231,7 +231,7 @@ impl Site<'_> {
             }
             return guard.and_then(|guard| self.guarded_until(now, ticket, guard, rank));
         }
-        let step = self.cx.settings.timing.step().plus(self.cx.check_within(ticket));
+        let step = self.cx.settings.step().plus(self.cx.check_within(ticket));
         let since = *local.eligible.get_or_insert(now);
         let at = since.boot.plus(step.times(u64::from(rank))).plus(self.courtesy(ticket, local));
         (now.boot < at).then_some(at)
@@ -270,7 +270,7 @@ impl Site<'_> {
     }
 
     fn guarded_until(&self, now: Now, ticket: &TicketName, guard: Guard, rank: u8) -> Option<Boot> {
-        let step = self.cx.settings.timing.step();
+        let step = self.cx.settings.step();
         if self.is_behind(ticket, rank) {
             return Some(now.boot.plus(guard.remaining(now)).plus(step));
         }

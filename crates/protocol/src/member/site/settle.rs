@@ -51,14 +51,14 @@ impl Site<'_> {
         let grace = timing.heartbeat.times(3);
         let asked = local.waiters.iter().map(|w| w.since.boot).min();
         let since = asked.unwrap_or_else(|| local.unsettled.get_or_insert(now).boot.plus(grace));
-        let at = since.plus(timing.step().times(u64::from(rank)));
+        let at = since.plus(self.cx.settings.step().times(u64::from(rank)));
         if now.boot < at {
             soonest.boot(at);
             return false;
         }
         if self.is_behind(ticket, rank) {
             // Two rounds at once would split the votes, and after its own there is a holder to ask.
-            soonest.boot(now.boot.plus(timing.step()));
+            soonest.boot(now.boot.plus(self.cx.settings.step()));
             return false;
         }
         if self.proposer.round_for(ticket).is_some_and(|r| r.aim == Aim::Acquire && !r.is_accepting()) {
