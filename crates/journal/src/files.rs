@@ -12,6 +12,8 @@ use crate::entry::{Draft, Entry, Moment};
 
 /// How long a file grows before the next is begun, in bytes.
 pub const FILE_BYTES_MAX: u64 = 2 * 1024 * 1024;
+/// How much is gathered for one write, about.
+const WRITE_BYTES: usize = 60 * 1024;
 /// How many files are kept: with the size of each, some hundred thousand entries, or years of an orderly formation.
 pub const FILES_MAX: usize = 16;
 /// The longest line that is read; ours are far shorter.
@@ -72,9 +74,13 @@ impl Files {
     }
 
     /// Writes these one after the other, all that one file takes at once.
-    pub(crate) fn append(&mut self, drafts: Vec<(Draft, Moment)>) -> Result<(), DurableError> {
+    pub(crate) fn append(
+        &mut self,
+        drafts: impl IntoIterator<Item = Draft>,
+        moment: Moment,
+    ) -> Result<(), DurableError> {
         let mut drafts = drafts.into_iter().peekable();
-        let mut at = (None, String::new());
+        let at = moment.wall();
         while drafts.peek().is_some() {
             if self.length >= FILE_BYTES_MAX {
                 self.sync()?;
@@ -83,13 +89,11 @@ impl Files {
             }
             let (mut lines, mut seq, mut last) = (Vec::new(), self.seq, self.last);
             while self.length + (lines.len() as u64) < FILE_BYTES_MAX
-                && let Some((draft, moment)) = drafts.next()
+                && lines.len() < WRITE_BYTES
+                && let Some(draft) = drafts.next()
             {
-                if at.0 != Some(moment) {
-                    at = (Some(moment), moment.wall());
-                }
                 seq += 1;
-                last = link(last, &draft.line(seq, moment, &at.1), &mut lines);
+                last = link(last, &draft.line(seq, moment, &at), &mut lines);
                 lines.push(b'\n');
             }
             self.write(&lines).map_err(DurableError::on("write", &self.path))?;
@@ -265,7 +269,7 @@ mod tests {
     fn fill(files: &mut Files, count: u64, padding: usize) {
         for i in 0..count {
             let ticket = if i % 2 == 0 { "even" } else { "odd" };
-            files.append(vec![(draft(ticket, "x".repeat(padding)), Moment::new(Now::default()))]).unwrap();
+            files.append([draft(ticket, "x".repeat(padding))], Moment::new(Now::default())).unwrap();
         }
     }
 
@@ -288,7 +292,7 @@ mod tests {
         fill(&mut files, 2, 10);
         let only_read = File::open(&files.path).unwrap();
         let good = std::mem::replace(&mut files.file, only_read);
-        assert!(files.append(vec![(draft("db", String::new()), Moment::new(Now::default()))]).is_err());
+        assert!(files.append([draft("db", String::new())], Moment::new(Now::default())).is_err());
         assert_eq!(files.seq(), 2);
         files.file = good;
         fill(&mut files, 1, 10);

@@ -3,9 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
+use std::sync::mpsc::{SyncSender, sync_channel};
 
 use sitegate_host::durable::DurableError;
+use tokio::sync::mpsc::error::TrySendError;
+use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tracing::error;
 
 use crate::content::{Content, Count};
@@ -14,12 +16,15 @@ use crate::files::Files;
 
 /// Drafts that wait to be written. A disk that hangs must not stop the member; what does not fit is counted as lost.
 const WAITING_MAX: usize = 4096;
+/// How far the thread gives way to the rest of its daemon, as nice(1) counts: a failover must not wait for its own record.
+const NICER_BY: i32 = 5;
 
 /// The way to the journal. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Journal {
     directory: Arc<Path>,
-    work: SyncSender<Work>,
+    /// Unlike the standard library's, this queue takes memory only for what waits.
+    work: Sender<Work>,
     /// Entries that found no room here, and are not reported yet.
     lost: Arc<AtomicU64>,
     /// The same of those that the disk did not take.
@@ -27,8 +32,10 @@ pub struct Journal {
 }
 
 enum Work {
-    Write(Vec<(Draft, Moment)>),
+    Write(Box<dyn Iterator<Item = Draft> + Send>, Moment),
     Sync(SyncSender<()>),
+    /// Dropped when its turn comes.
+    Mark(SyncSender<()>),
 }
 
 impl Journal {
@@ -39,33 +46,37 @@ impl Journal {
     /// If the directory or its newest file cannot be used.
     pub fn open(directory: &Path) -> Result<Self, DurableError> {
         let files = Files::open(directory)?;
-        let (work, queue) = sync_channel(WAITING_MAX);
+        let (work, queue) = channel(WAITING_MAX);
         let refused = Arc::default();
         let told = Arc::clone(&refused);
         let thread =
-            std::thread::Builder::new().name("journal".into()).spawn(move || write_all(files, &queue, &told));
+            std::thread::Builder::new().name("journal".into()).spawn(move || write_all(files, queue, &told));
         thread.map_err(DurableError::on("start the journal in", directory))?;
         Ok(Self { directory: directory.into(), work, lost: Arc::default(), refused })
     }
 
-    /// Writes down what happened at `moment`, soon. Returns how much was lost because the disk does not keep up.
+    /// Writes down what happened at `moment`, soon; `drafts` is gone through by the journal's thread.
+    /// Returns how much was lost because the disk does not keep up.
     #[must_use]
-    pub fn write(&self, drafts: Vec<Draft>, moment: Moment) -> u64 {
-        let count = drafts.len() as u64;
-        if count == 0 {
+    pub fn write(
+        &self,
+        drafts: impl IntoIterator<Item = Draft, IntoIter: Send + 'static>,
+        moment: Moment,
+    ) -> u64 {
+        let drafts = drafts.into_iter();
+        if drafts.size_hint().1 == Some(0) {
             return 0;
         }
         let refused = self.refused.swap(0, Ordering::Relaxed);
         let lost = self.lost.swap(0, Ordering::Relaxed) + refused;
         let gap = (lost > 0).then(|| entries_lost(lost));
-        let work = Work::Write(gap.into_iter().chain(drafts).map(|draft| (draft, moment)).collect());
-        match self.work.try_send(work) {
-            Ok(()) => refused,
-            Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) => {
-                self.lost.fetch_add(lost + count, Ordering::Relaxed);
-                refused + count
-            }
-        }
+        let sent = self.work.try_send(Work::Write(Box::new(gap.into_iter().chain(drafts)), moment));
+        let Err(Work::Write(unsent, _)) = sent.map_err(TrySendError::into_inner) else {
+            return refused;
+        };
+        let count = unsent.count() as u64 - u64::from(lost > 0);
+        self.lost.fetch_add(lost + count, Ordering::Relaxed);
+        refused + count
     }
 
     /// Waits until everything is written and on the disk, for at most `within`. For the end of a daemon.
@@ -74,6 +85,14 @@ impl Journal {
         if self.work.try_send(Work::Sync(done)).is_ok() {
             // Late or never: the daemon ends anyway.
             let _ = wait.recv_timeout(within);
+        }
+    }
+
+    /// Waits until what was handed over can be read, for a second at most; not at all if the disk is far behind.
+    pub fn catch_up(&self) {
+        let (mark, wait) = sync_channel(1);
+        if self.work.capacity() > WAITING_MAX / 2 && self.work.try_send(Work::Mark(mark)).is_ok() {
+            let _ = wait.recv_timeout(std::time::Duration::from_secs(1));
         }
     }
 
@@ -90,27 +109,32 @@ fn entries_lost(count: u64) -> Draft {
     Draft::new(text, Content::EntriesLost(Count { count }))
 }
 
-/// How many entries are lost with these: one may tell of others.
-fn count(drafts: &[(Draft, Moment)]) -> u64 {
-    let of_one = |(draft, _): &(Draft, Moment)| match &draft.content {
+/// How many entries are lost with this one: it may tell of others.
+const fn weight(draft: &Draft) -> u64 {
+    match &draft.content {
         Content::EntriesLost(Count { count }) => *count,
         _ => 1,
-    };
-    drafts.iter().map(of_one).sum()
+    }
 }
 
-fn write_all(mut files: Files, queue: &Receiver<Work>, refused: &AtomicU64) {
-    while let Ok(work) = queue.recv() {
+fn write_all(mut files: Files, mut queue: Receiver<Work>, refused: &AtomicU64) {
+    // To Linux a thread is a process here. If it fails, the journal is written all the same.
+    let _ = rustix::process::getpriority_process(None)
+        .and_then(|nice| rustix::process::setpriority_process(None, nice + NICER_BY));
+    while let Some(work) = queue.blocking_recv() {
         match work {
-            Work::Write(drafts) => {
-                let (before, all, weight) = (files.seq(), drafts.len() as u64, count(&drafts));
-                if let Err(error) = files.append(drafts) {
+            Work::Write(drafts, moment) => {
+                let (before, mut all, mut weights) = (files.seq(), 0, 0);
+                let mut drafts = drafts.inspect(|draft| (all, weights) = (all + 1, weights + weight(draft)));
+                if let Err(error) = files.append(&mut drafts, moment) {
+                    drafts.for_each(drop);
                     let written = files.seq() - before;
-                    let lost = if written == 0 { weight } else { all - written };
+                    let lost = if written == 0 { weights } else { all - written };
                     refused.fetch_add(lost, Ordering::Relaxed);
                     error!(%error, source = %error.source, "the journal cannot be written");
                 }
             }
+            Work::Mark(mark) => drop(mark),
             Work::Sync(done) => {
                 if let Err(error) = files.sync() {
                     error!(%error, source = %error.source, "the journal cannot be synced");
@@ -131,7 +155,7 @@ mod tests {
 
     #[test]
     fn a_gap_is_told_of_once_there_is_room() {
-        let (work, queue) = sync_channel(1);
+        let (work, mut queue) = channel(1);
         let journal = Journal {
             directory: Path::new("/nowhere").into(),
             work,
@@ -142,10 +166,8 @@ mod tests {
             let draft = Draft::new(String::new(), Content::Voting(Nothing {}));
             journal.write(vec![draft; count], Moment::new(Now::default()))
         };
-        let kinds = || match queue.recv() {
-            Ok(Work::Write(drafts)) => {
-                drafts.iter().map(|(draft, _)| draft.content.kind()).collect::<Vec<_>>()
-            }
+        let mut kinds = || match queue.try_recv() {
+            Ok(Work::Write(drafts, _)) => drafts.map(|draft| draft.content.kind()).collect::<Vec<_>>(),
             _ => Vec::new(),
         };
         assert_eq!((write(1), write(2), write(1)), (0, 2, 1));

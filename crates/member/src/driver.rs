@@ -5,22 +5,23 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use sitegate_host::clock::{Alarm, boot_ns, raw_ns};
-use sitegate_protocol::{Boot, CommandId, Durable, Event, Life, Now, Raw, Reply, Start, Timeouts};
+use sitegate_protocol::{Boot, Command, CommandId, Durable, Event, Life, Now, Raw, Reply, Start, Timeouts};
 use sitegate_shell::MemberPump;
 use sitegate_shell::member::Lane;
 use tokio::sync::mpsc;
-use tokio::time::{Interval, MissedTickBehavior, interval};
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep_until};
 
-use crate::journal::{Draft, Journal};
+use crate::journal::{Draft, Journal, Voted};
 use crate::peers::{Frames, Peers};
 use crate::service::Service;
 use crate::shared::Shared;
 use crate::site::SiteEnd;
 use crate::store::{Proof, Store};
 
+mod batch;
 mod burst;
 mod disk;
 mod effects;
@@ -33,6 +34,7 @@ mod turn;
 pub use ended::Ended;
 pub use handle::{Gone, Handle, Request};
 
+use batch::Batch;
 use disk::Disk;
 use publisher::Publisher;
 
@@ -81,6 +83,7 @@ pub struct Driver {
     /// The commit that runs.
     committing: Option<Running>,
     commands: BTreeMap<CommandId, mpsc::Sender<Reply>>,
+    batch: Batch,
     /// Those of this turn, to be written down.
     commanded: Vec<Draft>,
     publisher: Publisher,
@@ -93,7 +96,7 @@ pub struct Driver {
 #[derive(Debug)]
 struct Running {
     since: Instant,
-    votes: Vec<Draft>,
+    votes: Vec<Voted>,
 }
 
 impl Driver {
@@ -123,6 +126,7 @@ impl Driver {
             look,
             committing: None,
             commands: BTreeMap::new(),
+            batch: Batch::default(),
             commanded: Vec::new(),
             publisher,
             boot_began: None,
@@ -150,7 +154,7 @@ impl Driver {
     }
 
     async fn once(&mut self) -> Result<(), Ended> {
-        self.work()?;
+        self.work().await?;
         if self.pump.is_settled() {
             self.publisher.freeze(self.pump.member());
             self.publisher.publish(now());
@@ -162,7 +166,8 @@ impl Driver {
             self.alarm.set(alarm_time(self.pump.next_timeout()))?;
         }
         let room = |lane| self.pump.has_room(lane);
-        let room_for_requests = self.requests_have_room();
+        let gathers = self.batch.gathers_until(self.requests.len(), Instant::now());
+        let room_for_requests = gathers.is_none() && self.requests_have_room();
         tokio::select! {
             biased;
             _ = self.look.tick() => self.look_around(),
@@ -172,13 +177,17 @@ impl Driver {
             Some(request) = self.requests.recv(), if room_for_requests => self.request(request),
             Some(frame) = self.frames.other.recv(), if room(Lane::Other) => self.offer(Event::Frame(frame)),
             rang = self.alarm.ring(), if !self.pump.is_committing() => rang?,
+            () = sleep_until(gathers.unwrap_or_else(Instant::now)), if gathers.is_some() => {}
         }
         self.take_queued();
+        if room_for_requests {
+            self.take_requests();
+        }
         self.note_commands();
         Ok(())
     }
 
-    /// Hands over what else has come, as far as there is room for it.
+    /// Hands over what else has come from peers and the site, as far as there is room for it.
     fn take_queued(&mut self) {
         while self.pump.has_room(Lane::Prompt)
             && let Ok(frame) = self.frames.prompt.try_recv()
@@ -190,15 +199,18 @@ impl Driver {
         {
             self.offer(event);
         }
-        while self.requests_have_room()
-            && let Ok(request) = self.requests.try_recv()
-        {
-            self.request(request);
-        }
         while self.pump.has_room(Lane::Other)
             && let Ok(frame) = self.frames.other.try_recv()
         {
             self.offer(Event::Frame(frame));
+        }
+    }
+
+    fn take_requests(&mut self) {
+        while self.requests_have_room()
+            && let Ok(request) = self.requests.try_recv()
+        {
+            self.request(request);
         }
     }
 
@@ -219,6 +231,9 @@ impl Driver {
                 self.shared.metrics.commands.add(1);
                 self.note_command(&command, &caller);
                 self.commands.insert(id, replies);
+                if !matches!(command, Command::Inspect(_)) {
+                    self.batch.begun(id, Instant::now());
+                }
                 self.offer(Event::Command(id, command, caller));
             }
             Request::Abandon(id) => {

@@ -11,4 +11,4 @@ pub use sitegate_journal::{
     Broken, Chain, ChainHash, Content, Draft, Entry, FILE_BYTES_MAX, FILES_MAX, Journal, Moment, content,
     read_all, read_newest, verify,
 };
-pub use votes::describe_vote;
+pub use votes::Voted;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use sitegate_host::diagnostic::Source;
 use sitegate_member::config::{Configuration, Formation, Local};
-use sitegate_member::journal::{Draft, describe, describe_command, describe_vote};
+use sitegate_member::journal::{Draft, Voted, describe, describe_command};
 use sitegate_member::settings::Names;
 use sitegate_protocol::{
     Author, Ballot, Bar, Boot, Caller, Command, Deadline, Epoch, GiveUp, Identities, Incarnation, Intent,
@@ -174,9 +174,11 @@ fn what_is_written_down_stays_what_it_is() {
     let nothing = |_: &TicketName| None;
     let mut lines: Vec<String> = notes().iter().map(|note| line(&describe(note, &names, now))).collect();
     for record in records() {
-        lines.extend(describe_vote(&record, &names, &guarded).as_ref().map(line));
+        lines.extend(Voted::of(&record, guarded).and_then(|voted| voted.describe(&names)).as_ref().map(line));
     }
-    lines.extend(describe_vote(&records()[1], &names, &nothing).as_ref().map(line));
+    lines.extend(
+        Voted::of(&records()[1], nothing).and_then(|voted| voted.describe(&names)).as_ref().map(line),
+    );
     let caller = |reason: &str| Caller { who: "alice".into(), reason: reason.into(), request: u64::MAX };
     for command in commands() {
         lines.push(line(&describe_command(&command, &caller("drill"), &names)));

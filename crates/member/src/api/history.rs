@@ -34,7 +34,10 @@ pub(super) async fn history(
 ) -> Result<Json<History>, ApiError> {
     let limit = question.limit.unwrap_or(LIMIT_DEFAULT).min(LIMIT_MAX);
     let directory = api.journal.directory();
-    let read = move || read_newest(&directory, question.ticket.as_deref(), limit);
+    let read = move || {
+        api.journal.catch_up();
+        read_newest(&directory, question.ticket.as_deref(), limit)
+    };
     Ok(Json(History { entries: in_background(read).await? }))
 }
 
@@ -43,6 +46,7 @@ pub(super) async fn journal(State(api): State<Arc<Api>>) -> Response {
     let directory = api.journal.directory();
     let (lines, response) = lines();
     tokio::task::spawn_blocking(move || {
+        api.journal.catch_up();
         if let Err(error) = read_all(&directory, |line| lines.write_blocking(line)) {
             warn!(%error, source = %error.source, "the journal cannot be read");
         }

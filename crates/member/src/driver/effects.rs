@@ -30,6 +30,7 @@ impl Driver {
     }
 
     fn reply(&mut self, id: CommandId, reply: Reply) {
+        self.batch.replied(id);
         let last = !matches!(reply, Reply::Recorded);
         let Some(replies) = self.commands.get(&id) else { return };
         if replies.try_send(reply).is_err() {
@@ -95,7 +96,11 @@ impl Driver {
         draft
     }
 
-    pub(super) fn write_down(&self, drafts: Vec<Draft>, now: Now) {
+    pub(super) fn write_down(
+        &self,
+        drafts: impl IntoIterator<Item = Draft, IntoIter: Send + 'static>,
+        now: Now,
+    ) {
         self.shared.metrics.journal_lost.add(self.journal.write(drafts, Moment::new(now)));
     }
 

@@ -1,18 +1,20 @@
 //! Carries out what the pump wants done: the pump says what and in which order, this has the clocks, the disk and the network.
 
-use std::time::Instant;
+use std::sync::Arc;
 
-use sitegate_protocol::{Committing, Frame, MemberId, TicketName, Turn};
+use sitegate_protocol::{Committing, Frame, MemberId, Turn};
 use sitegate_shell::member::{Deed, Next};
+use tokio::task::yield_now;
+use tokio::time::Instant;
 
 use super::{Driver, Ended, Running, now};
-use crate::journal::describe_vote;
+use crate::journal::Voted;
 use crate::site::Work;
 use crate::store::CommitError;
 
 impl Driver {
     /// Works off what there is to do, reading the clocks again at each step.
-    pub(super) fn work(&mut self) -> Result<(), Ended> {
+    pub(super) async fn work(&mut self) -> Result<(), Ended> {
         loop {
             match self.pump.next(now()) {
                 Next::Handled(handled) => {
@@ -20,23 +22,24 @@ impl Driver {
                     self.publisher.handled(self.pump.member());
                     self.pump.add(handled, now());
                 }
-                Next::Do(Deed::Commit(turn, proposals)) => {
-                    self.commit(*turn)?;
-                    self.send(proposals);
-                }
+                Next::Do(Deed::Commit(turn, proposals)) => self.commit(*turn, proposals).await?,
                 Next::Do(Deed::Effects(effects)) => self.carry_out(effects)?,
                 Next::Wait => return Ok(()),
             }
         }
     }
 
-    fn commit(&mut self, turn: Turn) -> Result<(), Ended> {
+    async fn commit(&mut self, turn: Turn, proposals: Vec<(MemberId, Frame)>) -> Result<(), Ended> {
+        let member = self.pump.member();
+        let votes =
+            turn.records().filter_map(|record| Voted::of(record, |ticket| member.last_renewal(ticket)));
+        self.committing = Some(Running { since: Instant::now(), votes: votes.collect() });
+        self.disk.commit(turn)?;
+        self.send(proposals);
+        // Connections are served by this thread. Disk and peers get their work first, readers their snapshot meanwhile.
+        yield_now().await;
         self.publisher.freeze(self.pump.member());
-        let names = &self.shared.names;
-        let renewed = |ticket: &TicketName| self.pump.member().last_renewal(ticket);
-        let votes = turn.records().filter_map(|record| describe_vote(record, names, &renewed)).collect();
-        self.committing = Some(Running { since: Instant::now(), votes });
-        self.disk.commit(turn)
+        Ok(())
     }
 
     /// The running commit has ended.
@@ -44,7 +47,11 @@ impl Driver {
         let committed = done.ok_or(Ended::DiskGone)??;
         if let Some(running) = self.committing.take() {
             self.shared.metrics.commits.took(running.since.elapsed());
-            self.write_down(running.votes, now());
+            let shared = Arc::clone(&self.shared);
+            self.write_down(
+                running.votes.into_iter().filter_map(move |voted| voted.describe(&shared.names)),
+                now(),
+            );
         }
         // Before anybody is told what this commit has led to.
         self.publisher.publish(now());

@@ -8,60 +8,71 @@ use sitegate_protocol::{Accepted, Intent, Key, Now, Ownership, Record, TicketNam
 
 use crate::settings::Names;
 
-/// What a committed record says about this member's votes; nothing if it is about something else. `renewed` tells which
-/// tenure of a ticket this member guards or guarded last, and when that was renewed last: with a promise it shows how long
-/// the holder had been silent.
-#[must_use]
-pub fn describe_vote(
-    record: &Record,
-    names: &Names,
-    renewed: &dyn Fn(&TicketName) -> Option<(Token, Now)>,
-) -> Option<Draft> {
-    let Record::Register(key, register) = record else { return None };
-    let (subject, register_name) = match key {
-        Key::Ownership(ticket) => (format!("who holds {ticket}"), Register::Ownership(ticket.to_string())),
-        Key::Intent(ticket) => (format!("what is wanted for {ticket}"), Register::Intent(ticket.to_string())),
-        Key::Standby(site) => {
-            let site = names.name(*site);
-            (format!("the standby of {site}"), Register::Standby(site))
-        }
-        Key::Identities => ("the identities".to_owned(), Register::Identities),
-        // They change often, and no proof rests on them: the commands are written down.
-        Key::Attributes(..) | Key::Claim(..) => return None,
-    };
-    let accepted = register.accepted();
-    let promised = register.promised();
-    let mut vote = Vote {
-        register: register_name,
-        promised: Ballot(promised),
-        accepted: None,
-        learnt: None,
-        renewed: None,
-    };
-    let text = match accepted {
-        Some(accepted) if accepted.ballot == promised && !accepted.adopted => {
-            let (words, proposal) = describe_accepted(accepted, names);
-            vote.accepted = Some(proposal);
-            format!("voted on {subject}, in ballot {promised}: {words}")
-        }
-        Some(accepted) if accepted.adopted && accepted.ballot >= promised => {
-            let (words, proposal) = describe_accepted(accepted, names);
-            vote.learnt = Some(proposal);
-            format!("learnt about {subject}, of ballot {}: {words}", accepted.ballot)
-        }
-        _ => {
-            if let Key::Ownership(ticket) = key {
-                vote.renewed = renewed(ticket).map(|(token, at)| Renewal {
-                    token,
-                    boot_ns: at.boot.0,
-                    raw_ns: at.raw.0,
-                });
+/// A register as it was committed. Putting it into words is left to the journal's thread.
+#[derive(Debug)]
+pub struct Voted {
+    key: Key,
+    register: sitegate_protocol::Register,
+    renewed: Option<(Token, Now)>,
+}
+
+impl Voted {
+    /// Nothing if `record` is about something else. `renewed` tells which tenure of a ticket this member guards or guarded last, and when
+    /// that was renewed last: with a promise it shows how long the holder had been silent.
+    pub fn of(record: &Record, renewed: impl Fn(&TicketName) -> Option<(Token, Now)>) -> Option<Self> {
+        let Record::Register(key, register) = record else { return None };
+        let renewed = if let Key::Ownership(ticket) = key { renewed(ticket) } else { None };
+        Some(Self { key: key.clone(), register: register.clone(), renewed })
+    }
+
+    /// Its entry in the journal, if it is worth one.
+    #[must_use]
+    pub fn describe(&self, names: &Names) -> Option<Draft> {
+        let Self { key, register, renewed } = self;
+        let (subject, register_name) = match key {
+            Key::Ownership(ticket) => {
+                (format!("who holds {ticket}"), Register::Ownership(ticket.to_string()))
             }
-            format!("promised on {subject} to take no ballot before {promised}")
-        }
-    };
-    let ticket = key.ticket().map(ToString::to_string);
-    Some(Draft { ticket, member: None, text, content: Content::Vote(vote) })
+            Key::Intent(ticket) => {
+                (format!("what is wanted for {ticket}"), Register::Intent(ticket.to_string()))
+            }
+            Key::Standby(site) => {
+                let site = names.name(*site);
+                (format!("the standby of {site}"), Register::Standby(site))
+            }
+            Key::Identities => ("the identities".to_owned(), Register::Identities),
+            // They change often, and no proof rests on them: the commands are written down.
+            Key::Attributes(..) | Key::Claim(..) => return None,
+        };
+        let accepted = register.accepted();
+        let promised = register.promised();
+        let mut vote = Vote {
+            register: register_name,
+            promised: Ballot(promised),
+            accepted: None,
+            learnt: None,
+            renewed: None,
+        };
+        let text = match accepted {
+            Some(accepted) if accepted.ballot == promised && !accepted.adopted => {
+                let (words, proposal) = describe_accepted(accepted, names);
+                vote.accepted = Some(proposal);
+                format!("voted on {subject}, in ballot {promised}: {words}")
+            }
+            Some(accepted) if accepted.adopted && accepted.ballot >= promised => {
+                let (words, proposal) = describe_accepted(accepted, names);
+                vote.learnt = Some(proposal);
+                format!("learnt about {subject}, of ballot {}: {words}", accepted.ballot)
+            }
+            _ => {
+                vote.renewed =
+                    renewed.map(|(token, at)| Renewal { token, boot_ns: at.boot.0, raw_ns: at.raw.0 });
+                format!("promised on {subject} to take no ballot before {promised}")
+            }
+        };
+        let ticket = key.ticket().map(ToString::to_string);
+        Some(Draft { ticket, member: None, text, content: Content::Vote(vote) })
+    }
 }
 
 fn describe_accepted(accepted: &Accepted, names: &Names) -> (String, Proposal) {
