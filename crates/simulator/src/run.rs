@@ -259,6 +259,18 @@ impl World {
         }
     }
 
+    /// In groups: a member refuses more commands than it has room for.
+    fn turn_all_on(&mut self, via: usize) {
+        let has_prerequisites = |ticket: &&TicketName| !self.plan.settings.prerequisites(ticket).is_empty();
+        let tickets: Vec<_> = self.plan.tickets.iter().take_while(has_prerequisites).cloned().collect();
+        for (group, tickets) in tickets.chunks(COMMANDS_AT_ONCE).enumerate() {
+            if group > 0 {
+                self.wait_for_answers();
+            }
+            self.turn_on(via, tickets);
+        }
+    }
+
     fn grant_unless_wanted(&mut self, k: usize, ticket: &TicketName, sites: &[MemberId]) {
         let managed =
             self.sees(0, ticket).is_some_and(|t| t.0.is_some_and(|wanted| wanted != Wanted::Revoked));

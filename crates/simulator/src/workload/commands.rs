@@ -69,13 +69,10 @@ impl World {
         Some(state(ticket, *self.rng.pick(&sites), value))
     }
 
-    /// Nothing that is said keeps a site from a ticket any more.
-    pub(crate) fn turn_all_on(&mut self, via: usize) {
+    /// Nothing that is said keeps a site from these tickets any more.
+    pub(crate) fn turn_on(&mut self, via: usize, tickets: &[TicketName]) {
         let sites: Vec<_> = self.plan.settings.sites().collect();
-        for ticket in self.plan.tickets.clone() {
-            if self.plan.settings.prerequisites(&ticket).is_empty() {
-                return;
-            }
+        for ticket in tickets {
             for site in &sites {
                 self.command(via, state(ticket.clone(), *site, Some("on")));
             }
