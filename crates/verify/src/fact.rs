@@ -292,3 +292,14 @@ impl Wish {
         }
     }
 }
+
+/// Whether the turn that `facts` begin with also votes for a later wish than `version` that allows a tenure. A turn's votes stand in
+/// the order of their registers, ownership first, whichever was given first.
+pub(crate) fn is_lifted(version: u64, facts: &[Fact]) -> bool {
+    facts.iter().take_while(|fact| fact.at.boot_ns == facts[0].at.boot_ns).any(|fact| match &fact.what {
+        What::Vote(Vote { accepted: Some((_, Chosen::Intent(wish))), .. }) => {
+            wish.version > version && wish.barred != Some(true)
+        }
+        _ => false,
+    })
+}

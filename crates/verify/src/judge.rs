@@ -6,7 +6,7 @@ use serde::Serialize;
 use sitegate_protocol::Token;
 
 use crate::case::{Case, is_vote_for, site_of};
-use crate::fact::{Chosen, Fact, Vote, What, Wish};
+use crate::fact::{Chosen, Fact, Vote, What, Wish, is_lifted};
 use crate::succession::{Basis, Relation, relate};
 
 /// What is shown of a ticket, worst last.
@@ -311,7 +311,7 @@ fn wishes(name: &str, facts: &[Fact]) -> Vec<Finding> {
     let mut known: Option<(Wish, i128)> = None;
     let mut begun: BTreeSet<Token> = BTreeSet::new();
     let mut found = Vec::new();
-    for fact in facts {
+    for (place, fact) in facts.iter().enumerate() {
         let wish = match &fact.what {
             What::Intent(wish) => Some(*wish),
             What::Vote(Vote { accepted: Some((_, Chosen::Intent(wish))), ownership: false, .. }) => {
@@ -336,6 +336,7 @@ fn wishes(name: &str, facts: &[Fact]) -> Vec<Finding> {
         }
         if let Some((Wish { version, barred: Some(true), .. }, since)) = known
             && since < fact.at.boot_ns
+            && !is_lifted(version, &facts[place..])
         {
             let text = format!(
                 "{name} voted for a new tenure (token {token}) although it knew that none was wanted (version {version} of the wish)"
