@@ -363,6 +363,20 @@ fn no_tenure_against_a_wish_that_a_voter_knew() {
 }
 
 #[test]
+fn a_grant_counts_for_a_tenure_of_the_same_commit_only() {
+    for (ms, wanted, violated) in [(2006, "managed", false), (2007, "managed", true), (2006, "revoked", true)]
+    {
+        let mut d = moved();
+        d.intent(TIEBREAK, 1500, 3, "revoked");
+        d.acquire(PARIS, 2000, "3.1", 769, &ALL);
+        let value = json!({ "version": 4, "wanted": wanted, "paused": false, "attested": null });
+        let vote = json!({ "register": "intent/db", "promised": "4.1", "accepted": { "ballot": "4.1", "value": value } });
+        d.write(TIEBREAK, ms, "vote", Some("db"), vote);
+        assert_eq!(kinds(&d.verify(&ALL, 0)).contains(&Kind::Wish), violated, "{wanted} at {ms}");
+    }
+}
+
+#[test]
 fn what_came_to_nothing_is_no_tenure() {
     let mut d = moved();
     d.promise(PARIS, 2000, "9.1", None);
