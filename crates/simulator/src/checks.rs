@@ -19,7 +19,7 @@ mod wishes;
 use std::collections::{BTreeMap, BTreeSet};
 
 use sitegate_protocol::{Deadline, Key, TicketName, TicketView, Token, majority};
-use sitegate_types::Name;
+use sitegate_types::{Name, Table};
 
 use crate::clock::Time;
 use crate::plan::Plan;
@@ -34,13 +34,13 @@ pub(crate) struct Checks {
     violation: Option<Violation>,
     tickets: Vec<Ticket>,
     /// Where each stands in `tickets`.
-    places: BTreeMap<TicketName, usize>,
+    places: Table<TicketName, usize>,
     /// By node.
     seen: Vec<Seen>,
     /// The spans in which each site may hold each ticket.
-    pub(crate) holds: BTreeMap<(TicketName, usize), Hold>,
+    pub(crate) holds: Table<(TicketName, usize), Hold>,
     /// The newest tenure under which something was started.
-    newest: BTreeMap<TicketName, (Token, usize)>,
+    newest: Table<TicketName, (Token, usize)>,
     proposals: Proposals,
     choices: Choices,
     renewals: Renewals,
@@ -89,7 +89,7 @@ struct Seen {
     /// Tickets that are fenced to be given up.
     fencing: BTreeSet<usize>,
     /// The latest deadline that its fence daemon has acknowledged, of the newest tenure of each ticket.
-    acknowledged: BTreeMap<usize, (Token, Deadline)>,
+    acknowledged: Table<usize, (Token, Deadline)>,
 }
 
 /// The later one on each clock by itself.
@@ -121,8 +121,8 @@ impl Checks {
             tickets: plan.tickets.iter().map(ticket).collect(),
             places: plan.tickets.iter().cloned().zip(0..).collect(),
             seen: (0..n).map(|_| Seen::default()).collect(),
-            holds: BTreeMap::new(),
-            newest: BTreeMap::new(),
+            holds: Table::new(),
+            newest: Table::new(),
             proposals: Proposals::default(),
             choices: Choices::default(),
             renewals: Renewals::new(n, plan.tickets.len()),
@@ -141,11 +141,10 @@ impl Checks {
     /// The fence daemon of `i` tells of a deadline.
     fn acknowledged(&mut self, i: usize, ticket: &TicketName, token: Token, deadline: Deadline) {
         let Some(t) = self.place_of(ticket) else { return };
-        let latest = self.seen[i].acknowledged.entry(t).or_insert((token, deadline));
-        if token == latest.0 {
-            latest.1 = later_on_each(latest.1, deadline);
-        } else if token > latest.0 {
-            *latest = (token, deadline);
+        match self.seen[i].acknowledged.get_mut(&t) {
+            Some((newest, latest)) if *newest == token => *latest = later_on_each(*latest, deadline),
+            Some((newest, _)) if *newest > token => {}
+            _ => drop(self.seen[i].acknowledged.insert(t, (token, deadline))),
         }
     }
 

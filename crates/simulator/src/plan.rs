@@ -1,6 +1,7 @@
 //! What a seed decides before a run begins: the formation, its times, and how much goes wrong.
 
 mod manual;
+mod terms;
 
 use std::sync::Arc;
 
@@ -13,6 +14,7 @@ use crate::clock::{Clock, Clocks, MS, SECOND, Time};
 use crate::rng::Rng;
 pub(crate) use manual::ManualPlan;
 use manual::draw_manual;
+use terms::{KINDS_MAX, draw_editions, draw_terms};
 
 /// What the caller decides.
 #[derive(Clone, Debug)]
@@ -138,7 +140,7 @@ impl Plan {
         let extreme = theme == Theme::Leases;
         let members: Vec<MemberPlan> =
             (0..n).map(|i| draw_member(&mut rng, i, sites, drift_ppm, extreme)).collect();
-        let tickets = options.tickets.unwrap_or_else(|| *rng.pick(&[1, 1, 1, 2, 4, 12]));
+        let tickets = options.tickets.unwrap_or_else(|| *rng.pick(&[1, 1, 1, 2, 4, KINDS_MAX]));
         let tickets: Vec<TicketName> =
             (0..tickets).filter_map(|i| TicketName::new(&format!("t{i}")).ok()).collect();
         let disks = rng.percent(if theme == Theme::Memory { 80 } else { 30 });
@@ -167,7 +169,7 @@ impl Plan {
             disks,
             theme,
         };
-        let mut editions = draw_editions(&mut rng, &settings);
+        let mut editions = draw_editions(&mut rng, &tickets, &settings);
         let manual = draw_manual(options.seed, &mut settings, &mut editions);
         Self { options, members, tickets, manual, settings, editions, network, fence, faults }
     }
@@ -293,7 +295,7 @@ fn draw_settings(
         members: members.iter().map(|m| (m.id, m.role)).collect(),
         timing,
         trust_disk: !disks,
-        tickets: tickets.iter().map(|name| (name.clone(), Arc::new(ticket(rng)))).collect(),
+        tickets: draw_terms(tickets, |_| ticket(rng)),
         local: tickets.iter().map(|name| (name.clone(), local(rng))).collect(),
     }
 }
@@ -315,20 +317,6 @@ fn draw_conditions(seed: u64, settings: &Settings) -> Option<Arc<Conditions>> {
     let on =
         Prerequisite { asked: Asked::Always, name, comparison: Comparison::NotEqual, value, max_age: None };
     Some(Arc::new(Conditions { never, prerequisites: vec![on] }))
-}
-
-/// Administrators change their minds about times, now to more, now to less.
-fn draw_editions(rng: &mut Rng, settings: &Settings) -> Vec<Table<TicketName, Arc<TicketSettings>>> {
-    let first = settings.tickets.clone();
-    let mut edition = || {
-        let change = |ticket: &TicketSettings, rng: &mut Rng| TicketSettings {
-            expire: ticket.expire.plus(Span::from_millis(rng.range(0, 4000))),
-            acquire_after: ticket.acquire_after.plus(Span::from_millis(rng.range(0, 2000))),
-            ..ticket.clone()
-        };
-        first.iter().map(|(name, ticket)| (name.clone(), Arc::new(change(ticket, rng)))).collect()
-    };
-    vec![first.clone(), edition(), edition()]
 }
 
 fn draw_network(rng: &mut Rng, faults: bool) -> NetworkPlan {

@@ -12,8 +12,8 @@ use crate::node::Process;
 use crate::plan::{Options, Plan};
 use crate::world::{Happening, World};
 
-/// Commands that are given at once, to all members together: each takes 64 at a time.
-const COMMANDS_AT_ONCE: usize = 32;
+/// Commands that are given at once, to all members together: each takes 1024 at a time.
+const COMMANDS_AT_ONCE: usize = 256;
 /// As many tickets as a seed draws at most.
 const TICKETS_FEW: usize = 4;
 
@@ -263,7 +263,9 @@ impl World {
     fn turn_all_on(&mut self, via: usize) {
         let has_prerequisites = |ticket: &&TicketName| !self.plan.settings.prerequisites(ticket).is_empty();
         let tickets: Vec<_> = self.plan.tickets.iter().take_while(has_prerequisites).cloned().collect();
-        for (group, tickets) in tickets.chunks(COMMANDS_AT_ONCE).enumerate() {
+        for (group, tickets) in
+            tickets.chunks(COMMANDS_AT_ONCE / self.plan.settings.sites().count()).enumerate()
+        {
             if group > 0 {
                 self.wait_for_answers();
             }

@@ -256,7 +256,7 @@ impl World {
     /// the lost one's was.
     pub(crate) fn checks_moved(&mut self, i: usize, before: &Leases) {
         let node = &self.nodes[i];
-        for ((name, at), hold) in &mut self.checks.holds {
+        for ((name, at), hold) in self.checks.holds.iter_mut() {
             let lease = node.fence.leases.get(name).filter(|lease| lease.token == hold.token);
             if let Some(lease) = lease.filter(|_| *at == i && !hold.receipted) {
                 (hold.deadline, hold.end) = (lease.deadline, node.clocks.when_passed(lease.deadline));
@@ -278,7 +278,7 @@ impl World {
     /// A machine without power runs nothing; its lease stands, since nobody knows.
     pub(crate) fn checks_powered_off(&mut self, i: usize) {
         let time = self.time;
-        for ((_, node), hold) in &mut self.checks.holds {
+        for ((_, node), hold) in self.checks.holds.iter_mut() {
             if *node == i {
                 hold.end = hold.end.min(time);
             }

@@ -1,8 +1,6 @@
 //! What a member does, as the world tells the observer: which checks look at it, and at which tickets.
 
-use std::collections::BTreeMap;
-
-use sitegate_protocol::{Ballot, Body, Deadline, Frame, Key, Note, Now, Record, Step, Value};
+use sitegate_protocol::{Ballot, Body, Deadline, Frame, Key, Note, Now, Record, Step, Table, Value};
 
 use super::Checks;
 use crate::world::World;
@@ -123,7 +121,7 @@ impl World {
 impl Checks {
     /// The deadlines that a step orders and takes back in the same breath.
     fn superseded(&self, step: &Step) -> Vec<(usize, Deadline)> {
-        let mut newest = BTreeMap::new();
+        let mut newest = Table::new();
         let before = step.deadlines().filter_map(|(ticket, deadline)| {
             let before = newest.insert(ticket, deadline)?;
             Some((self.place_of(ticket)?, before))

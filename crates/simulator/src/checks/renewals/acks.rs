@@ -40,7 +40,8 @@ impl World {
                     self.record_forgone(i, ticket, *ballot);
                 }
             }
-            Body::Ack { seq, .. } => {
+            // One that supports nothing justifies nothing.
+            Body::Ack { seq, support: 1.., .. } => {
                 let site = &self.checks.renewals.sites[to];
                 if let Some(base) = site.sent(&site.heartbeats, *seq, header) {
                     (0..self.checks.tickets.len()).for_each(|t| self.record_answer(i, to, t, None, base));
