@@ -180,8 +180,18 @@ impl<K: Hash + Ord, V> Table<K, V> {
 
 fn sorted<K: Ord, V>(entries: impl Iterator<Item = (K, V)>) -> IntoIter<(K, V)> {
     let mut entries: Vec<_> = entries.collect();
-    entries.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+    if !entries.is_sorted_by(|(one, _), (other, _)| one <= other) {
+        let order = order(entries.iter().map(|(key, _)| key).zip(0..).collect());
+        let mut unsorted: Vec<_> = entries.into_iter().map(Some).collect();
+        entries = order.into_iter().filter_map(|place| unsorted[place].take()).collect();
+    }
     entries.into_iter()
+}
+
+/// The places in the order of their keys. It knows no values, or each kind of table would add its own 5 KB of sorting code to the daemons.
+fn order<K: Ord>(mut keys: Vec<(&K, usize)>) -> Vec<usize> {
+    keys.sort_unstable_by_key(|(key, _)| *key);
+    keys.into_iter().map(|(_, place)| place).collect()
 }
 
 impl<K: Clone, V: Clone> Clone for Table<K, V> {
