@@ -1,7 +1,5 @@
 //! The formation of the unit tests: acme, as `tests/acme.toml` has it.
 
-use std::collections::BTreeMap;
-
 use sitegate_host::diagnostic::Source;
 use sitegate_protocol::{
     Boot, Epoch, Incarnation, Life, Lsn, MemberId, Nonce, Now, Raw, Span, StandingView, Takeover, Takeovers,
@@ -108,10 +106,10 @@ pub(crate) fn view() -> View {
         standing: StandingView::Voting,
         bar: None,
         fence_up: true,
-        peers: BTreeMap::new(),
-        standby: BTreeMap::new(),
-        heartbeats: BTreeMap::new(),
-        cohorts: BTreeMap::new(),
+        peers: Default::default(),
+        standby: Default::default(),
+        heartbeats: Default::default(),
+        cohorts: Default::default(),
     }
 }
 

@@ -35,9 +35,6 @@ use sum::Sum;
 /// slice of a failover touches. redb's own default is 1 GiB.
 const CACHE_BYTES: usize = 512 * 1024;
 
-/// Room for most records as they are encoded.
-const RECORD_BYTES: usize = 128;
-
 /// The store of one member, locked for this process.
 #[derive(Debug)]
 pub struct Store {
@@ -206,8 +203,13 @@ fn load(
 }
 
 fn encode<T: serde::Serialize>(value: &T) -> Vec<u8> {
-    postcard::to_extend(value, Vec::with_capacity(RECORD_BYTES))
-        .expect("the types of the store have nothing that postcard cannot write")
+    encode_in(Vec::new(), value)
+}
+
+/// The same in place of what `room` holds.
+fn encode_in<T: serde::Serialize>(mut room: Vec<u8>, value: &T) -> Vec<u8> {
+    room.clear();
+    postcard::to_extend(value, room).expect("the types of the store have nothing that postcard cannot write")
 }
 
 impl Store {
@@ -280,8 +282,9 @@ impl Store {
         let transaction = self.database.begin_write()?;
         {
             let mut table = transaction.open_table(RECORDS)?;
+            let (mut key, mut value) = (Vec::new(), Vec::new());
             for record in records {
-                let (key, value) = (encode(&record.slot()), encode(record));
+                (key, value) = (encode_in(key, &record.slot()), encode_in(value, record));
                 if let Some(before) = table.insert(key.as_slice(), value.as_slice())? {
                     sum.remove((&key, before.value()));
                 }

@@ -63,7 +63,6 @@ struct Entry {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Lease {
     holder: MemberId,
-    incarnation: Incarnation,
     token: Token,
     span: Span,
     /// The newest arrival but for heartbeats that came while the ticket was in the set.
@@ -119,7 +118,6 @@ impl Support {
         if let Some(arrival) = arrival.into_iter().chain(before).max() {
             let lease = Lease {
                 holder: tenancy.site,
-                incarnation: tenancy.incarnation,
                 token: tenancy.token,
                 span,
                 arrival,
@@ -284,12 +282,10 @@ impl Support {
         core::mem::take(&mut self.unsupported)
     }
 
-    /// Whose heartbeats renew the guard of `ticket`, if nothing else has since the last; when that arrived, and how long the guard
-    /// lasts after it.
+    /// Whose heartbeats renew the guard of `ticket`, when the last arrived, and how long the guard lasts after it at least.
     pub(crate) fn renewed_by(&self, ticket: &TicketName) -> Option<(MemberId, Now, Span)> {
         let lease = self.guards.get(ticket).filter(|lease| lease.supported)?;
-        let heard = self.heartbeat_of(lease.holder).filter(|heard| *heard >= lease.arrival)?;
-        Some((lease.holder, heard, lease.span))
+        Some((lease.holder, self.heartbeat_of(lease.holder)?, lease.span))
     }
 
     /// When the last heartbeat of `site` arrived.
@@ -304,7 +300,7 @@ impl Support {
 
     /// The guard of `ticket` as it counts from `arrival` at least, and from the holder's last heartbeat if it is `supported`.
     pub(crate) fn guard_view(&self, ticket: &TicketName) -> Option<GuardView> {
-        let Lease { holder, token, span, arrival, supported, .. } = *self.guards.get(ticket)?;
+        let Lease { holder, token, span, arrival, supported } = *self.guards.get(ticket)?;
         Some(GuardView { holder, token, span, arrival, supported })
     }
 

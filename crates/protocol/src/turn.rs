@@ -12,6 +12,7 @@ use crate::event::Effects;
 use crate::frame::Frame;
 use crate::ids::{Lsn, MemberId};
 use crate::member::Member;
+use crate::message::Body;
 use crate::settings::SLICE;
 use crate::step::{Address, Send, Step, Urgency};
 use sitegate_types::{Deadline, Now};
@@ -141,21 +142,22 @@ fn join<T>(all: &mut Vec<T>, more: Vec<T>) {
 }
 
 /// One frame per peer and slice; replies to a process that has gone are in a frame of their own, which the next one ignores.
-fn frames(member: &Member, mut sends: Vec<Send>) -> Vec<(MemberId, Frame)> {
+fn frames(member: &Member, sends: Vec<Send>) -> Vec<(MemberId, Frame)> {
     let addressee = |send: &Send| match send.address {
         Address::Whoever => (send.to, member.nonce_of(send.to)),
         Address::Process(nonce) => (send.to, Some(nonce)),
     };
-    sends.sort_by_key(addressee);
-    let mut frames: Vec<(MemberId, Frame)> = Vec::with_capacity(sends.len().min(member.members()));
-    let mut last = None;
+    let mut slices: Vec<(_, Vec<Body>)> = Vec::with_capacity(sends.len().min(member.members()));
     for send in sends {
-        let (to, nonce) = addressee(&send);
-        match frames.last_mut().filter(|(_, frame)| last == Some((to, nonce)) && frame.bodies.len() < SLICE) {
-            Some((_, frame)) => frame.bodies.push(send.body),
-            None => frames.push((to, Frame { header: member.header(to, nonce), bodies: vec![send.body] })),
+        let to = addressee(&send);
+        let end = slices.partition_point(|(of, _)| *of <= to);
+        match slices[..end].last_mut().filter(|(of, bodies)| *of == to && bodies.len() < SLICE) {
+            Some((_, bodies)) => bodies.push(send.body),
+            None => slices.insert(end, (to, vec![send.body])),
         }
-        last = Some((to, nonce));
     }
-    frames
+    slices
+        .into_iter()
+        .map(|((to, nonce), bodies)| (to, Frame { header: member.header(to, nonce), bodies }))
+        .collect()
 }

@@ -3,7 +3,6 @@
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
-use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 use sitegate_mutant::planted;
@@ -49,15 +48,18 @@ impl Key {
     }
 
     /// The registers that a proposer has to look at too: an acceptor reports them to `proposer` with its promise.
-    pub(crate) fn related(&self, proposer: MemberId) -> Vec<Self> {
-        match self {
+    pub(crate) fn related(&self, proposer: MemberId) -> impl Iterator<Item = Self> {
+        let related = match self {
             Self::Ownership(ticket) => {
                 let attributes = Self::Attributes(ticket.clone(), proposer);
-                Vec::from([Self::Intent(ticket.clone()), Self::Standby(proposer), attributes])
+                [Self::Intent(ticket.clone()), Self::Standby(proposer), attributes].map(Some)
             }
-            Self::Intent(ticket) => Vec::from([Self::Ownership(ticket.clone())]),
-            Self::Standby(_) | Self::Identities | Self::Attributes(..) | Self::Claim(..) => Vec::new(),
-        }
+            Self::Intent(ticket) => [Some(Self::Ownership(ticket.clone())), None, None],
+            Self::Standby(_) | Self::Identities | Self::Attributes(..) | Self::Claim(..) => {
+                [None, None, None]
+            }
+        };
+        related.into_iter().flatten()
     }
 
     /// Whether `value` is of the kind that this register holds.

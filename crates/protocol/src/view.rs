@@ -1,9 +1,10 @@
 //! What a member can say of itself: for `status`, `explain`, metrics, and for the checkers of the simulator.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+
+use litemap::LiteMap;
 
 use crate::attributes::Attributes;
 use crate::ids::{Ballot, CohortId, Epoch, Life, Lsn, MemberId, Token};
@@ -32,13 +33,13 @@ pub struct View {
     /// Whether its fence daemon answers.
     pub fence_up: bool,
     /// The others.
-    pub peers: BTreeMap<MemberId, PeerView>,
+    pub peers: LiteMap<MemberId, PeerView>,
     /// What sites do about tickets.
-    pub standby: BTreeMap<MemberId, StandbyMode>,
+    pub standby: LiteMap<MemberId, StandbyMode>,
     /// When the last heartbeat of each site arrived: the guards of all that is supported for it count from then.
-    pub heartbeats: BTreeMap<MemberId, Now>,
+    pub heartbeats: LiteMap<MemberId, Now>,
     /// The deadlines of this site's cohorts that the fence daemon has acknowledged.
-    pub cohorts: BTreeMap<CohortId, Deadline>,
+    pub cohorts: LiteMap<CohortId, Deadline>,
 }
 
 impl View {
@@ -168,7 +169,7 @@ pub struct RoundView {
     /// Whether it asks for votes already.
     pub accepting: bool,
     /// Who guards whose lease against it, and until when.
-    pub leased: BTreeMap<MemberId, (MemberId, Boot)>,
+    pub leased: LiteMap<MemberId, (MemberId, Boot)>,
 }
 
 /// The lease of a tenure that a site renews, as it counts it.

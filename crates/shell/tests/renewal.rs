@@ -26,6 +26,19 @@ fn renewal_takes_steps_for_each_cohort_and_none_for_each_ticket() {
 }
 
 #[test]
+fn a_candidate_does_not_look_at_what_is_renewed() {
+    let mut formation = Formation::new(100);
+    formation.run(HEARTBEAT.times(5));
+    for ticket in names(100) {
+        formation.tell(Event::Command(CommandId(0), Command::Grant(ticket, member(1)), caller()));
+        formation.run(HEARTBEAT.divided(3));
+    }
+    formation.nodes[1].looks = 0;
+    formation.run(HEARTBEAT.times(60));
+    assert_eq!(formation.nodes[1].looks, 0);
+}
+
+#[test]
 fn a_failover_of_thousands_goes_in_slices() {
     let mut formation = granted(4000);
     formation.nodes.remove(0);
@@ -33,10 +46,11 @@ fn a_failover_of_thousands_goes_in_slices() {
     formation.run(HEARTBEAT.times(30));
     let [lyon, arbitrator] = &formation.nodes[..] else { panic!("two are left") };
     assert!(names(4000).iter().all(|ticket| lyon.pump.member().holds(ticket).is_some()));
-    assert_eq!(
-        arbitrator.disk.0[before..before + 5],
-        [4000, 1024, 1024, 1024, 928],
-        "one commit for the promises, four for the votes"
+    let (promises, votes) = arbitrator.disk.0[before..].split_first().unwrap();
+    assert_eq!((*promises, votes.iter().sum()), (4000, 4000), "one round for each");
+    assert!(
+        votes.iter().all(|records| *records < 2 * 1024),
+        "a turn ends with the frame that fills it: {votes:?}"
     );
 }
 
@@ -71,6 +85,8 @@ struct Node {
     heard: VecDeque<Event>,
     said: Vec<(MemberId, Frame)>,
     disk: Disk,
+    /// At single tickets.
+    looks: usize,
 }
 
 /// Knows only how many records each commit had: nothing starts again here.
@@ -141,7 +157,7 @@ impl Node {
         if settings.is_site(id) {
             heard.push_back(Event::Fence(FenceEvent::Up(Vec::new())));
         }
-        Self { id, settings, pump, heard, said: Vec::new(), disk: Disk(Vec::new()) }
+        Self { id, settings, pump, heard, said: Vec::new(), disk: Disk(Vec::new()), looks: 0 }
     }
 
     fn next_timeout(&self, now: Now) -> Option<Boot> {
@@ -161,7 +177,10 @@ impl Node {
                 }
             }
             match self.pump.next(now) {
-                Next::Handled(handled) => self.pump.add(handled, now),
+                Next::Handled(handled) => {
+                    self.looks += self.pump.member().changed().count();
+                    self.pump.add(handled, now);
+                }
                 Next::Do(Deed::Commit(turn, proposals)) => {
                     self.said.extend(proposals);
                     let Ok(committed) = turn.commit(&mut self.disk);

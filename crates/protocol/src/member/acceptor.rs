@@ -187,12 +187,13 @@ impl Acceptor {
 fn reply_promise(cx: &mut Context, to: MemberId, nonce: Nonce, key: Key, ballot: Ballot) {
     let accepted = cx.memory.accepted(&key).cloned();
     let attributes = cx.memory.has_attributes();
-    let related = key.related(to).into_iter().filter(|key| attributes || !matches!(key, Key::Attributes(..)));
-    let context = related.filter_map(|key| {
+    let related = key.related(to).filter(|key| attributes || !matches!(key, Key::Attributes(..)));
+    let known = related.filter_map(|key| {
         let accepted = cx.memory.accepted(&key).cloned();
         accepted.map(|accepted| (key, accepted))
     });
-    let context = context.collect();
+    let mut context = Vec::with_capacity(1); // mostly there is one, and they are large
+    context.extend(known);
     cx.reply(to, nonce, Body::Promise { key, ballot, accepted: accepted.map(Box::new), context });
 }
 

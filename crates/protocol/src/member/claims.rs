@@ -137,6 +137,9 @@ impl Member {
 impl Context {
     /// What `site` has said last, as far as this member knows.
     pub(super) fn claim(&self, ticket: &TicketName, site: MemberId) -> Option<&Claim> {
+        if !self.memory.has_claims() {
+            return None;
+        }
         match &self.memory.accepted(&Key::Claim(ticket.clone(), site))?.value {
             Value::Claim(claim) => Some(claim),
             _ => None,

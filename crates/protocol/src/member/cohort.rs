@@ -4,6 +4,7 @@ use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec;
 
+use litemap::LiteMap;
 use sitegate_mutant::planted;
 
 use super::countdown::Countdown;
@@ -40,7 +41,7 @@ pub(super) struct Cohort {
 }
 
 /// Who supports a tenure, or all of a cohort.
-pub(super) type Supporters = BTreeMap<MemberId, Shown>;
+pub(super) type Supporters = LiteMap<MemberId, Shown>;
 
 /// Since when an acceptor's mirror shows that it supports something.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

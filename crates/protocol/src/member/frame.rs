@@ -12,6 +12,7 @@ use crate::message::Body;
 use crate::mirror::Mirror;
 use crate::note::Note;
 use crate::support::Page;
+use crate::value::Key;
 use sitegate_types::Now;
 
 /// How the sender of a frame stands to this member.
@@ -168,7 +169,10 @@ impl Member {
         let cx = &mut self.cx;
         match body {
             Body::Prepare { key, ballot, rank } => {
-                self.acceptor.on_prepare(cx, now, from, nonce, key, ballot, rank);
+                if let Key::Ownership(ticket) = &key {
+                    self.answer_parked(now, ticket); // its timer may be due: those who have waited come first
+                }
+                self.acceptor.on_prepare(&mut self.cx, now, from, nonce, key, ballot, rank);
             }
             Body::Accept { key, ballot, value, attempt, wish } => {
                 if self.acceptor.on_accept(cx, now, from, nonce, &key, ballot, &value, attempt, wish) {

@@ -84,7 +84,7 @@ impl Proposer {
             rank,
             aim,
             began: now,
-            phase: Phase::Preparing(Promises::default()),
+            phase: Phase::Preparing(Promises(LiteMap::with_capacity(cx.settings.majority()))),
             nacks: BTreeSet::new(),
             repeats: 0,
             leased: LiteMap::new(),

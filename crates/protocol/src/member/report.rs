@@ -1,8 +1,9 @@
 //! What a member says of itself, from what its parts know.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+
+use litemap::LiteMap;
 
 use super::Member;
 use super::peers::Peer;
@@ -67,7 +68,7 @@ impl Member {
         }
     }
 
-    fn peers_view(&self) -> BTreeMap<MemberId, PeerView> {
+    fn peers_view(&self) -> LiteMap<MemberId, PeerView> {
         let others = self.cx.peers.iter().filter(|(id, _)| *id != self.cx.me());
         let view = |peer: &Peer| PeerView {
             heard: peer.heard.map(|at| at.boot),
@@ -180,7 +181,7 @@ impl Member {
             },
             agreed,
             accepting,
-            leased: round.leased.iter().map(|(by, lease)| (*by, *lease)).collect(),
+            leased: round.leased.clone(),
         })
     }
 }

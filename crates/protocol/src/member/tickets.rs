@@ -9,7 +9,7 @@ use super::Member;
 use super::locals::Locals;
 use super::round::Aim;
 use super::site::Site;
-use super::ticket::{Readiness, Waiter};
+use super::ticket::{Readiness, State, Waiter};
 use super::votes::Votes;
 use crate::event::{CheckId, CheckResult};
 use crate::ids::{Ballot, MemberId, Nonce, TicketName, Token};
@@ -155,7 +155,7 @@ impl Member {
                 site.reconcile(&ticket, tickets.or_default(&ticket));
             }
         }
-        self.cx.drive_all_soon(now);
+        self.drive_all(now);
     }
 
     /// Every tenure counts for itself, by what the fence daemon reports of it, until cohorts form anew.
@@ -181,7 +181,7 @@ impl Member {
         for id in self.commands.awaiting(ticket) {
             self.commands.drive(&mut self.cx, &mut self.proposer, &self.tickets, now, id);
         }
-        self.cx.drive_soon(now, ticket);
+        self.drive(now, ticket);
     }
 
     /// Tells the others of a tenure once its fence daemon is armed.
@@ -231,6 +231,9 @@ impl Member {
     ) {
         let (mut site, tickets) = self.site();
         site.on_chosen(now, ticket, tickets.or_default(ticket), ballot, aim, ownership, votes);
+        if self.tickets.get(ticket).is_some_and(|local| matches!(local.state, State::Arming(_))) {
+            return self.drive(now, ticket); // all else waits for the fence daemon
+        }
         self.announce_tenure(ticket);
         self.extend_ticket(now, ticket);
         self.cx.drive_soon(now, ticket);

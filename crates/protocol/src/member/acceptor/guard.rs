@@ -94,7 +94,7 @@ impl Acceptor {
         }
         let mut waiting: Vec<(MemberId, Parked)> =
             self.parked.remove(ticket).unwrap_or_default().into_iter().collect();
-        waiting.sort_by_key(|(id, p)| (p.rank, core::cmp::Reverse(p.ballot), *id));
+        waiting.sort_unstable_by_key(|(id, p)| (p.rank, core::cmp::Reverse(p.ballot), *id));
         waiting.retain(|(id, p)| cx.peers.nonce_of(*id) == Some(p.nonce));
         let key = Key::Ownership(ticket.clone());
         let mut taken = None;
@@ -109,7 +109,11 @@ impl Acceptor {
                 taken = Some(id);
             }
         }
-        self.passed_over.insert(ticket.clone(), passed_over);
+        if passed_over.is_empty() {
+            self.passed_over.remove(ticket);
+        } else {
+            self.passed_over.insert(ticket.clone(), passed_over);
+        }
         taken
     }
 

@@ -33,8 +33,7 @@ impl Site<'_> {
         soonest: &mut Soonest,
     ) -> State {
         if let Some(state) = self.take_up_report(now, ticket, local) {
-            soonest.boot(now.boot);
-            return state;
+            return self.next_state(now, ticket, state, local, soonest);
         }
         if let Some(token) = self.unfenced_tenure(ticket, local) {
             if self.fence_up {
