@@ -82,9 +82,10 @@ fn merge<K: Ord, V>(changes: &mut Vec<(K, V)>, later: Vec<(K, V)>) {
     if changes.is_empty() {
         *changes = later;
     } else if !later.is_empty() {
-        let mut merged: BTreeMap<K, V> = core::mem::take(changes).into_iter().collect();
-        merged.extend(later);
-        *changes = merged.into_iter().collect();
+        // Both are sorted, which this sort makes use of; of equals it leaves the later change first.
+        changes.splice(..0, later);
+        changes.sort_by(|(one, _), (other, _)| one.cmp(other));
+        changes.dedup_by(|(one, _), (other, _)| one == other);
     }
 }
 

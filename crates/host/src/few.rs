@@ -9,9 +9,8 @@ pub const ONE_BY_ONE_MAX: usize = 3;
 const NAMED_MAX: usize = 3;
 
 /// The first of `names`, and how many more there are: `a, b, c and 7 more`.
-pub fn few(names: impl Iterator<Item = impl Display>) -> String {
-    let mut names = names.map(|name| name.to_string());
-    let first: Vec<String> = names.by_ref().take(NAMED_MAX).collect();
+pub fn few(mut names: impl Iterator<Item = impl Display>) -> String {
+    let first: Vec<String> = names.by_ref().take(NAMED_MAX).map(|name| name.to_string()).collect();
     match names.count() {
         0 => first.join(", "),
         more => format!("{} and {more} more", first.join(", ")),

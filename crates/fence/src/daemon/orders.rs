@@ -45,6 +45,9 @@ impl Core {
         };
         let ending = (which == Program::Stop).then(|| self.ending(&resource));
         let Some(hook) = hook else {
+            if ending.is_none() {
+                return self.pump.ended(leases::now(), &resource, run, end(Ok(())));
+            }
             tokio::spawn(async move {
                 let result = and_end(Ok(()), ending).await;
                 tell(&done, Done::Run { resource, run, end: end(result) }).await;

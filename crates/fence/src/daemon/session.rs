@@ -26,7 +26,10 @@ const EXTENSIONS_MAX: usize = 20_000;
 const LINES_MAX: usize = 32 * 1024;
 /// How many bytes these may have: two of the longest.
 pub(super) const OUT_BYTES_MAX: usize = 2 * REPLY_BYTES_MAX;
-/// How long a client may take to read one line before it is disconnected.
+/// How many lines are written at a time.
+const WRITE_LINES_MAX: usize = 64;
+
+/// How long a client may take to read those before it is disconnected.
 pub(super) const WRITE_WITHIN: Duration = Duration::from_secs(10);
 
 /// How often to look whether a client that has said its last still waits for an answer. One that closed for good must not
@@ -189,19 +192,23 @@ impl Session {
 /// Ends when there is nothing more to write, or nobody who reads.
 async fn write_lines(to: OwnedWriteHalf, mut queue: mpsc::Receiver<Line>) {
     let mut to = BufWriter::new(to);
+    let mut lines = Vec::new();
     let mut look = tokio::time::interval(LOOK_FOR_READER);
     loop {
         tokio::select! {
-            line = queue.recv() => {
-                let Some((line, room)) = line else { return };
+            count = queue.recv_many(&mut lines, WRITE_LINES_MAX) => {
+                if count == 0 {
+                    return;
+                }
                 let written = async {
-                    to.write_all(line.as_bytes()).await?;
+                    for (line, _room) in lines.drain(..) {
+                        to.write_all(line.as_bytes()).await?;
+                    }
                     if queue.is_empty() { to.flush().await } else { Ok(()) }
                 };
                 if !matches!(timeout(WRITE_WITHIN, written).await, Ok(Ok(()))) {
                     return;
                 }
-                drop(room);
             }
             _ = look.tick() => {
                 let ready = timeout(WRITE_WITHIN, to.get_ref().ready(Interest::WRITABLE)).await;

@@ -11,11 +11,13 @@ pub(super) const HEADER: &str = "sitegate-leases-2";
 
 pub(super) type Cohorts = BTreeMap<CohortId, Deadline>;
 
-/// In which file the lease of a resource stands. Names that differ in the last character only are together: what happens to many at
+/// In which file the lease of a resource stands. Names that differ in the last two characters only are together: what happens to many at
 /// once mostly happens to neighbours, and then few files are written.
 pub(super) fn bucket_of(resource: &Name) -> u8 {
     let name = resource.as_str().as_bytes();
-    name[..name.len() - 1].iter().fold(0, |sum: u8, byte| sum.wrapping_mul(31).wrapping_add(*byte))
+    name[..name.len().saturating_sub(2)]
+        .iter()
+        .fold(0, |sum: u8, byte| sum.wrapping_mul(31).wrapping_add(*byte))
 }
 
 pub(super) fn bucket_path(path: &Path, bucket: u8) -> PathBuf {

@@ -1,6 +1,7 @@
 //! The requests that wait for something to happen. Each gets exactly one answer.
 
 use alloc::collections::BTreeMap;
+use alloc::collections::btree_map::Entry;
 use alloc::vec::Vec;
 
 use sitegate_types::{Name, Notice, Refusal, Token};
@@ -45,7 +46,7 @@ impl<A: Asker> Waiting<A> {
 
     pub(super) fn add(&mut self, asker: A, resource: Name, awaited: Awaited, token: Token) {
         self.count(asker.client());
-        self.waiting.entry((resource, awaited)).or_default().push((token, asker));
+        self.waiting.entry((resource, awaited)).or_insert_with(|| Vec::with_capacity(1)).push((token, asker));
     }
 
     pub(super) fn count(&mut self, client: ClientId) {
@@ -116,12 +117,15 @@ impl<A: Asker> Waiting<A> {
         due: impl Fn(Token) -> bool,
         answer: &Answer,
     ) -> Vec<(A, Answer)> {
-        let key = (resource.clone(), awaited);
-        let Some(waiting) = self.waiting.remove(&key) else { return Vec::new() };
-        let (settled, rest): (Vec<_>, Vec<_>) = waiting.into_iter().partition(|(token, _)| due(*token));
-        if !rest.is_empty() {
-            self.waiting.insert(key, rest);
+        let Entry::Occupied(mut waiting) = self.waiting.entry((resource.clone(), awaited)) else {
+            return Vec::new();
+        };
+        let mut settled = Vec::with_capacity(waiting.get().len());
+        let due = waiting.get_mut().extract_if(.., |(token, _)| due(*token));
+        settled.extend(due.map(|(_, asker)| (asker, answer.clone())));
+        if waiting.get().is_empty() {
+            waiting.remove();
         }
-        settled.into_iter().map(|(_, asker)| (asker, answer.clone())).collect()
+        settled
     }
 }
