@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use tokio::net::UnixStream;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 use crate::request::{Event, Reply, Request, request_line};
 use crate::status::{Deadlines, Extended, HistoryEntry, Joined, Status, TestedResource, Watched};
@@ -18,13 +18,14 @@ pub use error::ClientError;
 
 use connection::{Closed, Waiting, read_lines, write_lines};
 
-/// How many lines may wait to be written, and how many events to be read, before adding more has to wait.
-const QUEUE_LINES_MAX: usize = 1024;
+/// How many events may wait to be read.
+const EVENTS_MAX: usize = 1024;
 
 /// A connection to `sitegate-fenced`. Clones share it; it closes with the last one.
 #[derive(Clone, Debug)]
 pub struct Client {
-    lines: mpsc::Sender<String>,
+    /// At most one for each request that waits.
+    lines: mpsc::UnboundedSender<String>,
     waiting: Arc<Waiting>,
 }
 
@@ -68,8 +69,8 @@ impl Client {
         let connected = UnixStream::connect(path).await;
         let stream = connected.map_err(|source| ClientError::Connect { path: path.to_path_buf(), source })?;
         let (read, write) = stream.into_split();
-        let (lines, queue) = mpsc::channel(QUEUE_LINES_MAX);
-        let (events, event_queue) = mpsc::channel(QUEUE_LINES_MAX);
+        let (lines, queue) = mpsc::unbounded_channel();
+        let (events, event_queue) = mpsc::channel(EVENTS_MAX);
         let waiting = Arc::new(Waiting::default());
         tokio::spawn(write_lines(write, queue));
         tokio::spawn(read_lines(read, events, Arc::clone(&waiting)));
@@ -229,6 +230,23 @@ impl Client {
         }
     }
 
+    /// Sends `request` without waiting: for thousands at once. The task that reads the connection calls `then` with the reply, or never if the
+    /// connection ends first. Requests leave in the order in which they were sent.
+    pub fn send(&self, request: &Request, then: impl FnOnce(Result<Reply, ClientError>) + Send + 'static) {
+        let answered = |reply| {
+            then(match reply {
+                Reply::Refused { refusal, .. } => Err(ClientError::Refused(refusal)),
+                Reply::Error { why } => Err(ClientError::Failed(why)),
+                reply => Ok(reply),
+            });
+        };
+        let Some(id) = self.waiting.register(Box::new(answered)) else { return };
+        let line = request_line(id, request).expect("requests have no values that JSON cannot hold");
+        if self.lines.send(line).is_err() {
+            self.waiting.close(Closed::Ended);
+        }
+    }
+
     async fn ask_status(&self, request: &Request) -> Result<Status, ClientError> {
         match self.ask(request).await? {
             Reply::Status(status) => Ok(status),
@@ -237,15 +255,9 @@ impl Client {
     }
 
     async fn ask(&self, request: &Request) -> Result<Reply, ClientError> {
-        let (id, reply) = self.waiting.register()?;
-        let line = request_line(id, request).map_err(|e| ClientError::Failed(e.to_string()))?;
-        if self.lines.send(line).await.is_err() {
-            self.waiting.close(Closed::Ended);
-        }
-        match reply.await.map_err(|_| self.waiting.why_closed())? {
-            Reply::Refused { refusal, .. } => Err(ClientError::Refused(refusal)),
-            Reply::Error { why } => Err(ClientError::Failed(why)),
-            reply => Ok(reply),
-        }
+        let (answer, reply) = oneshot::channel();
+        // The caller may have stopped waiting.
+        self.send(request, |reply| drop(answer.send(reply)));
+        reply.await.map_err(|_| self.waiting.why_closed())?
     }
 }

@@ -31,6 +31,8 @@ pub enum Request {
         #[serde(default)]
         watch: bool,
     },
+    /// Spares a client that watches everything the events `armed`, `started` and `stopped`: its replies say the same.
+    Quiet {},
     /// Where `sitegated` runs in a cluster of several nodes. If that is new, the daemon starts anew: connect again.
     Seat {
         /// Whether on this node.
@@ -151,7 +153,7 @@ pub enum Reply {
     },
     /// To `watch`.
     Watched(Box<Watched>),
-    /// To `say`.
+    /// To `say` and `quiet`.
     Said {},
     /// To `join`.
     Joined(Joined),
@@ -286,14 +288,14 @@ const STATUS: &str = "status";
 pub fn parse_from_daemon(line: &[u8]) -> Result<FromDaemon, LineError> {
     /// What tells lines apart. The rest is then read straight into its type: with ten thousand resources it is long.
     #[derive(Deserialize)]
-    struct Head {
+    struct Head<'l> {
         id: Option<Value>,
-        event: Option<String>,
-        reply: Option<String>,
+        event: Option<&'l str>,
+        reply: Option<&'l str>,
     }
     let Head { id, event, reply } = serde_json::from_slice(line)?;
     let id = id.map(|id| id.as_u64().ok_or(LineError::Id)).transpose()?;
-    Ok(match (event.as_deref(), reply.as_deref()) {
+    Ok(match (event, reply) {
         (Some(RELOADED), _) => FromDaemon::Event(Event::Reloaded(serde_json::from_slice(line)?)),
         (Some(_), _) => FromDaemon::Event(Event::Resource(serde_json::from_slice(line)?)),
         (None, Some(STATUS)) => FromDaemon::Reply(id, Reply::Status(serde_json::from_slice(line)?)),

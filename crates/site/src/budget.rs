@@ -53,20 +53,20 @@ pub fn check(directory: &Path, configuration: &Configuration) -> Result<Vec<Stri
 /// The same with the plans that the fence daemon works with, whatever its file says by now: the tickets that it might still be
 /// fencing here when another site takes them over, each with a sentence about it.
 pub(super) fn late_plans(formation: &Formation, status: &Status) -> BTreeMap<TicketName, String> {
-    let resources: BTreeMap<&str, &ResourceStatus> =
-        status.resources.iter().map(|resource| (resource.name.as_str(), resource)).collect();
+    let resources: BTreeMap<&TicketName, &ResourceStatus> =
+        status.resources.iter().map(|resource| (&resource.name, resource)).collect();
     let late = formation.tickets.iter().filter(|(_, terms)| terms.takeover == Takeover::Timed).filter_map(
         |(name, terms)| {
-            let plan = worst_case(status, resources.get(name.as_str())?);
+            let plan = worst_case(status, resources.get(name)?);
             let budget = FencingBudget::new(terms.acquire_after, plan, formation.max_clock_drift);
-            let text = format!(
+            let text = || format!(
                 "ticket {name}: sitegate-fenced works with a plan that takes up to {} ms with its margin, and acquire-after \
                  leaves {} ms: this site does not acquire it; raise acquire-after to {} ms or more on every member",
                 budget.needed.as_millis(),
                 budget.available.as_millis(),
                 budget.acquire_after_min.as_millis()
             );
-            (!budget.holds()).then(|| (name.clone(), text))
+            (!budget.holds()).then(|| (name.clone(), text()))
         },
     );
     late.collect()

@@ -13,7 +13,7 @@ use sitegate_protocol::{CheckId, CheckResult, Event, Order, TicketName};
 use sitegate_shell::SitePump;
 use sitegate_shell::site::{Answer, Deed, Line, Renewal, Renewed};
 use tokio::sync::{mpsc, watch};
-use tokio::task::JoinSet;
+use tokio::task::{JoinSet, yield_now};
 use tracing::warn;
 
 use super::checks::{Checking, Ill};
@@ -26,11 +26,17 @@ mod said;
 
 use said::AllSaid;
 
-/// Answers and findings that wait for the desk.
+/// Orders or answers that are dealt with before the member's loop, which shares this thread, has its turn.
+const AT_ONCE: usize = 1024;
+
+/// Findings that wait for the desk.
 const WAITING_MAX: usize = 64;
 
 /// Both ends of what tasks of the desk tell it.
 type Both<T> = (mpsc::Sender<T>, mpsc::Receiver<T>);
+
+/// The same of what the fence daemon replies: at most one for each request that is under way.
+type Replies<T> = (mpsc::UnboundedSender<T>, mpsc::UnboundedReceiver<T>);
 
 /// The task's state.
 #[derive(Debug)]
@@ -52,8 +58,8 @@ pub(super) struct Desk {
     /// What the fence daemon says after a reload here, and how often it had reloaded its own file when it was asked.
     compared: Both<(Line, u64, Status)>,
     fenced_reloads: u64,
-    answers: Both<(Line, Order, Answer)>,
-    renewed: Both<(Line, Vec<Renewal>, Result<Renewed, String>)>,
+    answers: Replies<(Line, Order, Answer)>,
+    renewed: Replies<(Line, Vec<Renewal>, Result<Renewed, String>)>,
     checked: Both<(TicketName, CheckId, CheckResult)>,
     ill: Both<Ill>,
 }
@@ -82,8 +88,8 @@ impl Desk {
             linked: mpsc::channel(1),
             compared: mpsc::channel(1),
             fenced_reloads: 0,
-            answers: mpsc::channel(WAITING_MAX),
-            renewed: mpsc::channel(1),
+            answers: mpsc::unbounded_channel(),
+            renewed: mpsc::unbounded_channel(),
             checked: mpsc::channel(WAITING_MAX),
             ill: mpsc::channel(WAITING_MAX),
         }
@@ -99,20 +105,21 @@ impl Desk {
 
     /// Does one thing, and what it leads to; false once there is nobody to do it for.
     async fn once(&mut self) -> bool {
+        let mut done = 0;
         while let Some(deed) = self.pump.next() {
             self.carry_out(deed);
+            done += 1;
         }
+        if done >= AT_ONCE / 2 {
+            yield_now().await;
+        }
+        let (mut work, mut answers) = (Vec::new(), Vec::new());
         tokio::select! {
             told = tell_next(&self.events, &mut self.telling), if !self.telling.is_empty() => return told,
-            work = self.port.work.recv() => match work {
-                Some(Work::Order(order)) => self.pump.order(order),
-                Some(Work::Check(ticket, check)) => self.pump.check(ticket, check),
-                Some(Work::Said(ticket, said)) => {
-                    self.said.send_modify(|all| drop(all.insert(ticket, said)));
-                }
-                Some(Work::Reload) => self.reload(),
-                None => return false,
-            },
+            count = self.port.work.recv_many(&mut work, AT_ONCE) => {
+                work.into_iter().for_each(|work| self.take_on(work));
+                return count > 0;
+            }
             (line, event) = next_event(&mut self.link) => match event {
                 Some(FencedEvent::Resource(notice)) => self.notice(line, &notice),
                 Some(FencedEvent::Reloaded(status)) => self.fenced_reloaded(&status),
@@ -120,12 +127,23 @@ impl Desk {
             },
             Some((line, linked)) = self.linked.1.recv() => self.linked(line, linked),
             Some((line, reloads, status)) = self.compared.1.recv() => self.compared(line, reloads, &status),
-            Some((line, order, answer)) = self.answers.1.recv() => self.pump.answered(line, order, answer),
+            _ = self.answers.1.recv_many(&mut answers, AT_ONCE) => {
+                answers.into_iter().for_each(|(line, order, answer)| self.pump.answered(line, order, answer));
+            }
             Some((line, renewals, answer)) = self.renewed.1.recv() => self.pump.renewed(line, renewals, answer),
             Some((ticket, check, result)) = self.checked.1.recv() => self.pump.checked(ticket, check, result),
             Some(ill) = self.ill.1.recv() => self.found_ill(&ill),
         }
         true
+    }
+
+    fn take_on(&mut self, work: Work) {
+        match work {
+            Work::Order(order) => self.pump.order(order),
+            Work::Check(ticket, check) => self.pump.check(ticket, check),
+            Work::Said(ticket, said) => self.said.send_modify(|all| drop(all.insert(ticket, said))),
+            Work::Reload => self.reload(),
+        }
     }
 
     fn carry_out(&mut self, deed: Deed) {
@@ -144,26 +162,20 @@ impl Desk {
     /// Asks in the background.
     fn ask(&self, line: Line, order: Order) {
         let Some(link) = self.link.as_ref().filter(|link| link.line == line) else { return };
-        let (client, incarnation) = (link.client.clone(), self.port.incarnation);
         let answers = self.answers.0.clone();
-        tokio::spawn(async move {
-            // Without an answer the connection is gone: its owner will notice, too.
-            if let Some(answer) = requests::ask(&client, incarnation, &order).await {
-                // If the desk is gone, so is the process.
-                let _ = answers.send((line, order, answer)).await;
-            }
+        link.client.send(&requests::request(order.clone(), self.port.incarnation), move |reply| {
+            let answer = requests::answer(&order, reply);
+            // If the desk is gone, so is the process.
+            let _ = answers.send((line, order, answer));
         });
     }
 
     /// The same for deadlines.
     fn renew(&self, line: Line, renewals: Vec<Renewal>) {
         let Some(link) = self.link.as_ref().filter(|link| link.line == line) else { return };
-        let (client, incarnation) = (link.client.clone(), self.port.incarnation);
         let renewed = self.renewed.0.clone();
-        tokio::spawn(async move {
-            if let Some(answer) = requests::renew(&client, incarnation, &renewals).await {
-                let _ = renewed.send((line, renewals, answer)).await;
-            }
+        link.client.send(&requests::renewal(&renewals, self.port.incarnation), move |reply| {
+            let _ = renewed.send((line, renewals, requests::renewed(reply)));
         });
     }
 
@@ -175,11 +187,13 @@ impl Desk {
     }
 }
 
-/// Tells the loop the first of what waits; false if there is no loop any more. Safe to cancel.
+/// Tells the loop as much of what waits as it has room for; false if there is no loop any more. Safe to cancel.
 async fn tell_next(events: &mpsc::Sender<Event>, telling: &mut VecDeque<Event>) -> bool {
-    let Ok(place) = events.reserve().await else { return false };
-    if let Some(event) = telling.pop_front() {
-        place.send(event);
+    let count = events.capacity().max(1).min(telling.len());
+    let Ok(places) = events.reserve_many(count).await else { return false };
+    places.zip(telling.drain(..count)).for_each(|(place, event)| place.send(event));
+    if telling.is_empty() {
+        telling.shrink_to(WAITING_MAX);
     }
     true
 }

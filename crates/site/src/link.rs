@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use sitegate_fence_client::request::Request;
 use sitegate_fence_client::status::Status;
 use sitegate_fence_client::wire::Name;
 use sitegate_fence_client::{Client, ClientError, Events};
@@ -67,6 +68,8 @@ pub(super) async fn connect(path: &Path, site: &str) -> Linked {
 
 async fn hello(path: &Path, site: &str) -> Result<Linked, ClientError> {
     let (client, events, mut status) = Client::connect(path, Name::new(site).ok(), true).await?;
+    // An older one does not know that, and says more than it needs to.
+    client.send(&Request::Quiet {}, drop);
     while is_arming(&status) {
         sleep(ARMING_PAUSE).await;
         status = client.status().await?;

@@ -1,11 +1,12 @@
 //! The lines of a connection, and who waits for which.
 
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::{fmt, mem};
 
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, BufWriter};
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
 use super::error::ClientError;
 use crate::request::{Event, FromDaemon, REPLY_BYTES_MAX, Reply, parse_from_daemon};
@@ -13,14 +14,23 @@ use crate::request::{Event, FromDaemon, REPLY_BYTES_MAX, Reply, parse_from_daemo
 /// Room for lines that is kept: the status of ten thousand resources is two megabytes, and seldom asked for.
 const LINE_BYTES_KEPT: usize = 64 * 1024;
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct Waiting(Mutex<State>);
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct State {
     next_id: u64,
     closed: Option<Closed>,
-    replies: HashMap<u64, oneshot::Sender<Reply>>,
+    replies: BTreeMap<u64, Then>,
+}
+
+/// What is done with a reply.
+type Then = Box<dyn FnOnce(Reply) + Send>;
+
+impl fmt::Debug for Waiting {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_set().entries(self.state().replies.keys()).finish()
+    }
 }
 
 /// Why nothing will be answered any more.
@@ -40,49 +50,48 @@ impl From<Closed> for ClientError {
 }
 
 impl Waiting {
-    pub(super) fn register(&self) -> Result<(u64, oneshot::Receiver<Reply>), ClientError> {
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(closed) = state.closed {
-            return Err(closed.into());
-        }
-        state.next_id += 1;
-        let id = state.next_id;
-        let (reply, receiver) = oneshot::channel();
-        state.replies.insert(id, reply);
-        Ok((id, receiver))
+    /// The id of a new request; none if the connection has ended.
+    pub(super) fn register(&self, then: Then) -> Option<u64> {
+        let mut state = self.state();
+        state.closed.is_none().then(|| {
+            state.next_id += 1;
+            let id = state.next_id;
+            state.replies.insert(id, then);
+            id
+        })
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn answer(&self, id: u64, reply: Reply) {
-        let waiting = self.0.lock().unwrap_or_else(PoisonError::into_inner).replies.remove(&id);
-        if let Some(waiting) = waiting {
-            // The caller may have stopped waiting.
-            let _ = waiting.send(reply);
+        let waiting = self.state().replies.remove(&id);
+        if let Some(then) = waiting {
+            then(reply);
         }
     }
 
     /// Answers all with an error: what the daemon says to somebody it does not serve.
     fn fail_all(&self, why: &str) {
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        for (_, waiting) in state.replies.drain() {
-            // The caller may have stopped waiting.
-            let _ = waiting.send(Reply::Error { why: why.to_owned() });
-        }
+        let waiting = mem::take(&mut self.state().replies);
+        waiting.into_values().for_each(|then| then(Reply::Error { why: why.to_owned() }));
     }
 
-    /// Ends all waiting: dropping the senders tells.
+    /// Ends all waiting: nobody is called any more.
     pub(super) fn close(&self, why: Closed) {
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state();
         state.closed.get_or_insert(why);
         state.replies.clear();
     }
 
     pub(super) fn why_closed(&self) -> ClientError {
-        let state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = self.state();
         state.closed.unwrap_or(Closed::Ended).into()
     }
 }
 
-pub(super) async fn write_lines(to: OwnedWriteHalf, mut queue: mpsc::Receiver<String>) {
+pub(super) async fn write_lines(to: OwnedWriteHalf, mut queue: mpsc::UnboundedReceiver<String>) {
     let mut to = BufWriter::new(to);
     while let Some(line) = queue.recv().await {
         if to.write_all(line.as_bytes()).await.is_err() || (queue.is_empty() && to.flush().await.is_err()) {

@@ -61,9 +61,12 @@ impl Core {
     /// Tells what happened to a resource to those who want to know; `news` to those who watch all.
     pub(super) fn tell(&mut self, notice: &Notice, news: bool) {
         let resource = notice.resource();
-        let told = self
-            .sessions
-            .who(|connected| (news && connected.watches) || connected.watched.contains(resource));
+        let routine =
+            matches!(notice, Notice::Armed { .. } | Notice::Started { .. } | Notice::Stopped { .. });
+        let told = self.sessions.who(|connected| {
+            (news && connected.watches && !(routine && connected.quiet))
+                || connected.watched.contains(resource)
+        });
         if told.is_empty() {
             return;
         }

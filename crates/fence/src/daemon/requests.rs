@@ -20,6 +20,12 @@ impl Core {
         }
         match request {
             Request::Hello { site, watch } => self.hello(asker, site, watch, room),
+            Request::Quiet {} => {
+                if let Some(connected) = self.sessions.get_mut(asker.client) {
+                    connected.quiet = true;
+                }
+                self.reply(asker, &Reply::Said {});
+            }
             Request::Status {} if self.follows(asker) => self.show(asker),
             Request::Deadlines {} => {
                 let deadlines = Reply::Deadlines(self.deadlines());

@@ -16,6 +16,8 @@ pub(super) struct Connected {
     outbox: Outbox,
     cut: oneshot::Sender<()>,
     pub(super) watches: bool,
+    /// Whether it is spared armings, starts and stops, though it watches everything.
+    pub(super) quiet: bool,
     /// What it is told each new deadline of, too.
     pub(super) watched: BTreeSet<Name>,
     /// Whether its process is on its way into a resource.
@@ -44,8 +46,18 @@ impl Sessions {
     ) {
         let watched = BTreeSet::new();
         let (watches, joining, testing, finished) = (false, false, false, false);
-        let connected =
-            Connected { peer, outbox, cut, watches, watched, joining, testing, reading: 0, finished };
+        let connected = Connected {
+            peer,
+            outbox,
+            cut,
+            watches,
+            quiet: false,
+            watched,
+            joining,
+            testing,
+            reading: 0,
+            finished,
+        };
         self.0.insert(client, connected);
     }
 

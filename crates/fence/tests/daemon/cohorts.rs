@@ -1,5 +1,6 @@
 //! Resources whose deadlines are set by one number.
 
+use sitegate_fence_client::request::Request;
 use sitegate_fence_client::status::{Extended, ResourceState};
 use sitegate_fence_client::wire::{
     CohortId, Deadline, Extension, Incarnation, Name, Notice, Refusal, Token, Whose,
@@ -86,4 +87,17 @@ async fn deadlines_are_all_that_has_to_be_asked_for_until_something_else_changes
     assert_eq!((&known.resources, known.revision), (&all_of_it.resources, all_of_it.revision));
     client.fence(name("db"), Token(5), revoked()).await.unwrap();
     assert!(!known.take_over(&client.deadlines().await.unwrap()));
+}
+
+#[tokio::test]
+async fn a_quiet_client_hears_of_fences_and_of_nothing_before() {
+    let (mut site, _other, _told) = armed().await;
+    let (client, mut events) = site.connect().await;
+    client.send(&Request::Quiet {}, drop);
+    client.arm(name("db"), Token(5), ahead(FAR_MS), Incarnation(1)).await.unwrap();
+    client.start(name("db"), Token(5)).await.unwrap().unwrap();
+    client.stop(name("db"), Token(5)).await.unwrap().unwrap();
+    client.fence(name("db"), Token(5), revoked()).await.unwrap();
+    assert!(matches!(next(&mut events).await, Notice::Fencing { .. }));
+    assert!(matches!(next(&mut events).await, Notice::Receipt(_)));
 }
