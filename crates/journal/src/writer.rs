@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
+use std::time::{Duration, Instant};
 
 use sitegate_host::durable::DurableError;
 use tokio::sync::mpsc::error::TrySendError;
@@ -14,10 +15,18 @@ use crate::content::{Content, Count};
 use crate::entry::{Draft, Moment};
 use crate::files::Files;
 
-/// Drafts that wait to be written. A disk that hangs must not stop the member; what does not fit is counted as lost.
-const WAITING_MAX: usize = 4096;
+/// Writes that wait: fencing ten thousand tickets makes two for each.
+/// A disk that hangs must not stop the member; what does not fit is counted as lost.
+const WAITING_MAX: usize = 32 * 1024;
 /// How far the thread gives way to the rest of its daemon, as nice(1) counts: a failover must not wait for its own record.
 const NICER_BY: i32 = 5;
+
+/// So many entries at one moment are part of a failover or restart of thousands.
+const RUSH_MIN: usize = 1024;
+
+/// How long they wait, and all that follows them unless the queue grows long.
+/// Ten thousand tickets make 20 MB, whose syncs would hold up the store's commits.
+const RUSH: Duration = Duration::from_millis(500);
 
 /// The way to the journal. Clones share it.
 #[derive(Clone, Debug)]
@@ -32,7 +41,8 @@ pub struct Journal {
 }
 
 enum Work {
-    Write(Box<dyn Iterator<Item = Draft> + Send>, Moment),
+    /// Not before that instant.
+    Write(Box<dyn Iterator<Item = Draft> + Send>, Moment, Instant),
     Sync(SyncSender<()>),
     /// Dropped when its turn comes.
     Mark(SyncSender<()>),
@@ -64,14 +74,16 @@ impl Journal {
         moment: Moment,
     ) -> u64 {
         let drafts = drafts.into_iter();
-        if drafts.size_hint().1 == Some(0) {
-            return 0;
-        }
+        let due = match drafts.size_hint().1 {
+            Some(0) => return 0,
+            Some(RUSH_MIN..) => Instant::now() + RUSH,
+            _ => Instant::now(),
+        };
         let refused = self.refused.swap(0, Ordering::Relaxed);
         let lost = self.lost.swap(0, Ordering::Relaxed) + refused;
         let gap = (lost > 0).then(|| entries_lost(lost));
-        let sent = self.work.try_send(Work::Write(Box::new(gap.into_iter().chain(drafts)), moment));
-        let Err(Work::Write(unsent, _)) = sent.map_err(TrySendError::into_inner) else {
+        let sent = self.work.try_send(Work::Write(Box::new(gap.into_iter().chain(drafts)), moment, due));
+        let Err(Work::Write(unsent, ..)) = sent.map_err(TrySendError::into_inner) else {
             return refused;
         };
         let count = unsent.count() as u64 - u64::from(lost > 0);
@@ -80,7 +92,7 @@ impl Journal {
     }
 
     /// Waits until everything is written and on the disk, for at most `within`. For the end of a daemon.
-    pub fn sync(&self, within: std::time::Duration) {
+    pub fn sync(&self, within: Duration) {
         let (done, wait) = sync_channel(1);
         if self.work.try_send(Work::Sync(done)).is_ok() {
             // Late or never: the daemon ends anyway.
@@ -92,7 +104,7 @@ impl Journal {
     pub fn catch_up(&self) {
         let (mark, wait) = sync_channel(1);
         if self.work.capacity() > WAITING_MAX / 2 && self.work.try_send(Work::Mark(mark)).is_ok() {
-            let _ = wait.recv_timeout(std::time::Duration::from_secs(1));
+            let _ = wait.recv_timeout(Duration::from_secs(1));
         }
     }
 
@@ -123,7 +135,10 @@ fn write_all(mut files: Files, mut queue: Receiver<Work>, refused: &AtomicU64) {
         .and_then(|nice| rustix::process::setpriority_process(None, nice + NICER_BY));
     while let Some(work) = queue.blocking_recv() {
         match work {
-            Work::Write(drafts, moment) => {
+            Work::Write(drafts, moment, due) => {
+                while Instant::now() < due && queue.len() < RUSH_MIN {
+                    std::thread::sleep(RUSH / 50);
+                }
                 let (before, mut all, mut weights) = (files.seq(), 0, 0);
                 let mut drafts = drafts.inspect(|draft| (all, weights) = (all + 1, weights + weight(draft)));
                 if let Err(error) = files.append(&mut drafts, moment) {
@@ -167,7 +182,7 @@ mod tests {
             journal.write(vec![draft; count], Moment::new(Now::default()))
         };
         let mut kinds = || match queue.try_recv() {
-            Ok(Work::Write(drafts, _)) => drafts.map(|draft| draft.content.kind()).collect::<Vec<_>>(),
+            Ok(Work::Write(drafts, ..)) => drafts.map(|draft| draft.content.kind()).collect::<Vec<_>>(),
             _ => Vec::new(),
         };
         assert_eq!((write(1), write(2), write(1)), (0, 2, 1));
@@ -176,5 +191,18 @@ mod tests {
         assert_eq!(kinds(), ["entries-lost", "voting"]);
         assert_eq!(write(1), 0);
         assert_eq!(kinds(), ["voting"]);
+    }
+
+    #[test]
+    fn what_waits_for_the_end_of_a_rush_keeps_its_place_and_is_there_at_the_end() {
+        let directory = tempfile::tempdir().unwrap();
+        let journal = Journal::open(directory.path()).unwrap();
+        for (count, content) in [(RUSH_MIN, Content::Voting(Nothing {})), (1, Content::Stopped(Nothing {}))] {
+            let drafts = vec![Draft::new(String::new(), content); count];
+            assert_eq!(journal.write(drafts, Moment::new(Now::default())), 0);
+        }
+        journal.sync(Duration::from_secs(60));
+        let last = crate::files::read_newest(directory.path(), None, 1).unwrap().remove(0);
+        assert_eq!((last.kind.as_str(), last.seq), ("stopped", RUSH_MIN as u64 + 1));
     }
 }
