@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use immutable_chunkmap::map::Map;
-use sitegate_protocol::{LocalView, MemberId, Now, Takeover, TicketName, TicketView, View, Wanted};
+use sitegate_protocol::{Intent, LocalView, MemberId, Now, Takeover, TicketName, TicketView, View, Wanted};
 use tokio::sync::watch;
 
 /// One moment, all of it durable. A clone shares everything with what it is a clone of, so that the next one costs what has changed.
@@ -33,7 +33,7 @@ pub type Tickets = Map<TicketName, Arc<Ticket>, 32>;
 /// One ticket.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Ticket {
-    /// What the protocol says.
+    /// What the protocol says. The `request` of its intent is only kept along with an attestation.
     pub view: TicketView,
     /// Whether fencing it fails here.
     pub failing: bool,
@@ -76,8 +76,14 @@ impl Snapshot {
     }
 
     /// Puts in how `name` stands now. False if it stood so before, but for deadlines.
-    pub fn put(&mut self, name: &TicketName, view: TicketView, failing: bool) -> bool {
+    pub fn put(&mut self, name: &TicketName, mut view: TicketView, failing: bool) -> bool {
         let before = self.tickets.get(name);
+        let mut shown = before.into_iter().chain(&self.last).filter_map(|shown| shown.view.intent.as_ref());
+        if let Some(intent) = &mut view.intent
+            && let Some(alike) = shown.find(|shown| reads_alike(shown, intent))
+        {
+            intent.clone_from(alike);
+        }
         let same = before.filter(|before| before.failing == failing && before.stands_as(&view));
         if same.is_some_and(|same| same.view == view) {
             return false;
@@ -94,6 +100,15 @@ impl Snapshot {
         self.last = Some(ticket);
         news
     }
+}
+
+/// Whether readers can be shown one for the other, so that tickets share their memory even if each had its own command.
+fn reads_alike(one: &Intent, other: &Intent) -> bool {
+    let Intent { version, wanted, vacate, attested, paused, author, reason, request } = one;
+    (*version, *wanted, *vacate, *attested, *paused)
+        == (other.version, other.wanted, other.vacate, other.attested, other.paused)
+        && (author, reason) == (&other.author, &other.reason)
+        && (attested.is_none() || *request == other.request)
 }
 
 impl Ticket {
@@ -205,7 +220,7 @@ impl Counts {
 
 #[cfg(test)]
 mod tests {
-    use sitegate_protocol::{Intent, Ownership};
+    use sitegate_protocol::{Ownership, Token};
 
     use super::*;
     use crate::example;
@@ -258,5 +273,18 @@ mod tests {
         assert!(Arc::ptr_eq(&snapshot.tickets[&db], &snapshot.tickets[&web]));
         snapshot.put(&web, example::ticket_view(), true);
         assert_eq!((snapshot.tickets[&db].failing, snapshot.tickets[&web].failing), (false, true));
+    }
+
+    #[test]
+    fn only_attestations_are_told_apart_by_their_request() {
+        for (attested, shared) in [(None, true), (Some(Token(257)), false)] {
+            let mut snapshot = Snapshot::new(example::view(), example::now(0));
+            let [db, web] = ["db", "web"].map(|name| TicketName::new(name).unwrap());
+            for (name, request, news) in [(&db, 1, true), (&web, 2, true), (&web, 2, false)] {
+                let intent = Some(Arc::new(Intent { request, attested, ..Intent::initial() }));
+                assert_eq!(snapshot.put(name, TicketView { intent, ..example::ticket_view() }, false), news);
+            }
+            assert_eq!(Arc::ptr_eq(&snapshot.tickets[&db], &snapshot.tickets[&web]), shared);
+        }
     }
 }
