@@ -27,6 +27,7 @@ mod disk;
 mod effects;
 mod ended;
 mod handle;
+mod lag;
 mod log;
 mod publisher;
 mod turn;
@@ -97,6 +98,8 @@ pub struct Driver {
 struct Running {
     since: Instant,
     votes: Vec<Voted>,
+    /// Whether readers are shown what it covers as soon as it ends.
+    frozen: bool,
 }
 
 impl Driver {
@@ -155,12 +158,9 @@ impl Driver {
 
     async fn once(&mut self) -> Result<(), Ended> {
         self.work().await?;
-        if self.pump.is_settled() {
-            self.publisher.freeze(self.pump.member());
-            self.publisher.publish(now());
-            if self.stopping {
-                return Err(Ended::Stopped);
-            }
+        self.publish_if_settled();
+        if self.stopping && self.pump.is_settled() {
+            return Err(Ended::Stopped);
         }
         if !self.pump.is_committing() {
             self.alarm.set(alarm_time(self.pump.next_timeout()))?;
@@ -168,6 +168,8 @@ impl Driver {
         let room = |lane| self.pump.has_room(lane);
         let gathers = self.batch.gathers_until(self.requests.len(), Instant::now());
         let room_for_requests = gathers.is_none() && self.requests_have_room();
+        let lags = self.publisher.lag.until().filter(|_| self.pump.is_settled());
+        let wakes = gathers.into_iter().chain(lags).min();
         tokio::select! {
             biased;
             _ = self.look.tick() => self.look_around(),
@@ -177,7 +179,7 @@ impl Driver {
             Some(request) = self.requests.recv(), if room_for_requests => self.request(request),
             Some(frame) = self.frames.other.recv(), if room(Lane::Other) => self.offer(Event::Frame(frame)),
             rang = self.alarm.ring(), if !self.pump.is_committing() => rang?,
-            () = sleep_until(gathers.unwrap_or_else(Instant::now)), if gathers.is_some() => {}
+            () = sleep_until(wakes.unwrap_or_else(Instant::now)), if wakes.is_some() => {}
         }
         self.take_queued();
         if room_for_requests {

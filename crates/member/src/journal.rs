@@ -1,7 +1,7 @@
 //! What the protocol did, as sentences for the journal. The journal itself is `sitegate-journal`.
 
 mod commands;
-mod notes;
+pub(crate) mod notes;
 mod votes;
 
 pub use commands::describe_command;

@@ -77,11 +77,12 @@ fn notes() -> Vec<Note> {
         Note::Fenced(db(), TOKEN),
         Note::FenceFailing(db(), TOKEN),
         Note::Released(db(), TOKEN),
-        Note::Intent(db(), Intent::initial()),
-        Note::Intent(db(), intent(Wanted::Managed { preferred: Some(member(2)) })),
+        Note::Intent(db(), Intent::initial().into()),
+        Note::Intent(db(), intent(Wanted::Managed { preferred: Some(member(2)) }).into()),
         Note::Intent(
             db(),
-            Intent { attested: Some(TOKEN), paused: false, ..intent(Wanted::Managed { preferred: None }) },
+            Intent { attested: Some(TOKEN), paused: false, ..intent(Wanted::Managed { preferred: None }) }
+                .into(),
         ),
         Note::Flapping(db()),
         Note::StartFailed(db(), TOKEN),

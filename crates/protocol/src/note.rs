@@ -1,5 +1,7 @@
 //! What a member wants the journal and the log to know.
 
+use alloc::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{Ballot, Epoch, Incarnation, MemberId, TicketName, Token};
@@ -59,7 +61,7 @@ pub enum Note {
     /// The release is chosen.
     Released(TicketName, Token),
     /// An intent is chosen.
-    Intent(TicketName, Intent),
+    Intent(TicketName, Arc<Intent>),
     /// A site's standby is chosen.
     Standby(MemberId, StandbyMode),
     /// Too many takeovers: paused.

@@ -62,7 +62,7 @@ impl Observed {
 }
 
 impl Api {
-    /// How it all stands. The loop is not asked: it publishes that after each commit.
+    /// How it all stands. The loop is not asked: it publishes that as it goes.
     pub(super) async fn look(&self) -> Result<Observed, ApiError> {
         match timeout(LOOK_WITHIN, self.handle.look()).await {
             Ok(Ok(snapshot)) => Ok(Observed { snapshot, now: now() }),

@@ -8,7 +8,7 @@ use sitegate_protocol::{Deadline, Now, StandingView, TicketName};
 use tokio::time::timeout;
 use tracing::{info, warn};
 
-use crate::driver::{Handle, Request, now};
+use crate::driver::{Handle, now};
 use crate::service::Service;
 use crate::shared::Shared;
 use crate::snapshot::Snapshot;
@@ -16,10 +16,10 @@ use crate::snapshot::Snapshot;
 /// How long the loop may take to say how it stands.
 const LOOK_WITHIN: Duration = Duration::from_secs(2);
 
-/// Says until when the daemon has to be back, and lets the loop end. Nothing is stopped and nothing is given up: what
+/// Says until when the daemon has to be back, once the loop has ended. Nothing is stopped and nothing is given up: what
 /// this site holds stays held, and its fence daemon armed.
-pub(super) async fn say_goodbye(handle: Handle, shared: Arc<Shared>) {
-    if let Ok(Ok(snapshot)) = timeout(LOOK_WITHIN, handle.look()).await {
+pub(super) async fn say_goodbye(handle: &Handle, shared: &Shared) {
+    if let Ok(snapshot) = handle.look().await {
         let now = now();
         if let Some(first) = armed(&snapshot, now).map(|(_, deadline)| deadline.remaining(now)).min() {
             let left = jiff::SignedDuration::from_nanos(i64::try_from(first.as_nanos()).unwrap_or(i64::MAX));
@@ -34,8 +34,6 @@ pub(super) async fn say_goodbye(handle: Handle, shared: Arc<Shared>) {
             info!(member = %shared.configuration.get().local.name, "holds nothing: no hurry to start again");
         }
     }
-    // A loop that has ended by itself needs no telling.
-    let _ = handle.ask(Request::Stop).await;
 }
 
 fn armed(snapshot: &Snapshot, now: Now) -> impl Iterator<Item = (&TicketName, Deadline)> {

@@ -26,7 +26,7 @@ use super::signals::{ServiceCommand, Signals};
 use crate::api::{Api, ApiThread, Limits, Server, serve_socket};
 use crate::arguments::Arguments;
 use crate::config::Configuration;
-use crate::driver::{self, Driver, Ended, Handle, Parts};
+use crate::driver::{self, Driver, Ended, Handle, Parts, Request};
 use crate::hand_over::{hand_over, open_once_free, successor};
 use crate::journal::content::{Nothing, Process};
 use crate::journal::{Content, Draft, Journal, Moment};
@@ -171,6 +171,9 @@ async fn live(
     alive.note_start(setup);
     let ended = watch(driver, &alive, &mut signals).await;
     alive.service.stopping();
+    if matches!(ended, Ended::Stopped) {
+        say_goodbye(&alive.handle, &alive.shared).await;
+    }
     let exit = alive.end(&ended);
     if exit == Exit::Success {
         hand_over(&alive.shared).await;
@@ -270,7 +273,8 @@ async fn watch(driver: Driver, alive: &Alive, signals: &mut Signals) -> Ended {
                 ServiceCommand::Reload => alive.reload(),
                 ServiceCommand::Stop if stop_by.is_none() => {
                     stop_by = Some(Instant::now() + STOP_WITHIN);
-                    tokio::spawn(say_goodbye(alive.handle.clone(), Arc::clone(&alive.shared)));
+                    let handle = alive.handle.clone();
+                    tokio::spawn(async move { handle.ask(Request::Stop).await });
                 }
                 ServiceCommand::Stop => {}
             },

@@ -1,10 +1,13 @@
 //! Carries out the effects of a committed turn: frames, orders, replies, journal.
 
+use std::sync::Arc;
+
 use sitegate_host::clock::{boot_ns, duration_ns, unix_ms};
 use sitegate_protocol::{Caller, Command, CommandId, Date, Effects, Event, Fatal, Note, Now, Reply};
+use tokio::time::Instant;
 use tracing::{debug, error};
 
-use super::log::log;
+use super::log::{log_commands, log_notes};
 use super::{Driver, Ended, now};
 use crate::journal::content::{Leap, Until};
 use crate::journal::{Content, Draft, Moment, describe, describe_command};
@@ -19,26 +22,30 @@ impl Driver {
             site.give(orders.into_iter().map(Work::Order));
             site.give(checks.into_iter().map(|(ticket, check)| Work::Check(ticket, check)));
         }
-        for (id, reply) in replies {
-            self.reply(id, reply);
+        if !replies.is_empty() {
+            self.reply(replies);
         }
-        self.write_notes(&notes, now);
+        self.write_notes(notes, now);
         match fatal {
             Some(Fatal::StartAgain) => Err(Ended::StartAgain),
             None => Ok(()),
         }
     }
 
-    fn reply(&mut self, id: CommandId, reply: Reply) {
-        self.batch.replied(id);
-        let last = !matches!(reply, Reply::Recorded);
-        let Some(replies) = self.commands.get(&id) else { return };
-        if replies.try_send(reply).is_err() {
-            debug!(id = id.0, "nobody waits for a command's reply any more");
+    fn reply(&mut self, replies: Vec<(CommandId, Reply)>) {
+        self.publish_if_settled();
+        let mut ended = Vec::new();
+        for (id, reply) in replies {
+            let last = !matches!(reply, Reply::Recorded);
+            if self.commands.get(&id).is_some_and(|replies| replies.try_send(reply).is_err()) {
+                debug!(id = id.0, "nobody waits for a command's reply any more");
+            }
+            if last {
+                self.commands.remove(&id);
+                ended.push(id);
+            }
         }
-        if last {
-            self.commands.remove(&id);
-        }
+        self.batch.ended(&ended, self.requests.len(), Instant::now());
     }
 
     /// Looks at what has no event of its own.
@@ -71,29 +78,31 @@ impl Driver {
         }
     }
 
-    fn write_notes(&mut self, notes: &[Note], now: Now) {
-        for note in notes {
+    fn write_notes(&mut self, notes: Vec<Note>, now: Now) {
+        for note in &notes {
             match note {
                 Note::FenceFailing(ticket, _) => self.publisher.fencing(ticket, true),
                 Note::Fenced(ticket, _) => self.publisher.fencing(ticket, false),
                 _ => {}
             }
         }
-        let drafts: Vec<Draft> = notes.iter().map(|note| self.describe(note, now)).collect();
-        log(&drafts);
+        log_notes(&notes, &self.shared.names, now);
+        let noted: Vec<_> = notes.into_iter().map(|note| (self.held_until(&note), note)).collect();
+        let shared = Arc::clone(&self.shared);
+        let drafts = noted.into_iter().map(move |(until, note)| {
+            let mut draft = describe(&note, &shared.names, now);
+            if let Content::Relinquishing(giving_up) = &mut draft.content {
+                giving_up.until = until;
+            }
+            draft
+        });
         self.write_down(drafts, now);
     }
 
-    /// A note, with the deadline that was in force when a ticket is given up: until then it is held, whenever this is read.
-    fn describe(&self, note: &Note, now: Now) -> Draft {
-        let mut draft = describe(note, &self.shared.names, now);
-        if let (Note::Relinquishing(ticket, ..), Content::Relinquishing(giving_up)) =
-            (note, &mut draft.content)
-        {
-            let local = self.pump.member().ticket_view(ticket).local;
-            giving_up.until = local.and_then(|local| local.deadline).map(Until::from);
-        }
-        draft
+    /// The deadline that is in force when a ticket is given up: until then it is held, whenever that is read.
+    fn held_until(&self, note: &Note) -> Option<Until> {
+        let Note::Relinquishing(ticket, ..) = note else { return None };
+        self.pump.member().ticket_view(ticket).local?.deadline.map(Until::from)
     }
 
     pub(super) fn write_down(
@@ -116,7 +125,7 @@ impl Driver {
     pub(super) fn note_commands(&mut self) {
         if !self.commanded.is_empty() {
             let commanded = std::mem::take(&mut self.commanded);
-            log(&commanded);
+            log_commands(&commanded);
             self.write_down(commanded, now());
         }
     }

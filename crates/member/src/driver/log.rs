@@ -1,49 +1,64 @@
 //! What the log says of what is written down: one line for the same about many tickets. The journal has them all.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+use std::mem::discriminant;
 
 use sitegate_host::few::{ONE_BY_ONE_MAX, same_for};
+use sitegate_protocol::{Note, Now};
 use tracing::{debug, error, info, warn};
 
 use crate::journal::content::Command;
-use crate::journal::{Content, Draft};
+use crate::journal::{Content, Draft, describe, notes};
+use crate::settings::Names;
 
-/// Logs what happened at one moment.
-pub(super) fn log(drafts: &[Draft]) {
-    lines(drafts).into_iter().for_each(|(draft, text)| say(draft, &text));
+/// Logs what was noted at one moment. Only what gets a line is put into words.
+pub(super) fn log_notes(noted: &[Note], names: &Names, now: Now) {
+    for (note, others) in lines(noted, notes::ticket, is_same_note) {
+        let draft = describe(note, names, now);
+        say(&draft, &format!("{}{others}", draft.text));
+    }
 }
 
-/// Tells apart what is the same about another ticket: its kind, the member that it is about, and of a command what was asked for, by
-/// whom.
-type What<'d> = (&'static str, Option<&'d str>, Option<(&'d str, &'d str, &'d str)>);
+/// Logs the commands of one moment.
+pub(super) fn log_commands(commands: &[Draft]) {
+    for (draft, others) in lines(commands, |draft| draft.ticket.as_ref(), is_same_command) {
+        say(draft, &format!("{}{others}", draft.text));
+    }
+}
 
-fn what(draft: &Draft) -> What<'_> {
-    let command = match &draft.content {
-        Content::Command(Command { by, command, reason, .. }) => {
-            Some((command.as_str(), by.as_str(), reason.as_str()))
-        }
-        _ => None,
+fn is_same_note(one: &Note, other: &Note) -> bool {
+    discriminant(one) == discriminant(other) && notes::member(one) == notes::member(other)
+}
+
+fn is_same_command(one: &Draft, other: &Draft) -> bool {
+    let (Content::Command(Command { by, command, reason, .. }), Content::Command(theirs)) =
+        (&one.content, &other.content)
+    else {
+        return false;
     };
-    (draft.content.kind(), draft.member.as_deref(), command)
+    (by, command, reason, &one.member) == (&theirs.by, &theirs.command, &theirs.reason, &other.member)
 }
 
-fn lines(drafts: &[Draft]) -> Vec<(&Draft, String)> {
-    let mut tickets: BTreeMap<What<'_>, Vec<&str>> = BTreeMap::new();
-    for draft in drafts {
-        tickets.entry(what(draft)).or_default().extend(draft.ticket.as_deref());
-    }
-    let mut summed_up = BTreeSet::new();
-    let mut lines = Vec::new();
-    for draft in drafts {
-        let what = what(draft);
-        let same = &tickets[&what];
-        if draft.ticket.is_none() || same.len() <= ONE_BY_ONE_MAX {
-            lines.push((draft, draft.text.clone()));
-        } else if summed_up.insert(what) {
-            lines.push((draft, format!("{}{}", draft.text, same_for(&same[1..]))));
+/// Those of `all` that get a line, each with what that says of others.
+fn lines<T, N: Display>(
+    all: &[T],
+    ticket: fn(&T) -> Option<&N>,
+    is_same: fn(&T, &T) -> bool,
+) -> Vec<(&T, String)> {
+    let mut kinds: Vec<(&T, Vec<&N>)> = Vec::new();
+    for one in all {
+        match (ticket(one), kinds.iter_mut().find(|(first, _)| is_same(first, one))) {
+            (None, _) => {}
+            (Some(ticket), Some((_, others))) => others.push(ticket),
+            (Some(_), None) => kinds.push((one, Vec::new())),
         }
     }
-    lines
+    kinds.retain(|(_, others)| others.len() >= ONE_BY_ONE_MAX);
+    let line = |one| match kinds.iter().find(|(first, _)| ticket(one).is_some() && is_same(first, one)) {
+        Some((first, others)) => std::ptr::eq(*first, one).then(|| (one, same_for(others))),
+        None => Some((one, String::new())),
+    };
+    all.iter().filter_map(line).collect()
 }
 
 /// Loud things loudly.
@@ -74,22 +89,21 @@ fn say(draft: &Draft, text: &str) {
 
 #[cfg(test)]
 mod tests {
-    use sitegate_journal::content::Nothing;
+    use sitegate_protocol::{TicketName, Token};
 
     use super::*;
 
     #[test]
     fn the_same_about_many_tickets_is_one_line() {
-        let about = |ticket: &str| Draft {
-            ticket: Some(ticket.to_owned()),
-            ..Draft::new(format!("loses {ticket}"), Content::Voting(Nothing {}))
-        };
-        let mut drafts: Vec<Draft> = ["a", "b", "c"].map(about).into();
-        assert_eq!(lines(&drafts).len(), 3);
-        drafts.extend(["d", "e"].map(about));
-        drafts.push(Draft::new("something else".into(), Content::Stopped(Nothing {})));
-        let said: Vec<String> = lines(&drafts).into_iter().map(|(_, text)| text).collect();
-        assert_eq!(said, ["loses a; the same for 4 others: b, c, d and 1 more", "something else"]);
+        let lost = |ticket| Note::Lost(TicketName::new(ticket).unwrap(), Token(257));
+        let mut noted: Vec<Note> = ["a", "b", "c"].map(lost).into();
+        assert_eq!(lines(&noted, notes::ticket, is_same_note).len(), 3);
+        noted.extend([lost("d"), Note::Voting, lost("e")]);
+        let others = "; the same for 4 others: b, c, d and 1 more".to_owned();
+        assert_eq!(
+            lines(&noted, notes::ticket, is_same_note),
+            [(&lost("a"), others), (&Note::Voting, String::new())]
+        );
     }
 
     #[test]
@@ -102,7 +116,10 @@ mod tests {
         let granted = ["a", "b", "c", "d"].map(|ticket| command("grant", "ann", ticket));
         let others = [command("revoke", "ann", "e"), command("grant", "bob", "f")];
         let said: Vec<String> =
-            lines(&[&granted[..], &others].concat()).into_iter().map(|line| line.1).collect();
+            lines(&[&granted[..], &others].concat(), |draft| draft.ticket.as_ref(), is_same_command)
+                .into_iter()
+                .map(|(draft, others)| format!("{}{others}", draft.text))
+                .collect();
         assert_eq!(said, ["grant a; the same for 3 others: b, c, d", "revoke e", "grant f"]);
     }
 }

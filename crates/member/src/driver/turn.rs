@@ -23,7 +23,13 @@ impl Driver {
                     self.pump.add(handled, now());
                 }
                 Next::Do(Deed::Commit(turn, proposals)) => self.commit(*turn, proposals).await?,
-                Next::Do(Deed::Effects(effects)) => self.carry_out(effects)?,
+                Next::Do(Deed::Effects(effects)) => {
+                    let has_orders = !effects.orders.is_empty();
+                    self.carry_out(effects)?;
+                    if has_orders && !self.pump.is_idle() {
+                        yield_now().await; // the fence daemon works on one slice while the loop handles the next
+                    }
+                }
                 Next::Wait => return Ok(()),
             }
         }
@@ -33,12 +39,12 @@ impl Driver {
         let member = self.pump.member();
         let votes =
             turn.records().filter_map(|record| Voted::of(record, |ticket| member.last_renewal(ticket)));
-        self.committing = Some(Running { since: Instant::now(), votes: votes.collect() });
+        let (since, votes) = (Instant::now(), votes.collect());
         self.disk.commit(turn)?;
         self.send(proposals);
         // Connections are served by this thread. Disk and peers get their work first, readers their snapshot meanwhile.
         yield_now().await;
-        self.publisher.freeze(self.pump.member());
+        self.committing = Some(Running { since, votes, frozen: self.freeze() });
         Ok(())
     }
 
@@ -52,15 +58,39 @@ impl Driver {
                 running.votes.into_iter().filter_map(move |voted| voted.describe(&shared.names)),
                 now(),
             );
+            if running.frozen {
+                self.publish(); // before anybody is told what this commit has led to
+            }
         }
-        // Before anybody is told what this commit has led to.
+        self.pump.committed(committed, now());
+        Ok(())
+    }
+
+    /// Shows readers what has needed no commit, or was put off.
+    pub(super) fn publish_if_settled(&mut self) {
+        if self.pump.is_settled() && self.freeze() {
+            self.publish();
+        }
+    }
+
+    /// Prepares what readers are shown next; false if that is put off. Whoever has given a command looks for its outcome there at once.
+    fn freeze(&mut self) -> bool {
+        let is_due = self.stopping
+            || !self.commands.is_empty()
+            || self.publisher.lag.until().is_none_or(|until| until <= Instant::now());
+        if is_due {
+            self.publisher.freeze(self.pump.member());
+        }
+        is_due
+    }
+
+    /// What was frozen last is durable.
+    fn publish(&mut self) {
         self.publisher.publish(now());
         let said = self.publisher.take_said();
         if let Some(site) = &self.site {
             site.give(said.into_iter().map(|(ticket, said)| Work::Said(ticket, said)));
         }
-        self.pump.committed(committed, now());
-        Ok(())
     }
 
     pub(super) fn send(&self, frames: Vec<(MemberId, Frame)>) {

@@ -25,7 +25,7 @@ pub fn describe(note: &Note, names: &Names, now: Now) -> Draft {
 }
 
 /// The ticket that `note` is about.
-const fn ticket(note: &Note) -> Option<&TicketName> {
+pub(crate) const fn ticket(note: &Note) -> Option<&TicketName> {
     match note {
         Note::CheckFailed(ticket)
         | Note::Candidate(ticket, _)
@@ -50,7 +50,7 @@ const fn ticket(note: &Note) -> Option<&TicketName> {
 }
 
 /// The other member that `note` is about.
-const fn member(note: &Note) -> Option<MemberId> {
+pub(crate) const fn member(note: &Note) -> Option<MemberId> {
     match note {
         Note::Stranger(member)
         | Note::PeerRestarted(member, _)

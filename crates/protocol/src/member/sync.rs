@@ -1,6 +1,7 @@
 //! Chosen values reach everybody: by announcement, and by comparing digests where one was lost
 //! (docs/protocol.md, "Messages").
 
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Bound;
 
@@ -56,7 +57,7 @@ impl Member {
     pub(super) fn value_chosen(&mut self, now: Now, key: &Key, value: &Value) {
         match (key, value) {
             (Key::Intent(ticket), Value::Intent(intent)) => {
-                self.cx.note(Note::Intent(ticket.clone(), (**intent).clone()));
+                self.cx.note(Note::Intent(ticket.clone(), Arc::clone(intent)));
             }
             (Key::Standby(site), Value::Standby(standby)) => {
                 self.cx.note(Note::Standby(*site, standby.mode));
