@@ -3,10 +3,10 @@
 
 For each number of tickets a formation of real daemons on loopback: one is granted again and again, also with a member that hangs, and
 beside etcd; all are granted by one command and by 16 clients, then nothing happens for a while, all daemons are ended and started
-again, the holder is killed. A second formation with short times is read by 64 clients in loops, and then its fence daemon by 24.
-Nothing is judged but that no ticket is lost and all are taken over; the goals stand beside the figures.
+again, the holder is killed, then the arbitrator. A second formation with short times is read by 64 clients in loops, and then its fence daemon by 24.
+It fails only if a ticket is lost, or not taken over and fenced exactly once. With 1 and 10 000 tickets it says which goals are met.
 
-usage: bench.py [--programs DIRECTORY] [--tickets N …] [--idle S] [--readers-for S] [--json] [--write FILE]
+usage: bench.py [--programs DIRECTORY] [--simulator PROGRAM] [--tickets N …] [--idle S] [--readers-for S] [--json] [--write FILE]
 """
 
 import argparse
@@ -17,6 +17,7 @@ import os
 import platform
 import signal
 import socket
+import subprocess
 import sys
 import tempfile
 import time
@@ -24,6 +25,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from crowd import ANSWER_S_MAX, MEMBERS, Crowd
+from goals import MANY, goals
 from grants import one_grant
 from leases import cohorts, deadlines
 from machine import until
@@ -38,35 +40,38 @@ SETTLED_S = 3
 LOOK_EVERY_S = 0.01
 DAEMONS = {"holder": ("paris", "sitegated"), "fenced": ("paris", "sitegate-fenced"),
            "other": ("lyon", "sitegated"), "arbitrator": ("tiebreak", "sitegate-arbitrator")}
-# What docs/figures.md calls them, and what is aimed at with 10 000 tickets.
+# What docs/figures.md calls them.
 ROWS = {
-    "grant_ms": ("grant one: ms", None),
-    "grant_without_ms": ("grant one while the other site hangs: ms", None),
-    "etcd_ms": ("a lease and a key of etcd, in the same minute: ms", None),
-    "grant_all_s": ("grant all, one command: s", 3),
-    "grant_each_s": (f"grant all, {CLIENTS} clients with one at a time: s", 8),
-    "each_holder": ("resident after that, sitegated of the holder: MiB", 40),
-    "each_fenced": ("resident after that, its sitegate-fenced: MiB", 24),
-    "each_arbitrator": ("resident after that, sitegate-arbitrator: MiB", 16),
-    "revoke_all_s": ("revoke all, one command: s", None),
-    "idle_holder": ("idle, sitegated of the holder: % of a core", 1),
-    "idle_fenced": ("idle, its sitegate-fenced: % of a core", 1),
-    "idle_other": ("idle, sitegated of the other site: % of a core", 1),
-    "idle_arbitrator": ("idle, sitegate-arbitrator: % of a core", 1),
-    "bytes": ("idle, sent by all: bytes/s", None),
-    "frames": ("idle, sent by all: frames/s", None),
-    "resident_holder": ("resident, sitegated of the holder: MiB", 40),
-    "resident_fenced": ("resident, its sitegate-fenced: MiB", 24),
-    "resident_arbitrator": ("resident, sitegate-arbitrator: MiB", 16),
-    "status_ms": ("GET /v1/status: ms", 100),
-    "restart_s": ("SIGTERM of all, start, until all are renewed: s", 1),
-    "restarted_holder": ("resident after that, sitegated of the holder: MiB", 40),
-    "restarted_fenced": ("resident after that, its sitegate-fenced: MiB", 24),
-    "restarted_arbitrator": ("resident after that, sitegate-arbitrator: MiB", 16),
-    "failover_s": ("failover of all, beyond the lease: s", 0.3),
-    "late_ms": (f"{READERS} readers: latest heartbeat, ms late", 100),
-    "answers": (f"{READERS} readers: answers/s", None),
-    "published_ms": (f"{FENCE_READERS} readers of sitegate-fenced: latest deadline, ms after its heartbeat left", 100),
+    "grant_ms": "grant one: ms",
+    "grant_without_ms": "grant one while the other site hangs: ms",
+    "grant_in_memory_ms": "grant one with all files in memory: ms",
+    "etcd_ms": "a lease and a key of etcd, in the same minute: ms",
+    "grant_all_s": "grant all, one command: s",
+    "grant_each_s": f"grant all, {CLIENTS} clients with one at a time: s",
+    "each_holder": "resident after that, sitegated of the holder: MiB",
+    "each_fenced": "resident after that, its sitegate-fenced: MiB",
+    "each_arbitrator": "resident after that, sitegate-arbitrator: MiB",
+    "revoke_all_s": "revoke all, one command: s",
+    "idle_holder": "idle, sitegated of the holder: % of a core",
+    "idle_fenced": "idle, its sitegate-fenced: % of a core",
+    "idle_other": "idle, sitegated of the other site: % of a core",
+    "idle_arbitrator": "idle, sitegate-arbitrator: % of a core",
+    "bytes": "idle, sent by all: bytes/s",
+    "frames": "idle, sent by all: frames/s",
+    "resident_holder": "resident, sitegated of the holder: MiB",
+    "resident_fenced": "resident, its sitegate-fenced: MiB",
+    "resident_arbitrator": "resident, sitegate-arbitrator: MiB",
+    "status_ms": "GET /v1/status: ms",
+    "restart_s": "SIGTERM of all, start, until all are renewed: s",
+    "restarted_holder": "resident after that, sitegated of the holder: MiB",
+    "restarted_fenced": "resident after that, its sitegate-fenced: MiB",
+    "restarted_arbitrator": "resident after that, sitegate-arbitrator: MiB",
+    "failover_s": "failover of all, beyond the lease: s",
+    "fenced_s": "loss of all, from the deadline to the last receipt: s",
+    "late_ms": f"{READERS} readers: latest heartbeat, ms late",
+    "answers": f"{READERS} readers: answers/s",
+    "published_ms": f"{FENCE_READERS} readers of sitegate-fenced: latest deadline, ms after its heartbeat left",
+    "simulator": "simulator, three members, seed 1: events/s",
 }
 
 
@@ -79,7 +84,14 @@ def measure(programs, tickets, options, say):
     with tempfile.TemporaryDirectory(prefix="sitegate-bench.") as ground:
         crowd = Crowd(programs, ground, tickets, **SHORT)
         read_by_many(crowd, options, found, say)
+    found["simulator"] = options.simulator and simulate(options.simulator, tickets, say)
     return found
+
+
+def simulate(simulator, tickets, say):
+    say("simulating")
+    told = subprocess.check_output([simulator, "--seed", "1", "--members", "3", "--tickets", str(tickets), "--json"])
+    return json.loads(told)["events_per_second_per_core"]
 
 
 def with_tickets(crowd, options, found, say):
@@ -103,10 +115,12 @@ def with_tickets(crowd, options, found, say):
         say("ending and starting all daemons")
         found["restart_s"] = restart(crowd)
         same(granted, held(crowd, "paris"))
-        time.sleep(2 * SETTLED_S)
+        time.sleep(SETTLED_S)
         found.update(resident(crowd, "restarted"))
         say("killing the holder")
         found["failover_s"] = fail_over(crowd)
+        say("killing the arbitrator, too")
+        found["fenced_s"] = lose_all(crowd)
     finally:
         crowd.remove()
 
@@ -173,13 +187,12 @@ def restart(crowd):
 
     runtime = crowd.fenced_run("paris")
     crowd.end(how=signal.SIGTERM)
-    last, began = max(all_deadlines()), time.monotonic()
+    last, began = max(all_deadlines()), time.clock_gettime(time.CLOCK_BOOTTIME)
     crowd.start()
     until_held(crowd, "paris")
-    took = time.monotonic() - began
     if min(all_deadlines()) <= last:
         raise RuntimeError("a ticket counts as held that was not renewed")
-    return took
+    return last_taken_s(crowd, "paris", began) - began
 
 
 def fail_over(crowd):
@@ -193,8 +206,33 @@ def fail_over(crowd):
     until("a heartbeat", lambda: deadline_s() > before, ANSWER_S_MAX)
     crowd.end(["paris"])
     heartbeat = deadline_s() - crowd.expire_s * (1 - DRIFT)
-    until_held(crowd, "lyon")
-    return time.clock_gettime(time.CLOCK_BOOTTIME) - heartbeat - (crowd.expire_s + crowd.acquire_after_s) * (1 + DRIFT)
+    return last_taken_s(crowd, "lyon", heartbeat) - heartbeat - (crowd.expire_s + crowd.acquire_after_s) * (1 + DRIFT)
+
+
+def lose_all(crowd):
+    """From the deadline of a site that is left alone until it has a receipt for each ticket."""
+    crowd.end(["tiebreak"])
+    time.sleep(SETTLED_S)
+    runtime = crowd.fenced_run("lyon")
+    deadline_s = deadlines(min((runtime / "leases.d").iterdir()), cohorts(runtime))[0] / 1e9
+    until("lyon has lost all", lambda: crowd.metric("lyon", "sitegate_tickets_armed ") == 0, ANSWER_S_MAX)
+    # As long as others would wait.
+    time.sleep(crowd.acquire_after_s)
+    return last_s(crowd, "lyon", "receipt", 0) - deadline_s
+
+
+def last_taken_s(crowd, site, since_s):
+    until_held(crowd, site)
+    return last_s(crowd, site, "held", since_s)
+
+
+def last_s(crowd, site, kind, since_s):
+    """When that happened to the last ticket, by the site's journal, which has to have it once for each."""
+    time.sleep(SETTLED_S)
+    found = [entry for entry in crowd.journal(site) if entry.get("kind") == kind and entry["boot_ns"] > 1e9 * since_s]
+    if sorted(entry["ticket"] for entry in found) != sorted(crowd.tickets):
+        raise RuntimeError(f"the journal of {site} has `{kind}` {len(found)} times, and not once for each of {len(crowd.tickets)} tickets")
+    return max(entry["boot_ns"] for entry in found) / 1e9
 
 
 def read_by_many(crowd, options, found, say):
@@ -274,11 +312,15 @@ def longest(runtime, late, end):
 
 def table(all_found):
     numbers = list(all_found)
-    lines = ["| tickets | " + " | ".join(f"{number:,}".replace(",", " ") for number in numbers) + " | goal with 10 000 |",
-             "|---|" + "---|" * (len(numbers) + 1)]
-    for row, (text, goal) in ROWS.items():
+    lines = ["| tickets | " + " | ".join(f"{number:,}".replace(",", " ") for number in numbers) + " |",
+             "|---|" + "---|" * len(numbers)]
+    for row, text in ROWS.items():
         figures = " | ".join(figure(all_found[number][row]) for number in numbers)
-        lines.append(f"| {text} | {figures} | {'' if goal is None else f'at most {goal}'} |")
+        lines.append(f"| {text} | {figures} |")
+    if 1 in all_found and MANY in all_found:
+        lines += ["", "| goal with 10 000 tickets | | measured | |", "|---|---|---|---|"]
+        lines += [f"| {goal.what} | {goal.side} {goal.bound} | {figure(goal.found)} | {goal.verdict()} |"
+                  for goal in goals(all_found[1], all_found[MANY])]
     return "\n".join(lines)
 
 
@@ -308,6 +350,7 @@ def write(path, text):
 def main():
     parser = argparse.ArgumentParser(description=__doc__.split("\n\n")[0])
     parser.add_argument("--programs", default="target/release", help="the directory with all programs (default: %(default)s)")
+    parser.add_argument("--simulator", metavar="PROGRAM", help="measure this sitegate-simulator, too")
     parser.add_argument("--tickets", type=int, nargs="+", default=[1, 100, 1000, 10000], help="(default: 1 100 1000 10000)")
     parser.add_argument("--idle", type=float, default=60, help="seconds without work (default: %(default)s)")
     parser.add_argument("--readers-for", type=float, default=60, help="seconds with readers (default: %(default)s)")

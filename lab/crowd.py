@@ -17,7 +17,7 @@ from pathlib import Path
 from machine import until
 
 MEMBERS = {"paris": "site", "lyon": "site", "tiebreak": "arbitrator"}
-IN_MEMORY = ("/dev/shm",)
+IN_MEMORY = "/dev/shm" if os.path.isdir("/dev/shm") else None
 START_S_MAX = 120
 ANSWER_S_MAX = 120
 
@@ -49,7 +49,7 @@ class Crowd:
         self.heartbeat_ms, self.expire_s, self.acquire_after_s = heartbeat_ms, expire_s, acquire_after_s
         self.daemons = {}
         # In memory, as /run is: a fence daemon publishes its leases there with every heartbeat.
-        self.runtime = tempfile.TemporaryDirectory(prefix="sitegate-crowd.", dir=next(filter(os.path.isdir, IN_MEMORY), None))
+        self.runtime = tempfile.TemporaryDirectory(prefix="sitegate-crowd.", dir=IN_MEMORY)
 
     # Laying out.
 
@@ -84,7 +84,7 @@ class Crowd:
                 f'key = "../pki/{name}/{name}.key"\n')
 
     def fenced_toml(self, name):
-        return (f'site = "{name}"\nstate-dir = "fenced-state"\nruntime-dir = "{self.fenced_run(name)}"\nkill-within = "200ms"\n'
+        return (f'site = "{name}"\nstate-dir = "fenced-state"\nruntime-dir = "{self.fenced_run(name)}"\n'
                 f'containment = "tree"\nconcurrency = {len(self.tickets) + 1}\n'
                 + "".join(f"\n[resource.{ticket}]\nfence = []\nunfenced = true\n" for ticket in self.tickets))
 
@@ -192,6 +192,13 @@ class Crowd:
                          if ticket["holder"] == name and (ticket["local"] or {}).get("state") == "held"})
             more = status["more"]
         return held
+
+    def journal(self, name):
+        """All lines of a member that has nothing to do."""
+        # Answered once all is written.
+        self.get(name, "/v1/history?limit=1")
+        for file in sorted((self.ground / name / "state/journal").iterdir()):
+            yield from map(json.loads, file.read_text().splitlines())
 
     def processor_s(self):
         """Of each daemon, since it was started."""

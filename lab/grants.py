@@ -1,4 +1,4 @@
-"""How long one grant takes, for `bench.py`: with all members, with one that hangs, and beside etcd where it is installed.
+"""How long one grant takes, for `bench.py`: with all members, with one that hangs, without a disk, and beside etcd where it is installed.
 
 With etcd a ticket is a lease, and a key that only the first can put. Three members on loopback, their files where those of sitegate's
 are, asked over the JSON gateway of one of them.
@@ -15,7 +15,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from crowd import Unix, free_ports
+from crowd import IN_MEMORY, Crowd, Unix, free_ports
 from machine import until
 
 GRANTS = 60
@@ -36,7 +36,21 @@ def one_grant(crowd):
         daemon.send_signal(signal.SIGCONT)
     until("lyon is back", lambda: crowd.metric("paris", 'sitegate_member_reachable{peer="lyon"}') == 1 and crowd.votes("lyon"),
           START_S_MAX)
-    return {**found, "etcd_ms": with_etcd()}
+    return {**found, "grant_in_memory_ms": in_memory(crowd), "etcd_ms": with_etcd()}
+
+
+def in_memory(like):
+    """What would be left if commits had no disk to wait for."""
+    if IN_MEMORY is None:
+        return None
+    with tempfile.TemporaryDirectory(prefix="sitegate-bench.", dir=IN_MEMORY) as ground:
+        crowd = Crowd(like.programs, ground, len(like.tickets), like.heartbeat_ms, like.expire_s, like.acquire_after_s)
+        try:
+            crowd.prepare()
+            crowd.start()
+            return median_ms(lambda _: grant(crowd))
+        finally:
+            crowd.remove()
 
 
 def median_ms(once):

@@ -37,7 +37,7 @@ fn main() -> ExitCode {
         Some("mutants") => words(arguments).and_then(mutants::run),
         Some("fuzz") => fuzz::fuzz(arguments),
         Some("lab") => python("lab/run.py", "release", arguments.collect()),
-        Some("bench") => python("lab/bench.py", "dist", arguments.collect()),
+        Some("bench") => bench(arguments),
         Some("tree-check") => tree_check(),
         Some("protocol-check") => protocol_check(),
         Some("help" | "-h" | "--help") => {
@@ -79,13 +79,24 @@ fn python(script: &str, profile: &str, arguments: Vec<OsString>) -> Result<(), S
     become_it(python)
 }
 
+fn bench(arguments: impl Iterator<Item = OsString>) -> Result<(), String> {
+    const SIMULATOR: &str = "sitegate-simulator";
+    let simulator = build("sim", ["--package", SIMULATOR, "--bin", SIMULATOR])?.join(SIMULATOR);
+    python(
+        "lab/bench.py",
+        "dist",
+        ["--simulator".into(), simulator.into()].into_iter().chain(arguments).collect(),
+    )
+}
+
 /// The directory with all programs, built in that profile.
 fn build_programs(profile: &str) -> Result<PathBuf, String> {
+    build(profile, WITH_PROGRAMS.into_iter().flat_map(|package| ["--package", package]).chain(["--bins"]))
+}
+
+fn build(profile: &str, what: impl IntoIterator<Item = &'static str>) -> Result<PathBuf, String> {
     let mut build = cargo();
-    build.args(["build", "--profile", profile, "--bins"]);
-    for package in WITH_PROGRAMS {
-        build.args(["--package", package]);
-    }
+    build.args(["build", "--profile", profile]).args(what);
     let built = build.status().map_err(|error| format!("cannot run cargo: {error}"))?;
     if !built.success() {
         return Err("the build failed".to_owned());
