@@ -126,6 +126,7 @@ mutants! {
         WritesOffOwn = "writes-off-own": "a site settles its own tenure as waited for";
         ResumesLate = "resumes-late": "a tenure is resumed after its deadline";
         SilenceOfFormerHolder = "silence-of-former-holder": "a candidate waits for the silence of a site that has given the ticket up";
+        ClaimRevoked = "claim-revoked": "a revoke by majority is done while a site holds the ticket as a manual one";
         GrantUsedUp = "grant-used-up": "a proposal that was outbid counts as the tenure that a grant was for";
         GiftNotAwaited = "gift-not-awaited": "a site takes a ticket that was just granted to another, because that is slow";
         EffectsLate = "effects-late": "effects that a slow commit has overtaken are done all the same";

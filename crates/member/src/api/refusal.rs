@@ -110,6 +110,10 @@ impl RefusedCommand<'_> {
                 "`sitegate status` lists them; a new one needs [ticket.{ticket}] in formation.toml and a reload"
             ),
             CommandRefusal::NotASite(_) => "name a site: arbitrators never hold tickets".into(),
+            CommandRefusal::ClaimedBy(holder) if matches!(self.command, Command::Revoke(_)) => format!(
+                "{} has it as a manual ticket: revoke it there, and see that all members have the same formation.toml",
+                self.names.name(*holder)
+            ),
             CommandRefusal::ClaimedBy(holder) => format!(
                 "revoke it first: `sitegate revoke {ticket}`; if {} is dead, `--force` takes the ticket without asking",
                 self.names.name(*holder)

@@ -149,3 +149,19 @@ fn a_readmitted_site_is_believed_that_it_holds_a_manual_ticket() {
         assert_eq!(shown(&s, i), [id_of(PARIS)]);
     }
 }
+
+/// Seed 11122: `manual` was taken out of lyon's file, and not yet out of that of paris.
+#[test]
+fn a_revoke_by_majority_does_not_call_free_what_a_site_claims() {
+    let mut s = Stage::born_with(manual());
+    s.ask(PARIS, takes(PARIS));
+    s.run(SECOND);
+    let settings = &mut s.world.nodes[LYON].settings;
+    settings.tickets.values_mut().for_each(|ticket| Arc::make_mut(ticket).manual = None);
+    let reload = Event::Reload(settings.clone().into());
+    s.world.deliver(LYON, reload);
+    let revoked = s.ask(LYON, Command::Revoke(db()));
+    s.run(5 * SECOND);
+    assert!(s.runs_at(PARIS));
+    assert_eq!(s.answer(revoked), Some(&Reply::Refused(CommandRefusal::ClaimedBy(id_of(PARIS)))));
+}

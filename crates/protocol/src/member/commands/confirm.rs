@@ -3,6 +3,8 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
+use sitegate_mutant::planted;
+
 use super::{Commands, Question, Stage};
 use crate::command::{Command, CommandId, CommandRefusal, Done, Reply};
 use crate::ids::{MemberId, TicketName};
@@ -49,6 +51,11 @@ impl Commands {
             return self.answer(cx, id, Reply::Refused(CommandRefusal::Overruled));
         }
         let Some(pending) = self.pending.get_mut(&id) else { return };
+        let claimant = cx.claimants(ticket).next().map(|(site, _)| site).filter(|_| !planted!(ClaimRevoked));
+        if let (Command::Revoke(_), Some(site)) = (&pending.command, claimant) {
+            // It is a manual ticket by that site's file, or was until lately: no majority ends that.
+            return self.answer(cx, id, Reply::Refused(CommandRefusal::ClaimedBy(site)));
+        }
         let holder = ownership.held().map(|t| t.site);
         let version = pending.wrote.as_ref().map_or(0, |wrote| wrote.version);
         let known = intent.is_some_and(|intent| intent.version >= version);
