@@ -31,3 +31,11 @@ fn random_runs_violate_nothing() {
 fn calm_runs_violate_nothing() {
     check_all(0..200, |seed| Options { faults: false, ..Options::of(seed) });
 }
+
+/// A revoke while files disagree about `manual`, either way; and one of two holders that restarts.
+#[test]
+fn rare_runs_with_manual_tickets_violate_nothing() {
+    for seed in [11_122, 57_822, 14_270, 18_783] {
+        check_all(seed..seed + 1, Options::of);
+    }
+}

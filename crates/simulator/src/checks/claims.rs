@@ -43,7 +43,10 @@ impl World {
         let mut nodes = self.nodes.iter().map(|node| claims(node, ticket));
         let first = nodes.next().unwrap_or_default();
         let holds = |node: &Node| first.iter().any(|(site, _)| *site == node.id);
-        let as_run = self.nodes.iter().all(|node| node.fence.running.contains_key(ticket) == holds(node));
+        let runs = |node: &Node| node.fence.running.contains_key(ticket);
+        // One of two that had to stop it does not start it again beside the other: it waits until people say which.
+        let waits = |node: &Node| holds(node) && self.nodes.iter().any(runs);
+        let as_run = self.nodes.iter().all(|node| runs(node) == holds(node) || waits(node));
         let alone = first.len() < 2 || self.plan.settings.granted_twice(ticket) != Some(Twice::Fence);
         nodes.all(|other| other == first) && as_run && alone
     }

@@ -2,7 +2,7 @@
 
 use sitegate_protocol::{
     Caller, Change, Command, CommandId, Date, Done, Event, Key, MemberId, Ownership, Register, Reply, Role,
-    StandbyMode, TicketName, Value,
+    StandbyMode, TicketName, Value, Wanted,
 };
 
 use crate::plan::{OFF, STATE};
@@ -158,7 +158,13 @@ impl World {
                 self.workload.done += 1;
                 self.coverage.met("done", &command);
                 // A revoke that finds the ticket held by then was overtaken by somebody else's wish.
-                if !matches!(command, Command::Revoke(_)) || matches!(done, Done::Free(_)) {
+                let holds = match &command {
+                    Command::Revoke(ticket) => {
+                        matches!(done, Done::Free(_)) && !self.outlives_manual_revoke(ticket)
+                    }
+                    _ => true,
+                };
+                if holds {
                     let open = self.workload.open.values().map(|(command, ..)| command);
                     self.checks.wishes.confirmed(&command, given, self.time, open);
                 }
@@ -166,6 +172,15 @@ impl World {
             Reply::Refused(refusal) => self.coverage.met("refusal", refusal),
             Reply::Recorded => {}
         }
+    }
+
+    /// Whether the last wish by majority for the manual ticket is a grant, from when some file had it as a leased one: what is revoked at
+    /// a site leaves that as it is.
+    fn outlives_manual_revoke(&self, ticket: &TicketName) -> bool {
+        let key = Key::Intent(ticket.clone());
+        let wishes = self.nodes.iter().filter_map(|node| node.disk.durable.registers.get(&key)?.accepted());
+        let last = wishes.max_by_key(|wish| wish.ballot).and_then(|wish| wish.value.intent());
+        self.plan.settings.is_manual(ticket) && last.is_some_and(|intent| intent.wanted != Wanted::Revoked)
     }
 
     /// Nobody at `via` waits for an answer any more; what was asked there may have come true all the same.
