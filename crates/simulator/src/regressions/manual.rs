@@ -46,9 +46,10 @@ fn a_late_answer_lets_nobody_take_a_manual_ticket() {
     s.wait_for(10 * SECOND, "lyon has answered", |_| !said.borrow().is_empty());
     let late = said.borrow()[0].clone();
     s.run(10 * SECOND);
+    overhear(&mut s, LYON, |_| false, |body| matches!(body, Body::Chosen { .. }));
     s.ask(LYON, takes(LYON));
     s.run(SECOND);
-    assert!(s.runs_at(LYON));
+    assert!(s.runs_at(LYON) && shown(&s, PARIS).is_empty());
     // Paris does not know that yet, and asks again.
     s.isolate_from(PARIS, LYON, SECOND);
     s.ask_unseen(PARIS, takes(PARIS));
