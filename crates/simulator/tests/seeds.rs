@@ -32,10 +32,10 @@ fn calm_runs_violate_nothing() {
     check_all(0..200, |seed| Options { faults: false, ..Options::of(seed) });
 }
 
-/// A revoke while files disagree about `manual`, either way; and one of two holders that restarts.
+/// A revoke while files disagree about `manual`, either way; one of two holders that restarts; a stop that was killed.
 #[test]
 fn rare_runs_with_manual_tickets_violate_nothing() {
-    for seed in [11_122, 57_822, 14_270, 18_783] {
+    for seed in [11_122, 57_822, 14_270, 18_783, 98_478] {
         check_all(seed..seed + 1, Options::of);
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use sitegate_deadman::{Deadman, Record, Schedule, State};
 use sitegate_shell::FencePump;
 use sitegate_shell::fence::End;
-use sitegate_types::Name;
+use sitegate_types::{Activity, Name};
 
 use super::Fencing;
 use crate::plan::FencePlan;
@@ -151,7 +151,7 @@ impl World {
                 pump.ended(now, &name, run, End::Level(result));
             }
             Fencing::Stop(run, name) => {
-                if well {
+                if well && !has_started_anew(pump.deadman(), &name) {
                     fence.running.remove(&name);
                 }
                 let result = if well { Ok(()) } else { Err("failed".into()) };
@@ -167,6 +167,12 @@ impl World {
         }
         self.carry_out_fencing(i);
     }
+}
+
+/// A stop that a fence has killed does nothing to the next tenure.
+fn has_started_anew(deadman: &Deadman, name: &Name) -> bool {
+    let state = deadman.view(name).map(|view| view.state);
+    matches!(state, Some(State::Armed { activity: Activity::Started, .. }))
 }
 
 fn schedule(plan: &FencePlan) -> Schedule {
