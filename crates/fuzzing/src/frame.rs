@@ -203,10 +203,11 @@ impl Store for Disk {
     type Error = std::convert::Infallible;
 
     fn commit<'r>(&mut self, records: impl Iterator<Item = &'r Record>) -> Result<Lsn, Self::Error> {
-        let before = self.durable.clone();
-        records.for_each(|record| self.durable.apply(record));
-        if let Err(broken) = never_regresses(&before, &self.durable) {
-            panic!("{broken}");
+        for record in records {
+            if let Record::Register(key, register) = record {
+                never_regresses(&self.durable, key, register).unwrap_or_else(|broken| panic!("{broken}"));
+            }
+            self.durable.apply(record);
         }
         self.lsn += 1;
         Ok(Lsn(self.lsn))

@@ -6,6 +6,7 @@ use crate::ids::TicketName;
 use crate::ownership::Ownership;
 use crate::register::Register;
 use crate::support::Support;
+use crate::value::Key;
 
 /// A broken invariant: a bug, or a disk that cannot be trusted.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,17 +27,14 @@ impl core::fmt::Display for Broken {
 ///
 /// # Errors
 /// If either does.
-pub fn never_regresses(before: &Durable, after: &Durable) -> Result<(), Broken> {
-    for (key, old) in &before.registers {
-        let new = after.registers.get(key);
-        let accepted = |r: &Register| r.accepted().map(|a| a.ballot);
-        let fine = new.is_some_and(|new| new.promised() >= old.promised() && accepted(new) >= accepted(old));
-        if !fine {
-            let what = alloc::format!("{key:?} went from {old:?} to {new:?}");
-            return Err(Broken { number: "I5", what });
+pub fn never_regresses(before: &Durable, key: &Key, new: &Register) -> Result<(), Broken> {
+    let accepted = |register: &Register| register.accepted().map(|accepted| accepted.ballot);
+    match before.registers.get(key) {
+        Some(old) if new.promised() < old.promised() || accepted(new) < accepted(old) => {
+            Err(Broken { number: "I5", what: alloc::format!("{key:?} went from {old:?} to {new:?}") })
         }
+        _ => Ok(()),
     }
-    Ok(())
 }
 
 /// I6: a member never supports a site for a ticket and has promised it to another.

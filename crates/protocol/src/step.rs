@@ -10,7 +10,7 @@ use crate::event::{CheckId, Fatal};
 use crate::ids::{Ballot, MemberId, Nonce, TicketName};
 use crate::message::{Body, FIRST_ATTEMPT};
 use crate::note::Note;
-use crate::order::Order;
+use crate::order::{Extension, Order};
 use crate::value::Key;
 use sitegate_types::Deadline;
 
@@ -86,13 +86,12 @@ impl Step {
         })
     }
 
-    /// The deadlines that it extends to, in order: one event may lead to more than one for a ticket.
-    pub fn deadlines(&self) -> impl Iterator<Item = (&TicketName, Deadline)> {
-        let extensions = self.orders.iter().filter_map(|(order, _)| match order {
-            Order::Extend(extensions) => Some(extensions),
+    /// Its orders to extend deadlines, in order. Each names a ticket once at most.
+    pub fn extensions(&self) -> impl Iterator<Item = &[Extension]> {
+        self.orders.iter().filter_map(|(order, _)| match order {
+            Order::Extend(extensions) => Some(extensions.as_slice()),
             _ => None,
-        });
-        extensions.flatten().flat_map(|e| e.tickets.iter().map(|(ticket, _)| (ticket, e.deadline)))
+        })
     }
 
     /// A new epoch begins. Everything said from now on is said in it: what belongs to the rounds of the one before, and has not

@@ -53,10 +53,9 @@ impl Touched {
         self.one_by_one.iter()
     }
 
-    /// All of them.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &TicketName> {
-        let as_one = self.as_one.iter().flat_map(|tickets| tickets.iter().map(|(ticket, _)| ticket));
-        self.one_by_one.iter().chain(as_one)
+    /// Those, by cohort.
+    pub(crate) fn as_one(&self) -> &[Tickets] {
+        &self.as_one
     }
 }
 

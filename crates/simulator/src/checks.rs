@@ -9,7 +9,9 @@ pub(crate) mod backing;
 pub(crate) mod ballots;
 mod claims;
 mod holds;
+mod looks;
 mod member;
+mod places;
 mod progress;
 mod renewals;
 mod shown;
@@ -18,13 +20,14 @@ mod wishes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sitegate_protocol::{Deadline, Key, TicketName, TicketView, Token, majority};
-use sitegate_types::{Name, Table};
+use sitegate_protocol::{Deadline, LeaseView, Now, TicketName, TicketView, Token, majority};
+use sitegate_types::Table;
 
-use crate::clock::Time;
+use crate::clock::{Clocks, Time};
 use crate::plan::Plan;
 
 use ballots::{Choices, Proposals};
+use places::Places;
 use renewals::Renewals;
 use standing::Standings;
 use wishes::Wishes;
@@ -32,13 +35,9 @@ use wishes::Wishes;
 /// What the observer has seen.
 pub(crate) struct Checks {
     violation: Option<Violation>,
-    tickets: Vec<Ticket>,
-    /// Where each stands in `tickets`.
-    places: Table<TicketName, usize>,
+    places: Places,
     /// By node.
     seen: Vec<Seen>,
-    /// The spans in which each site may hold each ticket.
-    pub(crate) holds: Table<(TicketName, usize), Hold>,
     /// The newest tenure under which something was started.
     newest: Table<TicketName, (Token, usize)>,
     proposals: Proposals,
@@ -62,14 +61,6 @@ pub(crate) struct Checks {
 /// What a reader of each member would have been shown so far; the process that showed it comes first.
 pub(crate) type Shown = BTreeMap<usize, (u64, BTreeMap<TicketName, TicketView>)>;
 
-/// A ticket, by all of its names.
-#[derive(Clone)]
-struct Ticket {
-    name: TicketName,
-    ownership: Key,
-    fence: Name,
-}
-
 /// A site's right to run a ticket's resources.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Hold {
@@ -88,8 +79,28 @@ struct Seen {
     clocks_changed: bool,
     /// Tickets that are fenced to be given up.
     fencing: BTreeSet<usize>,
-    /// The latest deadline that its fence daemon has acknowledged, of the newest tenure of each ticket.
-    acknowledged: Table<usize, (Token, Deadline)>,
+    /// The newest bases of its process when those were last looked at.
+    bases: Vec<Option<Now>>,
+    /// By ticket, as all that follows: what its process said of the lease when it was last asked.
+    leases: Vec<Option<LeaseView>>,
+    /// The span in which it may hold it.
+    holds: Vec<Option<Hold>>,
+    /// The latest deadline that its fence daemon has acknowledged, of the newest tenure.
+    acknowledged: Vec<Option<(Token, Deadline)>>,
+    /// The lease that its fence daemon has published last; it may have been withdrawn since.
+    published: Vec<Option<(Token, Deadline)>>,
+}
+
+impl Seen {
+    fn new(tickets: usize) -> Self {
+        Self {
+            leases: vec![None; tickets],
+            holds: vec![None; tickets],
+            acknowledged: vec![None; tickets],
+            published: vec![None; tickets],
+            ..Self::default()
+        }
+    }
 }
 
 /// The later one on each clock by itself.
@@ -111,17 +122,10 @@ pub struct Violation {
 impl Checks {
     pub(crate) fn new(plan: &Plan) -> Self {
         let n = plan.members.len();
-        let ticket = |name: &TicketName| Ticket {
-            name: name.clone(),
-            ownership: Key::Ownership(name.clone()),
-            fence: name.clone(),
-        };
         Self {
             violation: None,
-            tickets: plan.tickets.iter().map(ticket).collect(),
-            places: plan.tickets.iter().cloned().zip(0..).collect(),
-            seen: (0..n).map(|_| Seen::default()).collect(),
-            holds: Table::new(),
+            places: Places::new(plan.tickets.clone()),
+            seen: (0..n).map(|_| Seen::new(plan.tickets.len())).collect(),
             newest: Table::new(),
             proposals: Proposals::default(),
             choices: Choices::default(),
@@ -139,12 +143,12 @@ impl Checks {
     }
 
     /// The fence daemon of `i` tells of a deadline.
-    fn acknowledged(&mut self, i: usize, ticket: &TicketName, token: Token, deadline: Deadline) {
-        let Some(t) = self.place_of(ticket) else { return };
-        match self.seen[i].acknowledged.get_mut(&t) {
+    fn acknowledged(&mut self, i: usize, ticket: Option<usize>, token: Token, deadline: Deadline) {
+        let Some(t) = ticket else { return };
+        match &mut self.seen[i].acknowledged[t] {
             Some((newest, latest)) if *newest == token => *latest = later_on_each(*latest, deadline),
             Some((newest, _)) if *newest > token => {}
-            _ => drop(self.seen[i].acknowledged.insert(t, (token, deadline))),
+            older => *older = Some((token, deadline)),
         }
     }
 
@@ -163,16 +167,16 @@ impl Checks {
     }
 
     /// Rights of `i` end at other true times now.
-    pub(crate) fn clocks_changed(&mut self, i: usize) {
+    pub(crate) fn clocks_changed(&mut self, i: usize, clocks: Clocks, time: Time) {
         self.seen[i].clocks_changed = true;
+        for hold in self.seen[i].holds.iter_mut().flatten().filter(|hold| hold.end > time) {
+            hold.end = clocks.when_passed(hold.deadline).max(time);
+        }
     }
 
-    fn place_of(&self, ticket: &TicketName) -> Option<usize> {
-        self.places.get(ticket).copied()
-    }
-
-    fn ticket_of(&self, key: &Key) -> Option<usize> {
-        if let Key::Ownership(ticket) = key { self.place_of(ticket) } else { None }
+    /// The last right of `i` to `ticket`.
+    pub(crate) fn hold(&self, i: usize, ticket: &TicketName) -> Option<Hold> {
+        self.seen[i].holds[self.places.of(ticket)?]
     }
 
     const fn majority(&self) -> usize {

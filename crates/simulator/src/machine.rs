@@ -90,7 +90,7 @@ impl World {
     /// Changes how the clocks run; whatever waits for a reading waits until another time now.
     pub(crate) fn change_clocks(&mut self, i: usize, change: impl FnOnce(&mut Clocks, Time)) {
         change(&mut self.nodes[i].clocks, self.time);
-        self.move_ends(i);
+        self.checks.clocks_changed(i, self.nodes[i].clocks, self.time);
         if let Some(process) = &mut self.nodes[i].process {
             process.wake = None;
         }
@@ -99,17 +99,9 @@ impl World {
         self.set_fence_timer(i);
     }
 
-    /// For the observer: a right that was to end at a reading ends at another true time now.
-    fn move_ends(&mut self, i: usize) {
-        self.checks.clocks_changed(i);
-        let (clocks, time) = (self.nodes[i].clocks, self.time);
-        let holds = self.checks.holds.iter_mut().filter(|((_, node), hold)| *node == i && hold.end > time);
-        holds.for_each(|(_, hold)| hold.end = clocks.when_passed(hold.deadline).max(time));
-    }
-
     /// Whether the right of `i` to run `name` under `token` has not ended.
     fn is_rightful(&self, i: usize, name: &Name, token: Token) -> bool {
-        let hold = self.checks.holds.get(&(name.clone(), i));
+        let hold = self.checks.hold(i, name);
         let lasts = hold.is_some_and(|hold| hold.token == token && hold.end > self.time);
         lasts || self.plan.settings.is_manual(name)
     }

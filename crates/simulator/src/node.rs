@@ -126,13 +126,7 @@ impl Store for Disk {
     fn commit<'a>(&mut self, records: impl Iterator<Item = &'a Record>) -> Result<Lsn, String> {
         for record in records {
             if let Record::Register(key, register) = record {
-                let mut before = Durable::new(self.durable.own.identity);
-                if let Some(old) = self.durable.registers.get(key) {
-                    before.registers.insert(key.clone(), old.clone());
-                }
-                let mut after = Durable::new(self.durable.own.identity);
-                after.registers.insert(key.clone(), register.clone());
-                never_regresses(&before, &after).map_err(|broken| broken.to_string())?;
+                never_regresses(&self.durable, key, register).map_err(|broken| broken.to_string())?;
             }
             self.durable.apply(record);
         }

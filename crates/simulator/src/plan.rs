@@ -14,7 +14,8 @@ use crate::clock::{Clock, Clocks, MS, SECOND, Time};
 use crate::rng::Rng;
 pub(crate) use manual::ManualPlan;
 use manual::draw_manual;
-use terms::{KINDS_MAX, draw_editions, draw_terms};
+pub(crate) use terms::KINDS_MAX;
+use terms::{draw_editions, draw_terms};
 
 /// What the caller decides.
 #[derive(Clone, Debug)]

@@ -91,11 +91,16 @@ impl<K: Hash + Ord, V> Table<K, V> {
     where
         V: Default,
     {
+        self.or_insert_with(key, V::default)
+    }
+
+    /// The same with a value that is not the default.
+    pub fn or_insert_with(&mut self, key: K, make: impl FnOnce() -> V) -> &mut V {
         if let Some(place) = self.find(&key) {
             return &mut self.entries[place];
         }
         self.grow();
-        self.entries.entry(key).or_default()
+        self.entries.entry(key).or_insert_with(make)
     }
 
     /// Sets the value of `key`; gives the one that it had.

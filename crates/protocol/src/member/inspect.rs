@@ -4,11 +4,12 @@ use super::Member;
 use super::ticket::{Stage, State};
 use crate::ids::{Life, MemberId, TicketName, Token};
 use crate::invariant::{Broken, supports_whom_it_promised};
+use crate::order::Tickets;
 use crate::ownership::Tenancy;
 use crate::register::Register;
 use crate::value::{Identities, Key};
 use crate::view::LeaseView;
-use sitegate_types::Deadline;
+use sitegate_types::{Deadline, Now};
 
 impl Member {
     /// The life of this very process.
@@ -42,10 +43,21 @@ impl Member {
     }
 
     /// The tickets of which the last event may have changed what this site does: of all others
-    /// [`Member::holds`], [`Member::tenancy`] and [`Member::lease`] say what they said before it, but for leases of what is
-    /// fenced to be given up, which follow every answer. A ticket may come more than once.
+    /// [`Member::holds`], [`Member::tenancy`] and [`Member::lease`] say what they said before it, but for the deadlines of
+    /// [`Member::moved_cohorts`], and for leases of what is fenced to be given up, which follow every answer. A ticket may come more than once.
     pub fn touched(&self) -> impl Iterator<Item = &TicketName> {
-        self.tickets.touched.iter().chain(self.cx.cohorts.touched.iter())
+        self.tickets.touched.one_by_one()
+    }
+
+    /// The cohorts whose deadlines the last event may have changed. Whoever has joined or left one in that event is [`Member::touched`].
+    #[must_use]
+    pub fn moved_cohorts(&self) -> &[Tickets] {
+        self.cx.cohorts.touched.as_one()
+    }
+
+    /// For each member: when the newest heartbeat left that its present life has answered.
+    pub fn newest_bases(&self) -> impl Iterator<Item = Option<Now>> {
+        self.cx.peers.values().map(|peer| peer.current_mirror()?.newest_base())
     }
 
     /// The tenure that this site believes to hold, and until when.

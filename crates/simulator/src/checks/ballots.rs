@@ -6,7 +6,7 @@ mod proposals;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-use sitegate_protocol::{Ballot, Durable, Key, Record, Register, Takeover, TicketName, Token, Value};
+use sitegate_protocol::{Ballot, Durable, Key, Record, Register, Table, Takeover, TicketName, Token, Value};
 
 use crate::clock::Time;
 
@@ -14,9 +14,9 @@ use crate::clock::Time;
 #[derive(Default)]
 pub(super) struct Proposals {
     /// One value per ballot.
-    values: BTreeMap<Key, BTreeMap<Ballot, Value>>,
+    values: Table<Key, BTreeMap<Ballot, Value>>,
     /// The terms of each tenure: the least A, and the newest takeover.
-    terms: BTreeMap<(TicketName, Token), (Time, Takeover)>,
+    terms: Table<(TicketName, Token), (Time, Takeover)>,
     /// Tenures that were freed, and by which proof.
     freed: BTreeSet<(TicketName, Token, String)>,
 }
@@ -37,11 +37,11 @@ impl Proposals {
 pub(super) struct Choices {
     /// What each process has voted for and not committed: what is being committed now, and what comes after.
     voting: BTreeMap<u64, [Vec<Vote>; 2]>,
-    votes: BTreeMap<Key, BTreeMap<Ballot, Votes>>,
+    votes: Table<Key, BTreeMap<Ballot, Votes>>,
     /// Tenures that were proposed along with the wish that they rest on, and its ballot.
-    wishes: BTreeMap<(TicketName, Ballot), Ballot>,
+    wishes: Table<(TicketName, Ballot), Ballot>,
     /// When each round about who holds a ticket was begun.
-    begun: BTreeMap<(TicketName, Ballot), Time>,
+    begun: Table<(TicketName, Ballot), Time>,
 }
 
 struct Vote {
@@ -119,7 +119,7 @@ impl Choices {
 
     /// The disk of `i` was put back: what it does not know any more is no vote.
     pub(super) fn forgotten(&mut self, i: usize, disk: &Durable) {
-        for (key, votes) in &mut self.votes {
+        for (key, votes) in self.votes.iter_mut() {
             let known = accepted(disk, key);
             for (_, votes) in votes.range_mut((Bound::Excluded(known), Bound::Unbounded)) {
                 votes.remembered.remove(i);

@@ -3,42 +3,51 @@
 use std::collections::BTreeMap;
 
 use sitegate_deadman::{Changes, Lease, Leases};
-use sitegate_protocol::{Deadline, FenceEvent, Order, Takeover, TicketName, Token};
+use sitegate_protocol::{
+    Deadline, Extension, FenceEvent, LeaseView, Now, Order, Table, Takeover, TicketName, Token,
+};
 use sitegate_shell::fence::Answer;
 use sitegate_types::Name;
 
 use super::Hold;
 use crate::asked::Request;
-use crate::node::Process;
+use crate::clock::Time;
 use crate::world::World;
 
 impl World {
     /// I1, I12: after anything that a member may have done about ticket `t`.
-    pub(super) fn check_hold(&mut self, i: usize, t: usize) {
-        let Some(process) = &self.nodes[i].process else { return };
-        let (member, ticket) = (process.member(), &self.checks.tickets[t].name);
-        let held = member.holds(ticket).map(|held| (ticket.clone(), held));
-        let by_deadman = member.lease(ticket).is_some_and(|lease| lease.fencing_until.is_none());
-        if let Err(broken) = member.check_ticket(ticket) {
+    pub(super) fn check_hold(&mut self, i: usize, t: usize, lease: &LeaseView) {
+        let (node, ticket) = (&self.nodes[i], self.checks.places.name(t));
+        let Some(process) = &node.process else { return };
+        let published = node.fence.leases.get(ticket).map(|lease| (lease.token, lease.deadline));
+        if let Err(broken) = process.member().check_ticket(ticket) {
             self.checks.violate(broken.number, self.time, broken.what);
         }
-        self.check_deadman(i, t);
-        if let Some((ticket, (token, deadline))) = held {
-            if by_deadman {
+        if let Some(published) = published {
+            self.check_deadman(i, t, published, self.checks.renewals.now(i));
+        }
+        if let Some((token, deadline)) = self.holds(i, t) {
+            if lease.fencing_until.is_none() {
                 self.check_acknowledged(i, t, token, deadline);
             }
-            self.check_held(i, ticket, token, deadline);
+            self.check_held(i, t, token, deadline, self.nodes[i].clocks.when_passed(deadline));
         }
+    }
+
+    /// The tenure that `i` believes to hold, and until when.
+    pub(super) fn holds(&self, i: usize, t: usize) -> Option<(Token, Deadline)> {
+        self.nodes[i].process.as_ref()?.member().holds(self.checks.places.name(t))
     }
 
     /// I12: a site holds no longer than its fence daemon has ever said of this ticket: a lease that is shorter now was taken back
     /// since.
-    fn check_acknowledged(&mut self, i: usize, t: usize, token: Token, deadline: Deadline) {
-        let latest = self.checks.seen[i].acknowledged.get(&t).filter(|(of, _)| *of == token);
-        if !latest.is_some_and(|(_, latest)| deadline.no_later_than(*latest)) {
+    pub(super) fn check_acknowledged(&mut self, i: usize, t: usize, token: Token, deadline: Deadline) {
+        let latest = self.checks.seen[i].acknowledged[t].filter(|(of, _)| *of == token);
+        if !latest.is_some_and(|(_, latest)| deadline.no_later_than(latest)) {
             let what = format!(
                 "{:?} holds {} under {token} until {deadline:?}, and its fence daemon has said no more than {latest:?}",
-                self.nodes[i].id, self.checks.tickets[t].name
+                self.nodes[i].id,
+                self.checks.places.name(t)
             );
             self.checks.violate("I12", self.time, what);
         }
@@ -48,19 +57,20 @@ impl World {
     pub(crate) fn checks_acknowledged(&mut self, i: usize, event: &FenceEvent) {
         match event {
             FenceEvent::Armed(ticket, token, deadline) => {
-                self.checks.acknowledged(i, ticket, *token, *deadline);
+                self.checks.acknowledged(i, self.checks.places.of(ticket), *token, *deadline);
             }
             FenceEvent::Up(reports) => {
                 for report in reports {
                     if let Some((token, deadline)) = report.armed {
-                        self.checks.acknowledged(i, &report.ticket, token, deadline);
+                        self.checks.acknowledged(i, self.checks.places.of(&report.ticket), token, deadline);
                     }
                 }
             }
             FenceEvent::Extended { taken, .. } => {
                 for extension in taken {
-                    for (ticket, token) in extension.tickets.iter() {
-                        self.checks.acknowledged(i, ticket, *token, extension.deadline);
+                    let places = self.checks.places.of_all(&extension.tickets);
+                    for (t, (_, token)) in places.iter().zip(extension.tickets.iter()) {
+                        self.checks.acknowledged(i, *t, *token, extension.deadline);
                     }
                 }
             }
@@ -82,17 +92,28 @@ impl World {
 
     /// I12: after anything that the deadman of `i` was told, by which some of its leases have changed.
     pub(crate) fn checks_deadman(&mut self, i: usize, changes: &Changes) {
-        let cohorts: Vec<_> = changes.cohorts().map(|(id, _)| Some(id)).collect();
-        let leases = self.nodes[i].fence.leases.iter().filter(|(_, lease)| cohorts.contains(&lease.cohort));
-        let by_cohort: Vec<Name> = leases.map(|(name, _)| name.clone()).collect();
-        self.checks_leases(i, changes.resources().map(|(name, _)| name).chain(&by_cohort));
+        let cohorts: Table<_> = changes.cohorts().map(|(id, _)| (id, ())).collect();
+        if !cohorts.is_empty() {
+            self.checks_leases(i, |lease| lease.cohort.is_some_and(|id| cohorts.contains_key(&id)));
+        }
+        let now = self.nodes[i].now(self.time);
+        for (name, _) in changes.resources() {
+            if let (Some(t), Some(lease)) =
+                (self.checks.places.of(name), self.nodes[i].fence.leases.get(name))
+            {
+                self.check_deadman(i, t, (lease.token, lease.deadline), now);
+            }
+        }
     }
 
-    pub(crate) fn checks_leases<'n>(&mut self, i: usize, changed: impl Iterator<Item = &'n Name>) {
-        for name in changed {
-            if let Some(t) = self.checks.place_of(name) {
-                self.check_deadman(i, t);
-            }
+    /// The same of all leases that have `changed`.
+    pub(crate) fn checks_leases(&mut self, i: usize, changed: impl Fn(&Lease) -> bool) {
+        let now = self.nodes[i].now(self.time);
+        let leases = self.nodes[i].fence.leases.iter().filter(|(_, lease)| changed(lease));
+        let placed =
+            |(name, lease): (_, &Lease)| Some((self.checks.places.of(name)?, (lease.token, lease.deadline)));
+        for (t, published) in leases.filter_map(placed).collect::<Vec<_>>() {
+            self.check_deadman(i, t, published, now);
         }
     }
 
@@ -102,6 +123,9 @@ impl World {
         let refused = &extended.refused;
         let known = renewals.iter().filter(|renewal| !renewal.is_among(&extended.unknown));
         let set = known.map(|renewal| &renewal.extension);
+        if set.clone().all(|extension| self.was_published(i, extension)) {
+            return;
+        }
         let set = set.flat_map(|e| e.tickets.iter().map(|set| (set, e.deadline)));
         // A ticket that has just left its cohort may be in it here, too: what comes last counts.
         let set: BTreeMap<&(TicketName, Token), Deadline> = set.collect();
@@ -121,46 +145,51 @@ impl World {
         }
     }
 
-    fn check_held(&mut self, i: usize, ticket: TicketName, token: Token, deadline: Deadline) {
-        let end = self.nodes[i].clocks.when_passed(deadline);
-        let key = (ticket, i);
-        if self.checks.holds.get(&key).is_some_and(|b| b.token == token && b.receipted) {
+    /// Whether the last leases that were seen of all its tickets allow it, as they nearly always do.
+    fn was_published(&mut self, i: usize, extension: &Extension) -> bool {
+        let places = self.checks.places.of_all(&extension.tickets);
+        places.iter().zip(extension.tickets.iter()).all(|(t, (_, token))| {
+            let published = t.and_then(|t| self.checks.seen[i].published[t]);
+            published.is_some_and(|(under, until)| under == *token && extension.deadline.no_later_than(until))
+        })
+    }
+
+    /// I1: `i` holds ticket `t` until `deadline`, which passes at `end`.
+    pub(super) fn check_held(&mut self, i: usize, t: usize, token: Token, deadline: Deadline, end: Time) {
+        let known = &mut self.checks.seen[i].holds[t];
+        if known.is_some_and(|known| known.token == token && known.receipted) {
             return; // fenced, and this daemon has not heard of it yet
         }
-        let hold = Hold { token, deadline, end, receipted: false };
-        self.checks.holds.insert(key.clone(), hold);
+        let hold = *known.insert(Hold { token, deadline, end, receipted: false });
         if end > self.time {
-            self.check_alone(i, &key.0, hold);
+            self.check_alone(i, t, hold);
         }
     }
 
     /// I12: the deadman's deadline is never later than a base of this very moment would allow under the E in force, nor
     /// than the latest that the acks of this tenure have ever justified.
-    fn check_deadman(&mut self, i: usize, t: usize) {
-        let node = &self.nodes[i];
-        let Some(member) = node.process.as_ref().map(Process::member) else { return };
-        let Some(tenancy) = member.tenancy(&self.checks.tickets[t].name) else { return };
-        let lease = node.fence.leases.get(&self.checks.tickets[t].fence);
-        let Some(lease) = lease.filter(|l| l.token == tenancy.token && node.fence.pump.is_some()) else {
-            return;
-        };
-        let deadline = lease.deadline;
-        let span = self.plan.settings.timing.drift.at_most(tenancy.expire);
-        let now = Deadline::after(node.now(self.time), span);
-        let justified = self.checks.renewals.latest(i, t, tenancy.token);
+    fn check_deadman(&mut self, i: usize, t: usize, (token, deadline): (Token, Deadline), now: Now) {
+        let (node, seen) = (&self.nodes[i], &mut self.checks.seen[i]);
+        seen.published[t] = Some((token, deadline));
+        let both_run = node.process.is_some() && node.fence.pump.is_some();
+        let Some(lease) = seen.leases[t].filter(|lease| both_run && lease.token == token) else { return };
+        let now = Deadline::after(now, self.plan.settings.timing.drift.at_most(lease.expire));
+        let justified = self.checks.renewals.latest(i, t, token);
         if !deadline.no_later_than(now) || justified.is_some_and(|latest| !deadline.no_later_than(latest)) {
             let what = format!(
                 "the deadman of {} at {:?} waits until {deadline:?}; no base allows more than {now:?}, and acks \
                  have justified no more than {justified:?}",
-                self.checks.tickets[t].name, node.id
+                self.checks.places.name(t),
+                node.id
             );
             self.checks.violate("I12", self.time, what);
         }
     }
 
-    fn check_alone(&mut self, i: usize, ticket: &TicketName, hold: Hold) {
+    fn check_alone(&mut self, i: usize, t: usize, hold: Hold) {
         for j in (0..self.checks.n).filter(|&j| j != i) {
-            let Some(other) = self.checks.holds.get(&(ticket.clone(), j)).copied() else { continue };
+            let Some(other) = self.checks.seen[j].holds[t] else { continue };
+            let ticket = self.checks.places.name(t);
             if other.end > self.time && !other.receipted && !self.is_attested(ticket, other.token) {
                 let what = format!(
                     "{:?} holds {ticket} under {} until {} and {:?} under {} until {}",
@@ -222,7 +251,7 @@ impl World {
 
     /// I2: the other site has its receipt, or was given all of A to fence.
     fn check_waited(&mut self, i: usize, j: usize, ticket: &TicketName) {
-        let Some(other) = self.checks.holds.get(&(ticket.clone(), j)).copied() else { return };
+        let Some(other) = self.checks.hold(j, ticket) else { return };
         if other.receipted || self.is_attested(ticket, other.token) {
             return;
         }
@@ -244,7 +273,8 @@ impl World {
             let what = format!("receipt for {ticket} up to {token} while {running} runs");
             self.checks.violate("I2", self.time, what);
         }
-        if let Some(hold) = self.checks.holds.get_mut(&(ticket.clone(), i))
+        if let Some(t) = self.checks.places.of(ticket)
+            && let Some(hold) = &mut self.checks.seen[i].holds[t]
             && hold.token <= token
         {
             hold.receipted = true;
@@ -256,9 +286,11 @@ impl World {
     /// the lost one's was.
     pub(crate) fn checks_moved(&mut self, i: usize, before: &Leases) {
         let node = &self.nodes[i];
-        for ((name, at), hold) in self.checks.holds.iter_mut() {
+        self.checks.seen[i].published.fill(None);
+        for (t, hold) in self.checks.seen[i].holds.iter_mut().enumerate() {
+            let (name, Some(hold)) = (self.checks.places.name(t), hold) else { continue };
             let lease = node.fence.leases.get(name).filter(|lease| lease.token == hold.token);
-            if let Some(lease) = lease.filter(|_| *at == i && !hold.receipted) {
+            if let Some(lease) = lease.filter(|_| !hold.receipted) {
                 (hold.deadline, hold.end) = (lease.deadline, node.clocks.when_passed(lease.deadline));
             }
         }
@@ -277,11 +309,8 @@ impl World {
 
     /// A machine without power runs nothing; its lease stands, since nobody knows.
     pub(crate) fn checks_powered_off(&mut self, i: usize) {
-        let time = self.time;
-        for ((_, node), hold) in self.checks.holds.iter_mut() {
-            if *node == i {
-                hold.end = hold.end.min(time);
-            }
+        for hold in self.checks.seen[i].holds.iter_mut().flatten() {
+            hold.end = hold.end.min(self.time);
         }
     }
 }

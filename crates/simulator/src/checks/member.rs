@@ -1,8 +1,7 @@
-//! What a member does, as the world tells the observer: which checks look at it, and at which tickets.
+//! What a member does, as the world tells the observer: which checks look at it.
 
-use sitegate_protocol::{Ballot, Body, Deadline, Frame, Key, Note, Now, Record, Step, Table, Value};
+use sitegate_protocol::{Ballot, Body, Frame, Key, Note, Now, Record, Step, Value};
 
-use super::Checks;
 use crate::world::World;
 
 impl World {
@@ -26,17 +25,10 @@ impl World {
         self.checks.choices.voted(i, self.nodes[i].generation, step.records());
         self.check_quorums(i, step);
         self.check_shown(i);
+        step.records().for_each(|record| self.record_changed(i, record));
         if self.nodes[i].is_site() {
             self.checks.renewals.handled(i, now);
-            let tickets = self.tickets_to_look_at(i);
-            if tickets.is_empty() {
-                return;
-            }
-            let superseded = self.checks.superseded(step);
-            for t in tickets {
-                self.check_lease(i, t, &superseded);
-                self.check_hold(i, t);
-            }
+            self.look_at_tickets(i, step);
         }
     }
 
@@ -49,8 +41,11 @@ impl World {
     /// `records` are about to be durable.
     pub(crate) fn checks_commit<'a>(&mut self, i: usize, records: impl Iterator<Item = &'a Record>) {
         for record in records {
-            if let Record::Register(key, _) = record {
-                self.record_own(i, key);
+            if let Record::Register(key, _) = record
+                && let Some(t) = self.checks.places.of_ownership(key)
+            {
+                self.record_own(i, t);
+                self.checks.renewals.changed(i, t);
             }
         }
     }
@@ -95,37 +90,5 @@ impl World {
             self.check_replier(i, &frame.header, body);
             self.record_renewal(i, to, &frame.header, body);
         }
-    }
-
-    /// The tickets of which something that is checked after an event of site `i` may have changed. What is checked are its
-    /// leases and rights, by what its process says of them, its clocks, and what else was seen. Of tickets that the
-    /// process has not touched it says what it said before, unless they are fenced to be given up. What was seen
-    /// changes on its own only in ways that cannot make wrong what was right: time passes, answers justify later deadlines,
-    /// operators vouch for more; a right that begins elsewhere is compared with all others there.
-    fn tickets_to_look_at(&mut self, i: usize) -> Vec<usize> {
-        let Some(process) = &self.nodes[i].process else { return Vec::new() };
-        let (generation, seen) = (self.nodes[i].generation, &mut self.checks.seen[i]);
-        if std::mem::take(&mut seen.clocks_changed) || seen.process != generation {
-            seen.process = generation;
-            return (0..self.checks.tickets.len()).collect();
-        }
-        let mut places: Vec<usize> = self.checks.seen[i].fencing.iter().copied().collect();
-        // Most events touch none: `for_each` finds that out sooner than `next` does.
-        process.member().touched().for_each(|ticket| places.extend(self.checks.place_of(ticket)));
-        places.sort_unstable();
-        places.dedup();
-        places
-    }
-}
-
-impl Checks {
-    /// The deadlines that a step orders and takes back in the same breath.
-    fn superseded(&self, step: &Step) -> Vec<(usize, Deadline)> {
-        let mut newest = Table::new();
-        let before = step.deadlines().filter_map(|(ticket, deadline)| {
-            let before = newest.insert(ticket, deadline)?;
-            Some((self.place_of(ticket)?, before))
-        });
-        before.collect()
     }
 }

@@ -1,15 +1,16 @@
 //! What every site sent to renew its leases and what it was answered, as the observer saw it: what deadlines are judged by.
 
 mod acks;
+mod answers;
 
 use std::collections::VecDeque;
 
 use sitegate_protocol::{Ballot, Deadline, Header, Nonce, Now, Span, Token};
 
+use answers::{Answers, Support};
+
 /// Sendings of one process that are remembered, of each proposal by its ticket: more than a member itself answers for.
 const SENDINGS_MAX: usize = 128;
-/// Ballots of one ticket at one acceptor: the one in force, the next, and those that came to nothing.
-const ANSWERS_MAX: usize = 6;
 
 /// What every site said and was answered, as the observer saw it.
 pub(super) struct Renewals {
@@ -26,8 +27,8 @@ struct Site {
     list_asks: VecDeque<(u64, Now)>,
     /// By ticket.
     attempts: Vec<VecDeque<Attempt>>,
-    /// By acceptor and ticket.
-    answers: Vec<Vec<VecDeque<Answer>>>,
+    /// By acceptor.
+    answers: Vec<Answers>,
     /// What it told acceptors to forgo, by ticket.
     forgone: Vec<VecDeque<Ballot>>,
     /// By ticket; of this process or an earlier one.
@@ -40,14 +41,6 @@ struct Attempt {
     ballot: Ballot,
     number: u32,
     at: Now,
-}
-
-/// The newest sending that a process of an acceptor has answered while it supported the ticket at this ballot.
-#[derive(Clone, Copy)]
-struct Answer {
-    nonce: Nonce,
-    ballot: Ballot,
-    base: Now,
 }
 
 /// A lease of which every deadline so far was found to be justified.
@@ -74,7 +67,7 @@ impl Renewals {
             heartbeats: VecDeque::new(),
             list_asks: VecDeque::new(),
             attempts: vec![VecDeque::new(); tickets],
-            answers: vec![vec![VecDeque::new(); tickets]; n],
+            answers: vec![Answers::new(tickets); n],
             forgone: vec![VecDeque::new(); tickets],
             leases: vec![None; tickets],
         };
@@ -83,6 +76,16 @@ impl Renewals {
 
     pub(super) fn handled(&mut self, i: usize, now: Now) {
         self.sites[i].handled = now;
+    }
+
+    /// The clocks of site `i` in the event that it has just handled.
+    pub(super) fn now(&self, i: usize) -> Now {
+        self.sites[i].handled
+    }
+
+    /// The register that says who holds `ticket` changes at acceptor `by`, in its memory or on its disk.
+    pub(super) fn changed(&mut self, by: usize, ticket: usize) {
+        self.sites.iter_mut().for_each(|site| site.answers[by].set_support(ticket, Support::Unknown));
     }
 
     /// The latest deadline that acks have justified for the tenure `token` of site `i`.
@@ -102,7 +105,7 @@ impl Site {
         self.list_asks.clear();
         self.attempts.iter_mut().for_each(VecDeque::clear);
         self.forgone.iter_mut().for_each(VecDeque::clear);
-        self.answers.iter_mut().flatten().for_each(VecDeque::clear);
+        self.answers.fill(Answers::new(self.leases.len()));
     }
 
     /// When it sent, first of all with this number, what `header` answers.
@@ -110,23 +113,10 @@ impl Site {
         let sent = sendings.iter().rev().find(|(s, _)| *s == seq).map(|(_, at)| *at);
         sent.filter(|_| header.to.is_some() && header.to == self.nonce)
     }
-
-    fn answered(&mut self, by: usize, ticket: usize, answer: Answer) {
-        if self.forgone[ticket].contains(&answer.ballot) {
-            return;
-        }
-        let answers = &mut self.answers[by][ticket];
-        let known = answers.iter_mut().find(|a| a.nonce == answer.nonce && a.ballot == answer.ballot);
-        if let Some(known) = known {
-            known.base = known.base.max(answer.base);
-            return;
-        }
-        push(answers, answer, ANSWERS_MAX);
-    }
 }
 
-fn push<T>(queue: &mut VecDeque<T>, item: T, most: usize) {
-    if queue.len() == most {
+fn push<T>(queue: &mut VecDeque<T>, item: T) {
+    if queue.len() == SENDINGS_MAX {
         queue.pop_front();
     }
     queue.push_back(item);
@@ -134,6 +124,6 @@ fn push<T>(queue: &mut VecDeque<T>, item: T, most: usize) {
 
 fn push_first(sendings: &mut VecDeque<(u64, Now)>, seq: u64, at: Now) {
     if sendings.back().is_none_or(|(last, _)| *last < seq) {
-        push(sendings, (seq, at), SENDINGS_MAX);
+        push(sendings, (seq, at));
     }
 }

@@ -80,8 +80,8 @@ impl World {
         }
         let Some(leases) = fence.unpublished.take() else { return };
         pump.published(Ok(()));
-        fence.leases.clone_from(&leases);
-        self.checks_leases(i, leases.keys());
+        fence.leases = leases;
+        self.checks_leases(i, |_| true);
     }
 
     pub(super) fn withdrawn(&mut self, i: usize) {

@@ -7,7 +7,7 @@ use sitegate_protocol::{Settings, Span, Table, TicketName, TicketSettings};
 use crate::rng::Rng;
 
 /// Tickets with terms of their own: as many as a seed draws at most.
-pub(super) const KINDS_MAX: usize = 12;
+pub(crate) const KINDS_MAX: usize = 12;
 
 /// Terms for each of `tickets`. Beyond [`KINDS_MAX`] they repeat, as in a real formation: only tickets with the same E form cohorts.
 pub(super) fn draw_terms(

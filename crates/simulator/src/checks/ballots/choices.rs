@@ -29,7 +29,7 @@ impl World {
         let majority = self.checks.majority();
         let Vote { key, ballot, value } = vote;
         let (ever, remembered) = (Members::default(), Members::default());
-        let of_key = self.checks.choices.votes.entry(key.clone()).or_default();
+        let of_key = self.checks.choices.votes.or_default(key.clone());
         let votes = of_key.entry(ballot).or_insert_with(|| Votes {
             value: value.clone(),
             ever,
@@ -75,7 +75,7 @@ impl World {
     /// A round begins.
     pub(crate) fn record_begin(&mut self, key: &Key, ballot: Ballot) {
         if let Key::Ownership(ticket) = key {
-            self.checks.choices.begun.entry((ticket.clone(), ballot)).or_insert(self.time);
+            self.checks.choices.begun.or_insert_with((ticket.clone(), ballot), || self.time);
         }
     }
 

@@ -36,11 +36,7 @@ impl World {
     }
 
     fn record_promise(&mut self, by: usize, header: &Header, key: &Key, ballot: Ballot) {
-        let rounds = &mut self.checks.standings.rounds;
-        let of_key = match rounds.get_mut(key) {
-            Some(of_key) => of_key,
-            None => rounds.entry(key.clone()).or_default(),
-        };
+        let of_key = self.checks.standings.rounds.or_default(key.clone());
         let promised = Promised {
             by,
             nonce: header.life.nonce,

@@ -1,0 +1,81 @@
+//! What one acceptor has answered to one site, by ticket.
+
+use sitegate_protocol::{Ballot, Nonce, Now};
+
+/// Earlier ballots of one ticket that are remembered: the one in force, and those that came to nothing.
+const OLDER_MAX: usize = 5;
+
+/// In arrays, as each ack goes through all tickets.
+#[derive(Clone)]
+pub(super) struct Answers {
+    newest: Vec<Option<Answer>>,
+    older: Vec<Vec<Answer>>,
+    supports: Vec<Support>,
+    /// The processes of acceptor and site that `supports` is about.
+    processes: [u64; 2],
+}
+
+/// The newest sending that a process of an acceptor has answered while it supported the ticket at this ballot.
+#[derive(Clone, Copy)]
+pub(super) struct Answer {
+    pub(super) nonce: Nonce,
+    pub(super) ballot: Ballot,
+    pub(super) base: Now,
+}
+
+/// What the observer has found in the acceptor's register of a ticket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Support {
+    /// It has changed since.
+    Unknown,
+    Lacking,
+    At(Ballot),
+}
+
+impl Answers {
+    pub(super) fn new(tickets: usize) -> Self {
+        Self {
+            newest: vec![None; tickets],
+            older: vec![Vec::new(); tickets],
+            supports: vec![Support::Unknown; tickets],
+            processes: [0; 2],
+        }
+    }
+
+    /// What was found while these processes of acceptor and site ran.
+    pub(super) fn support(&mut self, ticket: usize, processes: [u64; 2]) -> Support {
+        if self.processes != processes {
+            self.processes = processes;
+            self.supports.fill(Support::Unknown);
+        }
+        self.supports[ticket]
+    }
+
+    pub(super) fn set_support(&mut self, ticket: usize, support: Support) {
+        self.supports[ticket] = support;
+    }
+
+    pub(super) fn add(&mut self, ticket: usize, answer: Answer) {
+        if let Some(known) = self.find(ticket, answer.nonce, answer.ballot) {
+            known.base = known.base.max(answer.base);
+            return;
+        }
+        let older = &mut self.older[ticket];
+        older.extend(self.newest[ticket].replace(answer));
+        if older.len() > OLDER_MAX {
+            older.remove(0);
+        }
+    }
+
+    pub(super) fn find(&mut self, ticket: usize, nonce: Nonce, ballot: Ballot) -> Option<&mut Answer> {
+        let is_meant = |answer: &&mut Answer| answer.nonce == nonce && answer.ballot == ballot;
+        self.newest[ticket].as_mut().filter(is_meant).or_else(|| self.older[ticket].iter_mut().find(is_meant))
+    }
+
+    /// The site counts on this ballot no more.
+    pub(super) fn forgo(&mut self, ticket: usize, ballot: Ballot) {
+        self.newest[ticket].take_if(|answer| answer.ballot == ballot);
+        self.older[ticket].retain(|answer| answer.ballot != ballot);
+        self.supports[ticket] = Support::Unknown;
+    }
+}
