@@ -45,7 +45,7 @@ impl Deadman {
     /// Lets time pass: fences what has reached its deadline, gives up on what overran its limit.
     pub fn tick(&mut self, now: Now) {
         self.set_timers();
-        for due in self.timers.take_due(now) {
+        for due in self.timers.take_due(now, usize::MAX) {
             match due {
                 Due::Resource(name) => {
                     self.touched.insert(name.clone());

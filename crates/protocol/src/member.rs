@@ -255,7 +255,7 @@ impl Member {
                 self.on_body(now, me, self.cx.life.nonce, body);
             }
             self.look_at_unsupported(now);
-            let due = if timers { self.cx.timers.take_due(now) } else { Vec::new() };
+            let due = if timers { self.cx.timers.take_due(now, usize::MAX) } else { Vec::new() };
             if due.is_empty() {
                 break;
             }

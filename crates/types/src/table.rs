@@ -115,26 +115,20 @@ impl<K: Hash + Ord, V> Table<K, V> {
     /// Takes `key` out; gives its value.
     pub fn remove(&mut self, key: &K) -> Option<V> {
         let value = self.entries.swap_remove(key)?;
-        self.shrink();
+        shrink(&mut self.entries);
         Some(value)
     }
 
     /// Takes out all but those to `keep`.
     pub fn retain(&mut self, keep: impl Fn(&K, &V) -> bool) {
         self.entries.retain(|key, value| keep(key, value));
-        self.shrink();
+        shrink(&mut self.entries);
     }
 
     /// A large one grows by an eighth: doubling would leave megabytes unused.
     fn grow(&mut self) {
         if self.len() >= 8 * SPARE_MAX && self.len() == self.entries.capacity() {
             self.entries.reserve_exact(self.len() / 8);
-        }
-    }
-
-    fn shrink(&mut self) {
-        if self.entries.capacity() > SPARE_MAX + 8 * self.entries.len() {
-            self.entries.shrink_to(2 * self.entries.len());
         }
     }
 
@@ -155,6 +149,11 @@ impl<K: Hash + Ord, V> Table<K, V> {
             entries.select_nth_unstable_by_key(count, |(key, _)| *key);
         }
         sorted(entries.into_iter().take(count))
+    }
+
+    /// All entries as they lie, which saves the sort: only for what comes out the same in any order.
+    pub fn unordered(&self) -> impl Iterator<Item = (&K, &V)> {
+        self.entries.iter()
     }
 
     /// All entries, in the order of their keys.
@@ -183,7 +182,14 @@ impl<K: Hash + Ord, V> Table<K, V> {
     }
 }
 
-fn sorted<K: Ord, V>(entries: impl Iterator<Item = (K, V)>) -> IntoIter<(K, V)> {
+/// Gives back what a burst has needed.
+pub(crate) fn shrink<K, V>(entries: &mut IndexMap<K, V, FxBuildHasher>) {
+    if entries.capacity() > SPARE_MAX + 8 * entries.len() {
+        entries.shrink_to(2 * entries.len());
+    }
+}
+
+pub(crate) fn sorted<K: Ord, V>(entries: impl Iterator<Item = (K, V)>) -> IntoIter<(K, V)> {
     let mut entries: Vec<_> = entries.collect();
     if !entries.is_sorted_by(|(one, _), (other, _)| one <= other) {
         let order = order(entries.iter().map(|(key, _)| key).zip(0..).collect());

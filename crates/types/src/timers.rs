@@ -1,10 +1,14 @@
 //! Timers on both clocks: a table with one time at which its owner wants to be called next. Early calls are harmless.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};
+use core::iter::successors;
+use core::mem::replace;
 
-use crate::table::Table;
+use indexmap::IndexMap;
+use rustc_hash::FxBuildHasher;
+
+use crate::table::{shrink, sorted};
 use crate::time::{Boot, Deadline, Now, Raw};
 
 /// The earliest time on each clock at which somebody wants to be called.
@@ -25,20 +29,57 @@ impl Timeouts {
 }
 
 /// What is due when. `T` says what.
+///
+/// Thousands are set and cancelled for each one that rings, so they are not kept in order. They form a binary tree by their places, as in
+/// a heap, and each knows the first time below it (a tournament tree: Knuth, TAOCP 3, 5.2.3).
 #[derive(Clone, Debug)]
 pub struct Timers<T: Hash + Ord> {
-    due: Table<T, (Timeouts, Serial)>,
-    boot: BTreeMap<(Boot, Serial), T>,
-    raw: BTreeMap<(Raw, Serial), T>,
-    last: Serial,
+    nodes: IndexMap<T, Node, FxBuildHasher>,
 }
 
-/// Tells apart timers that are due at the same time, faster than their names do. Nothing else depends on it.
-type Serial = u64;
+#[derive(Clone, Copy, Debug, Default)]
+struct Node {
+    at: Times,
+    /// Of this timer and all below it.
+    first: Times,
+}
+
+/// [`Timeouts`] in half the room.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Times([u64; 2]);
+
+impl Times {
+    const NEVER: u64 = u64::MAX;
+
+    #[inline]
+    fn new(Timeouts { boot, raw }: Timeouts) -> Self {
+        Self(
+            [boot.map(|at| at.0), raw.map(|at| at.0)]
+                .map(|at| at.map_or(Self::NEVER, |at| at.min(Self::NEVER - 1))),
+        )
+    }
+
+    #[inline]
+    fn get(self) -> Timeouts {
+        let [boot, raw] = self.0.map(|at| (at != Self::NEVER).then_some(at));
+        Timeouts { boot: boot.map(Boot), raw: raw.map(Raw) }
+    }
+
+    #[inline]
+    fn earlier(self, other: Self) -> Self {
+        Self([self.0[0].min(other.0[0]), self.0[1].min(other.0[1])])
+    }
+}
+
+impl Default for Times {
+    fn default() -> Self {
+        Self([Self::NEVER; 2])
+    }
+}
 
 impl<T: Hash + Ord> Default for Timers<T> {
     fn default() -> Self {
-        Self { due: Table::new(), boot: BTreeMap::new(), raw: BTreeMap::new(), last: 0 }
+        Self { nodes: IndexMap::default() }
     }
 }
 
@@ -48,11 +89,10 @@ impl<T: Hash + Ord + Clone> Timers<T> {
         if at == Timeouts::default() {
             return self.cancel(&timer);
         }
-        self.last += 1;
-        let (before, serial) = self.due.get(&timer).copied().unwrap_or((Timeouts::default(), self.last));
-        replace(&mut self.boot, before.boot, at.boot, serial, &timer);
-        replace(&mut self.raw, before.raw, at.raw, serial, &timer);
-        self.due.insert(timer, (at, serial));
+        let entry = self.nodes.entry(timer);
+        let place = entry.index();
+        entry.or_default().at = Times::new(at);
+        self.update(place);
     }
 
     /// Sets `timer` on the boot clock alone.
@@ -67,37 +107,75 @@ impl<T: Hash + Ord + Clone> Timers<T> {
 
     /// Lets `timer` rest.
     pub fn cancel(&mut self, timer: &T) {
-        if let Some((at, serial)) = self.due.remove(timer) {
-            replace(&mut self.boot, at.boot, None, serial, timer);
-            replace(&mut self.raw, at.raw, None, serial, timer);
+        let Some((place, _, gone)) = self.nodes.swap_remove_full(timer) else { return };
+        if let Some((_, moved)) = self.nodes.get_index_mut(place) {
+            moved.first = gone.first; // what those above it go by
+            self.update(place);
         }
+        if let Some(parent) = parent(self.nodes.len()) {
+            self.update(parent);
+        }
+        shrink(&mut self.nodes);
     }
 
-    /// Takes out all that are due.
-    pub fn take_due(&mut self, now: Now) -> Vec<T> {
+    /// Takes out those that are due, in their own order; beyond `most` they stay due.
+    pub fn take_due(&mut self, now: Now, most: usize) -> Vec<T> {
+        if !self.next().due(now) {
+            return Vec::new();
+        }
         let mut due = Vec::new();
-        while let Some(timer) = pop_due(&mut self.boot, now.boot).or_else(|| pop_due(&mut self.raw, now.raw))
-        {
-            self.cancel(&timer);
-            due.push(timer);
+        self.find_due(0, now, &mut due);
+        if most < due.len() {
+            due.select_nth_unstable(most);
+            due.truncate(most);
         }
         due.sort_unstable();
+        let due: Vec<T> = due.into_iter().cloned().collect();
+        due.iter().rev().for_each(|timer| self.cancel(timer));
         due
     }
 
     /// When the first is due on each clock.
     #[must_use]
     pub fn next(&self) -> Timeouts {
-        Timeouts {
-            boot: self.boot.first_key_value().map(|((at, _), _)| *at),
-            raw: self.raw.first_key_value().map(|((at, _), _)| *at),
+        self.first(0).get()
+    }
+
+    fn first(&self, place: usize) -> Times {
+        self.nodes.get_index(place).map(|(_, node)| node.first).unwrap_or_default()
+    }
+
+    fn find_due<'t>(&'t self, place: usize, now: Now, due: &mut Vec<&'t T>) {
+        if let Some((timer, node)) = self.nodes.get_index(place).filter(|(_, node)| node.first.get().due(now))
+        {
+            due.extend(node.at.get().due(now).then_some(timer));
+            children(place).into_iter().for_each(|child| self.find_due(child, now, due));
+        }
+    }
+
+    /// Something has changed at `place` or just below: tells those above, as far as it is news.
+    fn update(&mut self, place: usize) {
+        for place in successors(Some(place), |&place| parent(place)) {
+            let [left, right] = children(place);
+            let first = self.nodes[place].at.earlier(self.first(left)).earlier(self.first(right));
+            if replace(&mut self.nodes[place].first, first) == first {
+                return;
+            }
         }
     }
 }
 
+fn parent(place: usize) -> Option<usize> {
+    Some(place.checked_sub(1)? / 2)
+}
+
+const fn children(place: usize) -> [usize; 2] {
+    [2 * place + 1, 2 * place + 2]
+}
+
 impl<T: Hash + Ord> Timers<T> {
-    fn times(&self) -> impl Iterator<Item = (&T, Timeouts)> {
-        self.due.iter().map(|(timer, (at, _))| (timer, *at))
+    fn times(&self) -> impl Iterator<Item = (&T, Times)> {
+        sorted(self.nodes.iter().map(|(timer, node)| (timer, node.at)))
     }
 }
 
@@ -111,29 +189,38 @@ impl<T: Hash + Ord> Eq for Timers<T> {}
 
 impl<T: Hash + Ord> Hash for Timers<T> {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        self.due.len().hash(state);
+        self.nodes.len().hash(state);
         self.times().for_each(|time| time.hash(state));
     }
 }
 
-/// Takes out the first timer if it is due on this clock.
-fn pop_due<C: Copy + Ord, T>(due: &mut BTreeMap<(C, Serial), T>, now: C) -> Option<T> {
-    Some(due.first_entry().filter(|first| first.key().0 <= now)?.remove())
-}
+#[cfg(test)]
+mod tests {
+    use alloc::collections::BTreeMap;
+    use core::hash::BuildHasher;
 
-/// Moves `timer` on one clock.
-fn replace<C: Ord, T: Clone>(
-    due: &mut BTreeMap<(C, Serial), T>,
-    before: Option<C>,
-    at: Option<C>,
-    serial: Serial,
-    timer: &T,
-) {
-    if before == at {
-        return;
-    }
-    let moved = before.and_then(|before| due.remove(&(before, serial)));
-    if let Some(at) = at {
-        due.insert((at, serial), moved.unwrap_or_else(|| timer.clone()));
+    use super::*;
+
+    #[test]
+    fn they_ring_as_a_plain_list_would() {
+        let (mut timers, mut list) = (Timers::default(), BTreeMap::new());
+        for step in 0..30_000_u64 {
+            let draw =
+                |what: &str, below: u64| FxBuildHasher.hash_one((FxBuildHasher.hash_one(step), what)) % below;
+            let time = |what| Some(step + draw(what, 997)).filter(|time| time % 3 != 0);
+            let (timer, at) =
+                (draw("timer", 101), Timeouts { boot: time("boot").map(Boot), raw: time("raw").map(Raw) });
+            timers.set(timer, at);
+            list.insert(timer, at);
+            if draw("rings", 53) == 0 {
+                let now = Now { boot: Boot(step), raw: Raw(step) };
+                let due: Vec<u64> =
+                    list.keys().filter(|timer| list[*timer].due(now)).take(5).copied().collect();
+                list.retain(|timer, _| !due.contains(timer));
+                assert_eq!(timers.take_due(now, 5), due);
+            }
+            assert_eq!(timers.next().boot, list.values().filter_map(|at| at.boot).min());
+            assert_eq!(timers.next().raw, list.values().filter_map(|at| at.raw).min());
+        }
     }
 }
