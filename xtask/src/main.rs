@@ -147,7 +147,7 @@ fn keep_out(package: &str, tree: &BTreeSet<String>, unwanted: &[&str]) -> Result
 const PURE: [&str; 4] = ["sitegate-types", "sitegate-protocol", "sitegate-deadman", "sitegate-shell"];
 
 /// All that they may depend on beside each other, with what these bring along themselves.
-const IN_PURE: [&str; 16] = [
+const IN_PURE: [&str; 17] = [
     // A macro that is `false`, where no bugs are planted:
     "sitegate-mutant",
     "serde",
@@ -162,6 +162,7 @@ const IN_PURE: [&str; 16] = [
     "indexmap",
     "litemap",
     "rustc-hash",
+    "smallvec",
     // Of serde's derive macro, at compile time:
     "proc-macro2",
     "quote",

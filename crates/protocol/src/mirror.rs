@@ -5,6 +5,7 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
 use sitegate_mutant::planted;
+use smallvec::SmallVec;
 
 use crate::digest::{Digest, entry_hash};
 use crate::ids::{Ballot, Nonce, TicketName};
@@ -36,7 +37,7 @@ pub(crate) struct Mirror {
     /// What pages have shown and renewed, whether the listings were torn or not.
     listed: Table<TicketName, (Ballot, Now)>,
     /// Whose entries have changed since this was last asked for.
-    changed: Vec<TicketName>,
+    changed: SmallVec<[TicketName; 1]>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -80,7 +81,7 @@ impl Mirror {
             behind: 0,
             listing: None,
             listed: Table::new(),
-            changed: Vec::new(),
+            changed: SmallVec::new(),
         }
     }
 
@@ -110,11 +111,12 @@ impl Mirror {
             self.changed.push(ticket.clone());
             if let Some(old) = before {
                 self.digest.remove(entry_hash(self.nonce, &ticket, old));
-                self.entries.remove(&ticket);
             }
             if let Some(ballot) = ballot {
                 self.digest.add(entry_hash(self.nonce, &ticket, ballot));
                 self.entries.insert(ticket, Mirrored { ballot, since: next });
+            } else {
+                self.entries.remove(&ticket);
             }
         }
         changed && self.push_state(next)
@@ -191,7 +193,7 @@ impl Mirror {
     }
 
     /// The tickets whose entries have changed since this was last called.
-    pub(crate) fn take_changed(&mut self) -> Vec<TicketName> {
+    pub(crate) fn take_changed(&mut self) -> SmallVec<[TicketName; 1]> {
         core::mem::take(&mut self.changed)
     }
 

@@ -3,6 +3,7 @@
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
+use core::mem::discriminant;
 
 use serde::{Deserialize, Serialize};
 use sitegate_mutant::planted;
@@ -13,7 +14,8 @@ use crate::ids::{Epoch, Identity, Incarnation, MemberId, TicketName, Token};
 use crate::ownership::{Ownership, Takeover, Takeovers, Tenancy};
 
 /// Names one register. Ordered, so that all of them can be listed in pages.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(clippy::derived_hash_with_manual_eq, reason = "it means what the derived one would")]
 pub enum Key {
     /// Who holds a ticket.
     Ownership(TicketName),
@@ -27,6 +29,20 @@ pub enum Key {
     Attributes(TicketName, MemberId),
     /// Whether a site holds a manual ticket. That site is its only voter.
     Claim(TicketName, MemberId),
+}
+
+/// The derived one is a call and a jump table, many times for each message.
+impl PartialEq for Key {
+    #[inline]
+    fn eq(&self, other: &Self) -> bool {
+        discriminant(self) == discriminant(other)
+            && match (self, other) {
+                (Self::Ownership(one) | Self::Intent(one), Self::Ownership(other) | Self::Intent(other)) => {
+                    one == other
+                }
+                _ => self.cmp(other).is_eq(),
+            }
+    }
 }
 
 impl Key {

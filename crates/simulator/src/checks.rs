@@ -124,7 +124,7 @@ impl Checks {
         let n = plan.members.len();
         Self {
             violation: None,
-            places: Places::new(plan.tickets.clone()),
+            places: Places::new(plan),
             seen: (0..n).map(|_| Seen::new(plan.tickets.len())).collect(),
             newest: Table::new(),
             proposals: Proposals::default(),

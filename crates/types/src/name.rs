@@ -21,7 +21,7 @@ pub const REASON_BYTES_MAX: usize = 200;
 ///
 /// In the order of their texts. Ten thousand of them stand in many maps: mostly one number tells them apart, and no memory but their own
 /// is read.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, Eq)]
 pub struct Name {
     /// The first 16 bytes, padded with zeros, which no name contains.
     head: [u8; SHORT_BYTES_MAX],
@@ -63,11 +63,35 @@ impl Name {
     }
 }
 
+impl PartialEq for Name {
+    #[inline]
+    fn eq(&self, other: &Self) -> bool {
+        self.head == other.head
+            && ((self.long.is_none() && other.long.is_none()) || compare_long(self, other).is_eq())
+    }
+}
+
+// These two stand apart so that what is left is short enough to be inlined into every search.
+
+#[cold]
+#[inline(never)]
+fn compare_long(one: &Name, other: &Name) -> Ordering {
+    one.long.cmp(&other.long)
+}
+
+#[cold]
+#[inline(never)]
+fn hash_long(long: &str, state: &mut impl Hasher) {
+    long.hash(state);
+}
+
 impl Hash for Name {
     #[inline]
     fn hash<H: Hasher>(&self, state: &mut H) {
         state.write(&self.head);
-        self.long.hash(state);
+        if let Some(long) = &self.long {
+            hash_long(long, state);
+        }
     }
 }
 
@@ -75,7 +99,7 @@ impl Ord for Name {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
         let number = |name: &Self| u128::from_be_bytes(name.head);
-        number(self).cmp(&number(other)).then_with(|| self.long.cmp(&other.long))
+        number(self).cmp(&number(other)).then_with(|| compare_long(self, other))
     }
 }
 

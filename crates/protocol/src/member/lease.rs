@@ -1,9 +1,9 @@
 //! The lease of a held ticket: its bases, and the deadline that they allow (docs/protocol.md, "Deadlines").
 
 use alloc::collections::BTreeMap;
-use alloc::vec::Vec;
 
 use sitegate_mutant::planted;
+use smallvec::SmallVec;
 
 use super::cohort::Supporters;
 use super::context::Context;
@@ -54,8 +54,7 @@ impl Context {
     }
 
     fn end_after(&self, bases: impl Iterator<Item = Now>, expire: Span) -> Option<Deadline> {
-        let mut all: Vec<Now> = Vec::with_capacity(self.settings.n());
-        all.extend(bases);
+        let mut all: SmallVec<[Now; 8]> = bases.collect();
         let needed = self.settings.majority();
         let needed = if planted!(LeaseByFewer) { needed - 1 } else { needed };
         let base = kth_newest(&mut all, needed)?;

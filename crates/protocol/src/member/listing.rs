@@ -4,6 +4,7 @@
 use alloc::vec::Vec;
 
 use sitegate_mutant::planted;
+use smallvec::SmallVec;
 
 use super::Member;
 use super::peers::Peer;
@@ -124,8 +125,8 @@ impl Member {
         };
         for cohort in self.cx.cohorts.values_mut() {
             let supports = cohort.supporters.get(&from).is_some_and(|shown| shown.nonce == mirror.nonce());
-            let oldest = cohort.tickets().iter().map(|(ticket, _)| base(ticket)).min().flatten();
-            if let Some(oldest) = oldest.filter(|_| supports) {
+            let bases = cohort.tickets().iter().map(|(ticket, _)| base(ticket));
+            if supports && let Some(oldest) = bases.collect::<Option<Vec<_>>>().into_iter().flatten().min() {
                 cohort.listed.insert(from, oldest);
             }
         }
@@ -133,7 +134,7 @@ impl Member {
 
     /// Follows in the mirror of `from` what its accepts in one frame have changed.
     pub(super) fn mirror_accepts(&mut self, now: Now, from: MemberId, bodies: &[Body]) {
-        let changes: Vec<(TicketName, Option<Ballot>)> = bodies
+        let changes: SmallVec<[(TicketName, Option<Ballot>); 1]> = bodies
             .iter()
             .filter_map(|body| match body {
                 Body::Accepted { key: Key::Ownership(ticket), ballot, .. } => {

@@ -44,9 +44,9 @@ impl Locals {
         self.loose.keys().cloned().collect()
     }
 
-    /// The same, with what is kept about them.
+    /// What is kept about those, in no particular order.
     pub(super) fn loose_ones(&self) -> impl Iterator<Item = &Local> {
-        self.loose.keys().filter_map(|ticket| self.get(ticket))
+        self.loose.unordered().filter_map(|(ticket, ())| self.get(ticket))
     }
 
     /// Has the next heartbeats and acks look at `ticket`.

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 
 use litemap::LiteMap;
 use sitegate_mutant::planted;
+use smallvec::SmallVec;
 
 use super::context::Context;
 use super::votes::Votes;
@@ -114,7 +115,7 @@ pub(super) enum Decision {
 
 impl Round {
     /// Who has promised or voted, and is still the process that did.
-    pub(super) fn agreed(&self, cx: &Context) -> Vec<MemberId> {
+    pub(super) fn agreed(&self, cx: &Context) -> SmallVec<[MemberId; 16]> {
         let agreed = |id: MemberId, nonce: Nonce| cx.peers.is_current(id, nonce).then_some(id);
         match &self.phase {
             Phase::Preparing(promises) => {

@@ -1,9 +1,8 @@
 //! The votes for a proposal, each with the sending that it answers: together they are the bases of a lease.
 
-use alloc::vec::Vec;
-
 use litemap::LiteMap;
 use sitegate_mutant::planted;
+use smallvec::SmallVec;
 
 use crate::ids::{MemberId, Nonce};
 use sitegate_types::Now;
@@ -14,7 +13,7 @@ const ATTEMPTS_MAX: usize = 16;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Votes {
     last_attempt: u32,
-    attempts: Vec<(u32, Now)>,
+    attempts: SmallVec<[(u32, Now); 1]>,
     pub(super) by: LiteMap<MemberId, BallotVote>,
 }
 

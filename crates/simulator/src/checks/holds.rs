@@ -92,7 +92,8 @@ impl World {
 
     /// I12: after anything that the deadman of `i` was told, by which some of its leases have changed.
     pub(crate) fn checks_deadman(&mut self, i: usize, changes: &Changes) {
-        let cohorts: Table<_> = changes.cohorts().map(|(id, _)| (id, ())).collect();
+        let cohorts: Table<_> =
+            changes.cohorts().filter_map(|(id, deadline)| deadline.map(|_| (id, ()))).collect();
         if !cohorts.is_empty() {
             self.checks_leases(i, |lease| lease.cohort.is_some_and(|id| cohorts.contains_key(&id)));
         }

@@ -1,21 +1,32 @@
-//! The tickets of a run, numbered in the order of their names: what the observer keeps of each lies in arrays.
+//! The tickets of a run, numbered: what the observer keeps of each lies in arrays.
 
 use std::sync::Arc;
 
 use sitegate_protocol::{Key, Table, TicketName, Tickets};
+
+use crate::plan::Plan;
+
+/// The numbers of a list of tickets.
+type List = Arc<[Option<usize>]>;
 
 /// Tickets and their numbers.
 pub(super) struct Places {
     names: Vec<TicketName>,
     places: Table<TicketName, usize>,
     /// The last list that began with each ticket: that of a cohort comes again with every heartbeat.
-    lists: Table<TicketName, (Tickets, Arc<[Option<usize>]>)>,
+    lists: Table<TicketName, (Tickets, List)>,
 }
 
 impl Places {
-    pub(super) fn new(mut names: Vec<TicketName>) -> Self {
-        names.sort_unstable();
-        Self { places: names.iter().cloned().zip(0..).collect(), names, lists: Table::new() }
+    /// Those with the same E lie side by side, as they form cohorts.
+    pub(super) fn new(plan: &Plan) -> Self {
+        let mut names = plan.tickets.clone();
+        names.sort_by_cached_key(|name| {
+            (plan.settings.tickets.get(name).map(|terms| terms.expire), name.clone())
+        });
+        let mut places: Table<_, _> = names.iter().cloned().zip(0..).collect();
+        places.tidy();
+        Self { names, places, lists: Table::new() }
     }
 
     pub(super) const fn len(&self) -> usize {
@@ -41,7 +52,7 @@ impl Places {
     }
 
     /// Of each of these, in their order.
-    pub(super) fn of_all(&mut self, tickets: &Tickets) -> Arc<[Option<usize>]> {
+    pub(super) fn of_all(&mut self, tickets: &Tickets) -> List {
         let Some((first, _)) = tickets.first() else { return Arc::default() };
         let (known, places) = self.lists.or_default(first.clone());
         if !Arc::ptr_eq(known, tickets) {

@@ -15,7 +15,9 @@ pub(super) fn draw_terms(
     draw: impl FnMut(&TicketName) -> TicketSettings,
 ) -> Table<TicketName, Arc<TicketSettings>> {
     let kinds: Vec<_> = tickets.iter().take(KINDS_MAX).map(draw).map(Arc::new).collect();
-    tickets.iter().cloned().zip(kinds.into_iter().cycle()).collect()
+    let mut terms: Table<_, _> = tickets.iter().cloned().zip(kinds.into_iter().cycle()).collect();
+    terms.tidy();
+    terms
 }
 
 /// Administrators change their minds about times, now to more, now to less.

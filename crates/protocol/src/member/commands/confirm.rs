@@ -5,14 +5,14 @@ use alloc::vec::Vec;
 
 use sitegate_mutant::planted;
 
-use super::{Commands, Question, Stage};
+use super::{Commands, Pending, Question, Stage};
 use crate::command::{Command, CommandId, CommandRefusal, Done, Reply};
 use crate::ids::{MemberId, TicketName};
 use crate::member::context::Context;
 use crate::message::{Body, RequestId};
 use crate::ownership::Ownership;
 use crate::value::{Intent, StandbyMode};
-use sitegate_types::Now;
+use sitegate_types::{Now, Span};
 
 impl Commands {
     pub(super) fn drive_settling(&mut self, cx: &mut Context, now: Now, command: CommandId) {
@@ -24,8 +24,7 @@ impl Commands {
             return self.answer(cx, command, Reply::Refused(CommandRefusal::Overruled));
         }
         let Stage::Settling(open) = &mut pending.stage else { return };
-        let is_due = |question: &Question| question.asked.is_none_or(|at| now.boot.since(at) >= again);
-        for (ticket, question) in open.iter_mut().filter(|(_, question)| is_due(question)) {
+        for (ticket, question) in open.iter_mut().filter(|(_, question)| question.is_due(now, again)) {
             let site = settler(cx, now, ticket, question.turn);
             cx.send(site, Body::Settle { ticket: ticket.clone(), id: question.id });
             question.asked = Some(now.boot);
@@ -78,6 +77,21 @@ impl Commands {
             self.answer(cx, id, Reply::Done(done));
         }
         self.soon(cx, now);
+    }
+}
+
+impl Pending {
+    /// Whether it has asked lately, and there is nothing to do but wait. A standby may be taken back meanwhile.
+    pub(super) fn awaits_answers(&self, now: Now, again: Span) -> bool {
+        let Stage::Settling(open) = &self.stage else { return false };
+        !matches!(self.command, Command::Standby(..))
+            && !open.values().any(|question| question.is_due(now, again))
+    }
+}
+
+impl Question {
+    fn is_due(&self, now: Now, again: Span) -> bool {
+        self.asked.is_none_or(|at| now.boot.since(at) >= again)
     }
 }
 

@@ -27,7 +27,9 @@ impl Commands {
         tickets: &Locals,
         now: Now,
     ) {
-        for id in self.pending.keys().copied().collect::<Vec<_>>() {
+        let again = cx.asks_again();
+        let busy = self.pending.iter().filter(|(_, pending)| !pending.awaits_answers(now, again));
+        for id in busy.map(|(id, _)| *id).collect::<Vec<_>>() {
             self.drive(cx, proposer, tickets, now, id);
         }
         if self.pending.is_empty() {
