@@ -42,7 +42,6 @@ mod votes;
 mod witnesses;
 
 use alloc::sync::Arc;
-use alloc::vec::Vec;
 
 use sitegate_mutant::planted;
 
@@ -54,7 +53,7 @@ use crate::ids::{Incarnation, Life, Lsn, MemberId, Nonce};
 use crate::mirror::Mirror;
 use crate::note::Note;
 use crate::rng::Rng;
-use crate::settings::Settings;
+use crate::settings::{SLICE, Settings};
 use crate::step::Step;
 use crate::timer::Timer;
 use sitegate_types::{Now, Timeouts, Timers};
@@ -244,21 +243,22 @@ impl Member {
         self.cx.timers.next()
     }
 
-    /// Runs what is due, and what this member says to itself, until nothing is left.
+    /// Runs what is due, and what this member says to itself, until nothing is left or a slice of timers has run. The others stay due.
     fn settle_down(&mut self, now: Now, timers: bool) {
         /// Whatever is due still after so many passes waits for the next event, which may bring news.
         const PASSES_MAX: usize = 16;
-        let me = self.cx.me();
+        let (me, mut left) = (self.cx.me(), if timers { SLICE } else { 0 });
         for _ in 0..PASSES_MAX {
             while let Some(body) = self.cx.out.next_to_self() {
                 self.mirror_accepts(now, me, core::slice::from_ref(&body));
                 self.on_body(now, me, self.cx.life.nonce, body);
             }
             self.look_at_unsupported(now);
-            let due = if timers { self.cx.timers.take_due(now, usize::MAX) } else { Vec::new() };
+            let due = self.cx.timers.take_due(now, left);
             if due.is_empty() {
                 break;
             }
+            left -= due.len();
             for timer in due {
                 self.on_timer(now, timer);
             }

@@ -12,7 +12,7 @@ use crate::ownership::{Takeover, Tenancy};
 use crate::quorum::majority;
 use sitegate_types::{Drift, Span, Table};
 
-/// Messages in a frame at most, and records and orders that fill a turn. What concerns thousands of tickets goes through the members in
+/// Messages in a frame and timers in an event at most, and records and orders that fill a turn. What concerns thousands of tickets goes through the members in
 /// slices, so that all of them and the fence daemon work at the same time, and heartbeats pass in between.
 pub(crate) const SLICE: usize = 1024;
 

@@ -5,7 +5,7 @@ use crate::ids::{CohortId, MemberId, TicketName};
 use crate::value::Key;
 use sitegate_types::{Boot, Deadline, Guard, Now, Raw, Span, Timeouts};
 
-/// What may be due.
+/// What may be due. Of more than a slice, those that stand first here run first: the heartbeat never waits.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Timer {
     /// The next heartbeat or ping.

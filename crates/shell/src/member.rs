@@ -168,8 +168,8 @@ impl MemberPump {
         if self.committing {
             return Next::Wait;
         }
-        // Timers come last in a turn, so that they go by all that has happened.
-        if self.ticks < TICKS_PER_TURN_MAX && self.member.next_timeout().due(now) {
+        // Timers come last in a turn, so that they go by all that has happened. A full one has run some with its last event.
+        if self.ticks < TICKS_PER_TURN_MAX && !self.turn.is_full() && self.member.next_timeout().due(now) {
             self.ticks += 1;
             return Next::Handled(self.handle(now, Event::Tick));
         }

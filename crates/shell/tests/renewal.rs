@@ -5,9 +5,9 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use sitegate_protocol::{
-    Boot, Caller, CheckResult, Command, CommandId, Drift, Durable, Effects, Event, FenceEvent, Frame,
-    Identity, LocalTicket, Lsn, MemberId, Nonce, Now, Order, Record, Role, Settings, Span, Start, Store,
-    Takeover, TicketName, TicketSettings, Timing, ValidFrame,
+    Boot, Caller, CheckResult, Command, CommandId, Drift, Durable, Effects, Event, FenceEvent, FenceReport,
+    Frame, Identity, LocalTicket, Lsn, MemberId, Nonce, Now, Order, Record, Role, Settings, Span, Start,
+    Store, Takeover, TicketName, TicketSettings, Timing, ValidFrame,
 };
 use sitegate_shell::member::{Deed, MemberPump, Next};
 
@@ -42,16 +42,31 @@ fn a_candidate_does_not_look_at_what_is_renewed() {
 fn a_failover_of_thousands_goes_in_slices() {
     let mut formation = granted(4000);
     formation.nodes.remove(0);
-    let before = formation.nodes[1].disk.0.len();
+    let before = formation.nodes[1].disk.commits.len();
     formation.run(HEARTBEAT.times(30));
     let [lyon, arbitrator] = &formation.nodes[..] else { panic!("two are left") };
     assert!(names(4000).iter().all(|ticket| lyon.pump.member().holds(ticket).is_some()));
-    let (promises, votes) = arbitrator.disk.0[before..].split_first().unwrap();
-    assert_eq!((*promises, votes.iter().sum()), (4000, 4000), "one round for each");
-    assert!(
-        votes.iter().all(|records| *records < 2 * 1024),
-        "a turn ends with the frame that fills it: {votes:?}"
+    assert_eq!(
+        arbitrator.disk.commits[before..].iter().sum::<usize>(),
+        2 * 4000,
+        "a promise and a vote for each"
     );
+    formation.assert_sliced();
+}
+
+#[test]
+fn so_does_a_restart_of_their_holder() {
+    let mut formation = granted(4000);
+    let held = |paris: &Node| {
+        names(4000).iter().map(|t| paris.pump.member().holds(t)).collect::<Option<Vec<_>>>().unwrap()
+    };
+    let before = held(&formation.nodes[0]);
+    formation.nodes[0].restart(formation.now);
+    formation.run(HEARTBEAT.times(2));
+    for ((token, deadline), before) in held(&formation.nodes[0]).into_iter().zip(before) {
+        assert!(token == before.0 && deadline.boot > before.1.boot);
+    }
+    formation.assert_sliced();
 }
 
 /// Allocations in some periods in which nothing happens but that the tickets of one site are renewed.
@@ -89,15 +104,18 @@ struct Node {
     looks: usize,
 }
 
-/// Knows only how many records each commit had: nothing starts again here.
-struct Disk(Vec<usize>);
+struct Disk {
+    durable: Durable,
+    /// How many records each had.
+    commits: Vec<usize>,
+}
 
 impl Store for Disk {
     type Error = Infallible;
 
     fn commit<'r>(&mut self, records: impl Iterator<Item = &'r Record>) -> Result<Lsn, Infallible> {
-        self.0.push(records.count());
-        Ok(Lsn(self.0.len() as u64))
+        self.commits.push(records.inspect(|record| self.durable.apply(record)).count());
+        Ok(Lsn(self.commits.len() as u64))
     }
 }
 
@@ -108,6 +126,12 @@ impl Formation {
         let mut formation = Self { nodes, now };
         formation.settle();
         formation
+    }
+
+    /// A turn that is not quite full takes another frame, and the timers that are due then.
+    fn assert_sliced(&self) {
+        let largest = self.nodes.iter().flat_map(|node| &node.disk.commits).max();
+        assert!(largest < Some(&(3 * 1024)), "a commit of {largest:?} records");
     }
 
     /// Paris is told something, and everybody does what comes of it.
@@ -151,13 +175,35 @@ impl Node {
         let (id, seed) = (member(number), u64::from(number));
         let durable = Durable::new(Identity(u128::from(number)));
         let start = Start { nonce: Nonce(seed), seed, lsn: Lsn(0), proven: false };
-        let (mut pump, first) = MemberPump::start(settings.clone(), durable, start, now);
+        let (mut pump, first) = MemberPump::start(settings.clone(), durable.clone(), start, now);
         pump.add(first, now);
         let mut heard = VecDeque::new();
         if settings.is_site(id) {
             heard.push_back(Event::Fence(FenceEvent::Up(Vec::new())));
         }
-        Self { id, settings, pump, heard, said: Vec::new(), disk: Disk(Vec::new()), looks: 0 }
+        Self {
+            id,
+            settings,
+            pump,
+            heard,
+            said: Vec::new(),
+            disk: Disk { durable, commits: Vec::new() },
+            looks: 0,
+        }
+    }
+
+    /// Another process finds armed what this one holds.
+    fn restart(&mut self, now: Now) {
+        let member = self.pump.member();
+        let report =
+            |ticket| FenceReport { armed: member.holds(&ticket), ticket, fencing: None, receipt: None };
+        self.heard
+            .push_back(Event::Fence(FenceEvent::Up(member.tickets().into_iter().map(report).collect())));
+        let start =
+            Start { nonce: Nonce(99), seed: 99, lsn: Lsn(self.disk.commits.len() as u64), proven: true };
+        let (pump, first) = MemberPump::start(self.settings.clone(), self.disk.durable.clone(), start, now);
+        self.pump = pump;
+        self.pump.add(first, now);
     }
 
     fn next_timeout(&self, now: Now) -> Option<Boot> {

@@ -120,7 +120,7 @@ impl<T: Hash + Ord + Clone> Timers<T> {
 
     /// Takes out those that are due, in their own order; beyond `most` they stay due.
     pub fn take_due(&mut self, now: Now, most: usize) -> Vec<T> {
-        if !self.next().due(now) {
+        if most == 0 || !self.next().due(now) {
             return Vec::new();
         }
         let mut due = Vec::new();

@@ -18,6 +18,7 @@ use crate::note::{Bar, Note};
 use crate::order::{FenceEvent, FenceReport};
 use crate::ownership::Ownership;
 use crate::refusal::Refusal;
+use crate::settings::SLICE;
 use crate::timer::Timer;
 use crate::value::Key;
 use sitegate_types::{Boot, Deadline, Now, Span};
@@ -41,9 +42,26 @@ impl Member {
     }
 
     pub(super) fn drive_all(&mut self, now: Now) {
-        for ticket in self.cx.known_tickets() {
-            self.drive(now, &ticket);
+        self.drive_each(now, &self.cx.known_tickets());
+    }
+
+    /// More than a slice are left to the timers, which run a slice at a time.
+    fn drive_each(&mut self, now: Now, tickets: &[TicketName]) {
+        for ticket in tickets {
+            if tickets.len() <= SLICE || !self.can_wait(ticket) {
+                self.drive(now, ticket);
+            } else {
+                self.cx.drive_soon(now, ticket);
+            }
         }
+    }
+
+    /// Not where a command or a vote could begin a tenure before what the fence daemon has reported is taken up.
+    fn can_wait(&mut self, ticket: &TicketName) -> bool {
+        let (site, tickets) = self.site();
+        let local = tickets.get(ticket);
+        let is_reported = local.is_some_and(|local| local.report.is_some());
+        !(site.goes_by_people(ticket, local) || (is_reported && site.proposer.round_for(ticket).is_some()))
     }
 
     /// Does whatever is to be done about `ticket` now, and sets the timer for the next look. Idempotent.
@@ -69,9 +87,8 @@ impl Member {
     /// A site may have been silent for long: whatever waits for that is looked at.
     pub(super) fn on_silence_timer(&mut self, now: Now, site: MemberId) {
         let silent = now.boot.since(self.heard(site));
-        for ticket in self.silences.take_due(site, silent) {
-            self.drive(now, &ticket);
-        }
+        let due = self.silences.take_due(site, silent);
+        self.drive_each(now, &due);
         self.set_silence_timer(site);
     }
 
