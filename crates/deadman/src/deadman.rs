@@ -89,14 +89,14 @@ impl Deadman {
         self.expire(now, &name);
         let Some(resource) = self.touch(&name) else { return };
         match &resource.tenure {
-            Tenure::Arming { save, token, incarnation, deadline } if *save == seq => {
+            Tenure::Arming { save, token, incarnation, deadline, started } if *save == seq => {
                 let (token, incarnation, deadline) = (*token, *incarnation, *deadline);
                 resource.tenure = Tenure::Armed(Armed {
                     token,
                     incarnation,
                     term: Term::Own(deadline),
                     run: None,
-                    activity: Activity::Idle,
+                    activity: if *started { Activity::Started } else { Activity::Idle },
                 });
                 self.changed.insert(name.clone());
                 self.acts.notices.push(Notice::Armed { resource: name, token, deadline });

@@ -38,7 +38,8 @@ impl Deadman {
             Tenure::Unarmed => {
                 let record = Record { open: Some(token), receipt: resource.receipt.clone() };
                 let save = self.save(name, record);
-                self.resource(name)?.tenure = Tenure::Arming { save, token, incarnation, deadline };
+                self.resource(name)?.tenure =
+                    Tenure::Arming { save, token, incarnation, deadline, started: false };
                 if planted!(ArmedBeforeCommit) {
                     self.acts.notices.push(Notice::Armed { resource: name.clone(), token, deadline });
                 }
@@ -60,10 +61,20 @@ impl Deadman {
             Tenure::Fencing(_) if planted!(ArmsDuringFence) => {
                 let record = Record { open: Some(token), receipt: resource.receipt.clone() };
                 let save = self.save(name, record);
-                self.resource(name)?.tenure = Tenure::Arming { save, token, incarnation, deadline };
+                self.resource(name)?.tenure =
+                    Tenure::Arming { save, token, incarnation, deadline, started: false };
                 Ok(())
             }
             Tenure::Fencing(fence) => Err(Refusal::BeingFenced { fencing: fence.token() }),
+        }
+    }
+
+    /// What is being armed has no `start`: it counts as started once it is armed.
+    pub fn skip_start(&mut self, name: &Name) {
+        if let Some(Tenure::Arming { started, .. }) =
+            self.resources.get_mut(name).map(|resource| &mut resource.tenure)
+        {
+            *started = true;
         }
     }
 

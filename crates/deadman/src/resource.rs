@@ -44,6 +44,8 @@ pub(crate) enum Tenure {
         token: Token,
         incarnation: Incarnation,
         deadline: Deadline,
+        /// Whether it counts as started once it is armed.
+        started: bool,
     },
     Armed(Armed),
     /// Aside, as there are thousands of tenures and few fences.

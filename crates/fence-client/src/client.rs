@@ -89,7 +89,7 @@ impl Client {
         incarnation: Incarnation,
     ) -> Result<Deadline, ClientError> {
         match self.ask(&Request::Arm { resource, token, deadline, incarnation }).await? {
-            Reply::Armed { deadline } => Ok(deadline),
+            Reply::Armed { deadline, .. } => Ok(deadline),
             _ => Err(ClientError::Unexpected),
         }
     }

@@ -131,6 +131,9 @@ pub enum Reply {
     Armed {
         /// The deadline in force.
         deadline: Deadline,
+        /// Whether `start` need not be asked for: the resource has none, and was not stopped.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        nothing_to_start: bool,
     },
     /// To `extend`.
     Extended(Extended),
@@ -293,13 +296,15 @@ pub fn parse_from_daemon(line: &[u8]) -> Result<FromDaemon, LineError> {
         event: Option<&'l str>,
         reply: Option<&'l str>,
     }
-    let Head { id, event, reply } = serde_json::from_slice(line)?;
+    // Checked once, and not for each string in it.
+    let line = str::from_utf8(line).map_err(<serde_json::Error as serde::de::Error>::custom)?;
+    let Head { id, event, reply } = serde_json::from_str(line)?;
     let id = id.map(|id| id.as_u64().ok_or(LineError::Id)).transpose()?;
     Ok(match (event, reply) {
-        (Some(RELOADED), _) => FromDaemon::Event(Event::Reloaded(serde_json::from_slice(line)?)),
-        (Some(_), _) => FromDaemon::Event(Event::Resource(serde_json::from_slice(line)?)),
-        (None, Some(STATUS)) => FromDaemon::Reply(id, Reply::Status(serde_json::from_slice(line)?)),
-        (None, Some(_)) => FromDaemon::Reply(id, serde_json::from_slice(line)?),
+        (Some(RELOADED), _) => FromDaemon::Event(Event::Reloaded(serde_json::from_str(line)?)),
+        (Some(_), _) => FromDaemon::Event(Event::Resource(serde_json::from_str(line)?)),
+        (None, Some(STATUS)) => FromDaemon::Reply(id, Reply::Status(serde_json::from_str(line)?)),
+        (None, Some(_)) => FromDaemon::Reply(id, serde_json::from_str(line)?),
         (None, None) => return Err(LineError::Kind),
     })
 }

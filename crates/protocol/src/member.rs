@@ -10,6 +10,7 @@ mod context;
 mod countdown;
 mod errands;
 mod extension;
+mod fence_events;
 mod fence_line;
 mod frame;
 mod heartbeat;

@@ -62,6 +62,8 @@ pub enum FenceEvent {
     Down,
     /// It will fence at the deadline unless it is extended.
     Armed(TicketName, Token, Deadline),
+    /// The same of a resource that has nothing to start: it counts as started.
+    Ready(TicketName, Token, Deadline),
     /// It refuses to arm.
     ArmRefused(TicketName, Token),
     /// Its word about deadlines: on their way to it several orders may have become one, of which only the last deadline of each

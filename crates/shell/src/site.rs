@@ -47,6 +47,8 @@ pub enum Deed {
 pub enum Answer {
     /// To [`Order::Arm`]: it is armed until then.
     Armed(Deadline),
+    /// The same, and there is nothing to start.
+    Ready(Deadline),
     /// To [`Order::Start`] and [`Order::Stop`]: the program has ended well.
     Ended,
     /// To [`Order::Fence`]: nothing runs under this token, or a smaller one.
@@ -205,6 +207,10 @@ impl SitePump {
             (Order::Arm(ticket, token, _), Answer::Armed(deadline)) => {
                 self.tell(Event::Fence(FenceEvent::Armed(ticket, token, deadline)));
             }
+            (Order::Arm(ticket, token, _), Answer::Ready(deadline)) => {
+                self.watch(&ticket, token);
+                self.tell(Event::Fence(FenceEvent::Ready(ticket, token, deadline)));
+            }
             (Order::Arm(..), _) if planted!(ArmRefusalUntold) => {}
             (Order::Arm(ticket, token, _), _) => {
                 self.tell(Event::Fence(FenceEvent::ArmRefused(ticket, token)));
@@ -212,8 +218,7 @@ impl SitePump {
             (Order::Start(ticket, token), answer) => {
                 let well = answer == Answer::Ended;
                 if well {
-                    self.watched.insert(ticket.clone(), token);
-                    self.deeds.push_back(Deed::Watch(ticket.clone(), token));
+                    self.watch(&ticket, token);
                 }
                 self.tell(Event::Fence(FenceEvent::Started(ticket, token, well)));
             }
@@ -296,6 +301,11 @@ impl SitePump {
             *newest = token;
             self.tell(Event::Fence(FenceEvent::Receipt(ticket, token)));
         }
+    }
+
+    fn watch(&mut self, ticket: &TicketName, token: Token) {
+        self.watched.insert(ticket.clone(), token);
+        self.deeds.push_back(Deed::Watch(ticket.clone(), token));
     }
 
     fn unwatch(&mut self, ticket: &TicketName) {

@@ -22,7 +22,8 @@ pub(super) fn request(order: Order, incarnation: Incarnation) -> Request {
 /// What the reply to that means.
 pub(super) fn answer(order: &Order, reply: Result<Reply, ClientError>) -> Answer {
     match (order, reply) {
-        (Order::Arm(..), Ok(Reply::Armed { deadline })) => Answer::Armed(deadline),
+        (Order::Arm(..), Ok(Reply::Armed { deadline, nothing_to_start: true })) => Answer::Ready(deadline),
+        (Order::Arm(..), Ok(Reply::Armed { deadline, .. })) => Answer::Armed(deadline),
         (Order::Start(..), Ok(Reply::Started { failed }))
         | (Order::Stop(..), Ok(Reply::Stopped { failed })) => failed.map_or(Answer::Ended, Answer::Failed),
         (Order::Fence(..), Ok(Reply::Receipt(receipt))) => Answer::Receipt(receipt.token),

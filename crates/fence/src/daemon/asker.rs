@@ -7,6 +7,14 @@ use sitegate_shell::fence::{self, ClientId};
 pub(super) struct Asker {
     pub(super) client: ClientId,
     pub(super) id: Option<u64>,
+    /// What the reply to an `arm` is to say.
+    pub(super) nothing_to_start: bool,
+}
+
+impl Asker {
+    pub(super) const fn new(client: ClientId, id: Option<u64>) -> Self {
+        Self { client, id, nothing_to_start: false }
+    }
 }
 
 impl fence::Asker for Asker {

@@ -18,7 +18,7 @@ impl Core {
                 self.sessions.connected(client, peer, outbox, cut);
             }
             FromClient::Request { client, id, request, room } => {
-                let asker = Asker { client, id };
+                let asker = Asker::new(client, id);
                 match self.sessions.get(client).map(|connected| connected.peer) {
                     Some(Peer { rights, .. }) if rights.permit(&request) => {
                         self.request(asker, request, room);
@@ -89,7 +89,7 @@ impl Core {
     }
 
     pub(super) fn answer(&mut self, asker: Asker, answer: Answer) {
-        self.reply(asker, &reply_of(answer));
+        self.reply(asker, &reply_of(asker, answer));
     }
 
     pub(super) fn reply(&mut self, asker: Asker, reply: &Reply) {
@@ -113,9 +113,9 @@ impl Core {
     }
 }
 
-fn reply_of(answer: Answer) -> Reply {
+fn reply_of(asker: Asker, answer: Answer) -> Reply {
     match answer {
-        Answer::Armed(deadline) => Reply::Armed { deadline },
+        Answer::Armed(deadline) => Reply::Armed { deadline, nothing_to_start: asker.nothing_to_start },
         Answer::Extended(extended) => {
             let refused = extended.refused.into_iter().map(|(resource, token, refusal)| {
                 let why = refusal.to_string();

@@ -177,7 +177,7 @@ impl Core {
             );
         }
         for (resource, token) in tenures {
-            let nobody = Asker { client: ClientId(0), id: None };
+            let nobody = Asker::new(ClientId(0), None);
             let reason = Reason::new("revoked-elsewhere").expect("words are a reason");
             self.pump.fence(leases::now(), nobody, resource, token, reason);
         }

@@ -84,7 +84,7 @@ pub(super) fn connect(core: &mut Core, client: ClientId) -> mpsc::Receiver<Line>
 
 /// Somebody orders a fence.
 pub(super) fn fence(core: &mut Core, resource: &Name, token: Token) {
-    let nobody = Asker { client: ClientId(0), id: None };
+    let nobody = Asker::new(ClientId(0), None);
     core.pump.fence(leases::now(), nobody, resource.clone(), token, Reason::not_receipted());
 }
 

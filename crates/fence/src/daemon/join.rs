@@ -265,7 +265,7 @@ mod tests {
         let mut writers = fixture::writers(dir.path(), journal);
         let client = ClientId(1);
         let (mut child, mut said) = connected(&mut core, client);
-        core.join(Asker { client, id: None }, db());
+        core.join(Asker::new(client, None), db());
         // The move is under way, and what comes of it is not heard before the fence has killed.
         fixture::fence(&mut core, &db(), Token(5));
         fixture::publish(&mut core, &mut writers).await;
@@ -308,7 +308,7 @@ mod tests {
         let (mut core, mut ends) = armed(dir.path());
         let client = ClientId(1);
         let (mut child, mut said) = connected(&mut core, client);
-        let asker = Asker { client, id: None };
+        let asker = Asker::new(client, None);
         let full = "there is no room";
         for (outcome, answer) in [(Ok(()), "\"reply\":\"joined\""), (Err(full.to_owned()), full)] {
             core.join(asker, db());

@@ -86,7 +86,7 @@ mod tests {
         let room = Arc::new(Semaphore::new(20));
         let _told: Vec<_> = (0..20).map(|number| fixture::connect(&mut core, ClientId(number))).collect();
         for number in 0..20 {
-            let asker = Asker { client: ClientId(number), id: Some(number) };
+            let asker = Asker::new(ClientId(number), Some(number));
             let question = match number {
                 0 => Question::History { resource: None, limit: None },
                 _ => Question::Status,
@@ -103,7 +103,7 @@ mod tests {
         assert_eq!(room.available_permits(), AT_ONCE, "their room is free again");
         // Whoever is gone is not waited for, and nobody asks without end.
         (5..20).for_each(|number| core.sessions.remove(ClientId(number)));
-        let asker = Asker { client: ClientId(4), id: None };
+        let asker = Asker::new(ClientId(4), None);
         for _ in 0..2 * EACH_MAX {
             core.read(asker, Question::Status, Arc::clone(&room).try_acquire_owned().unwrap());
         }

@@ -1,7 +1,8 @@
 //! What clients ask for, and the answers that can be given at once.
 
+use sitegate_deadman::State;
 use sitegate_fence_client::request::{Reply, Request};
-use sitegate_fence_client::wire::{Extension, Incarnation, Name, Whose};
+use sitegate_fence_client::wire::{Activity, Extension, Incarnation, Name, Whose};
 use tokio::sync::OwnedSemaphorePermit;
 use tracing::info;
 
@@ -51,7 +52,11 @@ impl Core {
                     let why = format!("nothing can be armed without the watchdog: {why}");
                     return self.reply(asker, &Reply::Error { why });
                 }
-                self.pump.arm(leases::now(), asker, resource, token, deadline, incarnation);
+                let asker = Asker { nothing_to_start: self.has_nothing_to_start(&resource), ..asker };
+                self.pump.arm(leases::now(), asker, resource.clone(), token, deadline, incarnation);
+                if asker.nothing_to_start {
+                    self.pump.skip_start(&resource);
+                }
             }
             Request::Extend { incarnation, set } => self.extend(asker, incarnation, &set),
             Request::Start { resource, token } => self.pump.start(leases::now(), asker, resource, token),
@@ -60,6 +65,13 @@ impl Core {
                 self.pump.fence(leases::now(), asker, resource, token, reason);
             }
         }
+    }
+
+    /// After a `stop` there is: nobody can join until `start` has been asked for.
+    fn has_nothing_to_start(&self, name: &Name) -> bool {
+        let state = self.pump.view(name).map(|view| view.state);
+        matches!(state, Some(State::Unarmed | State::Armed { activity: Activity::Started, .. }))
+            && self.plans.config.resources.get(name).is_some_and(|resource| resource.start.is_none())
     }
 
     /// Whether `asker` may do everything and watches, as a site daemon does: it is shown how everything stands at once, and what it is

@@ -15,6 +15,7 @@ mod socket;
 mod strays;
 mod trial;
 mod units;
+mod unstarted;
 mod watchdog;
 
 /// Makes two tests of an async function: `tree` and `cgroup`.

@@ -87,6 +87,7 @@ impl Member {
     /// What the fence daemon says of one ticket; whether that is a manual one.
     pub(super) fn on_manual_fence(&mut self, now: Now, event: &FenceEvent) -> bool {
         let (FenceEvent::Armed(ticket, ..)
+        | FenceEvent::Ready(ticket, ..)
         | FenceEvent::ArmRefused(ticket, _)
         | FenceEvent::Started(ticket, ..)
         | FenceEvent::Stopped(ticket, ..)

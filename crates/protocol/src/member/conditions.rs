@@ -15,6 +15,9 @@ type Lack<'c> = (&'c Prerequisite, Option<&'c Attribute>);
 impl Context {
     /// What is said about `ticket` at `site`.
     pub(super) fn attributes(&self, ticket: &TicketName, site: MemberId) -> Option<&Arc<Attributes>> {
+        if !self.memory.has_attributes() {
+            return None;
+        }
         self.memory.accepted(&Key::Attributes(ticket.clone(), site))?.value.attributes()
     }
 

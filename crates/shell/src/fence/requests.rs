@@ -29,6 +29,11 @@ impl<A: Asker> FencePump<A> {
         self.wait(asker, resource, Awaited::Arm, token, result);
     }
 
+    /// What is being armed has no `start`: it counts as started once it is armed.
+    pub fn skip_start(&mut self, resource: &Name) {
+        self.deadman.skip_start(resource);
+    }
+
     /// Sets deadlines of armed resources.
     pub fn extend(&mut self, now: Now, asker: A, incarnation: Incarnation, set: &[Extension]) {
         if !self.waiting.has_room(asker.client()) {

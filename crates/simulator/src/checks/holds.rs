@@ -56,7 +56,7 @@ impl World {
     /// The fence daemon of `i` says this to its member.
     pub(crate) fn checks_acknowledged(&mut self, i: usize, event: &FenceEvent) {
         match event {
-            FenceEvent::Armed(ticket, token, deadline) => {
+            FenceEvent::Armed(ticket, token, deadline) | FenceEvent::Ready(ticket, token, deadline) => {
                 self.checks.acknowledged(i, self.checks.places.of(ticket), *token, *deadline);
             }
             FenceEvent::Up(reports) => {

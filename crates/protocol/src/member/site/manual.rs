@@ -180,10 +180,15 @@ impl Site<'_> {
         event: &FenceEvent,
     ) {
         match (event, &local.manual.stage) {
-            (FenceEvent::Armed(_, token, deadline), Stage::Arming(arming)) if token == arming => {
+            (
+                FenceEvent::Armed(_, token, deadline) | FenceEvent::Ready(_, token, deadline),
+                Stage::Arming(arming),
+            ) if token == arming => {
                 let (token, deadline) = (*token, *deadline);
                 self.cx.note(Note::Held(ticket.clone(), token, deadline));
-                self.cx.order(Order::Start(ticket.clone(), token), Some(deadline));
+                if matches!(event, FenceEvent::Armed(..)) {
+                    self.cx.order(Order::Start(ticket.clone(), token), Some(deadline));
+                }
                 local.manual.stage = Stage::Held(token);
                 self.answer_callers(local, &Reply::Done(Done::Held(self.cx.me(), token)));
                 // Taken up after a restart: another site may have been given it, and have said so before.

@@ -85,12 +85,16 @@ impl Site<'_> {
         local: &mut Local,
         token: Token,
         deadline: Deadline,
+        progress: Progress,
     ) {
         local.state = match core::mem::take(&mut local.state) {
             State::Arming(mut tenure) if tenure.terms.token == token => {
                 tenure.countdown.acknowledge(deadline);
                 self.cx.note(Note::Held(ticket.clone(), token, deadline));
-                self.cx.order(Order::Start(ticket.clone(), token), Some(deadline));
+                if progress == Progress::Starting {
+                    self.cx.order(Order::Start(ticket.clone(), token), Some(deadline));
+                }
+                tenure.progress = progress;
                 State::Held(tenure)
             }
             other => other,
