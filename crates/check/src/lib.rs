@@ -41,7 +41,7 @@ pub fn check(directory: &Path) -> Result<Checked, ConfigError> {
     let fence = found.take(if_there(&directory.join(FENCED_FILE), FenceConfig::from_source));
     match (formation, local, fence) {
         (Some(formation), Some(local), Some(fence)) => {
-            found.finish(Some(Host { formation, local, fence }.check()))
+            found.finish(Some(Host::new(&formation, local.as_ref(), fence).check()))
         }
         _ => found.finish(None),
     }
@@ -56,14 +56,14 @@ pub fn check_sources(
     let formation = Formation::parse(formation)?;
     let local = member.map(|file| Local::parse(file, Some(&formation))).transpose()?;
     let fence = fenced.map(FenceConfig::from_source).transpose()?;
-    Ok(Host { formation, local, fence }.check())
+    Ok(Host::new(&formation, local.as_ref(), fence).check())
 }
 
 /// The same of what a daemon has loaded from there.
 pub fn check_loaded(directory: &Path, configuration: &Configuration) -> Result<Checked, ConfigError> {
-    let Configuration { formation, local, .. } = configuration.clone();
+    let Configuration { formation, local, .. } = configuration;
     let fence = if_there(&directory.join(FENCED_FILE), FenceConfig::from_source)?;
-    Ok(Host { formation, local: Some(local), fence }.check())
+    Ok(Host { formation, digest: configuration.digest(), local: Some(local), fence }.check())
 }
 
 /// The same on the host itself, where systemd and Pacemaker can be asked about what tickets gate. Waits for their answers, but not for long.
@@ -83,21 +83,26 @@ fn if_there<T>(
 }
 
 /// What was loaded for one host.
-struct Host {
-    formation: Formation,
-    local: Option<Local>,
+struct Host<'a> {
+    formation: &'a Formation,
+    digest: FormationDigest,
+    local: Option<&'a Local>,
     fence: Option<FenceConfig>,
 }
 
-impl Host {
+impl<'a> Host<'a> {
+    fn new(formation: &'a Formation, local: Option<&'a Local>, fence: Option<FenceConfig>) -> Self {
+        Self { formation, digest: FormationDigest::of(formation), local, fence }
+    }
+
     fn check(&self) -> Checked {
-        let formation = &self.formation;
+        let formation = self.formation;
         let mut checked = Checked {
             formation: formation.name.to_string(),
-            digest: FormationDigest::of(formation).to_string(),
+            digest: self.digest.to_string(),
             members: formation.members.len(),
             majority: formation.majority(),
-            me: self.local.as_ref().map(|local| local.name.to_string()),
+            me: self.local.map(|local| local.name.to_string()),
             heartbeat_ms: millis(formation.heartbeat),
             rtt_max_ms: millis(formation.rtt_max),
             max_clock_drift_ppm: formation.max_clock_drift.ppm(),
@@ -113,7 +118,7 @@ impl Host {
     }
 
     fn ticket(&self, name: &Name, terms: &Terms) -> CheckedTicket {
-        let formation = &self.formation;
+        let formation = self.formation;
         let (expire, acquire_after) = (terms.expire, terms.acquire_after);
         let (rtt_max, drift) = (formation.rtt_max, formation.max_clock_drift);
         let renewal = RenewalBudget::new(expire, formation.heartbeat, rtt_max, drift);
@@ -196,12 +201,12 @@ impl Host {
     }
 
     fn my_role(&self) -> Option<Role> {
-        let local = self.local.as_ref()?;
+        let local = self.local?;
         self.formation.member(&local.name).map(|me| me.role)
     }
 
     fn shape_warnings(&self) -> Vec<String> {
-        let formation = &self.formation;
+        let formation = self.formation;
         let members = formation.members.len();
         let mut warnings = Vec::new();
         let is_cluster = self.fence.as_ref().is_some_and(|fence| fence.roster.is_shared());
@@ -267,7 +272,7 @@ impl Host {
         let Some(local) = &self.local else { return };
         let files = &local.tls;
         let are_here = [&files.ca, &files.cert, &files.key].into_iter().all(|file| File::open(file).is_ok());
-        match MemberTls::load(files, &self.formation, &local.name) {
+        match MemberTls::load(files, self.formation, &local.name) {
             Err(error) => {
                 let found = error.diagnostics().iter().map(render::in_one_line);
                 let list = if are_here { &mut checked.problems } else { &mut checked.warnings };

@@ -278,7 +278,7 @@ fn parse_batch(line: &[u8]) -> io::Result<Vec<Entry>> {
     if sum != Some(crc32fast::hash(json)) {
         return Err(damaged("its checksum is wrong"));
     }
-    Ok(serde_json::from_slice(json)?)
+    Ok(serde_json::from_str(str::from_utf8(json).map_err(|_| damaged("it is not text"))?)?)
 }
 
 /// Adds a line with these records to `lines`.

@@ -139,17 +139,26 @@ struct End {
 
 /// The end of a file whose first entry is `next`; `None` if there is nothing of ours in it.
 fn find_end(file: &mut File, next: u64) -> std::io::Result<Option<End>> {
-    let (mut end, mut length) = (None, 0);
+    let (mut lines, mut length) = (Vec::new(), 0);
     let mut reader = BufReader::new(file);
-    while let Some((line, bytes)) = read_line(&mut reader)? {
+    // Readers go no further than a line that is too long.
+    while let bytes @ 1..=LINE_BYTES_MAX = reader.skip_until(b'\n')? as u64 {
+        lines.push(length);
         length += bytes;
+    }
+    // From the end: nearly always the last line is the one, and parsing all would hold up the start.
+    for start in lines.into_iter().rev() {
+        reader.seek(SeekFrom::Start(start))?;
+        let Some((line, bytes)) = read_line(&mut reader)? else { continue };
+        let length = start + bytes;
         if let Some(hash) = read_heading(&line) {
-            end = Some(End { length, seq: next.saturating_sub(1), hash });
-        } else if let (Ok(entry), Some(hash)) = (serde_json::from_str::<Entry>(&line), hash_of(&line)) {
-            end = Some(End { length, seq: entry.seq, hash });
+            return Ok(Some(End { length, seq: next.saturating_sub(1), hash }));
+        }
+        if let (Ok(entry), Some(hash)) = (serde_json::from_str::<Entry>(&line), hash_of(&line)) {
+            return Ok(Some(End { length, seq: entry.seq, hash }));
         }
     }
-    Ok(end)
+    Ok(None)
 }
 
 /// A whole line without its newline, and how many bytes it took; `None` at the end or where a line was cut short.

@@ -13,7 +13,7 @@ use tracing::{info, warn};
 use super::convert::is_arming;
 
 /// The shortest pause between attempts: it may be starting at this very moment.
-const PAUSE_MIN: Duration = Duration::from_millis(50);
+const PAUSE_MIN: Duration = Duration::from_millis(10);
 /// The longest: a fence daemon that comes back is missed for no longer.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// How long it may take to say how it stands; one that is stopped does not.
