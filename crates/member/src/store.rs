@@ -3,6 +3,7 @@
 //! `init` creates it, once; daemons only open it. `Missing` and `Corrupt` are different errors and neither is ever a
 //! "first boot": a member that begins with nothing could vote twice. A failed commit is final.
 
+use std::borrow::Cow;
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -203,13 +204,12 @@ fn load(
 }
 
 fn encode<T: serde::Serialize>(value: &T) -> Vec<u8> {
-    encode_in(Vec::new(), value)
+    postcard::to_stdvec(value).expect("the types of the store have nothing that postcard cannot write")
 }
 
-/// The same in place of what `room` holds.
-fn encode_in<T: serde::Serialize>(mut room: Vec<u8>, value: &T) -> Vec<u8> {
-    room.clear();
-    postcard::to_extend(value, room).expect("the types of the store have nothing that postcard cannot write")
+/// The same in `room` if it fits, as nearly all do.
+fn encode_in<'r, T: serde::Serialize>(room: &'r mut [u8; 512], value: &T) -> Cow<'r, [u8]> {
+    postcard::to_slice(value, room).map_or_else(|_| Cow::Owned(encode(value)), |bytes| Cow::Borrowed(&*bytes))
 }
 
 impl Store {
@@ -282,10 +282,10 @@ impl Store {
         let transaction = self.database.begin_write()?;
         {
             let mut table = transaction.open_table(RECORDS)?;
-            let (mut key, mut value) = (Vec::new(), Vec::new());
+            let [key, value] = &mut [[0; 512]; 2];
             for record in records {
-                (key, value) = (encode_in(key, &record.slot()), encode_in(value, record));
-                if let Some(before) = table.insert(key.as_slice(), value.as_slice())? {
+                let (key, value) = (encode_in(key, &record.slot()), encode_in(value, record));
+                if let Some(before) = table.insert(&*key, &*value)? {
                     sum.remove((&key, before.value()));
                 }
                 sum.add((&key, &value));

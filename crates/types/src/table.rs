@@ -37,6 +37,9 @@ impl<K: Hash + Ord, V> Table<K, V> {
 
     /// Where `key` lies.
     fn find(&self, key: &K) -> Option<usize> {
+        if self.is_empty() {
+            return None;
+        }
         for finger in &self.fingers {
             let last = finger.load(Relaxed);
             for place in [last, last + 1] {

@@ -36,10 +36,9 @@ impl Peers {
     /// Sends a frame, as far as there is a way. Bodies that must not wait go before the rest.
     pub fn send(&self, to: MemberId, sent: Boot, frame: Frame) {
         let Some(link) = self.links.get(&to) else { return };
-        let Frame { header, bodies } = frame;
-        let (prompt, other): (Vec<_>, Vec<_>) =
-            bodies.into_iter().partition(sitegate_protocol::Body::is_prompt);
-        for (lane, bodies) in [(Lane::Pulse, prompt), (Lane::Bulk, other)] {
+        let Frame { header, mut bodies } = frame;
+        let prompt = bodies.extract_if(.., |body| body.is_prompt()).collect();
+        for (lane, bodies) in [(Lane::Pulse, prompt), (Lane::Bulk, bodies)] {
             if bodies.is_empty() {
                 continue;
             }
