@@ -24,7 +24,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from crowd import ANSWER_S_MAX, MEMBERS, Crowd
+from crowd import ANSWER_S_MAX, MEMBERS, Crowd, resident_mib
 from goals import MANY, goals
 from grants import one_grant
 from leases import cohorts, deadlines
@@ -45,6 +45,7 @@ ROWS = {
     "grant_ms": "grant one: ms",
     "grant_without_ms": "grant one while the other site hangs: ms",
     "grant_in_memory_ms": "grant one with all files in memory: ms",
+    "syncs_ms": "three writes with fdatasync and nothing else, the least that a grant needs: ms",
     "etcd_ms": "a lease and a key of etcd, in the same minute: ms",
     "grant_all_s": "grant all, one command: s",
     "grant_each_s": f"grant all, {CLIENTS} clients with one at a time: s",
@@ -62,16 +63,19 @@ ROWS = {
     "resident_fenced": "resident, its sitegate-fenced: MiB",
     "resident_arbitrator": "resident, sitegate-arbitrator: MiB",
     "status_ms": "GET /v1/status: ms",
+    "command_ms": "`sitegate status`: ms",
     "restart_s": "SIGTERM of all, start, until all are renewed: s",
     "restarted_holder": "resident after that, sitegated of the holder: MiB",
     "restarted_fenced": "resident after that, its sitegate-fenced: MiB",
     "restarted_arbitrator": "resident after that, sitegate-arbitrator: MiB",
     "failover_s": "failover of all, beyond the lease: s",
+    "taken_other": "resident after that, sitegated of the other site: MiB",
     "fenced_s": "loss of all, from the deadline to the last receipt: s",
     "late_ms": f"{READERS} readers: latest heartbeat, ms late",
     "answers": f"{READERS} readers: answers/s",
     "published_ms": f"{FENCE_READERS} readers of sitegate-fenced: latest deadline, ms after its heartbeat left",
     "simulator": "simulator, three members, seed 1: events/s",
+    "simulator_messages": "the same run: messages/s, of which one event has up to 1024",
 }
 
 
@@ -84,14 +88,16 @@ def measure(programs, tickets, options, say):
     with tempfile.TemporaryDirectory(prefix="sitegate-bench.") as ground:
         crowd = Crowd(programs, ground, tickets, **SHORT)
         read_by_many(crowd, options, found, say)
-    found["simulator"] = options.simulator and simulate(options.simulator, tickets, say)
-    return found
+    return found | simulate(options.simulator, tickets, say)
 
 
 def simulate(simulator, tickets, say):
+    if simulator is None:
+        return {"simulator": None, "simulator_messages": None}
     say("simulating")
     told = subprocess.check_output([simulator, "--seed", "1", "--members", "3", "--tickets", str(tickets), "--json"])
-    return json.loads(told)["events_per_second_per_core"]
+    run = json.loads(told)
+    return {"simulator": run["events_per_second_per_core"], "simulator_messages": run["messages"] / run["wall_seconds"]}
 
 
 def with_tickets(crowd, options, found, say):
@@ -112,6 +118,7 @@ def with_tickets(crowd, options, found, say):
         say(f"{options.idle:.0f} s without work")
         found.update(idle(crowd, options.idle))
         found["status_ms"] = status_ms(crowd)
+        found["command_ms"] = command_ms(crowd)
         say("ending and starting all daemons")
         found["restart_s"] = restart(crowd)
         same(granted, held(crowd, "paris"))
@@ -119,6 +126,7 @@ def with_tickets(crowd, options, found, say):
         found.update(resident(crowd, "restarted"))
         say("killing the holder")
         found["failover_s"] = fail_over(crowd)
+        found["taken_other"] = resident_mib(crowd.daemons[DAEMONS["other"]].pid)
         say("killing the arbitrator, too")
         found["fenced_s"] = lose_all(crowd)
     finally:
@@ -177,6 +185,12 @@ def status_ms(crowd):
     return 1000 * (time.monotonic() - began)
 
 
+def command_ms(crowd):
+    began = time.monotonic()
+    crowd.run("sitegate", "status", "--socket", crowd.socket("paris"))
+    return 1000 * (time.monotonic() - began)
+
+
 def restart(crowd):
     """From the end of all until the holder has a deadline for each ticket that no heartbeat before can have given."""
     def all_deadlines():
@@ -206,7 +220,10 @@ def fail_over(crowd):
     until("a heartbeat", lambda: deadline_s() > before, ANSWER_S_MAX)
     crowd.end(["paris"])
     heartbeat = deadline_s() - crowd.expire_s * (1 - DRIFT)
-    return last_taken_s(crowd, "lyon", heartbeat) - heartbeat - (crowd.expire_s + crowd.acquire_after_s) * (1 + DRIFT)
+    lease_s = (crowd.expire_s + crowd.acquire_after_s) * (1 + DRIFT)
+    # The journal tells when it was over: asking meanwhile would only take a processor away.
+    time.sleep(lease_s + 1)
+    return last_taken_s(crowd, "lyon", heartbeat) - heartbeat - lease_s
 
 
 def lose_all(crowd):

@@ -26,7 +26,7 @@ def goals(one, many):
     yield Goal("idle, against one ticket, the worst daemon: times", max(many[row] / one[row] for row in IDLE), 2)
     yield Goal("bytes and frames, off those of one ticket: %", max(100 * abs(many[row] / one[row] - 1) for row in ("bytes", "frames")), 5)
     for daemon, (name, with_one, with_many) in MIB_MAX.items():
-        rows = [f"{after}_{daemon}" for after in ("each", "resident", "restarted")]
+        rows = [f"{after}_{daemon}" for after in ("each", "resident", "restarted")] + ["taken_other"] * (daemon == "holder")
         yield Goal(f"resident at rest, {name}: MiB", max(many[row] for row in rows), with_many)
         yield Goal("the same with one ticket", max(one[row] for row in rows), with_one)
     yield Goal("grant all, one command: s", many["grant_all_s"], 3)
@@ -36,6 +36,7 @@ def goals(one, many):
     yield Goal("latest heartbeat under readers: ms", many["late_ms"], 100)
     yield Goal("latest deadline under readers of sitegate-fenced: ms", many["published_ms"], 100)
     yield Goal("GET /v1/status: ms", many["status_ms"], 100)
+    yield Goal("`sitegate status`: ms", many["command_ms"], 100)
     yield Goal("one grant while a member hangs, against none: times", many["grant_without_ms"] / many["grant_ms"], 1.2)
     yield Goal("one grant, against etcd: times", many["etcd_ms"] and many["grant_ms"] / many["etcd_ms"], 0.5)
     yield Goal("simulator: events/s", many["simulator"], 100_000, "at least")

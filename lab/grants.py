@@ -7,6 +7,7 @@ are, asked over the JSON gateway of one of them.
 import base64
 import http.client
 import json
+import os
 import shutil
 import signal
 import statistics
@@ -36,7 +37,20 @@ def one_grant(crowd):
         daemon.send_signal(signal.SIGCONT)
     until("lyon is back", lambda: crowd.metric("paris", 'sitegate_member_reachable{peer="lyon"}') == 1 and crowd.votes("lyon"),
           START_S_MAX)
-    return {**found, "grant_in_memory_ms": in_memory(crowd), "etcd_ms": with_etcd()}
+    return {**found, "grant_in_memory_ms": in_memory(crowd), "syncs_ms": syncs(crowd), "etcd_ms": with_etcd()}
+
+
+def syncs(crowd):
+    """What would be left if there were nothing but the disk: a promise, a vote and an arming, one after the other."""
+    def once(_):
+        began = time.monotonic()
+        for _ in range(3):
+            os.pwrite(file.fileno(), bytes(4096), 0)
+            os.fdatasync(file)
+        return time.monotonic() - began
+
+    with tempfile.TemporaryFile(dir=crowd.ground) as file:
+        return median_ms(once)
 
 
 def in_memory(like):

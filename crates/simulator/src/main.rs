@@ -23,7 +23,7 @@ usage: sitegate-simulator [--seed N] [--runs N] [--seconds N] [--members N] [--t
   --threads N   how many runs at a time (1); the results are the same
   --least N     fails unless every fault, refusal and rare message was met N times in all
   --json        one object on stdout: events, events_per_second_per_core, simulated_seconds, wall_seconds, runs, tenures,
-                losses, commands_done, violations, coverage
+                losses, commands_done, messages, violations, coverage
   --trace       prints every event; with one thread only
 
 A failing run prints the one command that replays it. Exit code 0: no violation; 1: a violation, or too little was met;
@@ -93,6 +93,7 @@ fn main() -> ExitCode {
 struct Sum {
     runs: u64,
     events: u64,
+    messages: u64,
     simulated_ns: u64,
     tenures: u64,
     losses: u64,
@@ -105,6 +106,7 @@ impl Sum {
     fn add(&mut self, report: Report) {
         self.runs += 1;
         self.events += report.events;
+        self.messages += report.messages;
         self.simulated_ns += report.simulated_ns;
         self.tenures += report.tenures;
         self.losses += report.losses;
@@ -167,7 +169,7 @@ fn tell(arguments: &Arguments, sum: &Sum, wall: f64) {
         let told = json!({
             "runs": runs, "events": events, "events_per_second_per_core": per_core, "simulated_seconds": simulated,
             "wall_seconds": wall, "tenures": tenures, "losses": losses, "commands_done": commands_done,
-            "violations": violations, "coverage": met,
+            "messages": sum.messages, "violations": violations, "coverage": met,
         });
         println!("{told}");
         return;

@@ -58,6 +58,7 @@ impl World {
         if self.nodes[to].process.is_none() {
             return;
         }
+        self.messages += frame.bodies.len() as u64;
         match ValidFrame::check(frame, self.nodes[from].id, &self.nodes[to].settings) {
             Ok(frame) => self.deliver(to, Event::Frame(frame)),
             Err(misbehaved) => self.checks.violate("frame", self.time, misbehaved.to_string()),

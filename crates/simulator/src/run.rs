@@ -24,6 +24,8 @@ pub struct Report {
     pub events: u64,
     /// Frames sent.
     pub frames: u64,
+    /// Messages that reached a member. A frame is one event, and has up to 1024 of them.
+    pub messages: u64,
     /// Commits of members.
     pub commits: u64,
     /// Simulated time, ns.
@@ -57,6 +59,7 @@ pub fn run(options: Options, print: bool) -> Report {
     Report {
         events: world.events,
         frames: world.frames,
+        messages: world.messages,
         commits: world.commits,
         simulated_ns: world.time,
         tenures: world.checks.tenures,

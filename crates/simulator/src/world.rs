@@ -139,6 +139,7 @@ pub(crate) struct World {
     /// Events since time last went on.
     at_once: u64,
     pub(crate) frames: u64,
+    pub(crate) messages: u64,
     pub(crate) commits: u64,
     pub(crate) coverage: Coverage,
     pub(crate) calm: bool,
@@ -198,6 +199,7 @@ impl World {
             events_max: u64::MAX,
             at_once: 0,
             frames: 0,
+            messages: 0,
             commits: 0,
             coverage: Coverage::default(),
             calm: false,
