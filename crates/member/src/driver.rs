@@ -173,7 +173,7 @@ impl Driver {
         tokio::select! {
             biased;
             _ = self.look.tick() => self.look_around(),
-            done = self.disk.done(), if self.pump.is_committing() => self.committed(done)?,
+            done = self.disk.done() => self.committed(done)?,
             Some(frame) = self.frames.prompt.recv(), if room(Lane::Prompt) => self.offer(Event::Frame(frame)),
             Some(event) = next_event(&mut self.site), if room(Lane::Site) => self.offer(event),
             Some(request) = self.requests.recv(), if room_for_requests => self.request(request),

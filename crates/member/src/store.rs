@@ -3,12 +3,11 @@
 //! `init` creates it, once; daemons only open it. `Missing` and `Corrupt` are different errors and neither is ever a
 //! "first boot": a member that begins with nothing could vote twice. A failed commit is final.
 
-use std::borrow::Cow;
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use redb::{Builder, Database, StorageBackend};
+use redb::{Builder, Database, StorageBackend, WriteTransaction};
 use sitegate_host::durable::{DurableError, LockFile, sync_parent};
 use sitegate_protocol::{Durable, Identity, Lsn, Record};
 
@@ -18,6 +17,7 @@ mod error;
 mod layout;
 mod owner;
 mod proof;
+mod records;
 mod sum;
 #[cfg(test)]
 mod tests;
@@ -28,8 +28,11 @@ pub use owner::Owner;
 pub use proof::{Proof, ProofError, withdraw_proof};
 
 use contents::{NotRead, read_all};
-use layout::{FILE, FILE_NEW, LOCK, META, META_FORMAT, META_LSN, META_OWNER, META_SUM, RECORDS};
+use layout::{
+    FILE, FILE_NEW, FORMAT_PLAIN, LOCK, META, META_FORMAT, META_LSN, META_OWNER, META_SUM, RECORDS, is_known,
+};
 use owner::OwnerRecord;
+use records::{Tally, encode};
 use sum::Sum;
 
 /// How much of the database is kept in memory, in bytes: all of a small formation, and of ten thousand tickets what one
@@ -42,7 +45,7 @@ pub struct Store {
     database: Database,
     file: PathBuf,
     lsn: Lsn,
-    sum: Sum,
+    tally: Tally,
     _lock: Option<LockFile>,
 }
 
@@ -169,7 +172,7 @@ fn write_first(database: &Database, owner: &Owner, identity: Identity) -> Result
         let mut sum = Sum::default();
         sum.add((META_OWNER.as_bytes(), &owner));
         sum.add((META_LSN.as_bytes(), &lsn));
-        meta.insert(META_FORMAT, FORMAT_VERSION.to_le_bytes().as_slice())?;
+        meta.insert(META_FORMAT, FORMAT_PLAIN.to_le_bytes().as_slice())?;
         meta.insert(META_OWNER, owner.as_slice())?;
         meta.insert(META_LSN, lsn.as_slice())?;
         meta.insert(META_SUM, sum.to_bytes().as_slice())?;
@@ -189,10 +192,10 @@ fn load(
         Err(NotRead::Damaged(why)) => return Err(OpenError::Corrupt { file, why }),
         Err(NotRead::Failed(source)) => return Err(OpenError::Failed { file, source: Box::new(source) }),
     };
-    if contents.format != FORMAT_VERSION {
+    if !is_known(contents.format) {
         return Err(OpenError::OtherFormat { file, found: contents.format });
     }
-    let (durable, lsn, sum) = match contents.rest {
+    let (durable, lsn, tally) = match contents.rest {
         Ok(rest) => rest,
         Err(why) => return Err(OpenError::Corrupt { file, why }),
     };
@@ -200,16 +203,7 @@ fn load(
         let found = contents.owner.unwrap_or_else(|| Owner::new("?", "?"));
         return Err(OpenError::NotOurs { file, found, expected: owner.clone() });
     }
-    Ok(Loaded { store: Store { database, file, lsn, sum, _lock: lock }, durable, lsn })
-}
-
-fn encode<T: serde::Serialize>(value: &T) -> Vec<u8> {
-    postcard::to_stdvec(value).expect("the types of the store have nothing that postcard cannot write")
-}
-
-/// The same in `room` if it fits, as nearly all do.
-fn encode_in<'r, T: serde::Serialize>(room: &'r mut [u8; 512], value: &T) -> Cow<'r, [u8]> {
-    postcard::to_slice(value, room).map_or_else(|_| Cow::Owned(encode(value)), |bytes| Cow::Borrowed(&*bytes))
+    Ok(Loaded { store: Store { database, file, lsn, tally, _lock: lock }, durable, lsn })
 }
 
 impl Store {
@@ -276,29 +270,42 @@ impl Store {
         CommitError::Store { file: self.file.clone(), source: Box::new(source) }
     }
 
-    /// Returns the sum of what is there now.
-    fn write<'r>(&self, records: impl Iterator<Item = &'r Record>, lsn: Lsn) -> Result<Sum, redb::Error> {
-        let mut sum = self.sum;
+    /// Whether there is something for [`Store::tidy`] to do.
+    #[must_use]
+    pub const fn has_backlog(&self) -> bool {
+        self.tally.backlog > 0
+    }
+
+    /// Does some of the work that large commits have put off. What the store holds stays the same, and so does its count of commits.
+    ///
+    /// # Errors
+    /// As of a commit, and as final.
+    pub fn tidy(&mut self) -> Result<(), CommitError> {
+        self.transact(self.lsn, Tally::work_off).map_err(|source| self.failed(source))
+    }
+
+    /// Makes `change` durable, with `lsn` as the count of commits.
+    fn transact(
+        &mut self,
+        lsn: Lsn,
+        change: impl FnOnce(&mut Tally, &WriteTransaction) -> Result<(), redb::Error>,
+    ) -> Result<(), redb::Error> {
+        let mut tally = self.tally;
         let transaction = self.database.begin_write()?;
+        change(&mut tally, &transaction)?;
         {
-            let mut table = transaction.open_table(RECORDS)?;
-            let [key, value] = &mut [[0; 512]; 2];
-            for record in records {
-                let (key, value) = (encode_in(key, &record.slot()), encode_in(value, record));
-                if let Some(before) = table.insert(&*key, &*value)? {
-                    sum.remove((&key, before.value()));
-                }
-                sum.add((&key, &value));
-            }
             let (before, lsn) = (self.lsn.0.to_le_bytes(), lsn.0.to_le_bytes());
-            sum.remove((META_LSN.as_bytes(), &before));
-            sum.add((META_LSN.as_bytes(), &lsn));
+            tally.sum.remove((META_LSN.as_bytes(), &before));
+            tally.sum.add((META_LSN.as_bytes(), &lsn));
             let mut meta = transaction.open_table(META)?;
             meta.insert(META_LSN, lsn.as_slice())?;
-            meta.insert(META_SUM, sum.to_bytes().as_slice())?;
+            let format = if tally.backlog > 0 { FORMAT_VERSION } else { FORMAT_PLAIN };
+            meta.insert(META_FORMAT, format.to_le_bytes().as_slice())?;
+            meta.insert(META_SUM, tally.sum.to_bytes().as_slice())?;
         }
         transaction.commit()?;
-        Ok(sum)
+        (self.tally, self.lsn) = (tally, lsn);
+        Ok(())
     }
 }
 
@@ -307,8 +314,9 @@ impl sitegate_protocol::Store for Store {
 
     fn commit<'r>(&mut self, records: impl Iterator<Item = &'r Record>) -> Result<Lsn, CommitError> {
         let lsn = Lsn(self.lsn.0 + 1);
-        self.sum = self.write(records, lsn).map_err(|source| self.failed(source))?;
-        self.lsn = lsn;
+        let records: Vec<&Record> = records.collect();
+        self.transact(lsn, |tally, transaction| tally.write(transaction, lsn, &records))
+            .map_err(|source| self.failed(source))?;
         Ok(lsn)
     }
 }

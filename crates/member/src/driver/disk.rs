@@ -1,7 +1,8 @@
 //! The thread that commits: one turn at a time, while the loop goes on answering heartbeats.
 
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
+use std::time::Duration;
 
 use sitegate_protocol::{Committing, Lsn, Record, Turn};
 use tokio::sync::mpsc;
@@ -9,6 +10,9 @@ use tracing::error;
 
 use super::ended::Ended;
 use crate::store::{CommitError, Proof, Store};
+
+/// So long after its last commit a failover is over, armings and all.
+const LULL: Duration = Duration::from_millis(300);
 
 /// The way to the thread.
 #[derive(Debug)]
@@ -51,7 +55,7 @@ impl Disk {
         self.turns.try_send(turn).map_err(|_| Ended::DiskGone)
     }
 
-    /// The end of the running commit. Safe to cancel.
+    /// The end of the running commit, or a failure while none runs. Safe to cancel.
     pub(super) async fn done(&mut self) -> Option<Result<Committing, CommitError>> {
         self.done.recv().await
     }
@@ -67,8 +71,8 @@ fn commit_all(
     queue: &Receiver<Turn>,
     results: &mpsc::Sender<Result<Committing, CommitError>>,
 ) {
-    while let Ok(turn) = queue.recv() {
-        let result = turn.commit(&mut store);
+    while let Some(turn) = next_turn(&mut store.store, queue) {
+        let result = turn.and_then(|turn| turn.commit(&mut store));
         let failed = result.is_err();
         if failed {
             // The page cache may hold what the disk does not: nothing is proven from here on.
@@ -78,6 +82,21 @@ fn commit_all(
             return;
         }
     }
+}
+
+/// Waits for it, and tidies the store during a lull. None once the loop has ended.
+fn next_turn(store: &mut Store, queue: &Receiver<Turn>) -> Option<Result<Turn, CommitError>> {
+    let mut lull = LULL;
+    while store.has_backlog() {
+        match queue.recv_timeout(std::mem::take(&mut lull)) {
+            Err(RecvTimeoutError::Timeout) => {}
+            received => return received.ok().map(Ok),
+        }
+        if let Err(error) = store.tidy() {
+            return Some(Err(error));
+        }
+    }
+    queue.recv().ok().map(Ok)
 }
 
 fn withdraw(proof: &Proof) {

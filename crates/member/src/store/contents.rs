@@ -1,17 +1,18 @@
 //! Reading all of a store, and finding out whether it is what was written.
 
-use redb::{Database, ReadableDatabase, ReadableTable};
+use redb::{Database, ReadTransaction, ReadableDatabase, ReadableTable, TableError};
 use sitegate_protocol::{Durable, Lsn, Record, Slot};
 
-use super::layout::{FORMAT_VERSION, META, META_FORMAT, META_LSN, META_OWNER, META_SUM, RECORDS};
+use super::layout::{BACKLOG, META, META_FORMAT, META_LSN, META_OWNER, META_SUM, RECORDS, is_known};
 use super::owner::{Owner, OwnerRecord};
+use super::records::{Tally, decode_commit};
 use super::sum::Sum;
 
 /// What a database says; the format decides whether the rest means anything.
 pub(super) struct Contents {
     pub(super) format: u32,
     pub(super) owner: Option<Owner>,
-    pub(super) rest: Result<(Durable, Lsn, Sum), String>,
+    pub(super) rest: Result<(Durable, Lsn, Tally), String>,
 }
 
 pub(super) enum NotRead {
@@ -39,7 +40,7 @@ pub(super) fn read_all(database: &Database) -> Result<Contents, NotRead> {
         value.ok_or_else(|| NotRead::Damaged(format!("it has no {name}")))
     };
     let format = u32::from_le_bytes(number(META_FORMAT, &word(META_FORMAT)?)?);
-    if format != FORMAT_VERSION {
+    if !is_known(format) {
         return Ok(Contents { format, owner: None, rest: Err("it has another format".into()) });
     }
     let lsn = word(META_LSN)?;
@@ -60,14 +61,31 @@ pub(super) fn read_all(database: &Database) -> Result<Contents, NotRead> {
             Err(why) => return Ok(Contents { format, owner: Some(owner.owner()), rest: Err(why) }),
         }
     }
+    let tally = read_backlog(&transaction, &mut durable, sum)?;
     let lsn = Lsn(u64::from_le_bytes(number(META_LSN, &lsn)?));
     let written = Sum::from_bytes(number(META_SUM, &word(META_SUM)?)?);
-    let rest = if sum == written {
-        Ok((durable, lsn, sum))
+    let rest = if tally.sum == written {
+        Ok((durable, lsn, tally))
     } else {
         Err("its entries are not those that were written: their sum is another".into())
     };
     Ok(Contents { format, owner: Some(owner.owner()), rest })
+}
+
+/// Adds the backlog to what was read before it.
+fn read_backlog(transaction: &ReadTransaction, durable: &mut Durable, sum: Sum) -> Result<Tally, NotRead> {
+    let mut tally = Tally { sum, backlog: 0 };
+    let backlog = match transaction.open_table(BACKLOG) {
+        Err(TableError::TableDoesNotExist(_)) => return Ok(tally),
+        opened => opened?,
+    };
+    for entry in backlog.iter()? {
+        let (lsn, commit) = entry?;
+        tally.sum.add((lsn.value(), commit.value()));
+        tally.backlog += 1;
+        decode_commit(commit.value())?.iter().for_each(|record| durable.apply(record));
+    }
+    Ok(tally)
 }
 
 fn number<const BYTES: usize>(name: &str, bytes: &[u8]) -> Result<[u8; BYTES], NotRead> {

@@ -23,7 +23,7 @@ pub enum OpenError {
         why: String,
     },
     /// Another version of sitegate has written it.
-    #[error("the store {} has format {found}, but this version reads format {FORMAT_VERSION}", file.display())]
+    #[error("the store {} has format {found}, but this version reads formats up to {FORMAT_VERSION}", file.display())]
     OtherFormat {
         /// The file.
         file: PathBuf,

@@ -49,6 +49,31 @@ fn what_was_committed_is_there() {
 }
 
 #[test]
+fn the_backlog_is_bounded_keeps_its_order_and_goes_away() {
+    let directory = tempfile::tempdir().unwrap();
+    made(directory.path());
+    let Loaded { mut store, durable: mut expected, .. } = open(directory.path(), &paris()).unwrap();
+    let sizes = [records::LARGE; records::BACKLOG_MAX + 3].into_iter().chain([2, 1]);
+    for (size, round) in sizes.zip(1..) {
+        let records: Vec<_> = (0..size).map(|i| record(&format!("t{i}"), round)).collect();
+        records.iter().for_each(|record| expected.apply(record));
+        store.commit(records.iter()).unwrap();
+        assert!((1..=records::BACKLOG_MAX).contains(&store.tally.backlog));
+    }
+    let lsn = store.lsn;
+    for format in [FORMAT_VERSION, FORMAT_PLAIN] {
+        assert!(read_all(&store.database).is_ok_and(|contents| contents.format == format));
+        drop(store);
+        let loaded = open(directory.path(), &paris()).unwrap();
+        assert!(loaded.durable == expected && loaded.lsn == lsn);
+        store = loaded.store;
+        while store.has_backlog() {
+            store.tidy().unwrap();
+        }
+    }
+}
+
+#[test]
 fn init_twice_changes_nothing() {
     let directory = tempfile::tempdir().unwrap();
     made(directory.path());

@@ -15,6 +15,10 @@ pub(crate) const IDENTITY: Identity = Identity(7);
 const TICKETS: u64 = 40;
 /// Registers that change with one commit, at most: some commits are a page, some are many.
 const AT_ONCE_MAX: u64 = 12;
+/// Records of a commit that the store takes for a large one.
+const LARGE: usize = 512;
+/// Commits after which large ones come again: a workload of 24 ends with a backlog.
+const CYCLE: u64 = 18;
 
 pub(crate) fn owner() -> Owner {
     Owner::new("acme", "paris")
@@ -29,6 +33,10 @@ pub(crate) fn records(lsn: u64) -> Vec<Record> {
         let (mut register, ballot) = (Register::default(), Ballot::new(lsn, 1));
         register.accept(ballot, &wish(lsn)).unwrap();
         records.push(Record::Register(Key::Intent(ticket), register));
+    }
+    // Large ones go into the store's backlog, and the next small one queues up behind them.
+    if (4..8).contains(&(lsn % CYCLE)) {
+        records.resize(LARGE, Record::Touch);
     }
     records
 }
@@ -66,6 +74,10 @@ pub(crate) fn commit_until(store: &mut Store, from: u64, end: u64) -> u64 {
         match store.commit(records(lsn).iter()) {
             Ok(told) => assert_eq!(told, Lsn(lsn)),
             Err(_) => return lsn - 1,
+        }
+        assert!(store.has_backlog() || lsn % CYCLE != 8);
+        if lsn % CYCLE == 8 && store.tidy().is_err() {
+            return lsn;
         }
     }
     end

@@ -1,0 +1,98 @@
+//! How records come into the database.
+//!
+//! Putting a thousand into their places changes pages all over the file, and a failover waits for that some twenty times. So a large
+//! commit is written as one entry of the *backlog*, which is as durable, and moved into place later. Whatever comes after it queues up
+//! behind it: what a store holds is its records, and then its backlog in order.
+
+use std::borrow::Cow;
+
+use redb::WriteTransaction;
+use sitegate_protocol::{Lsn, Record};
+
+use super::layout::{BACKLOG, RECORDS};
+use super::sum::Sum;
+
+/// Records that make a commit a large one.
+pub(super) const LARGE: usize = 512;
+
+/// Commits in the backlog at most: three failovers of ten thousand tickets, some 8 MB.
+pub(super) const BACKLOG_MAX: usize = 64;
+
+/// Commits that are moved into place at a time: more than the one that may be added, and no more than 20 ms of work.
+const MOVED_MAX: usize = 2;
+
+/// What is known of a database without reading it. A transaction changes a copy, which counts once that is committed.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Tally {
+    pub(super) sum: Sum,
+    /// Commits in the backlog.
+    pub(super) backlog: usize,
+}
+
+impl Tally {
+    /// Writes commit `lsn`.
+    pub(super) fn write(
+        &mut self,
+        transaction: &WriteTransaction,
+        lsn: Lsn,
+        records: &[&Record],
+    ) -> Result<(), redb::Error> {
+        if records.len() < LARGE || self.backlog >= BACKLOG_MAX {
+            self.work_off(transaction)?;
+            if self.backlog == 0 {
+                return self.put(transaction, records.iter().copied());
+            }
+        }
+        let (key, commit) = (lsn.0.to_be_bytes(), encode(&records));
+        transaction.open_table(BACKLOG)?.insert(key.as_slice(), commit.as_slice())?;
+        self.sum.add((&key, &commit));
+        self.backlog += 1;
+        Ok(())
+    }
+
+    /// Moves the oldest commits of the backlog into place.
+    pub(super) fn work_off(&mut self, transaction: &WriteTransaction) -> Result<(), redb::Error> {
+        for _ in 0..self.backlog.min(MOVED_MAX) {
+            let mut backlog = transaction.open_table(BACKLOG)?;
+            let (lsn, commit) =
+                backlog.pop_first()?.ok_or_else(|| redb::Error::Corrupted("its backlog is gone".into()))?;
+            // If it has rotted meanwhile, the sum is wrong from here on, and the next start says so.
+            self.sum.remove((lsn.value(), commit.value()));
+            self.put(transaction, decode_commit(commit.value())?.iter())?;
+            self.backlog -= 1;
+        }
+        Ok(())
+    }
+
+    fn put<'r>(
+        &mut self,
+        transaction: &WriteTransaction,
+        records: impl Iterator<Item = &'r Record>,
+    ) -> Result<(), redb::Error> {
+        let mut table = transaction.open_table(RECORDS)?;
+        let [key, value] = &mut [[0; 512]; 2];
+        for record in records {
+            let (key, value) = (encode_in(key, &record.slot()), encode_in(value, record));
+            if let Some(before) = table.insert(&*key, &*value)? {
+                self.sum.remove((&key, before.value()));
+            }
+            self.sum.add((&key, &value));
+        }
+        Ok(())
+    }
+}
+
+/// The records in an entry of the backlog.
+pub(super) fn decode_commit(commit: &[u8]) -> Result<Vec<Record>, redb::Error> {
+    postcard::from_bytes(commit)
+        .map_err(|error| redb::Error::Corrupted(format!("a commit in its backlog: {error}")))
+}
+
+pub(super) fn encode<T: serde::Serialize>(value: &T) -> Vec<u8> {
+    postcard::to_stdvec(value).expect("the types of the store have nothing that postcard cannot write")
+}
+
+/// The same in `room` if it fits, as nearly all do.
+fn encode_in<'r, T: serde::Serialize>(room: &'r mut [u8; 512], value: &T) -> Cow<'r, [u8]> {
+    postcard::to_slice(value, room).map_or_else(|_| Cow::Owned(encode(value)), |bytes| Cow::Borrowed(&*bytes))
+}
