@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 
 use redb::backends::InMemoryBackend;
 use redb::{Database, StorageBackend, TableDefinition};
-use sitegate_member::store::{Loaded, OpenError, Owner, Store};
+use sitegate_member::store::{DATABASE_OFFSET, Loaded, OpenError, Owner, Store};
 use sitegate_member::wire::encode;
 use sitegate_protocol::{
     Ballot, Durable, Identity, Key, Lsn, MemberId, Record, Register, Store as _, TicketName,
@@ -91,6 +91,7 @@ fn written(mut entries: &[u8]) {
     let disk = std::sync::Arc::new(InMemoryBackend::new());
     let loaded = Store::in_backend(Shared(disk.clone()), &owner(), Identity(7)).expect("memory takes it");
     drop(loaded);
+    let disk = std::sync::Arc::new(memory(&contents(&disk)[DATABASE_OFFSET..]));
     let database = Database::builder().create_with_backend(Shared(disk.clone())).expect("it was good");
     let transaction = database.begin_write().expect("memory takes it");
     while let [table, key, value, rest @ ..] = entries {
@@ -170,14 +171,15 @@ fn contents(memory: &InMemoryBackend) -> Vec<u8> {
 /// Edits of each part of the header and of some page, files that are none, and records of each kind.
 pub fn seeds() -> Vec<(String, Vec<u8>)> {
     let mut seeds = vec![("good".to_owned(), vec![0])];
-    for (name, at) in
-        [("magic", 3_u32), ("flags", 9), ("geometry", 14), ("slot-0", 80), ("slot-1", 210), ("page", 5000)]
-    {
-        let [low, middle, high, _] = at.to_le_bytes();
+    let database =
+        [("magic", 3), ("flags", 9), ("geometry", 14), ("slot-0", 80), ("slot-1", 210), ("page", 5000)];
+    let front = [("front", 3), ("wal", 4 * 4096 + 20), ("wal-newest", 13 * 4096 + 20)];
+    for (name, at) in database.map(|(name, at)| (name, DATABASE_OFFSET + at)).into_iter().chain(front) {
+        let [low, middle, high, ..] = at.to_le_bytes();
         seeds.push((format!("edit-{name}"), vec![0, low, middle, high, 1]));
     }
     seeds.push(("file-none".into(), b"\x01no store".to_vec()));
-    seeds.push(("file-header".into(), [&[1], &good().file[..320]].concat()));
+    seeds.push(("file-header".into(), [&[1], &good().file[DATABASE_OFFSET..][..320]].concat()));
     for record in [&records(1)[..], &[Record::Touch, Record::Life(member(2), None)]].concat() {
         let (key, value) = (encode(&record.slot()), encode(&record));
         let length = |bytes: &[u8]| u8::try_from(bytes.len()).expect("it is short");

@@ -82,6 +82,10 @@ fn commit_all(
             return;
         }
     }
+    if let Err(error) = store.store.finish() {
+        withdraw(&store.proof);
+        error!(%error, "the next start will ask the other members before it votes");
+    }
 }
 
 /// Waits for it, and tidies the store during a lull. None once the loop has ended.

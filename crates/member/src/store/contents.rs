@@ -12,7 +12,7 @@ use super::sum::Sum;
 pub(super) struct Contents {
     pub(super) format: u32,
     pub(super) owner: Option<Owner>,
-    pub(super) rest: Result<(Durable, Lsn, Tally), String>,
+    pub(super) rest: Result<(Durable, Tally), String>,
 }
 
 pub(super) enum NotRead {
@@ -61,11 +61,11 @@ pub(super) fn read_all(database: &Database) -> Result<Contents, NotRead> {
             Err(why) => return Ok(Contents { format, owner: Some(owner.owner()), rest: Err(why) }),
         }
     }
-    let tally = read_backlog(&transaction, &mut durable, sum)?;
     let lsn = Lsn(u64::from_le_bytes(number(META_LSN, &lsn)?));
+    let tally = read_backlog(&transaction, &mut durable, Tally { lsn, sum, backlog: 0 })?;
     let written = Sum::from_bytes(number(META_SUM, &word(META_SUM)?)?);
     let rest = if tally.sum == written {
-        Ok((durable, lsn, tally))
+        Ok((durable, tally))
     } else {
         Err("its entries are not those that were written: their sum is another".into())
     };
@@ -73,8 +73,11 @@ pub(super) fn read_all(database: &Database) -> Result<Contents, NotRead> {
 }
 
 /// Adds the backlog to what was read before it.
-fn read_backlog(transaction: &ReadTransaction, durable: &mut Durable, sum: Sum) -> Result<Tally, NotRead> {
-    let mut tally = Tally { sum, backlog: 0 };
+fn read_backlog(
+    transaction: &ReadTransaction,
+    durable: &mut Durable,
+    mut tally: Tally,
+) -> Result<Tally, NotRead> {
     let backlog = match transaction.open_table(BACKLOG) {
         Err(TableError::TableDoesNotExist(_)) => return Ok(tally),
         opened => opened?,

@@ -2,17 +2,29 @@
 
 use redb::TableDefinition;
 
-/// The newest version of what lies in the database; a daemon opens no later one.
-pub const FORMAT_VERSION: u32 = 2;
+/// The newest format of a store; a daemon opens no later one. Its file begins by saying so, and has a write-ahead log.
+pub const FORMAT_VERSION: u32 = 3;
 
-/// The version while there is no backlog, which builds that know of none can open.
+/// What a database says of itself while it has no backlog. Where it is all of the file, builds that know of none can open it.
 pub(super) const FORMAT_PLAIN: u32 = 1;
+/// The same while it has one.
+pub(super) const FORMAT_BACKLOG: u32 = 2;
 
+/// Whether a database that says so can be read.
 pub(super) const fn is_known(format: u32) -> bool {
-    matches!(format, FORMAT_PLAIN..=FORMAT_VERSION)
+    matches!(format, FORMAT_PLAIN | FORMAT_BACKLOG)
 }
 
-/// The database's name in the state directory.
+/// How files begin from format 3 on. The next byte is the format.
+pub(super) const MAGIC: &[u8; 15] = b"sitegate store\n";
+/// What a disk writes without touching its neighbours, in bytes: a page of memory, and the largest usual sector.
+pub(super) const BLOCK_BYTES: usize = 4096;
+/// Blocks of the write-ahead log: after so many small commits comes a transaction.
+pub(super) const WAL_BLOCKS: usize = 32;
+/// Where the database begins in a store's file, in bytes.
+pub const DATABASE_OFFSET: usize = (1 + WAL_BLOCKS) * BLOCK_BYTES;
+
+/// The file's name in the state directory.
 pub(super) const FILE: &str = "store.redb";
 /// Where it is made, so that a half-made one is never taken for one.
 pub(super) const FILE_NEW: &str = "store.redb.new";
@@ -26,7 +38,7 @@ pub(super) const BACKLOG: TableDefinition<&[u8], &[u8]> = TableDefinition::new("
 
 /// What is told about the whole, by the names below.
 pub(super) const META: TableDefinition<&str, &[u8]> = TableDefinition::new("meta");
-/// [`FORMAT_VERSION`] or [`FORMAT_PLAIN`], little endian.
+/// [`FORMAT_BACKLOG`] or [`FORMAT_PLAIN`], little endian.
 pub(super) const META_FORMAT: &str = "format";
 /// Postcard of [`OwnerRecord`](super::owner::OwnerRecord).
 pub(super) const META_OWNER: &str = "owner";

@@ -9,7 +9,7 @@ use std::borrow::Cow;
 use redb::WriteTransaction;
 use sitegate_protocol::{Lsn, Record};
 
-use super::layout::{BACKLOG, RECORDS};
+use super::layout::{BACKLOG, FORMAT_BACKLOG, FORMAT_PLAIN, META, META_FORMAT, META_LSN, META_SUM, RECORDS};
 use super::sum::Sum;
 
 /// Records that make a commit a large one.
@@ -22,16 +22,36 @@ pub(super) const BACKLOG_MAX: usize = 64;
 const MOVED_MAX: usize = 2;
 
 /// What is known of a database without reading it. A transaction changes a copy, which counts once that is committed.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 pub(super) struct Tally {
+    /// The count of commits that it has.
+    pub(super) lsn: Lsn,
     pub(super) sum: Sum,
     /// Commits in the backlog.
     pub(super) backlog: usize,
 }
 
 impl Tally {
-    /// Writes commit `lsn`.
+    /// Writes `records`, with `lsn` as the count of commits. Without any it only works off some of the backlog.
     pub(super) fn write(
+        &mut self,
+        transaction: &WriteTransaction,
+        lsn: Lsn,
+        records: &[&Record],
+    ) -> Result<(), redb::Error> {
+        self.add(transaction, lsn, records)?;
+        self.sum.remove((META_LSN.as_bytes(), &self.lsn.0.to_le_bytes()));
+        self.sum.add((META_LSN.as_bytes(), &lsn.0.to_le_bytes()));
+        self.lsn = lsn;
+        let format = if self.backlog > 0 { FORMAT_BACKLOG } else { FORMAT_PLAIN };
+        let mut meta = transaction.open_table(META)?;
+        meta.insert(META_LSN, lsn.0.to_le_bytes().as_slice())?;
+        meta.insert(META_FORMAT, format.to_le_bytes().as_slice())?;
+        meta.insert(META_SUM, self.sum.to_bytes().as_slice())?;
+        Ok(())
+    }
+
+    fn add(
         &mut self,
         transaction: &WriteTransaction,
         lsn: Lsn,
@@ -39,7 +59,7 @@ impl Tally {
     ) -> Result<(), redb::Error> {
         if records.len() < LARGE || self.backlog >= BACKLOG_MAX {
             self.work_off(transaction)?;
-            if self.backlog == 0 {
+            if self.backlog == 0 || records.is_empty() {
                 return self.put(transaction, records.iter().copied());
             }
         }
@@ -51,7 +71,7 @@ impl Tally {
     }
 
     /// Moves the oldest commits of the backlog into place.
-    pub(super) fn work_off(&mut self, transaction: &WriteTransaction) -> Result<(), redb::Error> {
+    fn work_off(&mut self, transaction: &WriteTransaction) -> Result<(), redb::Error> {
         for _ in 0..self.backlog.min(MOVED_MAX) {
             let mut backlog = transaction.open_table(BACKLOG)?;
             let (lsn, commit) =

@@ -1,8 +1,19 @@
 use std::fs;
 use std::path::Path;
 
-use sitegate_protocol::{Ballot, Key, MemberId, Register, Slot, Store as _, TicketName};
+use redb::Database;
+use redb::backends::FileBackend;
+use sitegate_protocol::{
+    Ballot, Durable, Identity, Key, Lsn, MemberId, Record, Register, Slot, Store as _, TicketName,
+};
 
+use super::contents::read_all;
+use super::file::StoreFile;
+use super::layout::{
+    BLOCK_BYTES, FILE, FILE_NEW, FORMAT_BACKLOG, FORMAT_PLAIN, LOCK, MAGIC, META, META_FORMAT, RECORDS,
+    WAL_BLOCKS,
+};
+use super::records::encode;
 use super::*;
 
 const IDENTITY: Identity = Identity(0x1234_5678_9abc_def0_1234_5678_9abc_def0);
@@ -13,6 +24,22 @@ fn paris() -> Owner {
 
 fn made(directory: &Path) {
     create(directory, &paris(), IDENTITY).unwrap();
+}
+
+/// The database alone, behind the store's back.
+fn database(directory: &Path) -> Database {
+    let file = fs::File::options().read(true).write(true).open(directory.join(FILE)).unwrap();
+    Database::builder()
+        .create_with_backend(StoreFile::open(FileBackend::new(file).unwrap()).unwrap())
+        .unwrap()
+}
+
+/// Opens a copy of the file in `directory` as it is now, after `damage`.
+fn as_if_killed(directory: &Path, damage: impl FnOnce(&mut Vec<u8>)) -> Result<(Durable, Lsn), OpenError> {
+    let (mut bytes, copy) = (fs::read(directory.join(FILE)).unwrap(), tempfile::tempdir().unwrap());
+    damage(&mut bytes);
+    fs::write(copy.path().join(FILE), bytes).unwrap();
+    open(copy.path(), &paris()).map(|loaded| (loaded.durable, loaded.lsn))
 }
 
 /// A promise of `round` for ticket `name`.
@@ -61,7 +88,7 @@ fn the_backlog_is_bounded_keeps_its_order_and_goes_away() {
         assert!((1..=records::BACKLOG_MAX).contains(&store.tally.backlog));
     }
     let lsn = store.lsn;
-    for format in [FORMAT_VERSION, FORMAT_PLAIN] {
+    for format in [FORMAT_BACKLOG, FORMAT_PLAIN] {
         assert!(read_all(&store.database).is_ok_and(|contents| contents.format == format));
         drop(store);
         let loaded = open(directory.path(), &paris()).unwrap();
@@ -71,6 +98,70 @@ fn the_backlog_is_bounded_keeps_its_order_and_goes_away() {
             store.tidy().unwrap();
         }
     }
+}
+
+#[test]
+fn the_write_ahead_log_goes_round_and_loses_nothing() {
+    let directory = tempfile::tempdir().unwrap();
+    made(directory.path());
+    let Loaded { mut store, durable: mut expected, .. } = open(directory.path(), &paris()).unwrap();
+    let mut transactions = Vec::new();
+    for round in 1..=2 * WAL_BLOCKS as u64 + 5 {
+        let record = record(&format!("t{}", round % 7), round);
+        expected.apply(&record);
+        let lsn = store.commit([record].iter()).unwrap();
+        transactions.extend((store.tally.lsn == lsn).then_some(round));
+        assert_eq!(as_if_killed(directory.path(), |_| ()).unwrap(), (expected.clone(), lsn));
+    }
+    assert_eq!(transactions, [1, 34, 67], "the first commit, and each that finds the log full");
+}
+
+#[test]
+fn only_the_newest_entry_of_the_write_ahead_log_may_be_missing() {
+    let directory = tempfile::tempdir().unwrap();
+    made(directory.path());
+    let mut store = open(directory.path(), &paris()).unwrap().store;
+    fill(&mut store, 5);
+    let without =
+        |lsn: usize| as_if_killed(directory.path(), |bytes| bytes[(1 + lsn) * BLOCK_BYTES + 20] ^= 1);
+    assert_eq!(without(5).unwrap().1, Lsn(4));
+    for lsn in 2..5 {
+        let error = without(lsn).unwrap_err().to_string();
+        assert!(
+            error.ends_with(&format!("it has commit {}, but not all that came before", lsn + 1)),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn the_write_ahead_log_of_another_history_is_refused() {
+    let [ours, other] = [1, 2].map(|round| {
+        let directory = tempfile::tempdir().unwrap();
+        made(directory.path());
+        let mut store = open(directory.path(), &paris()).unwrap().store;
+        for name in ["first", "second"] {
+            store.commit([record(name, round)].iter()).unwrap();
+        }
+        (store, directory)
+    });
+    let other = fs::read(other.1.path().join(FILE)).unwrap();
+    let mixed = |bytes: &mut Vec<u8>| bytes[..DATABASE_OFFSET].copy_from_slice(&other[..DATABASE_OFFSET]);
+    assert!(matches!(as_if_killed(ours.1.path(), mixed), Err(OpenError::Corrupt { .. })));
+}
+
+#[test]
+fn a_file_without_a_write_ahead_log_goes_on_without() {
+    let directory = tempfile::tempdir().unwrap();
+    made(directory.path());
+    let file = directory.path().join(FILE);
+    fs::write(&file, &fs::read(&file).unwrap()[DATABASE_OFFSET..]).unwrap();
+    let mut store = open(directory.path(), &paris()).unwrap().store;
+    fill(&mut store, 5);
+    assert_eq!(store.tally.lsn, Lsn(5));
+    assert_eq!(as_if_killed(directory.path(), |_| ()).unwrap().1, Lsn(5));
+    drop(store);
+    Database::open(file).expect("earlier builds can still open it");
 }
 
 #[test]
@@ -126,6 +217,11 @@ fn only_one_process_works_with_it() {
     let held = open(directory.path(), &paris()).unwrap();
     let error = open(directory.path(), &paris()).unwrap_err();
     assert!(error.to_string().contains(&format!("locked by process {}", std::process::id())), "{error}");
+    fs::remove_file(directory.path().join(LOCK)).unwrap();
+    assert!(
+        matches!(open(directory.path(), &paris()), Err(OpenError::Failed { .. })),
+        "the file is locked, too"
+    );
     drop(held);
     open(directory.path(), &paris()).unwrap();
 }
@@ -134,13 +230,15 @@ fn only_one_process_works_with_it() {
 fn another_format_is_told() {
     let directory = tempfile::tempdir().unwrap();
     made(directory.path());
-    let database = Database::open(directory.path().join(FILE)).unwrap();
+    let database = database(directory.path());
     let transaction = database.begin_write().unwrap();
     transaction.open_table(META).unwrap().insert(META_FORMAT, 9_u32.to_le_bytes().as_slice()).unwrap();
     transaction.commit().unwrap();
     drop(database);
     let error = open(directory.path(), &paris()).unwrap_err();
     assert!(matches!(error, OpenError::OtherFormat { found: 9, .. }), "{error}");
+    let error = as_if_killed(directory.path(), |bytes| bytes[MAGIC.len()] = 4).unwrap_err();
+    assert!(matches!(error, OpenError::OtherFormat { found: 4, .. }), "{error}");
 }
 
 #[test]
@@ -156,6 +254,8 @@ fn what_is_no_store_is_corrupt() {
         ("short garbage", b"hello"),
         ("garbage", &garbage),
         ("its first page", &whole[..4096]),
+        ("all but its database", &whole[..DATABASE_OFFSET]),
+        ("the first page of that", &whole[..DATABASE_OFFSET + 4096]),
         ("half of it", &whole[..whole.len() / 2]),
     ] {
         fs::write(&file, bytes).unwrap();
@@ -168,7 +268,7 @@ fn what_is_no_store_is_corrupt() {
 fn an_entry_that_cannot_be_read_is_corrupt() {
     let directory = tempfile::tempdir().unwrap();
     made(directory.path());
-    let database = Database::open(directory.path().join(FILE)).unwrap();
+    let database = database(directory.path());
     let transaction = database.begin_write().unwrap();
     let (key, value) = (encode(&Slot::Own), encode(&Record::Touch));
     transaction.open_table(RECORDS).unwrap().insert(key.as_slice(), value.as_slice()).unwrap();
@@ -182,7 +282,10 @@ fn an_entry_that_cannot_be_read_is_corrupt() {
 fn flipped_bits_are_noticed_or_matter_to_nobody() {
     let directory = tempfile::tempdir().unwrap();
     made(directory.path());
-    fill(&mut open(directory.path(), &paris()).unwrap().store, 5);
+    let mut store = open(directory.path(), &paris()).unwrap().store;
+    fill(&mut store, 5);
+    store.finish().unwrap();
+    drop(store);
     let file = directory.path().join(FILE);
     let whole = fs::read(&file).unwrap();
     let Loaded { store, durable: expected, lsn } = open(directory.path(), &paris()).unwrap();

@@ -7,8 +7,8 @@ use super::workload::{Outcome, begin, commit_until, open, open_on, owner, state}
 use sitegate_member::store::{Loaded, Store};
 use sitegate_protocol::Lsn;
 
-/// Commits of the workload. The store grows under way.
-const COMMITS: u64 = 24;
+/// Commits of the workload. The store grows under way, and its write-ahead log goes round.
+const COMMITS: u64 = 36;
 /// Power cuts by chance at each point.
 const SEEDS: u64 = 1;
 

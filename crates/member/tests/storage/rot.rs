@@ -1,15 +1,18 @@
 //! Bits that rot while nobody looks, in every page of a store's file.
 
+use sitegate_member::store::DATABASE_OFFSET;
+
 use super::disk::{Disk, Fault};
 use super::workload::{Outcome, begin, commit_until, open};
 
 /// Of the file.
 const PAGE: usize = 4096;
-/// What redb keeps of itself at the beginning: two bits of every byte are tried.
+/// What redb keeps of itself at the beginning of its part: two bits of every byte are tried.
 const HEADER: usize = 320;
 /// How far apart the bytes are that rot elsewhere: each page gets at least six of them.
 const STRIDE: usize = 599;
-const COMMITS: u64 = 24;
+/// The last of them are in the write-ahead log.
+const COMMITS: u64 = 30;
 
 /// A store as a process that was killed leaves it, and one that was closed.
 fn files() -> [(&'static str, Vec<u8>); 2] {
@@ -18,6 +21,7 @@ fn files() -> [(&'static str, Vec<u8>); 2] {
     let mut store = begin(&disk);
     commit_until(&mut store, 0, COMMITS);
     let killed = disk.file();
+    store.finish().unwrap();
     drop(store);
     [("killed", killed), ("closed", disk.file())]
 }
@@ -43,8 +47,9 @@ impl Counts {
 fn a_bit_that_rots_is_noticed_or_harmless() {
     for (how, file) in files() {
         let mut counts = Counts::default();
-        let header = (0..HEADER).flat_map(|at| [at % 8, (at + 4) % 8].map(|bit| (at, bit)));
-        let pages = (HEADER..file.len()).step_by(STRIDE).map(|at| (at, at % 8));
+        let header = (DATABASE_OFFSET..DATABASE_OFFSET + HEADER)
+            .flat_map(|at| [at % 8, (at + 4) % 8].map(|bit| (at, bit)));
+        let pages = (0..file.len()).step_by(STRIDE).map(|at| (at, at % 8));
         for (at, bit) in header.chain(pages) {
             let mut rotten = file.clone();
             rotten[at] ^= 1 << bit;

@@ -17,7 +17,7 @@ const TICKETS: u64 = 40;
 const AT_ONCE_MAX: u64 = 12;
 /// Records of a commit that the store takes for a large one.
 const LARGE: usize = 512;
-/// Commits after which large ones come again: a workload of 24 ends with a backlog.
+/// Commits after which large ones come again: a workload ends with a backlog, and entries in the write-ahead log after it.
 const CYCLE: u64 = 18;
 
 pub(crate) fn owner() -> Owner {
@@ -34,7 +34,7 @@ pub(crate) fn records(lsn: u64) -> Vec<Record> {
         register.accept(ballot, &wish(lsn)).unwrap();
         records.push(Record::Register(Key::Intent(ticket), register));
     }
-    // Large ones go into the store's backlog, and the next small one queues up behind them.
+    // Large ones go into the store's backlog, and small ones queue up behind them.
     if (4..8).contains(&(lsn % CYCLE)) {
         records.resize(LARGE, Record::Touch);
     }
