@@ -147,7 +147,7 @@ fn keep_out(package: &str, tree: &BTreeSet<String>, unwanted: &[&str]) -> Result
 const PURE: [&str; 4] = ["sitegate-types", "sitegate-protocol", "sitegate-deadman", "sitegate-shell"];
 
 /// All that they may depend on beside each other, with what these bring along themselves.
-const IN_PURE: [&str; 17] = [
+const IN_PURE: [&str; 18] = [
     // A macro that is `false`, where no bugs are planted:
     "sitegate-mutant",
     "serde",
@@ -163,6 +163,8 @@ const IN_PURE: [&str; 17] = [
     "litemap",
     "rustc-hash",
     "smallvec",
+    // A lock that is only ever tried, around the texts of long names:
+    "spin",
     // Of serde's derive macro, at compile time:
     "proc-macro2",
     "quote",

@@ -33,7 +33,7 @@ pub(crate) fn entry_hash(nonce: Nonce, ticket: &TicketName, ballot: Ballot) -> u
     let mut hasher = SipHasher24::new_with_keys(nonce.0, 0);
     hasher.write_u64(ballot.round());
     hasher.write_u8(ballot.member());
-    hasher.write(ticket.as_str().as_bytes());
+    hasher.write(ticket.as_bytes());
     hasher.finish128().as_u128()
 }
 
@@ -46,21 +46,21 @@ pub(crate) fn chosen_hash(key: &Key, ballot: Ballot) -> u128 {
     match key {
         Key::Ownership(ticket) => {
             hasher.write_u8(0);
-            hasher.write(ticket.as_str().as_bytes());
+            hasher.write(ticket.as_bytes());
         }
         Key::Intent(ticket) => {
             hasher.write_u8(1);
-            hasher.write(ticket.as_str().as_bytes());
+            hasher.write(ticket.as_bytes());
         }
         Key::Standby(site) => hasher.write(&[2, site.get()]),
         Key::Identities => hasher.write_u8(3),
         Key::Attributes(ticket, site) => {
             hasher.write(&[4, site.get()]);
-            hasher.write(ticket.as_str().as_bytes());
+            hasher.write(ticket.as_bytes());
         }
         Key::Claim(ticket, site) => {
             hasher.write(&[5, site.get()]);
-            hasher.write(ticket.as_str().as_bytes());
+            hasher.write(ticket.as_bytes());
         }
     }
     hasher.finish128().as_u128()

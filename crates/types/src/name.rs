@@ -4,13 +4,17 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use core::cmp::Ordering;
 use core::fmt;
-use core::hash::{Hash, Hasher};
+use core::hash::{BuildHasher, Hash, Hasher};
 
+use rustc_hash::FxBuildHasher;
 use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// The longest name of a resource, in bytes: it becomes part of file names and of environment variables.
-pub const NAME_BYTES_MAX: usize = 64;
+mod text;
+
+pub use text::NAME_BYTES_MAX;
+use text::{Text, intern};
+
 /// Names up to this length are stored inline.
 const SHORT_BYTES_MAX: usize = 16;
 /// The longest reason of a fence order, in bytes: one log line, one environment variable.
@@ -19,14 +23,14 @@ pub const REASON_BYTES_MAX: usize = 200;
 /// The name of a ticket, and of the resource that it gates: 1 to 64 of `A-Z a-z 0-9 . _ - /`, but not `.` or `..`. Configurations
 /// of formations take one byte less, as booth does; an armed resource whose name has 64 must still be fenced.
 ///
-/// In the order of their texts. Ten thousand of them stand in many maps: mostly one number tells them apart, and no memory but their own
-/// is read.
+/// In the order of their texts. Ten thousand of them stand in many maps, so each has a number, which is all that is hashed and tells
+/// it from all others without a look at other memory.
 #[derive(Clone, Eq)]
 pub struct Name {
-    /// The first 16 bytes, padded with zeros, which no name contains.
-    head: [u8; SHORT_BYTES_MAX],
-    /// The whole name, if it is longer. A thin pointer: it saves 8 bytes for each name.
-    long: Option<Arc<String>>,
+    /// A short name itself, padded with zeros, which no name contains. Of a long one the first 8 bytes, and a hash of all.
+    number: [u8; SHORT_BYTES_MAX],
+    /// A long name.
+    long: Option<Arc<Text>>,
 }
 
 impl Name {
@@ -38,21 +42,38 @@ impl Name {
         let good = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-' | b'/');
         let fits = (1..=NAME_BYTES_MAX).contains(&name.len()) && !matches!(name, "." | "..");
         if fits && name.bytes().all(good) {
-            let head = core::array::from_fn(|place| name.as_bytes().get(place).copied().unwrap_or(0));
-            Ok(Self { head, long: (name.len() > SHORT_BYTES_MAX).then(|| Arc::new(name.into())) })
+            Ok(Self::of(name.as_bytes()))
         } else {
             Err(NameError::Resource { name: name.chars().take(NAME_BYTES_MAX).collect() })
         }
     }
 
+    fn of(name: &[u8]) -> Self {
+        let (mut text, mut number) = ([0; NAME_BYTES_MAX], [0; SHORT_BYTES_MAX]);
+        text[..name.len()].copy_from_slice(name);
+        number.copy_from_slice(&text[..SHORT_BYTES_MAX]);
+        if name.len() <= SHORT_BYTES_MAX {
+            return Self { number, long: None };
+        }
+        number[8..].copy_from_slice(&FxBuildHasher.hash_one(name).to_le_bytes());
+        Self { number, long: Some(intern(&text)) }
+    }
+
     /// As text.
     #[must_use]
     pub fn as_str(&self) -> &str {
-        if let Some(long) = &self.long {
-            return long;
-        }
-        let end = self.head.iter().position(|byte| *byte == 0).unwrap_or(SHORT_BYTES_MAX);
-        str::from_utf8(&self.head[..end]).expect("names are ASCII")
+        str::from_utf8(self.as_bytes()).expect("names are ASCII")
+    }
+
+    /// The bytes of its text.
+    #[must_use]
+    pub fn as_bytes(&self) -> &[u8] {
+        let padded = self.padded();
+        &padded[..padded.partition_point(|byte| *byte != 0)]
+    }
+
+    fn padded(&self) -> &[u8] {
+        self.long.as_deref().map_or(&self.number, |text| text)
     }
 
     /// As a single component of a path, different for different names.
@@ -66,40 +87,32 @@ impl Name {
 impl PartialEq for Name {
     #[inline]
     fn eq(&self, other: &Self) -> bool {
-        self.head == other.head
-            && ((self.long.is_none() && other.long.is_none()) || compare_long(self, other).is_eq())
+        let place = |name: &Self| name.long.as_ref().map(Arc::as_ptr);
+        // Texts are compared only where one was not interned, or two have the same hash.
+        self.number == other.number && (place(self) == place(other) || compare_texts(self, other).is_eq())
     }
 }
 
-// These two stand apart so that what is left is short enough to be inlined into every search.
-
-#[cold]
+/// Stands apart so that what is left is short enough to be inlined into every search.
 #[inline(never)]
-fn compare_long(one: &Name, other: &Name) -> Ordering {
-    one.long.cmp(&other.long)
-}
-
-#[cold]
-#[inline(never)]
-fn hash_long(long: &str, state: &mut impl Hasher) {
-    long.hash(state);
+fn compare_texts(one: &Name, other: &Name) -> Ordering {
+    one.padded().cmp(other.padded())
 }
 
 impl Hash for Name {
     #[inline]
     fn hash<H: Hasher>(&self, state: &mut H) {
-        state.write(&self.head);
-        if let Some(long) = &self.long {
-            hash_long(long, state);
-        }
+        state.write(&self.number);
     }
 }
 
 impl Ord for Name {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
-        let number = |name: &Self| u128::from_be_bytes(name.head);
-        number(self).cmp(&number(other)).then_with(|| compare_long(self, other))
+        if self.long.is_some() || other.long.is_some() {
+            return compare_texts(self, other);
+        }
+        u128::from_be_bytes(self.number).cmp(&u128::from_be_bytes(other.number))
     }
 }
 
@@ -255,6 +268,9 @@ mod tests {
             &long("1"),
             &long("00"),
             "0123456789abcde",
+            "0123456789abcdeg",
+            "01234567",
+            &"z".repeat(NAME_BYTES_MAX),
         ];
         assert_eq!(size_of::<Name>(), 24, "there are many");
         for (one, other) in texts.iter().flat_map(|one| texts.iter().map(move |other| (*one, *other))) {
@@ -263,6 +279,16 @@ mod tests {
             assert_eq!(left == right, one == other, "{one} and {other}");
             assert_eq!(left.as_str(), one);
         }
+    }
+
+    #[test]
+    fn a_long_name_is_its_text_whether_that_is_shared_or_not() {
+        let [one, other] =
+            ["customers/postgres-1", "customers/postgres-2"].map(|name| Name::new(name).unwrap());
+        assert_ne!(one.number, other.number);
+        let copy = Name { number: one.number, long: one.long.as_deref().copied().map(Arc::new) };
+        assert_eq!(copy, one);
+        assert_ne!(Name { number: one.number, ..other }, one, "the same hash is not enough");
     }
 
     #[test]

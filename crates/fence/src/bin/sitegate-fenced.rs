@@ -158,6 +158,8 @@ fn serve(path: &Path) -> ExitCode {
 }
 
 fn serve_logging(config: Config, path: &Path, filter: LogFilter) -> ExitCode {
+    // What reading the configuration has left behind cannot be given back once it is locked.
+    sitegate_sys::trim_heap();
     lock_memory();
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
