@@ -462,6 +462,16 @@ fn a_snapshot_that_was_put_back_as_a_whole_is_noticed_by_the_others() {
 }
 
 #[test]
+fn a_command_for_more_tickets_than_one_wave_is_given_for_all() {
+    let names: Vec<String> = (0..300).map(|number| format!("customers-postgres-{number}")).collect();
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    let (_formation, daemons) = Formation::new().with_long_leases().with_tickets(&names).launch();
+    let paused = daemons[0].give(&json!({ "command": "pause", "tickets": ["customers-*"] }));
+    assert_eq!(paused.last().unwrap()["event"], "done", "{paused:?}");
+    assert_eq!(daemons[0].get("/v1/status").json()["summary"]["paused"], 300);
+}
+
+#[test]
 fn one_command_is_given_for_many_tickets() {
     let (_formation, daemons) =
         Formation::new().with_long_leases().with_tickets(&["web1", "web2", "web3"]).launch();

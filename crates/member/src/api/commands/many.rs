@@ -1,6 +1,6 @@
 //! One command about many tickets: given for each of them, a number at a time, and told as one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -16,10 +16,14 @@ use super::super::stream::Lines;
 use super::super::types::Progress;
 use super::words::{self, LOOK_EVERY};
 
-/// Under way at a time. More would take each of them longer, and a site that takes long loses its tickets to the next in the order.
-const AT_ONCE: usize = 64;
-/// The same for grants to this very site: others hear of the wish and of who holds the ticket at the same time.
-const GRANTS_AT_ONCE: usize = 256;
+/// Under way at a time.
+const AT_ONCE: usize = 256;
+/// The same where a site is asked to take tickets, other than by a grant to this very site. More would take it longer for each, and a
+/// site that takes long loses them to the next in the order.
+const HANDED_AT_ONCE: usize = 64;
+/// Commands begin in waves, to share their frames, commits and lines of the log. The next wave waits so long at most for the slow ones
+/// of this one.
+const WAVE_WITHIN: Duration = Duration::from_millis(100);
 /// How long to leave a member that has no room for another command.
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
 /// After so long without one more done, it is told what the first of them waits for.
@@ -58,22 +62,27 @@ impl Many {
         let mut look = interval_at(Instant::now() + LOOK_EVERY, LOOK_EVERY);
         look.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut coming, mut all_recorded) = (self.commands.clone().into_iter(), false);
-        let me = self.api.shared.names.me();
-        let here = matches!(self.commands.first(), Some((_, Command::Grant(_, site))) if *site == me);
-        let at_once = if here { GRANTS_AT_ONCE } else { AT_ONCE };
+        let (at_once, mut wave, mut next_wave) = (self.at_once(), BTreeSet::new(), Instant::now());
         let (mut ended_before, mut ended_at) = (0, Instant::now());
         let last = loop {
-            while tasks.len() < at_once
-                && let Some((ticket, command)) = coming.next()
-            {
-                under_way.insert(ticket.clone(), command.clone());
-                let one = One { api: Arc::clone(&self.api), command, recorded: Arc::clone(&self.recorded) };
-                let (caller, stopped) = (caller.clone(), stopped.clone());
-                tasks.spawn(async move { (ticket, one.follow(caller, stopped).await) });
+            let has_room = tasks.len() < at_once && coming.len() > 0;
+            if has_room && (wave.is_empty() || next_wave <= Instant::now()) {
+                wave.clear();
+                for (ticket, command) in coming.by_ref().take(at_once - tasks.len()) {
+                    wave.insert(ticket.clone());
+                    under_way.insert(ticket.clone(), command.clone());
+                    let one =
+                        One { api: Arc::clone(&self.api), command, recorded: Arc::clone(&self.recorded) };
+                    let (caller, stopped) = (caller.clone(), stopped.clone());
+                    tasks.spawn(async move { (ticket, one.follow(caller, stopped).await) });
+                }
+                next_wave = Instant::now() + WAVE_WITHIN;
+                continue;
             }
             tokio::select! {
                 ended = tasks.join_next() => {
                     let Some(Ok((ticket, reply))) = ended else { break self.last() };
+                    wave.remove(&ticket);
                     let command = under_way.remove(&ticket);
                     match reply {
                         Some(Reply::Done(_) | Reply::Recorded) => self.done += 1,
@@ -81,6 +90,7 @@ impl Many {
                         None => break self.cut_off(),
                     }
                 }
+                () = sleep_until(next_wave), if has_room => {}
                 () = self.lines.closed() => break self.cut_off(),
                 () = sleep_until(self.until) => break self.out_of_time(&under_way).await,
                 _ = look.tick() => {
@@ -101,6 +111,14 @@ impl Many {
         drop(stop);
         // The reader may be gone.
         self.lines.write(&last).await;
+    }
+
+    fn at_once(&self) -> usize {
+        match self.commands.first() {
+            Some((_, Command::Grant(_, site))) if *site == self.api.shared.names.me() => AT_ONCE,
+            Some((_, Command::Grant(..) | Command::GrantUnasked(..) | Command::Move(..))) => HANDED_AT_ONCE,
+            _ => AT_ONCE,
+        }
     }
 
     async fn refuse(&mut self, ticket: &TicketName, command: Option<Command>, why: &CommandRefusal) {
