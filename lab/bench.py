@@ -6,7 +6,8 @@ beside etcd; all are granted by one command and by 16 clients, then nothing happ
 again, the holder is killed, then the arbitrator. A second formation with short times is read by 64 clients in loops, and then its fence daemon by 24.
 It fails only if a ticket is lost, or not taken over and fenced exactly once. With 1 and 10 000 tickets it says which goals are met.
 
-usage: bench.py [--programs DIRECTORY] [--simulator PROGRAM] [--tickets N …] [--idle S] [--readers-for S] [--json] [--write FILE]
+usage: bench.py [--programs DIRECTORY] [--simulator PROGRAM] [--booth DIRECTORY] [--tickets N …] [--prefix TEXT] [--idle S]
+                [--readers-for S] [--json] [--write FILE]
 """
 
 import argparse
@@ -24,7 +25,8 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from crowd import ANSWER_S_MAX, MEMBERS, Crowd, resident_mib
+from beside_booth import lacking, with_booth
+from crowd import ANSWER_S_MAX, MEMBERS, Crowd, resident_mib, ticket_names
 from goals import MANY, goals
 from grants import one_grant
 from leases import cohorts, deadlines
@@ -46,22 +48,29 @@ ROWS = {
     "grant_without_ms": "grant one while the other site hangs: ms",
     "grant_in_memory_ms": "grant one with all files in memory: ms",
     "syncs_ms": "three writes with fdatasync and nothing else, the least that a grant needs: ms",
-    "etcd_ms": "a lease and a key of etcd, in the same minute: ms",
+    "grant_in_turn_ms": "grant one, taking turns with etcd: ms",
+    "etcd_ms": "etcd, a lease and a key: ms",
+    "booth_grant_ms": "booth, grant one: ms",
     "grant_all_s": "grant all, one command: s",
+    "grant_commits": "commits of the holder for that",
     "grant_each_s": f"grant all, {CLIENTS} clients with one at a time: s",
+    "booth_grant_each_s": "booth, the same: s",
     "each_holder": "resident after that, sitegated of the holder: MiB",
     "each_fenced": "resident after that, its sitegate-fenced: MiB",
     "each_arbitrator": "resident after that, sitegate-arbitrator: MiB",
     "revoke_all_s": "revoke all, one command: s",
+    "revoke_commits": "commits of the holder for that",
     "idle_holder": "idle, sitegated of the holder: % of a core",
     "idle_fenced": "idle, its sitegate-fenced: % of a core",
     "idle_other": "idle, sitegated of the other site: % of a core",
     "idle_arbitrator": "idle, sitegate-arbitrator: % of a core",
+    "booth_idle": "booth, idle, the holder with its programs: % of a core",
     "bytes": "idle, sent by all: bytes/s",
     "frames": "idle, sent by all: frames/s",
     "resident_holder": "resident, sitegated of the holder: MiB",
     "resident_fenced": "resident, its sitegate-fenced: MiB",
     "resident_arbitrator": "resident, sitegate-arbitrator: MiB",
+    "booth_resident": "booth, resident, the holder: MiB",
     "status_ms": "GET /v1/status: ms",
     "command_ms": "`sitegate status`: ms",
     "restart_s": "SIGTERM of all, start, until all are renewed: s",
@@ -71,6 +80,7 @@ ROWS = {
     "failover_s": "failover of all, beyond the lease: s",
     "taken_other": "resident after that, sitegated of the other site: MiB",
     "fenced_s": "loss of all, from the deadline to the last receipt: s",
+    "lost_fenced": "resident after that, its sitegate-fenced: MiB",
     "late_ms": f"{READERS} readers: latest heartbeat, ms late",
     "answers": f"{READERS} readers: answers/s",
     "published_ms": f"{FENCE_READERS} readers of sitegate-fenced: latest deadline, ms after its heartbeat left",
@@ -83,10 +93,13 @@ def measure(programs, tickets, options, say):
     """The figures of one number of tickets."""
     found = {}
     with tempfile.TemporaryDirectory(prefix="sitegate-bench.") as ground:
-        crowd = Crowd(programs, ground, tickets, **LONG)
+        crowd = Crowd(programs, ground, ticket_names(tickets, options.prefix), **LONG)
         with_tickets(crowd, options, found, say)
+    if options.booth:
+        say("the same with booth")
+    found.update(with_booth(options.booth, crowd, CLIENTS, options.idle))
     with tempfile.TemporaryDirectory(prefix="sitegate-bench.") as ground:
-        crowd = Crowd(programs, ground, tickets, **SHORT)
+        crowd = Crowd(programs, ground, ticket_names(tickets, options.prefix), **SHORT)
         read_by_many(crowd, options, found, say)
     return found | simulate(options.simulator, tickets, say)
 
@@ -110,9 +123,9 @@ def with_tickets(crowd, options, found, say):
         found["grant_each_s"] = grant_each(crowd)
         time.sleep(SETTLED_S)
         found.update(resident(crowd, "each"))
-        found["revoke_all_s"] = crowd.wish("revoke", "*")
+        found["revoke_all_s"], found["revoke_commits"] = with_commits(crowd, "revoke", "*")
         say("granting all at once")
-        found["grant_all_s"] = crowd.wish("grant", "*", "--site", "paris")
+        found["grant_all_s"], found["grant_commits"] = with_commits(crowd, "grant", "*", "--site", "paris")
         granted = held(crowd, "paris")
         time.sleep(SETTLED_S)
         say(f"{options.idle:.0f} s without work")
@@ -129,8 +142,18 @@ def with_tickets(crowd, options, found, say):
         found["taken_other"] = resident_mib(crowd.daemons[DAEMONS["other"]].pid)
         say("killing the arbitrator, too")
         found["fenced_s"] = lose_all(crowd)
+        found["lost_fenced"] = resident_mib(crowd.daemons["lyon", "sitegate-fenced"].pid)
     finally:
         crowd.remove()
+
+
+def with_commits(crowd, *wish):
+    """How many seconds a command takes, and how many commits of paris."""
+    def commits():
+        return crowd.metric("paris", "sitegate_commit_seconds_count")
+
+    before = commits()
+    return crowd.wish(*wish), commits() - before
 
 
 def held(crowd, site):
@@ -368,12 +391,17 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__.split("\n\n")[0])
     parser.add_argument("--programs", default="target/release", help="the directory with all programs (default: %(default)s)")
     parser.add_argument("--simulator", metavar="PROGRAM", help="measure this sitegate-simulator, too")
+    parser.add_argument("--booth", type=Path, metavar="DIRECTORY",
+                        help="measure the boothd there, too, with up to 100 tickets; as root. lab/get_booth.sh fetches one")
     parser.add_argument("--tickets", type=int, nargs="+", default=[1, 100, 1000, 10000], help="(default: 1 100 1000 10000)")
+    parser.add_argument("--prefix", default="t", metavar="TEXT", help="of the tickets' names, before their numbers (default: %(default)s)")
     parser.add_argument("--idle", type=float, default=60, help="seconds without work (default: %(default)s)")
     parser.add_argument("--readers-for", type=float, default=60, help="seconds with readers (default: %(default)s)")
     parser.add_argument("--json", action="store_true", help="print one object and no table")
     parser.add_argument("--write", type=Path, metavar="FILE", help="put the table into FILE, too: docs/figures.md")
     options = parser.parse_args()
+    if options.booth and (why := lacking(options.booth)):
+        parser.error(why)
     found = {}
     for tickets in options.tickets:
         def say(what, tickets=tickets):

@@ -18,7 +18,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from bench import held, latest, machine, same
-from crowd import MEMBERS, Crowd, free_ports
+from crowd import MEMBERS, Crowd, free_ports, ticket_names
 
 # As `sitegate import booth` has it.
 HEARTBEAT_MS = 1000
@@ -114,7 +114,7 @@ def main():
     options = parser.parse_args()
     print(f"On {machine()}.")
     with tempfile.TemporaryDirectory(prefix="sitegate-booth.") as ground:
-        crowd = BoothCrowd(options.programs, ground, options.tickets, HEARTBEAT_MS, EXPIRE_S, 0)
+        crowd = BoothCrowd(options.programs, ground, ticket_names(options.tickets), HEARTBEAT_MS, EXPIRE_S, 0)
         crowd.prepare()
         try:
             print(f"{options.tickets} tickets; all members vote after {crowd.start():.1f} s")

@@ -29,6 +29,10 @@ def unit_environment(program):
                 for line in unit.read_text().splitlines() if line.startswith("Environment="))
 
 
+def ticket_names(count, prefix="t"):
+    return [f"{prefix}{number}" for number in range(count)]
+
+
 class Unix(http.client.HTTPConnection):
     """HTTP over a Unix socket."""
 
@@ -45,7 +49,7 @@ class Unix(http.client.HTTPConnection):
 class Crowd:
     def __init__(self, programs, ground, tickets, heartbeat_ms, expire_s, acquire_after_s):
         self.programs, self.ground = Path(programs), Path(ground)
-        self.tickets = [f"t{number}" for number in range(tickets)]
+        self.tickets = tickets
         self.heartbeat_ms, self.expire_s, self.acquire_after_s = heartbeat_ms, expire_s, acquire_after_s
         self.daemons = {}
         # In memory, as /run is: a fence daemon publishes its leases there with every heartbeat.

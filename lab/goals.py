@@ -38,5 +38,5 @@ def goals(one, many):
     yield Goal("GET /v1/status: ms", many["status_ms"], 100)
     yield Goal("`sitegate status`: ms", many["command_ms"], 100)
     yield Goal("one grant while a member hangs, against none: times", many["grant_without_ms"] / many["grant_ms"], 1.2)
-    yield Goal("one grant, against etcd: times", many["etcd_ms"] and many["grant_ms"] / many["etcd_ms"], 0.5)
+    yield Goal("one grant, against etcd: times", many["etcd_ms"] and many["grant_in_turn_ms"] / many["etcd_ms"], 0.5)
     yield Goal("simulator: events/s", many["simulator"], 100_000, "at least")

@@ -28,16 +28,16 @@ LEASE_S = 60
 
 def one_grant(crowd):
     """Medians, in ms. With etcd it is None if that is not installed."""
-    found = {"grant_ms": median_ms(lambda _: grant(crowd))}
+    found = {"grant_ms": median_ms(granting(crowd))}
     hanging = [daemon for (name, _), daemon in crowd.daemons.items() if name == "lyon"]
     for daemon in hanging:
         daemon.send_signal(signal.SIGSTOP)
-    found["grant_without_ms"] = median_ms(lambda _: grant(crowd))
+    found["grant_without_ms"] = median_ms(granting(crowd))
     for daemon in hanging:
         daemon.send_signal(signal.SIGCONT)
     until("lyon is back", lambda: crowd.metric("paris", 'sitegate_member_reachable{peer="lyon"}') == 1 and crowd.votes("lyon"),
           START_S_MAX)
-    return {**found, "grant_in_memory_ms": in_memory(crowd), "syncs_ms": syncs(crowd), "etcd_ms": with_etcd()}
+    return {**found, "grant_in_memory_ms": in_memory(crowd), "syncs_ms": syncs(crowd), **with_etcd(crowd)}
 
 
 def syncs(crowd):
@@ -58,28 +58,32 @@ def in_memory(like):
     if IN_MEMORY is None:
         return None
     with tempfile.TemporaryDirectory(prefix="sitegate-bench.", dir=IN_MEMORY) as ground:
-        crowd = Crowd(like.programs, ground, len(like.tickets), like.heartbeat_ms, like.expire_s, like.acquire_after_s)
+        crowd = Crowd(like.programs, ground, like.tickets, like.heartbeat_ms, like.expire_s, like.acquire_after_s)
         try:
             crowd.prepare()
             crowd.start()
-            return median_ms(lambda _: grant(crowd))
+            return median_ms(granting(crowd))
         finally:
             crowd.remove()
 
 
 def median_ms(once):
-    times = []
+    return medians_ms(once)[0]
+
+
+def medians_ms(*each):
+    """They take turns, so that a slow minute of the machine is one for all."""
+    times = [[] for _ in each]
     for number in range(GRANTS):
-        times.append(1000 * once(number))
-        time.sleep(PAUSE_S)
-    return statistics.median(times)
+        for once, found in zip(each, times):
+            found.append(1000 * once(number))
+            time.sleep(PAUSE_S)
+    return [statistics.median(found) for found in times]
 
 
-def grant(crowd):
-    """Seconds from the command until it is done; then the ticket is free again."""
+def granting(crowd):
+    """What gives the seconds from a command until it is done, and frees the ticket again. Over one connection, as with etcd."""
     connection = Unix(crowd.socket("paris"))
-    # As etcd's client is.
-    connection.connect()
 
     def command(wish):
         body = json.dumps({"ticket": crowd.tickets[0], **wish})
@@ -88,22 +92,25 @@ def grant(crowd):
         if b'"done"' not in answer:
             raise RuntimeError(f"{wish}: {answer[-300:]}")
 
-    began = time.monotonic()
-    command({"command": "grant", "site": "paris"})
-    took = time.monotonic() - began
-    command({"command": "revoke"})
-    connection.close()
-    return took
+    def once(_):
+        began = time.monotonic()
+        command({"command": "grant", "site": "paris"})
+        took = time.monotonic() - began
+        command({"command": "revoke"})
+        return took
+
+    return once
 
 
-def with_etcd():
+def with_etcd(crowd):
+    figures = ("grant_in_turn_ms", "etcd_ms")
     if shutil.which("etcd") is None:
-        return None
+        return dict.fromkeys(figures)
     with tempfile.TemporaryDirectory(prefix="sitegate-bench.") as ground:
         etcd = Etcd(ground)
         try:
             etcd.start()
-            return median_ms(lambda number: etcd.grant(f"t{number}"))
+            return dict(zip(figures, medians_ms(granting(crowd), lambda number: etcd.grant(f"t{number}"))))
         finally:
             etcd.remove()
 

@@ -65,6 +65,11 @@ class Network:
             # A delayed node's frames pass a second bridge, where they must not be judged again.
             'iifname "near*" accept\noifname "near*" accept\njump faults\n}\n}\n'))
 
+    def unmake(self):
+        """Whatever there is of it. The lab needs none of this: its namespaces end with its own /run/netns."""
+        for namespace in [self.switch, *map(self.namespace, range(1, self.nodes + 1))]:
+            subprocess.run(["ip", "netns", "delete", namespace], capture_output=True)
+
     def join(self, node):
         namespace = self.namespace(node)
         run(["ip", "netns", "add", namespace])
