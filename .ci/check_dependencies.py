@@ -1,4 +1,4 @@
-"""Every direct dependency of every crate is used and has its line in docs/dependencies.md; no line is left over."""
+"""Every direct dependency of every crate is used and has its line in docs/dev/dependencies.md; no line is left over."""
 
 import re
 import sys
@@ -36,7 +36,7 @@ def listed() -> dict[str, set[str]]:
     """What the document lists below each package's heading."""
     packages: dict[str, set[str]] = {}
     package = None
-    for line in (ROOT / "docs/dependencies.md").read_text().splitlines():
+    for line in (ROOT / "docs/dev/dependencies.md").read_text().splitlines():
         if line.startswith("## "):
             package = line.removeprefix("## ").strip("` ")
             packages[package] = set()
@@ -57,9 +57,9 @@ def main() -> int:
     wrong += [f"no crate uses {name} of [workspace.dependencies]"
               for name in shared if name not in anywhere and not name.startswith("sitegate-")]
     for text in sorted(wrong):
-        print(f"docs/dependencies.md: {text}", file=sys.stderr)
+        print(f"docs/dev/dependencies.md: {text}", file=sys.stderr)
     if not wrong:
-        print(f"docs/dependencies.md: {len(anywhere)} dependencies of {len(packages)} packages")
+        print(f"docs/dev/dependencies.md: {len(anywhere)} dependencies of {len(packages)} packages")
     return 1 if wrong else 0
 
 

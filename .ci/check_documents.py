@@ -2,11 +2,11 @@
 
 - `docs/X.md, "Heading"` in the code names a heading that is there;
 - a link from one document to another, or to a heading, leads somewhere;
-- a path in `docs/architecture.md` exists, and the map there has every file at the top of a package;
+- a path in `docs/dev/architecture.md` exists, and the map there has every file at the top of a package;
 - a source file that another page or a comment in the code names exists;
-- what `docs/protocol.md` quotes of golden traces stands in one;
-- global state is where `docs/architecture.md` says, and what is said to read no clock reads none;
-- packages depend on each other as `docs/architecture.md` shows;
+- what `docs/dev/protocol.md` quotes of golden traces stands in one;
+- global state is where `docs/dev/architecture.md` says, and what is said to read no clock reads none;
+- packages depend on each other as `docs/dev/architecture.md` shows;
 - the API's codes, kinds, routes and metrics are those of the code; fuzz targets and a ticket's states are listed;
 - planted bugs, faults, scenarios and traces are as many as is said;
 - every page in `docs` begins with what it is and for whom, and README.md lists it under that kind.
@@ -19,7 +19,7 @@ import tomllib
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-REFERENCE = re.compile(r'docs/([a-z]+\.md),\s+(?://[/!]?\s*)?"([^"]+)"')
+REFERENCE = re.compile(r'docs/([a-z/-]+\.md),\s+(?://[/!]?\s*)?"([^"]+)"')
 LINK = re.compile(r"\]\(([^)\s]+)\)")
 COMMENT = re.compile(r"(?:^|[^:])//.*")
 SOURCE = re.compile(r"`([\w./-]+\.(?:rs|py|sql))`|(?<![\w./-])((?:[\w-]+/)+[\w-]+\.rs)\b")
@@ -78,13 +78,13 @@ def paths() -> list[str]:
     """Those below a heading that names a directory may be relative to it, and then need no slash."""
     wrong = []
     base = None
-    for line in (ROOT / "docs/architecture.md").read_text().splitlines():
+    for line in (ROOT / "docs/dev/architecture.md").read_text().splitlines():
         if line.startswith("#"):
             base = next((ROOT / name for name in re.findall(r"`([^`]+)`", line) if (ROOT / name).is_dir()), None)
         for path in PATH.findall(line):
             found = any((directory / path).exists() for directory in (ROOT, base) if directory)
             if not found and ("/" in path or base):
-                wrong.append(f"docs/architecture.md: there is no {path}")
+                wrong.append(f"docs/dev/architecture.md: there is no {path}")
     return wrong
 
 
@@ -104,15 +104,15 @@ def mapped() -> list[str]:
     for directory in [f"crates/{name}/src" for name in packages] + ["src"]:
         names = (path.name for path in tracked(f"{directory}/*.rs") if path.parent == ROOT / directory)
         files[directory] = [name for name in names if name != "lib.rs"]
-    text = (ROOT / "docs/architecture.md").read_text()
-    return [f"docs/architecture.md: {name} is not in the map" for name in unnamed(text, files)]
+    text = (ROOT / "docs/dev/architecture.md").read_text()
+    return [f"docs/dev/architecture.md: {name} is not in the map" for name in unnamed(text, files)]
 
 
 def quotes() -> list[str]:
-    """What docs/protocol.md quotes of golden traces, without their times."""
+    """What docs/dev/protocol.md quotes of golden traces, without their times."""
     told = "".join(trace.read_text() for trace in (ROOT / "crates/simulator/tests/trace").glob("*.txt"))
-    quoted = re.findall(r"^(?:paris|lyon|tiebreak) .*", (ROOT / "docs/protocol.md").read_text(), re.MULTILINE)
-    return [f"docs/protocol.md: no trace has: {line}" for line in quoted if f" ms  {line}\n" not in told]
+    quoted = re.findall(r"^(?:paris|lyon|tiebreak) .*", (ROOT / "docs/dev/protocol.md").read_text(), re.MULTILINE)
+    return [f"docs/dev/protocol.md: no trace has: {line}" for line in quoted if f" ms  {line}\n" not in told]
 
 
 def missing(text: str, known: set[str]) -> list[str]:
@@ -145,16 +145,16 @@ def product(path: Path) -> str:
 
 
 def state() -> list[str]:
-    """Global state of what ships, against what docs/architecture.md owns up to."""
-    allowed = re.findall(r"`([^`]+\.rs)`", section((ROOT / "docs/architecture.md").read_text(), "**Global state**"))
+    """Global state of what ships, against what docs/dev/architecture.md owns up to."""
+    allowed = re.findall(r"`([^`]+\.rs)`", section((ROOT / "docs/dev/architecture.md").read_text(), "**Global state**"))
     tools = ("crates/fuzzing/", "crates/simulator/", "crates/mutant/", "crates/test-support/")
     found = set()
     for path in tracked("crates/*/src/*.rs", "src/*.rs", "arbitrator/*.rs"):
         name = str(path.relative_to(ROOT))
         if not name.startswith(tools) and "/tests" not in name and STATIC.search(product(path)):
             found.add(name)
-    wrong = [f"{name}: global state that docs/architecture.md does not name" for name in sorted(found - set(allowed))]
-    return wrong + [f"docs/architecture.md: {name} has no global state" for name in allowed if name not in found]
+    wrong = [f"{name}: global state that docs/dev/architecture.md does not name" for name in sorted(found - set(allowed))]
+    return wrong + [f"docs/dev/architecture.md: {name} has no global state" for name in allowed if name not in found]
 
 
 def section(text: str, start: str) -> str:
@@ -168,7 +168,7 @@ def clocks() -> list[str]:
     for path in tracked("*.rs"):
         name = str(path.relative_to(ROOT))
         if name.startswith(CLOCKLESS) and "/tests" not in name and CLOCK.search(product(path)):
-            wrong.append(f"{name}: reads a clock, and docs/architecture.md says that it does not")
+            wrong.append(f"{name}: reads a clock, and docs/dev/architecture.md says that it does not")
     return wrong
 
 
@@ -187,10 +187,10 @@ def arrows(text: str) -> dict[str, set[str]]:
 
 
 def packages() -> list[str]:
-    shown = arrows((ROOT / "docs/architecture.md").read_text())
+    shown = arrows((ROOT / "docs/dev/architecture.md").read_text())
     there = dict(dependencies(path.read_text()) for path in tracked("Cargo.toml", "crates/*/Cargo.toml", "arbitrator/Cargo.toml"))
     names = sorted(shown.keys() | there.keys())
-    return [f"docs/architecture.md: {name} depends on {', '.join(sorted(there.get(name, set()))) or 'nothing'}"
+    return [f"docs/dev/architecture.md: {name} depends on {', '.join(sorted(there.get(name, set()))) or 'nothing'}"
             for name in names if shown.get(name, set()) != there.get(name, set())]
 
 
@@ -218,7 +218,7 @@ def listed() -> list[str]:
     def names(pattern: str, *paths: str) -> list[str]:
         return re.findall(pattern, "".join((ROOT / path).read_text() for path in paths), re.MULTILINE)
 
-    api, testing, protocol = ((ROOT / f"docs/{name}.md").read_text() for name in ("api", "testing", "protocol"))
+    api, testing, protocol = ((ROOT / f"docs/{name}.md").read_text() for name in ("api", "dev/testing", "dev/protocol"))
     wrong = []
     for route in names(r'\.route\(\s*"([^"{]+)', "crates/member/src/api.rs", "crates/site/src/routes.rs"):
         if f" {route}" not in api:
@@ -233,11 +233,11 @@ def listed() -> list[str]:
             wrong.append(f"docs/api.md: there is no metric {name}")
     for target in (ROOT / "fuzz/fuzz_targets").glob("*.rs"):
         if not re.search(rf"^\| `{target.stem}` \| \D", testing, re.MULTILINE):
-            wrong.append(f"docs/testing.md: the fuzz target {target.stem} is not listed")
+            wrong.append(f"docs/dev/testing.md: the fuzz target {target.stem} is not listed")
     states = re.search(r"enum State \{(.*?)\n\}", (ROOT / "crates/protocol/src/member/ticket.rs").read_text(), re.DOTALL)
     for state in re.findall(r"^    ([A-Z]\w+)", states[1] if states else "", re.MULTILINE):
         if f"| `{state}` |" not in protocol:
-            wrong.append(f"docs/protocol.md: a ticket's state {state} is not listed")
+            wrong.append(f"docs/dev/protocol.md: a ticket's state {state} is not listed")
     return wrong
 
 
@@ -255,9 +255,9 @@ def counts() -> list[str]:
     faults = re.search(r"^KINDS = \{(.*?)\n\}", (ROOT / "lab/faults.py").read_text(), re.DOTALL | re.MULTILINE)[1]
     traces = len(list((ROOT / "crates/simulator/tests/trace").glob("*.txt")))
     there = {
-        ("docs/testing.md", r"So (\w+) bugs are planted"): times(r'^        \w+ = "', "crates/mutant/src/bugs.rs"),
-        ("docs/testing.md", r"are (\w+) scenes without chance"): traces,
-        ("docs/testing.md", r"(\w+) scenarios (?:with|end)"): len(re.findall(r"^    \w+,", scenarios, re.MULTILINE)),
+        ("docs/dev/testing.md", r"So (\w+) bugs are planted"): times(r'^        \w+ = "', "crates/mutant/src/bugs.rs"),
+        ("docs/dev/testing.md", r"are (\w+) scenes without chance"): traces,
+        ("docs/dev/testing.md", r"(\w+) scenarios (?:with|end)"): len(re.findall(r"^    \w+,", scenarios, re.MULTILINE)),
         ("README.md", r"plays (\w+) stories"): len(re.findall(r"^    \w+,", scenarios, re.MULTILINE)),
         ("CHANGELOG.md", r"breaks it in (\w+) ways"): len(re.findall(r"^    \w+,", scenarios, re.MULTILINE)),
         ("CHANGELOG.md", r"with (\w+) kinds of faults"): len(re.findall(r'"[a-z-]+": ', faults)),

@@ -30,7 +30,7 @@ class Killed(Signalled):
 
 
 class Down(Signalled):
-    """SIGKILL, and nobody starts it again until healed. Never the fence daemon's: see docs/testing.md."""
+    """SIGKILL, and nobody starts it again until healed. Never the fence daemon's: see docs/dev/testing.md."""
 
     def begin(self):
         for daemon in self.detail["daemons"]:

@@ -3,7 +3,7 @@
 
     python3 lab/run.py --programs target/release --suite chaos --faults 60 --seed 1 [--members 3,4,5] [--json]
 
-docs/testing.md, "The lab", says what it does. Root; Debian packages iproute2, nftables, e2fsprogs, util-linux. Everything runs
+docs/dev/testing.md, "The lab", says what it does. Root; Debian packages iproute2, nftables, e2fsprogs, util-linux. Everything runs
 in a process and a mount namespace of its own, so nothing outlives the lab, however it ends: the kernel removes processes,
 mounts, loop devices and networks. What is kept is the directory that is printed.
 """

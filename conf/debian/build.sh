@@ -38,6 +38,7 @@ done
 install -Dm 644 -t "$to/usr/lib/systemd/system" conf/systemd/*
 install -D -t "$to/usr/lib/ocf/resource.d/sitegate" conf/pacemaker/site
 install -Dm 644 -t "$to/usr/share/doc/sitegate" docs/*.md README.md CHANGELOG.md LICENSE-*
+install -Dm 644 -t "$to/usr/share/doc/sitegate/dev" docs/dev/*.md
 install -Dm 644 -t "$to/usr/share/doc/sitegate/examples" conf/*.toml
 install -dm 755 "$to/etc/sitegate"
 package sitegate "$(dpkg --print-architecture)" <<END

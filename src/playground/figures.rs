@@ -1,4 +1,4 @@
-//! `sitegate playground --figures`: what the real programs take on this machine. `docs/figures.md` holds a run of it.
+//! `sitegate playground --figures`: what the real programs take on this machine. `docs/performance.md` holds a run of it.
 //!
 //! Nothing is judged by how long it takes, only that it happens: a slow machine gives larger figures, not an error. That no two
 //! writers overlap is judged here too.

@@ -53,7 +53,7 @@ const READY_MAX: Duration = Duration::from_secs(30);
 const END_MAX: Duration = Duration::from_secs(10);
 /// Long enough for anything that could still happen by itself to have happened: E + A, and a second.
 pub(super) const SETTLED: Duration = Duration::from_secs(EXPIRE.as_secs() + ACQUIRE_AFTER.as_secs() + 1);
-/// From the loss of the holder to the first write elsewhere: the bound in docs/protocol.md, "Inequalities",
+/// From the loss of the holder to the first write elsewhere: the bound in docs/dev/protocol.md, "Inequalities",
 /// and time for a loaded machine.
 pub(super) const FAILOVER_MAX: Duration = Duration::from_secs(20);
 /// Between two looks.

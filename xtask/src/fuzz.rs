@@ -14,7 +14,7 @@ use super::cargo::{cargo, target_directory};
 const HELP: &str = "\
 Usage: cargo xtask fuzz [TARGET...] [OPTIONS]
 
-Fuzzes all targets, or those named, and fails if one of them finds something. docs/testing.md, \"Fuzzing\", says more.
+Fuzzes all targets, or those named, and fails if one of them finds something. docs/dev/testing.md, \"Fuzzing\", says more.
 
 Options:
   --seconds N   fuzz each target for N seconds (default: 60)

@@ -1,4 +1,4 @@
-//! `cargo xtask mutants`: plants one bug after the other and says what killed it (docs/testing.md, "Mutants").
+//! `cargo xtask mutants`: plants one bug after the other and says what killed it (docs/dev/testing.md, "Mutants").
 
 use std::cell::OnceCell;
 use std::path::{Path, PathBuf};

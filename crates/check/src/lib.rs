@@ -1,7 +1,7 @@
 //! `sitegate check`: whether a configuration is right, and what its times mean, without asking any daemon.
 //!
 //! A file that cannot be loaded is a [`ConfigError`] with everything that is wrong. Otherwise a [`Checked`] says, for every
-//! ticket, how the inequalities of `docs/protocol.md` come out and how long a failover takes at most; what breaks a promise
+//! ticket, how the inequalities of `docs/dev/protocol.md` come out and how long a failover takes at most; what breaks a promise
 //! is in [`Checked::problems`], what merely deserves a look in [`Checked::warnings`].
 
 use std::collections::BTreeSet;

@@ -1,4 +1,4 @@
-//! What sitegate is fuzzed with (docs/testing.md, "Fuzzing"): for each place where bytes come from outside, a function that
+//! What sitegate is fuzzed with (docs/dev/testing.md, "Fuzzing"): for each place where bytes come from outside, a function that
 //! takes any bytes and panics if something is wrong.
 //!
 //! Three callers share these functions: the programs in `fuzz/fuzz_targets`, which libFuzzer drives; `tests/corpus.rs`,

@@ -1,4 +1,4 @@
-//! What fuzzing has found worth keeping, replayed: every file of `fuzz/corpus` (docs/testing.md, "Fuzzing").
+//! What fuzzing has found worth keeping, replayed: every file of `fuzz/corpus` (docs/dev/testing.md, "Fuzzing").
 
 use std::fs;
 use std::panic::catch_unwind;

@@ -1,4 +1,4 @@
-//! A disk that fails: a commit that failed is final, and not a word leaves that rests on it (docs/architecture.md,
+//! A disk that fails: a commit that failed is final, and not a word leaves that rests on it (docs/dev/architecture.md,
 //! "Habits that hold everywhere").
 
 mod support;

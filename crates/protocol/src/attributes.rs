@@ -1,4 +1,4 @@
-//! What is said about a ticket at one site, and what has to be said there before the site may hold it (docs/protocol.md, "Attributes").
+//! What is said about a ticket at one site, and what has to be said there before the site may hold it (docs/dev/protocol.md, "Attributes").
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;

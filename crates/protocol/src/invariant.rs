@@ -1,5 +1,5 @@
 //! Invariants that one member can see, as functions; asserted in release where they matter. The numbers are those of
-//! docs/protocol.md; what takes more than one member to see is checked by the simulator.
+//! docs/dev/protocol.md; what takes more than one member to see is checked by the simulator.
 
 use crate::durable::Durable;
 use crate::ids::TicketName;
@@ -11,7 +11,7 @@ use crate::value::Key;
 /// A broken invariant: a bug, or a disk that cannot be trusted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broken {
-    /// Its number, as in docs/protocol.md.
+    /// Its number, as in docs/dev/protocol.md.
     pub number: &'static str,
     /// What was seen.
     pub what: alloc::string::String,

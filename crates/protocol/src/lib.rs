@@ -8,7 +8,7 @@
 //! ballot and an accepted value, no log, no leader. On top of ownership lies a lease. Its holder counts from when it
 //! **sent** what a majority answered; acceptors count from when they **received** it and wait longer, so that the
 //! holder has stopped, and fenced, before a majority can agree on anybody else. Why that is enough, under loss, delay,
-//! duplication, reordering, crashes and clocks that are off by ρ, is proved in `docs/protocol.md`.
+//! duplication, reordering, crashes and clocks that are off by ρ, is proved in `docs/dev/protocol.md`.
 //!
 //! Where to look: [`Register`] is the acceptor in forty lines; `member/proposer.rs` a round; `member/heartbeat.rs` and
 //! `mirror.rs` the heartbeats that renew all tickets at once; `member/site.rs` a site's dealings with one ticket;

@@ -1,5 +1,5 @@
 //! A holder's side of heartbeats: what it knows of the set that each acceptor supports, and which of its own
-//! heartbeats each ack has made a base of (docs/protocol.md, "Heartbeats").
+//! heartbeats each ack has made a base of (docs/dev/protocol.md, "Heartbeats").
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;

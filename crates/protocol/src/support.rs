@@ -1,4 +1,4 @@
-//! An acceptor's side of leases: whose tickets it supports (`H_a[S]` in docs/protocol.md, "Heartbeats"), and how long
+//! An acceptor's side of leases: whose tickets it supports (`H_a[S]` in docs/dev/protocol.md, "Heartbeats"), and how long
 //! it guards each against other candidates.
 
 use alloc::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! The deadline that a node of a site keeps while the site's member runs on another one (docs/protocol.md, "Sites of several nodes").
+//! The deadline that a node of a site keeps while the site's member runs on another one (docs/dev/protocol.md, "Sites of several nodes").
 
 use sitegate_protocol::{Deadline, Drift, Now, Span};
 

@@ -7,7 +7,7 @@ use sitegate_types::{
     Activity, Boot, CohortId, Deadline, Extension, Incarnation, Name, Now, Raw, Span, Token, Whose,
 };
 
-/// As many as a site renews together (docs/protocol.md, "Cohorts").
+/// As many as a site renews together (docs/dev/protocol.md, "Cohorts").
 const COHORT: usize = 256;
 const TIMES: u64 = 10;
 const TENURE: Token = Token(5);

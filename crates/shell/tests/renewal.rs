@@ -14,7 +14,7 @@ use sitegate_shell::member::{Deed, MemberPump, Next};
 const HEARTBEAT: Span = Span::from_secs(1);
 
 const PERIODS: u64 = 10;
-/// Tickets of a cohort (docs/protocol.md, "Cohorts").
+/// Tickets of a cohort (docs/dev/protocol.md, "Cohorts").
 const COHORT: u64 = 256;
 
 #[test]

@@ -1,5 +1,5 @@
 //! The observer: sees true time, every process that runs, every commit and every frame, and knows the invariants of
-//! docs/protocol.md. It looks at disks and registers itself; of what a member says it believes only what it is about
+//! docs/dev/protocol.md. It looks at disks and registers itself; of what a member says it believes only what it is about
 //! to act on.
 //!
 //! What it has seen is kept here and in `ballots`, `renewals`, `standing` and `wishes`; none of these knows the world. The
@@ -111,7 +111,7 @@ fn later_on_each(one: Deadline, other: Deadline) -> Deadline {
 /// A broken invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// Its number, as in docs/protocol.md.
+    /// Its number, as in docs/dev/protocol.md.
     pub invariant: &'static str,
     /// When, in nanoseconds of true time.
     pub at_ns: u64,

@@ -1,5 +1,5 @@
 //! What the protocol costs, counted: one-way trips and commits in sequence, frames, and what 10 000 tickets change
-//! (docs/figures.md, "Counted"). Two runs that differ in one delay only tell how often it counts.
+//! (docs/performance.md, "Counted"). Two runs that differ in one delay only tell how often it counts.
 
 use sitegate_protocol::{Command, Note, TicketName};
 

@@ -1,5 +1,5 @@
 //! Runs that bytes decide: which frames are held, in what order they are let through, what dies when, and what is asked
-//! for. Fuzzing makes up the bytes (docs/testing.md, "Fuzzing"), the observer of every run looks on.
+//! for. Fuzzing makes up the bytes (docs/dev/testing.md, "Fuzzing"), the observer of every run looks on.
 
 use std::cell::RefCell;
 use std::rc::Rc;

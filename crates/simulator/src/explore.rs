@@ -1,5 +1,5 @@
 //! An exhaustive explorer: all states that a small world can get into, with the real member and the real deadman in it
-//! (docs/testing.md, "Exhaustive exploration").
+//! (docs/dev/testing.md, "Exhaustive exploration").
 //!
 //! Time goes by in ticks, in which whole numbers of clock units pass, on each clock as many as its rate says. A [`World`] says
 //! who there is, what may go wrong how often, and for how many ticks it is looked at. Within these bounds *everything* that can

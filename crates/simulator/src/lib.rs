@@ -3,7 +3,7 @@
 //! that fail as real ones do, and an observer that sees true time and everything that runs.
 //!
 //! A run is a seed: it draws the formation, the clocks, the faults and the commands. It ends with a calm phase, in
-//! which faults stop and progress must follow. Every violation names its invariant (docs/protocol.md, "Invariants")
+//! which faults stop and progress must follow. Every violation names its invariant (docs/dev/protocol.md, "Invariants")
 //! and the one command that replays the run.
 
 mod asked;

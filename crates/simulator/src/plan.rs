@@ -273,7 +273,7 @@ fn draw_settings(
         recovery_wait: Span::from_secs(10),
     };
     let sites: Vec<MemberId> = members.iter().filter(|m| m.role == Role::Site).map(|m| m.id).collect();
-    // Three lost heartbeats are survived (docs/protocol.md, "Inequalities"), and hardly more.
+    // Three lost heartbeats are survived (docs/dev/protocol.md, "Inequalities"), and hardly more.
     let heartbeats = timing.heartbeat.times(4).plus(timing.rtt_max.times(2)).plus(Span::from_millis(50));
     let least = heartbeats.as_millis() * 1_000_000 / u64::try_from(1_000_000 - drift_ppm).unwrap_or(1) + 1;
     let ticket = |rng: &mut Rng| TicketSettings {

@@ -1,4 +1,4 @@
-//! Scenes: runs without chance, told as text. Each shows one exchange of the protocol (docs/protocol.md).
+//! Scenes: runs without chance, told as text. Each shows one exchange of the protocol (docs/dev/protocol.md).
 
 use std::sync::Arc;
 

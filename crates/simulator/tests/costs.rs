@@ -1,4 +1,4 @@
-//! The costs that docs/protocol.md promises, counted in the simulator.
+//! The costs that docs/dev/protocol.md promises, counted in the simulator.
 
 use sitegate_simulator::cost::{Cost, failover, grant, grant_elsewhere, mass_failover, pulse};
 

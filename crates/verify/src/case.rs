@@ -181,7 +181,7 @@ impl<'a> Case<'a> {
     }
 
     /// Rounds: what was voted for came after its proposer's promise, and after those of enough others
-    /// (docs/protocol.md, "Messages": a proposer's own promise is durable before its Accept leaves).
+    /// (docs/dev/protocol.md, "Messages": a proposer's own promise is durable before its Accept leaves).
     fn order_rounds(
         &self,
         scene: &mut Scene<'a>,

@@ -206,7 +206,7 @@ impl Succession<'_, '_> {
         self.gap_after(*node, basis)
     }
 
-    /// The proof of docs/protocol.md, "Claim", from what the acceptors wrote down: each of enough members to meet every
+    /// The proof of docs/dev/protocol.md, "Claim", from what the acceptors wrote down: each of enough members to meet every
     /// majority had promised the ticket to somebody else before the next tenure began, and not before expire and
     /// acquire-after had passed since the holder's last renewal had arrived there. So whatever majority the holder's
     /// deadline rested on, acquire-after had passed since that.

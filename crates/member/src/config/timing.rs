@@ -1,7 +1,7 @@
 //! The arithmetic behind the times of a ticket: which values go together, and what they mean for a failover.
 //!
 //! E is the ticket's `expire`, A its `acquire-after`, P the heartbeat period, ρ the bound on clock drift.
-//! `docs/protocol.md` derives the formulas.
+//! `docs/dev/protocol.md` derives the formulas.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Cohorts: tenures of this site that are renewed as one, however many they are (docs/protocol.md, "Cohorts").
+//! Cohorts: tenures of this site that are renewed as one, however many they are (docs/dev/protocol.md, "Cohorts").
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;

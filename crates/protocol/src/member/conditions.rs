@@ -1,4 +1,4 @@
-//! Whether a site may have a ticket, by configuration and by what is said about the ticket there (docs/protocol.md, "Attributes").
+//! Whether a site may have a ticket, by configuration and by what is said about the ticket there (docs/dev/protocol.md, "Attributes").
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;

@@ -1,5 +1,5 @@
 //! Commands about manual tickets, on their way to the site that they are about: nobody else can take the ticket or give it up
-//! (docs/protocol.md, "Manual tickets").
+//! (docs/dev/protocol.md, "Manual tickets").
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;

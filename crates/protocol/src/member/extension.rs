@@ -1,4 +1,4 @@
-//! Orders that extend leases, and the fence daemon's word about them (docs/protocol.md, "Deadlines").
+//! Orders that extend leases, and the fence daemon's word about them (docs/dev/protocol.md, "Deadlines").
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;

@@ -1,4 +1,4 @@
-//! What this site knows of its fence daemon (docs/protocol.md, "Heartbeats").
+//! What this site knows of its fence daemon (docs/dev/protocol.md, "Heartbeats").
 
 use sitegate_mutant::planted;
 

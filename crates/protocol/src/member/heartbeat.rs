@@ -1,4 +1,4 @@
-//! Heartbeats: one small frame that renews all tickets of a site, and what its answers prove (docs/protocol.md, "Heartbeats").
+//! Heartbeats: one small frame that renews all tickets of a site, and what its answers prove (docs/dev/protocol.md, "Heartbeats").
 
 use sitegate_mutant::planted;
 

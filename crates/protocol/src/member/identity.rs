@@ -1,4 +1,4 @@
-//! Identities: who is one of us, and how somebody with a new identity comes back (docs/protocol.md, "Identities").
+//! Identities: who is one of us, and how somebody with a new identity comes back (docs/dev/protocol.md, "Identities").
 
 use alloc::vec::Vec;
 

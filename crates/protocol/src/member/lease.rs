@@ -1,4 +1,4 @@
-//! The lease of a held ticket: its bases, and the deadline that they allow (docs/protocol.md, "Deadlines").
+//! The lease of a held ticket: its bases, and the deadline that they allow (docs/dev/protocol.md, "Deadlines").
 
 use alloc::collections::BTreeMap;
 

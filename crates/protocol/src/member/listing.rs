@@ -1,5 +1,5 @@
 //! What each acceptor supports for this site: mirrored from its votes, and asked for where that is not enough
-//! (docs/protocol.md, "Heartbeats").
+//! (docs/dev/protocol.md, "Heartbeats").
 
 use alloc::vec::Vec;
 

@@ -1,4 +1,4 @@
-//! What a site keeps about a manual ticket (docs/protocol.md, "Manual tickets").
+//! What a site keeps about a manual ticket (docs/dev/protocol.md, "Manual tickets").
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;

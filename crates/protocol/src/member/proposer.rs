@@ -1,4 +1,4 @@
-//! The proposer: one round at a time per register, from Prepare to chosen (docs/protocol.md, "Messages"). What it proposes and what
+//! The proposer: one round at a time per register, from Prepare to chosen (docs/dev/protocol.md, "Messages"). What it proposes and what
 //! follows from a choice is the member's business.
 
 mod repeat;

@@ -1,4 +1,4 @@
-//! When this site's heartbeats left, and what keeps it from sending them (docs/protocol.md, "Heartbeats").
+//! When this site's heartbeats left, and what keeps it from sending them (docs/dev/protocol.md, "Heartbeats").
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;

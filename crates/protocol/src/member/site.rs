@@ -1,4 +1,4 @@
-//! A site looks at one of its tickets: what moves it from one state to the next (docs/protocol.md, "A site's ticket").
+//! A site looks at one of its tickets: what moves it from one state to the next (docs/dev/protocol.md, "A site's ticket").
 
 mod claim;
 mod fencing;

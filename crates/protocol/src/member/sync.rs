@@ -1,5 +1,5 @@
 //! Chosen values reach everybody: by announcement, and by comparing digests where one was lost
-//! (docs/protocol.md, "Messages").
+//! (docs/dev/protocol.md, "Messages").
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;

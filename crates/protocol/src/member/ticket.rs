@@ -1,4 +1,4 @@
-//! What a site keeps about one ticket, and its states (docs/protocol.md, "A site's ticket").
+//! What a site keeps about one ticket, and its states (docs/dev/protocol.md, "A site's ticket").
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;

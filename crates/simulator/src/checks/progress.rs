@@ -39,7 +39,7 @@ impl World {
 
     // Bounds.
 
-    /// How long a failover takes at most (docs/protocol.md, "Inequalities"): from when the conditions hold to the ticket
+    /// How long a failover takes at most (docs/dev/protocol.md, "Inequalities"): from when the conditions hold to the ticket
     /// being held elsewhere. A holder that still sends takes half of E to find out that nobody answers.
     pub(crate) fn failover_within(&self, expire: Span, acquire_after: Span, sends: bool) -> Time {
         let timing = &self.plan.settings.timing;

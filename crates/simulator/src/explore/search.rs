@@ -74,7 +74,7 @@ pub struct Outcome {
 /// A broken invariant, and how the world comes to break it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// Its name, as in docs/protocol.md or, of the deadman, docs/testing.md.
+    /// Its name, as in docs/dev/protocol.md or, of the deadman, docs/dev/testing.md.
     pub invariant: &'static str,
     /// What was seen.
     pub what: String,

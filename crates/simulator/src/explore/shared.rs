@@ -14,7 +14,7 @@ pub(crate) fn hash_of<T: Hash + ?Sized>(value: &T) -> u128 {
 }
 
 /// A value that is never changed, and its hash. Two are taken for equal if their hashes are
-/// (docs/testing.md, "Exhaustive exploration", says how unlikely it is that they are not).
+/// (docs/dev/testing.md, "Exhaustive exploration", says how unlikely it is that they are not).
 #[derive(Debug)]
 pub(crate) struct Shared<T>(Arc<(u128, T)>);
 

@@ -1,4 +1,4 @@
-//! What the judge of a world says: the invariants of docs/protocol.md that it holds every transition to.
+//! What the judge of a world says: the invariants of docs/dev/protocol.md that it holds every transition to.
 
 use sitegate_protocol::{
     Ballot, Body, Done, Key, MemberId, Ownership, Proof, Reply, Takeover, Token, Value, majority,

@@ -153,7 +153,7 @@ impl World {
         u16::try_from(self.kill_within() / fastest).unwrap_or(u16::MAX)
     }
 
-    /// A(1−ρ), as inequality 2 of docs/protocol.md demands of a plan.
+    /// A(1−ρ), as inequality 2 of docs/dev/protocol.md demands of a plan.
     fn kill_within(&self) -> u64 {
         let allowed = drift().at_most(Span::from_nanos(ACQUIRE_AFTER)).as_nanos();
         if self.planted == Some(Planted::LateFence) { 2 * allowed } else { allowed }

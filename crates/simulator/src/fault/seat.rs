@@ -1,5 +1,5 @@
 //! A site whose member runs on one node of a cluster, its *seat*: that node dies, and the member starts on another one, which has a disk of its
-//! own, an older one, and a fence daemon that has kept the same deadlines, or earlier ones (docs/protocol.md, "Sites of several nodes").
+//! own, an older one, and a fence daemon that has kept the same deadlines, or earlier ones (docs/dev/protocol.md, "Sites of several nodes").
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! A journal on disks that tear, lose and rot (docs/testing.md, "Disks").
+//! A journal on disks that tear, lose and rot (docs/dev/testing.md, "Disks").
 
 use super::*;
 

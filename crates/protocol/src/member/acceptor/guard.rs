@@ -1,5 +1,5 @@
 //! The acceptor's guard of a lease: candidates wait for its end, and the best of them is promised then
-//! (docs/protocol.md, "Messages").
+//! (docs/dev/protocol.md, "Messages").
 
 use alloc::vec::Vec;
 

@@ -1,4 +1,4 @@
-//! Heartbeats as the acceptor hears them: they renew what it supports for a site (docs/protocol.md, "Heartbeats").
+//! Heartbeats as the acceptor hears them: they renew what it supports for a site (docs/dev/protocol.md, "Heartbeats").
 
 use sitegate_mutant::planted;
 

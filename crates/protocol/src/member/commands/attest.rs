@@ -1,4 +1,4 @@
-//! An operator vouches that a site is dead: whoever still hears it objects (docs/protocol.md, "Wishes").
+//! An operator vouches that a site is dead: whoever still hears it objects (docs/dev/protocol.md, "Wishes").
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;

@@ -1,4 +1,4 @@
-//! What a site proposes about who holds the ticket, by what a quorum of promises knows (docs/protocol.md, "Who acquires").
+//! What a site proposes about who holds the ticket, by what a quorum of promises knows (docs/dev/protocol.md, "Who acquires").
 
 use sitegate_mutant::planted;
 

@@ -1,4 +1,4 @@
-//! What the fence daemon knows of the ticket against what this site believes (docs/protocol.md, "A site's ticket").
+//! What the fence daemon knows of the ticket against what this site believes (docs/dev/protocol.md, "A site's ticket").
 
 use alloc::boxed::Box;
 use sitegate_mutant::planted;

@@ -1,4 +1,4 @@
-//! A site that has nothing to do with the ticket: when it tries to hold it, and what it checks first (docs/protocol.md, "Who acquires").
+//! A site that has nothing to do with the ticket: when it tries to hold it, and what it checks first (docs/dev/protocol.md, "Who acquires").
 
 use sitegate_mutant::planted;
 

@@ -1,5 +1,5 @@
 //! Manual tickets: administrators grant and revoke them at the site itself, which asks the others first. There is no lease, and no majority
-//! (docs/protocol.md, "Manual tickets").
+//! (docs/dev/protocol.md, "Manual tickets").
 
 mod asked;
 
