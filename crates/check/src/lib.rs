@@ -14,7 +14,7 @@ use sitegate_fence::{pacemaker, systemd};
 use sitegate_fence_client::wire::Name;
 use sitegate_host::diagnostic::{ConfigError, Problems, Source};
 use sitegate_host::program::programs;
-use sitegate_host::spawn::inspect;
+use sitegate_host::spawn::{check_kernel, inspect};
 use sitegate_member::config::timing::{self, FencingBudget, RenewalBudget};
 use sitegate_member::config::{
     Configuration, FORMATION_FILE, Formation, FormationDigest, Local, MEMBER_FILE, Role, Takeover, Terms,
@@ -70,6 +70,9 @@ pub fn check_loaded(directory: &Path, configuration: &Configuration) -> Result<C
 pub fn check_host(directory: &Path) -> Result<Checked, ConfigError> {
     let mut checked = check(directory)?;
     let fence = if_there(&directory.join(FENCED_FILE), FenceConfig::from_source)?;
+    if fence.is_some() {
+        checked.problems.extend(check_kernel().err().map(|error| error.to_string()));
+    }
     checked.warnings.extend(fence.iter().flat_map(systemd::check::warnings));
     checked.warnings.extend(fence.iter().flat_map(pacemaker::check::warnings));
     Ok(checked)

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 
 use rustix::fs::{MemfdFlags, memfd_create};
-use rustix::process::{Pid, PidfdFlags, Signal, kill_process_group, pidfd_open};
+use rustix::process::{Pid, PidfdFlags, Signal, getpid, kill_process_group, pidfd_open, pidfd_send_signal};
 use tokio::io::unix::AsyncFd;
 
 use crate::readiness::watch;
@@ -36,19 +36,44 @@ pub enum SpawnError {
     },
 }
 
+/// A system call without which programs cannot be run or killed has failed.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "cannot run or kill programs: {call} failed: {cause}; sitegate needs Linux 5.3 or later, and no seccomp filter \
+     (SystemCallFilter=, a container's profile) may block that system call"
+)]
+pub struct KernelError {
+    call: &'static str,
+    cause: io::Error,
+}
+
+/// Tries, on this process, the system calls that an old kernel or a seccomp filter may refuse.
+///
+/// # Errors
+/// The first call that fails.
+pub fn check_kernel() -> Result<(), KernelError> {
+    let failed = |call| move |errno: rustix::io::Errno| KernelError { call, cause: errno.into() };
+    let own = pidfd_open(getpid(), PidfdFlags::empty()).map_err(failed("pidfd_open"))?;
+    // SIGURG is ignored by default.
+    pidfd_send_signal(&own, Signal::URG).map_err(failed("pidfd_send_signal"))?;
+    memfd_create("input", MemfdFlags::CLOEXEC).map(drop).map_err(failed("memfd_create"))
+}
+
 /// Says what is wrong with a program before it is needed, as far as can be seen from its file.
 ///
 /// # Errors
-/// [`SpawnError::Missing`] or [`SpawnError::NotExecutable`].
+/// [`SpawnError::Missing`], [`SpawnError::NotExecutable`], or [`SpawnError::NoInterpreter`] for an empty file.
 pub fn inspect(program: &Path) -> Result<(), SpawnError> {
     let Ok(metadata) = std::fs::metadata(program) else {
         return Err(SpawnError::Missing(program.to_path_buf()));
     };
     let executable = rustix::fs::access(program, rustix::fs::Access::EXEC_OK).is_ok();
-    if metadata.is_file() && executable {
-        Ok(())
-    } else {
+    if !metadata.is_file() || !executable {
         Err(SpawnError::NotExecutable(program.to_path_buf()))
+    } else if metadata.len() == 0 {
+        Err(SpawnError::NoInterpreter(program.to_path_buf()))
+    } else {
+        Ok(())
     }
 }
 
@@ -95,8 +120,9 @@ impl Running {
         command.env_clear().envs(env).process_group(0);
         command.stdin(stdin).stdout(stdout).stderr(stderr);
         let child = command.spawn().map_err(|e| why_not_started(program, e))?;
+        // The descriptor is only polled, so it needs no PIDFD_NONBLOCK, which Linux has only since 5.10.
         let exit = pid(&child)
-            .and_then(|pid| Ok(pidfd_open(pid, PidfdFlags::NONBLOCK)?))
+            .and_then(|pid| Ok(pidfd_open(pid, PidfdFlags::empty())?))
             .and_then(watch)
             .map_err(|source| SpawnError::Machine { program: program.to_path_buf(), source });
         match exit {
@@ -174,4 +200,33 @@ pub fn base_environment() -> std::collections::BTreeMap<String, String> {
     let mut env: std::collections::BTreeMap<_, _> = inherited.collect();
     env.entry("PATH".to_owned()).or_insert_with(|| DEFAULT_PATH.to_owned());
     env
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::os::unix::fs::PermissionsExt;
+
+    use rustix::fs::{OFlags, fcntl_getfl};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_program_is_awaited_without_flags_that_linux_5_3_lacks() {
+        check_kernel().unwrap();
+        let null = Stdio::null;
+        let running = Running::spawn(Path::new("/bin/true"), &[], [], null(), null(), null()).unwrap();
+        assert!(!fcntl_getfl(running.exit.get_ref()).unwrap().contains(OFlags::NONBLOCK));
+        running.ended().await.unwrap();
+        assert!(running.reap().unwrap().success());
+    }
+
+    #[test]
+    fn an_empty_file_is_no_program() {
+        let dir = tempfile::tempdir().unwrap();
+        let empty = dir.path().join("empty");
+        fs::write(&empty, "").unwrap();
+        fs::set_permissions(&empty, fs::Permissions::from_mode(0o755)).unwrap();
+        assert!(matches!(inspect(&empty), Err(SpawnError::NoInterpreter(_))));
+    }
 }

@@ -12,6 +12,7 @@ use sitegate_fence::pacemaker::{self, prove, while_armed};
 use sitegate_fence::store::with_causes;
 use sitegate_fence::{daemon, keeper, systemd};
 use sitegate_host::log::{self, LogFilter};
+use sitegate_host::spawn::check_kernel;
 
 const HELP: &str = "\
 sitegate-fenced: fences resources at their deadlines, unless somebody extends them
@@ -106,6 +107,10 @@ fn check(path: &Path) -> ExitCode {
             return ExitCode::from(WRONG_CONFIGURATION);
         }
     };
+    if let Err(error) = check_kernel() {
+        eprintln!("error: {error}");
+        return ExitCode::from(FAILED);
+    }
     let unusable = config.unusable_programs();
     for (resource, problem) in &unusable {
         eprintln!("error: resource {resource}: {}", with_causes(problem));

@@ -4,6 +4,7 @@ use std::io;
 use std::path::PathBuf;
 
 use sitegate_host::durable::{DurableError, LockError};
+use sitegate_host::spawn::KernelError;
 
 use crate::containment::ContainmentError;
 
@@ -19,6 +20,9 @@ pub enum DaemonError {
     /// Nothing can be contained.
     #[error(transparent)]
     Containment(#[from] ContainmentError),
+    /// The kernel lacks what running and killing programs needs.
+    #[error(transparent)]
+    Kernel(#[from] KernelError),
     /// The watchdog cannot be used.
     #[error("{why}")]
     Watchdog {

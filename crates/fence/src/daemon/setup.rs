@@ -10,6 +10,7 @@ use rustix::process::{Resource as Limit, Rlimit, getrlimit, setrlimit};
 use sitegate_fence_client::wire::{Name, Receipt, Token};
 use sitegate_host::clock::boot_id;
 use sitegate_host::durable::{DurableError, LockError, LockFile};
+use sitegate_host::spawn::check_kernel;
 use sitegate_shell::FencePump;
 use tokio::sync::mpsc;
 use tracing::{error, info, warn};
@@ -193,7 +194,12 @@ fn open_state(
 
 /// Control groups that cannot be used although they were asked for end the start, but not if something is armed or being fenced:
 /// what earlier daemons have put into theirs is found there all the same.
+/// A kernel that cannot run programs is treated alike: the levels `reboot` and `watchdog` still work on it.
 fn contain(config: &Config, open: bool) -> Result<Containment, DaemonError> {
+    match check_kernel() {
+        Err(error) if open => error!("ONLY `reboot` AND `watchdog` CAN FENCE WHAT IS ARMED: {error}"),
+        checked => checked?,
+    }
     let set_up = |choice| Containment::set_up(choice, &config.state_dir, &config.runtime_dir);
     match set_up(&config.containment) {
         Err(error @ (ContainmentError::Cgroup { .. } | ContainmentError::NoCgroups)) if open => {
