@@ -110,16 +110,28 @@ impl Cgroup {
     /// # Errors
     /// Those of reading `cgroup.events`.
     pub fn populated(&self) -> io::Result<bool> {
-        let events = absent_is(String::new(), fs::read_to_string(self.path.join("cgroup.events")))?;
-        Ok(events.lines().any(|line| line == "populated 1"))
+        let events = fs::read_to_string(self.path.join("cgroup.events"));
+        absent_is(false, events.map(|events| !events.lines().any(|line| line == "populated 0")))
+    }
+
+    /// The processes in it and below, as far as they can be read. Only [`populated`](Self::populated) proves that there are none.
+    #[must_use]
+    pub fn pids(&self) -> Vec<i32> {
+        let own = fs::read_to_string(self.path.join("cgroup.procs")).unwrap_or_default();
+        own.lines()
+            .filter_map(|pid| pid.parse().ok())
+            .chain(self.below().flat_map(|group| group.pids()))
+            .collect()
+    }
+
+    fn below(&self) -> impl Iterator<Item = Self> {
+        let entries = fs::read_dir(&self.path).into_iter().flatten().flatten();
+        entries.filter(|e| e.file_type().is_ok_and(|t| t.is_dir())).map(|entry| Self::at(entry.path()))
     }
 
     /// Removes it and the groups below, as far as they are empty.
     pub fn remove(&self) {
-        let below = fs::read_dir(&self.path).into_iter().flatten().flatten();
-        for entry in below.filter(|e| e.file_type().is_ok_and(|t| t.is_dir())) {
-            Self::at(entry.path()).remove();
-        }
+        self.below().for_each(|group| group.remove());
         // One that is in use stays, and is reported where its emptiness matters.
         let _ = fs::remove_dir(&self.path);
     }
@@ -191,6 +203,15 @@ mod tests {
         let own = b"9:name=systemd:/x\n0::/user.slice/a.scope\n";
         assert_eq!(own_path(own).unwrap(), Path::new("/user.slice/a.scope"));
         assert!(own_path(b"9:name=systemd:/x\n").is_none());
+    }
+
+    #[test]
+    fn a_group_is_empty_only_if_the_kernel_says_so() {
+        let dir = tempfile::tempdir().unwrap();
+        for (events, populated) in [("populated 0\nfrozen 0\n", false), ("populated 1\n", true), ("", true)] {
+            fs::write(dir.path().join("cgroup.events"), events).unwrap();
+            assert_eq!(Cgroup::at(dir.path()).populated().unwrap(), populated, "{events:?}");
+        }
     }
 
     #[test]

@@ -6,6 +6,7 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt;
 
+use rustix::io::Errno;
 use rustix::process::{
     Pid, PidfdFlags, Signal, getpgid, kill_process_group, pidfd_open, pidfd_send_signal, test_kill_process,
 };
@@ -51,16 +52,27 @@ impl Stat {
 /// All processes that this one may see.
 ///
 /// # Errors
-/// Those of reading `/proc`.
+/// Those of reading `/proc`. A process that cannot be read, for lack of descriptors or memory, is an error and not left out.
 pub fn all() -> io::Result<Vec<Stat>> {
     let mut found = Vec::new();
     for entry in fs::read_dir("/proc")? {
         let name = entry?.file_name();
         if let Some(pid) = name.to_str().and_then(|n| n.parse().ok()) {
-            found.extend(stat(pid));
+            found.extend(read(pid, "stat")?.and_then(|line| parse_stat(pid, &line)));
         }
     }
     Ok(found)
+}
+
+/// A file of a process; `None` if the process has ended or is hidden from this user.
+fn read(pid: i32, file: &str) -> io::Result<Option<Vec<u8>>> {
+    match fs::read(format!("/proc/{pid}/{file}")) {
+        Ok(bytes) => Ok(Some(bytes)),
+        Err(error) => match Errno::from_io_error(&error) {
+            Some(Errno::NOENT | Errno::SRCH | Errno::ACCESS | Errno::PERM) => Ok(None),
+            _ => Err(error),
+        },
+    }
 }
 
 /// One process, if it exists.
@@ -92,12 +104,18 @@ pub enum Environment {
     InExec,
     /// We may not look, or it has ended.
     Hidden,
+    /// Reading failed, for lack of descriptors or memory: the process may have the variable.
+    Unreadable,
 }
 
 /// The value of an environment variable that the process was started with.
 #[must_use]
 pub fn environment(pid: i32, variable: &str) -> Environment {
-    let Ok(mut bytes) = fs::read(format!("/proc/{pid}/environ")) else { return Environment::Hidden };
+    let mut bytes = match read(pid, "environ") {
+        Ok(Some(bytes)) => bytes,
+        Ok(None) => return Environment::Hidden,
+        Err(_) => return Environment::Unreadable,
+    };
     if bytes.is_empty() {
         // A first thread that has exited shows nothing; the others still do.
         let other = threads(pid).find(|tid| *tid != pid);
@@ -146,7 +164,7 @@ pub fn hold(process: Process) -> io::Result<Option<OwnedFd>> {
     let Some(pid) = Pid::from_raw(process.pid) else { return Ok(None) };
     let held = match pidfd_open(pid, PidfdFlags::empty()) {
         Ok(held) => held,
-        Err(rustix::io::Errno::SRCH) => return Ok(None),
+        Err(Errno::SRCH) => return Ok(None),
         Err(error) => return Err(error.into()),
     };
     // The descriptor now names one process for good; see that it is the one that was meant.
@@ -160,7 +178,7 @@ pub fn hold(process: Process) -> io::Result<Option<OwnedFd>> {
 /// Those of `pidfd_send_signal(2)`: it is not ours to kill.
 pub fn signal(held: &OwnedFd, signal: Signal) -> io::Result<()> {
     match pidfd_send_signal(held, signal) {
-        Ok(()) | Err(rustix::io::Errno::SRCH) => Ok(()),
+        Ok(()) | Err(Errno::SRCH) => Ok(()),
         Err(error) => Err(error.into()),
     }
 }
@@ -173,7 +191,7 @@ pub fn ask_to_end(process: Process) -> io::Result<()> {
     let Some(held) = hold(process)? else { return Ok(()) };
     let pid = Pid::from_raw(process.pid).filter(|pid| getpgid(Some(*pid)) == Ok(*pid));
     match pid.map(|group| kill_process_group(group, Signal::TERM)) {
-        Some(Ok(()) | Err(rustix::io::Errno::SRCH)) => Ok(()),
+        Some(Ok(()) | Err(Errno::SRCH)) => Ok(()),
         Some(Err(error)) => Err(error.into()),
         None => signal(&held, Signal::TERM),
     }

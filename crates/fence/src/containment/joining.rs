@@ -27,7 +27,9 @@ impl Containment {
     fn of_another(&self, resource: &Name, process: Process) -> Option<String> {
         let mark = match process::environment(process.pid, MARK_VARIABLE) {
             Environment::Has(mark) => String::from_utf8_lossy(&mark).into_owned(),
-            Environment::Lacks | Environment::InExec | Environment::Hidden => String::new(),
+            Environment::Lacks | Environment::InExec | Environment::Hidden | Environment::Unreadable => {
+                String::new()
+            }
         };
         let group = fs::read_to_string(format!("/proc/{}/cgroup", process.pid)).unwrap_or_default();
         let of =

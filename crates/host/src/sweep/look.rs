@@ -53,9 +53,11 @@ impl Look {
                 Environment::Has(mark) => Some(String::from_utf8_lossy(&mark).into_owned()),
                 Environment::Lacks => None,
                 // Nothing is remembered of it: it may bear a mark right after.
-                hidden @ (Environment::InExec | Environment::Hidden) => {
+                hidden @ (Environment::InExec | Environment::Hidden | Environment::Unreadable) => {
                     if hidden == Environment::InExec {
                         self.in_exec.insert(stat.process);
+                    } else if hidden == Environment::Unreadable {
+                        self.failed = Some(format!("cannot read /proc/{pid}/environ"));
                     }
                     self.add_without_mark(stat);
                     return;
