@@ -51,6 +51,13 @@ off)
 esac
 """
 
+# Stands in for ssh to a hypervisor, whose virsh knows one running guest.
+SSH = """#!/bin/bash
+virsh() { if [ "$2" = guest ]; then echo running; else echo "error: failed to get domain '$2'"; fi; }
+export -f virsh
+PS1='[EXPECT]# ' HISTFILE=/dev/null exec bash --noprofile --norc --noediting
+"""
+
 
 class Failed(Exception):
     """Something that should hold does not."""
@@ -117,6 +124,14 @@ class Daemon:
                 if heard.get("event") in ("receipt", "level-failed") and heard["resource"] in resources:
                     ends.setdefault(heard["resource"], heard)
         return [ends[resource] for resource in resources]
+
+    def ask(self, **request):
+        """The reply to one request."""
+        with socket.socket(socket.AF_UNIX) as connection:
+            connection.settimeout(PATIENCE_S)
+            connection.connect(str(self.directory / "run/fenced.sock"))
+            connection.sendall(json.dumps(request).encode() + b"\n")
+            return json.loads(connection.makefile().readline())
 
     def stop(self):
         """Ends it and all that it has left running."""
@@ -192,6 +207,38 @@ def fencing(daemon):
     holds("and shows no password", PASSWORD not in log and "tr0ub4dor" not in log)
 
 
+def unknown_plugs(daemon):
+    """Agents say "off" of what they cannot find; neither a test nor --check lets that pass."""
+    d = daemon.directory
+    (d / "ssh").write_text(SSH)
+    (d / "ssh").chmod(0o755)
+    (d / "key").touch()
+    virsh = (f'agent = "fence_virsh", within = "30s", options = {{ ip = "127.0.0.1", username = "fence", identity_file = "{d}/key", '
+             f'ssh_path = "{d}/ssh", missing_as_off = false }}')
+    daemon.stop()
+    (d / "run/fenced.sock").unlink(missing_ok=True)
+    daemon.configure({
+        "right": f'{virsh}, plugs = ["guest"]',
+        "misspelt": f'{virsh}, plugs = ["geust"]',
+        "no-file": f'agent = "fence_dummy", options = {{ status_file = "{d}/none" }}, within = "30s"',
+    })
+    daemon.start()
+
+    def tested(resource):
+        return daemon.ask(op="test", resource=resource)["resources"][0]["levels"][0]
+
+    holds("a guest that runs is ready", (level := tested("right"))["found"] == "ready", level)
+    holds("a misspelt one is off even with missing_as_off = false, and is not ready",
+          (level := tested("misspelt"))["found"] == "untested" and "says off" in level["what"], level)
+    holds("nor is a level without plugs that finds nothing", (level := tested("no-file"))["found"] == "untested", level)
+    far = {clock: now + 600 * 10**9 for clock, now in daemon.ask(op="status")["now"].items()}
+    daemon.ask(op="arm", resource="misspelt", token=1, deadline=far)
+    holds("while its ticket is armed, the level would fail", (level := tested("misspelt"))["found"] == "failed", level)
+    holds("--check warns of missing_as_off", "remove the option" in (said := daemon.check()[1]), said)
+    daemon.configure({"zvm": 'agent = "fence_zvmip", plugs = ["guest"], within = "30s"'})
+    holds("and of an agent that has it by default", "this agent always does" in (said := daemon.check()[1]), said)
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
     parser.add_argument("--programs", type=Path, default=ROOT / "target/release", help="where the programs lie")
@@ -212,6 +259,7 @@ def main():
     try:
         descriptions(daemon)
         fencing(daemon)
+        unknown_plugs(daemon)
     except Failed as failure:
         print(f"error: {failure}", file=sys.stderr)
         if daemon.log.exists():

@@ -52,8 +52,6 @@ pub enum Action {
     Off,
     /// Tell whether it is on: exit code [`Action::IS_ON`] or [`Action::IS_OFF`].
     Status,
-    /// Tell whether the device answers.
-    Monitor,
     /// Describe itself.
     Metadata,
 }
@@ -61,7 +59,7 @@ pub enum Action {
 impl Action {
     /// The exit code of `status` that says on; that of success for the others.
     pub const IS_ON: i32 = 0;
-    /// The exit code of `status` that says off.
+    /// The exit code of `status` that says off. Agents also exit with it for bad arguments, whatever the action.
     pub const IS_OFF: i32 = 2;
 
     /// As it is written on stdin.
@@ -70,7 +68,6 @@ impl Action {
         match self {
             Self::Off => "off",
             Self::Status => "status",
-            Self::Monitor => "monitor",
             Self::Metadata => "metadata",
         }
     }

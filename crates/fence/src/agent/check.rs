@@ -80,7 +80,33 @@ impl OfLevel<'_> {
             }
             None => {}
         }
+        self.missing_as_off(described.and_then(|described| described.as_ref().ok()), secrets.as_ref());
         self.aimed_here(here, secrets.as_ref());
+    }
+
+    /// With this option an agent reports a plug that does not exist as off. Agents only look whether the option is there, so
+    /// `missing_as_off=0` turns it on too.
+    fn missing_as_off(&mut self, metadata: Option<&Metadata>, secrets: Option<&Options>) {
+        const OPTION: &str = "missing_as_off";
+        let in_file = secrets.into_iter().flat_map(Options::iter).any(|(name, _)| name == OPTION);
+        let default = metadata.and_then(|metadata| metadata.parameters.get(OPTION)?.default.as_deref());
+        let (at, hint) = if default.is_some_and(|default| default != "0") {
+            (
+                self.at("agent"),
+                "this agent always does; after each change, see that `sitegate fence test` reports each plug as on",
+            )
+        } else if in_file || self.agent.options.contains_key(OPTION) {
+            let at = self.spans.key(&format!("options.{OPTION}")).unwrap_or_else(|| self.at("options-file"));
+            (at, "remove the option: any value, even false, turns it on")
+        } else {
+            return;
+        };
+        let cause = format!(
+            "{} reports an unknown plug as off (`{OPTION}`): with a misspelt or renamed plug, the level succeeds while the \
+             machine runs",
+            self.agent.name
+        );
+        self.warn(at, &cause, hint);
     }
 
     /// What is in the options file, or nothing if it cannot be used, which is an error.

@@ -40,6 +40,8 @@ pub(super) struct Metadata {
 pub(super) struct Parameter {
     /// It has to be given: required, not deprecated, and without a default.
     pub(super) required: bool,
+    /// Its value where it is not given.
+    pub(super) default: Option<String>,
     /// The older name for the same.
     pub(super) obsoletes: Option<String>,
 }
@@ -83,10 +85,11 @@ impl Metadata {
 
 fn parameter(node: Node<'_, '_>) -> Parameter {
     let is = |attribute: &str| node.attribute(attribute) == Some("1");
-    let has_default =
-        node.children().any(|child| child.has_tag_name("content") && child.has_attribute("default"));
+    let content = node.children().find(|child| child.has_tag_name("content"));
+    let default = content.and_then(|content| content.attribute("default")).map(str::to_owned);
     Parameter {
-        required: is("required") && !is("deprecated") && !has_default,
+        required: is("required") && !is("deprecated") && default.is_none(),
+        default,
         obsoletes: node.attribute("obsoletes").map(str::to_owned),
     }
 }

@@ -3,22 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use sitegate_fence_client::status::Found;
 use tokio::sync::oneshot;
 
 use super::off::{Case, Runs, all_plugs};
 use super::{Action, Agent};
 use crate::programs::{Exited, Programs, Role};
 
-/// What the agent says of one plug.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PlugStatus {
-    /// The plug; `None` where the options say what is fenced.
-    pub plug: Option<String>,
-    /// What it said, as a sentence, or why it has failed.
-    pub outcome: Result<String, String>,
-}
-
-/// Asks the agent once for the `status` of each plug, all at once, or without plugs to `monitor` its device. Switches nothing.
+/// Asks the agent once for the `status` of each plug, all at once, and switches nothing. Only "on" shows that the agent reaches the
+/// plug, and "off" is wrong while the ticket is `armed` here.
 /// Takes at most `within` and the time of a kill; nothing is left running then, nor when `cancel` is sent or dropped. Like
 /// [`switch_off`](super::off::switch_off) it has to be run to its end.
 ///
@@ -27,27 +20,51 @@ pub struct PlugStatus {
 pub async fn try_out(
     agent: Arc<Agent>,
     case: Case,
+    armed: bool,
     within: Duration,
     programs: Programs,
     cancel: oneshot::Receiver<()>,
-) -> Result<Vec<PlugStatus>, String> {
+) -> Result<Vec<Found>, String> {
     let runs = Runs::new(agent, case, within, programs, Role::trial);
-    all_plugs(runs, cancel, |runs, plug| async move {
-        let outcome = ask(&runs, plug.as_deref()).await;
-        Ok(PlugStatus { plug, outcome })
-    })
-    .await
+    all_plugs(runs, cancel, |runs, plug| async move { Ok(ask(&runs, plug.as_deref(), armed).await) }).await
 }
 
-async fn ask(runs: &Runs, plug: Option<&str>) -> Result<String, String> {
+async fn ask(runs: &Runs, plug: Option<&str>, armed: bool) -> Found {
     let shown = runs.shown(plug);
-    let action = if plug.is_some() { Action::Status } else { Action::Monitor };
-    let failed = |why: String| format!("{shown}: {action} {why}");
-    let exited = runs.run(action, plug, runs.left()).await.map_err(failed)?;
-    match (action, exited) {
-        (Action::Status, Exited { code: Action::IS_ON, .. }) => Ok(format!("{shown}: status says on")),
-        (_, Exited { code: Action::IS_OFF, .. }) => Ok(format!("{shown}: {action} says off")),
-        (_, Exited { code: 0, .. }) => Ok(format!("{shown}: the device answers")),
-        (_, exited) => Err(failed(exited.to_string())),
+    match runs.run(Action::Status, plug, runs.left()).await {
+        Ok(Exited { code: Action::IS_ON, .. }) => Found::Ready { what: format!("{shown}: status says on") },
+        Ok(exited @ Exited { code: Action::IS_OFF, .. }) if armed => Found::Failed {
+            why: format!(
+                "{shown}: status says off although this site holds the ticket: check the plug's name and the agent's \
+                 options ({exited})"
+            ),
+        },
+        Ok(exited @ Exited { code: Action::IS_OFF, .. }) => Found::Untested {
+            what: format!(
+                "{shown}: WARNING: status says off, as agents also do for bad options or an unknown plug: test again while \
+                 it is on ({exited})"
+            ),
+        },
+        Ok(exited) => Found::Failed { why: format!("{shown}: status {exited}") },
+        Err(why) => Found::Failed { why: format!("{shown}: status {why}") },
+    }
+}
+
+/// The result for a level is the worst among its plugs.
+pub(crate) fn worst(plugs: Vec<Found>) -> Found {
+    let (mut ready, mut untested, mut failed) = (Vec::new(), Vec::new(), Vec::new());
+    for found in plugs {
+        match found {
+            Found::Ready { what } => ready.push(what),
+            Found::Untested { what } => untested.push(what),
+            Found::Failed { why } => failed.push(why),
+        }
+    }
+    if !failed.is_empty() {
+        Found::Failed { why: failed.join("; ") }
+    } else if !untested.is_empty() {
+        Found::Untested { what: [untested, ready].concat().join("; ") }
+    } else {
+        Found::Ready { what: ready.join("; ") }
     }
 }

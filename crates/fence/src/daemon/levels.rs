@@ -68,6 +68,7 @@ impl Core {
         Attempt {
             resource,
             token,
+            is_armed: false,
             run: run.0,
             role: Role::Level(run.0),
             within,

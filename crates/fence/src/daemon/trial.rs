@@ -1,8 +1,10 @@
 //! `test`: what every level would fence by is looked at, and nothing is fenced.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
 
+use sitegate_deadman::State;
 use sitegate_fence_client::request::Reply;
 use sitegate_fence_client::status::{TestedLevel, TestedResource};
 use sitegate_fence_client::wire::{Name, Reason, Refusal, Token};
@@ -30,6 +32,8 @@ struct Trial {
     site: Option<Name>,
     /// Whether something is armed or being fenced.
     armed: bool,
+    /// The resources that are armed.
+    held: Arc<BTreeSet<Name>>,
     room: Arc<Semaphore>,
 }
 
@@ -46,7 +50,9 @@ impl Core {
         if let Some(connected) = self.sessions.get_mut(asker.client) {
             connected.testing = true;
         }
+        let held = self.pump.deadman().views().filter(|(_, view)| matches!(view.state, State::Armed { .. }));
         let trial = Trial {
+            held: Arc::new(held.map(|(name, _)| name.clone()).collect()),
             programs: self.runs.programs.clone(),
             cluster: self.cluster.clone(),
             site: self.site.get(),
@@ -111,6 +117,7 @@ impl Trial {
         // The other end is here: nobody gives it up.
         let (_cancel, cancel) = oneshot::channel();
         let attempt = Attempt {
+            is_armed: self.held.contains(&resource),
             resource,
             token: Token(0),
             run,

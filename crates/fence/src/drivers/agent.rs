@@ -90,18 +90,10 @@ impl Driver for Agent {
     fn test(&self, attempt: Attempt, _armed: bool) -> BoxFuture<'_, Found> {
         let (agent, case) = (Arc::new(self.clone()), case(&attempt));
         Box::pin(async move {
-            let Attempt { within, programs, cancel, .. } = attempt;
-            let plugs = match trial::try_out(agent, case, within, programs, cancel).await {
-                Ok(plugs) => plugs,
-                Err(why) => return failed(why),
-            };
-            let (well, ill): (Vec<_>, Vec<_>) =
-                plugs.into_iter().map(|plug| plug.outcome).partition(Result::is_ok);
-            let sentences = |outcomes: Vec<Result<String, String>>| -> String {
-                let texts: Vec<String> = outcomes.into_iter().map(|o| o.unwrap_or_else(|why| why)).collect();
-                texts.join("; ")
-            };
-            if ill.is_empty() { Found::Ready { what: sentences(well) } } else { failed(sentences(ill)) }
+            let Attempt { is_armed, within, programs, cancel, .. } = attempt;
+            trial::try_out(agent, case, is_armed, within, programs, cancel)
+                .await
+                .map_or_else(failed, trial::worst)
         })
     }
 

@@ -53,6 +53,8 @@ pub(crate) struct Attempt {
     pub(crate) resource: Name,
     /// The token that is fenced; 0 in a test.
     pub(crate) token: Token,
+    /// Whether this resource is armed here. It is not while it is being fenced.
+    pub(crate) is_armed: bool,
     /// A number that no other attempt has.
     pub(crate) run: u64,
     /// What a program is run as, if there is only one.

@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use sitegate_fence::agent::Agent;
 use sitegate_fence::agent::off::Case;
-use sitegate_fence::agent::trial::{PlugStatus, try_out};
+use sitegate_fence::agent::trial::try_out;
 use sitegate_fence::config::ContainmentChoice;
 use sitegate_fence::containment::Containment;
 use sitegate_fence::programs;
+use sitegate_fence_client::status::Found;
 use sitegate_fence_client::wire::{Incarnation, Notice, Receipt, Token};
 use tokio::sync::oneshot;
 
@@ -104,7 +105,7 @@ contained! {
         eventually("the agent runs", || site.pid("left").is_some()).await;
         drop(go_on);
         let told = trial.await.unwrap().unwrap();
-        assert_eq!(told[0].outcome, Err(format!("{agent} a: status was given up")));
+        assert_eq!(told, [Found::Failed { why: format!("{agent} a: status was given up") }]);
         assert!(!is_alive(site.pid("left").unwrap()));
     }
 }
@@ -255,7 +256,7 @@ fn trial(
     plugs: &[&str],
     within: Duration,
     cancel: oneshot::Receiver<()>,
-) -> impl Future<Output = Result<Vec<PlugStatus>, String>> + Send + use<> {
+) -> impl Future<Output = Result<Vec<Found>, String>> + Send + use<> {
     let dir = site.path("run");
     fs::create_dir_all(&dir).unwrap();
     let containment = Containment::set_up(&site.choice(), &dir, &dir).unwrap();
@@ -277,7 +278,7 @@ fn trial(
     };
     let environment = programs::Environment { site: None, reason: revoked(), deadline: ahead(60_000) };
     let case = Case { resource: db(), token: Token(0), run: 1, environment };
-    try_out(Arc::new(agent), case, within, programs, cancel)
+    try_out(Arc::new(agent), case, false, within, programs, cancel)
 }
 
 #[tokio::test]
@@ -285,25 +286,22 @@ async fn a_trial_asks_once_and_switches_nothing() {
     let site = Site::new();
     let agent = agent(
         &site,
-        "status) case $plug in on) ;; off) exit 2 ;; bad) echo 'no such plug' >&2; exit 1 ;; slow) sleep 3600 ;; esac ;;\n\
-         monitor) ;;",
+        "status) case $plug in on) ;; off) exit 2 ;; bad) echo 'no such plug' >&2; exit 1 ;; slow) sleep 3600 ;; esac ;;",
     );
     let (_go_on, cancel) = oneshot::channel();
     let told =
         trial(&site, &agent, &["on", "off", "bad", "slow"], Duration::from_secs(5), cancel).await.unwrap();
-    let outcomes: Vec<_> =
-        told.iter().map(|told| (told.plug.as_deref().unwrap(), told.outcome.clone())).collect();
-    assert_eq!(outcomes[0], ("on", Ok(format!("{agent} on: status says on"))));
-    assert_eq!(outcomes[1], ("off", Ok(format!("{agent} off: status says off"))));
-    let bad = format!("{agent} bad: status exited with code 1; it wrote: no such plug");
-    assert_eq!(outcomes[2], ("bad", Err(bad)));
-    assert!(matches!(&outcomes[3], ("slow", Err(why)) if why.contains("took longer than its limit")));
+    assert_eq!(told[0], Found::Ready { what: format!("{agent} on: status says on") });
+    assert!(matches!(&told[1], Found::Untested { what } if what.contains("WARNING: status says off")));
+    let why = format!("{agent} bad: status exited with code 1; it wrote: no such plug");
+    assert_eq!(told[2], Found::Failed { why });
+    assert!(matches!(&told[3], Found::Failed { why } if why.contains("took longer than its limit")));
     let (_go_on, cancel) = oneshot::channel();
     let told = trial(&site, &agent, &[], SOON, cancel).await.unwrap();
-    assert_eq!(told, [PlugStatus { plug: None, outcome: Ok(format!("{agent}: the device answers")) }]);
+    assert_eq!(told, [Found::Ready { what: format!("{agent}: status says on") }]);
     let mut calls = calls(&site);
     calls.sort();
-    assert_eq!(calls, ["monitor", "status bad", "status off", "status on", "status slow"]);
+    assert_eq!(calls, ["status", "status bad", "status off", "status on", "status slow"]);
 }
 
 impl Site {

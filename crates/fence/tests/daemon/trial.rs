@@ -103,3 +103,46 @@ async fn an_agent_is_asked_for_the_status_of_its_plugs() {
     assert!(why.contains(" n2:") && why.contains("code 7") && !why.contains(" n1:"), "{why}");
     assert!(!site.text("actions").contains("off"), "{}", site.text("actions"));
 }
+
+/// Exit code 2 means "off", and also "bad arguments".
+#[tokio::test]
+async fn an_agent_that_exits_with_2_is_never_ready_and_fails_while_its_ticket_is_armed() {
+    let mut site = Site::new();
+    let agent = site.script("fence_test", "grep -q plug=on && exit 0; echo Failed: Cannot open file; exit 2");
+    let resource = |name: &str, plugs: &str| {
+        format!(
+            "[resource.{name}]\nlast-level-may-fail = true\n\
+             fence = [{{ driver = \"agent\", agent = \"{agent}\", {plugs} within = \"60s\" }}]\n"
+        )
+    };
+    site.configure(&(resource("db", "plugs = [\"on\", \"vm1\"],") + &resource("web", "")));
+    let (client, _events) = site.up().await;
+    let found = async || {
+        let tested = client.test(None).await.unwrap();
+        [0, 1].map(|resource| tested[resource].levels[0].found.clone())
+    };
+    let warns =
+        |found: &Found| matches!(found, Found::Untested { what } if what.contains("Cannot open file"));
+    let unarmed = found().await;
+    assert!(unarmed.iter().all(warns), "{unarmed:?}");
+    client.arm(db(), Token(1), ahead(FAR_MS), Incarnation(1)).await.unwrap();
+    let [armed, other] = found().await;
+    assert!(
+        matches!(&armed, Found::Failed { why } if why.contains("vm1: status says off although")),
+        "{armed:?}"
+    );
+    assert!(warns(&other), "{other:?}");
+}
+
+/// A shell would run an empty file and exit with 0.
+#[tokio::test]
+async fn a_level_whose_program_is_an_empty_file_fails_its_test_and_its_fence() {
+    let mut site = Site::new();
+    let (emptied, next) = (level(&site, "emptied", None), level(&site, "next", None));
+    site.configure(&format!("[resource.db]\nlast-level-may-fail = true\nfence = [{emptied}, {next}]\n"));
+    let (client, _events) = site.up().await;
+    std::fs::write(site.path("emptied"), "").unwrap();
+    let tested = client.test(None).await.unwrap();
+    assert!(matches!(&tested[0].levels[0].found, Found::Failed { .. }), "{tested:?}");
+    assert_eq!(client.fence(db(), Token(1), revoked()).await.unwrap().level, Some(2));
+}

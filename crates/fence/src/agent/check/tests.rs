@@ -135,3 +135,27 @@ fn an_agent_aimed_at_this_host_is_a_warning() {
     fs::set_permissions(dir.path().join("where"), fs::Permissions::from_mode(0o600)).unwrap();
     assert!(aimed("options-file = \"where\""));
 }
+
+#[test]
+fn an_agent_that_reports_unknown_plugs_as_off_is_a_warning() {
+    let dir = tempfile::tempdir().unwrap();
+    let warnings = |content: &str, keys: &str| {
+        let option = format!("<parameters><parameter name='missing_as_off'>{content}</parameter>");
+        let (errors, warnings) = found(dir.path(), &PDU.replace("<parameters>", &option), keys);
+        assert_eq!(errors, [""; 0]);
+        warnings.join("\n")
+    };
+    let plain = "plugs = [\"1\"], options = { ip = \"192.0.2.7\" }";
+    assert_eq!(warnings("<content type='boolean'/>", plain), "");
+    assert!(warnings("<content type='boolean' default='1'/>", plain).contains("this agent always does"));
+    for value in ["true", "false"] {
+        let said = warnings("", &plain.replace(" }", &format!(", missing_as_off = {value} }}")));
+        assert!(
+            said.contains("reports an unknown plug as off") && said.contains("remove the option"),
+            "{said}"
+        );
+    }
+    fs::write(dir.path().join("more"), "missing_as_off=1\n").unwrap();
+    fs::set_permissions(dir.path().join("more"), fs::Permissions::from_mode(0o600)).unwrap();
+    assert!(warnings("", &format!("{plain}, options-file = \"more\"")).contains("remove the option"));
+}
