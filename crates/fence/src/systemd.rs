@@ -3,6 +3,7 @@
 //! Everything that speaks to systemd does so in a process of its own, `sitegate-fenced systemd …`, run and killed as any other
 //! program of a resource: no bus that hangs, and no library that speaks to it, comes near the loop that fences. `members.rs` says
 //! which units belong, `manager.rs` is the way to systemd, `stop.rs`, `start.rs` and `look.rs` are what is done with both.
+//! `teardown.rs`, `ledger.rs` and `defects.rs` decide whether units that are down are proven stopped.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -10,12 +11,16 @@ use std::process::ExitCode;
 
 mod call;
 pub mod check;
+mod defects;
 mod groups;
+mod ledger;
 mod look;
 mod manager;
 mod members;
+mod properties;
 mod start;
 mod stop;
+mod teardown;
 mod ticket;
 mod unit;
 
@@ -44,8 +49,8 @@ pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
             Verb::Start => start::start(&call, tickets, until).await,
             Verb::Stop => stop::stop(&call, tickets, until).await,
             Verb::Fence => stop::fence(&call, tickets, until).await,
-            Verb::Test => look::test(&call, until).await,
-            Verb::Status => match look::running(&call, until).await {
+            Verb::Test => look::test(&call, tickets, until).await,
+            Verb::Status => match look::running(&call, tickets, until).await {
                 Ok(None) => return Err(ExitCode::from(NOT_RUNNING)),
                 Ok(Some(what)) => Ok(what),
                 Err(why) => Err(why),

@@ -74,6 +74,15 @@ impl Resource {
         of_hooks.chain(of_levels).collect()
     }
 
+    /// What the level for `unit` lists in `kill-is-enough`; hooks with that unit follow it.
+    pub(crate) fn kill_is_enough(&self, unit: &UnitName) -> Vec<UnitName> {
+        let listed = self.plan.levels.iter().find_map(|level| match &level.driver {
+            AnyDriver::Systemd(systemd) if systemd.unit == *unit => Some(systemd.kill_is_enough.clone()),
+            _ => None,
+        });
+        listed.unwrap_or_default()
+    }
+
     /// The tickets of Pacemaker that hooks and levels name.
     pub(super) fn tickets(&self) -> impl Iterator<Item = &Name> {
         let of_hooks = self.hooks().filter_map(|hook| match &hook.work {

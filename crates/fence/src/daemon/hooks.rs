@@ -32,7 +32,10 @@ impl Core {
         let (command, shown) = match &hook.work {
             Work::Command(command) => (command.clone(), command[0].clone()),
             Work::Unit(unit) => {
-                let call = Call { verb, resource: resource.clone(), unit: unit.clone(), within };
+                let configured = self.plans.config.resources.get(&resource);
+                let kill_is_enough = configured.map(|of| of.kill_is_enough(unit)).unwrap_or_default();
+                let call =
+                    Call { verb, resource: resource.clone(), unit: unit.clone(), within, kill_is_enough };
                 (call.command(), call.shown())
             }
             Work::Ticket(ticket) => {

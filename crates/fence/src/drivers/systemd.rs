@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use sitegate_fence_client::status::Found;
+use sitegate_host::diagnostic::Spanned;
 
 use super::configured::Configured;
 use super::driver::{Attempt, BoxFuture, Driver, Host, found};
@@ -17,10 +18,13 @@ use crate::verb::Verb;
 pub struct Systemd {
     /// The unit.
     pub unit: UnitName,
+    /// The units that are stopped once their processes are gone, whatever becomes of their stop commands.
+    pub kill_is_enough: Vec<UnitName>,
 }
 
 keys! {
     "unit" => unit: String,
+    "kill-is-enough" => kill_is_enough: Vec<Spanned<String>>,
 }
 
 impl Configured for Systemd {
@@ -38,7 +42,16 @@ impl Configured for Systemd {
             check.problem(level.whole.clone(), "driver \"systemd\" needs `unit` and `within`", hint);
             return None;
         };
-        Some((Self { unit: check.unit(&unit)? }, within))
+        let mut kill_is_enough = Vec::new();
+        for name in keys.kill_is_enough.into_iter().flat_map(Spanned::into_inner) {
+            match UnitName::of_member(name.get_ref()) {
+                Ok(unit) => kill_is_enough.push(unit),
+                Err(why) => {
+                    check.problem(name.span(), why, "write full unit names, as in [\"mydb.service\"]");
+                }
+            }
+        }
+        Some((Self { unit: check.unit(&unit)?, kill_is_enough }, within))
     }
 }
 
@@ -57,7 +70,13 @@ impl Systemd {
     /// Has a process of its own speak to systemd; gives what that says.
     async fn ask(&self, verb: Verb, attempt: Attempt) -> Result<String, String> {
         let (resource, unit) = (attempt.resource.clone(), self.unit.clone());
-        let call = Call { verb, resource, unit, within: attempt.within };
+        let call = Call {
+            verb,
+            resource,
+            unit,
+            within: attempt.within,
+            kill_is_enough: self.kill_is_enough.clone(),
+        };
         let exited = attempt.run(call.command(), call.shown()).await?;
         Ok(exited.said().to_owned())
     }

@@ -25,6 +25,8 @@ pub struct Call {
     pub unit: UnitName,
     /// How long it may take.
     pub within: Duration,
+    /// The units whose stop commands do not matter.
+    pub kill_is_enough: Vec<UnitName>,
 }
 
 impl Call {
@@ -33,7 +35,8 @@ impl Call {
     pub fn command(&self) -> Vec<String> {
         let within_ms = self.within.as_millis().to_string();
         let words = [OWN_PROGRAM, SUBCOMMAND, self.verb.name(), self.resource.as_str(), self.unit.as_str()];
-        words.into_iter().map(str::to_owned).chain([within_ms]).collect()
+        let listed = self.kill_is_enough.iter().map(UnitName::as_str);
+        words.into_iter().chain([within_ms.as_str()]).chain(listed).map(str::to_owned).collect()
     }
 
     /// What the log calls it.
@@ -50,7 +53,8 @@ impl Call {
         let resource = Name::new(&next()?).ok()?;
         let unit = UnitName::new(&next()?).ok()?;
         let within = Duration::from_millis(next()?.parse().ok()?);
-        next().is_none().then_some(Self { verb, resource, unit, within })
+        let listed = arguments.map(|name| UnitName::of_member(name.to_str()?).ok());
+        Some(Self { verb, resource, unit, within, kill_is_enough: listed.collect::<Option<_>>()? })
     }
 }
 
@@ -70,6 +74,7 @@ mod tests {
                 resource: Name::new("a/x").unwrap(),
                 unit: UnitName::new("sitegate-ticket@a:x.target").unwrap(),
                 within: Duration::from_millis(1500),
+                kill_is_enough: vec![UnitName::new("a.service").unwrap()],
             };
             let command = call.command();
             assert_eq!(command[..2], [OWN_PROGRAM, SUBCOMMAND]);

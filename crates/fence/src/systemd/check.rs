@@ -1,15 +1,17 @@
 //! Whether the units that a configuration names are there, and run only with their tickets.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
-use sitegate_fence_client::wire::Name;
 use tokio::time::Instant;
 
-use super::look::{look, missing, otherwise};
-use super::unit::UnitName;
+use super::call::Call;
+use super::look::forecast;
+use super::ticket;
 use crate::config::Config;
+use crate::verb::Verb;
 
 /// How long systemd may take to answer all of it.
 const WITHIN: Duration = Duration::from_secs(3);
@@ -17,13 +19,13 @@ const WITHIN: Duration = Duration::from_secs(3);
 /// Asks systemd about all units of a configuration; blocks, for at most some three seconds. Without any, nobody is asked.
 #[must_use]
 pub fn warnings(config: &Config) -> Vec<String> {
-    let units = units(config);
-    if units.is_empty() {
+    let calls = calls(config);
+    if calls.is_empty() {
         return Vec::new();
     }
     // A thread of its own, since the caller's may be one of a runtime.
     let asked = thread::scope(|scope| {
-        let asking = thread::Builder::new().name("systemd".to_owned()).spawn_scoped(scope, || ask(&units));
+        let asking = thread::Builder::new().name("systemd".to_owned()).spawn_scoped(scope, || ask(&calls));
         asking.map(|thread| {
             thread.join().unwrap_or_else(|_| vec!["systemd was misunderstood: this is a bug".to_owned()])
         })
@@ -33,14 +35,21 @@ pub fn warnings(config: &Config) -> Vec<String> {
     })
 }
 
-fn units(config: &Config) -> BTreeSet<(Name, UnitName)> {
-    let of = |(name, resource): (&Name, &crate::config::Resource)| {
-        resource.units().into_iter().map(|unit| (name.clone(), unit.clone())).collect::<Vec<_>>()
-    };
-    config.resources.iter().flat_map(of).collect()
+fn calls(config: &Config) -> Vec<Call> {
+    let mut calls = Vec::new();
+    for (name, resource) in &config.resources {
+        calls.extend(BTreeSet::from_iter(resource.units()).into_iter().map(|unit| Call {
+            verb: Verb::Test,
+            resource: name.clone(),
+            unit: unit.clone(),
+            within: WITHIN,
+            kill_is_enough: resource.kill_is_enough(unit),
+        }));
+    }
+    calls
 }
 
-fn ask(units: &BTreeSet<(Name, UnitName)>) -> Vec<String> {
+fn ask(calls: &[Call]) -> Vec<String> {
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => return vec![format!("units of systemd are not checked: {error}")],
@@ -48,16 +57,19 @@ fn ask(units: &BTreeSet<(Name, UnitName)>) -> Vec<String> {
     runtime.block_on(async {
         let until = Instant::now() + WITHIN;
         let mut warnings = Vec::new();
-        for (resource, unit) in units {
-            let looked = match look(unit.as_str(), until).await {
-                Ok(looked) => looked,
+        for call in calls {
+            let forecast = match forecast(call, Path::new(ticket::DIRECTORY), until).await {
+                Ok(forecast) => forecast,
                 Err(why) => {
                     warnings.push(format!("units of systemd are not checked: {why}"));
                     return warnings;
                 }
             };
-            let found = missing(&looked).into_iter().chain(otherwise(&looked));
-            warnings.extend(found.map(|what| format!("resource {resource}: {what}")));
+            let errors =
+                forecast.errors.into_iter().map(|why| format!("a `systemd` level would fail: {why}"));
+            warnings.extend(
+                errors.chain(forecast.warnings).map(|what| format!("resource {}: {what}", call.resource)),
+            );
         }
         warnings
     })

@@ -1,60 +1,99 @@
 //! Looking at a unit and what belongs to it, without changing anything.
 
+use std::path::Path;
+
 use tokio::time::{Instant, timeout_at};
 
 use super::call::Call;
+use super::defects;
 use super::groups::populated;
-use super::manager::{Looked, Manager, SILENT};
+use super::ledger::Ledger;
+use super::manager::{Manager, SILENT};
+use super::members::{Looked, Unit};
 
 /// What of it runs or is about to, if anything does.
 ///
 /// # Errors
 /// Why that is not known.
-pub(super) async fn running(call: &Call, until: Instant) -> Result<Option<String>, String> {
-    let Looked { found, table, .. } = look(call.unit.as_str(), until).await?;
+pub(super) async fn running(call: &Call, tickets: &Path, until: Instant) -> Result<Option<String>, String> {
+    let mut ledger = Ledger::load(tickets, &call.resource)?;
+    let looked = look(call, &ledger, until).await?;
+    let Looked { found, table, .. } = &looked;
     for name in &found.all {
         let unit = &table[name];
-        let alive = !unit.cgroup.is_empty() && populated(&unit.cgroup)?;
-        if alive || !unit.is_down() {
+        if runs(unit)? {
             return Ok(Some(format!("{name} is {} ({})", unit.active, unit.sub)));
         }
     }
-    Ok(None)
+    let mut unknown = defects::unknown(&looked, ledger.has_workload());
+    let skipped = found.skipped.iter().map(|name| &table[name]).filter(|unit| !unit.is_down());
+    unknown.extend(skipped.map(defects::skipped));
+    unknown.extend(unproven(&looked, &mut ledger));
+    if unknown.is_empty() { Ok(None) } else { Err(unknown.join("; ")) }
+}
+
+fn runs(unit: &Unit) -> Result<bool, String> {
+    Ok(!unit.is_down() || !unit.cgroup.is_empty() && populated(&unit.cgroup)?)
+}
+
+/// The units that are down without proof.
+fn unproven(Looked { found, table, .. }: &Looked, ledger: &mut Ledger) -> Vec<String> {
+    let down = found.all.iter().filter(|name| table[*name].is_down());
+    down.filter_map(|name| ledger.settle(name, &table[name]).err()).collect()
+}
+
+/// What a fence would do as things stand.
+#[derive(Debug)]
+pub(super) struct Forecast {
+    looked: Looked,
+    /// Why it would fail.
+    pub(super) errors: Vec<String>,
+    pub(super) warnings: Vec<String>,
+}
+
+/// # Errors
+/// Why systemd or the ledger cannot be read.
+pub(super) async fn forecast(call: &Call, tickets: &Path, until: Instant) -> Result<Forecast, String> {
+    let mut ledger = Ledger::load(tickets, &call.resource)?;
+    let looked = look(call, &ledger, until).await?;
+    let mut errors = defects::errors(&looked);
+    errors.extend(unproven(&looked, &mut ledger));
+    errors.extend(looked.table.values().find_map(|unit| runs(unit).err()));
+    let mut warnings = defects::warnings(&looked);
+    let strangers =
+        call.kill_is_enough.iter().filter(|unit| !looked.found.all.iter().any(|name| name == unit.as_str()));
+    warnings.extend(
+        strangers
+            .map(|unit| format!("`kill-is-enough` lists {unit}, which does not belong to {}", call.unit)),
+    );
+    Ok(Forecast { looked, errors, warnings })
 }
 
 /// What a fence would stop and kill.
 ///
 /// # Errors
 /// Why it would fail.
-pub(super) async fn test(call: &Call, until: Instant) -> Result<String, String> {
-    let looked = look(call.unit.as_str(), until).await?;
-    missing(&looked).map_or(Ok(()), Err)?;
-    let warnings: String =
-        otherwise(&looked).into_iter().map(|warning| format!("; WARNING: {warning}")).collect();
-    Ok(format!("would stop and kill {}{warnings}", looked.found.all.join(", ")))
+pub(super) async fn test(call: &Call, tickets: &Path, until: Instant) -> Result<String, String> {
+    let Forecast { looked: Looked { found, table, .. }, errors, warnings } =
+        forecast(call, tickets, until).await?;
+    if !errors.is_empty() {
+        return Err(errors.join("; "));
+    }
+    let mut said = vec![format!("would stop and kill {}", found.all.join(", "))];
+    let awaited: Vec<&str> =
+        found.all.iter().filter(|name| table[*name].teardown.is_needed()).map(String::as_str).collect();
+    if !awaited.is_empty() {
+        said.push(format!("the stop commands of {} must succeed within the limit", awaited.join(", ")));
+    }
+    said.extend(warnings.iter().map(|warning| format!("WARNING: {warning}")));
+    Ok(said.join("; "))
 }
 
-pub(super) async fn look(unit: &str, until: Instant) -> Result<Looked, String> {
-    let manager = Manager::connect_until(until).await?;
-    timeout_at(until, manager.look(unit)).await.unwrap_or_else(|_| Err(SILENT.to_owned()))
-}
-
-/// Why there is nothing to stop or start, if so.
-pub(super) fn missing(Looked { root, table, .. }: &Looked) -> Option<String> {
-    let unit = &table[root];
-    let hint = if root.starts_with("sitegate-ticket@") {
-        "install sitegate-ticket@.target in /etc/systemd/system, and systemctl daemon-reload"
-    } else {
-        "correct its name in fenced.toml, or install it"
+async fn look(call: &Call, ledger: &Ledger, until: Instant) -> Result<Looked, String> {
+    let looked = async {
+        let manager = Manager::connect(call).await?;
+        manager.check_groups().await?;
+        manager.look(&ledger.open()).await
     };
-    (!unit.is_known()).then(|| format!("systemd has no usable unit {root} ({}): {hint}", unit.load))
-}
-
-/// Units that would run without their ticket: at boot, mostly.
-pub(super) fn otherwise(Looked { found, table, .. }: &Looked) -> Vec<String> {
-    let warning = |(unit, by): (String, Vec<String>)| {
-        let by = by.join(", ");
-        format!("{unit} is started by {by} too, at boot say, without its ticket: systemctl disable it there")
-    };
-    found.started_otherwise(table).into_iter().map(warning).collect()
+    timeout_at(until, looked).await.unwrap_or_else(|_| Err(SILENT.to_owned()))
 }

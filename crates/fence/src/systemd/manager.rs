@@ -3,13 +3,16 @@
 //! `systemctl` of root has another way, straight to PID 1 (`/run/systemd/private`), which does not need the bus. It is not for
 //! others to use, and PID 1 signs what it answers there with a name that zbus, to the letter of the specification, refuses.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 
-use tokio::time::{Instant, timeout_at};
 use zbus::connection::Builder;
-use zbus::{Connection, Error, Message, OwnedObjectPath, OwnedVariant, Variant};
+use zbus::{Connection, Error, Message, OwnedObjectPath};
 
-use super::members::{Table, Unit, members};
+use super::call::Call;
+use super::groups::populated;
+use super::members::{Looked, Table, Unit, members};
+use super::properties::Properties;
+use super::teardown::Teardown;
 
 const DESTINATION: &str = "org.freedesktop.systemd1";
 const PATH: &str = "/org/freedesktop/systemd1";
@@ -20,37 +23,28 @@ const REPLACE: &str = "replace";
 /// The number of SIGKILL, as systemd takes it.
 const SIGKILL: i32 = 9;
 
-/// Properties that name what a unit starts, what starts it, and what systemd stops with it; see `unit_atoms` in systemd's
-/// `unit-dependency-atom.c`. Older versions lack some, and have nothing in their place.
-const PULLS: [&str; 5] = ["Requires", "Wants", "BindsTo", "Upholds", "Triggers"];
-const PULLED_BY: [&str; 5] = ["RequiredBy", "WantedBy", "BoundBy", "UpheldBy", "TriggeredBy"];
-const STOPS: [&str; 5] = ["RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf", "PropagatesStopTo"];
-
-/// A connection to systemd. What it is asked takes as long as systemd takes: the caller limits that.
+/// A connection to systemd, for one call. What it is asked takes as long as systemd takes: the caller limits that.
 #[derive(Debug)]
-pub(super) struct Manager {
+pub(super) struct Manager<'a> {
     connection: Connection,
+    call: &'a Call,
+    /// The units that this connection keeps loaded.
+    kept: BTreeSet<String>,
 }
 
-impl Manager {
+async fn connect(bus: Builder<'_>) -> Result<Connection, String> {
+    bus.build().await.map_err(|error| {
+        format!("cannot reach systemd over the system's message bus: {error}; is dbus.service (or dbus-broker.service) up?")
+    })
+}
+
+impl<'a> Manager<'a> {
     /// Connects.
     ///
     /// # Errors
     /// Why not, as a sentence.
-    pub(super) async fn connect() -> Result<Self, String> {
-        Self::by(Builder::system()).await
-    }
-
-    async fn by(bus: Builder<'_>) -> Result<Self, String> {
-        let connection = bus.build().await.map_err(|error| {
-            format!("cannot reach systemd over the system's message bus: {error}; is dbus.service (or dbus-broker.service) up?")
-        })?;
-        Ok(Self { connection })
-    }
-
-    /// The same, with a bound.
-    pub(super) async fn connect_until(until: Instant) -> Result<Self, String> {
-        timeout_at(until, Self::connect()).await.unwrap_or_else(|_| Err(SILENT.to_owned()))
+    pub(super) async fn connect(call: &'a Call) -> Result<Self, String> {
+        Ok(Self { connection: connect(Builder::system()).await?, call, kept: BTreeSet::new() })
     }
 
     async fn ask<B>(&self, method: &str, body: &B) -> Result<Message, String>
@@ -72,18 +66,34 @@ impl Manager {
         let answer =
             self.connection.call_method(Some(DESTINATION), &path, Some(PROPERTIES), "GetAll", &all).await;
         let answer = answer.map_err(|error| format!("{name}: {}", in_words(&error)))?;
-        let properties: HashMap<String, OwnedVariant> =
-            answer.body().deserialize().map_err(|error| format!("{name}: {error}"))?;
-        read(&properties).ok_or_else(|| format!("{name}: systemd does not describe it as a unit"))
+        let properties = Properties(answer.body().deserialize().map_err(|error| format!("{name}: {error}"))?);
+        let mut unit =
+            properties.unit().ok_or_else(|| format!("{name}: systemd does not describe it as a unit"))?;
+        if self.call.kill_is_enough.iter().any(|listed| listed.as_str() == unit.id) {
+            unit.teardown = Teardown { kill_is_enough: true, ..Teardown::default() };
+        }
+        Ok(unit)
     }
 
-    /// What belongs to `root`, and what systemd says of each; `root` with its own name where it was an alias.
-    pub(super) async fn look(&self, root: &str) -> Result<Looked, String> {
-        let unit = self.unit(root).await?;
+    /// Checks that this process sees the control groups that systemd names. Elsewhere each of them would look empty.
+    pub(super) async fn check_groups(&self) -> Result<(), String> {
+        let own = self.unit("init.scope").await?.cgroup;
+        let seen = !own.is_empty() && populated(&own)?;
+        seen.then_some(()).ok_or_else(|| {
+            "systemd's control groups are not visible here: it must use cgroup v2, and sitegate-fenced must share its cgroup \
+             namespace"
+                .to_owned()
+        })
+    }
+
+    /// What belongs to the call's unit, and what systemd says of each; the root has its own name where it was an alias. `started`
+    /// are the units that the ticket has started earlier.
+    pub(super) async fn look(&self, started: &[String]) -> Result<Looked, String> {
+        let unit = self.unit(self.call.unit.as_str()).await?;
         let root = unit.id.clone();
         let mut table = Table::from([(root.clone(), unit)]);
         loop {
-            let found = members(&root, &table);
+            let found = members(&root, started, &table);
             if found.unread.is_empty() {
                 return Ok(Looked { root, found, table });
             }
@@ -109,18 +119,18 @@ impl Manager {
         self.ask("ResetFailedUnit", &(name,)).await.map(drop)
     }
 
-    /// Kills all its processes that systemd knows of.
-    pub(super) async fn kill(&self, name: &str) -> Result<(), String> {
-        self.ask("KillUnit", &(name, "all", SIGKILL)).await.map(drop)
+    /// Kills its `main` process, or `all` its processes that systemd knows of.
+    pub(super) async fn kill(&self, name: &str, whom: &str) -> Result<(), String> {
+        self.ask("KillUnit", &(name, whom, SIGKILL)).await.map(drop)
     }
-}
 
-/// What was found at a look.
-#[derive(Debug)]
-pub(super) struct Looked {
-    pub(super) root: String,
-    pub(super) found: super::members::Members,
-    pub(super) table: Table,
+    /// Keeps systemd from unloading it once it is down, and from forgetting how it stopped, while this connection lasts.
+    pub(super) async fn keep_loaded(&mut self, name: &str) {
+        // A refusal must not keep the unit from being stopped; the next round asks again.
+        if !self.kept.contains(name) && self.ask("RefUnit", &(name,)).await.is_ok() {
+            self.kept.insert(name.to_owned());
+        }
+    }
 }
 
 /// For when a limit is over and nothing was answered.
@@ -135,40 +145,11 @@ fn in_words(error: &Error) -> String {
     }
 }
 
-fn read(properties: &HashMap<String, OwnedVariant>) -> Option<Unit> {
-    let text = |name: &str| <&str>::try_from(properties.get(name)?).ok().map(str::to_owned);
-    let names =
-        |of: &[&str]| of.iter().flat_map(|name| strings(properties.get(*name))).collect::<BTreeSet<_>>();
-    Some(Unit {
-        id: text("Id")?,
-        load: text("LoadState")?,
-        active: text("ActiveState")?,
-        sub: text("SubState")?,
-        job: job(properties.get("Job")?)?,
-        cgroup: text("ControlGroup").unwrap_or_default(),
-        pulls: names(&PULLS),
-        pulled_by: names(&PULLED_BY),
-        stops: names(&STOPS),
-    })
-}
-
-/// The number of a job with its path, or 0.
-fn job(value: &OwnedVariant) -> Option<u32> {
-    let Variant::Structure(job) = &**value else { return None };
-    match job.fields().first()? {
-        Variant::U32(number) => Some(*number),
-        _ => None,
-    }
-}
-
-fn strings(value: Option<&OwnedVariant>) -> Vec<String> {
-    let Some(Variant::Array(array)) = value.map(|value| &**value) else { return Vec::new() };
-    array.iter().filter_map(|name| <&str>::try_from(name).ok().map(str::to_owned)).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
+
+    use tokio::time::{Instant, timeout_at};
 
     use super::*;
 
@@ -177,35 +158,11 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let socket = dir.path().join("bus");
         let address = format!("unix:path={}", socket.display());
-        let bus = || Manager::by(Builder::address(address.as_str()));
+        let bus = || connect(Builder::address(address.as_str()));
         let error = bus().await.unwrap_err();
         assert!(error.contains("is dbus.service"), "{error}");
         let _silent = std::os::unix::net::UnixListener::bind(&socket).unwrap();
         let until = Instant::now() + Duration::from_millis(100);
         assert!(timeout_at(until, bus()).await.is_err());
-    }
-
-    #[test]
-    fn a_unit_is_read_from_its_properties() {
-        let value = |value: Variant<'static>| OwnedVariant::try_from(value).unwrap();
-        let text = |text: &'static str| value(Variant::from(text));
-        let mut properties: HashMap<String, OwnedVariant> = [
-            ("Id", "a.service"),
-            ("LoadState", "loaded"),
-            ("ActiveState", "active"),
-            ("SubState", "running"),
-        ]
-        .map(|(name, content)| (name.to_owned(), text(content)))
-        .into();
-        assert_eq!(read(&properties), None, "no job is not the same as none queued");
-        let path = zbus::ObjectPath::try_from("/").unwrap();
-        properties.insert("Job".to_owned(), value(Variant::from((7_u32, path))));
-        properties.insert("Wants".to_owned(), value(Variant::from(vec!["b.service", "c.service"])));
-        properties.insert("BoundBy".to_owned(), value(Variant::from(vec!["d.service"])));
-        let unit = read(&properties).unwrap();
-        assert_eq!((unit.job, unit.cgroup.as_str()), (7, ""));
-        assert_eq!(unit.pulls, BTreeSet::from(["b.service", "c.service"].map(str::to_owned)));
-        assert_eq!(unit.stops, BTreeSet::from(["d.service".to_owned()]));
-        assert_eq!(unit.stops, unit.pulled_by);
     }
 }

@@ -5,7 +5,9 @@ use std::path::Path;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::call::{Call, POLL};
-use super::manager::{Looked, Manager, SILENT};
+use super::ledger::Ledger;
+use super::manager::{Manager, SILENT};
+use super::members::Looked;
 use super::ticket;
 use crate::store::with_causes;
 
@@ -17,20 +19,26 @@ pub(super) async fn start(call: &Call, tickets: &Path, until: Instant) -> Result
     let told = |name: &str| std::env::var(name).unwrap_or_default();
     let held = ticket::hold(tickets, &call.resource, &told("SITEGATE_TOKEN"), &told("SITEGATE_SITE"));
     held.map_err(|error| with_causes(&error))?;
-    let manager = Manager::connect_until(until).await?;
-    let unit = call.unit.as_str();
+    let mut ledger = Ledger::load(tickets, &call.resource)?;
     let begun = async {
+        let manager = Manager::connect(call).await?;
+        let Looked { found, table, .. } = manager.look(&[]).await?;
+        ledger.begin(found.all.iter().map(|name| &table[name]));
+        ledger.save()?;
         // What was tried without the ticket, or has failed here in an earlier tenure, counts for nothing (StartLimitBurst=).
-        for name in manager.look(unit).await?.found.all {
+        for name in found.all {
             // A unit that nobody has loaded has nothing to forget.
             let _ = manager.reset(&name).await;
         }
-        manager.start(unit).await
+        manager.start(call.unit.as_str()).await.map(|()| manager)
     };
-    timeout_at(until, begun).await.unwrap_or_else(|_| Err(SILENT.to_owned()))?;
+    let manager = timeout_at(until, begun).await.unwrap_or_else(|_| Err(SILENT.to_owned()))?;
     let mut why = SILENT.to_owned();
-    while let Ok(looked) = timeout_at(until, manager.look(unit)).await {
-        match judge(&looked?) {
+    while let Ok(looked) = timeout_at(until, manager.look(&[])).await {
+        let looked = looked?;
+        looked.found.all.iter().for_each(|name| ledger.observe(&looked.table[name]));
+        ledger.save()?;
+        match judge(&looked) {
             Start::Up(units) => return Ok(format!("started {}", units.join(", "))),
             Start::Failed(failed) => return Err(failed),
             Start::Coming(coming) => why = coming,
@@ -61,16 +69,16 @@ fn judge(Looked { root, found, table }: &Looked) -> Start {
             "failed" if started => {
                 return Start::Failed(format!("{name} has failed: systemctl status {name} shows why"));
             }
-            "activating" | "deactivating" if started => {
-                return Start::Coming(format!("{name} is still {} ({})", unit.active, unit.sub));
-            }
             "inactive" if is_root => {
                 return Start::Failed(format!(
                     "{name} was not started: systemctl status {name} shows why; it was stopped again, is {}, or what it needs has failed",
                     unit.load
                 ));
             }
-            "active" | "reloading" => units.push(name.clone()),
+            "active" | "reloading" | "refreshing" => units.push(name.clone()),
+            _ if started && !unit.is_inactive() => {
+                return Start::Coming(format!("{name} is still {} ({})", unit.active, unit.sub));
+            }
             _ => {}
         }
     }
@@ -79,7 +87,7 @@ fn judge(Looked { root, found, table }: &Looked) -> Start {
 
 #[cfg(test)]
 mod tests {
-    use super::super::members::{Members, Table, Unit};
+    use super::super::members::{Table, Unit, members};
     use super::*;
 
     fn looked(units: &[(&str, &str, u32)]) -> Looked {
@@ -93,7 +101,7 @@ mod tests {
         // The last one is bound to the target, and not started by it.
         let pulls = all[1..all.len() - 1].iter().cloned().collect();
         table.get_mut(&all[0]).unwrap().pulls = pulls;
-        Looked { root: all[0].clone(), found: Members { all, ..Members::default() }, table }
+        Looked { root: all[0].clone(), found: members(&all[0], &all, &table), table }
     }
 
     #[test]
@@ -103,9 +111,12 @@ mod tests {
         let done =
             looked(&[("t.target", "active", 0), ("a.service", "inactive", 0), ("b.service", "inactive", 0)]);
         assert_eq!(judge(&done), Start::Up(vec!["t.target".to_owned()]));
-        for (target, service, job) in
-            [("active", "activating", 0), ("active", "inactive", 5), ("activating", "active", 0)]
-        {
+        for (target, service, job) in [
+            ("active", "activating", 0),
+            ("active", "something-new", 0),
+            ("active", "inactive", 5),
+            ("activating", "active", 0),
+        ] {
             let coming =
                 looked(&[("t.target", target, 0), ("a.service", service, job), ("b.service", "inactive", 0)]);
             assert!(matches!(judge(&coming), Start::Coming(_)), "{coming:?}");

@@ -9,7 +9,7 @@ const KINDS: [&str; 8] = ["service", "target", "socket", "timer", "path", "mount
 
 /// Units that the machine itself rests on (systemd.special(7)), and sitegate's own. No ticket's loss stops them, whatever depends
 /// on what.
-const SPECIAL: [&str; 80] = [
+const SPECIAL: [&str; 85] = [
     "-.mount",
     "-.slice",
     "basic.target",
@@ -41,6 +41,7 @@ const SPECIAL: [&str; 80] = [
     "initrd-switch-root.target",
     "initrd-usr-fs.target",
     "initrd.target",
+    "integritysetup-pre.target",
     "integritysetup.target",
     "kbrequest.target",
     "kexec.target",
@@ -61,11 +62,13 @@ const SPECIAL: [&str; 80] = [
     "remote-cryptsetup.target",
     "remote-fs-pre.target",
     "remote-fs.target",
+    "remote-veritysetup.target",
     "rescue.target",
     "rpcbind.target",
     "shutdown.target",
     "sigpwr.target",
     "sitegate-arbitrator.service",
+    "sitegate-deputy.service",
     "sitegate-fenced.service",
     "sitegated.service",
     "sleep.target",
@@ -74,6 +77,7 @@ const SPECIAL: [&str; 80] = [
     "sockets.target",
     "soft-reboot.target",
     "sound.target",
+    "ssh-access.target",
     "storage-target-mode.target",
     "suspend-then-hibernate.target",
     "suspend.target",
@@ -85,6 +89,7 @@ const SPECIAL: [&str; 80] = [
     "time-set.target",
     "time-sync.target",
     "timers.target",
+    "tpm2.target",
     "umount.target",
     "usb-gadget.target",
     "user.slice",
@@ -92,9 +97,17 @@ const SPECIAL: [&str; 80] = [
     "veritysetup.target",
 ];
 
-/// Whether a unit is nobody's to stop: one of the machine's own, or of systemd's.
+/// The templates with which systemd runs containers and virtual machines.
+const WORKLOADS: [&str; 2] = ["systemd-nspawn@", "systemd-vmspawn@"];
+
+/// Whether a unit is nobody's to stop: one of the machine's own.
 pub(super) fn is_special(name: &str) -> bool {
-    SPECIAL.binary_search(&name).is_ok() || name.starts_with("systemd-") || kind(name) == "device"
+    SPECIAL.binary_search(&name).is_ok() || kind(name) == "device"
+}
+
+/// Whether a unit is named like a part of systemd, which the machine probably needs.
+pub(super) fn is_systemds(name: &str) -> bool {
+    name.starts_with("systemd-") && !WORKLOADS.iter().any(|template| name.starts_with(template))
 }
 
 /// What stands behind the last dot.
@@ -112,6 +125,18 @@ impl UnitName {
     /// # Errors
     /// What is wrong with it, as a sentence.
     pub fn new(name: &str) -> Result<Self, String> {
+        let unit = Self::of_member(name)?;
+        if is_special(name) || is_systemds(name) {
+            return Err(format!("\"{name}\" belongs to the machine, not to a ticket"));
+        }
+        Ok(unit)
+    }
+
+    /// The name of a unit that may belong to a ticket through its dependencies.
+    ///
+    /// # Errors
+    /// What is wrong with it, as a sentence.
+    pub fn of_member(name: &str) -> Result<Self, String> {
         let shown = name.escape_debug();
         let good = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b':' | b'-' | b'_' | b'.' | b'\\' | b'@');
         let stem = name.rsplit_once('.').map_or("", |(stem, _)| stem);
@@ -123,9 +148,6 @@ impl UnitName {
         }
         if stem.ends_with('@') {
             return Err(format!("\"{shown}\" is a template, not a unit"));
-        }
-        if is_special(name) {
-            return Err(format!("\"{shown}\" belongs to the machine, not to a ticket"));
         }
         Ok(Self(name.to_owned()))
     }
@@ -150,10 +172,18 @@ mod tests {
     #[test]
     fn special_units_can_be_looked_up() {
         assert!(SPECIAL.is_sorted());
-        for name in SPECIAL.into_iter().chain(["systemd-journald.service", "dev-sda.device"]) {
+        for name in SPECIAL.into_iter().chain(["dev-sda.device"]) {
             assert!(is_special(name), "{name}");
         }
         assert!(!is_special("mydb.service"));
+    }
+
+    #[test]
+    fn no_ticket_stops_a_service_that_sitegate_ships() {
+        for file in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../conf/systemd")).unwrap() {
+            let name = file.unwrap().file_name().into_string().unwrap();
+            assert!(kind(&name) != "service" || name.contains('@') || is_special(&name), "{name}");
+        }
     }
 
     #[test]
@@ -161,6 +191,7 @@ mod tests {
         for name in ["mydb.service", "sitegate-ticket@my-db.target", "srv-my\\x2ddb.mount", "a.b.timer"] {
             assert_eq!(UnitName::new(name).unwrap().as_str(), name);
         }
+        UnitName::new("systemd-nspawn@db.service").unwrap();
         for (name, why) in [
             ("mydb", "not the name"),
             (".service", "not the name"),

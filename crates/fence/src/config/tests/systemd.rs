@@ -17,7 +17,7 @@ fn reads_units_of_systemd() {
     assert_eq!(
         resource.plan.levels,
         [Level {
-            driver: AnyDriver::Systemd(Systemd { unit: unit.clone() }),
+            driver: AnyDriver::Systemd(Systemd { unit: unit.clone(), kill_is_enough: Vec::new() }),
             within: Duration::from_secs(8)
         }]
     );
@@ -26,6 +26,16 @@ fn reads_units_of_systemd() {
     assert_eq!(config.unusable_programs().len(), 0, "what asks systemd is the daemon's own program");
     let start = resource.start.as_ref().unwrap();
     assert_eq!(start.work, Work::Unit(unit));
+}
+
+#[test]
+fn reads_the_units_for_which_a_kill_is_enough() {
+    let listing = |name: &str| {
+        with(&format!("fence = [{}]", LEVEL.replace(" }", &format!(", kill-is-enough = [\"{name}\"] }}"))))
+    };
+    let [target, unit] = ["db.target", "db.service"].map(|name| UnitName::new(name).unwrap());
+    assert_eq!(listing("db.service").unwrap().resources[&db()].kill_is_enough(&target), [unit]);
+    assert!(listing("db").unwrap_err().to_string().contains("not the name of a unit"));
 }
 
 /// A receipt without it would say that nothing runs, while systemd runs it.

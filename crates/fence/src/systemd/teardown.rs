@@ -1,0 +1,97 @@
+//! What stopping a unit involves besides ending its processes, and whether that has happened.
+//!
+//! A service address, a DRBD role or a container outlives the unit's processes, and only the unit's stop commands undo it.
+//! `inactive` and `failed` do not show that these commands ran: systemd skips `ExecStop=` when the main process fails, when the
+//! start fails, and when the stop arrives during a start or a reload (`service_enter_running` and `service_stop` in its service.c).
+
+/// The settings of a unit that decide how it stops, and how its stop commands went since it was last started.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Teardown {
+    /// `ExecStop=`, `ExecStopPre=` and `ExecStopPost=`.
+    pub(super) commands: Vec<StopCommand>,
+    /// Whether a start or reload command is on record. `daemon-reload` erases the records of all commands.
+    pub(super) has_started: bool,
+    /// `Result`, unless it is a success.
+    pub(super) failure: Option<String>,
+    /// `CollectMode=inactive-or-failed`: systemd unloads the failed unit, which then looks cleanly stopped.
+    pub(super) forgets_failure: bool,
+    /// `RemainAfterExit=yes`.
+    pub(super) remains: bool,
+    /// `KillMode=`, if it leaves processes running.
+    pub(super) weak_kill_mode: Option<String>,
+    /// It is unmounted lazily, so whoever uses the file system can go on writing: `LazyUnmount=yes`, and every automount.
+    pub(super) detaches: bool,
+    /// It is listed in `kill-is-enough`; all other fields are empty then.
+    pub(super) kill_is_enough: bool,
+}
+
+/// One command that systemd runs to stop a unit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct StopCommand {
+    /// The setting that it belongs to.
+    pub(super) setting: &'static str,
+    /// Its program. Arguments may be secret.
+    pub(super) program: String,
+    pub(super) outcome: Outcome,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Outcome {
+    /// systemd has no record that it ended.
+    Unrecorded,
+    /// It exited in time, with a code that the unit accepts.
+    Succeeded,
+    /// How it failed.
+    Failed(String),
+}
+
+impl Teardown {
+    /// Whether ending its processes is not enough.
+    pub(super) fn is_needed(&self) -> bool {
+        !self.commands.is_empty() || self.detaches
+    }
+
+    /// Whether it has commands that systemd runs only if the unit is stopped while it is up and healthy.
+    pub(super) fn may_be_skipped(&self) -> bool {
+        self.commands.iter().any(|command| command.setting != "ExecStopPost")
+    }
+
+    /// Checks the teardown of a unit that is down. `owed`: the unit is known to have been started with a teardown.
+    ///
+    /// # Errors
+    /// Why something of the unit may be left, as the rest of a sentence that begins with its name.
+    pub(super) fn verify(&self, owed: bool) -> Result<(), String> {
+        if self.kill_is_enough || !owed && self.failure.is_none() {
+            return Ok(());
+        }
+        if !self.is_needed() && owed {
+            return Err(
+                "lost its stop commands while it ran: its unit file was edited, masked or removed".to_owned()
+            );
+        }
+        if self.detaches && owed {
+            return Err("was unmounted lazily, so its file system may still be in use".to_owned());
+        }
+        let Some(StopCommand { setting, program, outcome }) =
+            self.commands.iter().find(|command| command.outcome != Outcome::Succeeded)
+        else {
+            return Ok(());
+        };
+        let command = format!("{setting}={program}");
+        match (outcome, &self.failure) {
+            (Outcome::Failed(how), _) => Err(format!("did not stop cleanly: {command} {how}")),
+            (_, Some(failure)) => Err(format!("failed ({failure}), and {command} is not known to have run")),
+            _ if self.has_started => {
+                Err(format!("was stopped during a start or reload, so systemd skipped {command}"))
+            }
+            _ if self.forgets_failure => Err(format!(
+                "has CollectMode=inactive-or-failed, and systemd has forgotten how {command} ended"
+            )),
+            // systemd has unloaded it or was reloaded since, and would have remembered a failure.
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests;
