@@ -1,0 +1,125 @@
+"""The cases of the suite `systemd`: units of every kind under one ticket, and what is done to them before the ticket is lost.
+
+In every text, {name} is the case's name, {target} its ticket's target, {add} and {delete} put its address on the loopback device and take it
+off again, and {daemon} is a process that ignores SIGTERM. A case is judged by that address and that process, and by its own `left`.
+"""
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True)
+class Case:
+    """One ticket with its units."""
+
+    name: str
+    # Unit files by name. Those with [Install] are enabled.
+    units: dict[str, str]
+    # What the level must say as it fails; without it, the level must succeed.
+    fails: str = ""
+    # What `check` must say beforehand; without it, nothing.
+    warns: str = ""
+    # Shell commands: before the ticket is granted, to start what the ticket does not, once all runs, and after the level has failed once.
+    before: str = ""
+    by_hand: str = ""
+    held: str = ""
+    between: str = ""
+    # A shell command that succeeds while anything else of the case is left.
+    left: str = "false"
+    # What an administrator runs after the level has failed, before the commands that its message names.
+    repair: str = "{delete}"
+    unit: str = "{target}"
+    level: str = ""
+    # The ticket is given up in order, with `stop` first, and not lost at its deadline.
+    orderly: bool = False
+    # `start` does not succeed, or is not waited for.
+    starts: bool = True
+    # The first try of the plan runs out of time, and a later one succeeds.
+    slow: bool = False
+
+
+JOIN = "[Install]\nWantedBy={target}\n"
+BOUND = "[Unit]\nBindsTo={target}\nAfter={target}\n[Service]\nEnvironmentFile=/run/sitegate/tickets/{name}.env\n"
+AT_BOOT = "systemctl add-wants multi-user.target "
+# The pause is what a real cleanup takes: without it the command may win the race against a kill.
+SLOWLY = "/bin/sh -c 'sleep 0.4; {delete}'"
+ONESHOT = "Type=oneshot\nRemainAfterExit=yes\nExecStart={add}\n"
+FORKING = "Type=forking\nExecStart=/bin/sh -c '{add}; {daemon} &'\nExecStop=/bin/sh -c 'sleep 0.4; kill -9 $MAINPID; {delete}'\n"
+PLAIN = "[Service]\nExecStart={daemon}\n"
+CRASH = "systemctl kill --kill-who=main -s KILL {name}; until systemctl is-failed {name}; do sleep 0.05; done"
+FORGET = "systemctl reset-failed {name}; systemctl daemon-reload"
+MOUNT = "[Mount]\nWhat=tmpfs\nType=tmpfs\nWhere=/{name}\n"
+WRITER = "cd /{name} && (setsid sleep 100000 >/dev/null 2>&1 & echo $! >/run/{name}.pid)"
+HAS_WRITER = "kill -0 $(cat /run/{name}.pid)"
+END_WRITER = "kill $(cat /run/{name}.pid); rm /run/{name}.pid"
+
+
+def service(settings: str) -> dict[str, str]:
+    """A service that joins the ticket as the manual says."""
+    return {"{name}.service": BOUND + settings + JOIN}
+
+
+ADDRESS = service(ONESHOT + f"ExecStop={SLOWLY}\n")
+# Keeps the target from being empty.
+OTHER = {"{name}-other.service": "[Service]\nExecStart=/bin/sleep 100000\n" + JOIN}
+BROKEN_STOP = service(ONESHOT + "ExecStop=/bin/false\n")
+
+PROVEN = [
+    Case("exec-stop", ADDRESS),
+    Case("exec-stop-orderly", ADDRESS, orderly=True),
+    Case("exec-stop-post", service(f"ExecStartPre={{add}}\nExecStart={{daemon}}\nExecStopPost={SLOWLY}\n")),
+    Case("forking", service(FORKING), warns="if forking.service crashes"),
+    Case("stop-waits-for-daemon", warns="crashes", units=service(
+        "ExecStartPre={add}\nExecStart={daemon}\nExecStop=/bin/sh -c 'while kill -0 $MAINPID; do sleep 0.05; done; {delete}'\n")),
+    Case("stop-after-daemon", {**ADDRESS, "{name}-db.service": "[Unit]\nAfter={name}.service\n" + BOUND + PLAIN + JOIN}),
+    Case("stop-may-fail", service(ONESHOT + f"ExecStop=-/bin/false\nExecStop={SLOWLY}\n")),
+    Case("slow-stop", service(ONESHOT + "ExecStop=/bin/sh -c 'sleep 4.5; {delete}'\n"), slow=True),
+    Case("starting", service(ONESHOT + f"ExecStart=/bin/sleep 1\nExecStop={SLOWLY}\n"), starts=False),
+    Case("reloading", service(ONESHOT + f"ExecReload=/bin/sleep 1\nExecStop={SLOWLY}\n"), held="systemctl reload --no-block {name}"),
+    Case("socket", {
+        "{name}.socket": f"[Socket]\nListenStream=/run/{{name}}.sock\nExecStartPost={{add}}\nExecStopPost={SLOWLY}\n" + JOIN,
+        "{name}.service": PLAIN}),
+    Case("timer", {"{name}.timer": "[Timer]\nOnActiveSec=0\nAccuracySec=1ms\n" + JOIN, "{name}.service": PLAIN},
+         before=AT_BOOT + "{name}.service", warns="started by multi-user.target too"),
+    Case("path", {"{name}.path": "[Path]\nPathExists=/run\n" + JOIN, "{name}.service": BOUND + ONESHOT + f"ExecStop={SLOWLY}\n"}),
+    Case("mount", {"mount.mount": MOUNT + JOIN}, left="mountpoint /{name}"),
+    Case("kill-mode-none", service("KillMode=none\nExecStart={daemon}\n"), warns="KillMode=none"),
+    Case("nspawn", {"systemd-nspawn@{name}.service": PLAIN + JOIN}),
+    Case("systemd-name", {"systemd-{name}.service": PLAIN + JOIN}),
+    Case("nested-target", {"{name}.target": "[Unit]\nWants={name}.service\n" + JOIN, "{name}.service": PLAIN},
+         before=AT_BOOT + "{name}.service", warns="started by multi-user.target too"),
+    Case("unlinked", {"{name}.service": PLAIN + JOIN}, held="systemctl disable {name}"),
+    Case("stopped-by-hand", {"{name}.service": "[Service]\n" + ONESHOT + "ExecStop={delete}\n"}, unit="{name}.service",
+         held="systemctl stop {name}; systemctl daemon-reload"),
+    Case("crash-cleaned-up", service("ExecStartPre={add}\nExecStart={daemon}\nExecStopPost={delete}\n"), held=CRASH, orderly=True),
+    Case("kill-is-enough", service("ExecStart={daemon}\nExecStop=/bin/false\n"), held=CRASH,
+         level=', kill-is-enough = ["{name}.service"]'),
+]
+
+UNPROVEN = [
+    Case("stop-fails", BROKEN_STOP, fails="ExecStop=/bin/false exited with code 1", between=FORGET + "; systemctl restart sitegate-fenced"),
+    Case("stop-fails-orderly", BROKEN_STOP, fails="exited with code 1", orderly=True),
+    Case("stop-failed-by-hand", BROKEN_STOP, fails="exited with code 1", held="systemctl stop {name}; systemctl reset-failed {name}"),
+    Case("stop-times-out", service(ONESHOT + "TimeoutStopSec=300ms\nExecStop=-/bin/sleep 100\n"), fails="did not stop cleanly"),
+    Case("crashed", service(FORKING), held=CRASH, fails="is not known to have run", warns="crashes"),
+    Case("start-failed", service(ONESHOT + "ExecStart=/bin/false\nExecStop={delete}\n"), starts=False,
+         held="until systemctl is-failed {name}; do sleep 0.05; done", fails="is not known to have run"),
+    Case("start-hangs", service(ONESHOT + "ExecStart=-/bin/sleep 100\nExecStop={delete}\n"), starts=False, fails="ExecStop="),
+    Case("collected", {"{name}.service": "[Unit]\nCollectMode=inactive-or-failed\n[Service]\n" + ONESHOT + "ExecStop=/bin/false\n"},
+         unit="{name}.service", held="systemctl stop {name}", fails="has forgotten", warns="CollectMode="),
+    Case("masked", {**ADDRESS, **OTHER}, held="systemctl mask --runtime --now {name}", fails="lost its stop commands"),
+    Case("removed", {"{name}.service": "[Service]\n" + ONESHOT + "ExecStop={delete}\n" + JOIN, **OTHER}, fails="lost its stop commands",
+         held="systemctl disable {name}; rm /lib/systemd/system/{name}.service; systemctl daemon-reload"),
+    Case("lazy", {"lazy.mount": MOUNT + "LazyUnmount=yes\n" + JOIN}, by_hand=WRITER, left=HAS_WRITER, repair=END_WRITER,
+         fails="unmounted lazily", warns="unmounted lazily"),
+    Case("shared-target", {"{name}.target": "[Unit]\nWants={name}.service\n" + JOIN, "{name}.service": PLAIN},
+         before=AT_BOOT + "{name}.target", fails="shared with the rest", warns="shared with the rest",
+         repair="systemctl kill -s KILL {name}; systemctl stop {name}.target; systemctl add-wants {target} {name}.service"),
+    Case("empty-target", {"{name}.service": PLAIN}, by_hand="systemctl start {name}", fails="no unit belongs", warns="no unit belongs",
+         repair="systemctl add-wants {target} {name}.service"),
+    Case("misspelt", {"{name}.service": PLAIN, **OTHER},
+         before="ln -s /lib/systemd/system/mispelt.service /etc/systemd/system/{target}.wants/", by_hand="systemctl start {name}",
+         fails="cannot load", warns="cannot load",
+         repair="rm /etc/systemd/system/{target}.wants/mispelt.service; systemctl add-wants {target} {name}.service"),
+]
+
+CASES = PROVEN + UNPROVEN

@@ -1,0 +1,284 @@
+"""The level `systemd` under a real systemd: cargo xtask lab --suite systemd [--scenarios NAME,…]
+
+A receipt must never come while something of the ticket is left, which is judged from addresses, processes and mounts. The scenario
+`failover` loses a ticket in a formation of three machines. All others (systemd_cases.py) are played on a single machine, whose fence daemon
+is driven through its socket. The machines are those of tests/units.py. No container is booted: the units named systemd-nspawn@… run a
+plain process.
+"""
+
+import argparse
+import json
+import re
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from systemd_cases import ADDRESS, CASES, JOIN, PLAIN, Case
+
+sys.path.append(str(Path(__file__).resolve().parent.parent / "tests"))
+import units  # noqa: E402
+from units import Failed, Machine, until  # noqa: E402
+
+FAILOVER = "failover"
+NAMES = [FAILOVER, *(case.name for case in CASES)]
+NEEDED = {"/lib/systemd/systemd": "systemd", "/usr/bin/dbus-daemon": "dbus", "/usr/bin/pgrep": "procps"}
+# Ignores SIGTERM, and is found by its argument.
+DAEMON = '#!/bin/bash\ntrap "" TERM\nexec -a "daemon-$1" sleep 100000\n'
+# How many machines share the cases.
+BENCHES = 2
+Json = dict[str, Any]
+
+
+def expect(truth: object, otherwise: str) -> None:
+    if not truth:
+        raise Failed(otherwise)
+
+
+class Ticket:
+    """The units of a case on one machine."""
+
+    def __init__(self, case: Case, number: int, machine: Machine, device: str = "lo") -> None:
+        self.case, self.machine, self.name = case, machine, case.name
+        self.address, self.device = f"192.0.2.{number}/32", device
+        self.words = {
+            "name": case.name,
+            "target": f"sitegate-ticket@{case.name}.target",
+            "add": f"/sbin/ip address add {self.address} dev {device}",
+            "delete": f"/sbin/ip address delete {self.address} dev {device}",
+            "daemon": f"/usr/sbin/lab-daemon {case.name}",
+        }
+        self.unit = self.fill(case.unit)
+
+    def fill(self, text: str) -> str:
+        return text.format(**self.words)
+
+    def shell(self, script: str) -> None:
+        if script:
+            self.machine.run("sh", "-ec", self.fill(script))
+
+    def install(self, last_level: str = "") -> str:
+        """Writes its units, and returns its part of fenced.toml."""
+        self.machine.put("/usr/sbin/lab-daemon", DAEMON, 0o755)
+        for name, text in self.case.units.items():
+            self.machine.put(f"/usr/lib/systemd/system/{self.fill(name)}", self.fill(text))
+        hook = f'{{ unit = "{self.unit}", within = "4s" }}'
+        level = f'{{ driver = "systemd", unit = "{self.unit}", within = "4s"{self.fill(self.case.level)} }}'
+        may_fail = "" if last_level else "last-level-may-fail = true\n"
+        resource = f"[resource.{self.name}]\nstart = {hook}\nstop = {hook}\nfence = [{level}{last_level}]\n{may_fail}"
+        self.machine.put(f"/etc/sitegate/{self.name}.toml", resource)
+        return resource
+
+    def joining(self) -> list[str]:
+        return [self.fill(name) for name, text in self.case.units.items() if "[Install]" in text]
+
+    def left(self) -> list[str]:
+        """What there is of it now."""
+        shown = subprocess.run(["ip", "-oneline", "address", "show", self.device], capture_output=True, text=True, check=True)
+        found = ["its address"] if self.address in shown.stdout else []
+        looks = {"its process": f"pgrep -f '^daemon-{self.name} '", "its file system": self.fill(self.case.left)}
+        return found + [what for what, look in looks.items() if self.machine.run("sh", "-c", look, check=False).returncode == 0]
+
+
+class Client:
+    """A client of a machine's fence daemon that watches one resource."""
+
+    def __init__(self, machine: Machine, resource: str) -> None:
+        self.resource = resource
+        self.socket = socket.socket(socket.AF_UNIX)
+        self.socket.settimeout(units.PATIENCE_S / 2)
+        self.socket.connect(f"/proc/{machine.init}/root/run/sitegate-fenced/fenced.sock")
+        self.lines = self.socket.makefile()
+        self.send("watch")
+        self.next("watched")
+
+    def send(self, op: str, **fields: object) -> None:
+        self.socket.sendall(json.dumps({"op": op, "resource": self.resource, **fields}).encode() + b"\n")
+
+    def next(self, *kinds: str) -> Json:
+        """The next reply or event of one of these kinds."""
+        for line in self.lines:
+            said: Json = json.loads(line)
+            expect(said.get("reply") not in ("refused", "error"), f"the fence daemon answers {said}")
+            if said.get("reply", said.get("event")) in kinds:
+                return said
+        raise Failed("the fence daemon has closed the connection")
+
+    def arm(self, seconds: float) -> None:
+        clocks = {"boot_ns": time.CLOCK_BOOTTIME, "raw_ns": time.CLOCK_MONOTONIC_RAW}
+        self.send("arm", token=1, deadline={name: time.clock_gettime_ns(clock) + int(seconds * 1e9) for name, clock in clocks.items()})
+        self.next("armed")
+
+    def close(self) -> None:
+        self.lines.close()
+        self.socket.close()
+
+
+def outcome(ticket: Ticket, client: Client) -> str:
+    """Why the level fails next; nothing if the receipt comes first, and then nothing may be left."""
+    said = client.next("receipt", "level-failed")
+    if "why" in said:
+        return str(said["why"])
+    left = ticket.left()
+    expect(not left, f"a receipt was given while {' and '.join(left)} remained: {said['proof']['what']}")
+    kept = ticket.machine.run("test", "-e", f"/run/sitegate/tickets/{ticket.name}.env", check=False).returncode == 0
+    expect(not kept, "a receipt was given, and the ticket's file still lets units start")
+    return ""
+
+
+def play(ticket: Ticket) -> None:
+    """Grants the ticket, does what the case says, and takes the ticket away."""
+    case, client = ticket.case, Client(ticket.machine, ticket.name)
+    warned = ticket.machine.run("sitegate-fenced", "--check", "--config", f"/etc/sitegate/{ticket.name}.toml").stderr
+    client.arm(600)
+    client.send("start", token=1)
+    if case.starts:
+        expect(not (why := client.next("started")["failed"]), f"start failed: {why}")
+    ticket.shell(case.by_hand)
+    until("it runs", ticket.left, 10)
+    ticket.shell(case.held)
+    if case.orderly:
+        client.send("stop", token=1)
+        why = client.next("stopped")["failed"]
+        expect(why or not ticket.left(), "stop succeeded, and something is left")
+        client.send("fence", token=1, reason="revoked")
+    else:
+        client.arm(0.2)
+    why = outcome(ticket, client)
+    if case.fails:
+        expect(case.fails in why and ticket.left(), f"the level must fail with '{case.fails}', and says: {why}")
+        if case.between:
+            client.close()
+            ticket.shell(case.between)
+            client = Client(ticket.machine, ticket.name)
+            expect(case.fails in outcome(ticket, client), "the second try has forgotten the failure")
+        ticket.shell(case.repair)
+        for commands in re.findall(r"then run: (systemctl reset-failed '[^']+'; rm '[^']+')", why):
+            ticket.machine.run("sh", "-c", commands)
+    if case.fails or case.slow:
+        # A try that began before the repair may still fail.
+        until("the receipt after the repair", lambda: not outcome(ticket, client), 20)
+    else:
+        expect(not why, f"the level failed: {why}")
+    client.close()
+    expect(case.warns in warned if case.warns else not warned, f"check said: {warned or 'nothing'}")
+
+
+def install_bench(lab: Any, machine: Machine, cases: list[Case]) -> list[Ticket]:
+    """Installs the fence daemon and the units of these cases on a machine that belongs to no formation."""
+    shutil.copytree(lab.paris.disk / "upper", machine.disk / "upper", symlinks=True, ignore=shutil.ignore_patterns("sitegated"))
+    tickets = [Ticket(case, CASES.index(case) + 1, machine) for case in cases]
+    machine.put("/etc/sitegate/fenced.toml", "".join(ticket.install() for ticket in tickets))
+    return tickets
+
+
+def play_all(machine: Machine, tickets: list[Ticket]) -> list[bool]:
+    """One case after the other, because a daemon-reload in one erases what systemd knows of the others."""
+    machine.boot()
+    if joining := [unit for ticket in tickets for unit in ticket.joining()]:
+        machine.run("systemctl", "enable", *joining)
+    for ticket in tickets:
+        ticket.shell(ticket.case.before)
+    machine.run("systemctl", "start", "sitegate-fenced")
+    return [judged(ticket.name, partial(play, ticket)) for ticket in tickets]
+
+
+def install_sites(lab: Any) -> dict[str, list[Ticket]]:
+    """Replaces the tickets of tests/units.py with an address and a container."""
+    cases = [Case("address", ADDRESS), Case("container", {"systemd-nspawn@{name}.service": PLAIN + JOIN})]
+    sections = "".join(f"[ticket.{case.name}]\n" for case in cases)
+    members = units.FORMATION.partition("[ticket-defaults]")[0]
+    for machine in lab.machines.values():
+        machine.put("/etc/sitegate/formation.toml", f'{members}[ticket-defaults]\nexpire = "6s"\nacquire-after = "10s"\n{sections}')
+    tickets = {}
+    for site in (lab.paris, lab.lyon):
+        tickets[site.name] = [Ticket(case, number, site, site.name) for number, case in enumerate(cases, 201)]
+        site.put("/etc/sitegate/member.toml", lab.member_toml(site.name).partition("[ticket.")[0] + sections)
+        site.put("/etc/sitegate/fenced.toml", "".join(t.install(', { driver = "reboot", within = "2s" }') for t in tickets[site.name]))
+        site.put("/etc/systemd/system/sitegated.service.d/lab.conf", "[Service]\nRestart=no\n")
+    return tickets
+
+
+def failover(lab: Any, tickets: dict[str, list[Ticket]]) -> None:
+    """An address and a container follow their tickets, when the holder's daemon dies and in a move."""
+    for machine in lab.machines.values():
+        machine.boot()
+    for site in (lab.paris, lab.lyon):
+        subprocess.run(["ip", "link", "add", site.name, "type", "bridge"], check=True)
+        site.run("systemctl", "enable", *(unit for ticket in tickets[site.name] for unit in ticket.joining()))
+        site.run("sitegate", "init")
+        site.run("systemctl", "start", "sitegate-fenced", "sitegated")
+    lab.tiebreak.run("sitegate-arbitrator", "init")
+    lab.tiebreak.run("systemctl", "start", "sitegate-arbitrator")
+    until("everybody votes", lambda: lab.votes(lab.paris) and lab.votes(lab.lyon))
+    (address, container), (next_address, next_container) = tickets["paris"], tickets["lyon"]
+    for ticket in (address, container):
+        lab.paris.run("sitegate", "grant", ticket.name, "--site", "paris")
+        until(f"{ticket.name} runs at paris", ticket.left)
+    lab.paris.run("sitegate", "move", container.name, "--to", "lyon")
+    until("the container runs at lyon", next_container.left)
+    both = ["the container"] if container.left() else []
+    lab.paris.run("systemctl", "kill", "--kill-who=main", "-s", "KILL", "sitegated")
+    until("lyon has the address", next_address.left)
+    both += ["the address"] if address.left() else []
+    expect(not both, f"at both sites: {' and '.join(both)}")
+    expect(lab.paris.is_running(), "paris was rebooted although its units could be stopped")
+
+
+def judged(name: str, scenario: Callable[[], None]) -> bool:
+    began = time.monotonic()
+    try:
+        scenario()
+    except (Failed, OSError, subprocess.SubprocessError) as failure:
+        print(f"FAILED {name}: {failure}\n", end="", flush=True)
+        return False
+    print(f"ok     {name} ({time.monotonic() - began:.1f} s)\n", end="", flush=True)
+    return True
+
+
+def apart(programs: Path, names: list[str]) -> bool:
+    """Plays the scenarios, in a network and with mounts that nobody else sees."""
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    units.loopback_up()
+    scratch = Path("/mnt")
+    subprocess.run(["mount", "--make-rprivate", "/"], check=True)
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", scratch], check=True)
+    cgroups = units.mount_cgroups(scratch)
+    lab = units.Lab(programs, scratch, cgroups)
+    lab.install()
+    cases = [case for case in CASES if case.name in names]
+    benches = [Machine(f"bench{number}", scratch, cgroups) for number in range(min(BENCHES, len(cases)))]
+    rows = [partial(play_all, bench, install_bench(lab, bench, cases[number::BENCHES])) for number, bench in enumerate(benches)]
+    pool = ThreadPoolExecutor(BENCHES + 1)
+    try:
+        played = [pool.submit(row) for row in rows]
+        held = [judged(FAILOVER, partial(failover, lab, install_sites(lab)))] if FAILOVER in names else []
+        held += [result for row in played for result in row.result()]
+    finally:
+        lab.end()
+        for bench in benches:
+            bench.end()
+    print(f"systemd: {sum(held)} of {len(held)} scenarios held")
+    return all(held)
+
+
+def run(options: argparse.Namespace, *_: object) -> int:
+    """The suite, for run.py."""
+    names = options.scenarios.split(",") if options.scenarios else NAMES
+    problems = [f"no scenario `{name}`; there are: {', '.join(NAMES)}" for name in names if name not in NAMES]
+    problems += [f"{path} is missing: apt-get install {package}" for path, package in NEEDED.items() if not Path(path).exists()]
+    if problems:
+        print("\n".join(f"error: {problem}" for problem in problems), file=sys.stderr)
+        return 2
+    return subprocess.call(["unshare", "--net", "--mount", sys.executable, "-B", __file__, options.programs.resolve(), *names])
+
+
+if __name__ == "__main__":
+    sys.exit(0 if apart(Path(sys.argv[1]), sys.argv[2:]) else 1)
