@@ -1,7 +1,7 @@
 """The cases of the suite `systemd`: units of every kind under one ticket, and what is done to them before the ticket is lost.
 
-In every text, {name} is the case's name, {target} its ticket's target, {add} and {delete} put its address on the loopback device and take it
-off again, and {daemon} is a process that ignores SIGTERM. A case is judged by that address and that process, and by its own `left`.
+In every text, {name} is the case's name, {target} its ticket's target, {add} and {delete} put its address on the loopback device and
+take it off again, and {daemon} is a process that ignores SIGTERM. A case is judged by that address, that process, and its own `left`.
 """
 
 from dataclasses import dataclass
@@ -78,6 +78,10 @@ PROVEN = [
     Case("socket", {
         "{name}.socket": f"[Socket]\nListenStream=/run/{{name}}.sock\nExecStartPost={{add}}\nExecStopPost={SLOWLY}\n" + JOIN,
         "{name}.service": PLAIN}),
+    Case("connection", {"{name}.socket": "[Socket]\nListenStream=/run/{name}.sock\nAccept=yes\n" + JOIN, "{name}@.service": PLAIN},
+         by_hand="python3 -c 'import socket; socket.socket(socket.AF_UNIX).connect(\"/run/{name}.sock\")'"),
+    Case("only-bound", {"{name}.service": BOUND + ONESHOT + f"ExecStop={SLOWLY}\n"}, by_hand="systemctl start {name}", orderly=True,
+         warns="no unit belongs"),
     Case("timer", {"{name}.timer": "[Timer]\nOnActiveSec=0\nAccuracySec=1ms\n" + JOIN, "{name}.service": PLAIN},
          before=AT_BOOT + "{name}.service", warns="started by multi-user.target too"),
     Case("path", {"{name}.path": "[Path]\nPathExists=/run\n" + JOIN, "{name}.service": BOUND + ONESHOT + f"ExecStop={SLOWLY}\n"}),

@@ -24,7 +24,7 @@ from typing import Any
 from systemd_cases import ADDRESS, CASES, JOIN, PLAIN, Case
 
 sys.path.append(str(Path(__file__).resolve().parent.parent / "tests"))
-import units  # noqa: E402
+import units  # type: ignore[import-not-found]  # noqa: E402
 from units import Failed, Machine, until  # noqa: E402
 
 FAILOVER = "failover"

@@ -5,6 +5,7 @@
 //! with the boot, as everything that the units left behind does.
 
 use std::collections::BTreeMap;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -80,11 +81,16 @@ impl Ledger {
     }
 
     fn write(&self) -> Result<(), DurableError> {
-        fs::create_dir_all(&self.directory)
-            .map_err(DurableError::on("create the directory", &self.directory))?;
+        // Whoever can write here can forge a proof, or have any unit stopped.
+        let created = fs::DirBuilder::new().recursive(true).mode(0o755).create(&self.directory);
+        created.map_err(DurableError::on("create the directory", &self.directory))?;
         for (name, entry) in self.entries.iter().filter(|(name, entry)| self.saved.get(*name) != Some(entry))
         {
-            durable::replace(&self.directory.join(name), format!("{}\n", entry.text()).as_bytes())?;
+            durable::replace_with_mode(
+                &self.directory.join(name),
+                format!("{}\n", entry.text()).as_bytes(),
+                0o644,
+            )?;
         }
         let mut gone = self.saved.keys().filter(|name| !self.entries.contains_key(*name));
         gone.try_for_each(|name| ticket::remove(&self.directory.join(name)))

@@ -82,7 +82,7 @@ impl Teardown {
             (Outcome::Failed(how), _) => Err(format!("did not stop cleanly: {command} {how}")),
             (_, Some(failure)) => Err(format!("failed ({failure}), and {command} is not known to have run")),
             _ if self.has_started => {
-                Err(format!("was stopped during a start or reload, so systemd skipped {command}"))
+                Err(format!("crashed, or was stopped during a start or reload, so systemd skipped {command}"))
             }
             _ if self.forgets_failure => Err(format!(
                 "has CollectMode=inactive-or-failed, and systemd has forgotten how {command} ended"
