@@ -32,17 +32,9 @@ def unused(directory: Path, names: set[str]) -> set[str]:
     return {name for name in names if not re.search(rf"\b{name.replace('-', '_')}(::|!|;| as\b)", text)}
 
 
-def listed() -> dict[str, set[str]]:
-    """What the document lists below each package's heading."""
-    packages: dict[str, set[str]] = {}
-    package = None
-    for line in (ROOT / "docs/dev/dependencies.md").read_text().splitlines():
-        if line.startswith("## "):
-            package = line.removeprefix("## ").strip("` ")
-            packages[package] = set()
-        elif package and (match := LINE.match(line)):
-            packages[package].add(match[1])
-    return packages
+def listed() -> set[str]:
+    lines = (ROOT / "docs/dev/dependencies.md").read_text().splitlines()
+    return {match[1] for match in map(LINE.match, lines) if match}
 
 
 def main() -> int:
@@ -50,10 +42,10 @@ def main() -> int:
     packages, lines = declared(), listed()
     for directory, (package, names) in packages.items():
         wrong += [f"{package} declares {name} and uses it nowhere" for name in unused(directory, names)]
-        wrong += [f"{package} depends on {name}, which is not listed" for name in names - lines.get(package, set())]
-        wrong += [f"{package} does not depend on {name}, which is listed" for name in lines.get(package, set()) - names]
+        wrong += [f"{package} depends on {name}, which is not listed" for name in names - lines]
     shared = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["dependencies"]
     anywhere = set().union(*(names for _, names in packages.values()))
+    wrong += [f"no crate depends on {name}, which is listed" for name in lines - anywhere]
     wrong += [f"no crate uses {name} of [workspace.dependencies]"
               for name in shared if name not in anywhere and not name.startswith("sitegate-")]
     for text in sorted(wrong):

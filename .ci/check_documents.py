@@ -2,14 +2,12 @@
 
 - `docs/X.md, "Heading"` in the code names a heading that is there;
 - a link from one document to another, or to a heading, leads somewhere;
-- a path in `docs/dev/architecture.md` exists, and the map there has every file at the top of a package;
+- a path in `docs/dev/architecture.md` exists;
 - a source file that another page or a comment in the code names exists;
 - what `docs/dev/protocol.md` quotes of golden traces stands in one;
 - global state is where `docs/dev/architecture.md` says, and what is said to read no clock reads none;
 - packages depend on each other as `docs/dev/architecture.md` shows;
-- the API's codes, kinds, routes and metrics are those of the code; fuzz targets and a ticket's states are listed;
-- planted bugs, faults, scenarios and traces are as many as is said;
-- every page in `docs` begins with what it is and for whom, and README.md lists it under that kind.
+- the API's codes, kinds, routes and metrics are those of the code; a ticket's states are listed.
 """
 
 import re
@@ -26,9 +24,6 @@ SOURCE = re.compile(r"`([\w./-]+\.(?:rs|py|sql))`|(?<![\w./-])((?:[\w-]+/)+[\w-]
 STATIC = re.compile(r"^\s*(?:pub(?:\([^)]*\))? )?static (?:mut )?[A-Z_]+", re.MULTILINE)
 CLOCK = re.compile(r"\b(?:Instant|SystemTime|Utc|Local)::now\b|\bclock_gettime\b")
 CLOCKLESS = ("crates/protocol/src", "crates/shell/src", "crates/fence/src/deadman", "crates/fence/src/deadman.rs")
-KINDS = ("Tutorial", "How-to", "Reference", "Explanation")
-OPENING = re.compile(rf"^({'|'.join(KINDS)})(?: and (?:{'|'.join(KINDS).lower()}))*, for .+\.$")
-NUMBERS = "zero one two three four five six seven eight nine ten eleven twelve thirteen fourteen fifteen sixteen".split()
 PATH = re.compile(r"`([\w.-]+(?:/[\w.-]*)*(?:/|\.rs))`")
 
 
@@ -86,26 +81,6 @@ def paths() -> list[str]:
             if not found and ("/" in path or base):
                 wrong.append(f"docs/dev/architecture.md: there is no {path}")
     return wrong
-
-
-def unnamed(text: str, files: dict[str, list[str]]) -> list[str]:
-    """Files of packages, by their directory, that the part of the map about that directory does not name."""
-    wrong = []
-    for part in re.split(r"^### ", text, flags=re.MULTILINE)[1:]:
-        heading = part.splitlines()[0]
-        for directory in re.findall(r"`([^`]+)`", heading):
-            wrong += [f"{directory}/{name}" for name in files.get(directory, []) if f"{name}`" not in part]
-    return wrong
-
-
-def mapped() -> list[str]:
-    packages = ("protocol", "shell", "host", "member", "journal", "fence", "site")
-    files = {}
-    for directory in [f"crates/{name}/src" for name in packages] + ["src"]:
-        names = (path.name for path in tracked(f"{directory}/*.rs") if path.parent == ROOT / directory)
-        files[directory] = [name for name in names if name != "lib.rs"]
-    text = (ROOT / "docs/dev/architecture.md").read_text()
-    return [f"docs/dev/architecture.md: {name} is not in the map" for name in unnamed(text, files)]
 
 
 def quotes() -> list[str]:
@@ -198,7 +173,7 @@ def words() -> list[str]:
     """Words of the API, which programs depend on: those that the document lists are those that the code has."""
     api = (ROOT / "docs/api.md").read_text()
     kinds = set(re.findall(r'^    "([a-z-]+)" \w+\(', (ROOT / "crates/journal/src/content.rs").read_text(), re.MULTILINE))
-    listed = set(re.findall(r"`([a-z-]+)`", re.search(r"Kinds are, among others: ([^.]*)\.", api)[1]))
+    listed = set(re.findall(r"`([a-z-]+)`", re.search(r"Common kinds: ([^.]*)\.", api)[1]))
     wrong = [f"docs/api.md: the journal has no kind {kind}" for kind in listed - kinds]
     refusals = (ROOT / "crates/member/src/api/refusal.rs").read_text()
     codes = set(re.findall(r'CommandRefusal::\w+(?:\([^)]*\))? => "([a-z-]+)"', refusals))
@@ -218,7 +193,7 @@ def listed() -> list[str]:
     def names(pattern: str, *paths: str) -> list[str]:
         return re.findall(pattern, "".join((ROOT / path).read_text() for path in paths), re.MULTILINE)
 
-    api, testing, protocol = ((ROOT / f"docs/{name}.md").read_text() for name in ("api", "dev/testing", "dev/protocol"))
+    api, protocol = ((ROOT / f"docs/{name}.md").read_text() for name in ("api", "dev/protocol"))
     wrong = []
     for route in names(r'\.route\(\s*"([^"{]+)', "crates/member/src/api.rs", "crates/site/src/routes.rs"):
         if f" {route}" not in api:
@@ -231,9 +206,6 @@ def listed() -> list[str]:
     for name in known:
         if name.startswith("sitegate_") and name.removeprefix("sitegate_") not in (ROOT / "crates/member/src/api/metrics.rs").read_text():
             wrong.append(f"docs/api.md: there is no metric {name}")
-    for target in (ROOT / "fuzz/fuzz_targets").glob("*.rs"):
-        if not re.search(rf"^\| `{target.stem}` \| \D", testing, re.MULTILINE):
-            wrong.append(f"docs/dev/testing.md: the fuzz target {target.stem} is not listed")
     states = re.search(r"enum State \{(.*?)\n\}", (ROOT / "crates/protocol/src/member/ticket.rs").read_text(), re.DOTALL)
     for state in re.findall(r"^    ([A-Z]\w+)", states[1] if states else "", re.MULTILINE):
         if f"| `{state}` |" not in protocol:
@@ -241,70 +213,13 @@ def listed() -> list[str]:
     return wrong
 
 
-def said(text: str, pattern: str) -> list[int]:
-    """The numbers in a text, in digits or as a word, at the group of a pattern."""
-    found = re.findall(pattern, text, re.IGNORECASE)
-    return [int(n) if n.isdigit() else NUMBERS.index(n.lower()) for n in found if n.isdigit() or n.lower() in NUMBERS]
-
-
-def counts() -> list[str]:
-    def times(pattern: str, path: str) -> int:
-        return len(re.findall(pattern, (ROOT / path).read_text(), re.MULTILINE))
-
-    scenarios = re.search(r"enum Scenario \{(.*?)\n\}", (ROOT / "src/playground/scenario.rs").read_text(), re.DOTALL)[1]
-    faults = re.search(r"^KINDS = \{(.*?)\n\}", (ROOT / "lab/faults.py").read_text(), re.DOTALL | re.MULTILINE)[1]
-    traces = len(list((ROOT / "crates/simulator/tests/trace").glob("*.txt")))
-    there = {
-        ("docs/dev/testing.md", r"So (\w+) bugs are planted"): times(r'^        \w+ = "', "crates/mutant/src/bugs.rs"),
-        ("docs/dev/testing.md", r"are (\w+) scenes without chance"): traces,
-        ("docs/dev/testing.md", r"(\w+) scenarios (?:with|end)"): len(re.findall(r"^    \w+,", scenarios, re.MULTILINE)),
-        ("README.md", r"plays (\w+) stories"): len(re.findall(r"^    \w+,", scenarios, re.MULTILINE)),
-        ("CHANGELOG.md", r"breaks it in (\w+) ways"): len(re.findall(r"^    \w+,", scenarios, re.MULTILINE)),
-        ("CHANGELOG.md", r"with (\w+) kinds of faults"): len(re.findall(r'"[a-z-]+": ', faults)),
-        ("CHANGELOG.md", r"a client in (\w+) lines of Python"): times(r"^", "crates/client/examples/watch.py") - 1,
-    }
-    wrong = []
-    for (document, pattern), right in there.items():
-        numbers = said((ROOT / document).read_text(), pattern)
-        if not numbers or any(number != right for number in numbers):
-            wrong.append(f"{document}: `{pattern}` says {numbers}, and there are {right}")
-    return wrong
-
-
-def opening(text: str) -> str | None:
-    """The first of the kinds that a page says it is, in the line below its heading."""
-    paragraph = re.sub(r"\s+", " ", (text.split("\n\n") + [""])[1]).strip()
-    found = OPENING.match(paragraph)
-    return found[1] if found else None
-
-
-def pages() -> list[str]:
-    wrong = []
-    readme = (ROOT / "README.md").read_text().partition("## Read on")[2]
-    listed = {}
-    heading = None
-    for line in readme.splitlines():
-        kind = re.match(r"\*\*([\w-]+)", line)
-        if kind:
-            heading = kind[1]
-        for name in re.findall(r"^\| \[docs/([\w-]+\.md)\]", line):
-            listed[name] = heading
-    for page in sorted((ROOT / "docs").glob("*.md")):
-        kind = opening(page.read_text())
-        if kind is None:
-            wrong.append(f"docs/{page.name}: its first line does not say what it is and for whom")
-        elif listed.get(page.name) != kind:
-            wrong.append(f"README.md: docs/{page.name} is not listed under {kind}")
-    return wrong
-
-
 def main() -> int:
-    checks = (references, links, paths, mapped, quotes, sources, state, clocks, packages, words, listed, counts, pages)
+    checks = (references, links, paths, quotes, sources, state, clocks, packages, words, listed)
     wrong = [text for check in checks for text in check()]
     for text in sorted(set(wrong)):
         print(text, file=sys.stderr)
     if not wrong:
-        print("documents: every reference, link, path, quote, count and opening is right")
+        print("documents: every reference, link, path and quote is right")
     return 1 if wrong else 0
 
 

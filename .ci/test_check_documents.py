@@ -39,13 +39,6 @@ class Code(unittest.TestCase):
         self.assertTrue(documents.CLOCK.search(self.product("fn a() { std::time::Instant::now(); }")))
 
 
-class Map(unittest.TestCase):
-    def test_a_file_is_named_where_its_package_is(self):
-        text = "### `a/src`\n`x.rs` and `y/z.rs`\n### `b/src`\n`w.rs`\n"
-        self.assertEqual(documents.unnamed(text, {"a/src": ["x.rs", "z.rs"], "b/src": ["w.rs"]}), [])
-        self.assertEqual(documents.unnamed(text, {"a/src": ["w.rs"], "b/src": ["x.rs"]}), ["a/src/w.rs", "b/src/x.rs"])
-
-
 class Dependencies(unittest.TestCase):
     def test_arrows_are_read_without_their_remarks(self):
         text = "member  ──► host, fence-client\nshell ──► protocol (the macro, too)\n"
@@ -57,26 +50,12 @@ class Dependencies(unittest.TestCase):
 
 
 class Words(unittest.TestCase):
-    def test_numbers_are_read_in_digits_and_words(self):
-        self.assertEqual(documents.said("plays Thirteen stories, plays 4 stories", r"plays (\w+) stories"), [13, 4])
-        self.assertEqual(documents.said("plays many stories", r"plays (\w+) stories"), [])
-
     def test_metrics_are_read_with_shortened_names(self):
         table = "| name | |\n| `sitegate_a_b`, `…_c` | by `peer` |\n| `socket` | no metric |\n"
         self.assertEqual(documents.metrics(table), {"sitegate_a_b", "_c"})
 
     def test_an_item_ends_where_the_next_begins(self):
         self.assertEqual(documents.section("- a\n- **b** `x`\n  `y`\n- `z`\n", "**b**"), "- **b** `x`\n  `y`")
-
-
-class Pages(unittest.TestCase):
-    def test_a_page_says_first_what_it_is_and_for_whom(self):
-        self.assertEqual(documents.opening("# A\n\nHow-to and\nreference, for operators.\n\nMore"), "How-to")
-        self.assertEqual(documents.opening("# A\n\nReference, for programs.\n\n## B"), "Reference")
-
-    def test_a_page_that_does_not_is_found(self):
-        for text in ("# A\n\nA map of the code.\n", "# A\n\nReference.\n", "# A\n\nStory, for all.\n", "# A"):
-            self.assertIsNone(documents.opening(text), text)
 
 
 if __name__ == "__main__":

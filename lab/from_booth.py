@@ -11,7 +11,7 @@ from machine import until
 from manual import ARBITRATOR, COMMAND_S_MAX, RESOURCE, TICKET
 from network import address
 
-GUIDE, README = "docs/from-booth.md", "README.md"
+GUIDE, README = "docs/from-booth.md", "docs/install.md"
 # Debian's unit, but for a machine that runs Pacemaker, which starts it there. booth's own agent does that in a real cluster.
 UNIT = """[Service]
 ExecStartPre=install -d -o hacluster -g haclient /run/booth

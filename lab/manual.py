@@ -1,4 +1,4 @@
-"""`--suite manual`: does what docs/pacemaker.md and the README say, word for word, on machines with a real systemd, and sees what comes of it.
+"""`--suite manual`: does what docs/pacemaker.md and docs/install.md say, word for word, on machines with a real systemd, and sees what comes of it.
 
 Two clusters of two nodes that `pcs` has made, with stonith; paris then follows the lines for `pcs`, and lyon those for `crm`. Commands go over ssh, those of the
 page's `$` from a machine beside the others. What the ticket gates writes to the shared file, from which overlaps are judged.
@@ -83,12 +83,12 @@ class SystemdNode(PacemakerNode):
 
 class ManualLab:
     sites = SITES
-    pages = ("README.md", GUIDE)
+    pages = ("docs/install.md", GUIDE)
 
     def __init__(self, options, ground, directory, say):
         self.options, self.say = options, say
         self.shared, self.disks = directory / "shared", ground / "disks"
-        for path in (self.shared / "fence", self.shared / "ssh", self.shared / "desk/target/release", self.disks):
+        for path in (self.shared / "fence", self.shared / "ssh", self.shared / "desk/target/dist", self.disks):
             path.mkdir(parents=True)
         self.writes = self.shared / "writes"
         self.writes.touch()
@@ -116,7 +116,7 @@ class ManualLab:
         (ssh / "config").write_text("Host *\n  StrictHostKeyChecking accept-new\n  LogLevel ERROR\n")
         # Where the README was read: with the programs built.
         for program in PROGRAMS:
-            subprocess.run(["strip", "-o", self.shared / "desk/target/release" / program, self.options.programs / program], check=True)
+            subprocess.run(["strip", "-o", self.shared / "desk/target/dist" / program, self.options.programs / program], check=True)
         shutil.copytree(HERE.parent / "conf", self.shared / "desk/conf")
         for node in self.nodes.values():
             node.boot(self.disks, self.shared)
@@ -186,7 +186,7 @@ class ManualLab:
         self.do(node, f"cat {'>>' if append else '>'}{path} <<'END'\n{text}\nEND")
 
     def set_up(self):
-        readme, page = "README.md", GUIDE
+        readme, page = "docs/install.md", GUIDE
         toml = self.pages[readme].block("toml", "[[member]]")
         for site, nodes in self.sites.items():
             toml = toml.replace(f'"{site}.example.net"', ", ".join(f'"{node}"' for node in nodes))
@@ -196,7 +196,7 @@ class ManualLab:
         for name in (*self.sites, ARBITRATOR):
             node = self.sites.get(name, [name])[0]
             self.write(node, "/etc/sitegate/member.toml", self.pages[readme].block("toml", "[tls]").replace("paris", name))
-        self.say("the README is followed up to fenced.toml")
+        self.say("docs/install.md is followed up to fenced.toml")
         self.follow(page, "pcs constraint ticket add", "paris1")
         self.follow(page, "crm configure rsc_ticket", "lyon1")
         for first, _ in self.sites.values():

@@ -22,13 +22,13 @@ mod render;
 
 use forecast::Forecast;
 
-/// What is simulated if no file is given: the formation of the README.
+/// What is simulated if no file is given: the example in docs/install.md.
 const EXAMPLE: &str = include_str!("simulate/formation.toml");
 
 /// `sitegate simulate`.
 #[derive(Debug, Args)]
 pub(crate) struct SimulateArgs {
-    /// The formation file [default: the formation of the README]
+    /// The formation file [default: the example in docs/install.md]
     formation: Option<PathBuf>,
     /// How many seconds to simulate, half of them losses of holders and half an undisturbed formation
     #[arg(long, value_name = "N", default_value_t = 200_000, value_parser = clap::value_parser!(u64).range(1..=10_000_000_000))]
@@ -132,8 +132,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_example_is_that_of_the_readme() {
-        assert!(include_str!("../README.md").contains(EXAMPLE));
+    fn the_example_is_that_of_the_install_guide() {
+        assert!(include_str!("../docs/install.md").contains(EXAMPLE));
         assert!(Formation::parse(&Source::new("formation.toml", EXAMPLE)).is_ok());
     }
 

@@ -119,10 +119,10 @@ fn completions_are_for_the_shell_that_was_named() {
 }
 
 #[test]
-fn the_configuration_of_the_readme_is_good() {
-    let readme = include_str!("../README.md");
+fn the_configuration_of_the_install_guide_is_good() {
+    let guide = include_str!("../docs/install.md");
     let blocks: Vec<&str> =
-        readme.split("```toml\n").skip(1).map(|block| block.split("```").next().unwrap()).collect();
+        guide.split("```toml\n").skip(1).map(|block| block.split("```").next().unwrap()).collect();
     let directory = tempfile::tempdir().unwrap();
     for (name, block) in ["formation.toml", "member.toml", "fenced.toml"].iter().zip(&blocks) {
         std::fs::write(directory.path().join(name), block).unwrap();

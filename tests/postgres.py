@@ -2,7 +2,7 @@
 """Fencing tokens in a real PostgreSQL: python3 tests/postgres.py [--programs DIR]
 
 Starts a PostgreSQL of its own, in a temporary directory and on a Unix socket only, installs conf/postgresql/token_gate.sql,
-and holds it to what docs/fencing.md says of it, with sessions of psql: what is refused, who waits for whom, under each isolation
+and holds it to what docs/clients.md says of it, with sessions of psql: what is refused, who waits for whom, under each isolation
 level, and what restarts and crashes leave. Two sitegate-fenced hand tokens to the start hook of the manual. Then each part of the
 SQL that something rests on is broken, one at a time, and a check has to notice.
 

@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-MANUAL = ROOT / "docs/fencing.md"
+MANUAL = ROOT / "docs/clients.md"
 # Longest wait for the server, for an answer, or for a session to wait.
 PATIENCE_S = 60.0
 
@@ -72,7 +72,7 @@ def until(what, condition):
 
 
 def manual():
-    """The statements and the start hook that docs/fencing.md tells people to use."""
+    """The statements and the start hook that docs/clients.md tells people to use."""
     section = MANUAL.read_text().split("\n### PostgreSQL\n")[1].split("\n### ")[0]
     console, hook = (re.search(rf"```{language}\n(.*?)```", section, re.DOTALL)[1] for language in ("console", "sh"))
     prompts = ("shop=# ", "shop-# ")

@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
 # Makes Debian packages of programs that were built:
 #
-#   conf/debian/build.sh target/release OUT
+#   conf/debian/build.sh target/dist OUT
 #
 # sitegate_VERSION_ARCH.deb   programs, units, Pacemaker's agent, manual
 # sitegate-booth_VERSION_all.deb   booth's names, agents and files (docs/from-booth.md); takes the place of booth's packages
 # booth_1.2+sitegateVERSION_all.deb   nothing: for crmsh, which looks for a package of that name
 #
-# Nothing is enabled or started by installing them, and an upgrade restarts nothing: docs/operations.md says in which order to.
+# Nothing is enabled or started by installing them, and an upgrade restarts nothing: docs/install.md says in which order to.
 set -euo pipefail
 programs=$(realpath "${1:?PROGRAMS}") out=$(mkdir -p "${2:?OUT}" && realpath "$2")
 cd "$(dirname "$0")/../.."
