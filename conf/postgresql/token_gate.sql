@@ -1,4 +1,4 @@
--- A PostgreSQL database that refuses whoever has lost the ticket: docs/fencing.md, "Storage that checks tokens".
+-- A PostgreSQL database that refuses whoever has lost the ticket: docs/clients.md, "Storage that checks tokens".
 --
 --     psql --no-psqlrc --set ON_ERROR_STOP=1 --dbname DATABASE --file token_gate.sql
 --

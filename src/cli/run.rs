@@ -1,6 +1,6 @@
 //! `sitegate run`: a command that runs while this site holds a ticket, without any manager.
 //!
-//! The command is a child that has joined the ticket's resource before it becomes the command (docs/fencing.md, "Joining"): the
+//! The command is a child that has joined the ticket's resource before it becomes the command (docs/clients.md, "Joining"): the
 //! fence daemon kills it, even if this process is dead. What is here is courtesy: waiting, SIGTERM in time, the exit code.
 
 use std::path::Path;

@@ -1,5 +1,5 @@
 //! What storage has to do with fencing tokens, as a type: a reference for those who build it into a store of their own.
-//! Why stands in docs/fencing.md, "Storage that checks tokens"; `conf/postgresql/token_gate.sql` is the same in PostgreSQL.
+//! Why stands in docs/clients.md, "Storage that checks tokens"; `conf/postgresql/token_gate.sql` is the same in PostgreSQL.
 
 use crate::wire::Token;
 

@@ -1,4 +1,4 @@
-//! Requests, replies and events: one JSON object a line, in each direction. `docs/fencing.md` shows them as a shell
+//! Requests, replies and events: one JSON object a line, in each direction. `docs/api.md` shows them as a shell
 //! script would write them.
 
 use std::collections::BTreeMap;

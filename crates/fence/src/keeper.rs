@@ -1,6 +1,6 @@
 //! The keeper: a small process between the daemon and each program it runs, `sitegate-fenced keeper …`.
 //!
-//! It is what makes everything that starts resources run under the daemon (docs/fencing.md, "What it promises") while the
+//! It is what makes everything that starts resources run under the daemon (docs/guarantees.md, "The fence daemon") while the
 //! daemon itself is away: it goes into the control group, adopts whatever the program leaves running (it is a subreaper, see
 //! prctl(2)), so that this stays its descendant, and reads the program's output, so that no pipe breaks, however often the daemon
 //! is restarted. Between going in and starting the program it looks whether the lease still stands: a keeper that was frozen

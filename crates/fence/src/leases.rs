@@ -1,5 +1,5 @@
 //! The published leases, in the runtime directory: read by the next start of the daemon, and by every keeper before it starts a
-//! program (docs/fencing.md, "What it promises", 2).
+//! program (docs/guarantees.md, "The fence daemon", 2).
 //!
 //! `leases` bears the boot id and the deadlines of cohorts: what each heartbeat changes is this one small file. What is armed stands
 //! in `leases.d`, in files by the names of resources, so that whoever asks for one reads few others.

@@ -228,7 +228,7 @@ fn environment(run: &Run) -> BTreeMap<String, String> {
     env
 }
 
-/// The environment of every program (docs/fencing.md, "Programs").
+/// The environment of every program (docs/fencing.md, "Hooks").
 pub(crate) fn variables(resource: &Name, token: Token, environment: &Environment) -> [(String, String); 5] {
     [
         ("SITEGATE_TICKET", resource.to_string()),

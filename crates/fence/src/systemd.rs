@@ -1,4 +1,4 @@
-//! Units of systemd that run only with a ticket (docs/fencing.md, "Units of systemd").
+//! Units of systemd that run only with a ticket (docs/fencing.md, "systemd units").
 //!
 //! Everything that speaks to systemd does so in a process of its own, `sitegate-fenced systemd …`, run and killed as any other
 //! program of a resource: no bus that hangs, and no library that speaks to it, comes near the loop that fences. `members.rs` says

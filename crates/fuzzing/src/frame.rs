@@ -59,7 +59,7 @@ struct Paris {
 }
 
 /// The value that each ballot is known to bear. A member that gives it another value is a liar, not a fault of the network: the protocol
-/// ends the process then (docs/dev/protocol.md, "What is assumed"), and fuzzing leaves such frames out.
+/// ends the process then (docs/dev/protocol.md, "Assumptions"), and fuzzing leaves such frames out.
 #[derive(Clone, Default)]
 struct BallotValues(BTreeMap<(Key, Ballot), Value>);
 

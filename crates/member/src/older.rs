@@ -44,7 +44,7 @@ pub fn mark_older(state_dir: &Path, incarnation: Incarnation) -> Result<(), Dura
 }
 
 /// Marks a store that is a copy, unless it is `proven` to have all that was committed: the member may have gone on with the original.
-/// Two copies that took themselves for the newest could agree that a tenure had never been (docs/dev/protocol.md, "Forgetting").
+/// Two copies that took themselves for the newest could agree that a tenure had never been (docs/dev/protocol.md, "Recovery").
 pub(crate) fn mark_copy(loaded: &Loaded, state_dir: &Path, proven: bool) -> Result<(), OlderError> {
     let own = &loaded.durable.own;
     if !proven && own.formation.is_some() && loaded.store.is_copy()? {

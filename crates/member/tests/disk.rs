@@ -1,5 +1,5 @@
 //! A disk that fails: a commit that failed is final, and not a word leaves that rests on it (docs/dev/architecture.md,
-//! "Habits that hold everywhere").
+//! "Rules").
 
 mod support;
 

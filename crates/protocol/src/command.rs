@@ -14,7 +14,7 @@ use crate::value::{Intent, StandbyMode};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct CommandId(pub u64);
 
-/// What an administrator may want. See the table in docs/dev/protocol.md, "Wishes".
+/// What an administrator may want. See the table in docs/dev/protocol.md, "Desired state".
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Command {
     /// A site should hold a free ticket, and others after it should that site be lost.

@@ -60,7 +60,7 @@ impl World {
     }
 
     /// What ran before runs again. Where the right to it ended meanwhile nothing could fence it: no protocol prevents
-    /// that it runs until the fence daemon has had its turn (docs/dev/protocol.md, "What is assumed"), so it does not count.
+    /// that it runs until the fence daemon has had its turn (docs/dev/protocol.md, "Assumptions"), so it does not count.
     fn wake_up(&mut self, i: usize) {
         if self.nodes[i].asleep_until == 0 {
             return;

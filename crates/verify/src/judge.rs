@@ -306,7 +306,7 @@ fn releases(name: &str, facts: &[Fact], starts: &[Fact]) -> Vec<Finding> {
 }
 
 /// No vote for the beginning of a tenure against a wish that the member knew
-/// (docs/dev/protocol.md, "When a wish is confirmed"). Votes of one turn are written down together: what came with the vote was not known before it.
+/// (docs/dev/protocol.md, "Confirming a command"). Votes of one turn are written down together: what came with the vote was not known before it.
 fn wishes(name: &str, facts: &[Fact]) -> Vec<Finding> {
     let mut known: Option<(Wish, i128)> = None;
     let mut begun: BTreeSet<Token> = BTreeSet::new();

@@ -1,4 +1,4 @@
-//! Arm and extend, and when they are refused (docs/fencing.md, "The socket").
+//! Arm and extend, and when they are refused (docs/api.md, "The fence socket").
 
 use super::*;
 

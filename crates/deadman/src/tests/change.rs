@@ -1,4 +1,4 @@
-//! Resources and plans that change while the deadman works (docs/fencing.md, "Reloading").
+//! Resources and plans that change while the deadman works (docs/configuration.md, "Reloading").
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Processes that were not started here and have joined a resource (docs/fencing.md, "Joining"): a fence kills them like all else.
+//! Processes that were not started here and have joined a resource (docs/clients.md, "Joining"): a fence kills them like all else.
 //!
 //! Which they are is remembered in memory and in the runtime directory, also where control groups hold them: nothing that was
 //! registered once is missed, wherever it had got to when a fence or a restart of the daemon came.

@@ -1,4 +1,4 @@
-//! `join`: a process that was not started here asks to be fenced with a resource (docs/fencing.md, "Joining").
+//! `join`: a process that was not started here asks to be fenced with a resource (docs/clients.md, "Joining").
 //!
 //! It is registered, then moved, and then it is looked again whether the tenure still stands. A fence that began in between finds it
 //! registered, since the loop that begins fences is the one that registers.

@@ -1,4 +1,4 @@
-//! Another `fenced.toml` while the daemon works: all of it or nothing (docs/fencing.md, "Reloading").
+//! Another `fenced.toml` while the daemon works: all of it or nothing (docs/configuration.md, "Reloading").
 //!
 //! What a reload brings is in force at once, with two exceptions. Whoever waits for the end of a tenure counts with the plan that
 //! it was armed under, so a longer one waits until it is over. And with the time in which all can be fenced, so what would raise

@@ -1,4 +1,4 @@
-//! What runs although nothing is armed: enabled at boot, or started by hand (docs/fencing.md, "What runs without its ticket").
+//! What runs although nothing is armed: enabled at boot, or started by hand (docs/fencing.md, "Resources that run without a ticket").
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! `join` and `watch` (docs/fencing.md, "Joining"): what was not started here, and dies with the ticket all the same.
+//! `join` and `watch` (docs/clients.md, "Joining"): what was not started here, and dies with the ticket all the same.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};

@@ -1,4 +1,4 @@
-//! Another `fenced.toml` while the daemon works (docs/fencing.md, "Reloading").
+//! Another `fenced.toml` while the daemon works (docs/configuration.md, "Reloading").
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

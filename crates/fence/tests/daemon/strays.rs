@@ -1,4 +1,4 @@
-//! What runs without being armed (docs/fencing.md, "What runs without its ticket").
+//! What runs without being armed (docs/fencing.md, "Resources that run without a ticket").
 
 use sitegate_fence_client::wire::{Incarnation, Notice, Reason, Token};
 

@@ -199,7 +199,7 @@ fn reply_promise(cx: &mut Context, to: MemberId, nonce: Nonce, key: Key, ballot:
 
 /// Whether `value` begins a tenure against a wish that is known here, or by one that was to be written along with it and is not.
 /// Its candidate may have got the promises that it counts partly before a wish was chosen and partly after a round that has
-/// confirmed it (docs/dev/protocol.md, "When a wish is confirmed").
+/// confirmed it (docs/dev/protocol.md, "Confirming a command").
 fn is_forbidden(cx: &Context, key: &Key, ballot: Ballot, value: &Value, wish: Option<Ballot>) -> bool {
     let (Key::Ownership(ticket), Some(tenancy)) = (key, value.ownership().and_then(Ownership::held)) else {
         return false;

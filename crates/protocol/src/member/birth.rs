@@ -1,4 +1,4 @@
-//! Birth: a member votes only when all have met (docs/dev/protocol.md, "Birth").
+//! Birth: a member votes only when all have met (docs/dev/protocol.md, "Bootstrap").
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;

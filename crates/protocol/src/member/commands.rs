@@ -1,4 +1,4 @@
-//! Commands: they write wishes and watch them come true (docs/dev/protocol.md, "Wishes").
+//! Commands: they write wishes and watch them come true (docs/dev/protocol.md, "Desired state").
 
 mod attest;
 mod confirm;

@@ -1,4 +1,4 @@
-//! A member that may have forgotten looks for witnesses before it votes (docs/dev/protocol.md, "Forgetting").
+//! A member that may have forgotten looks for witnesses before it votes (docs/dev/protocol.md, "Recovery").
 
 use alloc::vec::Vec;
 

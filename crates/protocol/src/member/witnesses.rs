@@ -10,7 +10,7 @@ use crate::register::Register;
 use crate::value::Key;
 use sitegate_types::Now;
 
-/// A look for witnesses (docs/dev/protocol.md, "Forgetting").
+/// A look for witnesses (docs/dev/protocol.md, "Recovery").
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Recovery {
     pub(super) since: Now,

@@ -43,7 +43,7 @@ impl Wishes {
 
     /// It was answered, or the process that had it is dead: what it asks may have come true at any time until now. Later
     /// it cannot: a dead process proposes nothing, and what it had proposed lies below every ballot of a later wish
-    /// that was chosen (docs/dev/protocol.md, "When a wish is confirmed").
+    /// that was chosen (docs/dev/protocol.md, "Confirming a command").
     pub(crate) fn may_have_come_true(&mut self, command: &Command, time: Time) {
         match command {
             Command::Grant(ticket, _) | Command::GrantUnasked(ticket, _) => {

@@ -1,4 +1,4 @@
-//! An operator vouches that a site is dead: whoever still hears it objects (docs/dev/protocol.md, "Wishes").
+//! An operator vouches that a site is dead: whoever still hears it objects (docs/dev/protocol.md, "Desired state").
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;

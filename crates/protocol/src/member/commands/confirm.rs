@@ -1,4 +1,4 @@
-//! A command asks for ownership rounds: they confirm its wish (docs/dev/protocol.md, "When a wish is confirmed").
+//! A command asks for ownership rounds: they confirm its wish (docs/dev/protocol.md, "Confirming a command").
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;

@@ -1,4 +1,4 @@
-//! What the rounds about wishes propose: each changes its own fields and no other (docs/dev/protocol.md, "Wishes").
+//! What the rounds about wishes propose: each changes its own fields and no other (docs/dev/protocol.md, "Desired state").
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;

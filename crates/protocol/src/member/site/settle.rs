@@ -1,5 +1,5 @@
 //! Confirming wishes by ownership rounds: once one that began after the wish was chosen has chosen something, no older
-//! proposal can be chosen any more (docs/dev/protocol.md, "When a wish is confirmed").
+//! proposal can be chosen any more (docs/dev/protocol.md, "Confirming a command").
 
 use alloc::vec::Vec;
 

@@ -1,5 +1,5 @@
 //! The judge of a world of the deadman. It sees what is told, what is on the disk and what runs, and knows the promises of
-//! docs/fencing.md, "What it promises", by their numbers.
+//! docs/guarantees.md, "The fence daemon", by their numbers.
 
 use sitegate_deadman::{Save, State};
 use sitegate_types::{Deadline, Name, Notice, Token};
