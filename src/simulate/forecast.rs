@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::Serialize;
-use sitegate_member::config::{Formation, Takeover, Terms, timing};
-use sitegate_member::settings::{roles, span, tickets, timing as timing_of};
+use sitegate_member::config::{Formation, Takeover, Terms};
+use sitegate_member::settings::{failover_max, roles, span, tickets, timing as timing_of};
 use sitegate_protocol::{MemberId, TicketName};
 use sitegate_simulator::forecast::{Failure, Outcome, Ran, Setup};
 
@@ -200,14 +200,7 @@ impl Group<'_> {
         took.sort_unstable();
         let terms = self.terms;
         let timed = terms.takeover == Takeover::Timed;
-        let last = u32::try_from(terms.order.len().saturating_sub(1)).unwrap_or(u32::MAX);
-        let bound = timing::failover_max(
-            terms.expire,
-            terms.acquire_after,
-            last,
-            formation.rtt_max,
-            formation.max_clock_drift,
-        );
+        let bound = failover_max(formation, terms, false, terms.order.len().saturating_sub(1));
         let (low, high) = interval_95(lost);
         let a_year = YEAR_SECONDS / as_f64(watched.max(1));
         Ticket {

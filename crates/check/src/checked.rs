@@ -54,7 +54,7 @@ pub struct CheckedTicket {
     pub failover_ms: Option<u64>,
     /// The same where only the last in the order is willing.
     pub failover_last_ms: Option<u64>,
-    /// The same where the holder can send but not hear.
+    /// The same where, in addition, the holder can send but not receive.
     pub deaf_failover_ms: Option<u64>,
 }
 

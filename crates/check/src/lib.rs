@@ -15,10 +15,12 @@ use sitegate_fence_client::wire::Name;
 use sitegate_host::diagnostic::{ConfigError, Problems, Source};
 use sitegate_host::program::programs;
 use sitegate_host::spawn::{check_kernel, inspect};
-use sitegate_member::config::timing::{self, FencingBudget, RenewalBudget};
+use sitegate_member::config::timing::{FencingBudget, RenewalBudget};
 use sitegate_member::config::{
     Configuration, FORMATION_FILE, Formation, FormationDigest, Local, MEMBER_FILE, Role, Takeover, Terms,
 };
+use sitegate_member::member_list;
+use sitegate_member::settings::failover_max;
 use sitegate_member::tls::{MemberTls, Standing};
 
 mod checked;
@@ -41,7 +43,11 @@ pub fn check(directory: &Path) -> Result<Checked, ConfigError> {
     let fence = found.take(if_there(&directory.join(FENCED_FILE), FenceConfig::from_source));
     match (formation, local, fence) {
         (Some(formation), Some(local), Some(fence)) => {
-            found.finish(Some(Host::new(&formation, local.as_ref(), fence).check()))
+            let mut checked = Host::new(&formation, local.as_ref(), fence).check();
+            if let Some(Err(error)) = local.map(|local| member_list::check(&local.state_dir, &formation)) {
+                checked.problems.push(format!("{error}; {}", member_list::ADVICE));
+            }
+            found.finish(Some(checked))
         }
         _ => found.finish(None),
     }
@@ -125,10 +131,8 @@ impl<'a> Host<'a> {
         let (expire, acquire_after) = (terms.expire, terms.acquire_after);
         let (rtt_max, drift) = (formation.rtt_max, formation.max_clock_drift);
         let renewal = RenewalBudget::new(expire, formation.heartbeat, rtt_max, drift);
-        let failover = |rank: usize| {
-            let rank = u32::try_from(rank).unwrap_or(u32::MAX);
-            millis(timing::failover_max(expire, acquire_after, rank, rtt_max, drift))
-        };
+        let failover = |still_sends, rank| millis(failover_max(formation, terms, still_sends, rank));
+        let last = terms.order.len().saturating_sub(1);
         let timed = terms.takeover == Takeover::Timed;
         CheckedTicket {
             name: name.to_string(),
@@ -151,9 +155,9 @@ impl<'a> Host<'a> {
                     holds: budget.holds(),
                 }
             }),
-            failover_ms: timed.then(|| failover(0)),
-            failover_last_ms: timed.then(|| failover(terms.order.len().saturating_sub(1))),
-            deaf_failover_ms: timed.then(|| millis(timing::deaf_failover_max(expire, acquire_after))),
+            failover_ms: timed.then(|| failover(false, 0)),
+            failover_last_ms: timed.then(|| failover(false, last)),
+            deaf_failover_ms: timed.then(|| failover(true, last)),
         }
     }
 

@@ -22,6 +22,7 @@ pub mod timing;
 pub use address::{Address, Host, PORT_DEFAULT};
 pub use conditions::check_value;
 pub use digest::FormationDigest;
+pub(crate) use digest::id_map;
 pub use drift::ClockDrift;
 pub use formation::{Formation, TICKETS_MAX};
 pub use local::{Check, FENCE_SOCKET_DEFAULT, Hook, Listen, Local, LocalTicket, TlsFiles};

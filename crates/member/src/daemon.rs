@@ -55,7 +55,9 @@ fn act(program: &Program, arguments: &Arguments) -> Result<Exit, Failure> {
         Action::Help => println!("{}", usage(program.name, program.what)),
         Action::Version => println!("{} {}", program.name, env!("CARGO_PKG_VERSION")),
         Action::Check => {
-            let (_, warnings) = load(program, arguments)?;
+            let (configuration, warnings) = load(program, arguments)?;
+            crate::member_list::check(&configuration.local.state_dir, &configuration.formation)
+                .map_err(|error| Failure::new(Exit::Configuration, &error, crate::member_list::ADVICE))?;
             warnings.iter().for_each(|warning| println!("warning: {warning}"));
             println!("{}: the configuration is valid", arguments.directory.display());
         }

@@ -110,6 +110,7 @@ pub(crate) fn view() -> View {
         standby: Default::default(),
         heartbeats: Default::default(),
         cohorts: Default::default(),
+        registers: 0,
     }
 }
 

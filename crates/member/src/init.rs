@@ -29,7 +29,7 @@ pub enum InitError {
     /// Another node has told something else than an identity.
     #[error("sitegated on the other node has told no identity that this version understands")]
     NoIdentity,
-    /// That the store is an older one cannot be written down.
+    /// A file beside the store cannot be written or removed.
     #[error(transparent)]
     Mark(#[from] DurableError),
 }
@@ -61,6 +61,7 @@ pub fn init(configuration: &Configuration) -> Result<String, InitError> {
     getrandom::fill(&mut identity)?;
     let owner = Owner::of(configuration);
     create(&configuration.local.state_dir, &owner, Identity(u128::from_le_bytes(identity)))?;
+    crate::member_list::clear(&configuration.local.state_dir)?;
     Ok(format!("{owner} has its identity and its store in {}", configuration.local.state_dir.display()))
 }
 

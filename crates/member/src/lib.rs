@@ -15,6 +15,7 @@ pub mod hand_over;
 pub mod init;
 pub mod journal;
 pub mod live;
+pub mod member_list;
 pub mod metrics;
 pub mod older;
 pub mod peers;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sitegate_protocol::{
-    Conditions, Drift, LocalTicket, MemberId, Role, Settings, Span, Table, Takeover, TicketName,
+    Conditions, Drift, LocalTicket, MemberId, Plans, Role, Settings, Span, Table, Takeover, TicketName,
 };
 use sitegate_protocol::{TicketSettings, Timing, Twice};
 
@@ -74,13 +74,22 @@ impl Names {
     }
 }
 
-/// Whether a fence plan ends before another site may take the ticket over.
+/// A ticket's fence plans as they are in force at this site, whatever the files say by now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fencing {
-    /// It does.
-    InTime,
-    /// It may not: its ticket is not acquired.
-    Late,
+pub struct Fencing {
+    /// The longest that they take.
+    pub within: Duration,
+    /// Whether another node of the site may use a longer plan.
+    pub unconfirmed: bool,
+}
+
+impl Fencing {
+    /// How they fit a ticket's `acquire-after`; `None` if its takeover does not depend on that.
+    #[must_use]
+    pub fn budget(self, terms: &Terms, formation: &Formation) -> Option<timing::FencingBudget> {
+        (terms.takeover == config::Takeover::Timed)
+            .then(|| timing::FencingBudget::new(terms.acquire_after, self.within, formation.max_clock_drift))
+    }
 }
 
 /// What the protocol is told. `runnable` are the tickets that this site's fence daemon knows, if that has said so: only
@@ -115,6 +124,15 @@ pub fn timing(formation: &Formation) -> Timing {
         commit_max: span(timing::COMMIT_MAX),
         recovery_wait: span(formation.recovery_wait),
     }
+}
+
+/// [`Timing::failover_max`] for a ticket of `formation` with these terms.
+#[must_use]
+pub fn failover_max(formation: &Formation, terms: &Terms, still_sends: bool, rank: usize) -> Duration {
+    let (expire, acquire_after) = (span(terms.expire), span(terms.acquire_after));
+    let worst =
+        timing(formation).failover_max(expire, acquire_after, still_sends, rank, formation.tickets.len());
+    Duration::from_nanos(worst.as_nanos())
 }
 
 /// The tickets.
@@ -178,17 +196,23 @@ fn local_tickets(
     if configuration.me().role == config::Role::Arbitrator {
         return Table::new();
     }
-    let of = |name: &TicketName| {
+    let of = |name: &TicketName, terms: &Terms| {
         let written = configuration.local.tickets.get(name);
         let check = written.and_then(|ticket| ticket.before_acquire.as_ref()).map(|hook| span(hook.within));
         // One that could not be fenced in time has a check that fails.
-        let late = runnable.and_then(|runnable| runnable.get(name)) == Some(&Fencing::Late);
+        let fencing = runnable.and_then(|runnable| runnable.get(name));
+        let budget = fencing.and_then(|fencing| fencing.budget(terms, &configuration.formation));
+        let need = budget.filter(|budget| !budget.holds()).map(|budget| span(budget.acquire_after_min));
         LocalTicket {
-            check: check.or(late.then_some(Span::ZERO)),
+            check: check.or(need.map(|_| Span::ZERO)),
+            plans: Plans {
+                need: need.unwrap_or_default(),
+                unconfirmed: fencing.is_none_or(|fencing| fencing.unconfirmed),
+            },
             check_hold: span(written.map_or(CHECK_HOLD_DEFAULT, |ticket| ticket.check_hold)),
         }
     };
-    let known = configuration.formation.tickets.keys().map(|name| (name.clone(), of(name)));
+    let known = configuration.formation.tickets.iter().map(|(name, terms)| (name.clone(), of(name, terms)));
     known.filter(|(name, _)| runnable.is_none_or(|runnable| runnable.contains_key(name))).collect()
 }
 
@@ -206,7 +230,10 @@ mod tests {
         assert_eq!(all.local.len(), 2);
         let web = all.local.keys().find(|name| **name != db).unwrap();
         assert_eq!((all.local[&db].check, all.local[web].check), (Some(Span::from_secs(5)), None));
-        let some = settings(&configuration, Some(&BTreeMap::from([(db.clone(), Fencing::InTime)])));
+        let some = settings(
+            &configuration,
+            Some(&BTreeMap::from([(db.clone(), Fencing { within: Duration::ZERO, unconfirmed: false })])),
+        );
         assert_eq!(some.local.keys().collect::<Vec<_>>(), [&db]);
         assert_eq!(some.tickets, all.tickets);
         assert_eq!(all.tickets[&db].order, [MemberId::new(2).unwrap(), MemberId::new(1).unwrap()]);
@@ -215,8 +242,11 @@ mod tests {
     #[test]
     fn what_could_not_be_fenced_in_time_has_a_check_that_fails() {
         let db = TicketName::new("db").unwrap();
-        let late = BTreeMap::from([(db.clone(), Fencing::Late)]);
-        assert_eq!(settings(&configuration("paris", ""), Some(&late)).local[&db].check, Some(Span::ZERO));
+        let late =
+            BTreeMap::from([(db.clone(), Fencing { within: Duration::from_secs(3600), unconfirmed: false })]);
+        let settings = settings(&configuration("paris", ""), Some(&late));
+        assert_eq!(settings.local[&db].check, Some(Span::ZERO));
+        assert!(settings.local[&db].plans.need > Span::from_secs(3600));
     }
 
     #[test]

@@ -180,6 +180,21 @@ mutants! {
         KillNotVerified = "kill-not-verified": "what a level left running is not looked for";
         StartsAfterReceipt = "starts-after-receipt": "a program on its way to exec does not look at its lease";
         ArmedBeforeCommit = "armed-before-commit": "an arming is told before it is durable";
+        // What administrators do.
+        MembersEdited = "members-edited": "a member starts with another member list than the formation was bootstrapped with";
+        PlanInForceIgnored = "plan-in-force-ignored": "a lease gets an acquire-after that the fence plan in force does not fit";
+        DeputyPlanIgnored = "deputy-plan-ignored": "acquire-after is shortened while a deputy may still use a longer plan";
+        DeadlineTakenBack = "deadline-taken-back": "a shorter expire is agreed while a deputy may keep a later deadline";
+        HeartbeatOutlastsLease = "heartbeat-outlasts-lease": "a longer heartbeat period applies to a lease that is too short for it";
+        MoveBeatsRevoke = "move-beats-revoke": "a move of a manual ticket that has timed out undoes a later revoke";
+        RevokeAsksHolderOnly = "revoke-asks-holder-only": "a manual ticket is reported free when its newest holder has given it up";
+        SupersededClaimResumed = "superseded-claim-resumed": "a site restarts a manual ticket that was forced away from it";
+        ClaimBallotsSaturate = "claim-ballots-saturate": "the ballots of claims stop growing after two starts on older disks";
+        StoppingLeaseReported = "stopping-lease-reported": "a grant reports a lease as held that an earlier command is ending";
+        ReceiptsIgnored = "receipts-ignored": "a formation that is set up again begins its tokens below the receipts";
+        BornBesideLease = "born-beside-lease": "a formation that is set up again begins while a lease of the old one runs";
+        ForgetOnlyRevokes = "forget-only-revokes": "a forgotten ticket keeps its pause and its attributes";
+        FullInSilence = "full-in-silence": "a command that needs a register beyond the limit is never answered";
     }
     tested {
         // A cluster of Pacemaker.

@@ -1,6 +1,7 @@
 //! What administrators ask for, and what they are answered.
 
 use alloc::string::String;
+use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
@@ -41,6 +42,29 @@ pub enum Command {
     GrantUnasked(TicketName, MemberId),
     /// This site should give a manual ticket up.
     RevokeAt(TicketName, MemberId),
+    /// Revokes a ticket, and clears its pause and its attributes: a new ticket of the same name inherits only its tokens.
+    Forget(TicketName),
+}
+
+impl Command {
+    /// The ticket that it is about, if it names one.
+    #[must_use]
+    pub const fn ticket(&self) -> Option<&TicketName> {
+        match self {
+            Self::Grant(ticket, _)
+            | Self::GrantUnasked(ticket, _)
+            | Self::RevokeAt(ticket, _)
+            | Self::Move(ticket, _)
+            | Self::Revoke(ticket)
+            | Self::Forget(ticket)
+            | Self::Pause(ticket)
+            | Self::Resume(ticket)
+            | Self::Inspect(ticket)
+            | Self::Attribute(ticket, ..)
+            | Self::AttestDead(_, Some(ticket)) => Some(ticket),
+            Self::Standby(..) | Self::AttestDead(_, None) | Self::Readmit(_) => None,
+        }
+    }
 }
 
 /// What an administrator wants of a site with a manual ticket.
@@ -96,6 +120,9 @@ pub enum Done {
         /// The intent, chosen.
         intent: Intent,
     },
+    /// A manual ticket is given up wherever a site answered. These sites did not confirm it, and are not known to hold it. Never sent
+    /// to another member.
+    Unconfirmed(Vec<MemberId>),
 }
 
 /// Why a command was not carried out.
@@ -149,4 +176,6 @@ pub enum CommandRefusal {
     Manual,
     /// The ticket is not a manual one: nobody can have it without being asked.
     NotManual,
+    /// It needs a new register, and this member has reached this limit. Never sent to another member.
+    Full(usize),
 }

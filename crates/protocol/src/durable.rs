@@ -3,6 +3,7 @@
 use alloc::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use sitegate_mutant::planted;
 
 use crate::ids::{Identity, Incarnation, Life, Lsn, MemberId, TicketName};
 use crate::register::Register;
@@ -72,6 +73,14 @@ impl Durable {
             registers: Table::new(),
             resting: BTreeMap::new(),
         }
+    }
+
+    /// Whether the formation was bootstrapped with exactly these members, or is not bootstrapped yet. A member must not start with
+    /// any other list: majorities of two lists need not intersect.
+    #[must_use]
+    pub fn has_members(&self, members: impl Iterator<Item = MemberId>) -> bool {
+        let formation = self.own.formation.as_ref().filter(|_| !planted!(MembersEdited));
+        formation.is_none_or(|formation| formation.of.keys().copied().eq(members))
     }
 
     /// Takes over one record of a commit.

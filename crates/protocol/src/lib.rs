@@ -57,7 +57,7 @@ pub use ids::{
     Ballot, CohortId, Epoch, Identity, Incarnation, Life, Lsn, MemberId, Nonce, TicketName, Token,
 };
 pub use invariant::{Broken, never_regresses};
-pub use member::{Member, Start};
+pub use member::{ATTRIBUTE_REGISTERS_MAX, Member, REGISTERS_MAX, Start};
 pub use message::{Body, RequestId, Sureness};
 pub use note::{Bar, GiveUp, Note};
 pub use order::{Extension, FenceEvent, FenceReason, FenceReport, Order, Tickets};
@@ -65,7 +65,7 @@ pub use ownership::{Ownership, Proof, Takeover, Takeovers, Tenancy};
 pub use quorum::{majority, readmitters, witnesses};
 pub use refusal::Refusal;
 pub use register::{Accepted, Outbid, Register, Vote};
-pub use settings::{LocalTicket, Role, Settings, TicketSettings, Timing, Twice};
+pub use settings::{LocalTicket, Plans, Role, Settings, TicketSettings, Timing, Twice};
 pub use sitegate_types::{Boot, Deadline, Drift, Guard, Now, Raw, Span, Table, Timeouts, is_foreign};
 pub use step::Step;
 pub use turn::{Committing, Turn};

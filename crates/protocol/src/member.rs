@@ -63,6 +63,7 @@ use acceptor::Acceptor;
 use cohort::Cohorts;
 use commands::Commands;
 use context::Context;
+pub use context::{ATTRIBUTE_REGISTERS_MAX, REGISTERS_MAX};
 use errands::Errands;
 use fence_line::FenceLine;
 use locals::Locals;
@@ -223,6 +224,7 @@ impl Member {
         let before = self.cx.known_tickets();
         self.pulse.reload(&settings);
         self.cx.settings = settings;
+        self.pulse.hasten(&mut self.cx, None);
         for ticket in before.iter().chain(&self.cx.known_tickets()) {
             self.tickets.touched.add(ticket); // what this site can run may be more or less
         }
@@ -270,7 +272,7 @@ impl Member {
         match timer {
             Timer::Heartbeat => self.beat(now),
             Timer::Standing => self.on_standing_timer(now),
-            Timer::Commands => self.drive_commands(now),
+            Timer::Commands => self.commands.drive_all(&mut self.cx, &mut self.proposer, &self.tickets, now),
             Timer::Errands => self.errands.run(&mut self.cx, now),
             Timer::Round(key) => self.repeat_round(now, &key),
             Timer::Ticket(ticket) => self.drive(now, &ticket),
@@ -301,17 +303,16 @@ impl Member {
     }
 
     fn on_command(&mut self, now: Now, id: CommandId, command: Command, caller: Caller) {
-        if self.on_manual_command(now, id, &command) {
-            return;
+        if !self.on_manual_command(now, id, &command, &caller) {
+            self.on_quorum_command(now, id, command, caller);
         }
+    }
+
+    fn on_quorum_command(&mut self, now: Now, id: CommandId, command: Command, caller: Caller) {
         match self.commands.accept(&mut self.cx, now, id, command, caller) {
             Ok(()) => self.commands.drive(&mut self.cx, &mut self.proposer, &self.tickets, now, id),
             Err(refusal) => self.cx.out.answer(id, Reply::Refused(refusal)),
         }
-    }
-
-    fn drive_commands(&mut self, now: Now) {
-        self.commands.drive_all(&mut self.cx, &mut self.proposer, &self.tickets, now);
     }
 
     // What turns need to know.

@@ -26,6 +26,11 @@ impl Ownership {
     pub const NEVER: Self =
         Self::Free { last_token: Token(0), proof: Proof::Never, takeovers: Takeovers::NONE };
 
+    /// What a site reports once it has given up a manual ticket, or has never held it.
+    pub(crate) const fn released(last_token: Token) -> Self {
+        Self::Free { last_token, proof: Proof::Receipt, takeovers: Takeovers::NONE }
+    }
+
     /// The tenancy, if held.
     #[must_use]
     pub const fn held(&self) -> Option<&Tenancy> {

@@ -58,10 +58,37 @@ pub struct Timing {
 }
 
 impl Timing {
-    /// How much later each rank begins to acquire: longer than a better-ranked candidate needs.
+    /// The time that a candidate needs to win a free ticket: 1.5 round trips and 2 commits.
+    fn acquisition(&self) -> Span {
+        self.rtt_max.times(3).divided(2).plus(self.commit_max.times(2))
+    }
+
+    /// The delay between two ranks of candidates in a formation with this many tickets. It exceeds the time that the better
+    /// candidate needs by half a round trip, plus one commit for each full slice of tickets that may fail over together.
+    fn step(&self, tickets: usize) -> Span {
+        let slices = self.commit_max.times((tickets / SLICE) as u64);
+        self.acquisition().plus(self.rtt_max.divided(2)).plus(slices)
+    }
+
+    /// The worst-case failover (docs/dev/protocol.md, "Inequalities"): from the loss of the holder until the candidate of
+    /// `rank`, counted from 0, holds the ticket. A holder that `still_sends` but receives nothing renews for half of `expire` more.
     #[must_use]
-    pub fn step(&self) -> Span {
-        self.rtt_max.times(3).divided(2).plus(self.commit_max.times(2)).plus(self.rtt_max.divided(2))
+    pub fn failover_max(
+        &self,
+        expire: Span,
+        acquire_after: Span,
+        still_sends: bool,
+        rank: usize,
+        tickets: usize,
+    ) -> Span {
+        let lease = expire.plus(acquire_after);
+        let wait = if still_sends { lease.plus(expire.divided(2)) } else { lease };
+        let ppm = u128::from(self.drift.ppm());
+        // The guards last (1+ρ) times the wait, on clocks that may run slow.
+        let stretched = u128::from(wait.as_nanos()) * (1_000_000 + ppm) / (1_000_000 - ppm) + 1;
+        Span::from_nanos(u64::try_from(stretched).unwrap_or(u64::MAX))
+            .plus(self.step(tickets).times(rank as u64))
+            .plus(self.acquisition())
     }
 
     /// How long to wait for an answer before asking again.
@@ -108,6 +135,18 @@ pub struct LocalTicket {
     pub check: Option<Span>,
     /// How long the site stays unwilling after its health check failed.
     pub check_hold: Span,
+    /// What the fence plans in force at this site need.
+    pub plans: Plans,
+}
+
+/// How the fence plans in force at a site relate to a ticket's `acquire-after`. The files may say otherwise: a fence daemon or a
+/// deputy can miss a reload.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Plans {
+    /// The least `acquire-after` that they fit; zero if they fit the configured one.
+    pub need: Span,
+    /// Whether some node of the site may still use a longer plan. A running lease then keeps its `acquire-after`.
+    pub unconfirmed: bool,
 }
 
 impl Settings {
@@ -117,10 +156,10 @@ impl Settings {
         self.members.len()
     }
 
-    /// [`Timing::step`], and a commit for each further slice in which all tickets at once would be voted on.
+    /// The delay between two ranks of candidates.
     #[must_use]
     pub fn step(&self) -> Span {
-        self.timing.step().plus(self.timing.commit_max.times((self.tickets.len() / SLICE) as u64))
+        self.timing.step(self.tickets.len())
     }
 
     /// How many make a majority.
@@ -186,6 +225,35 @@ impl Settings {
         }
         let rank = ranked.iter().position(|&m| m == site).unwrap_or(ranked.len());
         u8::try_from(rank).unwrap_or(u8::MAX)
+    }
+
+    /// What this site's fence plans for `ticket` need.
+    pub(crate) fn plans(&self, ticket: &TicketName) -> Plans {
+        let known = self.local.get(ticket).filter(|_| !planted!(PlanInForceIgnored));
+        known.map(|local| local.plans).unwrap_or_default()
+    }
+
+    /// The `acquire-after` and `takeover` that this site proposes for `ticket`, given its `running` lease: the configured ones, as far
+    /// as the fence plans in force allow them.
+    pub(crate) fn takeover_terms(
+        &self,
+        ticket: &TicketName,
+        running: Option<&Tenancy>,
+    ) -> Option<(Span, Takeover)> {
+        let (configured, plans) = (self.tickets.get(ticket)?, self.plans(ticket));
+        let kept = running.filter(|_| plans.unconfirmed && !planted!(DeputyPlanIgnored));
+        if configured.takeover == Takeover::Confirmed
+            || kept.is_some_and(|t| t.takeover == Takeover::Confirmed)
+        {
+            return Some((configured.acquire_after, Takeover::Confirmed));
+        }
+        let kept = kept.map_or(Span::ZERO, |tenancy| tenancy.acquire_after);
+        Some((configured.acquire_after.max(plans.need).max(kept), Takeover::Timed))
+    }
+
+    /// Whether other sites could take over under `tenancy` while this site's fence plan still runs.
+    pub(crate) fn outruns_plans(&self, ticket: &TicketName, tenancy: &Tenancy) -> bool {
+        tenancy.takeover == Takeover::Timed && tenancy.acquire_after < self.plans(ticket).need
     }
 
     /// How long an acceptor guards `tenancy` after its last arrival: (E+A)(1+ρ).

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use litemap::LiteMap;
 
 use crate::attributes::Attributes;
-use crate::ids::{Ballot, CohortId, Epoch, Life, Lsn, MemberId, Token};
+use crate::ids::{Ballot, CohortId, Epoch, Life, Lsn, MemberId, TicketName, Token};
 use crate::note::Bar;
 use crate::ownership::Ownership;
 use crate::refusal::Refusal;
@@ -40,6 +40,8 @@ pub struct View {
     pub heartbeats: LiteMap<MemberId, Now>,
     /// The deadlines of this site's cohorts that the fence daemon has acknowledged.
     pub cohorts: LiteMap<CohortId, Deadline>,
+    /// How many registers it keeps.
+    pub registers: usize,
 }
 
 impl View {
@@ -74,6 +76,8 @@ pub enum StandingView {
     Unborn {
         /// Met so far.
         met: Vec<MemberId>,
+        /// Tickets of an earlier formation that may still run at this site. Bootstrapping waits until they are fenced.
+        left_over: Vec<TicketName>,
     },
     /// It looks for witnesses.
     Recovering,

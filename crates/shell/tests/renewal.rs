@@ -282,7 +282,11 @@ fn settings(me: MemberId, tickets: usize) -> Settings {
         conditions: None,
         manual: None,
     });
-    let local = LocalTicket { check: Some(Span::from_millis(100)), check_hold: Span::from_secs(8) };
+    let local = LocalTicket {
+        check: Some(Span::from_millis(100)),
+        check_hold: Span::from_secs(8),
+        plans: sitegate_protocol::Plans::default(),
+    };
     Settings {
         me,
         members: (1..=3).map(|id| (member(id), role(id))).collect(),

@@ -31,6 +31,8 @@ const WITHOUT_START: &str = "t7";
 pub(crate) enum Message {
     Linked(Vec<FenceReport>),
     Unlinked,
+    /// Other fence plans are in force.
+    Replanned,
     Answer(Order, Answer),
     Renewed(Vec<Renewal>, Result<Renewed, String>),
     Notice(Notice),

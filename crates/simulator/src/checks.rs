@@ -14,6 +14,7 @@ mod member;
 mod places;
 mod progress;
 mod renewals;
+mod reports;
 mod shown;
 mod standing;
 mod wishes;
@@ -140,6 +141,20 @@ impl Checks {
             shown: None,
             n,
         }
+    }
+
+    /// The formation is set up again: ballots and commands begin afresh, while tokens and rights to run go on.
+    pub(crate) fn begin_formation(&mut self, plan: &Plan) {
+        let old = std::mem::replace(self, Self::new(plan));
+        (self.violation, self.seen, self.newest, self.unasked) =
+            (old.violation, old.seen, old.newest, old.unasked);
+        (self.tenures, self.losses, self.shown) = (old.tenures, old.losses, old.shown);
+        self.seen.iter_mut().for_each(|seen| seen.leases.fill(None));
+    }
+
+    /// Tokens need not be above those of an earlier formation: its sites have had no time to tell of their receipts.
+    pub(crate) fn excuse_tokens(&mut self) {
+        self.newest = Table::new();
     }
 
     /// The fence daemon of `i` tells of a deadline.

@@ -1,5 +1,6 @@
 //! What goes wrong, and how long.
 
+mod administrator;
 mod disks;
 mod seat;
 
@@ -64,6 +65,23 @@ pub(crate) enum Fault {
     Clone,
     /// The node of a site's cluster that has the member dies, and another one takes its place.
     Seat,
+    /// An administrator removes members from formation.toml on some machines, and restarts them.
+    EditMembers,
+    /// A fence daemon gets a longer or a shorter plan, whatever formation.toml says.
+    Replan,
+    /// A deputy hears nothing for a while, and keeps the deadlines and the plan that it has.
+    DeafDeputy,
+}
+
+/// What follows from an administrator's action after a while.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Sequel {
+    /// The member list of this machine is put right.
+    RestoreMembers(usize),
+    /// The deputy of this site hears again.
+    DeputyHears(usize),
+    /// A command times out, and its opposite is given.
+    Reverse(sitegate_protocol::CommandId),
 }
 
 /// Something takes unusually long, for a while.
@@ -81,7 +99,7 @@ impl Slow {
 }
 
 /// How often each strikes.
-const WEIGHTS: [(u64, Fault); 25] = [
+const WEIGHTS: [(u64, Fault); 28] = [
     (18, Fault::Kill),
     (12, Fault::Freeze),
     (5, Fault::Suspend),
@@ -107,6 +125,9 @@ const WEIGHTS: [(u64, Fault); 25] = [
     (4, Fault::Disk),
     (2, Fault::Clone),
     (4, Fault::Seat),
+    (2, Fault::EditMembers),
+    (4, Fault::Replan),
+    (3, Fault::DeafDeputy),
 ];
 
 /// How many times as often a theme has it strike.
@@ -118,7 +139,7 @@ const fn emphasis(theme: Theme, fault: Fault) -> u64 {
         (Theme::Fencing, Fault::FreezeFenced | Fault::BreakLine) => 6,
         (Theme::Fencing, Fault::Unpublished | Fault::SlowRuntime) => 6,
         (Theme::Fencing, Fault::Freeze | Fault::Kill | Fault::Ill) => 2,
-        (Theme::Leases, Fault::Drift | Fault::Reload) => 6,
+        (Theme::Leases, Fault::Drift | Fault::Reload | Fault::Replan | Fault::DeafDeputy) => 6,
         (Theme::Leases, Fault::Freeze | Fault::CutOff | Fault::Cuts | Fault::SlowDisk) => 2,
         (Theme::Wishes, Fault::Abandon) => 8,
         (Theme::Wishes, Fault::Kill | Fault::CutOff | Fault::Cuts) => 2,

@@ -19,6 +19,7 @@ pub mod forecast;
 mod ghost;
 mod line;
 mod machine;
+mod maintenance;
 #[cfg(sitegate_mutants)]
 pub mod mutants;
 mod network;

@@ -104,8 +104,12 @@ impl World {
             let at = process.frozen_until;
             return self.schedule(at, Happening::Line { node: i, generation, line, message });
         }
-        let desk = &mut process.desk;
+        if matches!(message, Message::Linked(_) | Message::Replanned) {
+            self.learn_plans(i);
+        }
+        let Some(desk) = self.nodes[i].process.as_mut().map(|process| &mut process.desk) else { return };
         match message {
+            Message::Replanned => {}
             Message::Linked(reports) => desk.linked(line, reports),
             Message::Unlinked => drop(desk.unlinked(line)),
             Message::Answer(order, answer) => desk.answered(line, order, answer),

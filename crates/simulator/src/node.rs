@@ -1,11 +1,11 @@
 //! One machine: disks that survive, a runtime directory that survives processes, the member's process, and the fence
 //! daemon's.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use sitegate_protocol::{
-    Durable, Event, Identity, Lsn, Member, MemberId, Now, Record, Role, Settings, Store, Turn,
-    never_regresses,
+    Durable, Event, Identity, Lsn, Member, MemberId, Now, Record, Role, Settings, Store, TicketName, Token,
+    Turn, never_regresses,
 };
 use sitegate_shell::{MemberPump, SitePump};
 
@@ -36,6 +36,27 @@ pub(crate) struct Node {
     pub(crate) slow_disk: Slow,
     /// Its resources fare badly, for a while: hooks and checks fail.
     pub(crate) ill_until: Time,
+    /// What administrators have changed on it.
+    pub(crate) edits: Edits,
+}
+
+/// How a machine differs from the formation's plan, because of administrators.
+#[derive(Default)]
+pub(crate) struct Edits {
+    /// The member list in its formation.toml, while that is not the formation's.
+    pub(crate) members: Option<BTreeMap<MemberId, Role>>,
+    /// Whether the longer fence plan is in force.
+    pub(crate) long_plan: bool,
+    /// Another node of its site that hears nothing at present.
+    pub(crate) deputy: Option<DeafDeputy>,
+}
+
+/// A deputy that misses reloads and renewals.
+pub(crate) struct DeafDeputy {
+    /// The fence plan that it has kept.
+    pub(crate) long_plan: bool,
+    /// The leases that it has kept, each with the true time by which it has fenced them.
+    pub(crate) fenced_by: BTreeMap<TicketName, (Token, Time)>,
 }
 
 /// The store of one member.

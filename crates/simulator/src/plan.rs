@@ -1,5 +1,6 @@
 //! What a seed decides before a run begins: the formation, its times, and how much goes wrong.
 
+mod fence;
 mod manual;
 mod terms;
 
@@ -12,6 +13,8 @@ use sitegate_protocol::{
 
 use crate::clock::{Clock, Clocks, MS, SECOND, Time};
 use crate::rng::Rng;
+pub(crate) use fence::FencePlan;
+use fence::draw_fence;
 pub(crate) use manual::ManualPlan;
 use manual::draw_manual;
 pub(crate) use terms::KINDS_MAX;
@@ -73,21 +76,6 @@ pub(crate) struct NetworkPlan {
     /// Rare delays up to this long: answers that nobody expects any more.
     pub(crate) straggler_max: Time,
     pub(crate) straggler_percent: u64,
-}
-
-/// How long fencing takes; all of it fits in A.
-#[derive(Clone, Debug)]
-pub(crate) struct FencePlan {
-    pub(crate) kill_within: Time,
-    pub(crate) levels: Vec<Time>,
-    /// How often it takes all the time it may.
-    pub(crate) worst_percent: u64,
-    /// How long the site daemon and the fence daemon may take to hear each other.
-    pub(crate) ipc_max: Time,
-    /// How soon a dead fence daemon is started again.
-    pub(crate) restart: Time,
-    /// Whether A has room for a plan that starts over, once, since the fence daemon was killed in the middle of it.
-    pub(crate) twice: bool,
 }
 
 /// How much goes wrong.
@@ -171,6 +159,13 @@ impl Plan {
             theme,
         };
         let mut editions = draw_editions(&mut rng, &tickets, &settings);
+        // The last edition is the one that goes with the longer plan.
+        let long = Span::from_nanos(fence.stretched(true).within(drift_ppm) + 100);
+        for ticket in editions.iter_mut().last().into_iter().flat_map(Table::values_mut) {
+            if ticket.acquire_after < long {
+                Arc::make_mut(ticket).acquire_after = long;
+            }
+        }
         let manual = draw_manual(options.seed, &mut settings, &mut editions);
         Self { options, members, tickets, manual, settings, editions, network, fence, faults }
     }
@@ -233,28 +228,6 @@ fn draw_member(rng: &mut Rng, index: usize, sites: usize, drift_ppm: i64, extrem
     }
 }
 
-fn draw_fence(rng: &mut Rng) -> FencePlan {
-    let levels = (0..rng.range(1, 3)).map(|_| rng.range(50, 800) * MS).collect();
-    FencePlan {
-        kill_within: rng.range(50, 400) * MS,
-        levels,
-        worst_percent: *rng.pick(&[10, 50, 100]),
-        ipc_max: *rng.pick(&[MS / 20, 5 * MS, 400 * MS]),
-        restart: 100 * MS,
-        twice: rng.percent(30),
-    }
-}
-
-impl FencePlan {
-    /// The longest from a deadline to a receipt, by a clock that is as slow as any may be.
-    pub(crate) fn within(&self, drift_ppm: i64) -> Time {
-        let levels: Time = self.levels.iter().map(|level| level + 2 * self.kill_within).sum();
-        let once = self.kill_within + levels + self.restart + 20 * MS;
-        let local = if self.twice { 2 * once } else { once };
-        local * 1_000_000 / u64::try_from(1_000_000 - drift_ppm).unwrap_or(1)
-    }
-}
-
 fn draw_settings(
     rng: &mut Rng,
     members: &[MemberPlan],
@@ -289,7 +262,7 @@ fn draw_settings(
     };
     let local = |rng: &mut Rng| {
         let check = rng.percent(50).then_some(Span::from_millis(100));
-        LocalTicket { check, check_hold: Span::from_secs(8) }
+        LocalTicket { check, check_hold: Span::from_secs(8), plans: sitegate_protocol::Plans::default() }
     };
     Settings {
         me: members[0].id,

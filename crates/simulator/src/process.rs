@@ -15,10 +15,13 @@ use crate::world::{Happening, World};
 
 impl World {
     pub(crate) fn start_member(&mut self, i: usize) {
-        let settings = self.nodes[i].settings.clone();
+        let settings = self.settings_in_use(i);
         let (nonce, seed) = (Nonce(self.births.next()), self.births.next());
         if !self.nodes[i].up || self.nodes[i].process.is_some() {
             return;
+        }
+        if !self.nodes[i].disk.durable.has_members(settings.members.keys().copied()) {
+            return self.trace(i, || "refuses to start with another member list".into());
         }
         self.nodes[i].generation = self.newest_generation();
         let node = &mut self.nodes[i];
@@ -55,7 +58,9 @@ impl World {
     }
 
     pub(crate) fn arrive(&mut self, to: usize, from: usize, frame: Frame) {
-        if self.nodes[to].process.is_none() {
+        // Members with different lists refuse each other's connections.
+        if self.nodes[to].process.is_none() || self.nodes[to].edits.members != self.nodes[from].edits.members
+        {
             return;
         }
         self.messages += frame.bodies.len() as u64;

@@ -30,7 +30,7 @@ impl World {
                 if self.hangs(i, &resource, level) {
                     return; // until the deadman gives up on it, and kills it with all that it has started
                 }
-                let within = self.plan.fence.levels[level];
+                let within = self.plan.fence.stretched(self.nodes[i].edits.long_plan).levels[level];
                 (self.fence_time(i, within), Fencing::Level(run, resource, level))
             }
             Order::Start { run, resource, token, .. } => {

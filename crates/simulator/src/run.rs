@@ -167,7 +167,14 @@ impl World {
         self.wait(3 * lease);
         self.expect_quiet(commits, frames, since);
         self.expect_unchanged(&before, "in the calm");
+        if self.rng.percent(10) {
+            self.change_timers();
+            self.expect_unchanged(&before, "when timers were reloaded");
+        }
         self.lose_holder();
+        if self.rng.percent(10) && self.plan.tickets.len() <= COMMANDS_AT_ONCE && !self.checks.is_violated() {
+            self.set_up_again();
+        }
         self.revoke_all();
     }
 
@@ -220,12 +227,12 @@ impl World {
         }
     }
 
-    fn wait(&mut self, span: Time) {
+    pub(crate) fn wait(&mut self, span: Time) {
         let until = self.time + span;
         self.run_until(until);
     }
 
-    fn longest_lease(&self) -> Time {
+    pub(crate) fn longest_lease(&self) -> Time {
         let tickets = self.plan.editions.iter().flat_map(sitegate_protocol::Table::values);
         let leases = tickets.map(|t| t.expire.plus(t.acquire_after).as_nanos());
         leases.max().unwrap_or(0) * 5 / 4

@@ -272,7 +272,11 @@ pub(crate) fn plan(tickets: Vec<TicketName>, one_way: Time, commit: Time) -> Pla
         conditions: None,
         manual: None,
     });
-    let local = LocalTicket { check: Some(Span::from_millis(100)), check_hold: Span::from_secs(8) };
+    let local = LocalTicket {
+        check: Some(Span::from_millis(100)),
+        check_hold: Span::from_secs(8),
+        plans: sitegate_protocol::Plans::default(),
+    };
     let settings = Settings {
         me: member(1),
         members: members.iter().map(|m| (m.id, m.role)).collect(),
@@ -304,6 +308,7 @@ pub(crate) fn plan(tickets: Vec<TicketName>, one_way: Time, commit: Time) -> Pla
             ipc_max: MS / 33,
             restart: 2 * SECOND,
             twice: false,
+            stretch: 0,
         },
         faults: FaultPlan {
             every: SECOND,

@@ -10,10 +10,10 @@ use crate::asked::Message;
 use crate::checks::Checks;
 use crate::clock::Time;
 use crate::coverage::Coverage;
-use crate::fault::{Fault, Slow};
+use crate::fault::{Fault, Sequel, Slow};
 use crate::fenced::{FenceHost, Fencing};
 use crate::network::Network;
-use crate::node::{Disk, Ghost, Node};
+use crate::node::{Disk, Edits, Ghost, Node};
 use crate::plan::Plan;
 use crate::rng::Rng;
 use crate::story::Story;
@@ -84,6 +84,8 @@ pub(crate) enum Happening {
     },
     Fault(Fault),
     Command,
+    /// Something that follows from what an administrator did.
+    Sequel(Sequel),
     /// An operator has seen that a site has no power, and vouches for it.
     Attest {
         node: usize,
@@ -110,6 +112,7 @@ impl Happening {
             | Self::Exorcise
             | Self::Fault(_)
             | Self::Command
+            | Self::Sequel(_)
             | Self::Attest { .. } => None,
         }
     }
@@ -185,6 +188,7 @@ impl World {
                 asleep_until: 0,
                 slow_disk: Slow::default(),
                 ill_until: 0,
+                edits: Edits::default(),
             })
             .collect();
         let network = Network::new(plan.network.clone(), nodes.len());
@@ -301,6 +305,7 @@ impl World {
             Happening::FenceDisk { node, generation } => self.fence_written(node, generation),
             Happening::Fault(fault) => self.strike(fault),
             Happening::Command => self.give_command(),
+            Happening::Sequel(sequel) => self.on_sequel(sequel),
             Happening::Attest { node } => self.attest(node),
         }
     }

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use sitegate_fence_client::status::{ResourceStatus, Status};
 use sitegate_host::diagnostic::{ConfigError, Diagnostic, Problems};
-use sitegate_member::config::timing::FencingBudget;
-use sitegate_member::config::{Configuration, FORMATION_FILE, Formation, Takeover};
+use sitegate_member::config::{Configuration, FORMATION_FILE, Formation};
+use sitegate_member::settings::Fencing;
 use sitegate_protocol::TicketName;
 
 use sitegate_check::Checked;
@@ -55,13 +55,13 @@ pub fn check(directory: &Path, configuration: &Configuration) -> Result<Vec<Stri
 pub(super) fn late_plans(formation: &Formation, status: &Status) -> BTreeMap<TicketName, String> {
     let resources: BTreeMap<&TicketName, &ResourceStatus> =
         status.resources.iter().map(|resource| (&resource.name, resource)).collect();
-    let late = formation.tickets.iter().filter(|(_, terms)| terms.takeover == Takeover::Timed).filter_map(
+    let late = formation.tickets.iter().filter_map(
         |(name, terms)| {
-            let plan = worst_case(status, resources.get(name)?);
-            let budget = FencingBudget::new(terms.acquire_after, plan, formation.max_clock_drift);
+            let budget = fencing(status, resources.get(name)?).budget(terms, formation)?;
             let text = || format!(
                 "ticket {name}: sitegate-fenced works with a plan that takes up to {} ms with its margin, and acquire-after \
-                 leaves {} ms: this site does not acquire it; raise acquire-after to {} ms or more on every member",
+                 leaves {} ms: this site does not acquire it, and a lease that it holds keeps a longer acquire-after; reload \
+                 sitegate-fenced with a shorter plan, or raise acquire-after to {} ms or more on every member",
                 budget.needed.as_millis(),
                 budget.available.as_millis(),
                 budget.acquire_after_min.as_millis()
@@ -70,6 +70,11 @@ pub(super) fn late_plans(formation: &Formation, status: &Status) -> BTreeMap<Tic
         },
     );
     late.collect()
+}
+
+/// The plan in force for a resource.
+pub(super) fn fencing(status: &Status, resource: &ResourceStatus) -> Fencing {
+    Fencing { within: worst_case(status, resource), unconfirmed: false }
 }
 
 /// As long as every plan has its turn at once, none waits for another.

@@ -2,6 +2,8 @@
 
 #[path = "site/ground.rs"]
 mod ground;
+#[path = "site/member_list.rs"]
+mod member_list;
 
 use std::fs;
 use std::time::Duration;
@@ -260,7 +262,7 @@ fn a_ticket_that_no_file_has_any_more_is_fenced_and_forgotten() {
         });
     }
     let shown = ground.shown("lyon", &["ticket", "forget", "db"]);
-    assert!(shown.contains("nobody holds db"), "{shown}");
+    assert!(shown.contains("db is forgotten"), "{shown}");
     let history = ground.get("paris", "/v1/fence/history").json()["entries"].to_string();
     assert!(history.contains("\"receipt\""), "{history}");
 }

@@ -41,6 +41,7 @@ const fn code(refusal: &CommandRefusal) -> &'static str {
         CommandRefusal::Unanswered(_) => "unreachable",
         CommandRefusal::Manual => "manual",
         CommandRefusal::NotManual => "not-manual",
+        CommandRefusal::Full(_) => "register-limit",
     }
 }
 
@@ -56,11 +57,16 @@ impl RefusedCommand<'_> {
         let (ticket, site) = (self.ticket(), self.site());
         match refusal {
             CommandRefusal::NotVoting => format!("{} does not vote now", name(&self.names.me())),
-            CommandRefusal::Busy => "too many commands wait here".into(),
+            CommandRefusal::Busy => {
+                "too many commands are waiting, or a site is still stopping the ticket".into()
+            }
             CommandRefusal::NoSuchTicket => format!("the formation has no ticket {ticket}"),
             CommandRefusal::NotASite(id) => format!("{} is not a site", name(id)),
             CommandRefusal::HeldElsewhere(id) | CommandRefusal::ClaimedBy(id) => {
                 format!("{} holds {ticket}", name(id))
+            }
+            CommandRefusal::NotHeld if matches!(self.command, Command::RevokeAt(..)) => {
+                format!("{site} does not hold {ticket}")
             }
             CommandRefusal::NotHeld => format!("nobody holds {ticket}"),
             CommandRefusal::Paused => format!("{ticket} is paused"),
@@ -68,6 +74,12 @@ impl RefusedCommand<'_> {
             CommandRefusal::OnStandby(id) => format!("{} is on standby", name(id)),
             CommandRefusal::Unwilling(id, why) => {
                 format!("{} does not want {ticket}: {}", name(id), unwilling(*why))
+            }
+            CommandRefusal::Unreachable(id) if matches!(self.command, Command::Revoke(_)) => {
+                format!("{} does not answer, and may still run {ticket}", name(id))
+            }
+            CommandRefusal::Full(limit) => {
+                format!("the command needs a new register, and this member has reached the limit of {limit}")
             }
             CommandRefusal::Unreachable(id) => format!("{} does not answer", name(id)),
             CommandRefusal::Heard(id) => format!("{} was heard since: it is not dead", name(id)),
@@ -137,6 +149,11 @@ impl RefusedCommand<'_> {
                 format!("take it online first: `sitegate online {}`", self.names.name(*id))
             }
             CommandRefusal::Unwilling(id, why) => unwilling_hint(*why, &self.names.name(*id), ticket),
+            CommandRefusal::Unreachable(id) if matches!(self.command, Command::Revoke(_)) => format!(
+                "the sites that answered have given {ticket} up; revoke it again once {} is back",
+                self.names.name(*id)
+            ),
+            CommandRefusal::Full(_) => "registers are never deleted: reuse the name of a forgotten ticket, or set the formation up again".into(),
             CommandRefusal::Unreachable(_) => {
                 "nothing was changed; `sitegate status` says whether it is up, or in quarantine".into()
             }
@@ -163,20 +180,7 @@ impl RefusedCommand<'_> {
     }
 
     fn ticket(&self) -> &str {
-        let ticket = match self.command {
-            Command::Grant(ticket, _)
-            | Command::GrantUnasked(ticket, _)
-            | Command::RevokeAt(ticket, _)
-            | Command::Move(ticket, _)
-            | Command::Revoke(ticket)
-            | Command::Pause(ticket)
-            | Command::Resume(ticket)
-            | Command::Inspect(ticket)
-            | Command::Attribute(ticket, ..)
-            | Command::AttestDead(_, Some(ticket)) => Some(ticket),
-            Command::Standby(..) | Command::AttestDead(_, None) | Command::Readmit(_) => None,
-        };
-        ticket.map_or("TICKET", TicketName::as_str)
+        self.command.ticket().map_or("TICKET", TicketName::as_str)
     }
 
     fn site(&self) -> String {

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
-use sitegate_protocol::{MemberId, StandingView};
+use sitegate_host::few::few;
+use sitegate_protocol::{ATTRIBUTE_REGISTERS_MAX, MemberId, REGISTERS_MAX, StandingView};
 
 use super::state::{Api, Observed};
 use super::types::MemberStatus;
@@ -16,7 +17,11 @@ impl Api {
     pub(super) fn standing_detail(&self, observed: &Observed) -> String {
         let names = &self.shared.names;
         match &observed.snapshot.view.standing {
-            StandingView::Unborn { met } => {
+            StandingView::Unborn { left_over, .. } if !left_over.is_empty() => format!(
+                "bootstrapping waits until sitegate-fenced has fenced what an earlier formation left running here: {}; `sitegate fence status` shows the deadlines",
+                few(left_over.iter().map(ToString::to_string))
+            ),
+            StandingView::Unborn { met, .. } => {
                 let missing: Vec<String> = names
                     .others()
                     .filter(|(id, _)| !met.contains(id))
@@ -89,6 +94,7 @@ impl Api {
             }
         }
         warnings.extend(self.authority_warning());
+        warnings.extend(register_warning(observed.snapshot.view.registers));
         if self.shared.tls.get().credentials.reports().iter().any(|report| report.by_authfile) {
             warnings.push(
                 "whoever has booth's authfile can be any member: give everybody a certificate of its own with `sitegate pki init`".into(),
@@ -105,5 +111,26 @@ impl Api {
         let days = authorities.map(|report| report.validity.days_left(SystemTime::now())).min()?;
         (days < EXPIRY_WARNING_DAYS)
             .then(|| format!("the certificate of the CA ends in {days} days: replace it"))
+    }
+}
+
+/// From four fifths of the lower limit on: there is time to act before a command is refused.
+fn register_warning(registers: usize) -> Option<String> {
+    (registers >= ATTRIBUTE_REGISTERS_MAX / 5 * 4).then(|| {
+        format!(
+            "this member stores {registers} registers: new attributes are refused from {ATTRIBUTE_REGISTERS_MAX} on, and new tickets \
+             from {REGISTERS_MAX}; reuse the names of forgotten tickets"
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_limit_of_registers_is_warned_of_before_it_is_reached() {
+        assert_eq!(register_warning(79_999), None);
+        assert!(register_warning(80_000).is_some_and(|warning| warning.contains("100000")));
     }
 }

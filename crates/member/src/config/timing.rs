@@ -1,4 +1,4 @@
-//! The arithmetic behind the times of a ticket: which values go together, and what they mean for a failover.
+//! The arithmetic behind the times of a ticket: which values go together.
 //!
 //! E is the ticket's `expire`, A its `acquire-after`, P the heartbeat period, ρ the bound on clock drift.
 //! `docs/dev/protocol.md` derives the formulas.
@@ -87,38 +87,9 @@ impl FencingBudget {
     }
 }
 
-/// By how much each rank of candidates holds back behind the one before it: half a round trip longer than the 1.5 round
-/// trips and 2 commits in which the better candidate wins.
-pub fn rank_step(rtt_max: Duration) -> Duration {
-    acquisition(rtt_max) + rtt_max / 2
-}
-
 /// How long an acceptor guards a lease after the holder's last word: `(E+A)(1+ρ)` on its own clock.
 pub fn guard(expire: Duration, acquire_after: Duration, drift: ClockDrift) -> Duration {
     drift.lengthened(expire + acquire_after)
-}
-
-/// The longest from the loss of a holder to its ticket being held by the candidate of `rank` (from 0):
-/// `(E+A)(1+ρ)/(1−ρ) + rank·step + 1.5·RTT + 2 commits`.
-pub fn failover_max(
-    expire: Duration,
-    acquire_after: Duration,
-    rank: u32,
-    rtt_max: Duration,
-    drift: ClockDrift,
-) -> Duration {
-    let wait = drift.before_shortening(guard(expire, acquire_after, drift));
-    wait + rank * rank_step(rtt_max) + acquisition(rtt_max)
-}
-
-/// The longest failover from a holder that can send but not hear: `1.5·E + A`.
-pub fn deaf_failover_max(expire: Duration, acquire_after: Duration) -> Duration {
-    expire * 3 / 2 + acquire_after
-}
-
-/// Winning a free ticket: 1.5 round trips and 2 commits.
-fn acquisition(rtt_max: Duration) -> Duration {
-    rtt_max * 3 / 2 + 2 * COMMIT_MAX
 }
 
 fn round_up(length: Duration, to: Duration) -> Duration {
@@ -166,14 +137,5 @@ mod tests {
         assert!(!short.holds());
         assert_eq!(short.acquire_after_min, 8200 * MS);
         assert!(FencingBudget::new(short.acquire_after_min, 8 * SECOND, drift).holds());
-    }
-
-    #[test]
-    fn failover_is_design_9_l1() {
-        let drift = ClockDrift::DEFAULT;
-        let worst = failover_max(60 * SECOND, 45 * SECOND, 1, 250 * MS, drift);
-        // 105 s · 1.001/0.999 = 105.2102… s, one step of 600 ms, 375 ms of round trips, 100 ms of commits.
-        assert_eq!(worst.as_millis(), 106_285);
-        assert_eq!(deaf_failover_max(60 * SECOND, 45 * SECOND), 135 * SECOND);
     }
 }

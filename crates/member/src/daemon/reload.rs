@@ -11,6 +11,7 @@ use crate::config::{Configuration, Formation, FormationDigest};
 use crate::driver::{self, Handle, Request};
 use crate::journal::content::Changes;
 use crate::journal::{Content, Draft, Journal, Moment};
+use crate::member_list::{ADVICE, OtherMembers};
 use crate::peers::Peers;
 use crate::service::Service;
 use crate::shared::Shared;
@@ -121,6 +122,8 @@ fn formation_changes(old: &Formation, new: &Formation) -> Vec<String> {
 
 /// Refuses what a running daemon cannot change.
 fn needs_restart(old: &Configuration, new: &Configuration) -> Result<(), String> {
+    OtherMembers::between(&old.formation, &new.formation)
+        .map_err(|error| format!("error: {error}\nhint: {ADVICE}"))?;
     let (o, n) = (&old.local, &new.local);
     let differs = [
         ("name", o.name != n.name),
@@ -130,10 +133,7 @@ fn needs_restart(old: &Configuration, new: &Configuration) -> Result<(), String>
         ("fence-socket", o.fence_socket != n.fence_socket),
         ("listen", o.listen != n.listen),
         ("log format", o.log.format != n.log.format),
-        (
-            "members, their numbers and roles",
-            FormationDigest::of_id_map(&old.formation) != FormationDigest::of_id_map(&new.formation),
-        ),
+        ("formation", old.formation.name != new.formation.name),
     ];
     let what: Vec<&str> = differs.iter().filter(|(_, differs)| *differs).map(|(what, _)| *what).collect();
     if what.is_empty() {

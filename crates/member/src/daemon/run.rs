@@ -30,6 +30,7 @@ use crate::driver::{self, Driver, Ended, Handle, Parts, Request};
 use crate::hand_over::{hand_over, open_once_free, successor};
 use crate::journal::content::{Nothing, Process};
 use crate::journal::{Content, Draft, Journal, Moment};
+use crate::member_list::{self, AdmitError};
 use crate::older::{heed_mark, mark_copy};
 use crate::peers::{Inbox, Peers};
 use crate::port::{Port, listen};
@@ -114,6 +115,16 @@ fn find(configuration: &Configuration) -> Result<Found, Failure> {
         Failure::new(exit, &error, error.advice())
     })?;
     let machine = |error: &dyn std::error::Error, hint: &str| Failure::new(Exit::Failed, error, hint);
+    member_list::admit(
+        &local.state_dir,
+        &local.state_dir.join(JOURNAL),
+        &loaded.durable,
+        &configuration.formation,
+    )
+    .map_err(|error| match error {
+        AdmitError::Other(_) => Failure::new(Exit::Configuration, &error, member_list::ADVICE),
+        AdmitError::File(_) => machine(&error, "the state directory must be writable"),
+    })?;
     make_runtime_dir(&local.runtime_dir)
         .map_err(|e| machine(&e, "correct `runtime-dir` in member.toml, or its owner and mode"))?;
     // Left over from a stop that came to nothing.
@@ -169,6 +180,7 @@ async fn live(
     alive.api.spawn(serve_socket(server));
     alive.service.ready();
     alive.note_start(setup);
+    tokio::spawn(member_list::record_once_bootstrapped(alive.handle.clone(), Arc::clone(&alive.shared)));
     let ended = watch(driver, &alive, &mut signals).await;
     alive.service.stopping();
     if matches!(ended, Ended::Stopped) {

@@ -42,6 +42,7 @@ fn parts(command: &Command, names: &Names) -> (&'static str, Option<String>, Opt
             ("revoke", ticket(t), member(site), format!("{} to give {t} up", names.name(*site)))
         }
         Command::Revoke(t) => ("revoke", ticket(t), None, format!("nobody to hold {t}")),
+        Command::Forget(t) => ("revoke", ticket(t), None, format!("{t} revoked and forgotten")),
         Command::Move(t, site) => {
             ("move", ticket(t), member(site), format!("{t} to go to {}", names.name(*site)))
         }

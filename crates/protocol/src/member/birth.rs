@@ -10,12 +10,15 @@ use super::context::Context;
 use super::standing::{Birth, Standing};
 use crate::durable::{Duty, Record};
 use crate::frame::Header;
-use crate::ids::{Ballot, Epoch, Identity, MemberId, Nonce};
+use crate::ids::{Ballot, Epoch, Identity, MemberId, Nonce, TicketName};
 use crate::message::{Body, RequestId};
 use crate::note::Note;
 use crate::timer::Timer;
 use crate::value::Identities;
-use sitegate_types::Now;
+use sitegate_types::{Now, Span};
+
+/// How long a new site waits for its fence daemon's first report. After that it assumes that none has been started yet.
+const REPORT_WITHIN: Span = Span::from_secs(2);
 
 impl Context {
     pub(super) fn begin_birth(&mut self, now: Now) {
@@ -55,17 +58,39 @@ impl Context {
 
     fn everybody(&self) -> BTreeMap<MemberId, Identity> {
         let mut all = self.memory.durable().met.clone();
+        // The member list may be corrected until the formation is bootstrapped.
+        all.retain(|member, _| self.settings.members.contains_key(member));
         all.insert(self.me(), self.memory.own().identity);
         all
-    }
-
-    pub(super) fn on_meet(&mut self, from: MemberId, nonce: Nonce, ask: RequestId) {
-        let born = self.memory.own().formation.clone();
-        self.reply(from, nonce, Body::Met { ask, identities: self.everybody(), born });
     }
 }
 
 impl Member {
+    pub(super) fn on_meet(&mut self, now: Now, from: MemberId, nonce: Nonce, ask: RequestId) {
+        if !self.delays_birth(now) {
+            let (identities, born) = (self.cx.everybody(), self.cx.memory.own().formation.clone());
+            self.cx.reply(from, nonce, Body::Met { ask, identities, born });
+        }
+    }
+
+    /// A new formation knows nothing of the leases of the one that it replaces, so it must not begin while those run.
+    fn delays_birth(&self, now: Now) -> bool {
+        if !self.cx.is_site() || self.cx.memory.own().formation.is_some() || planted!(BornBesideLease) {
+            return false;
+        }
+        let may_report = !self.fence.is_up() && now.since_at_most(self.pulse.started()) < REPORT_WITHIN;
+        may_report || self.left_over().next().is_some()
+    }
+
+    /// The leased tickets that the fence daemon has reported as armed or being fenced, and has given no receipt for.
+    pub(super) fn left_over(&self) -> impl Iterator<Item = &TicketName> {
+        self.cx.settings.tickets.keys().filter(|ticket| {
+            let Some(local) = self.tickets.get(ticket) else { return false };
+            let open = local.report.as_ref().and_then(|r| r.armed.map(|(token, _)| token).or(r.fencing));
+            open > local.receipt && !self.cx.settings.is_manual(ticket)
+        })
+    }
+
     pub(super) fn on_met(
         &mut self,
         now: Now,
@@ -76,6 +101,9 @@ impl Member {
     ) {
         if let Some(formation) = born {
             return self.on_epoch(now, Ballot::ZERO, &formation);
+        }
+        if self.delays_birth(now) {
+            return;
         }
         let all = self.cx.everybody();
         let (n, majority) = (self.cx.settings.n(), self.cx.settings.majority());

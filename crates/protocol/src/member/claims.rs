@@ -1,14 +1,13 @@
 //! What sites say of manual tickets: each has a register of its own for that, of which it is the only voter.
 
-use alloc::vec;
-
 use sitegate_mutant::planted;
 
 use super::Member;
 use super::context::Context;
+use super::errands::Task;
 use super::manual::{Caller, Stage};
 use super::ticket::Local;
-use crate::command::{Command, CommandId, CommandRefusal, Errand, Reply};
+use crate::command::{self, Command, CommandId, CommandRefusal, Errand, Reply};
 use crate::durable::Record;
 use crate::ids::{Ballot, MemberId, Nonce, TicketName, Token};
 use crate::message::{Body, RequestId};
@@ -20,7 +19,13 @@ use sitegate_types::Now;
 
 impl Member {
     /// Whether `command` was about a manual ticket. The site that it is about is asked, be it this one.
-    pub(super) fn on_manual_command(&mut self, now: Now, id: CommandId, command: &Command) -> bool {
+    pub(super) fn on_manual_command(
+        &mut self,
+        now: Now,
+        id: CommandId,
+        command: &Command,
+        caller: &command::Caller,
+    ) -> bool {
         let (ticket, site) = match command {
             Command::Grant(ticket, site)
             | Command::GrantUnasked(ticket, site)
@@ -34,36 +39,43 @@ impl Member {
             Command::Standby(..)
             | Command::AttestDead(_, None)
             | Command::Readmit(_)
+            | Command::Forget(_)
             | Command::Attribute(..) => return false,
         };
         if !self.cx.settings.is_manual(ticket) {
             return false;
         }
         let holder = self.cx.claimants(ticket).max_by_key(|(_, claim)| claim.token).map(|(site, _)| site);
-        let errands = match (command, site, holder) {
+        let task = match (command, site, holder) {
             _ if !self.cx.votes() => Err(CommandRefusal::NotVoting),
             (_, Some(other), _) if !self.cx.settings.is_site(other) => Err(CommandRefusal::NotASite(other)),
-            (Command::Grant(..), Some(site), _) => Ok(vec![(site, Errand::Take)]),
-            (Command::GrantUnasked(..), Some(site), _) => Ok(vec![(site, Errand::TakeUnasked)]),
-            (Command::RevokeAt(..), Some(site), _) | (Command::Revoke(_), _, Some(site)) => {
-                Ok(vec![(site, Errand::GiveUp)])
+            (Command::Grant(..), Some(site), _) => Ok(Task::One(site, Errand::Take)),
+            (Command::GrantUnasked(..), Some(site), _) => Ok(Task::One(site, Errand::TakeUnasked)),
+            (Command::RevokeAt(..), Some(site), _) => Ok(Task::One(site, Errand::GiveUp)),
+            (Command::Revoke(_), _, Some(holder)) if planted!(RevokeAsksHolderOnly) => {
+                Ok(Task::One(holder, Errand::GiveUp))
             }
-            (Command::Move(..), Some(site), Some(holder)) if site != holder => {
-                Ok(vec![(site, Errand::Offer), (holder, Errand::GiveUp), (site, Errand::Take)])
-            }
-            (Command::Move(..), Some(site), Some(_)) => Ok(vec![(site, Errand::Take)]),
-            (Command::Revoke(_) | Command::Move(..), _, None) => Err(CommandRefusal::NotHeld),
+            (Command::Revoke(_), ..) => Ok(Task::revoke(caller.clone())),
+            (Command::Move(..), Some(to), Some(from)) if to != from => Ok(Task::Offer { from, to }),
+            (Command::Move(..), Some(site), Some(_)) => Ok(Task::One(site, Errand::Take)),
+            (Command::Move(..), _, None) => Err(CommandRefusal::NotHeld),
             _ => Err(CommandRefusal::Manual),
         };
-        let refusal = match errands {
-            Ok(errands) => {
-                self.errands.begin(&mut self.cx, now, id, ticket.clone(), errands.into());
-                return true;
-            }
-            Err(refusal) => refusal,
-        };
-        self.cx.out.answer(id, Reply::Refused(refusal));
+        let begun = task.and_then(|task| {
+            self.cx.check_room(command)?;
+            self.errands.begin(&mut self.cx, now, id, ticket.clone(), task)
+        });
+        if let Err(refusal) = begun {
+            self.cx.out.answer(id, Reply::Refused(refusal));
+        }
         true
+    }
+
+    /// A site has said what became of an errand.
+    pub(super) fn on_entrusted(&mut self, now: Now, from: MemberId, id: RequestId, reply: Reply) {
+        if let Some((id, command, caller)) = self.errands.on_entrusted(&mut self.cx, now, from, id, reply) {
+            self.on_quorum_command(now, id, command, caller);
+        }
     }
 
     /// Somebody wants this site to take a manual ticket or to give it up.
@@ -147,6 +159,13 @@ impl Context {
         }
     }
 
+    /// The ballot of this site's own claim.
+    pub(super) fn own_claim_ballot(&self, ticket: &TicketName) -> Ballot {
+        self.memory
+            .accepted(&Key::Claim(ticket.clone(), self.me()))
+            .map_or(Ballot::ZERO, |claim| claim.ballot)
+    }
+
     /// The sites that say that they hold `ticket`.
     pub(super) fn claimants<'c>(
         &'c self,
@@ -169,11 +188,13 @@ impl Context {
     pub(super) fn next_claim(&self, ticket: &TicketName, last: Token) -> Ballot {
         /// Of one life, in bits.
         const CLAIMS: u32 = 8;
-        /// Of one identity, in bits. Those of a member that was readmitted begin far above: others would take that for a leap.
-        const LIVES: u32 = 20;
+        /// From one identity to the next, in bits. A readmitted member's incarnations begin at 2³² times the epoch, which others
+        /// would take for a leap; so the epoch counts for less here.
+        const EPOCH: u32 = 28;
         let (epoch, life) = (self.life.incarnation.0 >> 32, self.life.incarnation.0 & 0xffff_ffff);
-        let life = ((epoch << LIVES) | life.min((1 << LIVES) - 1)) << CLAIMS;
-        let round = self.newest_claim(ticket).max(Ballot::of(last)).round().max(life);
+        let life = if planted!(ClaimBallotsSaturate) { life.min((1 << (EPOCH - CLAIMS)) - 1) } else { life };
+        let last = Some(Ballot::of(last)).filter(|last| last.is_within_reach()).unwrap_or(Ballot::ZERO);
+        let round = self.newest_claim(ticket).max(last).round().max((epoch << EPOCH) + (life << CLAIMS));
         Ballot::new(round, 0).next(self.me())
     }
 

@@ -8,6 +8,8 @@ mod wish;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
+use sitegate_mutant::planted;
+
 use super::context::Context;
 use crate::command::{Caller, Command, CommandId, CommandRefusal, Reply};
 use crate::ids::{Identity, MemberId, Nonce, TicketName, Token};
@@ -44,6 +46,8 @@ struct Pending {
     /// later.
     vouched: BTreeMap<TicketName, Token>,
     readmission: Option<Readmission>,
+    /// Whether it completes the revoke of a manual ticket.
+    follows_errands: bool,
 }
 
 /// How far it has come.
@@ -108,6 +112,11 @@ impl Commands {
             Command::Attribute(ticket, site, _) => {
                 Stage::Writing(BTreeSet::from([Key::Attributes(ticket.clone(), *site)]))
             }
+            Command::Forget(ticket) => {
+                let attributes = cx.settings.sites().map(|site| Key::Attributes(ticket.clone(), site));
+                let attributes = attributes.filter(|key| cx.may_open(key) && !planted!(ForgetOnlyRevokes));
+                Stage::Writing(attributes.chain([Key::Intent(ticket.clone())]).collect())
+            }
             Command::Grant(ticket, _)
             | Command::GrantUnasked(ticket, _)
             | Command::RevokeAt(ticket, _)
@@ -116,8 +125,20 @@ impl Commands {
             | Command::Resume(ticket)
             | Command::Inspect(ticket) => Stage::Writing(BTreeSet::from([Key::Intent(ticket.clone())])),
         };
+        cx.check_room(&command)?;
         let (seen, wrote) = (Ownership::NEVER, None);
-        let pending = Pending { command, caller, stage, seen, wrote, given: now, vouched, readmission };
+        let follows_errands = matches!(&command, Command::Revoke(ticket) if cx.settings.is_manual(ticket));
+        let pending = Pending {
+            command,
+            caller,
+            stage,
+            seen,
+            wrote,
+            given: now,
+            vouched,
+            readmission,
+            follows_errands,
+        };
         if self.pending.is_empty() {
             cx.timers.set_boot(Timer::Commands, now.boot.plus(cx.settings.timing.retry()));
         }
@@ -148,9 +169,12 @@ impl Commands {
             Command::AttestDead(site, ticket) => (ticket.as_ref(), Some(*site)),
             Command::Standby(site, _) => (None, Some(*site)),
             Command::Readmit(member) => return self.check_readmission(cx, now, *member).map(Some),
-            Command::Revoke(t) | Command::Pause(t) | Command::Resume(t) | Command::Inspect(t) => {
-                (Some(t), None)
-            }
+            Command::Forget(ticket) if cx.has_site_registers(ticket) => return Ok(None),
+            Command::Revoke(t)
+            | Command::Forget(t)
+            | Command::Pause(t)
+            | Command::Resume(t)
+            | Command::Inspect(t) => (Some(t), None),
         };
         if let Some(site) = site.filter(|&site| !cx.settings.is_site(site)) {
             return Err(CommandRefusal::NotASite(site));
@@ -219,6 +243,35 @@ fn vouched_tenures(cx: &Context, command: &Command) -> BTreeMap<TicketName, Toke
 }
 
 impl Context {
+    /// Refuses a command that needs a register for which there is no room: acceptors would never answer it.
+    pub(super) fn check_room(&self, command: &Command) -> Result<(), CommandRefusal> {
+        let keys = match command {
+            Command::Grant(ticket, site)
+            | Command::GrantUnasked(ticket, site)
+            | Command::Move(ticket, site)
+                if self.settings.is_manual(ticket) =>
+            {
+                Vec::from([Key::Claim(ticket.clone(), *site)])
+            }
+            Command::Revoke(ticket) if self.settings.is_manual(ticket) => Vec::new(),
+            Command::Grant(ticket, _)
+            | Command::Move(ticket, _)
+            | Command::Revoke(ticket)
+            | Command::Forget(ticket)
+            | Command::Pause(ticket)
+            | Command::Resume(ticket)
+            | Command::Inspect(ticket) => {
+                Vec::from([Key::Intent(ticket.clone()), Key::Ownership(ticket.clone())])
+            }
+            Command::Attribute(ticket, site, _) => Vec::from([Key::Attributes(ticket.clone(), *site)]),
+            Command::Standby(site, _) => Vec::from([Key::Standby(*site)]),
+            Command::Readmit(_) => Vec::from([Key::Identities]),
+            Command::GrantUnasked(..) | Command::RevokeAt(..) | Command::AttestDead(..) => Vec::new(),
+        };
+        let limit = keys.iter().find_map(|key| self.limit_against(key)).filter(|_| !planted!(FullInSilence));
+        limit.map_or(Ok(()), |limit| Err(CommandRefusal::Full(limit)))
+    }
+
     /// How long after a question it is asked again.
     pub(super) fn asks_again(&self) -> Span {
         /// In round trips.
@@ -228,7 +281,7 @@ impl Context {
 
     /// Whether a site that an operator vouches to be dead has been heard since, here.
     fn is_heard_since(&self, site: MemberId, since: Now) -> bool {
-        if sitegate_mutant::planted!(AttestedUnheard) {
+        if planted!(AttestedUnheard) {
             return false;
         }
         site == self.me() || self.peers.get(site).is_some_and(|peer| peer.heard >= Some(since))

@@ -21,8 +21,10 @@ use crate::timer::Timer;
 use crate::value::{Intent, Key, StandbyMode, Value};
 use sitegate_types::{Now, Span, Timers};
 
-/// Tickets that one member keeps registers for: bounds memory and disk against a peer run wild.
-const TICKETS_MAX: usize = 100_000;
+/// Registers that one member keeps: bounds memory and disk against a peer run wild. They are never deleted.
+pub const REGISTERS_MAX: usize = 200_000;
+/// With this many registers no new one is opened for attributes, which leaves room for tickets.
+pub const ATTRIBUTE_REGISTERS_MAX: usize = REGISTERS_MAX / 2;
 
 /// Who this member is, what it knows, and what it wants to say. Every part is handed this, and beyond it only what it asks for.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -128,6 +130,12 @@ impl Context {
             || self.memory.register(&Key::Ownership(ticket.clone())).is_some()
     }
 
+    /// Whether any site has attributes or a claim of `ticket`.
+    pub(super) fn has_site_registers(&self, ticket: &TicketName) -> bool {
+        let keys = |site| [Key::Attributes(ticket.clone(), site), Key::Claim(ticket.clone(), site)];
+        self.settings.sites().flat_map(keys).any(|key| self.memory.register(&key).is_some())
+    }
+
     /// The check before acquiring `ticket`, if there is one, and how long it may take.
     pub(super) fn check(&self, ticket: &TicketName) -> Option<Span> {
         self.settings.local.get(ticket).and_then(|local| local.check)
@@ -159,9 +167,14 @@ impl Context {
 
     /// Whether a register may be looked after here: an old one, or one within bounds. What is said about tickets leaves room for them.
     pub(super) fn may_open(&self, key: &Key) -> bool {
+        self.limit_against(key).is_none()
+    }
+
+    /// The limit that keeps this register from being opened, if one does.
+    pub(super) fn limit_against(&self, key: &Key) -> Option<usize> {
         let registers = &self.memory.durable().registers;
-        let most = if matches!(key, Key::Attributes(..)) { TICKETS_MAX } else { 2 * TICKETS_MAX };
-        registers.contains_key(key) || registers.len() < most
+        let most = if matches!(key, Key::Attributes(..)) { ATTRIBUTE_REGISTERS_MAX } else { REGISTERS_MAX };
+        (registers.len() >= most && !registers.contains_key(key)).then_some(most)
     }
 
     /// Has this site look at `ticket` again once this event is done with.

@@ -30,7 +30,7 @@ impl Extensions {
 }
 
 impl Member {
-    /// Orders later deadlines for all tenures whose bases allow it, and earlier ones where E has shrunk.
+    /// Orders later deadlines for all tenures whose bases allow it.
     pub(super) fn extend(&mut self, now: Now) {
         if !self.fence.is_up() {
             return;

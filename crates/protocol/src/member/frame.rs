@@ -150,7 +150,7 @@ impl Member {
         match body {
             Body::Epoch { ballot, identities } => self.on_epoch(now, ballot, &identities),
             Body::RolledBack { incarnation, lsn } => self.on_rolled_back(incarnation, lsn),
-            Body::Meet { ask } => self.cx.on_meet(from, nonce, ask),
+            Body::Meet { ask } => self.on_meet(now, from, nonce, ask),
             Body::Met { ask, identities, born } => self.on_met(now, from, ask, &identities, born),
             Body::RecoverAsk { after } => self.cx.on_recover_ask(from, nonce, after),
             Body::RecoverPage { after, registers, last, sureness } => {
@@ -216,11 +216,11 @@ impl Member {
             Body::HeardAsk { site, id } => self.commands.on_heard_ask(cx, from, nonce, site, id),
             Body::Heard { id } => self.commands.on_heard(cx, id),
             Body::Forgo { tickets } => self.acceptor.on_forgo(from, &tickets),
-            Body::Turn { id, turn } => self.errands.on_turn(cx, from, id, turn),
+            Body::Turn { id, turn } => self.errands.on_turn(cx, now, from, id, turn),
             Body::Entrust { ticket, id, errand, turn } => {
                 self.on_entrust(now, (from, nonce, id), &ticket, errand, turn);
             }
-            Body::Entrusted { id, reply } => self.errands.on_entrusted(cx, now, from, id, reply),
+            Body::Entrusted { id, reply } => self.on_entrusted(now, from, id, reply),
             Body::Epoch { .. }
             | Body::RolledBack { .. }
             | Body::Meet { .. }

@@ -10,7 +10,6 @@ use crate::durable::Record;
 use crate::ids::{Lsn, MemberId};
 use crate::message::Body;
 use crate::note::{Bar, Note};
-use crate::timer::Timer;
 use sitegate_types::{Boot, Now, Span};
 
 /// A peer's clock is judged over at least this long: shorter, and the network's jitter outweighs the drift.
@@ -41,7 +40,7 @@ impl Member {
         let seq = self.pulse.next_seq(now);
         let barred = bar.is_some() && !planted!(HeartbeatWhileBarred);
         self.cx.send_to_all(&if barred { Body::Ping { seq } } else { Body::Heartbeat { seq } });
-        self.cx.timers.set_boot(Timer::Heartbeat, now.boot.plus(self.cx.settings.timing.heartbeat));
+        self.pulse.schedule(&mut self.cx, smallest);
     }
 
     pub(super) fn find_bar(&self, now: Now) -> Option<Bar> {

@@ -78,9 +78,10 @@ impl Context {
         })
     }
 
-    /// The deadline to order for an armed tenure, if its bases allow another than the one that was.
+    /// The deadline to order for an armed tenure, if its bases allow a later one. A deadline is never taken back, since a deputy or a
+    /// client may have missed that: after E has shrunk, the old deadline runs down.
     pub(super) fn next_deadline(&self, now: Now, ticket: &TicketName, tenure: &Tenure) -> Option<Deadline> {
-        let shrunk = tenure.expire < tenure.terms.expire;
+        let shrunk = tenure.expire < tenure.terms.expire && planted!(DeadlineTakenBack);
         let later = |target: Deadline| target.boot > tenure.countdown.ordered().boot;
         // Most answers renew nothing: with many tickets this finds out without a look at what is supported.
         let at_best = self.end_by(tenure, Mirror::newest_base);
@@ -88,8 +89,8 @@ impl Context {
             return None;
         }
         let target = self.lease_end(ticket, tenure)?;
-        let sooner = shrunk && target.boot < tenure.countdown.ordered().boot && !planted!(ShrunkExpireUntold);
-        // A shorter E may leave no time at all for now: its next answers will.
+        let sooner = shrunk && target.boot < tenure.countdown.ordered().boot;
+
         let in_time = !target.has_passed(now) && !tenure.countdown.deadline().has_passed(now);
         ((later(target) || sooner) && in_time).then_some(target)
     }
@@ -104,16 +105,16 @@ impl Context {
         }
     }
 
-    /// Whether the tenure may go on with this E, be it shorter: its fence daemon has taken a deadline that this E allows, and no
-    /// longer one is on its way to it. To be asked when the terms are proposed, not only when the round begins: the
-    /// configuration may be another one by then.
+    /// Whether the tenure may go on with this E. A shorter one has to cover every deadline that was ever given out. To be asked when
+    /// the terms are proposed, not only when the round begins: the configuration may be another one by then.
     pub(super) fn may_propose(&self, ticket: &TicketName, tenure: &Tenure, expire: Span) -> bool {
-        if planted!(ShrunkExpireUntold) {
+        if expire >= tenure.terms.expire || planted!(ShrunkExpireUntold) {
             return true;
         }
-        let countdown = self.countdown(tenure);
-        tenure.expire <= expire
-            && countdown.is_settled()
-            && self.lease_end(ticket, tenure).is_some_and(|end| countdown.ordered().no_later_than(end))
+        let ordered = self.countdown(tenure).ordered();
+        let outstanding = tenure.outstanding.as_deref().filter(|_| !planted!(DeadlineTakenBack));
+        let covers =
+            |end: Deadline| ordered.no_later_than(end) && outstanding.is_none_or(|d| d.no_later_than(end));
+        tenure.expire <= expire && self.lease_end(ticket, tenure).is_some_and(covers)
     }
 }

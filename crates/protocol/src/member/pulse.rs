@@ -12,6 +12,7 @@ use super::tenure::Tenure;
 use crate::note::Bar;
 use crate::quorum::kth_newest;
 use crate::settings::Settings;
+use crate::timer::Timer;
 use sitegate_types::{Now, Span};
 
 /// Heartbeats whose send time is remembered: an ack of an older one would renew next to nothing.
@@ -27,6 +28,8 @@ pub(super) struct Pulse {
     last_commit: Now,
     bar: Option<Bar>,
     last_beat: Now,
+    /// How long after the last beat the next one is due.
+    period: Span,
     /// The smallest E that is configured.
     configured: Option<Span>,
 }
@@ -40,6 +43,7 @@ impl Pulse {
             last_commit: now,
             bar: None,
             last_beat: now,
+            period: settings.timing.heartbeat,
             configured: smallest_configured(settings),
         }
     }
@@ -48,8 +52,26 @@ impl Pulse {
         self.configured = smallest_configured(settings);
     }
 
+    /// Sets the timer for the next beat.
+    pub(super) fn schedule(&mut self, cx: &mut Context, smallest: Option<Span>) {
+        self.period = period(cx, smallest);
+        cx.timers.set_boot(Timer::Heartbeat, self.last_beat.boot.plus(self.period));
+    }
+
+    /// Brings the next beat forward if the configuration, or a lease with this E, needs it sooner.
+    pub(super) fn hasten(&mut self, cx: &mut Context, expire: Option<Span>) {
+        if cx.votes() && cx.is_site() && period(cx, expire) < self.period {
+            self.schedule(cx, expire);
+        }
+    }
+
     pub(super) fn committed(&mut self, now: Now) {
         self.last_commit = self.last_commit.max(now);
+    }
+
+    /// When this process started.
+    pub(super) const fn started(&self) -> Now {
+        self.started
     }
 
     pub(super) const fn last_commit(&self) -> Now {
@@ -105,7 +127,7 @@ impl Pulse {
         let Some(smallest) = smallest_expire(cx, tickets) else { return self.find_bar_when_idle(cx, now) };
         // A beat writes if nothing was committed for an eighth, the next one finds that: later only if the disk stood still, or
         // this process did.
-        let beats = cx.settings.timing.heartbeat.times(2);
+        let beats = self.period.times(2);
         let stall = smallest.divided(4).max(smallest.divided(8).plus(beats));
         if now.since_at_most(self.last_commit) > stall && !planted!(DiskNotWatched) {
             return Some(Bar::Disk);
@@ -129,6 +151,16 @@ impl Pulse {
         let last = majority_answered(cx).unwrap_or(self.started);
         (now.since_at_most(last) > self.configured?.divided(2)).then_some(Bar::Unheard)
     }
+}
+
+/// The heartbeat period for leases with this E. The configured period fits the configured E, but a running lease may still have a
+/// shorter one.
+fn period(cx: &Context, expire: Option<Span>) -> Span {
+    /// Any valid configuration has more heartbeats than this in one E (docs/dev/protocol.md, "Inequalities").
+    const BEATS_MIN: u64 = 4;
+    let configured = cx.settings.timing.heartbeat;
+    let expire = expire.filter(|_| !planted!(HeartbeatOutlastsLease));
+    expire.map_or(configured, |expire| configured.min(expire.divided(BEATS_MIN)))
 }
 
 fn smallest_configured(settings: &Settings) -> Option<Span> {

@@ -33,6 +33,7 @@ impl Member {
             fence_up: self.fence.is_up(),
             peers: self.peers_view(),
             standby,
+            registers: self.cx.memory.durable().registers.len(),
             heartbeats: self.acceptor.support().heartbeats().collect(),
             cohorts: self
                 .cx
@@ -58,9 +59,10 @@ impl Member {
 
     fn standing_view(&self) -> StandingView {
         match &self.cx.standing {
-            Standing::Unborn(_) => {
-                StandingView::Unborn { met: self.cx.memory.durable().met.keys().copied().collect() }
-            }
+            Standing::Unborn(_) => StandingView::Unborn {
+                met: self.cx.memory.durable().met.keys().copied().collect(),
+                left_over: self.left_over().cloned().collect(),
+            },
             Standing::Recovering(_) | Standing::Over => StandingView::Recovering,
             Standing::Settling { .. } => StandingView::Settling,
             Standing::Voting => StandingView::Voting,

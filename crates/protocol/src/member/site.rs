@@ -65,6 +65,11 @@ impl Site<'_> {
                 if tenure.countdown.ordered().has_passed(now) {
                     return self.lose(ticket, tenure, FenceReason::Lost);
                 }
+                // The fence plan has grown since this lease was proposed, and nothing has started under it yet.
+                let is_new = tenure.ballot.token() == tenure.terms.token;
+                if is_new && self.cx.settings.outruns_plans(ticket, &tenure.terms) {
+                    return self.lose(ticket, tenure, FenceReason::Unknown);
+                }
                 soonest.deadline(tenure.countdown.ordered());
                 State::Arming(tenure)
             }

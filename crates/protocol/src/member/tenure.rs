@@ -8,7 +8,7 @@ use super::votes::Votes;
 use crate::ids::{Ballot, CohortId, MemberId};
 use crate::message::RequestId;
 use crate::ownership::Tenancy;
-use sitegate_types::{Boot, Now, Span};
+use sitegate_types::{Boot, Deadline, Now, Span};
 
 /// A ticket held so long has settled: its takeovers are forgiven.
 pub(super) const FORGIVEN_AFTER: Span = Span::from_secs(3600);
@@ -24,6 +24,8 @@ pub(super) struct Tenure {
     pub(super) votes: Option<Box<Votes>>,
     /// E as counted: a smaller one counts before it is agreed, a larger one after.
     pub(super) expire: Span,
+    /// Set when E has shrunk: no deadline under the longer E is later than this. Deputies and clients may still keep such a deadline.
+    pub(super) outstanding: Option<Box<Deadline>>,
     /// Its deadline, unless it shares that of its cohort ([`Context::countdown`](super::context::Context::countdown)).
     pub(super) countdown: Countdown,
     /// The cohort that it is renewed with.
@@ -75,6 +77,7 @@ impl Tenure {
             ballot,
             votes: Some(Box::new(votes)),
             expire,
+            outstanding: None,
             countdown: Countdown::new(),
             cohort: None,
             since: now,
@@ -100,9 +103,26 @@ impl Tenure {
         self.since.boot.plus(FORGIVEN_AFTER)
     }
 
+    /// Counts new deadlines with `expire` from now on.
+    pub(super) fn count_with(&mut self, expire: Span, now: Now) {
+        if expire < self.expire {
+            let latest = Deadline::after(now, self.expire);
+            let before = self.outstanding.take().filter(|before| before.boot > latest.boot);
+            self.outstanding = Some(before.unwrap_or_else(|| Box::new(latest)));
+        }
+        self.expire = expire;
+    }
+
     /// Another value of the same tenure is in force. The configuration's E counts at once if it is smaller.
-    pub(super) fn renewed(&mut self, terms: Tenancy, ballot: Ballot, votes: Votes, configured: Option<Span>) {
-        self.expire = configured.map_or(terms.expire, |expire| expire.min(terms.expire));
+    pub(super) fn renewed(
+        &mut self,
+        terms: Tenancy,
+        ballot: Ballot,
+        votes: Votes,
+        configured: Option<Span>,
+        now: Now,
+    ) {
+        self.count_with(configured.map_or(terms.expire, |expire| expire.min(terms.expire)), now);
         self.terms = terms;
         self.ballot = ballot;
         self.votes = Some(Box::new(votes));

@@ -149,6 +149,9 @@ impl Member {
     ) {
         let (mut site, tickets) = self.site();
         site.on_chosen(now, ticket, tickets.or_default(ticket), ballot, aim, ownership, votes);
+        if aim == Aim::Resume {
+            self.pulse.hasten(&mut self.cx, ownership.held().map(|tenancy| tenancy.expire));
+        }
         if self.tickets.get(ticket).is_some_and(|local| matches!(local.state, State::Arming(_))) {
             return self.drive(now, ticket); // all else waits for the fence daemon
         }

@@ -213,6 +213,7 @@ impl World {
         token: Token,
         before: Option<Token>,
     ) {
+        self.check_allowed(i, ticket, token);
         if self.checks.unasked.contains(ticket) {
             return;
         }
@@ -244,10 +245,6 @@ impl World {
             self.checks.tenures += 1;
         }
         self.checks.newest.insert(ticket.clone(), (token, i));
-        if let Some(since) = self.checks.wishes.revoked_since(ticket) {
-            let what = format!("{ticket} starts under {token}; its revoke was confirmed at {since}");
-            self.checks.violate("I9", self.time, what);
-        }
     }
 
     /// I2: the other site has its receipt, or was given all of A to fence.
@@ -255,6 +252,13 @@ impl World {
         let Some(other) = self.checks.hold(j, ticket) else { return };
         if other.receipted || self.is_attested(ticket, other.token) {
             return;
+        }
+        let kept = self.nodes[j].edits.deputy.as_ref().and_then(|deputy| deputy.fenced_by.get(ticket));
+        if let Some((token, by)) = kept.filter(|(token, by)| *token == other.token && *by > self.time) {
+            let site = self.nodes[j].id;
+            let what =
+                format!("{ticket} starts while a deputy of {site:?} may run it under {token} until {by}");
+            self.checks.violate("I2", self.time, what);
         }
         let terms = self.checks.proposals.terms(ticket, other.token);
         let (acquire_after, takeover) = terms.unwrap_or((0, Takeover::Timed));

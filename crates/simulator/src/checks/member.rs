@@ -61,6 +61,7 @@ impl World {
         match note {
             Note::Lost(..) => self.checks.losses += 1,
             Note::Voting => self.nodes[i].disk.suspect = false,
+            Note::Relinquishing(ticket, token, why) => self.check_kept(ticket, *token, *why),
             _ => {}
         }
         self.check_recovered(i, note);

@@ -42,16 +42,10 @@ impl World {
     /// How long a failover takes at most (docs/dev/protocol.md, "Inequalities"): from when the conditions hold to the ticket
     /// being held elsewhere. A holder that still sends takes half of E to find out that nobody answers.
     pub(crate) fn failover_within(&self, expire: Span, acquire_after: Span, sends: bool) -> Time {
-        let timing = &self.plan.settings.timing;
-        let ppm = u64::from(timing.drift.ppm());
-        let stretched = |span: Time| span * (1_000_000 + ppm) / (1_000_000 - ppm) + 1;
-        let silence = if sends { expire.as_nanos() / 2 } else { 0 };
+        let settings = &self.plan.settings;
         // Of the last one that is left when one is lost: the others may rest after a failed check.
-        let rank = self.plan.settings.sites().count() as u64 - 1;
-        let round = timing.rtt_max.as_nanos() * 3 / 2 + 2 * timing.commit_max.as_nanos();
-        stretched(silence + expire.plus(acquire_after).as_nanos())
-            + rank * self.plan.settings.step().as_nanos()
-            + round
+        let rank = settings.sites().count() - 1;
+        settings.timing.failover_max(expire, acquire_after, sends, rank, settings.tickets.len()).as_nanos()
     }
 
     /// How long it takes at most, after faults have stopped and everybody votes, until what is wanted is held: a failover

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use sitegate_protocol::{Change, Command, MemberId, StandbyMode, TicketName};
+use sitegate_protocol::{Change, Command, MemberId, StandbyMode, TicketName, Token};
 
 use crate::clock::Time;
 use crate::plan::OFF;
@@ -20,18 +20,33 @@ pub(crate) struct Wishes {
     /// Until when a grant, a resume or an online may have come true that was given before.
     granted: BTreeMap<TicketName, Time>,
     resumed: BTreeMap<TicketName, Time>,
+    forgotten: BTreeMap<TicketName, Time>,
     online: BTreeMap<MemberId, Time>,
     on: BTreeMap<(TicketName, MemberId), Time>,
+    /// When a command about a ticket last ended.
+    ended: BTreeMap<TicketName, Time>,
+    /// Tenures that were reported as held, until the next command about their ticket.
+    pub(super) held: BTreeMap<TicketName, Token>,
+    /// Sites that were reported to have given a manual ticket up, until the next command about it.
+    pub(super) given_up: BTreeMap<TicketName, MemberId>,
 }
 
 impl Wishes {
     /// From now on a tenure may begin again.
     pub(crate) fn given(&mut self, command: &Command, time: Time) {
+        if let Some(ticket) = command.ticket() {
+            self.held.remove(ticket);
+            self.given_up.remove(ticket);
+        }
         match command {
             Command::Grant(ticket, _) | Command::GrantUnasked(ticket, _) => {
                 self.revoked.remove(ticket);
             }
             Command::Resume(ticket) => drop(self.paused.remove(ticket)),
+            Command::Forget(ticket) => {
+                self.paused.remove(ticket);
+                self.off.retain(|(of, _), _| of != ticket);
+            }
             Command::Standby(site, StandbyMode::Online) => drop(self.standing_by.remove(site)),
             Command::Attribute(ticket, site, change) if !is_off(change) => {
                 self.off.remove(&(ticket.clone(), *site));
@@ -50,12 +65,19 @@ impl Wishes {
                 self.granted.insert(ticket.clone(), time);
             }
             Command::Resume(ticket) => drop(self.resumed.insert(ticket.clone(), time)),
+            Command::Forget(ticket) => drop(self.forgotten.insert(ticket.clone(), time)),
             Command::Standby(site, StandbyMode::Online) => drop(self.online.insert(*site, time)),
             Command::Attribute(ticket, site, change) if !is_off(change) => {
                 self.on.insert((ticket.clone(), *site), time);
             }
             _ => {}
         }
+    }
+
+    /// Nobody works on `command` any more. Gives when that last happened to a command about the same ticket.
+    pub(crate) fn ended(&mut self, command: &Command, time: Time) -> Option<Time> {
+        self.may_have_come_true(command, time);
+        self.ended.insert(command.ticket()?.clone(), time)
     }
 
     /// A command that was given at `given` is answered as done, while those in `open` are not answered.
@@ -68,7 +90,7 @@ impl Wishes {
     ) {
         let since = |at: Option<&Time>| at.is_some_and(|at| *at >= given);
         match command {
-            Command::Revoke(ticket) => {
+            Command::Revoke(ticket) | Command::Forget(ticket) => {
                 let undone = since(self.granted.get(ticket))
                     || open.any(
                         |c| matches!(c, Command::Grant(t, _) | Command::GrantUnasked(t, _) if t == ticket),
@@ -79,7 +101,8 @@ impl Wishes {
             }
             Command::Pause(ticket) => {
                 let undone = since(self.resumed.get(ticket))
-                    || open.any(|c| matches!(c, Command::Resume(t) if t == ticket));
+                    || since(self.forgotten.get(ticket))
+                    || open.any(|c| matches!(c, Command::Resume(t) | Command::Forget(t) if t == ticket));
                 if !undone {
                     self.paused.insert(ticket.clone(), time);
                 }
@@ -94,7 +117,10 @@ impl Wishes {
             Command::Attribute(ticket, site, change) if is_off(change) => {
                 let at = (ticket.clone(), *site);
                 let is_on = |command: &Command| matches!(command, Command::Attribute(t, s, change) if !is_off(change) && (t, s) == (&at.0, &at.1));
-                if !since(self.on.get(&at)) && !open.any(is_on) {
+                let clears = |command: &Command| {
+                    is_on(command) || matches!(command, Command::Forget(t) if t == ticket)
+                };
+                if !since(self.on.get(&at)) && !since(self.forgotten.get(ticket)) && !open.any(clears) {
                     self.off.insert(at, time);
                 }
             }

@@ -65,7 +65,7 @@ impl Reacting<'_> {
                 Message::Renewed(renewals, answer) => process.desk.renewed(line, renewals, answer),
                 Message::Notice(notice) => process.desk.notice(line, notice),
                 Message::Unlinked => drop(process.desk.unlinked(line)),
-                Message::Linked(_) | Message::Checked(..) | Message::Ill(..) => {}
+                Message::Linked(_) | Message::Replanned | Message::Checked(..) | Message::Ill(..) => {}
             }
             self.work_desk();
         }

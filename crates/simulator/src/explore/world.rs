@@ -175,7 +175,11 @@ impl World {
             conditions: None,
             manual: None,
         });
-        let local = LocalTicket { check: None, check_hold: Span::from_nanos(EXPIRE) };
+        let local = LocalTicket {
+            check: None,
+            check_hold: Span::from_nanos(EXPIRE),
+            plans: sitegate_protocol::Plans::default(),
+        };
         let local: Table<TicketName, LocalTicket> =
             if self.is_site(i) { Table::from([(db(), local)]) } else { Table::new() };
         Settings {

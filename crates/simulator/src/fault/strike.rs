@@ -80,6 +80,9 @@ impl World {
                 is_site
             }
             Fault::Reload => self.reload(i),
+            Fault::EditMembers => self.shrink_member_list(span),
+            Fault::Replan => self.replan(i),
+            Fault::DeafDeputy => self.deafen_deputy(i, span),
             Fault::Suspect => self.suspect(i),
             // The copy may have to recover, which it cannot while another member is gone.
             Fault::Clone => self.plan.faults.disks && self.clone_machine(i, span),
@@ -192,9 +195,7 @@ impl World {
     fn reload(&mut self, i: usize) -> bool {
         let edition = self.rng.index(self.plan.editions.len());
         self.trace(i, || format!("reads edition {edition} of its configuration"));
-        let settings = self.plan.settings_of(self.nodes[i].id, edition);
-        self.nodes[i].settings = settings.clone();
-        self.deliver(i, Event::Reload(settings.into()));
+        self.reload_with(i, self.plan.settings_of(self.nodes[i].id, edition));
         true
     }
 
@@ -209,15 +210,14 @@ impl World {
         true
     }
 
-    /// Whoever gave a command goes away. For the observer it stays open: what it wrote may come true at any time.
+    /// Whoever gave a command goes away.
     fn abandon_command(&mut self) -> bool {
-        let open: Vec<_> = self.workload.open.iter().map(|(id, (_, via, _))| (*id, *via)).collect();
+        let open: Vec<_> = self.workload.open.keys().copied().collect();
         if open.is_empty() {
             return false;
         }
-        let (id, via) = *self.rng.pick(&open);
-        self.trace(via, || format!("nobody waits for {id:?} any more"));
-        self.deliver(via, Event::Abandon(id));
+        let id = *self.rng.pick(&open);
+        self.time_out(id);
         true
     }
 

@@ -8,14 +8,14 @@ use sitegate_shell::fence::End;
 use sitegate_types::{Activity, Name};
 
 use super::Fencing;
-use crate::plan::FencePlan;
 use crate::programs::{LevelEnd, proof};
 use crate::world::{Happening, World};
 
 impl World {
     pub(crate) fn start_fenced(&mut self, i: usize) {
+        let plan = self.plan.fence.stretched(self.nodes[i].edits.long_plan);
         let schedules: BTreeMap<Name, Schedule> =
-            self.plan.resources().map(|t| (t.clone(), schedule(&self.plan.fence))).collect();
+            self.plan.resources().map(|t| (t.clone(), plan.schedule())).collect();
         let node = &mut self.nodes[i];
         if !node.up || !node.is_site() || node.fence.pump.is_some() {
             return;
@@ -173,8 +173,4 @@ impl World {
 fn has_started_anew(deadman: &Deadman, name: &Name) -> bool {
     let state = deadman.view(name).map(|view| view.state);
     matches!(state, Some(State::Armed { activity: Activity::Started, .. }))
-}
-
-fn schedule(plan: &FencePlan) -> Schedule {
-    Schedule { kill_within_ns: plan.kill_within, level_within_ns: plan.levels.clone() }
 }

@@ -52,8 +52,11 @@ impl Setup {
                 MemberPlan { id, role, clocks: Clocks { boot: clock(), raw: clock() } }
             })
             .collect();
-        let check =
-            LocalTicket { check: Some(Span::from_nanos(CHECK_MAX)), check_hold: Span::from_secs(600) };
+        let check = LocalTicket {
+            check: Some(Span::from_nanos(CHECK_MAX)),
+            check_hold: Span::from_secs(600),
+            plans: sitegate_protocol::Plans::default(),
+        };
         let settings = Settings {
             me: members[0].id,
             members: self.members.clone(),
@@ -87,6 +90,7 @@ impl Setup {
                 ipc_max: MS / 20,
                 restart: shortest / 16,
                 twice: false,
+                stretch: 0,
             },
             faults: FaultPlan {
                 every: SECOND,

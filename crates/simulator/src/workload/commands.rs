@@ -5,6 +5,9 @@ use sitegate_protocol::{
     StandbyMode, TicketName, Value, Wanted,
 };
 
+use crate::clock::{MS, SECOND};
+use crate::fault::Sequel;
+use crate::node::Process;
 use crate::plan::{OFF, STATE};
 use crate::world::{Happening, World};
 
@@ -24,7 +27,56 @@ impl World {
         }
         let via = self.rng.index(self.nodes.len());
         let command = self.draw_change().unwrap_or_else(|| self.draw_command());
-        self.command(via, command);
+        self.command_impatiently(via, command);
+    }
+
+    /// Now and then its caller gives up early, and changes its mind.
+    fn command_impatiently(&mut self, via: usize, command: Command) {
+        if let Some(id) = self.command(via, command).filter(|_| self.rng.percent(20)) {
+            let most = *self.rng.pick(&[50 * MS, 500 * MS, 3 * SECOND]);
+            let at = self.time + self.rng.range(0, most);
+            self.schedule(at, Happening::Sequel(Sequel::Reverse(id)));
+        }
+    }
+
+    /// The caller of a command no longer waits. Once its member has seen that, no later command may be undone by it; until then it
+    /// stays open for the observer.
+    pub(crate) fn time_out(&mut self, id: CommandId) {
+        let Some(&(_, via, _)) = self.workload.open.get(&id) else { return };
+        let is_idle = |process: &Process| !process.pump.is_committing() && process.inbox.is_empty();
+        let at_once = self.runs(via) && self.nodes[via].process.as_ref().is_some_and(is_idle);
+        self.trace(via, || format!("nobody waits for {id:?} any more"));
+        self.deliver(via, Event::Abandon(id));
+        if at_once && let Some((command, ..)) = self.workload.open.remove(&id) {
+            self.checks.wishes.ended(&command, self.time);
+        }
+    }
+
+    /// A command that is still open times out, and its opposite is given to any member.
+    pub(crate) fn reverse(&mut self, id: CommandId) {
+        let Some((command, ..)) = self.workload.open.get(&id).filter(|_| !self.calm).cloned() else { return };
+        self.time_out(id);
+        let sites: Vec<MemberId> = self.plan.settings.sites().collect();
+        let opposite = match command {
+            Command::Grant(ticket, _) | Command::GrantUnasked(ticket, _) => Command::Revoke(ticket),
+            Command::Move(ticket, _) if self.rng.percent(50) => Command::Revoke(ticket),
+            Command::Move(ticket, _) => Command::Move(ticket, *self.rng.pick(&sites)),
+            Command::Revoke(ticket) | Command::Forget(ticket) => {
+                Command::Grant(ticket, *self.rng.pick(&sites))
+            }
+            Command::RevokeAt(ticket, site) => Command::Grant(ticket, site),
+            Command::Pause(ticket) => Command::Resume(ticket),
+            Command::Resume(ticket) => Command::Pause(ticket),
+            Command::Standby(site, StandbyMode::Online) => Command::Standby(site, StandbyMode::Vacate),
+            Command::Standby(site, _) => Command::Standby(site, StandbyMode::Online),
+            Command::Attribute(ticket, site, change) => {
+                state(ticket, site, Some(if change.value.as_deref() == Some(OFF) { "on" } else { OFF }))
+            }
+            Command::AttestDead(..) | Command::Readmit(_) | Command::Inspect(_) => return,
+        };
+        let via = self.rng.index(self.nodes.len());
+        self.time += 1; // it is the later command
+        self.command(via, opposite);
     }
 
     /// Somebody vouches for the death of site `i`, to a member that votes, for a ticket that it held as far as its disk knows.
@@ -50,11 +102,11 @@ impl World {
         let command = match self.rng.range(0, 10) {
             0..2 => Command::Revoke(manual.ticket),
             2 => Command::RevokeAt(manual.ticket, site),
-            3 => Command::Move(manual.ticket, site),
+            3 | 5 => Command::Move(manual.ticket, site),
             4 if manual.unasked => Command::GrantUnasked(manual.ticket, site),
             _ => Command::Grant(manual.ticket, site),
         };
-        self.command(via, command);
+        self.command_impatiently(via, command);
     }
 
     /// Where tickets have conditions, what is said about them changes often.
@@ -85,7 +137,8 @@ impl World {
         let site = *self.rng.pick(&sites);
         match self.rng.range(0, 100) {
             0..40 => Command::Grant(ticket, site),
-            40..55 => Command::Revoke(ticket),
+            40..52 => Command::Revoke(ticket),
+            52..55 => Command::Forget(ticket),
             55..70 => Command::Move(ticket, site),
             70..74 => Command::Pause(ticket),
             74..82 => Command::Resume(ticket),
@@ -152,11 +205,15 @@ impl World {
             return;
         }
         let Some((command, _, given)) = self.workload.open.remove(&id) else { return };
-        self.checks.wishes.may_have_come_true(&command, self.time);
+        let before = self.checks.wishes.ended(&command, self.time);
         match reply {
             Reply::Done(done) => {
                 self.workload.done += 1;
                 self.coverage.met("done", &command);
+                let mut others = self.workload.open.values().map(|(other, ..)| other.ticket());
+                if before < Some(given) && others.all(|ticket| ticket != command.ticket()) {
+                    self.check_report(&command, done);
+                }
                 // A revoke that finds the ticket held by then was overtaken by somebody else's wish.
                 let holds = match &command {
                     Command::Revoke(ticket) => {
@@ -186,7 +243,7 @@ impl World {
     /// Nobody at `via` waits for an answer any more; what was asked there may have come true all the same.
     pub(crate) fn forget_commands(&mut self, via: usize) {
         for (_, (command, ..)) in self.workload.open.extract_if(.., |_, (_, at, _)| *at == via) {
-            self.checks.wishes.may_have_come_true(&command, self.time);
+            self.checks.wishes.ended(&command, self.time);
         }
     }
 }

@@ -12,7 +12,7 @@ use sitegate_protocol::TicketName;
 use sitegate_shell::site::{Line, Notice as Said};
 use tracing::warn;
 
-use super::super::budget::late_plans;
+use super::super::budget::{fencing, late_plans};
 use super::super::convert::reports;
 use super::super::link::{Linked, connect};
 use super::said::keep_telling;
@@ -89,9 +89,9 @@ impl Desk {
             resource.plan.levels.iter().all(|level| level != "removed")
         };
         let resources: Vec<_> = status.resources.iter().filter(known).collect();
-        let in_time = |name| if self.late.contains_key(name) { Fencing::Late } else { Fencing::InTime };
+
         let runnable: BTreeMap<TicketName, Fencing> =
-            resources.iter().map(|r| (r.name.clone(), in_time(&r.name))).collect();
+            resources.iter().map(|r| (r.name.clone(), fencing(status, r))).collect();
         let unfenced = resources.iter().filter(|r| r.plan.levels.is_empty()).map(|r| r.name.clone());
         let unknown = configuration.formation.tickets.keys().filter(|name| !runnable.contains_key(*name));
         let mut warnings: Vec<String> = unknown

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use sitegate_protocol::{Caller, Command, CommandRefusal, Reply, TicketName};
+use sitegate_protocol::{Caller, Command, CommandRefusal, Done, MemberId, Reply, TicketName};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, sleep_until};
@@ -39,6 +39,8 @@ pub(super) struct Many {
     recorded: Arc<AtomicUsize>,
     done: usize,
     refused: usize,
+    /// The sites that have not confirmed the revoke of some manual ticket.
+    silent: BTreeSet<MemberId>,
 }
 
 impl Many {
@@ -48,7 +50,16 @@ impl Many {
         commands: Vec<(TicketName, Command)>,
         until: Instant,
     ) -> Self {
-        Self { api, lines, commands, until, recorded: Arc::default(), done: 0, refused: 0 }
+        Self {
+            api,
+            lines,
+            commands,
+            until,
+            recorded: Arc::default(),
+            done: 0,
+            refused: 0,
+            silent: BTreeSet::new(),
+        }
     }
 
     pub(super) async fn follow(mut self, caller: Caller) {
@@ -85,6 +96,10 @@ impl Many {
                     wave.remove(&ticket);
                     let command = under_way.remove(&ticket);
                     match reply {
+                        Some(Reply::Done(Done::Unconfirmed(silent))) => {
+                            self.done += 1;
+                            self.silent.extend(silent);
+                        }
                         Some(Reply::Done(_) | Reply::Recorded) => self.done += 1,
                         Some(Reply::Refused(why)) => self.refuse(&ticket, command, &why).await,
                         None => break self.cut_off(),
@@ -137,7 +152,7 @@ impl Many {
     }
 
     fn last(&self) -> Progress {
-        words::many(&self.commands[0].1, self.done, self.refused, &self.api.shared.names)
+        words::many(&self.commands[0].1, self.done, self.refused, &self.silent, &self.api.shared.names)
     }
 
     fn ended(&self) -> usize {

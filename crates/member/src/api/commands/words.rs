@@ -1,7 +1,10 @@
 //! What a command waits for, and what holds once it is done: a sentence each.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
+use sitegate_host::few::few;
 use sitegate_protocol::{Change, Command, Done, MemberId, StandbyMode, TicketName};
 
 use crate::api::explain;
@@ -45,6 +48,7 @@ pub(super) fn waits_for(api: &Api, command: &Command, recorded: bool, observed: 
         Command::Grant(ticket, _)
         | Command::Move(ticket, _)
         | Command::Revoke(ticket)
+        | Command::Forget(ticket)
         | Command::Pause(ticket)
         | Command::Resume(ticket)
         | Command::Inspect(ticket) => explain::obstacle(api, ticket, observed),
@@ -85,7 +89,13 @@ pub(super) fn out_of_time(recorded: bool, what: &str) -> Progress {
 }
 
 /// The last line of a command like this one for many tickets.
-pub(super) fn many(command: &Command, done: usize, refused: usize, names: &Names) -> Progress {
+pub(super) fn many(
+    command: &Command,
+    done: usize,
+    refused: usize,
+    silent: &BTreeSet<MemberId>,
+    names: &Names,
+) -> Progress {
     let holder = match command {
         Command::Grant(_, site) | Command::GrantUnasked(_, site) | Command::Move(_, site) => {
             Some(names.name(*site))
@@ -96,6 +106,12 @@ pub(super) fn many(command: &Command, done: usize, refused: usize, names: &Names
     let are = if done == 1 { "is" } else { "are" };
     let holds = match (command, &holder) {
         (_, Some(site)) => format!("{site} holds {tickets}"),
+        _ if !silent.is_empty() => format!(
+            "{tickets} {are} revoked at the sites that answered; no confirmation from {}",
+            names.list(silent).join(", ")
+        ),
+        (Command::RevokeAt(_, site), _) => format!("{} has given up {tickets}", names.name(*site)),
+        (Command::Forget(_), _) => format!("{tickets} {are} forgotten"),
         (Command::Revoke(_), _) => format!("nobody holds {tickets}, and nobody will until the next grant"),
         (Command::Pause(_), _) => format!("{tickets} {are} paused"),
         _ => format!("{tickets} {are} resumed"),
@@ -124,21 +140,30 @@ pub(super) fn done(
     tickets: Option<&Tickets>,
     names: &Names,
 ) -> Progress {
-    let ticket = match command {
-        Command::Grant(ticket, _)
-        | Command::GrantUnasked(ticket, _)
-        | Command::Move(ticket, _)
-        | Command::RevokeAt(ticket, _)
-        | Command::Revoke(ticket) => ticket.as_str(),
-        _ => "it",
-    };
+    let ticket = command.ticket().map_or("it", TicketName::as_str);
     let (text, holder, token) = match done {
         Done::Held(site, token) => {
             let site = names.name(*site);
             (format!("{site} holds {ticket}, with token {token}"), Some(site), Some(token.0))
         }
+        Done::Unconfirmed(silent) => {
+            let silent = names.list(silent).join(", ");
+            (
+                format!(
+                    "{ticket} is revoked at the sites that answered; no confirmation from {silent}, not known to hold it"
+                ),
+                None,
+                None,
+            )
+        }
         Done::Free(ownership) => {
-            let text = format!("nobody holds {ticket}, and nobody will until it is granted");
+            let text = match command {
+                Command::RevokeAt(_, site) => format!("{} no longer holds {ticket}", names.name(*site)),
+                Command::Forget(_) => {
+                    format!("{ticket} is forgotten: it is revoked, not paused, and has no attributes")
+                }
+                _ => format!("nobody holds {ticket}, and nobody will until it is granted"),
+            };
             (text, None, Some(ownership.token().0))
         }
         Done::Wish => (wish(command, request, tickets, names), None, None),
@@ -166,13 +191,17 @@ fn wish(command: &Command, request: u64, tickets: Option<&Tickets>, names: &Name
         },
         Command::Resume(ticket) => format!("{ticket} is resumed"),
         Command::Standby(site, mode) => {
+            let claims =
+                |(_, ticket): &(_, &Arc<Ticket>)| ticket.view.claims.iter().any(|(by, _)| by == site);
+            let kept = few(tickets.into_iter().flatten().filter(claims).map(|(name, _)| name.to_string()));
             let site = names.name(*site);
             match mode {
                 StandbyMode::Online => format!("{site} is online"),
                 StandbyMode::Keep => {
                     format!("{site} is on standby: it takes no more tickets, and keeps what it holds")
                 }
-                StandbyMode::Vacate => format!("{site} is on standby and holds nothing"),
+                StandbyMode::Vacate if kept.is_empty() => format!("{site} is on standby and holds nothing"),
+                StandbyMode::Vacate => format!("{site} is on standby, and keeps its manual tickets: {kept}"),
             }
         }
         Command::Attribute(ticket, site, Change { name, value, .. }) => {
@@ -187,6 +216,7 @@ fn wish(command: &Command, request: u64, tickets: Option<&Tickets>, names: &Name
         | Command::GrantUnasked(..)
         | Command::RevokeAt(..)
         | Command::Revoke(_)
+        | Command::Forget(_)
         | Command::Move(..)
         | Command::Readmit(_)
         | Command::Inspect(_) => "the wish holds".into(),

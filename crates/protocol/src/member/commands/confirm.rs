@@ -51,7 +51,7 @@ impl Commands {
         }
         let Some(pending) = self.pending.get_mut(&id) else { return };
         let claimant = cx.claimants(ticket).next().map(|(site, _)| site).filter(|_| !planted!(ClaimRevoked));
-        if let (Command::Revoke(_), Some(site)) = (&pending.command, claimant) {
+        if let (Command::Revoke(_) | Command::Forget(_), Some(site)) = (&pending.command, claimant) {
             // It is a manual ticket by that site's file, or was until lately: no majority ends that.
             return self.answer(cx, id, Reply::Refused(CommandRefusal::ClaimedBy(site)));
         }
@@ -59,7 +59,7 @@ impl Commands {
         let version = pending.wrote.as_ref().map_or(0, |wrote| wrote.version);
         let known = intent.is_some_and(|intent| intent.version >= version);
         let holds = match pending.command {
-            Command::Revoke(_) => holder.is_none() && known,
+            Command::Revoke(_) | Command::Forget(_) => holder.is_none() && known,
             Command::Pause(_) => known,
             Command::Standby(site, StandbyMode::Vacate) => holder != Some(site),
             _ => true,
@@ -71,7 +71,7 @@ impl Commands {
         open.remove(ticket);
         if open.is_empty() {
             let done = match pending.command {
-                Command::Revoke(_) => Done::Free(ownership),
+                Command::Revoke(_) | Command::Forget(_) => Done::Free(ownership),
                 _ => Done::Wish,
             };
             self.answer(cx, id, Reply::Done(done));

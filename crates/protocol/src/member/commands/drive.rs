@@ -2,6 +2,8 @@
 
 use alloc::vec::Vec;
 
+use sitegate_mutant::planted;
+
 use super::{Commands, Pending, Stage};
 use crate::command::{Command, CommandId, CommandRefusal, Done, Reply};
 use crate::ids::{MemberId, TicketName, Token};
@@ -9,6 +11,7 @@ use crate::member::context::Context;
 use crate::member::locals::Locals;
 use crate::member::proposer::Proposer;
 use crate::member::round::Aim;
+use crate::member::ticket::State;
 use crate::message::{Body, RequestId};
 use crate::refusal::Refusal;
 use crate::timer::Timer;
@@ -136,7 +139,13 @@ impl Commands {
         };
         let key = Key::Ownership(ticket.clone());
         let seen = &pending.seen;
-        let is_news = |token| token > seen.token() || seen.held().is_some_and(|t| t.token == token);
+        let vacated = pending
+            .wrote
+            .as_ref()
+            .and_then(|wrote| wrote.vacate)
+            .filter(|_| !planted!(StoppingLeaseReported));
+        let goes_on = |token| seen.held().is_some_and(|t| t.token == token) && vacated < Some(token);
+        let is_news = |token| token > seen.token() || goes_on(token);
         // A majority may have known more when the wish was written than this member does yet.
         let held = cx.ownership(ticket).held().filter(|t| cx.is_chosen(&key) && is_news(t.token));
         if let Some(tenancy) = held {
@@ -164,7 +173,7 @@ impl Commands {
         intent.version > wrote.version
             && match pending.command {
                 Command::Grant(..) | Command::Move(..) => intent.wanted != wrote.wanted || intent.paused,
-                Command::Revoke(_) => intent.wanted != Wanted::Revoked,
+                Command::Revoke(_) | Command::Forget(_) => intent.wanted != Wanted::Revoked,
                 Command::Pause(_) => !intent.paused,
                 _ => false,
             }
@@ -172,6 +181,5 @@ impl Commands {
 }
 
 fn is_armed(tickets: &Locals, ticket: &TicketName, token: Token) -> bool {
-    let tenure = tickets.get(ticket).and_then(|local| local.state.tenure());
-    tenure.is_some_and(|tenure| tenure.terms.token == token && tenure.countdown.is_armed())
+    tickets.get(ticket).is_some_and(|local| matches!(&local.state, State::Held(t) if t.terms.token == token))
 }

@@ -115,9 +115,19 @@ impl Commands {
         let current = found.accepted.as_ref().and_then(|a| a.value.attributes()).cloned();
         let Aim::Command(id) = aim else { return current.filter(|_| aim == Aim::Complete) };
         let pending = self.pending.get(&id)?;
-        let Command::Attribute(_, _, change) = &pending.command else { return None };
         let current = current.unwrap_or_default();
         let request = pending.caller.request;
+        let change = match &pending.command {
+            Command::Attribute(_, _, change) => change,
+            Command::Forget(_) => {
+                return Some(Arc::new(Attributes {
+                    version: current.version + 1,
+                    of: BTreeMap::new(),
+                    request,
+                }));
+            }
+            _ => return None,
+        };
         if request != 0 && current.request == request {
             return Some(current);
         }
@@ -167,7 +177,9 @@ impl Commands {
             return;
         }
         let tickets = match &pending.command {
-            Command::Revoke(ticket) | Command::Pause(ticket) => Vec::from([ticket.clone()]),
+            Command::Revoke(ticket) | Command::Forget(ticket) | Command::Pause(ticket) => {
+                Vec::from([ticket.clone()])
+            }
             Command::Standby(_, StandbyMode::Keep | StandbyMode::Vacate) => {
                 // Manual ones stay where they are.
                 let leased = |ticket: &TicketName| !cx.settings.is_manual(ticket);
@@ -176,6 +188,10 @@ impl Commands {
             _ => Vec::new(),
         };
         let done = match pending.command {
+            // Every site has given the manual ticket up; this only withdraws a grant from before it was manual.
+            Command::Revoke(ref ticket) if pending.follows_errands => {
+                Some(Done::Free(Ownership::released(cx.ownership(ticket).token())))
+            }
             Command::Revoke(_) | Command::Pause(_) if planted!(RevokeConfirmedByRead) => {
                 Some(Done::Free(pending.seen.clone()))
             }
@@ -221,8 +237,9 @@ fn next_intent(
             let given = Intent { wanted: given(*site), ..current.clone() };
             match held {
                 // It was given up, or never chosen: nobody may go on there, and nobody else would find that out.
+                // Its holder may be stopping already, so a grant to the same site takes a new token, too.
                 Some(t)
-                    if t.site != *site
+                    if (t.site != *site || !planted!(StoppingLeaseReported))
                         && (current.wanted == Wanted::Revoked || current.vacate >= Some(t.token)) =>
                 {
                     Ok(Intent { vacate: Some(t.token), ..given })
@@ -232,6 +249,10 @@ fn next_intent(
             }
         }
         Command::Revoke(_) => Ok(Intent { wanted: Wanted::Revoked, ..current.clone() }),
+        Command::Forget(_) => {
+            let paused = current.paused && planted!(ForgetOnlyRevokes);
+            Ok(Intent { wanted: Wanted::Revoked, paused, ..current.clone() })
+        }
         Command::Move(ticket, site) => {
             if current.paused {
                 return Err(CommandRefusal::Paused);

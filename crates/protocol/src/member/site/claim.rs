@@ -106,6 +106,10 @@ impl Site<'_> {
             self.begin_round(now, &Key::Intent(ticket.clone()), 0, Aim::Flap);
             return None;
         }
+        if local.receipt >= Some(ballot.token()) && !planted!(ReceiptsIgnored) {
+            return None; // the fence daemon would refuse this token
+        }
+        let (acquire_after, takeover) = self.cx.settings.takeover_terms(ticket, None)?;
         let again = planted!(TokenUsedAgain);
         let token = if again { found.token().max(Ballot::ZERO.token()) } else { ballot.token() };
         Some(Ownership::Held(Tenancy {
@@ -113,8 +117,8 @@ impl Site<'_> {
             incarnation: self.cx.life.incarnation,
             token,
             expire: settings.expire,
-            acquire_after: settings.acquire_after,
-            takeover: settings.takeover,
+            acquire_after,
+            takeover,
             takeovers,
         }))
     }
@@ -153,15 +157,20 @@ impl Site<'_> {
         let settings = self.cx.settings.tickets.get(ticket);
         let takeovers =
             if forgiven { Takeovers::NONE.under(tenancy.takeovers.under) } else { tenancy.takeovers };
-        let terms = settings.filter(|terms| match &local.state {
-            State::Held(tenure) => self.cx.may_propose(ticket, tenure, terms.expire),
+        let expire = settings.map(|terms| terms.expire).filter(|expire| match &local.state {
+            State::Held(tenure) => self.cx.may_propose(ticket, tenure, *expire),
             _ => false,
         });
+        let (acquire_after, takeover) = self
+            .cx
+            .settings
+            .takeover_terms(ticket, Some(tenancy))
+            .unwrap_or((tenancy.acquire_after, tenancy.takeover));
         Some(Ownership::Held(Tenancy {
             incarnation: self.cx.life.incarnation,
-            expire: terms.map_or(tenancy.expire, |t| t.expire),
-            acquire_after: terms.map_or(tenancy.acquire_after, |t| t.acquire_after),
-            takeover: terms.map_or(tenancy.takeover, |t| t.takeover),
+            expire: expire.unwrap_or(tenancy.expire),
+            acquire_after,
+            takeover,
             takeovers,
             ..tenancy.clone()
         }))

@@ -134,8 +134,7 @@ impl Site<'_> {
         token: Token,
     ) {
         if matches!(&local.state, State::Arming(tenure) if tenure.terms.token == token) {
-            local.state = State::Fencing { token, reason: FenceReason::Unknown };
-            self.cx.order(Order::Fence(ticket.clone(), token, FenceReason::Unknown), None);
+            local.state = self.fence_now(ticket, token, local.receipt, FenceReason::Unknown);
             self.cx.drive_soon(now, ticket);
         }
     }

@@ -133,19 +133,22 @@ impl Site<'_> {
         if self.pulse.is_barred() || self.proposer.round_for(ticket).is_some() {
             return None;
         }
-        let settings = self.cx.settings.tickets.get(ticket)?;
-        let (expire, acquire_after, takeover) = (settings.expire, settings.acquire_after, settings.takeover);
+        let expire = self.cx.settings.tickets.get(ticket)?.expire;
         if expire < tenure.expire {
             self.cx.leave_cohort(ticket, tenure);
-            tenure.expire = expire; // counts at once; proposed when the fence daemon has taken the shorter deadline
+            tenure.count_with(expire, now);
         }
         let terms = &tenure.terms;
-        if (expire, acquire_after, takeover) != (terms.expire, terms.acquire_after, terms.takeover) {
+        if self.cx.settings.takeover_terms(ticket, Some(terms))? != (terms.acquire_after, terms.takeover) {
+            return Some(Aim::Renew);
+        }
+        // Going back to a longer E takes a new ballot too: some acceptors may have voted for the shorter one.
+        if expire != terms.expire || expire != tenure.expire {
             if self.cx.may_propose(ticket, tenure, expire) {
                 return Some(Aim::Renew);
             }
-            soonest.boot(now.boot.plus(self.cx.settings.timing.heartbeat));
-            return None;
+            let covered = tenure.outstanding.as_ref().map_or(now.boot, |latest| latest.boot.minus(expire));
+            soonest.boot(covered.max(now.boot.plus(self.cx.settings.timing.heartbeat)));
         }
         if tenure.is_interrupted() {
             return Some(Aim::Renew);

@@ -12,7 +12,7 @@ use crate::member::ticket::{Local, State};
 use crate::message::Body;
 use crate::note::{GiveUp, Note};
 use crate::order::{FenceEvent, FenceReason, FenceReport, Order};
-use crate::ownership::{Ownership, Proof, Takeovers};
+use crate::ownership::Ownership;
 use crate::refusal::Refusal;
 use crate::settings::Twice;
 use crate::timer::Soonest;
@@ -70,10 +70,22 @@ impl Site<'_> {
                     if let Some(at) = self.cx.ages_at(now, ticket, me, Occasion::Held) {
                         soonest.boot(at);
                     }
+                    self.reaffirm(ticket, token);
                     self.start_again(now, ticket, local, soonest);
                 }
             }
             Stage::Stopping(_) | Stage::Fencing(..) => {}
+        }
+    }
+
+    /// Claims the ticket again if this site has outlasted a later holder, or if a claim of a forgotten life has come back.
+    fn reaffirm(&mut self, ticket: &TicketName, token: Token) {
+        let (claim, own) = (Claim { token, held: true }, self.cx.own_claim_ballot(ticket));
+        let claims = self.cx.settings.sites().filter_map(|site| self.cx.claim(ticket, site));
+        let outlasted = claims.filter(|other| !other.held).any(|other| other.token > own.token());
+        if outlasted || self.cx.claim(ticket, self.cx.me()) != Some(&claim) {
+            let ballot = self.cx.next_claim(ticket, token);
+            self.cx.say_claim(ticket, ballot, claim);
         }
     }
 
@@ -271,7 +283,7 @@ impl Site<'_> {
         if !again {
             self.disclaim(now, ticket);
             let last = self.cx.claim(ticket, self.cx.me()).map_or(Token(0), |claim| claim.token);
-            self.answer_callers(local, &Reply::Done(Done::Free(free(last))));
+            self.answer_callers(local, &Reply::Done(Done::Free(Ownership::released(last))));
         }
         self.cx.drive_soon(now, ticket);
     }
@@ -304,8 +316,4 @@ impl Site<'_> {
             self.answer_caller(local, caller, reply.clone());
         }
     }
-}
-
-const fn free(last_token: Token) -> Ownership {
-    Ownership::Free { last_token, proof: Proof::Receipt, takeovers: Takeovers::NONE }
 }

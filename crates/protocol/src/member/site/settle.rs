@@ -25,6 +25,9 @@ impl Site<'_> {
         soonest: &mut Soonest,
     ) -> bool {
         self.dismiss_waiters(now, local);
+        if self.outbid_receipt(now, ticket, local, soonest) {
+            return true;
+        }
         let unfinished = self.is_unfinished(ticket) && self.would_hold(now, ticket, local).is_none();
         let unsettled = unfinished || self.is_abandoned(ticket);
         if !unsettled {
@@ -66,6 +69,32 @@ impl Site<'_> {
         }
         self.begin_or_wait(now, ticket, rank, Aim::Settle, soonest);
         true
+    }
+
+    /// A fence daemon keeps its receipts when the formation is set up again, and refuses smaller tokens. One round above the receipt
+    /// makes every later token larger, at whichever site. True while that round is due.
+    fn outbid_receipt(
+        &mut self,
+        now: Now,
+        ticket: &TicketName,
+        local: &Local,
+        soonest: &mut Soonest,
+    ) -> bool {
+        let Some(receipt) = local.receipt.map(Ballot::of) else { return false };
+        let key = Key::Ownership(ticket.clone());
+        let accepted = self.cx.memory.accepted(&key);
+        if accepted.is_some_and(|accepted| accepted.ballot >= receipt) || planted!(ReceiptsIgnored) {
+            return false;
+        }
+        if !receipt.is_within_reach() {
+            return false; // acceptors would not follow
+        }
+        self.proposer.saw(&key, receipt);
+        let is_free = self.cx.ownership(ticket).held().is_none();
+        if is_free {
+            self.begin_or_wait(now, ticket, 0, Aim::Settle, soonest);
+        }
+        is_free
     }
 
     /// Whoever has gone, or has not asked again for longer than it takes to ask every site in turn, waits for nothing.

@@ -48,7 +48,7 @@ impl Site<'_> {
                 if let Some(tenure) = state.tenure_mut().filter(|t| t.terms.token == terms.token) {
                     let configured = self.cx.settings.tickets.get(ticket).map(|ticket| ticket.expire);
                     self.cx.leave_cohort(ticket, tenure);
-                    tenure.renewed(terms.clone(), ballot, votes, configured);
+                    tenure.renewed(terms.clone(), ballot, votes, configured, now);
                 }
                 state
             }

@@ -2,7 +2,7 @@
 
 use sitegate_mutant::planted;
 
-use super::{Site, free};
+use super::Site;
 use crate::attributes::Occasion;
 use crate::command::{CommandRefusal, Done, Errand, Reply};
 use crate::ids::{MemberId, Nonce, TicketName, Token};
@@ -119,9 +119,12 @@ impl Site<'_> {
                 let reply = match self.cx.claim(ticket, me).filter(|claim| claim.held) {
                     // Lost with this machine, and not taken up again so far.
                     Some(claim) if self.fence_up && self.is_idle(local) => {
-                        Reply::Done(Done::Free(free(claim.token)))
+                        Reply::Done(Done::Free(Ownership::released(claim.token)))
                     }
                     Some(_) => Reply::Refused(CommandRefusal::Unwilling(me, Refusal::NoFence)),
+                    // Something may run here all the same: a lease from before the ticket was manual, or what a lost disk held.
+                    None if !self.fence_up => Reply::Refused(CommandRefusal::Unwilling(me, Refusal::NoFence)),
+                    None if !self.is_idle(local) => Reply::Refused(CommandRefusal::Busy),
                     None => Reply::Refused(holder.map_or(CommandRefusal::NotHeld, CommandRefusal::ClaimedBy)),
                 };
                 if matches!(reply, Reply::Done(_)) {
@@ -214,8 +217,11 @@ impl Site<'_> {
             return; // whether anything of it runs here is not known
         }
         let is_free = self.is_idle(local) && !self.claims(ticket);
-        let ownership =
-            if is_free { free(last) } else { Ownership::Held(Claim { token: last, held: true }.tenancy(me)) };
+        let ownership = if is_free {
+            Ownership::released(last)
+        } else {
+            Ownership::Held(Claim { token: last, held: true }.tenancy(me))
+        };
         self.cx.reply(from, nonce, Body::Settled { ticket: ticket.clone(), id, ownership, intent: None });
     }
 
@@ -236,6 +242,15 @@ impl Site<'_> {
         }
         *last = ownership.token().max(*last);
         match ownership.held().map(|tenancy| tenancy.token) {
+            // The ticket was forced away from this site and revoked since. Its data may be stale: only a new grant starts it here.
+            None if claim.is_some()
+                && local.manual.callers.is_empty()
+                && ownership.token() > self.cx.own_claim_ballot(ticket).token()
+                && !planted!(SupersededClaimResumed) =>
+            {
+                local.manual.stage = Stage::Idle;
+                self.disclaim(now, ticket);
+            }
             None => {
                 open.remove(&from);
             }

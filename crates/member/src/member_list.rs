@@ -1,0 +1,137 @@
+//! The member list that a formation was bootstrapped with. Majorities of two lists need not intersect, so a member runs with no other.
+//!
+//! The list is a text file beside the database, so that `sitegate check` can read it while a daemon has the store open.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use sitegate_host::durable::{self, DurableError};
+use sitegate_journal::{Content, Entry, read_all};
+use sitegate_protocol::{Durable, StandingView};
+
+use crate::config::{Formation, id_map};
+use crate::driver::Handle;
+use crate::settings::roles;
+use crate::shared::Shared;
+
+/// In the state directory. Its first line has the version of its format.
+const FILE: &str = "members";
+/// What to do about another list.
+pub const ADVICE: &str = "restore the [[member]] entries in formation.toml; addresses may change, but ids, names and roles may not. \
+                          For other members, revoke all tickets and set the formation up again";
+
+/// formation.toml has other members than the formation.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "formation.toml lists other members than the formation was bootstrapped with ({recorded}): two member lists can make two majorities"
+)]
+pub struct OtherMembers {
+    recorded: String,
+}
+
+impl OtherMembers {
+    /// Whether `formation` has the members of the formation that is `running`.
+    ///
+    /// # Errors
+    /// If it has not.
+    pub(crate) fn between(running: &Formation, formation: &Formation) -> Result<(), Self> {
+        Self::against(&id_map(running), formation)
+    }
+
+    fn against(recorded: &str, formation: &Formation) -> Result<(), Self> {
+        let members = |text: &str| {
+            text.lines().filter_map(|line| line.strip_prefix("member ")).collect::<Vec<_>>().join(", ")
+        };
+        let recorded = members(recorded);
+        if recorded == members(&id_map(formation)) { Ok(()) } else { Err(Self { recorded }) }
+    }
+}
+
+/// Compares `formation` with the list in `state_dir`, if there is one that the caller may read.
+///
+/// # Errors
+/// If they differ.
+pub fn check(state_dir: &Path, formation: &Formation) -> Result<(), OtherMembers> {
+    let recorded = recorded(state_dir).ok().flatten().filter(|_| crate::store::is_there(state_dir));
+    recorded.map_or(Ok(()), |recorded| OtherMembers::against(&recorded, formation))
+}
+
+fn recorded(state_dir: &Path) -> Result<Option<String>, DurableError> {
+    Ok(durable::read(&state_dir.join(FILE))?.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
+}
+
+/// Why a daemon does not start.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum AdmitError {
+    #[error(transparent)]
+    Other(#[from] OtherMembers),
+    #[error(transparent)]
+    File(#[from] DurableError),
+}
+
+/// Whether the member may start with `formation`. A store from before lists were recorded gets its list now.
+pub(crate) fn admit(
+    state_dir: &Path,
+    journal: &Path,
+    durable: &Durable,
+    formation: &Formation,
+) -> Result<(), AdmitError> {
+    if let Some(recorded) = recorded(state_dir)? {
+        return Ok(OtherMembers::against(&recorded, formation)?);
+    }
+    let Some(born) = &durable.own.formation else { return Ok(()) };
+    if !durable.has_members(roles(formation).into_keys()) && !ran_with(journal, formation) {
+        let ids: Vec<String> = born.of.keys().map(ToString::to_string).collect();
+        return Err(OtherMembers { recorded: format!("ids {}", ids.join(", ")) }.into());
+    }
+    Ok(record(state_dir, formation)?)
+}
+
+/// Earlier releases let administrators shorten the list. Such a formation goes on, if the last start had this very list.
+fn ran_with(journal: &Path, formation: &Formation) -> bool {
+    let mut last = None;
+    let read = read_all(journal, |line| {
+        if let Ok(Ok(Content::Started(process))) =
+            serde_json::from_str::<Entry>(&line).map(|entry| entry.content())
+        {
+            last = Some(process.members);
+        }
+        true
+    });
+    let listed = formation.members.iter().map(|member| (member.name.to_string(), member.id.get()));
+    read.is_ok() && last == Some(listed.collect())
+}
+
+/// Writes the list down once the formation is bootstrapped: until then it may be corrected.
+pub(crate) async fn record_once_bootstrapped(mut handle: Handle, shared: Arc<Shared>) {
+    let mut snapshot = handle.look().await;
+    while let Ok(StandingView::Unborn { .. } | StandingView::Quarantined) =
+        snapshot.as_ref().map(|s| &s.view.standing)
+    {
+        snapshot = handle.next().await;
+    }
+    let configuration = shared.configuration.get();
+    if snapshot.is_err() || configuration.local.state_dir.join(FILE).exists() {
+        return;
+    }
+    tokio::task::spawn_blocking(move || {
+        if let Err(error) = record(&configuration.local.state_dir, &configuration.formation) {
+            tracing::warn!(%error, "cannot record the member list; the next start tries again");
+        }
+    });
+}
+
+fn record(state_dir: &Path, formation: &Formation) -> Result<(), DurableError> {
+    durable::write(&state_dir.join(FILE), id_map(formation).as_bytes())
+}
+
+/// A new store begins without a list.
+pub(crate) fn clear(state_dir: &Path) -> Result<(), DurableError> {
+    let file = state_dir.join(FILE);
+    match std::fs::remove_file(&file) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+            Err(DurableError::on("remove", &file)(error))
+        }
+        _ => Ok(()),
+    }
+}

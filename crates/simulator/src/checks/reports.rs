@@ -1,0 +1,84 @@
+//! I13: whatever a command reports as done is true, and stays true until a later command.
+
+use sitegate_protocol::{Command, Done, GiveUp, Key, Register, TicketName, Token, Value};
+
+use crate::world::World;
+
+impl World {
+    /// `command` is reported as done, and no other command about its ticket has run beside it.
+    pub(crate) fn check_report(&mut self, command: &Command, done: &Done) {
+        let Some(ticket) = command.ticket() else { return };
+        let runs = |i: &usize| {
+            let running = self.nodes[*i].fence.running.get(ticket);
+            running.is_some_and(|token| !self.is_attested(ticket, *token))
+        };
+        let mut sites = (0..self.nodes.len()).filter(runs).map(|i| self.nodes[i].id);
+        let is_true = match (command, done) {
+            (Command::Revoke(_), Done::Free(_)) => sites.next().is_none(),
+            (Command::Forget(_), _) => sites.next().is_none() && self.is_cleared(ticket),
+            (Command::Revoke(_), Done::Unconfirmed(silent)) => sites.all(|site| silent.contains(&site)),
+            (Command::RevokeAt(_, at), _) => sites.all(|site| site != *at),
+            _ => true,
+        };
+        if !is_true {
+            self.checks.violate(
+                "I13",
+                self.time,
+                format!("{command:?} is reported as {done:?}, which is not so"),
+            );
+        }
+        match (command, done) {
+            (_, Done::Held(_, token)) => drop(self.checks.wishes.held.insert(ticket.clone(), *token)),
+            (Command::RevokeAt(_, site), _) => {
+                drop(self.checks.wishes.given_up.insert(ticket.clone(), *site))
+            }
+            _ => {}
+        }
+    }
+
+    /// Whether the newest values on any disk have no pause and no attributes of `ticket`.
+    fn is_cleared(&self, ticket: &TicketName) -> bool {
+        let attributes = self.plan.settings.sites().map(|site| Key::Attributes(ticket.clone(), site));
+        attributes.chain([Key::Intent(ticket.clone())]).all(|key| {
+            let registers = self.nodes.iter().filter_map(|node| node.disk.durable.registers.get(&key));
+            match registers.filter_map(Register::accepted).max_by_key(|a| a.ballot).map(|a| &a.value) {
+                Some(Value::Attributes(attributes)) => attributes.of.is_empty(),
+                // Sitegate pauses a ticket that flaps by itself.
+                Some(Value::Intent(intent)) => !intent.paused || intent.request == 0,
+                _ => true,
+            }
+        })
+    }
+
+    /// Something of `ticket` starts at `i`.
+    pub(super) fn check_allowed(&mut self, i: usize, ticket: &TicketName, token: Token) {
+        if let Some(since) = self.checks.wishes.revoked_since(ticket) {
+            let what = format!("{ticket} starts under {token}; its revoke was confirmed at {since}");
+            self.checks.violate("I9", self.time, what);
+        }
+        let site = self.nodes[i].id;
+        if self.checks.wishes.given_up.get(ticket) == Some(&site) && !self.may_be_leased(ticket) {
+            self.checks.violate(
+                "I13",
+                self.time,
+                format!("{ticket} starts at {site:?}, which had given it up"),
+            );
+        }
+    }
+
+    /// A holder gives a tenure up: not for a command from before the one that reported it as held.
+    pub(super) fn check_kept(&mut self, ticket: &TicketName, token: Token, why: GiveUp) {
+        let commanded = why == GiveUp::Revoked || (why == GiveUp::Vacate && !self.fails_back(ticket));
+        if commanded && self.checks.wishes.held.get(ticket) == Some(&token) && !self.may_be_leased(ticket) {
+            let what = format!(
+                "{ticket} was reported as held under {token}, and an earlier command ends that: {why:?}"
+            );
+            self.checks.violate("I13", self.time, what);
+        }
+    }
+
+    /// Whether it is the manual ticket, and some files have it as a leased one: each kind has commands of its own.
+    fn may_be_leased(&self, ticket: &TicketName) -> bool {
+        self.plan.manual.as_ref().is_some_and(|manual| manual.turns && manual.ticket == *ticket)
+    }
+}

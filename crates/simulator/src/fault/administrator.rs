@@ -1,0 +1,157 @@
+//! What administrators do to files: reloads that some daemons miss, member lists edited by hand, `init` everywhere.
+
+use sitegate_deadman::State;
+use sitegate_protocol::{Event, Identity, MemberId, Plans, Role, Settings, Span};
+
+use super::Sequel;
+use crate::asked::Message;
+use crate::clock::{SECOND, Time};
+use crate::node::{DeafDeputy, Disk};
+use crate::world::{Happening, World};
+
+impl World {
+    pub(crate) fn on_sequel(&mut self, sequel: Sequel) {
+        match sequel {
+            Sequel::RestoreMembers(i) => {
+                if self.nodes[i].edits.members.take().is_some() {
+                    self.restart(i);
+                }
+            }
+            Sequel::DeputyHears(i) if self.runs(i) => {
+                self.nodes[i].edits.deputy = None;
+                self.tell_desk(i, Message::Replanned);
+            }
+            Sequel::DeputyHears(_) => self.schedule(self.time + SECOND, Happening::Sequel(sequel)),
+            Sequel::Reverse(id) => self.reverse(id),
+        }
+    }
+
+    fn restart(&mut self, i: usize) {
+        self.kill_member(i);
+        self.schedule(self.time, Happening::StartMember { node: i });
+    }
+
+    /// The member at `i` reloads its files. What it knows of the fence plans stays.
+    pub(crate) fn reload_with(&mut self, i: usize, mut settings: Settings) {
+        settings.local = self.nodes[i].settings.local.clone();
+        self.nodes[i].settings = settings;
+        self.deliver(i, Event::Reload(self.settings_in_use(i).into()));
+    }
+
+    /// The settings of `i`, with the member list that its file has.
+    pub(crate) fn settings_in_use(&self, i: usize) -> Settings {
+        let node = &self.nodes[i];
+        let members = node.edits.members.as_ref().unwrap_or(&node.settings.members).clone();
+        Settings { members, ..node.settings.clone() }
+    }
+
+    /// Arbitrators are dropped from the list on some of the other machines.
+    pub(super) fn shrink_member_list(&mut self, span: Time) -> bool {
+        let sites = self.plan.settings.sites().count();
+        let is_steady = (0..self.nodes.len()).all(|i| self.votes_for_good(i) && self.runs(i));
+        if sites == self.nodes.len() || !is_steady || self.plan.faults.disks {
+            return false;
+        }
+        let kept = sites + self.rng.index(self.nodes.len() - sites);
+        let edited: Vec<usize> = (0..kept).filter(|_| self.rng.percent(70)).collect();
+        for &i in &edited {
+            self.edit_members(i, kept);
+            self.schedule(self.time + span, Happening::Sequel(Sequel::RestoreMembers(i)));
+        }
+        !edited.is_empty()
+    }
+
+    /// `i` restarts with a list of only the first members.
+    pub(crate) fn edit_members(&mut self, i: usize, kept: usize) {
+        let members: Vec<(MemberId, Role)> = self.nodes[..kept].iter().map(|n| (n.id, n.role)).collect();
+        self.trace(i, || format!("its formation.toml lists {kept} members"));
+        self.nodes[i].edits.members = Some(members.into_iter().collect());
+        self.restart(i);
+    }
+
+    /// Switches between the two plans. As in the real fence daemon, a longer one does not apply to what is armed.
+    pub(crate) fn replan(&mut self, i: usize) -> bool {
+        let node = &mut self.nodes[i];
+        let is_long = !node.edits.long_plan;
+        let Some(pump) = node.fence.pump.as_mut() else { return false };
+        let allows = |state: &State| match state {
+            State::Unarmed => true,
+            State::Fencing { .. } => false,
+            State::Arming { .. } | State::Armed { .. } => !is_long,
+        };
+        if !pump.deadman().views().all(|(_, view)| allows(&view.state)) {
+            return false;
+        }
+        let schedule = self.plan.fence.stretched(is_long).schedule();
+        for name in self.plan.resources() {
+            assert!(pump.reschedule(name, &schedule, true).is_ok(), "nothing is being fenced");
+        }
+        node.edits.long_plan = is_long;
+        self.trace(i, || format!("the longer fence plan is in force: {is_long}"));
+        self.tell_desk(i, Message::Replanned);
+        true
+    }
+
+    /// The longest that fencing takes with one of the plans.
+    fn fenced_within(&self, is_long: bool) -> Time {
+        self.plan.fence.stretched(is_long).within(i64::from(self.plan.settings.timing.drift.ppm()))
+    }
+
+    /// The desk of `i` learns which plans are in force, and tells the member if that changes anything.
+    pub(crate) fn learn_plans(&mut self, i: usize) {
+        let edits = &self.nodes[i].edits;
+        let need = if edits.long_plan { self.fenced_within(true) + 100 } else { 0 };
+        let unconfirmed = edits.deputy.as_ref().is_some_and(|deputy| deputy.long_plan != edits.long_plan);
+        let plans = Plans { need: Span::from_nanos(need), unconfirmed };
+        let local = &mut self.nodes[i].settings.local;
+        if local.values().all(|ticket| ticket.plans == plans) {
+            return;
+        }
+        local.values_mut().for_each(|ticket| ticket.plans = plans);
+        let settings = self.settings_in_use(i);
+        if let Some(process) = &mut self.nodes[i].process {
+            process.desk.reconfigured(settings.into());
+        }
+    }
+
+    /// Another node of site `i` keeps the deadlines of what runs now, and hears nothing more for a while.
+    pub(crate) fn deafen_deputy(&mut self, i: usize, span: Time) -> bool {
+        let node = &self.nodes[i];
+        if !node.is_site() || node.edits.deputy.is_some() {
+            return false;
+        }
+        let (long_plan, within) = (node.edits.long_plan, self.fenced_within(node.edits.long_plan));
+        let running = node
+            .fence
+            .leases
+            .iter()
+            .filter(|(name, lease)| node.fence.running.get(*name) == Some(&lease.token));
+        let kept = running.filter(|(name, lease)| {
+            !self.plan.settings.is_manual(name) && !lease.deadline.has_passed(node.now(self.time))
+        });
+        let fenced_by = kept
+            .map(|(name, lease)| {
+                (name.clone(), (lease.token, node.clocks.when_passed(lease.deadline) + within))
+            })
+            .collect();
+        self.trace(i, || format!("a deputy hears nothing for {span} ns"));
+        self.nodes[i].edits.deputy = Some(DeafDeputy { long_plan, fenced_by });
+        self.schedule(self.time + span, Happening::Sequel(Sequel::DeputyHears(i)));
+        true
+    }
+
+    /// Every member is stopped, gets a new store and is started again. Fence daemons keep their state, and what runs goes on.
+    pub(crate) fn init_everywhere(&mut self) {
+        self.ghost = None;
+        (0..self.nodes.len()).for_each(|i| self.kill_member(i));
+        // What was on its way is lost with the connections.
+        self.run_until(self.time + self.plan.network.delay_max);
+        for i in 0..self.nodes.len() {
+            self.trace(i, || "init".into());
+            let node = &mut self.nodes[i];
+            (node.disk, node.proof) = (Disk::new(Identity(u128::from(self.rng.next()))), None);
+            self.schedule(self.time, Happening::StartMember { node: i });
+        }
+        self.checks.begin_formation(&self.plan);
+    }
+}

@@ -1,0 +1,59 @@
+//! The fence plans of a run.
+
+use sitegate_deadman::Schedule;
+
+use crate::clock::{MS, Time};
+use crate::rng::Rng;
+
+/// How long fencing takes; all of it fits in A.
+#[derive(Clone, Debug)]
+pub(crate) struct FencePlan {
+    pub(crate) kill_within: Time,
+    pub(crate) levels: Vec<Time>,
+    /// How often it takes all the time it may.
+    pub(crate) worst_percent: u64,
+    /// How long the site daemon and the fence daemon may take to hear each other.
+    pub(crate) ipc_max: Time,
+    /// How soon a dead fence daemon is started again.
+    pub(crate) restart: Time,
+    /// Whether A has room for a plan that starts over, once, since the fence daemon was killed in the middle of it.
+    pub(crate) twice: bool,
+    /// How much longer the last level takes in the longer of the two plans that administrators switch between.
+    pub(crate) stretch: Time,
+}
+
+pub(super) fn draw_fence(rng: &mut Rng) -> FencePlan {
+    let levels = (0..rng.range(1, 3)).map(|_| rng.range(50, 800) * MS).collect();
+    FencePlan {
+        kill_within: rng.range(50, 400) * MS,
+        levels,
+        worst_percent: *rng.pick(&[10, 50, 100]),
+        ipc_max: *rng.pick(&[MS / 20, 5 * MS, 400 * MS]),
+        restart: 100 * MS,
+        twice: rng.percent(30),
+        stretch: rng.range(0, 3000) * MS,
+    }
+}
+
+impl FencePlan {
+    /// The plan as the deadman takes it.
+    pub(crate) fn schedule(&self) -> Schedule {
+        Schedule { kill_within_ns: self.kill_within, level_within_ns: self.levels.clone() }
+    }
+
+    /// The plan with the longer last level, or this one.
+    pub(crate) fn stretched(&self, is_long: bool) -> Self {
+        let mut plan = self.clone();
+        if let Some(last) = plan.levels.last_mut().filter(|_| is_long) {
+            *last += self.stretch;
+        }
+        plan
+    }
+    /// The longest from a deadline to a receipt, by a clock that is as slow as any may be.
+    pub(crate) fn within(&self, drift_ppm: i64) -> Time {
+        let levels: Time = self.levels.iter().map(|level| level + 2 * self.kill_within).sum();
+        let once = self.kill_within + levels + self.restart + 20 * MS;
+        let local = if self.twice { 2 * once } else { once };
+        local * 1_000_000 / u64::try_from(1_000_000 - drift_ppm).unwrap_or(1)
+    }
+}

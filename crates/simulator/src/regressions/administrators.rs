@@ -1,0 +1,229 @@
+//! What administrators do: member lists, timers and plans, commands that time out, `init` everywhere, `forget`.
+
+use sitegate_protocol::{
+    ATTRIBUTE_REGISTERS_MAX, Change, CommandRefusal, Date, Done, Duty, Register, Span, TicketName,
+};
+
+use super::*;
+use crate::script::manual;
+
+fn reload(s: &mut Stage, change: impl Fn(&mut TicketSettings)) {
+    for i in 0..s.world.nodes.len() {
+        let mut settings = s.world.nodes[i].settings.clone();
+        settings.tickets.values_mut().map(Arc::make_mut).for_each(&change);
+        s.world.reload_with(i, settings);
+    }
+}
+
+fn terms(s: &Stage) -> (Span, Span) {
+    let held = s.ownership(LYON).held().cloned().expect("it is held");
+    (held.expire, held.acquire_after)
+}
+
+/// Paris holds db under the longer plan, which takes 8 s more and has an `acquire-after` to match.
+fn held_with_long_plan() -> Stage {
+    let mut plan = with_ticket(|ticket| ticket.acquire_after = Span::from_secs(12));
+    (plan.fence.stretch, plan.fence.restart) = (8 * SECOND, 100 * MS);
+    let mut s = Stage::born_with(plan);
+    assert!(s.world.replan(PARIS));
+    s.grant();
+    s
+}
+
+#[test]
+fn a_member_does_not_start_with_a_shorter_member_list() {
+    let mut s = Stage::held_with(five());
+    for i in [TIEBREAK, LYON] {
+        s.world.edit_members(i, 3);
+    }
+    s.run(20 * SECOND);
+    assert!(s.runs_at(PARIS) && !s.runs_at(LYON) && !s.votes(LYON));
+}
+
+#[test]
+fn a_shorter_acquire_after_waits_for_the_plan_in_force() {
+    let mut s = held_with_long_plan();
+    reload(&mut s, |ticket| ticket.acquire_after = Span::from_secs(2));
+    s.run(2 * SECOND);
+    assert!(terms(&s).1 > Span::from_secs(8));
+    assert!(s.world.replan(PARIS));
+    s.run(SECOND);
+    assert_eq!(terms(&s).1, Span::from_secs(2));
+}
+
+#[test]
+fn a_shorter_acquire_after_waits_for_the_plan_of_a_deputy() {
+    let mut s = held_with_long_plan();
+    assert!(s.world.deafen_deputy(PARIS, 60 * SECOND) && s.world.replan(PARIS));
+    reload(&mut s, |ticket| ticket.acquire_after = Span::from_secs(2));
+    s.run(SECOND);
+    s.world.power_off(PARIS);
+    s.wait_for(30 * SECOND, "lyon takes over", |s| s.runs_at(LYON));
+}
+
+#[test]
+fn a_shorter_expire_waits_for_the_deadline_that_a_deputy_keeps() {
+    for (wait, expire) in [(2 * SECOND, 30), (30 * SECOND, 5)] {
+        let mut plan = with_ticket(|ticket| ticket.expire = Span::from_secs(30));
+        plan.fence.restart = 100 * MS;
+        let mut s = Stage::held_with(plan);
+        assert!(s.world.deafen_deputy(PARIS, 100 * SECOND));
+        reload(&mut s, |ticket| ticket.expire = Span::from_secs(5));
+        s.run(wait);
+        assert!(s.runs_at(PARIS));
+        let agreed = terms(&s).0;
+        s.world.power_off(PARIS);
+        s.wait_for(40 * SECOND, "lyon takes over", |s| s.runs_at(LYON));
+        assert_eq!(agreed, Span::from_secs(expire));
+    }
+}
+
+/// A lease that is being given up keeps its terms, however long the stop takes.
+#[test]
+fn a_longer_heartbeat_period_does_not_outlast_a_running_lease() {
+    let mut s = Stage::held();
+    s.world.plan.faults.stop_max = 100_000 * SECOND;
+    s.ask(PARIS, Command::Revoke(db()));
+    s.run(SECOND);
+    let mut settings = s.world.nodes[PARIS].settings.clone();
+    settings.timing.heartbeat = Span::from_secs(10);
+    settings.tickets.values_mut().for_each(|ticket| Arc::make_mut(ticket).expire = Span::from_secs(60));
+    s.world.reload_with(PARIS, settings);
+    s.run(20 * SECOND);
+    assert_eq!(s.state(PARIS), "stopping");
+}
+
+#[test]
+fn a_grant_does_not_report_the_lease_that_a_revoke_is_ending() {
+    let mut s = Stage::held();
+    s.world.plan.faults.stop_max = 10 * SECOND;
+    let (old, revoke) = (s.token(PARIS), s.ask(LYON, Command::Revoke(db())));
+    s.wait_for(SECOND, "paris stops it", |s| s.state(PARIS) == "stopping");
+    s.world.time_out(revoke);
+    let grant = s.ask(TIEBREAK, Command::Grant(db(), id_of(PARIS)));
+    s.run(15 * SECOND);
+    let new = s.token(PARIS).filter(|new| Some(*new) > old).expect("paris holds it again");
+    assert_eq!(s.answer(grant), Some(&Reply::Done(Done::Held(id_of(PARIS), new))));
+}
+
+#[test]
+fn a_move_that_has_timed_out_arrives_unless_a_revoke_follows() {
+    for revoked in [false, true] {
+        let mut s = Stage::held_manually();
+        s.world.plan.faults.stop_max = 10 * SECOND;
+        let moved = s.ask(PARIS, Command::Move(db(), id_of(LYON)));
+        s.wait_for(SECOND, "paris stops it", |s| s.state(PARIS) == "stopping");
+        s.run(5 * MS);
+        s.world.time_out(moved);
+        s.run(MS);
+        let revoke = revoked.then(|| s.ask(PARIS, Command::Revoke(db())));
+        s.run(15 * SECOND);
+        assert_eq!((s.runs_at(PARIS), s.runs_at(LYON)), (false, !revoked));
+        assert!(revoke.is_none_or(|id| matches!(s.answer(id), Some(Reply::Done(Done::Free(_))))));
+    }
+}
+
+#[test]
+fn a_ticket_that_was_forced_away_and_revoked_is_not_called_free_and_does_not_restart() {
+    let mut s = Stage::held_manually();
+    s.world.power_off(PARIS);
+    s.ask(LYON, Command::GrantUnasked(db(), id_of(LYON)));
+    s.run(SECOND);
+    let revoke = s.ask(LYON, Command::Revoke(db()));
+    s.run(3 * SECOND);
+    assert_eq!(s.answer(revoke), Some(&Reply::Refused(CommandRefusal::Unreachable(id_of(PARIS)))));
+    s.world.boot(PARIS);
+    s.run(15 * SECOND);
+    assert!(!s.runs_at(PARIS) && !s.runs_at(LYON) && s.ticket(LYON).claims.is_empty());
+}
+
+#[test]
+fn a_revoke_names_a_site_that_has_not_confirmed_it() {
+    let mut s = Stage::held_manually();
+    s.world.power_off(LYON);
+    let revoke = s.ask(TIEBREAK, Command::Revoke(db()));
+    s.run(3 * SECOND);
+    assert_eq!(s.answer(revoke), Some(&Reply::Done(Done::Unconfirmed(vec![id_of(LYON)]))));
+}
+
+#[test]
+fn the_ballots_of_claims_grow_with_every_start_on_an_older_disk() {
+    let mut s = Stage::born_with(manual());
+    let mut tokens = Vec::new();
+    for _ in 0..4 {
+        s.world.kill_member(PARIS);
+        s.world.nodes[PARIS].disk.durable.own.duty = Duty::Recover;
+        s.world.start_member(PARIS);
+        s.run(2 * SECOND);
+        s.grant();
+        tokens.push(s.ownership(LYON).token().0);
+        s.ask(PARIS, Command::Revoke(db()));
+        s.run(2 * SECOND);
+    }
+    // Each life leaves room for all that an earlier one may have claimed and forgotten.
+    assert!(tokens.windows(2).all(|pair| pair[1] - pair[0] >= 1 << 16), "{tokens:?}");
+}
+
+#[test]
+fn a_formation_that_is_set_up_again_waits_for_old_leases_and_continues_their_tokens() {
+    for (pause, site) in [(0, LYON), (SECOND, PARIS), (SECOND, LYON)] {
+        let mut s = Stage::held();
+        for to in [LYON, PARIS, LYON, PARIS] {
+            s.ask(TIEBREAK, Command::Move(db(), id_of(to)));
+            s.run(2 * SECOND);
+        }
+        s.world.init_everywhere();
+        s.wait_for(10 * SECOND, "all vote", |s| (0..3).all(|i| s.votes(i)));
+        assert!(!s.runs_at(PARIS));
+        s.run(pause);
+        if pause == 0 {
+            s.world.checks.excuse_tokens();
+        }
+        s.ask(site, Command::Grant(db(), id_of(site)));
+        s.wait_for(5 * SECOND, "it runs", |s| s.runs_at(site));
+    }
+}
+
+fn set(ticket: TicketName) -> Command {
+    Command::Attribute(
+        ticket,
+        id_of(LYON),
+        Change { name: "replica".into(), value: Some("ok".into()), at: Date(0) },
+    )
+}
+
+#[test]
+fn a_forgotten_ticket_has_no_pause_and_no_attributes() {
+    let mut s = Stage::held();
+    for command in [set(db()), Command::Pause(db()), Command::Forget(db())] {
+        let id = s.ask(TIEBREAK, command);
+        s.run(2 * SECOND);
+        assert!(matches!(s.answer(id), Some(Reply::Done(_))));
+    }
+    assert!(!s.intent(PARIS).paused && s.ticket(PARIS).attributes.iter().all(|(_, set)| set.of.is_empty()));
+}
+
+#[test]
+fn a_command_beyond_the_limit_of_registers_is_refused() {
+    let mut s = Stage::born();
+    s.world.kill_member(TIEBREAK);
+    let registers = &mut s.world.nodes[TIEBREAK].disk.durable.registers;
+    for n in 0..ATTRIBUTE_REGISTERS_MAX {
+        let ticket = TicketName::new(&format!("t{n:06}")).expect("a name");
+        registers.insert(Key::Attributes(ticket, id_of(LYON)), Register::default());
+    }
+    s.world.checks.shown = None;
+    s.world.start_member(TIEBREAK);
+    let id = s.ask(TIEBREAK, set(db()));
+    s.run(50 * MS);
+    assert_eq!(s.answer(id), Some(&Reply::Refused(CommandRefusal::Full(ATTRIBUTE_REGISTERS_MAX))));
+}
+
+impl Stage {
+    fn held_manually() -> Self {
+        let mut s = Self::born_with(manual());
+        s.grant();
+        assert!(s.runs_at(PARIS));
+        s
+    }
+}
