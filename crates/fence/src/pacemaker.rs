@@ -2,7 +2,7 @@
 //!
 //! A grant, a stop and a fence are written into the cluster's CIB, where Pacemaker acts on it; and a fence is over when all that
 //! Pacemaker knows proves that nothing runs any more. Everything that speaks to it is a process with a limit (`tools.rs`). `change.rs`
-//! says what is written and on which condition, `writer.rs` writes it; `view.rs` looks at the cluster, `gates.rs` tells what a ticket
+//! says what is written and on which condition, `writer.rs` writes it; `view.rs` looks at the cluster, `constraints.rs` tells what a ticket
 //! gates, `proof.rs` judges; `watch.rs` takes back what was granted without sitegate, and grants again what the cluster has forgotten; `seen.rs` tells which.
 
 use std::collections::BTreeMap;
@@ -19,12 +19,15 @@ use crate::programs::Exited;
 use crate::roster::Roster;
 use crate::verb::{NOT_RUNNING, Verb, time_to_tell};
 
+mod agents;
 mod change;
 pub mod check;
 mod cib;
+mod constraints;
 #[cfg(test)]
 mod fixture;
 mod gates;
+mod index;
 mod probe;
 mod proof;
 pub mod prove;
@@ -33,6 +36,7 @@ pub mod runnable;
 mod said;
 mod seen;
 mod started;
+mod stops;
 mod tools;
 mod turns;
 mod view;
@@ -43,7 +47,7 @@ mod writer;
 use change::{Change, What};
 use gates::Gates;
 use probe::probe_all;
-use proof::{Scope, is_unwatched, nothing_runs, runs, shown};
+use proof::{Scope, is_proven, is_unwatched, runs, shown};
 use proven::{Proven, listed, policies};
 use said::Sayer;
 use started::{Started, started};
@@ -201,7 +205,7 @@ impl Cluster {
             loop {
                 let view = self.look(why).await;
                 gates.join(&view.gates_of(&tenure.ticket));
-                match nothing_runs(&view, &gates, Scope::Cluster) {
+                match is_proven(&view, &tenure.ticket, &gates, Scope::Cluster) {
                     Ok(()) => break,
                     Err(what) => *why = what,
                 }
@@ -238,7 +242,7 @@ impl Cluster {
                     self.write(tenure, What::Revoke, None, why).await?;
                     continue;
                 }
-                let quiet = nothing_runs(&view, &gates, scope);
+                let quiet = is_proven(&view, &tenure.ticket, &gates, scope);
                 let probe = probe || is_unwatched(&view, &gates);
                 // What was probed counts if the next look finds nothing new.
                 if quiet.is_ok() && (!probe || probed == Some(view.cib.epoch)) {
@@ -268,7 +272,9 @@ impl Cluster {
                 return Ok((!by_seat).then(|| format!("ticket {ticket} is granted in the CIB")));
             }
             let gates = view.gates_of(ticket);
-            Ok(view.resources.iter().filter(|resource| runs(resource, &gates)).map(shown).next())
+            let running = view.resources.iter().find(|resource| runs(resource, &gates));
+            running
+                .map_or_else(|| view.understands(ticket).map(|()| None), |resource| Ok(Some(shown(resource))))
         })
         .await
     }
@@ -277,12 +283,13 @@ impl Cluster {
     async fn test(&self, ticket: &Name, until: Instant) -> Result<String, String> {
         within(until, async |_| {
             let view = self.viewer.look().await?;
+            view.understands(ticket)?;
             let gates = view.gates_of(ticket);
             let running: Vec<String> =
                 view.resources.iter().filter(|resource| runs(resource, &gates)).map(shown).collect();
             let running = if running.is_empty() { "none of it runs".to_owned() } else { running.join("; ") };
             let warnings: String =
-                check::of_ticket(&view.cib, ticket, None).iter().map(|w| format!("; WARNING: {w}")).collect();
+                check::of_ticket(&view.cib, ticket).iter().map(|w| format!("; WARNING: {w}")).collect();
             Ok(format!("would revoke ticket {ticket}, which gates {}: {running}{warnings}", listed(&gates)))
         })
         .await

@@ -17,13 +17,18 @@ pub(crate) fn document(text: &str, nodes_max: u32) -> Result<Document<'_>, Strin
 
 /// The parser calls itself for each element in an element: nothing is parsed that could exhaust the stack.
 fn shallow(text: &str) -> Result<(), String> {
-    let mut depth = 0_usize;
-    for (at, _) in text.match_indices('<') {
-        let tag = &text[at + 1..];
-        let end = tag.find('>').unwrap_or(tag.len());
+    let (mut depth, mut rest) = (0_usize, text);
+    while let Some((_, markup)) = rest.split_once('<') {
+        let opaque = OPAQUE.iter().find_map(|(open, close)| Some((markup.strip_prefix(open)?, close)));
+        if let Some((content, close)) = opaque {
+            rest = content.split_once(close).map_or("", |(_, after)| after);
+            continue;
+        }
+        let tag;
+        (tag, rest) = markup.split_at(tag_length(markup));
         if tag.starts_with('/') {
             depth = depth.saturating_sub(1);
-        } else if !tag.starts_with(['!', '?']) && !tag[..end].ends_with('/') {
+        } else if !tag.ends_with('/') {
             depth += 1;
         }
         if depth > DEPTH_MAX {
@@ -31,4 +36,52 @@ fn shallow(text: &str) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// The delimiters of comments, CDATA sections and processing instructions, whose content is not markup.
+const OPAQUE: [(&str, &str); 3] = [("!--", "-->"), ("![CDATA[", "]]>"), ("?", "?>")];
+
+/// The number of bytes before the `>` that ends a tag. A `>` in an attribute value does not end it.
+fn tag_length(markup: &str) -> usize {
+    let mut quote = None;
+    let end = markup.bytes().position(|byte| {
+        match quote {
+            None if matches!(byte, b'"' | b'\'') => quote = Some(byte),
+            Some(open) if open == byte => quote = None,
+            _ => {}
+        }
+        quote.is_none() && byte == b'>'
+    });
+    end.unwrap_or(markup.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_elements_count_towards_the_depth() {
+        for flat in
+            ["<!-- Ann's <ann@example.com> -->", "<![CDATA[<a><b>]]>", "<?note <a> ?>", "<b c='>' d=\"'>\"/>"]
+        {
+            let text = format!("<a>{}</a>", flat.repeat(100));
+            assert_eq!(document(&text, 1000).err(), None, "{flat}");
+        }
+    }
+
+    #[test]
+    fn nothing_hides_the_depth() {
+        for open in [
+            "<a>",
+            "<a><!-- </a> -->",
+            "<a><!--></a>-->",
+            "<a><![CDATA[</a>]]>",
+            "<a><?note </a> ?>",
+            "<a b='/>'>",
+        ] {
+            let nested = |depth| open.repeat(depth) + &"</a>".repeat(depth);
+            assert_eq!(document(&nested(DEPTH_MAX), 1000).err(), None, "{open}");
+            assert!(document(&nested(DEPTH_MAX + 1), 1000).unwrap_err().contains("deeper"), "{open}");
+        }
+    }
 }

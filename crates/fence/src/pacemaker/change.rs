@@ -94,13 +94,26 @@ impl Change {
 
 /// An XPath that finds the CIB as long as its tickets are as they were read, and what is merged into it then. `read`: the mark of the write before,
 /// `mark`: that of this one. A revoke raises the epoch: else a half of a split cluster that has written more brings the grant back when they meet.
-pub(super) fn write(changes: &[Change], read: Option<&str>, mark: &str, now: u64) -> (String, String) {
-    let xpath = match read {
+///
+/// The new epoch is spelt out, on the condition that `epoch` is still current: `epoch++` is score arithmetic, which stops at 1 000 000.
+pub(super) fn write(
+    changes: &[Change],
+    read: Option<&str>,
+    epoch: u64,
+    mark: &str,
+    now: u64,
+) -> (String, String) {
+    let mut xpath = match read {
         Some(read) => format!("/cib[status/tickets/@sitegate-write='{read}']"),
         None => "/cib[not(status/tickets/@sitegate-write)]".to_owned(),
     };
     let revokes = changes.iter().any(|change| change.what == What::Revoke);
-    let epoch = if revokes && !planted!(GrantReturns) { " epoch=\"epoch++\"" } else { "" };
+    let epoch = if revokes && !planted!(GrantReturns) {
+        xpath = format!("{xpath}[@epoch={epoch}]");
+        format!(" epoch=\"{}\"", epoch.saturating_add(1))
+    } else {
+        String::new()
+    };
     let states: String = changes.iter().map(|change| change.state(now)).collect();
     let xml =
         format!("<cib{epoch}><status><tickets sitegate-write=\"{mark}\">{states}</tickets></status></cib>");
@@ -127,11 +140,16 @@ mod tests {
 
     #[test]
     fn many_changes_are_one_write_on_one_condition() {
-        let (xpath, xml) =
-            write(&[change("a", 7, What::Revoke), change("b", 9, grant())], Some("5-1"), "5-2", 50);
-        assert_eq!(xpath, "/cib[status/tickets/@sitegate-write='5-1']");
+        let (xpath, xml) = write(
+            &[change("a", 7, What::Revoke), change("b", 9, grant())],
+            Some("5-1"),
+            1_000_005,
+            "5-2",
+            50,
+        );
+        assert_eq!(xpath, "/cib[status/tickets/@sitegate-write='5-1'][@epoch=1000005]");
         let document = crate::xml::document(&xml, 100).unwrap();
-        assert_eq!(document.root_element().attribute("epoch"), Some("epoch++"));
+        assert_eq!(document.root_element().attribute("epoch"), Some("1000006"));
         let states: Vec<_> =
             document.descendants().filter(|node| node.has_tag_name("ticket_state")).collect();
         assert_eq!(states[0].attribute("granted"), Some("false"));
@@ -139,8 +157,8 @@ mod tests {
             (states[1].attribute("sitegate-gates"), states[1].attribute("last-granted")),
             (Some("db"), Some("50"))
         );
-        let (xpath, xml) = write(&[change("b", 9, grant())], None, "5-1", 50);
-        assert!(xpath.contains("not(") && !xml.contains("epoch"));
+        let (xpath, xml) = write(&[change("b", 9, grant())], None, 3, "5-1", 50);
+        assert!(xpath.contains("not(") && !xpath.contains("epoch") && !xml.contains("epoch"));
     }
 
     #[test]

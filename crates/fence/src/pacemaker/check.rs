@@ -6,14 +6,13 @@ use std::time::Duration;
 use sitegate_fence_client::wire::Name;
 use sitegate_host::few::few;
 
+use super::agents::Agent;
 use super::cib::Cib;
-use super::gates::{Constraint, Gated, Gates, READY};
+use super::constraints::{Constraint, Gated, READY};
+use super::stops::Stops;
 use super::tools::Tools;
 use crate::config::Config;
 use crate::roster::Roster;
-
-/// How long a stop may take if nothing says so: Pacemaker's `default-action-timeout`.
-const DEFAULT_STOP: Duration = Duration::from_secs(20);
 
 /// Asks the cluster about all tickets of a configuration; blocks, for at most some five seconds. Without any, nobody is asked.
 #[must_use]
@@ -24,12 +23,15 @@ pub fn warnings(config: &Config) -> Vec<String> {
     }
     let ask = || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        runtime.map_err(|error| error.to_string())?.block_on(Tools::default().cib())
+        let text = runtime
+            .map_err(|error| error.to_string())?
+            .block_on(Tools::default().said("cibadmin", &["-Q"]))?;
+        Cib::parse_with(&text, Stops::new)
     };
     // A thread of its own, since the caller's may be one of a runtime.
     let asked = thread::scope(|scope| scope.spawn(ask).join());
-    let cib = match asked.unwrap_or_else(|_| Err("it was misunderstood: this is a bug".to_owned())) {
-        Ok(cib) => cib,
+    let (cib, stops) = match asked.unwrap_or_else(|_| Err("it was misunderstood: this is a bug".to_owned())) {
+        Ok(read) => read,
         Err(why) => return vec![format!("tickets of Pacemaker are not checked: {why}")],
     };
     let level_of = |resource: &Name| {
@@ -37,7 +39,8 @@ pub fn warnings(config: &Config) -> Vec<String> {
         levels.filter(|level| level.driver.name() == "pacemaker").map(|level| level.within).next()
     };
     let of_one = |(resource, ticket): (&Name, &Name)| {
-        let mut found = of_ticket(&cib, ticket, level_of(resource));
+        let mut found = of_ticket(&cib, ticket);
+        found.extend(level_of(resource).and_then(|level| too_slow(&cib, &stops, ticket, level)));
         found.extend(unready(&cib, ticket).filter(|_| config.roster.is_shared()));
         found.into_iter().map(|what| format!("resource {resource}: {what}")).collect::<Vec<_>>()
     };
@@ -45,9 +48,11 @@ pub fn warnings(config: &Config) -> Vec<String> {
         tickets.iter().filter_map(|(resource, ticket)| Some((resource, ticket, level_of(resource)?)));
     of_cluster(&cib)
         .into_iter()
+        .chain(without_probes(&cib))
+        .chain(unseen_remotes(&cib))
         .chain(nodes(&cib, &config.roster))
         .chain(tickets.iter().flat_map(of_one))
-        .chain(together(&cib, levels))
+        .chain(together(&cib, &stops, levels))
         .collect()
 }
 
@@ -95,38 +100,81 @@ fn unready(cib: &Cib, ticket: &Name) -> Option<String> {
     ))
 }
 
-/// `level`: the limit of the level that has Pacemaker stop it.
-pub(super) fn of_ticket(cib: &Cib, ticket: &Name, level: Option<Duration>) -> Vec<String> {
+/// What would keep the ticket from gating its resources, or a fence from proving that they are stopped.
+pub(super) fn of_ticket(cib: &Cib, ticket: &Name) -> Vec<String> {
     let Some(Gated { gates, constraints }) = cib.gated.get(ticket.as_str()) else {
         return vec![format!(
             "ticket {ticket} gates nothing: no constraint in the cluster names it: `pcs constraint ticket add {ticket} RESOURCE loss-policy=stop` \
              or `crm configure rsc_ticket {ticket}-req {ticket}: RESOURCE loss-policy=stop`"
         )];
     };
-    let frozen = constraints.iter().filter(|constraint| constraint.loss_policy == "freeze");
-    let mut warnings: Vec<String> = frozen.map(|constraint| freezes(ticket, constraint)).collect();
-    let Some(level) = level else { return warnings };
-    if let Some((timeout, id)) = slowest_stop(cib, gates).filter(|(timeout, _)| *timeout > level) {
-        let (stop, level) = (timeout.as_secs(), level.as_secs());
-        warnings.push(format!(
-            "{id} may take {stop} s to stop, and the level `pacemaker` only {level} s: then the next level has its turn. Raise the level's \
-             `within`, or lower the stop: `pcs resource update {id} op stop timeout={level}s` or `crm configure edit {id}`"
-        ));
+    let mut warnings = Vec::new();
+    for constraint @ Constraint { id, loss_policy, unresolved, ineffective } in constraints {
+        warnings.extend((loss_policy == "freeze").then(|| freezes(ticket, constraint)));
+        warnings.extend(unresolved.iter().map(|why| {
+            format!("cannot tell what constraint {id} gates: {why}. The level `pacemaker` fails until you correct or delete the constraint")
+        }));
+        warnings.extend(ineffective.iter().map(|why| {
+            format!("constraint {id} may leave resources running without ticket {ticket}: {why}. Correct it with `pcs cluster edit` or `crm configure edit {id}`")
+        }));
     }
+    warnings.extend(gates.primitives.keys().filter_map(|id| {
+        let why = match cib.agents.get(id)? {
+            Agent::Unsupported(class) => format!("it is of class {class}"),
+            Agent::Bundled(bundle) if !gates.bundles.contains(bundle) => {
+                format!("the containers of bundle {bundle} keep running without the ticket")
+            }
+            _ => return None,
+        };
+        Some(format!("{id} cannot be probed: {why}. The level `pacemaker` fails with `probe = true`, in maintenance mode, and while {id} is unmanaged"))
+    }));
     warnings
+}
+
+/// `level`: the limit of the level that has Pacemaker stop the ticket's resources.
+fn too_slow(cib: &Cib, stops: &Stops, ticket: &Name, level: Duration) -> Option<String> {
+    let (time, id) = stops.slowest(cib.gated.get(ticket.as_str())?).filter(|(time, _)| *time > level)?;
+    let (stop, level) = (time.as_millis().div_ceil(1000), level.as_secs());
+    Some(format!(
+        "{id} may take {stop} s to stop, counting its demotion and the resources that must stop first, but the level `pacemaker` allows only {level} s \
+         before the next level runs. Raise the level's `within`, or lower the timeouts: `pcs resource update {id} op stop timeout=…` or `crm configure edit {id}`"
+    ))
+}
+
+fn unseen_remotes(cib: &Cib) -> Option<String> {
+    let remotes =
+        cib.agents.iter().filter(|(_, agent)| **agent == Agent::Remote).map(|(name, _)| name.as_str());
+    let unseen: Vec<&str> = remotes.filter(|name| !cib.nodes.iter().any(|node| node.name == *name)).collect();
+    (!unseen.is_empty()).then(|| {
+        format!(
+            "the cluster has no record of the remote nodes {}: while `crm_mon` shows one as unclean, the level `pacemaker` fails. Connect or delete them",
+            unseen.join(", ")
+        )
+    })
+}
+
+fn without_probes(cib: &Cib) -> Option<String> {
+    cib.skips_probes.then(|| {
+        "enable-startup-probes is off in this cluster: Pacemaker shows a running resource as stopped once its history is lost, and the level \
+         `pacemaker` can probe only its own node. Turn it on: `pcs property set enable-startup-probes=true`"
+            .to_owned()
+    })
 }
 
 /// What Pacemaker stops for one ticket holds up the proof of all that are lost with it: it is idle only after that. `levels`: resources, with
 /// their tickets and the limits of their levels `pacemaker`.
 fn together<'t>(
     cib: &Cib,
+    stops: &Stops,
     levels: impl Iterator<Item = (&'t Name, &'t Name, Duration)> + Clone,
 ) -> Option<String> {
     let gates = |ticket: &Name| cib.gated.get(ticket.as_str()).map(|gated| &gated.gates);
     let (timeout, id) =
-        levels.clone().filter_map(|(_, ticket, _)| slowest_stop(cib, gates(ticket)?)).max()?;
+        levels.clone().filter_map(|(_, ticket, _)| stops.slowest(cib.gated.get(ticket.as_str())?)).max()?;
     // Its own ticket has a warning of its own.
-    let others = |ticket| gates(ticket).is_none_or(|gates| !gates.primitives.contains_key(id));
+    let others = |ticket| {
+        gates(ticket).is_none_or(|gates| !gates.primitives.contains_key(id) && !gates.bundles.contains(id))
+    };
     let short = levels.filter(|(_, ticket, level)| *level < timeout && others(ticket));
     let short: Vec<&Name> = short.map(|(resource, ..)| resource).collect();
     let stop = timeout.as_secs();
@@ -139,34 +187,11 @@ fn together<'t>(
     })
 }
 
-/// Of what a ticket gates, what may take longest to stop.
-fn slowest_stop<'c>(cib: &Cib, gates: &'c Gates) -> Option<(Duration, &'c str)> {
-    let stop = |id: &'c String| {
-        let timeout = cib.stop_timeouts.get(id).and_then(|text| interval(text)).unwrap_or(DEFAULT_STOP);
-        (timeout, id.as_str())
-    };
-    gates.primitives.keys().map(stop).max()
-}
-
 fn freezes(ticket: &Name, Constraint { id, .. }: &Constraint) -> String {
     format!(
         "constraint {id} leaves running what it gates when ticket {ticket} is lost (loss-policy freeze), so the level `pacemaker` fails: \
          `pcs constraint ticket remove {ticket} RESOURCE` and add it anew with loss-policy=stop, or `crm configure edit {id}`"
     )
-}
-
-/// A time as Pacemaker writes it: a number with a unit, or of seconds.
-fn interval(text: &str) -> Option<Duration> {
-    let digits = text.trim().find(|c: char| !c.is_ascii_digit()).unwrap_or(text.trim().len());
-    let (number, unit) = text.trim().split_at(digits);
-    let number: u64 = number.parse().ok()?;
-    match unit.trim() {
-        "" | "s" | "sec" => Some(Duration::from_secs(number)),
-        "ms" | "msec" => Some(Duration::from_millis(number)),
-        "m" | "min" => Some(Duration::from_secs(number * 60)),
-        "h" | "hr" => Some(Duration::from_secs(number * 3600)),
-        _ => None,
-    }
 }
 
 #[cfg(test)]
@@ -176,17 +201,19 @@ mod tests {
 
     #[test]
     fn says_what_keeps_a_ticket_from_gating() {
-        let cib = Cib::parse(CIB).unwrap();
-        let found = |ticket: &str, level| of_ticket(&cib, &Name::new(ticket).unwrap(), level);
+        let (cib, stops) = Cib::parse_with(CIB, Stops::new).unwrap();
+        let found = |ticket: &str| of_ticket(&cib, &Name::new(ticket).unwrap());
+        let slow = |level| too_slow(&cib, &stops, &Name::new("U").unwrap(), Duration::from_secs(level));
         assert!(of_cluster(&cib).unwrap().contains("stonith-enabled=true"));
-        assert!(found("none", None)[0].contains("pcs constraint ticket add none"));
-        assert!(found("T", None)[0].contains("constraint s2"));
-        assert_eq!(found("U", Some(Duration::from_secs(20))), Vec::<String>::new());
-        assert!(found("U", Some(Duration::from_secs(19)))[0].contains("r_tag may take 20 s"));
+        assert!(found("none")[0].contains("pcs constraint ticket add none"));
+        assert!(found("T")[0].contains("constraint s2"));
+        assert_eq!((found("U"), slow(20)), (Vec::new(), None));
+        assert!(slow(19).unwrap().contains("r_tag may take 20 s"));
         let [t, u] = ["T", "U"].map(|name| Name::new(name).unwrap());
-        let with = |level| together(&cib, [(&t, &t, level), (&u, &u, Duration::from_secs(20))].into_iter());
-        assert_eq!(with(Duration::from_secs(20)), None);
-        assert!(with(Duration::from_secs(19)).unwrap().contains("`pacemaker` of T is shorter"));
+        let with =
+            |level| together(&cib, &stops, [(&u, &u, level), (&t, &t, Duration::from_secs(40))].into_iter());
+        assert_eq!(with(Duration::from_secs(40)), None);
+        assert!(with(Duration::from_secs(39)).unwrap().contains("`pacemaker` of U is shorter"));
         assert!(unready(&cib, &Name::new("U").unwrap()).unwrap().contains("is the agent"));
         let mut ready = cib;
         (ready.nodes[0].online, ready.nodes[0].ready) = (true, true);
@@ -196,10 +223,23 @@ mod tests {
     }
 
     #[test]
-    fn reads_times_as_pacemaker_does() {
-        for (text, seconds) in [("20", 20), ("4s", 4), ("2min", 120), ("1h", 3600), ("3000ms", 3)] {
-            assert_eq!(interval(text), Some(Duration::from_secs(seconds)), "{text}");
+    fn warns_of_what_would_fail_a_fence() {
+        for (from, to, warning) in [
+            ("rsc=\"mytag\"", "rsc=\"gone\"", "cannot tell what constraint s3 gates"),
+            ("rsc=\"mytag\"", "rsc=\"mytag\" rsc-role=\"Promoted\"", "not promotable"),
+            ("id=\"r_tag\" class=\"ocf\"", "id=\"r_tag\" class=\"nagios\"", "r_tag cannot be probed"),
+        ] {
+            let cib = Cib::parse(&CIB.replace(from, to)).unwrap();
+            assert!(of_ticket(&cib, &Name::new("U").unwrap())[0].contains(warning), "{warning}");
         }
-        assert_eq!(interval("P1D"), None);
+        let mut cib = Cib::parse(CIB).unwrap();
+        assert_eq!(unseen_remotes(&cib), None);
+        cib.agents.insert("far".to_owned(), Agent::Remote);
+        assert!(unseen_remotes(&cib).unwrap().contains("remote nodes far"));
+        assert_eq!(without_probes(&Cib::parse(CIB).unwrap()), None);
+        assert!(
+            without_probes(&Cib::parse(&CIB.replace("stonith-enabled", "enable-startup-probes")).unwrap())
+                .is_some()
+        );
     }
 }

@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use roxmltree::Node;
 
-use super::gates::{Gated, Gates, READY, gated, waiting};
+use super::agents::{Agent, agents};
+use super::constraints::{Gated, READY, gated, waiting};
+use super::gates::Gates;
+use super::index::{Index, children, is_true};
 use crate::xml;
 
 /// The most elements, attributes and texts: some ten thousand resources on a hundred nodes.
@@ -25,8 +28,10 @@ pub(super) struct Cib {
     /// What starts only on nodes that keep the deadlines.
     pub(super) waiting: Gates,
     pub(super) nodes: Vec<NodeState>,
-    /// How long each primitive may take to stop, where that is configured, as it is written.
-    pub(super) stop_timeouts: BTreeMap<String, String>,
+    /// All configured primitives.
+    pub(super) agents: BTreeMap<String, Agent>,
+    /// `enable-startup-probes` is off: Pacemaker shows a resource without history as stopped, and never checks.
+    pub(super) skips_probes: bool,
 }
 
 /// `admin_epoch` and `epoch`: where two halves of a cluster meet, the higher one wins.
@@ -117,6 +122,11 @@ impl Cib {
     }
 
     pub(super) fn parse(text: &str) -> Result<Self, String> {
+        Self::parse_with(text, |_| ()).map(|(cib, ())| cib)
+    }
+
+    /// Also returns what `more` reads from the configuration.
+    pub(super) fn parse_with<T>(text: &str, more: fn(&Index<'_, '_>) -> T) -> Result<(Self, T), String> {
         let document =
             xml::document(text, NODES_MAX).map_err(|why| format!("the CIB cannot be read: {why}"))?;
         let cib = document.root_element();
@@ -124,6 +134,7 @@ impl Cib {
             path.iter().try_fold(cib, |node, tag| node.children().find(|n| n.has_tag_name(*tag)))
         };
         let configuration = child(&["configuration"]).ok_or("the CIB has no configuration")?;
+        let index = Index::new(configuration);
         let nodes = child(&["configuration", "nodes"]);
         let named: BTreeMap<&str, &str> = nodes
             .into_iter()
@@ -134,26 +145,34 @@ impl Cib {
             .into_iter()
             .flat_map(|status| status.children())
             .filter(|node| node.has_tag_name("node_state"))
-            .filter_map(|node| Some((node.attribute("uname")?, node)))
+            .filter_map(|node| {
+                // Pacemaker ignores the history of a node without a name, so its resources would look stopped.
+                let id = node
+                    .attribute("id")
+                    .filter(|_| node.descendants().any(|n| n.has_tag_name("lrm_resource")));
+                Some((node.attribute("uname").or(id)?, node))
+            })
             .collect();
         // This cluster has not seen it yet, so nobody knows what runs there.
         let known = named.values().copied().filter(|name| !states.contains_key(name));
         let unseen = known.map(|name| NodeState { name: name.to_owned(), ..NodeState::default() });
         let seen = states.iter().map(|(name, state)| node_state(name, *state));
-        Ok(Self {
+        let parsed = Self {
             epoch: epoch(cib),
-            has_quorum: cib.attribute("have-quorum") == Some("1"),
+            has_quorum: cib.attribute("have-quorum").is_some_and(is_true),
             dc: cib.attribute("dc-uuid").and_then(|id| named.get(id)).map(|&name| name.to_owned()),
-            stonith: has_stonith(configuration),
+            stonith: index.property("stonith-enabled").all(is_true),
             tickets: child(&["status", "tickets"]).map(tickets).unwrap_or_default(),
             mark: child(&["status", "tickets"])
                 .and_then(|tickets| tickets.attribute("sitegate-write"))
                 .map(str::to_owned),
-            gated: gated(configuration),
-            waiting: waiting(configuration),
+            gated: gated(&index),
+            waiting: waiting(&index),
             nodes: seen.chain(unseen).collect(),
-            stop_timeouts: stop_timeouts(configuration),
-        })
+            agents: agents(&index),
+            skips_probes: !index.property("enable-startup-probes").all(is_true),
+        };
+        Ok((parsed, more(&index)))
     }
 }
 
@@ -209,16 +228,6 @@ pub(super) const SAID: &str = "sitegate-said";
 /// How the attributes begin by which nodes say that they keep a deadline.
 pub(super) const ARMED: &str = "sitegate-armed-";
 
-/// As `crm_str_to_boolean` has it.
-fn is_true(value: &str) -> bool {
-    ["true", "on", "yes", "y", "1"].iter().any(|yes| value.eq_ignore_ascii_case(yes))
-}
-
-fn has_stonith(configuration: Node<'_, '_>) -> bool {
-    let set = configuration.descendants().find(|node| node.attribute("name") == Some("stonith-enabled"));
-    set.and_then(|node| node.attribute("value")).is_none_or(is_true)
-}
-
 /// Operations that change whether a resource runs.
 const MOVES: [&str; 6] = ["start", "stop", "promote", "demote", "migrate_to", "migrate_from"];
 /// `op-status` of an operation that has not ended.
@@ -231,12 +240,12 @@ const NOT_INSTALLED_CODE: &str = "5";
 fn node_state(name: &str, state: Node<'_, '_>) -> NodeState {
     let resources = state.descendants().filter(|node| node.has_tag_name("lrm_resource"));
     let history = resources.filter_map(|resource| {
-        let operations = || resource.children().filter(|node| node.has_tag_name("lrm_rsc_op"));
+        let operations = || children(resource, "lrm_rsc_op");
         let moves = |node: &Node<'_, '_>| node.attribute("operation").is_some_and(|o| MOVES.contains(&o));
         let pending = operations().filter(moves).find(|node| node.attribute("op-status") == Some(PENDING));
         let once = operations().filter(|node| node.attribute("interval") == Some("0"));
         let last = once.max_by_key(|node| number::<i64>(*node, "call-id").unwrap_or(0));
-        let stopped = last.is_none_or(|last| {
+        let stopped = last.map_or(operations().next().is_none(), |last| {
             matches!(
                 (last.attribute("operation"), last.attribute("rc-code")),
                 (Some("stop"), Some("0")) | (Some("monitor"), Some("7"))
@@ -244,7 +253,14 @@ fn node_state(name: &str, state: Node<'_, '_>) -> NodeState {
         });
         let operation = last.and_then(|last| last.attribute("operation"));
         let code = last.and_then(|last| last.attribute("rc-code"));
-        let harmless = matches!(code, Some("0" | PENDING_CODE | NOT_INSTALLED_CODE));
+        let harmless = match code {
+            Some("0") => true,
+            // An operation whose result was lost has this code too.
+            Some(PENDING_CODE) => last.and_then(|last| last.attribute("op-status")) == Some(PENDING),
+            // A missing agent has started nothing, but it has stopped nothing either.
+            Some(NOT_INSTALLED_CODE) => operation == Some("start"),
+            _ => false,
+        };
         let failed = operation.filter(|operation| !harmless && MOVES.contains(operation));
         let starts = operations().filter(|node| {
             node.attribute("operation") == Some("start")
@@ -268,17 +284,6 @@ fn node_state(name: &str, state: Node<'_, '_>) -> NodeState {
         ready: state.descendants().any(|node| node.attribute("name") == Some(READY)),
         history: history.collect(),
     }
-}
-
-fn stop_timeouts(configuration: Node<'_, '_>) -> BTreeMap<String, String> {
-    let stops = configuration
-        .descendants()
-        .filter(|node| node.has_tag_name("op") && node.attribute("name") == Some("stop"));
-    let timeout = |stop: Node<'_, '_>| {
-        let primitive = stop.ancestors().find(|node| node.has_tag_name("primitive"))?;
-        Some((primitive.attribute("id")?.to_owned(), stop.attribute("timeout")?.to_owned()))
-    };
-    stops.filter_map(timeout).collect()
 }
 
 #[cfg(test)]
@@ -305,5 +310,20 @@ mod tests {
     fn a_garbled_cib_is_no_cib() {
         assert!(Cib::parse("<cib").is_err());
         assert!(Cib::parse("<cib/>").unwrap_err().contains("no configuration"));
+    }
+
+    #[test]
+    fn history_without_a_clear_result_is_not_a_stop() {
+        let history = |op: &str| {
+            let text = format!(
+                "<cib><configuration/><status><node_state id='7'><lrm_resource id='db'><lrm_rsc_op {op}/></lrm_resource></node_state></status></cib>"
+            );
+            let history = Cib::parse(&text).unwrap().nodes.remove(0).history.remove(0);
+            (history.stopped, history.failed.is_some())
+        };
+        assert_eq!(history("operation='stop' interval='0' rc-code='0'"), (true, false));
+        assert_eq!(history("operation='stop' interval='0' rc-code='5'"), (false, true));
+        assert_eq!(history("operation='stop' interval='0' rc-code='193' op-status='8'"), (false, true));
+        assert_eq!(history("operation='monitor' interval='10000' rc-code='0'"), (false, false));
     }
 }

@@ -1,9 +1,8 @@
 //! Clusters for tests: documents that Pacemaker 2.1.5 has written, and a view in which everything is stopped.
 
-use roxmltree::Node;
-
 use super::cib::{Cib, History, NodeState};
 use super::gates::Gates;
+use super::index::Index;
 use super::view::{Member, Resource, View};
 use crate::xml;
 
@@ -13,9 +12,9 @@ pub(super) const CIB: &str = include_str!("fixture/cib.xml");
 pub(super) const STATUS: &str = include_str!("fixture/status.xml");
 
 /// What `read` makes of the element `configuration`.
-pub(super) fn configuration<T>(text: &str, read: fn(Node<'_, '_>) -> T) -> T {
+pub(super) fn configuration<T>(text: &str, read: fn(&Index<'_, '_>) -> T) -> T {
     let document = xml::document(text, 100_000).unwrap();
-    read(document.descendants().find(|node| node.has_tag_name("configuration")).unwrap())
+    read(&Index::new(document.descendants().find(|node| node.has_tag_name("configuration")).unwrap()))
 }
 
 /// Two nodes that are up, `db` stopped on both, and ticket T that gates it.
@@ -24,9 +23,12 @@ pub(super) fn stopped() -> (View, Gates) {
     let history =
         History { resource: "db".to_owned(), pending: None, stopped: true, failed: None, start_failed: 0 };
     let node = |name: String| NodeState { name, history: vec![history.clone()], ..NodeState::default() };
-    let member = |name: String| Member { name, online: true, unclean: false, pending: false };
+    let member =
+        |name: String| Member { name, online: true, unclean: false, pending: false, maintenance: false };
     let db = Resource {
         id: "db".to_owned(),
+        agent: "ocf:heartbeat:pgsql".to_owned(),
+        bundle: None,
         role: "Stopped".to_owned(),
         active: false,
         failed: false,

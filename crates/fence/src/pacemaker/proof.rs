@@ -3,10 +3,11 @@
 //! `crm_mon` alone does not tell: with stonith off a node that is cut off, and an unmanaged resource on a node that has left in
 //! order, are shown as stopped while they run.
 
+use sitegate_fence_client::wire::Name;
 use sitegate_mutant::planted;
 
 use super::cib::NodeState;
-use super::gates::{Gate, Gates};
+use super::gates::{Gate, Gates, primitive_of};
 use super::view::{Resource, View};
 
 /// Where nothing may run.
@@ -18,11 +19,17 @@ pub(super) enum Scope {
     Here,
 }
 
+/// Succeeds if all that `ticket` gates is known, and none of it runs in `scope`.
+pub(super) fn is_proven(view: &View, ticket: &Name, gates: &Gates, scope: Scope) -> Result<(), String> {
+    view.understands(ticket)?;
+    nothing_runs(view, gates, scope)
+}
+
 /// Whether nothing of `gates` runs in `scope`, or is about to.
 ///
 /// # Errors
 /// What still runs, or why that is not known.
-pub(super) fn nothing_runs(view: &View, gates: &Gates, scope: Scope) -> Result<(), String> {
+fn nothing_runs(view: &View, gates: &Gates, scope: Scope) -> Result<(), String> {
     if !view.cib.has_quorum {
         return Err("this part of the cluster has no quorum".to_owned());
     }
@@ -38,10 +45,34 @@ pub(super) fn nothing_runs(view: &View, gates: &Gates, scope: Scope) -> Result<(
         let down = is_down(view, state)?;
         history(state, gates, down)?;
     }
+    let unlisted = |name: &str| !view.cib.nodes.iter().any(|state| state.name == name);
+    if let Some(member) = view.members.iter().find(|member| member.unclean && unlisted(&member.name)) {
+        return Err(format!("node {} is unclean, and the CIB has no record of what ran there", member.name));
+    }
+    omitted(view, gates, &in_scope)?;
     // Remote nodes have no fence daemon of their own: each of the others answers for them.
     let remote = |node: &str| view.cib.nodes.iter().any(|state| state.remote && state.name == node);
     let in_scope = |node: &String| in_scope(node) || remote(node);
     view.resources.iter().try_for_each(|resource| is_stopped(resource, gates, &in_scope))
+}
+
+/// The status leaves out resources that Pacemaker rejects as invalid, and some deleted ones. Only their history can show that they are stopped.
+fn omitted(view: &View, gates: &Gates, in_scope: &dyn Fn(&str) -> bool) -> Result<(), String> {
+    let is_shown = |id: &str| view.resources.iter().any(|resource| primitive_of(&resource.id) == id);
+    for id in gates.primitives.keys().filter(|id| !is_shown(id)) {
+        let nodes = view.cib.nodes.iter().filter(|state| state.remote || in_scope(&state.name));
+        let histories =
+            nodes.flat_map(|state| &state.history).filter(|history| primitive_of(&history.resource) == id);
+        // Pacemaker erases the history of a deleted resource once that has stopped.
+        let stopped =
+            histories.map(|history| history.stopped).min().unwrap_or(!view.cib.agents.contains_key(id));
+        if !stopped {
+            return Err(format!(
+                "{id} is missing from the cluster's status, and no stop is recorded: `crm_verify -LV` shows whether it is invalid"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Whether a node is down for certain, or is up and in touch.
@@ -95,7 +126,7 @@ fn history(state: &NodeState, gates: &Gates, down: bool) -> Result<(), String> {
 fn is_stopped(resource: &Resource, gates: &Gates, in_scope: &dyn Fn(&String) -> bool) -> Result<(), String> {
     let Some(gate) = gates.of(&resource.id) else { return Ok(()) };
     let elsewhere = !resource.on.is_empty() && !resource.on.iter().any(in_scope);
-    let stopped = !resource.active && resource.on.is_empty();
+    let stopped = !resource.active && resource.on.is_empty() && resource.role == "Stopped";
     // After a demotion that failed it is shown as unpromoted, too.
     let demoted = gate == Gate::Promoted
         && matches!(resource.role.as_str(), "Unpromoted" | "Slave")
@@ -106,14 +137,23 @@ fn is_stopped(resource: &Resource, gates: &Gates, in_scope: &dyn Fn(&String) -> 
 
 /// Whether somebody may have started what is shown as stopped: Pacemaker does not look after it.
 pub(super) fn is_unwatched(view: &View, gates: &Gates) -> bool {
-    view.resources.iter().any(|resource| !resource.managed && gates.of(&resource.id).is_some())
+    view.cib.skips_probes
+        || view.members.iter().any(|member| member.maintenance && member.name == view.here)
+        || view.resources.iter().any(|resource| !resource.managed && gates.of(&resource.id).is_some())
 }
 
 /// Whether a resource does what needs its ticket.
 pub(super) fn runs(resource: &Resource, gates: &Gates) -> bool {
     gates.of(&resource.id).is_some_and(|gate| match gate {
         Gate::Running => resource.active,
-        Gate::Promoted => matches!(resource.role.as_str(), "Promoted" | "Master"),
+        // An unknown role may be a promoted one.
+        Gate::Promoted => {
+            resource.active
+                && !matches!(
+                    resource.role.as_str(),
+                    "Unpromoted" | "Slave" | "Started" | "Starting" | "Stopping"
+                )
+        }
     })
 }
 
@@ -211,5 +251,42 @@ mod tests {
         view.resources[0].failed = true;
         let why = nothing_runs(&view, &gates, Scope::Cluster).unwrap_err();
         assert_eq!(why, "db is Unpromoted on paris1, failed");
+    }
+
+    #[test]
+    fn what_the_status_omits_or_names_strangely_is_not_stopped() {
+        assert!(cluster(|view| view.resources[0].role = "Unknown".to_owned()).contains("db is Unknown"));
+        assert_eq!(cluster(|view| view.resources.clear()), "");
+        let running = cluster(|view| {
+            view.resources.clear();
+            view.cib.nodes[1].history[0].stopped = false;
+        });
+        let invalid = cluster(|view| {
+            view.resources.clear();
+            view.cib.nodes.iter_mut().for_each(|node| node.history.clear());
+            view.cib.agents.insert("db".to_owned(), crate::pacemaker::agents::Agent::Script);
+        });
+        assert!(running.contains("missing from") && invalid.contains("missing from"));
+        let unlisted = cluster(|view| {
+            view.cib.nodes.truncate(1);
+            view.members[1].unclean = true;
+        });
+        assert!(unlisted.contains("paris2 is unclean"));
+    }
+
+    #[test]
+    fn an_unknown_role_may_be_promoted() {
+        let db = Resource { active: true, role: "Leader".to_owned(), ..stopped().0.resources.remove(0) };
+        assert!(runs(&db, &Gates::parse("db:promoted")));
+    }
+
+    #[test]
+    fn a_node_that_pacemaker_does_not_check_is_probed() {
+        let (mut view, gates) = stopped();
+        assert!(!is_unwatched(&view, &gates));
+        view.members[0].maintenance = true;
+        assert!(is_unwatched(&view, &gates));
+        (view.members[0].maintenance, view.cib.skips_probes) = (false, true);
+        assert!(is_unwatched(&view, &gates));
     }
 }

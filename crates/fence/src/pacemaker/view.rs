@@ -34,12 +34,17 @@ pub(super) struct Member {
     pub(super) online: bool,
     pub(super) unclean: bool,
     pub(super) pending: bool,
+    pub(super) maintenance: bool,
 }
 
 /// A resource as Pacemaker sees it; each instance of a clone is one.
 #[derive(Clone, Debug)]
 pub(super) struct Resource {
     pub(super) id: String,
+    /// As `class:provider:type`.
+    pub(super) agent: String,
+    /// The id and the image of the bundle that it is a part of.
+    pub(super) bundle: Option<(String, String)>,
     pub(super) role: String,
     pub(super) active: bool,
     pub(super) failed: bool,
@@ -72,6 +77,15 @@ impl View {
         }
         gates
     }
+
+    /// Fails if a constraint names `ticket` and its resources are not known.
+    pub(super) fn understands(&self, ticket: &Name) -> Result<(), String> {
+        let mut constraints =
+            self.cib.gated.get(ticket.as_str()).into_iter().flat_map(|gated| &gated.constraints);
+        let unresolved =
+            constraints.find_map(|constraint| Some((&constraint.id, constraint.unresolved.as_ref()?)));
+        unresolved.map_or(Ok(()), |(id, why)| Err(format!("cannot tell what constraint {id} gates: {why}")))
+    }
 }
 
 impl Tools {
@@ -95,28 +109,47 @@ fn parse(text: &str) -> Result<(Vec<Member>, Vec<Resource>), String> {
     let document =
         xml::document(text, NODES_MAX).map_err(|why| format!("crm_mon cannot be understood: {why}"))?;
     let root = document.root_element();
-    let is = |node: Node<'_, '_>, attribute: &str| node.attribute(attribute) == Some("true");
+    let is = |node: Node<'_, '_>, attribute: &str| match node.attribute(attribute) {
+        Some("true") => Ok(true),
+        Some("false") => Ok(false),
+        // The only one that crm_mon's schema has as optional.
+        None if attribute == "blocked" => Ok(false),
+        _ => Err(format!(
+            "crm_mon cannot be understood: `{attribute}` of a {} is neither true nor false",
+            node.tag_name().name()
+        )),
+    };
     let name = |node: Node<'_, '_>, attribute: &str| node.attribute(attribute).unwrap_or_default().to_owned();
     let under = |tag: &'static str| root.children().filter(move |node| node.has_tag_name(tag));
     let members = under("nodes").flat_map(|nodes| nodes.children()).filter(|node| node.has_tag_name("node"));
-    let members = members.map(|node| Member {
-        name: name(node, "name"),
-        online: is(node, "online"),
-        unclean: is(node, "unclean"),
-        pending: is(node, "pending"),
+    let members = members.map(|node| {
+        Ok(Member {
+            name: name(node, "name"),
+            online: is(node, "online")?,
+            unclean: is(node, "unclean")?,
+            pending: is(node, "pending")?,
+            maintenance: is(node, "maintenance")?,
+        })
     });
     let resources =
         under("resources").flat_map(|all| all.descendants()).filter(|node| node.has_tag_name("resource"));
-    let resources = resources.map(|node| Resource {
-        id: name(node, "id"),
-        role: name(node, "role"),
-        active: is(node, "active"),
-        failed: is(node, "failed"),
-        blocked: is(node, "blocked"),
-        managed: is(node, "managed"),
-        on: node.children().filter_map(|on| Some(on.attribute("name")?.to_owned())).collect(),
+    let resources = resources.map(|node| {
+        Ok(Resource {
+            id: name(node, "id"),
+            agent: name(node, "resource_agent"),
+            bundle: node
+                .ancestors()
+                .find(|around| around.has_tag_name("bundle"))
+                .map(|bundle| (name(bundle, "id"), name(bundle, "image"))),
+            role: name(node, "role"),
+            active: is(node, "active")?,
+            failed: is(node, "failed")?,
+            blocked: is(node, "blocked")?,
+            managed: is(node, "managed")?,
+            on: node.children().filter_map(|on| Some(on.attribute("name")?.to_owned())).collect(),
+        })
     });
-    Ok((members.collect(), resources.collect()))
+    Ok((members.collect::<Result<_, String>>()?, resources.collect::<Result<_, String>>()?))
 }
 
 /// What came of a look.
@@ -178,5 +211,22 @@ mod tests {
             resources.iter().filter(|resource| resource.role == "Promoted").collect();
         assert_eq!((promoted[0].id.as_str(), promoted[0].on[0].as_str()), ("r_db", "paris2"));
         assert_eq!(resources.iter().filter(|resource| resource.id == "r_c").count(), 2);
+    }
+
+    #[test]
+    fn a_state_that_is_missing_or_unknown_is_an_error() {
+        for (known, unknown) in [(" active=\"true\"", ""), ("unclean=\"false\"", "unclean=\"maybe\"")] {
+            assert!(parse(&STATUS.replace(known, unknown)).unwrap_err().contains("neither true nor false"));
+        }
+    }
+
+    #[test]
+    fn an_unresolved_constraint_is_not_understood() {
+        let ((mut view, _), ticket) = (crate::pacemaker::fixture::stopped(), Name::new("U").unwrap());
+        view.cib = Cib::parse(crate::pacemaker::fixture::CIB).unwrap();
+        assert_eq!(view.understands(&ticket), Ok(()));
+        view.cib =
+            Cib::parse(&crate::pacemaker::fixture::CIB.replace("rsc=\"mytag\"", "rsc=\"gone\"")).unwrap();
+        assert!(view.understands(&ticket).unwrap_err().contains("constraint s3"));
     }
 }

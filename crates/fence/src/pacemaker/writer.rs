@@ -136,7 +136,7 @@ impl Hand {
                 return;
             }
         }
-        refuse(batch, &Unwritten::Failed("writes of other nodes were faster".to_owned()));
+        refuse(batch, &Unwritten::Failed("the CIB changed again before each attempt to write".to_owned()));
     }
 
     /// Gives back what has to be tried anew: another write has come between.
@@ -154,7 +154,7 @@ impl Hand {
         }
         let (now, writes) = (unix_ms(), self.writes.fetch_add(1, Ordering::Relaxed));
         let mark = format!("{now}-{}-{writes}", std::process::id());
-        let (xpath, xml) = write(&changes, cib.mark.as_deref(), &mark, now / 1000);
+        let (xpath, xml) = write(&changes, cib.mark.as_deref(), cib.epoch.1, &mark, now / 1000);
         let armed = armed(&batch).map(|all| Armed { leases: self.leases.clone(), all });
         let written = tokio::select! {
             written = self.tools.modify(&xpath, &xml, armed.as_ref()) => written,
