@@ -10,9 +10,12 @@ import subprocess
 from datetime import datetime
 
 import checker
+import pacemaker_cib
 from history import read_events, read_writes
 from pacemaker_lab import TICKET, PacemakerLab
 from pacemaker_scenarios import SCENARIOS, fits
+
+SCENARIOS |= pacemaker_cib.SCENARIOS
 
 NEEDED = ("corosync", "pacemakerd", "crm_mon")
 PACKAGES = "corosync pacemaker pacemaker-cli-utils resource-agents"
