@@ -29,6 +29,7 @@ import from_crm
 import manual
 import pacemaker
 import systemd_suite
+import vm_suite
 from times import CHAOS, COMPARE, FENCING, MANY, PACEMAKER, PACEMAKER_MANY, STALLS, WATCHED
 from verdict import merge, summary
 
@@ -49,7 +50,7 @@ CLUSTERS = {"pacemaker": pacemaker, "manual": manual, "from-booth": from_booth, 
 def arguments():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--programs", default=HERE.parent / "target/release", type=Path, help="where the daemons are")
-    parser.add_argument("--suite", default="chaos", choices=["chaos", "compare", "latency", "fencing", "pacemaker", "manual", "from-booth", "from-crm", "booth", "systemd"])
+    parser.add_argument("--suite", default="chaos", choices=["chaos", "compare", "latency", "fencing", "pacemaker", "manual", "from-booth", "from-crm", "booth", "systemd", "vm"])
     parser.add_argument("--faults", type=int, default=60, help="how many, over all sizes of formations")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--members", default="3,4,5", help="sizes of the formations, all at work at once")
@@ -61,7 +62,7 @@ def arguments():
     parser.add_argument("--parallel", type=int, default=4, help="formations at once in `compare` and `booth`")
     parser.add_argument("--booth", type=Path, help="where boothd and booth are: see lab/get_booth.sh")
     parser.add_argument("--no-key", action="store_true", help="booth without its authfile")
-    parser.add_argument("--scenarios", help="only these of `compare`, `booth`, `fencing`, `pacemaker` or `systemd`, with commas")
+    parser.add_argument("--scenarios", help="only these of `compare`, `booth`, `fencing`, `pacemaker`, `systemd` or `vm`, with commas")
     parser.add_argument("--loss-for", type=float,
                         help="seconds for which `loss-30` and `loss-50` of `compare` lose packets, under the short lease of `chaos`")
     parser.add_argument("--rounds", type=int, default=8, help="of each scenario of `fencing`: four losses each")
@@ -114,6 +115,7 @@ def outside(options):
         return 2
     suites = {"compare": compare.run, "latency": compare.latency, "fencing": fencing.run, **{name: suite.run for name, suite in CLUSTERS.items()}}
     suites["systemd"] = systemd_suite.run
+    suites["vm"] = vm_suite.run
     if suite := suites.get(options.suite):
         return suite(options, directory, spawn, wait, say)
     sizes = [int(size) for size in options.members.split(",")]

@@ -12,7 +12,7 @@ use sitegate_host::clock::{Alarm, boot_ns, raw_ns};
 use sitegate_host::log::LogFilter;
 use sitegate_host::service::ServiceManager;
 use tokio::sync::mpsc;
-use tokio::time::{Interval, MissedTickBehavior};
+use tokio::time::{Instant, MissedTickBehavior};
 use tracing::{error, info};
 
 use crate::config::Config;
@@ -88,7 +88,6 @@ pub async fn run(config: Config, path: &Path, filter: LogFilter) -> Result<(), D
     let mut watchdog = tokio::time::interval(watchdog_period(&reloader.manager));
     let mut looks = tokio::time::interval(core.plans.config.status_every);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut pets = core.watchdog.period().map(tokio::time::interval);
     info!(socket = %core.plans.config.socket.display(), "sitegate-fenced is ready");
 
     let mut messages = Vec::new();
@@ -120,7 +119,7 @@ pub async fn run(config: Config, path: &Path, filter: LogFilter) -> Result<(), D
                 serve_clients(&mut core, &mut writers, &mut done, &mut messages);
             }
             _ = watchdog.tick() => reloader.manager.alive(),
-            () = next_of(&mut pets) => core.keep_watchdog(),
+            () = until(core.watchdog.due()) => core.keep_watchdog(),
             _ = looks.tick() => core.look_for_strays(),
             read = reloader.reread.done() => reloader.reload(&mut core, read),
             command = signals.next() => match command {
@@ -145,10 +144,10 @@ pub async fn run(config: Config, path: &Path, filter: LogFilter) -> Result<(), D
     Ok(())
 }
 
-/// Waits for the next tick; for ever where nothing ticks. Safe to cancel.
-async fn next_of(ticks: &mut Option<Interval>) {
-    match ticks {
-        Some(ticks) => drop(ticks.tick().await),
+/// Waits until `due`, or forever without one. Safe to cancel.
+async fn until(due: Option<Instant>) {
+    match due {
+        Some(due) => tokio::time::sleep_until(due).await,
         None => std::future::pending().await,
     }
 }

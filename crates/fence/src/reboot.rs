@@ -1,13 +1,21 @@
 //! Restarting this machine, which ends everything on it, this daemon included.
 
-use std::fs;
-use std::io;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::MetadataExt;
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::thread;
 
 use rustix::system::{RebootCommand, reboot};
+use rustix::thread::{CapabilitySet, capabilities};
 use serde::Deserialize;
 use tokio::sync::oneshot;
+
+/// Writing `b` here resets the whole machine, from any namespace.
+pub(crate) const SYSRQ_TRIGGER: &str = "/proc/sysrq-trigger";
+/// The fixed inode numbers of the initial PID and user namespaces (Linux, include/linux/proc_ns.h).
+const INITIAL_NAMESPACES: [(&str, u64); 2] =
+    [("/proc/self/ns/pid", 0xEFFF_FFFC), ("/proc/self/ns/user", 0xEFFF_FFFD)];
 
 /// The thread that restarts the machine. It is there from the start on: where it is needed, there may be no room for another.
 #[derive(Clone, Debug)]
@@ -19,9 +27,12 @@ pub struct Restarter {
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
 #[serde(rename_all = "kebab-case")]
 pub enum RebootMethod {
-    /// `reboot(2)`. Needs `CAP_SYS_BOOT`.
+    /// `Sysrq`, and `Syscall` if that fails. In a container, only `Syscall`. Needs `CAP_SYS_BOOT`.
+    Auto,
+    /// `reboot(2)`, which stops most watchdogs and then waits for every device driver to shut down. In a PID namespace it ends only
+    /// that namespace. Needs `CAP_SYS_BOOT`.
     Syscall,
-    /// `b` to `/proc/sysrq-trigger`, for where the system call is filtered.
+    /// `b` to `/proc/sysrq-trigger`, which waits for nothing. It resets the host even from inside a container.
     Sysrq,
 }
 
@@ -64,22 +75,41 @@ fn serve(queue: &Receiver<Attempt>, restart: impl Fn(RebootMethod) -> String) {
     }
 }
 
-/// Restarts the machine at once: no sync, no stopping of services, which could hang on the very fault that led here.
+/// Restarts the machine at once: no sync, no stopping of services.
 /// Returns only if it failed.
 #[must_use]
 pub fn restart_machine(method: RebootMethod) -> String {
     match method {
-        RebootMethod::Syscall => match reboot(RebootCommand::Restart) {
+        // The trigger ignores namespaces and capabilities, so use it only where reboot(2) would restart the same machine.
+        RebootMethod::Auto if is_host() && may_reboot() => {
+            let sysrq = restart_machine(RebootMethod::Sysrq);
+            format!("{sysrq}; {}", restart_machine(RebootMethod::Syscall))
+        }
+        RebootMethod::Auto | RebootMethod::Syscall => match reboot(RebootCommand::Restart) {
             Ok(()) => "reboot(2) returned".to_owned(),
             Err(error) => format!("reboot(2) failed: {error}; sitegate-fenced needs CAP_SYS_BOOT"),
         },
-        RebootMethod::Sysrq => match fs::write("/proc/sysrq-trigger", "b") {
-            Ok(()) => "/proc/sysrq-trigger accepted the request, but the machine is still running".to_owned(),
-            Err(error) => {
-                format!("cannot write /proc/sysrq-trigger: {error}; sitegate-fenced needs to be root")
+        RebootMethod::Sysrq => {
+            match File::options().write(true).open(SYSRQ_TRIGGER).and_then(|mut file| file.write_all(b"b")) {
+                Ok(()) => {
+                    "/proc/sysrq-trigger accepted the request, but the machine is still running".to_owned()
+                }
+                Err(error) => {
+                    format!("cannot write /proc/sysrq-trigger: {error}; sitegate-fenced needs to be root")
+                }
             }
-        },
+        }
     }
+}
+
+/// Whether this process provably runs outside any container: in the initial PID and user namespaces.
+pub(crate) fn is_host() -> bool {
+    INITIAL_NAMESPACES.iter().all(|(link, inode)| fs::metadata(link).is_ok_and(|found| found.ino() == *inode))
+}
+
+/// Whether this process has `CAP_SYS_BOOT`.
+pub(crate) fn may_reboot() -> bool {
+    capabilities(None).is_ok_and(|sets| sets.effective.contains(CapabilitySet::SYS_BOOT))
 }
 
 #[cfg(test)]

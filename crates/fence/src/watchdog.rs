@@ -1,138 +1,269 @@
-//! The hardware watchdog in the daemon's hands: it counts as long as anything is armed or being fenced, and is petted only while
-//! every fence is still in its time (docs/fencing.md, "The watchdog").
+//! The daemon's use of the hardware watchdog: it runs while anything is armed or being fenced, and is petted until the *cutoff*, the
+//! last moment from which its reset still comes in time (docs/fencing.md, "The watchdog").
+//!
+//! The kernel pets the device on open and on close too. So the cutoff survives restarts of the daemon, the device is closed at the
+//! cutoff, and no daemon opens it again until the fence has succeeded.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use sitegate_fence_client::wire::Name;
-use sitegate_watchdog::{Watchdog as Device, cannot_be_stopped};
+use sitegate_host::clock::{boot_ns, duration_ns};
+use sitegate_watchdog::describe;
+use tokio::time::Instant;
 use tracing::{error, info, warn};
 
 use crate::config::machine::WatchdogConfig;
 use crate::store::with_causes;
 
+mod held;
+pub(crate) mod record;
+
+use held::Held;
+use record::Record;
+
 /// How often it is petted within its time-out, so that one turn of the daemon may be late.
 const PETS_PER_TIMEOUT: u32 = 4;
+/// How soon a change is acted on. Each review visits all resources, so changes within this time share one.
+const REVIEW_WITHIN: Duration = Duration::from_millis(50);
+/// How late the last pet may be with the full timeout: half of the margin in [`WatchdogConfig::within`].
+const LAST_PET_LATE: Duration = Duration::from_millis(500);
 
-/// The watchdog, if there is one.
+/// The watchdog, if there is one. All cutoffs are nanoseconds on `CLOCK_BOOTTIME`, and `u64::MAX` is none.
 #[derive(Debug)]
 pub struct Guard {
     config: Option<WatchdogConfig>,
-    device: Option<Device>,
-    /// Whether it was petted when it was last looked at.
-    petted: bool,
-    /// What only it can fence any more.
-    left: BTreeSet<Name>,
+    device: Option<Held>,
+    /// Devices of an earlier configuration that cannot be stopped, and so must be petted.
+    former: Vec<Held>,
+    /// Whether the configured device is counting down, open or not.
+    running: bool,
+    /// Whether the cutoff has passed.
+    abandoned: bool,
+    /// The cutoff of the earliest deadline at the last review. A fence that is noticed late gets no later one.
+    armed: u64,
+    /// The cutoff of each unfinished fence.
+    fences: BTreeMap<Name, u64>,
+    due: Option<Instant>,
+    runtime_dir: PathBuf,
+    saved: Record,
 }
 
 impl Guard {
-    /// Nothing counts yet.
+    /// Takes over from the previous daemon of this boot. The configured device is not opened yet.
     #[must_use]
-    pub fn new(config: Option<WatchdogConfig>) -> Self {
-        Self { config, device: None, petted: true, left: BTreeSet::new() }
+    pub fn new(runtime_dir: &Path, boot_id: &str, config: Option<WatchdogConfig>) -> Self {
+        let saved = Record::read(runtime_dir, boot_id);
+        let found = config.as_ref().and_then(|config| describe(&config.device).ok());
+        let (same, others): (Vec<_>, Vec<_>) = saved.running.iter().partition(|earlier| {
+            describe(&earlier.device)
+                .is_ok_and(|earlier| found.as_ref().is_some_and(|found| found.id == earlier.id))
+        });
+        let adopt = |earlier| {
+            Held::open(earlier).inspect_err(|why| error!("cannot stop the previous watchdog: {why}")).ok()
+        };
+        Self {
+            config,
+            device: None,
+            former: others.into_iter().filter_map(adopt).collect(),
+            running: found.and_then(|found| found.running).unwrap_or(!same.is_empty()),
+            abandoned: false,
+            armed: saved.cutoff_ns,
+            fences: BTreeMap::new(),
+            due: None,
+            runtime_dir: runtime_dir.to_owned(),
+            saved,
+        }
     }
 
-    /// Sees whether the device can be used: starts it and stops it, unless it cannot be stopped.
+    /// Checks that the device can be used, by starting and stopping it. One that may not stop is checked at the first arming.
     ///
     /// # Errors
     /// Why it cannot be used.
-    pub fn try_out(&self) -> Result<(), String> {
-        let Some(WatchdogConfig { device, timeout }) = &self.config else { return Ok(()) };
-        if cannot_be_stopped(device) {
+    pub fn try_out(&mut self) -> Result<(), String> {
+        let Some(config) = &self.config else { return Ok(()) };
+        if describe(&config.device).map_err(|error| with_causes(&error))?.stoppable != Some(true) {
             info!(
-                "{} cannot be stopped once it counts (nowayout): not tried before something is armed",
-                device.display()
+                "{} may be impossible to stop (nowayout): it is started when a ticket is armed",
+                config.device.display()
             );
             return Ok(());
         }
-        let opened = Device::open(device, *timeout).map_err(|error| with_causes(&error))?;
-        opened.disarm().map_err(|error| format!("cannot stop {}: {error}", device.display()))
+        let held = Held::open(config)?;
+        let flaw = held.flaw.clone();
+        self.device = held.stop();
+        self.running = self.device.is_some();
+        flaw.map_or(Ok(()), Err)
     }
 
-    /// How often [`keep`](Self::keep) is due, if at all.
+    /// When [`keep`](Self::keep) is due, if at all.
     #[must_use]
-    pub fn period(&self) -> Option<Duration> {
-        self.config.as_ref().map(|watchdog| watchdog.timeout / PETS_PER_TIMEOUT)
+    pub fn due(&self) -> Option<Instant> {
+        self.due
     }
 
-    /// Has it count, before anything is armed.
+    /// Brings [`keep`](Self::keep) forward, because a resource has changed its state.
+    pub fn review_soon(&mut self) {
+        self.due = self.due.map(|due| due.min(Instant::now() + REVIEW_WITHIN));
+    }
+
+    /// Starts the device, before anything is armed.
     ///
     /// # Errors
-    /// Why it does not: then nothing may be armed that counts with it.
+    /// Why it cannot be relied on: then nothing may be armed.
     pub fn count(&mut self) -> Result<(), String> {
-        let Some(WatchdogConfig { device, timeout }) = &self.config else { return Ok(()) };
-        if self.device.is_none() {
-            self.device = Some(Device::open(device, *timeout).map_err(|error| with_causes(&error))?);
-            info!(device = %device.display(), timeout_s = timeout.as_secs(), "the watchdog is running");
+        if self.abandoned {
+            // The device is running, and opening it would postpone the reset.
+            return Ok(());
         }
-        Ok(())
+        self.open()?;
+        let Some(held) = &mut self.device else { return Ok(()) };
+        // Some drivers start only with the first write.
+        if !held.guarding {
+            held.pet();
+        }
+        let flaw = held.flaw.clone();
+        self.review_soon();
+        flaw.map_or(Ok(()), Err)
+    }
+
+    /// Notes the cutoff of a deadline that passed while no daemon was running.
+    pub fn missed(&mut self, cutoff: u64) {
+        self.armed = self.armed.min(cutoff);
     }
 
     /// Leaves it to the watchdog to fence a resource: from now on it is not petted until that has happened in another way.
     pub fn leave_to_it(&mut self, resource: Name) {
-        self.left.insert(resource);
-        // Now, not when the next pet is due: the log says at once that there will be none.
-        self.keep(true, true);
+        let cutoff = self.fences.entry(resource).or_insert(self.armed);
+        *cutoff = boot_ns().min(*cutoff);
+        self.guard();
     }
 
     /// A resource is fenced.
     pub fn spare(&mut self, resource: &Name) {
-        self.left.remove(resource);
+        self.fences.remove(resource);
     }
 
-    /// Pets it if everything is `in_time` and nothing left to it; stops it when nothing `needs` it.
-    pub fn keep(&mut self, needs: bool, in_time: bool) {
-        if needs && let Err(why) = self.count() {
-            error!("NO WATCHDOG although something is armed: {why}");
+    /// Pets the device until the earliest cutoff, of `armed` resources and of `fences`; stops it when nothing `needs` it.
+    pub fn keep(&mut self, needs: bool, armed: u64, mut fences: BTreeMap<Name, u64>) {
+        for (name, cutoff) in &mut fences {
+            *cutoff = self.fences.get(name).copied().unwrap_or(self.armed.min(*cutoff));
         }
-        if !needs {
-            return self.stop();
+        (self.armed, self.fences) = (armed, fences);
+        self.former = std::mem::take(&mut self.former).into_iter().filter_map(Held::stop).collect();
+        if needs {
+            self.guard();
+        } else {
+            self.stop();
         }
-        let Some(device) = &self.device else { return };
-        if !in_time || !self.left.is_empty() {
-            if self.petted {
-                error!(
-                    "THE WATCHDOG IS NO LONGER PETTED: it will reset the machine, because something that should be fenced is not"
-                );
-            }
-            self.petted = false;
-            return;
-        }
-        if !self.petted {
-            warn!("the watchdog is petted again: everything is fenced");
-        }
-        self.petted = true;
-        if let Err(error) = device.pet() {
-            error!("the watchdog cannot be petted: {error}");
-        }
-    }
-
-    fn stop(&mut self) {
-        let Some(device) = &self.device else { return };
-        let path = self.config.as_ref().map(|watchdog| watchdog.device.as_path());
-        if path.is_some_and(cannot_be_stopped) {
-            // It has to be petted for ever.
-            if let Err(error) = device.pet() {
-                error!("the watchdog cannot be petted: {error}");
-            }
-            return;
-        }
-        if let Some(Err(error)) = self.device.take().map(Device::disarm) {
-            error!("the watchdog cannot be stopped, and resets the machine: {error}");
-        }
-        self.petted = true;
+        self.save();
+        let timeouts = self.device.iter().chain(&self.former).map(|held| held.timeout);
+        let period = timeouts.chain(self.config.iter().map(|config| config.timeout)).min();
+        let left = Duration::from_nanos(self.cutoff().saturating_sub(boot_ns()));
+        let left = if self.abandoned { Duration::MAX } else { left.max(REVIEW_WITHIN) };
+        self.due = period.map(|period| Instant::now() + left.min(period / PETS_PER_TIMEOUT));
     }
 
     /// The daemon ends. What is armed stays so, and the watchdog with it: somebody has to be back in time.
     pub fn leave(&mut self, needed: bool) {
         if !needed {
             self.stop();
+            self.save();
         }
-        if let (Some(_), Some(WatchdogConfig { timeout, .. })) = (&self.device, &self.config) {
+        let Some(config) = self.config.as_ref().filter(|_| self.running) else { return };
+        let seconds = self.device.as_ref().map_or(config.timeout, |held| held.timeout).as_secs();
+        if needed {
             warn!(
-                "THE WATCHDOG KEEPS RUNNING: it resets the machine unless sitegate-fenced is back within {} s",
-                timeout.as_secs()
+                "THE WATCHDOG KEEPS RUNNING: it resets the machine unless sitegate-fenced is back within {seconds} s"
+            );
+        } else {
+            warn!(
+                "if the watchdog has nowayout, it resets the machine unless sitegate-fenced is back within {seconds} s"
             );
         }
+    }
+
+    fn cutoff(&self) -> u64 {
+        self.fences.values().copied().fold(self.armed, u64::min)
+    }
+
+    fn open(&mut self) -> Result<(), String> {
+        let Some(config) = self.config.as_ref().filter(|_| self.device.is_none()) else { return Ok(()) };
+        let held = Held::open(config)?;
+        match &held.flaw {
+            None => {
+                info!(device = %config.device.display(), timeout_s = held.timeout.as_secs(), "the watchdog is running")
+            }
+            Some(flaw) => error!("THE WATCHDOG IS UNRELIABLE: {flaw}"),
+        }
+        (self.device, self.running) = (Some(held), true);
+        self.save();
+        Ok(())
+    }
+
+    /// Pets the device before the cutoff, and abandons it afterwards.
+    fn guard(&mut self) {
+        let Some(timeout) = self.config.as_ref().map(|config| config.timeout) else { return };
+        // Without the record, each restart of the daemon would give an inherited fence more time.
+        let unbounded = !self.save() && self.due.is_none() && !self.fences.is_empty();
+        let (now, cutoff) = (boot_ns(), self.cutoff());
+        let overdue = now >= cutoff || unbounded;
+        if !(overdue && self.running)
+            && let Err(why) = self.open()
+        {
+            error!("NO WATCHDOG although something is armed: {why}");
+        }
+        let until_reset =
+            Duration::from_nanos(cutoff.saturating_add(duration_ns(timeout)).saturating_sub(now));
+        if overdue {
+            if let Some(mut held) = self.device.take() {
+                held.limit(until_reset + LAST_PET_LATE);
+                if !held.guarding {
+                    held.pet();
+                }
+            }
+        } else if let Some(held) = &mut self.device {
+            // If the daemon hangs now and is killed just before the timeout, the close pets the device again: leave room for two.
+            held.limit(until_reset / 2);
+            held.pet();
+        }
+        let abandoned = overdue && self.running;
+        if abandoned && !self.abandoned {
+            error!(
+                "THE WATCHDOG IS NO LONGER PETTED: it will reset the machine, because a ticket was not fenced in time"
+            );
+        } else if self.abandoned && !abandoned {
+            warn!("the watchdog is petted again: the overdue tickets are fenced");
+        }
+        self.abandoned = abandoned;
+    }
+
+    /// Stops the device, whichever daemon started it, or pets it if it may not stop.
+    fn stop(&mut self) {
+        self.abandoned = false;
+        if self.running
+            && let Err(why) = self.open()
+        {
+            return error!("the watchdog is running and can be neither stopped nor petted: {why}");
+        }
+        self.device = self.device.take().and_then(Held::stop);
+        self.running = self.device.is_some();
+    }
+
+    /// Writes the record if it has changed. Returns whether it is up to date.
+    fn save(&mut self) -> bool {
+        let former = self.former.iter().map(|held| &held.config);
+        let running: Vec<_> = self.config.iter().filter(|_| self.running).chain(former).cloned().collect();
+        let cutoff_ns = if self.config.is_some() { self.cutoff() } else { u64::MAX };
+        let record = Record { boot_id: self.saved.boot_id.clone(), cutoff_ns, running };
+        if record != self.saved {
+            if let Err(why) = record.write(&self.runtime_dir) {
+                error!("cannot record the state of the watchdog: {why}");
+                return false;
+            }
+            self.saved = record;
+        }
+        true
     }
 }

@@ -7,7 +7,7 @@ use std::ffi::c_int;
 use std::os::fd::AsFd;
 
 use rustix::io;
-use rustix::ioctl::{Opcode, Updater, ioctl, opcode};
+use rustix::ioctl::{Getter, Opcode, Updater, ioctl, opcode};
 
 /// `WDIOC_SETTIMEOUT`, `_IOWR('W', 6, int)`.
 const SET_TIMEOUT: Opcode = opcode::read_write::<c_int>(b'W', 6);
@@ -26,6 +26,27 @@ pub fn set_watchdog_timeout(device: impl AsFd, seconds: c_int) -> io::Result<c_i
     // request of that number, which is an int as well wherever 'W' is used.
     unsafe { ioctl(device, request) }?;
     Ok(seconds)
+}
+
+/// `struct watchdog_info` of linux/watchdog.h.
+#[repr(C)]
+struct WatchdogInfo {
+    options: u32,
+    _firmware_version: u32,
+    identity: [u8; 32],
+}
+
+/// Returns a watchdog's `WDIOF_*` flags and the name of its driver (`WDIOC_GETSUPPORT`).
+///
+/// # Errors
+/// Those of `ioctl(2)`.
+pub fn watchdog_support(device: impl AsFd) -> io::Result<(u32, String)> {
+    const GET_SUPPORT: Opcode = opcode::read::<WatchdogInfo>(b'W', 0);
+    // SAFETY: the opcode encodes the size and direction of `WatchdogInfo`, which has the kernel's layout and is valid for any
+    // bytes. A watchdog fills all of it; other devices fail with ENOTTY.
+    let info = unsafe { ioctl(device, Getter::<GET_SUPPORT, WatchdogInfo>::new()) }?;
+    let name = info.identity.split(|byte| *byte == 0).next().unwrap_or_default();
+    Ok((info.options, String::from_utf8_lossy(name).into_owned()))
 }
 
 /// Gives the pages that the allocator has free back to the kernel (malloc_trim(3)); by itself glibc does that only at the end of its

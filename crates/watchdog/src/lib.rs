@@ -1,8 +1,9 @@
 //! A hardware watchdog: a device that resets the machine unless something is written to it in time, even if the
 //! programs or the kernel on it hang.
 //!
-//! [`Watchdog::open`] starts it. From then on it has to be [petted](Watchdog::pet), and only [`Watchdog::disarm`] stops it: closing
-//! it in any other way, by a crash say, leaves it counting.
+//! [`describe`] inspects a device without starting it. [`Watchdog::open`] starts it, and from then on it must be
+//! [petted](Watchdog::pet). The kernel also pets it when its timeout is set, and when it is closed without
+//! [`allow_stop`](Watchdog::allow_stop), even by a crash (Linux, drivers/watchdog/watchdog_dev.c).
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -11,6 +12,16 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rustix::fs::{OFlags, major, minor};
+
+/// `WDIOF_MAGICCLOSE`. Without it, the kernel stops the device at every close.
+const MAGIC_CLOSE: u32 = 0x0100;
+/// `WDIOF_ALARMONLY`: the device raises an alarm instead of resetting the machine.
+const ALARM_ONLY: u32 = 0x0400;
+/// The IPMI driver reports no flags, but implements the magic close (drivers/char/ipmi/ipmi_watchdog.c).
+const IPMI: &str = "IPMI";
+const IPMI_ACTION: &str = "/sys/module/ipmi_watchdog/parameters/action";
+/// The device number of `/dev/watchdog`: an alias of `watchdog0`, or the only node of a legacy driver.
+const LEGACY_NUMBER: (u32, u32) = (10, 130);
 
 /// What is written to stop it before it is closed: the "magic close".
 const MAGIC: &[u8] = b"V";
@@ -22,6 +33,22 @@ const PET: &[u8] = b"\0";
 pub struct Watchdog {
     device: File,
     path: PathBuf,
+    description: Description,
+}
+
+/// What sysfs reports about a device. Legacy drivers, and kernels without `CONFIG_WATCHDOG_SYSFS`, report nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Description {
+    /// Equal for all paths that lead to one device.
+    pub id: PathBuf,
+    /// Whether it is a FIFO, which stands in for a device in tests.
+    pub is_fifo: bool,
+    /// Whether it is counting down.
+    pub running: Option<bool>,
+    /// Whether the magic close stops it: false with `nowayout`.
+    pub stoppable: Option<bool>,
+    /// The shortest timeout that it accepts.
+    pub timeout_min: Option<Duration>,
 }
 
 /// Why a watchdog cannot be used.
@@ -34,7 +61,7 @@ pub enum WatchdogError {
         path: PathBuf,
     },
     /// What is there is none.
-    #[error("{} is not a watchdog: it is neither a character device nor, for tests, a FIFO", path.display())]
+    #[error("{} is not a watchdog: set `device` to a watchdog device, such as /dev/watchdog", path.display())]
     NoDevice {
         /// Where.
         path: PathBuf,
@@ -57,6 +84,14 @@ pub enum WatchdogError {
         /// What it took, s.
         takes: u64,
     },
+    /// The device cannot be relied on to reset the machine.
+    #[error("{} cannot fence this machine: {why}", path.display())]
+    Unfit {
+        /// The device.
+        path: PathBuf,
+        /// The cause and the remedy.
+        why: &'static str,
+    },
     /// The machine refused something.
     #[error("cannot {what} {}", path.display())]
     Machine {
@@ -69,99 +104,130 @@ pub enum WatchdogError {
     },
 }
 
+impl WatchdogError {
+    fn machine(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
+        move |source| Self::Machine { what, path: path.to_owned(), source }
+    }
+}
+
 impl Watchdog {
-    /// Opens the device and has it reset the machine `timeout` (whole seconds) after the last time that it was petted. A FIFO
-    /// stands in for a device in tests: what is written to it is what a device would be told.
+    /// Opens the device, which starts it. Dropping the result leaves it running.
     ///
     /// # Errors
-    /// [`WatchdogError`]. It may be running then if it only takes another time-out; it is asked to stop.
-    pub fn open(path: &Path, timeout: Duration) -> Result<Self, WatchdogError> {
-        let machine = |what| {
-            let path = path.to_owned();
-            move |source| WatchdogError::Machine { what, path, source }
-        };
-        let kind = match fs::metadata(path) {
-            Ok(metadata) => metadata.file_type(),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Err(WatchdogError::Missing { path: path.to_owned() });
-            }
-            Err(error) => return Err(machine("look at")(error)),
-        };
-        if !kind.is_char_device() && !kind.is_fifo() {
-            return Err(WatchdogError::NoDevice { path: path.to_owned() });
-        }
+    /// If there is no such device, or it cannot be opened.
+    pub fn open(path: &Path) -> Result<Self, WatchdogError> {
+        let description = describe(path)?;
         // Neither a FIFO that nobody reads nor a faulty device may block the caller.
         let flags = OFlags::NONBLOCK.bits().cast_signed();
-        let device = match OpenOptions::new().write(true).custom_flags(flags).open(path) {
-            Ok(device) => device,
+        match OpenOptions::new().write(true).custom_flags(flags).open(path) {
+            Ok(device) => Ok(Self { device, path: path.to_owned(), description }),
             Err(error) if error.kind() == io::ErrorKind::ResourceBusy => {
                 let holder = holder(path).unwrap_or_else(|| "another program".to_owned());
-                return Err(WatchdogError::Busy { path: path.to_owned(), holder });
+                Err(WatchdogError::Busy { path: path.to_owned(), holder })
             }
-            Err(error) => return Err(machine("open")(error)),
-        };
-        let watchdog = Self { device, path: path.to_owned() };
-        if kind.is_char_device() {
-            watchdog.set_timeout(timeout)?;
+            Err(error) => Err(WatchdogError::machine("open", path)(error)),
         }
-        Ok(watchdog)
     }
 
-    fn set_timeout(&self, timeout: Duration) -> Result<(), WatchdogError> {
-        let asked = timeout.as_secs();
-        let seconds = i32::try_from(asked).unwrap_or(i32::MAX);
-        let taken = sitegate_sys::set_watchdog_timeout(&self.device, seconds).map_err(io::Error::from);
-        let taken = taken.and_then(|taken| u64::try_from(taken).map_err(io::Error::other));
-        let error = match taken {
-            Ok(takes) if takes <= asked => return Ok(()),
-            Ok(takes) => WatchdogError::Slower { path: self.path.clone(), asked, takes },
-            Err(source) => {
-                WatchdogError::Machine { what: "set the time-out of", path: self.path.clone(), source }
-            }
+    /// Checks that the device resets the machine, also after this process has crashed.
+    ///
+    /// # Errors
+    /// If it does not, or does not report what it supports.
+    pub fn verify(&self) -> Result<(), WatchdogError> {
+        if self.description.is_fifo {
+            return Ok(());
+        }
+        let (flags, driver) = sitegate_sys::watchdog_support(&self.device)
+            .map_err(|error| WatchdogError::machine("query the watchdog", &self.path)(error.into()))?;
+        let why = if driver == IPMI {
+            let idle = fs::read_to_string(IPMI_ACTION).is_ok_and(|action| action.trim() == "none");
+            idle.then_some("its action is \"none\". Load ipmi_watchdog with action=reset")
+        } else if flags & ALARM_ONLY != 0 {
+            Some("it only raises an alarm. Use another device")
+        } else {
+            (flags & MAGIC_CLOSE == 0 && self.description.stoppable != Some(false)).then_some(
+                "it has no magic close, so a crash of the daemon would stop it. Load its driver with nowayout=1, or use another device",
+            )
         };
-        // Nobody would pet it.
-        let _ = self.write(MAGIC);
-        Err(error)
+        why.map_or(Ok(()), |why| Err(WatchdogError::Unfit { path: self.path.clone(), why }))
     }
 
-    /// Restarts its countdown.
+    /// Sets the timeout, in whole seconds, which also pets the device. Returns the timeout in force, which may be shorter.
+    ///
+    /// # Errors
+    /// If the device rejects the timeout, or chooses a longer one.
+    pub fn set_timeout(&self, timeout: Duration) -> Result<Duration, WatchdogError> {
+        if self.description.is_fifo {
+            return Ok(timeout);
+        }
+        let asked = timeout.as_secs();
+        let takes =
+            sitegate_sys::set_watchdog_timeout(&self.device, i32::try_from(asked).unwrap_or(i32::MAX))
+                .map_err(io::Error::from)
+                .and_then(|takes| u64::try_from(takes).map_err(io::Error::other))
+                .map_err(WatchdogError::machine("set the time-out of", &self.path))?;
+        if takes > asked {
+            return Err(WatchdogError::Slower { path: self.path.clone(), asked, takes });
+        }
+        Ok(Duration::from_secs(takes.max(1)))
+    }
+
+    /// Restarts the countdown. Closing the device after this leaves it running.
     ///
     /// # Errors
     /// Those of `write(2)`.
     pub fn pet(&self) -> io::Result<()> {
-        self.write(PET)
+        (&self.device).write_all(PET)
     }
 
-    /// Stops it. A device that cannot be stopped ([`cannot_be_stopped`]) goes on counting.
+    /// Restarts the countdown. Closing the device after this stops it, unless it has `nowayout`.
     ///
     /// # Errors
-    /// Those of `write(2)`; then it counts.
-    pub fn disarm(self) -> io::Result<()> {
-        self.write(MAGIC)
-    }
-
-    fn write(&self, bytes: &[u8]) -> io::Result<()> {
-        (&self.device).write_all(bytes)
+    /// Those of `write(2)`.
+    pub fn allow_stop(&self) -> io::Result<()> {
+        (&self.device).write_all(MAGIC)
     }
 }
 
-/// Whether the device at `path` goes on counting once it was opened, whatever is written to it (`nowayout`).
-#[must_use]
-pub fn cannot_be_stopped(path: &Path) -> bool {
-    let Ok(device) = fs::metadata(path) else { return false };
-    let number = format!("{}:{}\n", major(device.rdev()), minor(device.rdev()));
-    // /dev/watchdog is the first of them, under a number of its own.
-    const FIRST: &str = "10:130\n";
-    let Ok(all) = fs::read_dir("/sys/class/watchdog") else { return false };
-    all.filter_map(Result::ok).any(|entry| {
-        let read = |name: &str| fs::read_to_string(entry.path().join(name)).unwrap_or_default();
-        let same = read("dev") == number || (number == FIRST && entry.file_name() == "watchdog0");
-        same && read("nowayout").trim() == "1"
+/// Inspects the device at `path` without opening it.
+///
+/// # Errors
+/// If nothing is there, or something other than a watchdog.
+pub fn describe(path: &Path) -> Result<Description, WatchdogError> {
+    let metadata = fs::metadata(path).map_err(|error| match error.kind() {
+        io::ErrorKind::NotFound => WatchdogError::Missing { path: path.to_owned() },
+        _ => WatchdogError::machine("inspect", path)(error),
+    })?;
+    if metadata.file_type().is_fifo() {
+        return Ok(Description {
+            id: path.to_owned(),
+            is_fifo: true,
+            stoppable: Some(true),
+            ..Description::default()
+        });
+    }
+    let number = (major(metadata.rdev()), minor(metadata.rdev()));
+    let node = match number {
+        LEGACY_NUMBER => PathBuf::from("/sys/class/watchdog/watchdog0"),
+        (major, minor) => PathBuf::from(format!("/sys/dev/char/{major}:{minor}")),
+    };
+    let is_other = |class: PathBuf| !class.ends_with("watchdog") && !class.ends_with("misc");
+    if !metadata.file_type().is_char_device() || fs::read_link(node.join("subsystem")).is_ok_and(is_other) {
+        return Err(WatchdogError::NoDevice { path: path.to_owned() });
+    }
+    let read = |name| fs::read_to_string(node.join(name)).ok().map(|text| text.trim().to_owned());
+    Ok(Description {
+        id: fs::canonicalize(&node).unwrap_or_else(|_| node.clone()),
+        is_fifo: false,
+        running: read("state").map(|state| state == "active"),
+        stoppable: read("nowayout").map(|nowayout| nowayout == "0"),
+        timeout_min: read("min_timeout").and_then(|seconds| seconds.parse().ok()).map(Duration::from_secs),
     })
 }
 
 /// Who has opened the device, as far as this process may see.
-fn holder(path: &Path) -> Option<String> {
+#[must_use]
+pub fn holder(path: &Path) -> Option<String> {
     let device = fs::metadata(path).ok()?.rdev();
     let processes = fs::read_dir("/proc").ok()?.filter_map(Result::ok);
     for process in processes.filter(|p| p.file_name().to_string_lossy().parse::<u32>().is_ok()) {
@@ -184,20 +250,15 @@ mod tests {
 
     use super::*;
 
-    const TIMEOUT: Duration = Duration::from_secs(10);
-
     #[test]
     fn what_is_no_watchdog_is_refused_with_what_to_do() {
         let dir = tempfile::tempdir().unwrap();
-        let missing = Watchdog::open(&dir.path().join("none"), TIMEOUT).unwrap_err().to_string();
+        let missing = Watchdog::open(&dir.path().join("none")).unwrap_err().to_string();
         assert!(missing.contains("load the driver"), "{missing}");
         let file = dir.path().join("file");
         fs::write(&file, "").unwrap();
-        assert!(matches!(Watchdog::open(&file, TIMEOUT), Err(WatchdogError::NoDevice { .. })));
-        assert!(!cannot_be_stopped(&file));
-        // A character device that is no watchdog refuses to be given a time-out.
-        let other = Watchdog::open(Path::new("/dev/null"), TIMEOUT).unwrap_err();
-        assert!(matches!(other, WatchdogError::Machine { what: "set the time-out of", .. }), "{other:?}");
+        assert!(matches!(Watchdog::open(&file), Err(WatchdogError::NoDevice { .. })));
+        assert!(Watchdog::open(Path::new("/dev/null")).and_then(|other| other.verify()).is_err());
     }
 
     #[test]
@@ -205,15 +266,16 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("fifo");
         mkfifoat(CWD, &path, Mode::RUSR | Mode::WUSR).unwrap();
-        assert!(matches!(Watchdog::open(&path, TIMEOUT), Err(WatchdogError::Machine { what: "open", .. })));
+        assert!(matches!(Watchdog::open(&path), Err(WatchdogError::Machine { what: "open", .. })));
         let mut reader = OpenOptions::new()
             .read(true)
             .custom_flags(OFlags::NONBLOCK.bits().cast_signed())
             .open(&path)
             .unwrap();
-        let watchdog = Watchdog::open(&path, TIMEOUT).unwrap();
+        let watchdog = Watchdog::open(&path).unwrap();
         watchdog.pet().unwrap();
-        watchdog.disarm().unwrap();
+        watchdog.allow_stop().unwrap();
+        drop(watchdog);
         let mut told = Vec::new();
         reader.read_to_end(&mut told).unwrap();
         assert_eq!(told, [PET, MAGIC].concat());

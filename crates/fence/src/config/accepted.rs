@@ -9,6 +9,7 @@ use sitegate_host::diagnostic::Source;
 use sitegate_host::durable::{self, DurableError};
 
 use super::model::{Config, DEFAULT_RUNTIME_DIR};
+use crate::watchdog::record::Record;
 use crate::{journal, leases};
 
 /// The copy in the runtime directory. Only its owner may read it: commands may hold passwords.
@@ -37,8 +38,11 @@ impl Config {
         let armed = boot_id().is_ok_and(|boot| {
             leases::read(&self.runtime_dir.join(leases::FILE_NAME), &boot).is_ok_and(|l| !l.is_empty())
         });
+        // A watchdog that nobody pets would reset the machine.
+        let watched = boot_id().is_ok_and(|boot| !Record::read(&self.runtime_dir, &boot).running.is_empty());
         // What is being fenced has no lease any more. A journal that cannot be read is no reason not to fence.
         armed
+            || watched
             || journal::load(&self.state_dir)
                 .map_or(true, |l| l.records.values().any(|record| record.open.is_some()))
     }

@@ -123,10 +123,18 @@ impl Config {
         self.kill_within + longest.saturating_mul(turns)
     }
 
-    /// How long after its begin any fence should be over, whatever else is fenced. Then the watchdog is petted no more.
+    /// How long after its begin any fence should be over, whatever else is fenced.
     #[must_use]
     pub fn over_within(&self) -> Duration {
         self.all_over_within(self.longest_levels(), self.resources.len())
+    }
+
+    /// How long into a fence the watchdog may be petted, so that its reset comes within
+    /// [`all_fenced_within`](Self::all_fenced_within).
+    #[must_use]
+    pub fn petted_for(&self) -> Duration {
+        self.all_fenced_within(None)
+            .saturating_sub(self.watchdog.as_ref().map_or(Duration::ZERO, WatchdogConfig::within))
     }
 
     /// The longest that the levels of any plan take.
@@ -160,6 +168,8 @@ impl Config {
             let plan = &self.resources.get(&spans.resource)?.plan;
             Some((spans, &plan.levels.get(spans.number - 1)?.driver))
         });
-        drivers::findings(&levels.collect::<Vec<_>>(), &source)
+        let mut findings = drivers::findings(&levels.collect::<Vec<_>>(), &source);
+        findings.append(self.watchdog.as_ref().map(|watchdog| watchdog.findings(file)).unwrap_or_default());
+        findings
     }
 }

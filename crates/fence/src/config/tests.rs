@@ -52,7 +52,7 @@ fn reads_the_example_of_the_design() {
                 driver: AnyDriver::Command(Command { command, check: None }),
                 within: Duration::from_secs(8)
             },
-            Level { driver: reboot(RebootMethod::Syscall), within: Duration::from_secs(5) },
+            Level { driver: reboot(RebootMethod::Auto), within: Duration::from_secs(5) },
         ]
     );
 }
@@ -78,9 +78,11 @@ fn the_watchdog_comes_after_a_plan_that_should_have_been_over() {
     assert_eq!(config.over_within(), Duration::from_millis(500 + 5500));
     assert_eq!(config.all_fenced_within(None), Duration::from_millis(500 + 5500 + 11_000));
     assert_eq!(config.fenced_within(&db()), Some(config.all_fenced_within(None)));
+    assert_eq!(config.petted_for(), config.over_within());
     // A level of its own has that time already.
     let config = watched("{ driver = \"watchdog\" }");
     assert_eq!(config.all_fenced_within(None), Duration::from_millis(500 + 11_000 + 500));
+    assert_eq!(config.petted_for(), Duration::from_millis(500 + 500));
     assert!(config.resources[&db()].plan.certain());
 }
 

@@ -194,6 +194,9 @@ impl Core {
             self.cluster.of_site(self.site.get());
             self.cluster.opened(resource, Some(*token));
         }
+        if matches!(notice, Notice::Armed { .. } | Notice::Fencing { .. } | Notice::Receipt(_)) {
+            self.watchdog.review_soon();
+        }
         let news = is_news(notice);
         if news {
             self.history.note(notice);

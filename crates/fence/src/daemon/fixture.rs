@@ -62,7 +62,7 @@ pub(super) fn core(dir: &Path, text: &str, restarter: Restarter) -> (Core, mpsc:
             part: Part::read(dir, dir, &config.roster).unwrap(),
         },
         cluster,
-        watchdog: Guard::new(config.watchdog.clone()),
+        watchdog: Guard::new(dir, "this boot", config.watchdog.clone()),
         site: SiteName::new(None, dir),
         plans: Plans { config, coming: BTreeMap::new(), forgotten: BTreeMap::new() },
     };

@@ -79,7 +79,7 @@ impl Core {
         }
     }
 
-    fn has_restarted(&self, resource: &Name, token: Token) -> bool {
+    pub(super) fn has_restarted(&self, resource: &Name, token: Token) -> bool {
         self.machine.restarted.get(resource) == Some(&token)
     }
 }

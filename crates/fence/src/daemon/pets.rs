@@ -1,27 +1,41 @@
 //! Whether the watchdog is petted.
 
+use std::collections::BTreeMap;
+
+use sitegate_deadman::{Leases, State};
 use sitegate_fence_client::status::FencePhase;
-use sitegate_fence_client::wire::Span;
 use sitegate_host::clock::duration_ns;
 
 use super::core::Core;
 use crate::leases;
-use sitegate_deadman::State;
 
 impl Core {
+    /// The first pet after a start. A fence counts from its deadline, even if no daemon was running then.
+    pub(super) fn resume_watchdog(&mut self, leases: &Leases) {
+        let (now, petted_ns) = (leases::now(), duration_ns(self.plans.config.petted_for()));
+        for lease in leases.values().filter(|lease| lease.deadline.has_passed(now)) {
+            self.watchdog.missed(lease.deadline.boot.0.saturating_add(petted_ns));
+        }
+        self.keep_watchdog();
+    }
+
     /// Pets the watchdog, unless something should be fenced by now and is not.
     pub(super) fn keep_watchdog(&mut self) {
-        let over_within_ns = duration_ns(self.plans.config.over_within());
-        let now = leases::now();
-        let overdue = |state: &State| match state {
-            // What is being recorded is fenced.
-            State::Fencing { began, phase, .. } if *phase != FencePhase::Recording => {
-                began.after(Span::from_nanos(over_within_ns)).has_passed(now)
+        let petted_ns = duration_ns(self.plans.config.petted_for());
+        let (mut armed, mut fences) = (u64::MAX, BTreeMap::new());
+        for (name, view) in self.pump.deadman().views() {
+            match view.state {
+                State::Armed { deadline, .. } => armed = armed.min(deadline.boot.0.saturating_add(petted_ns)),
+                // A fence that is being recorded has succeeded. After a reset, a second one would prove no more.
+                State::Fencing { token, began, phase, .. }
+                    if phase != FencePhase::Recording && !self.has_restarted(name, token) =>
+                {
+                    fences.insert(name.clone(), began.boot.0.saturating_add(petted_ns));
+                }
+                _ => {}
             }
-            _ => false,
-        };
-        let overdue = self.pump.deadman().views().any(|(_, view)| overdue(&view.state));
-        self.watchdog.keep(!self.is_idle(), !overdue);
+        }
+        self.watchdog.keep(!self.is_idle(), armed, fences);
     }
 }
 
@@ -58,7 +72,7 @@ mod tests {
         let db = Name::new("db").unwrap();
         fixture::fence(&mut core, &db, Token(1));
         core.keep_watchdog();
-        assert_eq!(pets(), 1);
+        assert_ne!(pets(), 0);
         let State::Fencing { began, .. } = core.pump.view(&db).unwrap().state else { panic!() };
         let over = began.after(Span::from_nanos(duration_ns(core.plans.config.over_within())));
         while !over.has_passed(leases::now()) {
@@ -66,6 +80,14 @@ mod tests {
                 .await;
         }
         core.keep_watchdog();
+        assert_eq!(pets(), 0);
+
+        // The next daemon begins the fence again, but gets no more time for it.
+        drop(core);
+        let (mut core, _ends) =
+            fixture::core(dir.path(), &text, Restarter::start(|_| String::new()).unwrap());
+        fixture::fence(&mut core, &db, Token(1));
+        core.resume_watchdog(&Leases::new());
         assert_eq!(pets(), 0);
     }
 }

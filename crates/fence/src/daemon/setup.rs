@@ -94,6 +94,7 @@ pub(super) fn set_up(
         let _ = told.try_send(Done::Told(seen));
     });
     let cluster = Cluster::start(leases_file, config.roster.clone(), part.is_seat, tell);
+    let watchdog = Guard::new(&config.runtime_dir, &boot_id, config.watchdog.clone());
     let mut core = Core {
         pump,
         sessions: Sessions::new(),
@@ -104,14 +105,14 @@ pub(super) fn set_up(
         looks: Looks::new(),
         machine: Machine { boot_id, restarted, restarter, part },
         cluster,
-        watchdog: Guard::new(config.watchdog.clone()),
+        watchdog,
         site: SiteName::new(config.site.clone(), &config.state_dir),
         plans: Plans { config, coming: BTreeMap::new(), forgotten },
     };
     if core.is_idle() {
         core.watchdog.try_out().map_err(|why| DaemonError::Watchdog { why })?;
     }
-    core.keep_watchdog();
+    core.resume_watchdog(&leases);
     core.cluster.of_site(core.site.get());
     core.cluster.watch(core.plans.config.pacemaker_tickets());
     for (name, view) in core.pump.deadman().views() {

@@ -1,9 +1,9 @@
 //! The driver `watchdog`: stops petting the hardware watchdog, which then resets the machine.
 
-use std::fs;
 use std::time::Duration;
 
 use sitegate_fence_client::status::Found;
+use sitegate_watchdog::describe;
 
 use super::configured::Configured;
 use super::driver::{Attempt, BoxFuture, Driver, Host, failed};
@@ -11,6 +11,7 @@ use super::keys::keys;
 use crate::config::check::Check;
 use crate::config::machine::WatchdogConfig;
 use crate::config::spans::LevelSpans;
+use crate::store::with_causes;
 
 /// Which watchdog.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,15 +59,21 @@ impl Driver for Watchdog {
     fn test(&self, _attempt: Attempt, armed: bool) -> BoxFuture<'_, Found> {
         Box::pin(async move {
             let WatchdogConfig { device, timeout } = &self.config;
-            if armed {
-                let what = format!("{} counts, and is petted: {} s", device.display(), timeout.as_secs());
-                return Found::Ready { what };
-            }
-            match fs::metadata(device) {
-                Ok(_) => Found::Untested {
-                    what: format!("{} is there; it was tried out at the start", device.display()),
-                },
-                Err(error) => failed(format!("{}: {error}", device.display())),
+            let name = device.display();
+            match (describe(device).map(|found| found.running), armed) {
+                (Err(error), _) => failed(with_causes(&error)),
+                (Ok(Some(true)), true) => {
+                    Found::Ready { what: format!("{name} is running: {} s", timeout.as_secs()) }
+                }
+                (Ok(Some(false)), true) => {
+                    failed(format!("{name} is not running although a ticket is armed: see the log"))
+                }
+                (Ok(None), true) => {
+                    Found::Untested { what: format!("{name} does not report whether it is running") }
+                }
+                (Ok(_), false) => {
+                    Found::Untested { what: format!("{name} exists; it runs once a ticket is armed") }
+                }
             }
         })
     }

@@ -1,0 +1,40 @@
+//! What the next daemon of this boot must know about the watchdog. It is kept in the runtime directory.
+
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+use sitegate_host::durable;
+
+use crate::config::machine::WatchdogConfig;
+use crate::store::with_causes;
+
+const FILE_NAME: &str = "watchdog-1.json";
+const MODE: u32 = 0o600;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Record {
+    pub(super) boot_id: String,
+    /// When petting must end, on `CLOCK_BOOTTIME`, if a ticket is still unfenced then.
+    pub(super) cutoff_ns: u64,
+    /// The devices that were started and not provably stopped.
+    pub(crate) running: Vec<WatchdogConfig>,
+}
+
+impl Record {
+    /// The record of this boot, or an empty one.
+    pub(crate) fn read(runtime_dir: &Path, boot_id: &str) -> Self {
+        let bytes = durable::read(&runtime_dir.join(FILE_NAME)).ok().flatten().unwrap_or_default();
+        let found = serde_json::from_slice::<Self>(&bytes).ok().filter(|record| record.boot_id == boot_id);
+        found.unwrap_or_else(|| Self {
+            boot_id: boot_id.to_owned(),
+            cutoff_ns: u64::MAX,
+            running: Vec::new(),
+        })
+    }
+
+    pub(super) fn write(&self, runtime_dir: &Path) -> Result<(), String> {
+        let bytes = serde_json::to_vec(self).map_err(|error| error.to_string())?;
+        durable::replace_with_mode(&runtime_dir.join(FILE_NAME), &bytes, MODE)
+            .map_err(|error| with_causes(&error))
+    }
+}
