@@ -34,6 +34,9 @@ pub enum Event {
     Dated(Date),
     /// The configuration was read again.
     Reload(Arc<Settings>),
+    /// Whether this site is about to go down in order. While it is, it gives up its leased tickets and takes none, as on standby.
+    /// Nothing of that is stored or sent: the next process starts as a candidate, and the standby register is left to administrators.
+    Departing(bool),
     /// The shell has seen that this machine was put back in time (a resumed snapshot): nothing in memory counts.
     Suspect,
 }

@@ -143,6 +143,7 @@ impl Member {
             rng: Rng::new(start.seed),
             out: Outbox::default(),
             boot_began: None,
+            departing: false,
         };
         cx.write_own(|own| own.incarnation = incarnation);
         let mut member = Self {
@@ -210,6 +211,7 @@ impl Member {
                 self.cx.drive_conditioned_soon(now); // what was said may be too old now, or young enough
             }
             Event::Reload(settings) => self.on_reload(now, settings),
+            Event::Departing(departing) => self.on_departing(now, departing),
             Event::Suspect => self.on_suspicion(),
         }
         // What timers lead to may rest on a commit that still runs: a prompt event runs none.

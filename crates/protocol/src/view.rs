@@ -36,6 +36,8 @@ pub struct View {
     pub peers: LiteMap<MemberId, PeerView>,
     /// What sites do about tickets.
     pub standby: LiteMap<MemberId, StandbyMode>,
+    /// Whether this site is about to go down in order, and so holds no leased ticket.
+    pub departing: bool,
     /// When the last heartbeat of each site arrived: the guards of all that is supported for it count from then.
     pub heartbeats: LiteMap<MemberId, Now>,
     /// The deadlines of this site's cohorts that the fence daemon has acknowledged.
@@ -65,7 +67,7 @@ impl View {
     pub fn refusal(&self, local: &LocalView) -> Option<Refusal> {
         let online = self.standby.get(&self.me).is_none_or(|mode| *mode == StandbyMode::Online);
         let voting = self.standing == StandingView::Voting;
-        Refusal::of(voting, local.configured, online, local.resting, self.fence_up)
+        Refusal::of(voting, local.configured, online && !self.departing, local.resting, self.fence_up)
     }
 }
 

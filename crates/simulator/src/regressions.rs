@@ -3,6 +3,7 @@
 
 mod administrators;
 mod cohorts;
+mod departure;
 mod desk;
 mod epochs;
 mod guards;

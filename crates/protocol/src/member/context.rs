@@ -43,6 +43,8 @@ pub(super) struct Context {
     pub(super) out: Outbox,
     /// What time of day it was when the boot clock began.
     pub(super) boot_began: Option<Date>,
+    /// Whether this site is about to go down in order.
+    pub(super) departing: bool,
 }
 
 impl Context {
@@ -155,7 +157,7 @@ impl Context {
 
     /// Why this site would not take the ticket, whatever the wishes for it are.
     pub(super) fn refusal(&self, ticket: &TicketName, local: &Local, fence_up: bool) -> Option<Refusal> {
-        let online = self.standby_mode(self.me()) == StandbyMode::Online;
+        let online = self.standby_mode(self.me()) == StandbyMode::Online && !self.departing;
         Refusal::of(self.votes(), self.is_configured(ticket), online, local.resting.is_some(), fence_up)
     }
 

@@ -34,6 +34,7 @@ impl Member {
             peers: self.peers_view(),
             standby,
             registers: self.cx.memory.durable().registers.len(),
+            departing: self.cx.departing,
             heartbeats: self.acceptor.support().heartbeats().collect(),
             cohorts: self
                 .cx

@@ -25,6 +25,12 @@ const WAITERS_MAX: usize = 64;
 const ASKERS_MAX: usize = 32;
 
 impl Member {
+    pub(super) fn on_departing(&mut self, now: Now, departing: bool) {
+        if core::mem::replace(&mut self.cx.departing, departing) != departing {
+            self.drive_all(now);
+        }
+    }
+
     /// This site, and the tickets that it may look at one at a time.
     pub(super) fn site(&mut self) -> (Site<'_>, &mut Locals) {
         let site = Site {

@@ -34,9 +34,12 @@ impl Lane {
             Event::Frame(_) if event.is_prompt() => Self::Prompt,
             Event::Frame(_) => Self::Other,
             Event::Fence(_) | Event::Checked(..) | Event::Unhealthy(..) | Event::Reload(_) => Self::Site,
-            Event::Command(..) | Event::Abandon(_) | Event::Suspect | Event::Dated(_) | Event::Tick => {
-                Self::Requests
-            }
+            Event::Command(..)
+            | Event::Abandon(_)
+            | Event::Suspect
+            | Event::Dated(_)
+            | Event::Departing(_)
+            | Event::Tick => Self::Requests,
         }
     }
 

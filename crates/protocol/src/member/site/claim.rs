@@ -84,7 +84,7 @@ impl Site<'_> {
         found: &Ownership,
         intent: &Intent,
     ) -> Option<Ownership> {
-        if intent.paused || intent.wanted == Wanted::Revoked || !self.fence_up {
+        if intent.paused || intent.wanted == Wanted::Revoked || !self.fence_up || self.cx.departing {
             return None;
         }
         let me = self.cx.me();

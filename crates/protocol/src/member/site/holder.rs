@@ -79,6 +79,9 @@ impl Site<'_> {
                 return Some((GiveUp::Vacate, key));
             }
         }
+        if self.cx.departing {
+            return Some((GiveUp::Standby, None));
+        }
         if self.cx.standby_mode(me) == StandbyMode::Vacate {
             return Some((GiveUp::Standby, Some(Key::Standby(me))));
         }
