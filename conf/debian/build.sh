@@ -27,6 +27,7 @@ package() {
     # systemd reads units when it is told to.
     printf '#!/bin/sh\nif [ -d /run/systemd/system ]; then systemctl daemon-reload; fi\n' | tee "$work/$1/DEBIAN/postinst" >"$work/$1/DEBIAN/postrm"
     chmod 755 "$work/$1/DEBIAN"/post*
+    if [ "$1" = sitegate ]; then install -t "$work/$1/DEBIAN" conf/debian/{postinst,prerm,postrm}; fi
     dpkg-deb --root-owner-group -Zgzip --build "$work/$1" "$out/$1_${version#*:}_$2.deb"
 }
 
@@ -36,6 +37,7 @@ for program in sitegate sitegated sitegate-arbitrator sitegate-deputy sitegate-f
     strip -o "$to/usr/sbin/$program" "$programs/$program"
 done
 install -Dm 644 -t "$to/usr/lib/systemd/system" conf/systemd/*
+install -Dm 644 -t "$to/usr/lib/systemd/system/pacemaker.service.d" conf/pacemaker/sitegate.conf
 install -D -t "$to/usr/lib/ocf/resource.d/sitegate" conf/pacemaker/site
 install -Dm 644 -t "$to/usr/share/doc/sitegate" docs/*.md README.md CHANGELOG.md LICENSE-*
 install -Dm 644 -t "$to/usr/share/doc/sitegate/dev" docs/dev/*.md

@@ -8,6 +8,7 @@ use crate::terminal::failure::Failure;
 use crate::terminal::output::{print, print_json};
 
 mod join;
+mod leave;
 mod seat;
 mod text;
 mod vouch;
@@ -29,6 +30,12 @@ pub(crate) enum SiteCommand {
     /// Have sitegated run on another node
     #[command(long_about = text::SEAT_ABOUT, after_long_help = text::GIVE)]
     Give(seat::GiveArgs),
+    /// Hand this site's tickets over before this host goes down
+    #[command(long_about = text::LEAVE_ABOUT, after_long_help = text::LEAVE)]
+    Leave(leave::LeaveArgs),
+    /// Let this site take tickets again after `sitegate site leave`
+    #[command(after_long_help = text::RETURN)]
+    Return(join::HereArgs),
     /// Say that this node has the newest disk of its site
     #[command(long_about = text::VOUCH_ABOUT, after_long_help = text::VOUCH)]
     Vouch(vouch::VouchArgs),
@@ -54,6 +61,8 @@ pub(crate) async fn run(command: &SiteCommand) -> Result<(), Failure> {
         SiteCommand::Join(args) => join::run(args).await,
         SiteCommand::Take(args) => seat::take(args).await,
         SiteCommand::Give(args) => seat::give(args).await,
+        SiteCommand::Leave(args) => leave::leave(args).await,
+        SiteCommand::Return(args) => leave::come_back(args).await,
         SiteCommand::Vouch(args) => vouch::run(args),
     }
 }

@@ -1,6 +1,6 @@
 //! `fenced.toml`, parsed into what cannot be wrong any more.
 
-mod accepted;
+pub(crate) mod accepted;
 pub(crate) mod check;
 pub(crate) mod findings;
 mod load;

@@ -12,6 +12,7 @@ pub mod config;
 pub mod containment;
 pub mod daemon;
 pub mod drivers;
+pub mod guard;
 pub mod journal;
 pub mod keeper;
 pub mod leases;

@@ -24,6 +24,8 @@ mod change;
 pub mod check;
 mod cib;
 mod constraints;
+pub mod drain;
+mod drained;
 #[cfg(test)]
 mod fixture;
 mod gates;
@@ -72,6 +74,8 @@ pub(crate) struct Cluster {
     sayer: Sayer,
     /// `sitegated` runs on another node: then a fence ends with proof for this one.
     is_deputy: bool,
+    /// The file that says that this node was drained before its Pacemaker stopped.
+    drained: PathBuf,
 }
 
 /// Something to do with a ticket of Pacemaker and all that it gates.
@@ -105,10 +109,11 @@ impl Cluster {
     /// `is_seat`: this node speaks for the whole cluster. What is seen in the CIB goes to `tell`.
     pub(crate) fn start(leases: PathBuf, roster: Roster, is_seat: bool, tell: Tell) -> Self {
         let tools = Tools::default();
+        let drained = leases.with_file_name(drained::FILE_NAME);
         let writer = Writer::start(tools.clone(), leases.clone(), roster);
         let watch = Watch::start(tools.clone(), writer.clone(), leases, is_seat, tell);
         let (viewer, sayer) = (Viewer::start(tools.clone()), Sayer::start(tools.clone()));
-        Self { viewer, writer, watch, sayer, tools, is_deputy: !is_seat }
+        Self { viewer, writer, watch, sayer, tools, is_deputy: !is_seat, drained }
     }
 
     /// Says which resource each ticket belongs to: any of them that is granted and not armed is taken back.
@@ -169,6 +174,8 @@ impl Cluster {
         };
         tokio::select! {
             done = work => done,
+            // Pacemaker may stop in the middle of the fence.
+            proof = drained::proof(&self.drained, &self.tools), if self.is_deputy && verb == Verb::Fence => Ok(Exited::new(0, proof)),
             _ = cancel => Err("was given up".to_owned()),
         }
     }

@@ -18,6 +18,7 @@ mod look;
 mod manager;
 mod members;
 mod properties;
+mod shutdown;
 mod start;
 mod stop;
 mod teardown;

@@ -16,6 +16,7 @@ use tokio::time::timeout;
 mod asked;
 mod commands;
 mod conditions;
+mod departure;
 mod error;
 mod explain;
 mod history;
@@ -62,6 +63,7 @@ impl Api {
             .route("/v1/journal", get(history::journal))
             .route("/v1/commands", post(commands::give))
             .route("/v1/reload", post(reload))
+            .route("/v1/departure", post(departure::set))
             .route("/healthz", get(status::healthz))
             .route("/metrics", get(metrics::metrics))
             .route("/metrics/tickets", get(metrics::tickets))

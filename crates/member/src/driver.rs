@@ -243,6 +243,7 @@ impl Driver {
                 self.offer(Event::Abandon(id));
             }
             Request::Reload => self.offer(Event::Reload(self.shared.settings.get())),
+            Request::Departing(departing) => self.offer(Event::Departing(departing)),
             Request::Stop => self.stopping = true,
         }
     }

@@ -8,6 +8,7 @@ pub mod arguments;
 pub mod complaints;
 pub mod config;
 pub mod daemon;
+pub mod departure;
 pub mod driver;
 #[cfg(test)]
 mod example;

@@ -37,6 +37,26 @@ Examples:
 
 Exit codes: 0 sitegated votes there, 1 refused, 3 nobody answers, 4 not in time, 7 Pacemaker's tools have failed.";
 
+pub(super) const LEAVE_ABOUT: &str = "\
+Hand this site's tickets over before this host goes down
+
+systemd runs this at shutdown and before Pacemaker stops, and dpkg runs it before the package is removed. The site stops its resources and releases \
+its tickets, which does not count as a takeover. It takes no ticket until this host reboots or `sitegate site return` is run. Manual tickets stay. \
+If other nodes of the site's cluster keep running, the tickets stay too, and only this node's resources move away. \
+For maintenance that lasts across reboots, use `sitegate standby`.";
+
+pub(super) const LEAVE: &str = "\
+Example:
+  sitegate site leave
+
+Exit codes: 0 done, or nothing to hand over; 1 refused; 3 the fence daemon does not answer; 4 timed out; 7 this machine failed.";
+
+pub(super) const RETURN: &str = "\
+Example:
+  sitegate site return
+
+Exit codes: 0 done, 7 this machine failed.";
+
 pub(super) const VOUCH_ABOUT: &str = "\
 Say that this node has the newest disk of its site
 

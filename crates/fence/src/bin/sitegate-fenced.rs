@@ -10,7 +10,7 @@ use rustix::thread::{CapabilitySet, capabilities};
 use sitegate_fence::config::{Config, DEFAULT_PATH, Findings};
 use sitegate_fence::pacemaker::{self, prove, while_armed};
 use sitegate_fence::store::with_causes;
-use sitegate_fence::{daemon, keeper, systemd};
+use sitegate_fence::{daemon, guard, keeper, systemd};
 use sitegate_host::log::{self, LogFilter};
 use sitegate_host::spawn::check_kernel;
 
@@ -24,6 +24,8 @@ Options:
   -c, --config PATH  the configuration [default: /etc/sitegate/fenced.toml]
       --check        check the configuration, ask fence agents what they can do, show how long fencing
                      takes, and exit
+      --guard        keep running, and start a stand-in daemon whenever something is armed and no
+                     fence daemon runs (sitegate-guard.service)
   -h, --help         show this
   -V, --version      show the version
 
@@ -47,6 +49,7 @@ enum Command {
     Help,
     Version,
     Check { config: PathBuf },
+    Guard { config: PathBuf },
     Serve { config: PathBuf },
 }
 
@@ -74,6 +77,7 @@ fn main() -> ExitCode {
             ExitCode::SUCCESS
         }
         Ok(Command::Check { config }) => check(&config),
+        Ok(Command::Guard { config }) => guard::run(&config),
         Ok(Command::Serve { config }) => serve(&config),
         Err(why) => {
             eprintln!("error: {why}\nhint: sitegate-fenced --help shows what there is");
@@ -84,7 +88,7 @@ fn main() -> ExitCode {
 
 fn parse(mut arguments: impl Iterator<Item = OsString>) -> Result<Command, String> {
     let mut config = PathBuf::from(DEFAULT_PATH);
-    let mut check = false;
+    let (mut check, mut guard) = (false, false);
     while let Some(argument) = arguments.next() {
         let name = argument.to_string_lossy().into_owned();
         let mut value = || arguments.next().ok_or_else(|| format!("{name} needs a value"));
@@ -93,10 +97,16 @@ fn parse(mut arguments: impl Iterator<Item = OsString>) -> Result<Command, Strin
             "-V" | "--version" => return Ok(Command::Version),
             "-c" | "--config" => config = value()?.into(),
             "--check" => check = true,
+            "--guard" => guard = true,
             _ => return Err(format!("unknown argument {name}")),
         }
     }
-    Ok(if check { Command::Check { config } } else { Command::Serve { config } })
+    match (check, guard) {
+        (true, true) => Err("--check and --guard cannot be used together".to_owned()),
+        (true, false) => Ok(Command::Check { config }),
+        (false, true) => Ok(Command::Guard { config }),
+        (false, false) => Ok(Command::Serve { config }),
+    }
 }
 
 fn check(path: &Path) -> ExitCode {
@@ -135,7 +145,8 @@ fn check(path: &Path) -> ExitCode {
 }
 
 fn serve(path: &Path) -> ExitCode {
-    let (config, wrong) = match Config::load(path) {
+    let (kept, _announced) = guard::as_stand_in(path).unzip();
+    let (config, wrong) = match kept.map_or_else(|| Config::load(path), Ok) {
         Ok(config) => (config, None),
         Err(error) => match Config::kept(path) {
             Some(config) => (config, Some(error)),

@@ -55,7 +55,7 @@ struct Named {
 }
 
 /// The runtime directory that a wrong file names, as far as it can be told: by the line that names it, if that one is right.
-fn runtime_dir(path: &Path) -> PathBuf {
+pub(crate) fn runtime_dir(path: &Path) -> PathBuf {
     let text = durable::read(path).ok().flatten().unwrap_or_default();
     let text = String::from_utf8_lossy(&text);
     let named = text.lines().filter(|line| line.trim_start().starts_with("runtime-dir"));

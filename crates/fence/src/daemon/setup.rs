@@ -30,6 +30,7 @@ use super::site_name::SiteName;
 use crate::config::{Config, ContainmentChoice, Resource};
 use crate::containment::{Containment, ContainmentError};
 use crate::drivers::AnyDriver;
+use crate::guard::LOCK_FILE;
 use crate::journal::{self, Journal, Loaded};
 use crate::leases;
 use crate::pacemaker::{Cluster, Tell};
@@ -42,12 +43,10 @@ use crate::store::{Store, with_causes};
 use crate::watchdog::Guard;
 use sitegate_deadman::{Deadman, Leases, Record, State};
 
-/// The lock of each directory.
-const LOCK_FILE: &str = "lock";
-
 pub(super) fn set_up(
     mut config: Config,
 ) -> Result<(Locks, Core, Writers, mpsc::Receiver<Done>), DaemonError> {
+    crate::guard::relieve_stand_in(&config.runtime_dir);
     let runtime = take(&config.runtime_dir)?;
     for (resource, problem) in config.unusable_programs() {
         warn!(ticket = %resource, "{}", with_causes(&problem));

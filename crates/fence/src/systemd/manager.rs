@@ -47,7 +47,7 @@ impl<'a> Manager<'a> {
         Ok(Self { connection: connect(Builder::system()).await?, call, kept: BTreeSet::new() })
     }
 
-    async fn ask<B>(&self, method: &str, body: &B) -> Result<Message, String>
+    pub(super) async fn ask<B>(&self, method: &str, body: &B) -> Result<Message, String>
     where
         B: serde::Serialize + zbus::DynamicType,
     {

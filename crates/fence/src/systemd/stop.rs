@@ -167,6 +167,7 @@ impl<'a> Stopping<'a> {
             // Some may only be stopped with others (RefuseManualStop=), and the next round shows whether that worked.
             refused.extend(manager.stop(&unit.id).await.err());
         }
+        super::shutdown::unblock(manager, &up).await;
         if is_fence {
             for name in self.groups.keys().filter(|name| !waiting.contains(*name)) {
                 self.kill(manager, name, Kill::of(&table[name], phase)).await?;

@@ -65,6 +65,13 @@ impl Api {
         if observed.snapshot.view.standing != StandingView::Voting {
             warnings.push(format!("this member does not vote: {}", self.standing_detail(observed)));
         }
+        if observed.snapshot.view.departing {
+            warnings.push(
+                "this site has handed its tickets over and takes none, because it is shutting down, its Pacemaker was stopped, or \
+                 `sitegate site leave` was run; `sitegate site return` ends that"
+                    .into(),
+            );
+        }
         for (id, link) in links {
             if let Some(why) = &link.refused {
                 warnings.push(format!("{} and this member refuse each other: {why}", names.name(*id)));

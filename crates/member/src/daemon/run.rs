@@ -170,7 +170,11 @@ async fn live(
         failed(&e, "is the daemon running already? `listen` in member.toml says where to listen")
     })?;
     let socket = configuration.local.socket.clone();
+    let departing = crate::departure::is_marked(&configuration.local.runtime_dir);
     let (driver, alive, router) = assemble(setup, configuration, filter, found, listeners)?;
+    if departing {
+        alive.handle.ask(Request::Departing(true)).await.map_err(|e| failed(&e, ""))?;
+    }
     let bound = {
         let _there = alive.api.enter();
         Server::bind(&socket, router)

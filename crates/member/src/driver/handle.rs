@@ -21,6 +21,8 @@ pub enum Request {
     Abandon(CommandId),
     /// The settings have changed.
     Reload,
+    /// Whether this site is about to go down in order.
+    Departing(bool),
     /// Ends the loop, between two commits.
     Stop,
 }

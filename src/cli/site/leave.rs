@@ -1,0 +1,165 @@
+//! `sitegate site leave` and `return`: what this host does before it goes down, and when it is back.
+
+use std::time::Duration;
+
+use clap::{Args, ValueEnum};
+use sitegate_fence::pacemaker::drain::Node;
+use sitegate_host::diagnostic::Period;
+use sitegate_host::few::few;
+use tokio::time::{Instant, sleep};
+
+use super::join::HereArgs;
+use crate::terminal::exit::Exit;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::print;
+
+mod host;
+
+use host::{Host, POLL};
+
+/// How long a release may take after the resources have stopped. Without quorum it never happens.
+const RELEASED_WITHIN: Duration = Duration::from_secs(5);
+/// How long Pacemaker may take to show which nodes are leaving.
+const ANNOUNCED_WITHIN: Duration = Duration::from_secs(30);
+
+/// `sitegate site leave`.
+#[derive(Debug, Args)]
+pub(crate) struct LeaveArgs {
+    /// What is about to happen
+    #[arg(long, value_enum, default_value = "shutdown")]
+    before: Occasion,
+    /// How long to wait for the resources to stop
+    #[arg(long, value_name = "TIME", default_value = "15m")]
+    timeout: Period,
+    #[command(flatten)]
+    here: HereArgs,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Occasion {
+    /// This host shuts down
+    Shutdown,
+    /// Pacemaker stops on this host; does nothing in maintenance mode, or if no ticket uses Pacemaker
+    PacemakerStop,
+    /// sitegate is removed from this host; refuses if anything would stay armed
+    Removal,
+}
+
+/// Hands the site's tickets over, or moves this node's work to the other nodes of its site.
+///
+/// # Errors
+/// Something may still run here.
+pub(super) async fn leave(args: &LeaveArgs) -> Result<(), Failure> {
+    let until = Instant::now() + args.timeout.get();
+    let Some(host) = Host::find(&args.here.config) else {
+        return print("no fence daemon is configured on this host: nothing to hand over\n");
+    };
+    let node = Node::of(&host.fenced);
+    if args.before == Occasion::PacemakerStop {
+        let Some(node) = &node else { return Ok(()) };
+        if node.is_in_maintenance().await {
+            return print("the cluster is in maintenance mode: the tickets stay at this site\n");
+        }
+    }
+    if args.before == Occasion::Removal {
+        let manual = host.armed().await?.manual;
+        if !manual.is_empty() {
+            let text =
+                format!("this site holds manual tickets, which nobody takes over: {}", few(manual.iter()));
+            return Err(Failure::new(Exit::Refused, text)
+                .hint("run `sitegate move` or `sitegate revoke` for each first"));
+        }
+    }
+    match node.filter(|_| host.fenced.roster.is_shared()) {
+        None => hand_over(&host, until).await,
+        Some(node) if args.before == Occasion::Removal => disarm_node(&host, &node, until).await,
+        Some(node) => leave_cluster(&host, &node, until).await,
+    }
+}
+
+/// Has the whole site stop its resources and release its tickets.
+async fn hand_over(host: &Host, until: Instant) -> Result<(), Failure> {
+    host.mark(true)?;
+    let (mut stopped_at, mut announced) = (None, false);
+    loop {
+        // Every time: sitegated may have moved to another node.
+        let answer = host.announce(true).await;
+        announced |= answer.is_ok();
+        let armed = host.armed().await?;
+        if armed.leased.is_empty() {
+            let released_by = *stopped_at.get_or_insert_with(Instant::now) + RELEASED_WITHIN;
+            let held = if announced { host.held().await } else { 0 };
+            if held <= armed.manual.len() {
+                return print("this site runs no leased ticket, and takes none until it returns\n");
+            }
+            if Instant::now() >= released_by {
+                return print(
+                    "the resources are stopped, but no quorum confirmed the release: other sites wait for the lease to expire\n",
+                );
+            }
+        } else {
+            stopped_at = None;
+            match answer {
+                Ok(()) => {}
+                // In a cluster it is moving between nodes, or else the deadline passes while Pacemaker can still stop everything.
+                Err(failure) if failure.exit == Exit::Unreachable && host.fenced.roster.is_shared() => {}
+                Err(failure) if failure.exit == Exit::Unreachable => {
+                    host.stop_and_fence(&armed, until).await?;
+                }
+                Err(failure) => {
+                    let text = format!("sitegated cannot hand its tickets over: {}", failure.text());
+                    return Err(Failure::new(Exit::Refused, text)
+                        .hint("after an upgrade, run `systemctl restart sitegated` first"));
+                }
+            }
+            armed.check_progress(until)?;
+        }
+        sleep(POLL).await;
+    }
+}
+
+/// The last node hands the tickets over. Every node is drained, so that it needs no Pacemaker to prove later that nothing runs on it.
+async fn leave_cluster(host: &Host, node: &Node<'_>, until: Instant) -> Result<(), Failure> {
+    if node.is_stopped().await {
+        return print("Pacemaker is not running on this node: nothing to hand over\n");
+    }
+    let failed = |why| Failure::new(Exit::Unfinished, format!("this node was not drained: {why}"));
+    if node.is_last(until.min(Instant::now() + ANNOUNCED_WITHIN)).await.map_err(failed)? {
+        hand_over(host, until).await?;
+    }
+    node.drain(until).await.map_err(failed)?;
+    // Until another node runs sitegated, this one answers for the whole cluster and needs Pacemaker for that.
+    loop {
+        let armed = host.armed().await?;
+        if armed.is_deputy || armed.leased.is_empty() {
+            return print("this node is drained: nothing that a ticket gates runs here\n");
+        }
+        armed.check_progress(until)?;
+        sleep(POLL).await;
+    }
+}
+
+/// Ends this node's part in the leases, which go on at the other nodes.
+async fn disarm_node(host: &Host, node: &Node<'_>, until: Instant) -> Result<(), Failure> {
+    let armed = host.armed().await?;
+    if node.is_stopped().await && (armed.leased.is_empty() || armed.is_deputy && node.is_drained().await) {
+        return host.fence(&armed, until).await;
+    }
+    Err(Failure::new(Exit::Refused, "this host is a node of the site's Pacemaker cluster, and may run what the tickets gate")
+        .hint("run `pcs cluster stop` or `crm cluster stop` here first; if Pacemaker is not running, start it before that"))
+}
+
+/// Undoes [`leave`].
+///
+/// # Errors
+/// A file in a runtime directory cannot be removed.
+pub(super) async fn come_back(args: &HereArgs) -> Result<(), Failure> {
+    let Some(host) = Host::find(&args.config) else { return Ok(()) };
+    if let Some(node) = Node::of(&host.fenced) {
+        node.undrain().await.map_err(|error| Failure::machine("withdraw the proof of the drain", &error))?;
+    }
+    host.mark(false)?;
+    // A sitegated that is not running reads the mark when it starts.
+    let _ = host.announce(false).await;
+    print("this site takes tickets again, unless it is on standby\n")
+}

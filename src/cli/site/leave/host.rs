@@ -1,0 +1,179 @@
+//! The daemons of a host that is leaving, as far as they are configured and running.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde_json::json;
+use sitegate_fence::config::Config;
+use sitegate_fence_client::status::ResourceState;
+use sitegate_fence_client::wire::{Name, Reason, Token};
+use sitegate_fence_client::{Client as FenceClient, ClientError};
+use sitegate_host::diagnostic::Source;
+use sitegate_host::few::few;
+use sitegate_member::api::types::Status;
+use sitegate_member::config::{Local, MEMBER_FILE};
+use sitegate_member::departure;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use crate::api::client::Client;
+use crate::api::place::{Place, SOCKET_DEFAULT};
+use crate::api::view::read;
+use crate::terminal::exit::Exit;
+use crate::terminal::failure::{Failure, with_causes};
+
+/// Interval between questions to the daemons.
+pub(super) const POLL: Duration = Duration::from_millis(100);
+/// How long the fence daemon, or the stand-in that replaces it, may take to answer.
+const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+/// No lease is this long, ns; a manual ticket is armed for ten years.
+const YEAR_NS: u64 = 365 * 86_400 * 1_000_000_000;
+
+pub(super) struct Host {
+    pub(super) fenced: Config,
+    fenced_path: PathBuf,
+    runtime_dir: PathBuf,
+    member: Client,
+}
+
+/// What is armed or being fenced on this host.
+#[derive(Default)]
+pub(super) struct Armed {
+    pub(super) leased: Vec<(Name, Token)>,
+    pub(super) manual: Vec<Name>,
+    /// Whether another node of the site runs `sitegated`.
+    pub(super) is_deputy: bool,
+    /// Those whose fence plan has overrun its limit.
+    overdue: Vec<Name>,
+}
+
+impl Host {
+    /// The host that `directory` configures, unless it has no fence daemon. A file that is broken or gone must not hide what is
+    /// armed, so the configuration in force comes first, and the default paths stand in for `member.toml`.
+    pub(super) fn find(directory: &Path) -> Option<Self> {
+        let fenced_path = directory.join("fenced.toml");
+        let fenced = Config::kept(&fenced_path).or_else(|| Config::load(&fenced_path).ok())?;
+        let local = Source::read(&directory.join(MEMBER_FILE)).and_then(|file| Local::parse(&file, None));
+        let defaults = |_| (SOCKET_DEFAULT.into(), Path::new(SOCKET_DEFAULT).with_file_name(""));
+        let (socket, runtime_dir) = local.map_or_else(defaults, |local| (local.socket, local.runtime_dir));
+        let place = if fenced.roster.is_shared() {
+            Place::Here(socket, directory.to_path_buf())
+        } else {
+            Place::Socket(socket)
+        };
+        Some(Self { fenced, fenced_path, runtime_dir, member: Client::new(place) })
+    }
+
+    /// Tells the next `sitegated` on this host.
+    pub(super) fn mark(&self, departing: bool) -> Result<(), Failure> {
+        departure::mark(&self.runtime_dir, departing)
+            .map_err(|error| Failure::new(Exit::Failed, with_causes(&error)))
+    }
+
+    /// Tells the site's running `sitegated`.
+    pub(super) async fn announce(&self, departing: bool) -> Result<(), Failure> {
+        self.member.post("/v1/departure", &json!({ "departing": departing })).await.map(drop)
+    }
+
+    /// How many tickets the site has not released; none if `sitegated` is gone, since nobody is left to wait for.
+    pub(super) async fn held(&self) -> usize {
+        let status = self.member.get("/v1/status?limit=1").await.and_then(|answer| read::<Status>(&answer));
+        status.ok().and_then(|status| status.summary.held.get(&status.member).copied()).unwrap_or(0)
+    }
+
+    pub(super) async fn armed(&self) -> Result<Armed, Failure> {
+        let until = Instant::now() + ANSWER_WITHIN;
+        let status = loop {
+            let asked = async { FenceClient::open(&self.fenced.socket).await?.status().await };
+            let why = match timeout(ANSWER_WITHIN, asked).await {
+                Ok(Ok(status)) => break status,
+                Ok(Err(error)) => with_causes(&error),
+                Err(_) => "timed out".to_owned(),
+            };
+            if Config::kept(&self.fenced_path).is_none() {
+                return Ok(Armed::default());
+            }
+            if Instant::now() >= until {
+                let text = format!("tickets are armed, and sitegate-fenced does not answer: {why}");
+                return Err(
+                    Failure::new(Exit::Unreachable, text).hint("run `systemctl start sitegate-fenced`")
+                );
+            }
+            sleep(POLL).await;
+        };
+        let mut armed = Armed { is_deputy: status.deputy, ..Armed::default() };
+        for resource in status.resources {
+            match resource.state {
+                ResourceState::Unarmed => {}
+                ResourceState::Armed { deadline, .. }
+                    if deadline.remaining(status.now).as_nanos() > YEAR_NS =>
+                {
+                    armed.manual.push(resource.name);
+                }
+                ResourceState::Arming { token } | ResourceState::Armed { token, .. } => {
+                    armed.leased.push((resource.name, token));
+                }
+                ResourceState::Fencing { token, began, .. } => {
+                    if status.now.boot.since(began.boot).as_millis() > 2 * resource.plan.within_all_ms {
+                        armed.overdue.push(resource.name.clone());
+                    }
+                    armed.leased.push((resource.name, token));
+                }
+            }
+        }
+        Ok(armed)
+    }
+
+    /// Stops the leased resources in order, and then fences them, without `sitegated`.
+    pub(super) async fn stop_and_fence(&self, armed: &Armed, until: Instant) -> Result<(), Failure> {
+        // The fence plan deals with a stop that fails.
+        let _ =
+            self.for_each(armed, until, |client, name, token| async move {
+                client.stop(name, token).await.map(drop)
+            })
+            .await;
+        self.fence(armed, until).await
+    }
+
+    /// Fences the leased resources, and waits for the receipts.
+    pub(super) async fn fence(&self, armed: &Armed, until: Instant) -> Result<(), Failure> {
+        let until = until.min(Instant::now() + 2 * self.fenced.over_within());
+        self.for_each(armed, until, |client, name, token| async move {
+            client.fence(name, token, Reason::new("release").expect("a word is a reason")).await.map(drop)
+        })
+        .await
+    }
+
+    async fn for_each<F: Future<Output = Result<(), ClientError>> + Send + 'static>(
+        &self,
+        armed: &Armed,
+        until: Instant,
+        request: impl Fn(FenceClient, Name, Token) -> F,
+    ) -> Result<(), Failure> {
+        if armed.leased.is_empty() {
+            return Ok(());
+        }
+        let failed = |error: ClientError| Failure::new(Exit::Unreachable, with_causes(&error));
+        let client = FenceClient::open(&self.fenced.socket).await.map_err(failed)?;
+        let all: JoinSet<_> =
+            armed.leased.iter().map(|(name, token)| request(client.clone(), name.clone(), *token)).collect();
+        let answers = timeout_at(until, all.join_all()).await.map_err(|_| armed.unfinished("timed out"))?;
+        answers.into_iter().collect::<Result<(), _>>().map_err(failed)
+    }
+}
+
+impl Armed {
+    /// Fails when it is of no use to wait any longer.
+    pub(super) fn check_progress(&self, until: Instant) -> Result<(), Failure> {
+        if !self.leased.is_empty() && self.overdue.len() == self.leased.len() {
+            return Err(self.unfinished("fencing fails"));
+        }
+        if Instant::now() >= until { Err(self.unfinished("timed out")) } else { Ok(()) }
+    }
+
+    fn unfinished(&self, why: &str) -> Failure {
+        let names = few(self.leased.iter().map(|(name, _)| name));
+        Failure::new(Exit::Unfinished, format!("{why}: {names} may still run on this host"))
+            .hint("`journalctl -u sitegate-fenced` shows why; `sitegate site return` lets this site take tickets again")
+    }
+}
