@@ -11,6 +11,7 @@ from datetime import datetime
 
 import checker
 import pacemaker_cib
+import pacemaker_stops
 from history import read_events, read_writes
 from pacemaker_lab import TICKET, PacemakerLab
 from pacemaker_scenarios import SCENARIOS, fits
@@ -39,6 +40,8 @@ def fences_of(directory):
 
 def inside(options, ground, say):
     """One formation, and all scenarios so many times."""
+    if not options.pacemaker:
+        return pacemaker_stops.inside(options, ground, say)
     lab = PacemakerLab(options, ground, options.directory, say)
     why = []
     try:
@@ -62,8 +65,11 @@ def inside(options, ground, say):
 def run(options, directory, spawn, wait, say):
     names = options.scenarios.split(",") if options.scenarios else [
         name for name in SCENARIOS if fits(name, options)]
+    names = [name for name in names if name not in pacemaker_stops.SCENARIOS]
+    if not names:
+        return pacemaker_stops.run(options, directory, spawn, wait, say)
     if unknown := [name for name in names if name not in SCENARIOS]:
-        say(f"error: no such scenario: {', '.join(unknown)}; there are {', '.join(SCENARIOS)}")
+        say(f"error: no such scenario: {', '.join(unknown)}; there are {', '.join([*SCENARIOS, *pacemaker_stops.SCENARIOS])}")
         return 2
     if unfit := [name for name in names if not fits(name, options)]:
         say(f"error: {', '.join(unfit)}: `many-lost` and `slow-beside` need --beside, and `seat-dead-alone` --arbitrators 2")
@@ -77,4 +83,4 @@ def run(options, directory, spawn, wait, say):
          f"from a deadline to the proof that nothing runs, ms: {verdict.get('fenced_ms')}",
          f"from the start of sitegated on another node until it votes, s: {verdict.get('seat_voting_s')}"]),
         flush=True)
-    return 0 if verdict["ok"] else 1
+    return pacemaker_stops.run(options, directory, spawn, wait, say) if verdict["ok"] else 1

@@ -26,6 +26,7 @@ import compare
 import fencing
 import from_booth
 import from_crm
+import lifecycle
 import manual
 import pacemaker
 import systemd_suite
@@ -45,12 +46,13 @@ NEEDED_BY = {
 PACKAGES = {"booth": "pacemaker-cli-utils", "etcd": "etcd-server etcd-client"}
 # Suites whose sites are real Pacemaker clusters.
 CLUSTERS = {"pacemaker": pacemaker, "manual": manual, "from-booth": from_booth, "from-crm": from_crm, "booth": booth_suite}
+CLUSTERS["lifecycle"] = lifecycle
 
 
 def arguments():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--programs", default=HERE.parent / "target/release", type=Path, help="where the daemons are")
-    parser.add_argument("--suite", default="chaos", choices=["chaos", "compare", "latency", "fencing", "pacemaker", "manual", "from-booth", "from-crm", "booth", "systemd", "vm"])
+    parser.add_argument("--suite", default="chaos", choices=["chaos", "compare", "latency", "fencing", "pacemaker", "manual", "from-booth", "from-crm", "booth", "systemd", "lifecycle", "vm"])
     parser.add_argument("--faults", type=int, default=60, help="how many, over all sizes of formations")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--members", default="3,4,5", help="sizes of the formations, all at work at once")
@@ -61,6 +63,8 @@ def arguments():
     parser.add_argument("--runs", type=int, default=4, help="of each scenario of `compare`, `booth` or `pacemaker`")
     parser.add_argument("--parallel", type=int, default=4, help="formations at once in `compare` and `booth`")
     parser.add_argument("--booth", type=Path, help="where boothd and booth are: see lab/get_booth.sh")
+    parser.add_argument("--package", type=Path, help="the .deb that `lifecycle` and the stops of `pacemaker` install, if not one built from --programs")
+    parser.add_argument("--previous", type=Path, help="the .deb from which `upgraded` of `lifecycle` upgrades, if not the same")
     parser.add_argument("--no-key", action="store_true", help="booth without its authfile")
     parser.add_argument("--scenarios", help="only these of `compare`, `booth`, `fencing`, `pacemaker`, `systemd` or `vm`, with commas")
     parser.add_argument("--loss-for", type=float,
