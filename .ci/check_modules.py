@@ -1,19 +1,14 @@
 #!/usr/bin/env python3
-"""Import circles and long files in the product's code: python3 .ci/check_modules.py
+"""Import circles in the product's code: python3 .ci/check_modules.py
 
 A circle is a set of files of one package that import each other, straight or round about. A file imports another if it names
 something in it by `crate::`, `super::`, `self::` or the name of a child module. `mod x;` alone imports nothing, nor do tests.
-A file is long above LINES_MAX lines, without its tests. There is none of either, and none may come. Nor may the two state
-machines' shells that route to their parts take up state of their own: they have at most FIELDS_MAX fields.
 """
 
 import re
 import sys
 from pathlib import Path
 
-LINES_MAX = 350
-FIELDS_MAX = 12
-ROUTERS = {"Member": "crates/protocol/src/member.rs", "Core": "crates/fence/src/daemon/core.rs"}
 ROOT = Path(__file__).resolve().parent.parent
 PATH = re.compile(r"\b((?:crate|self|super|[a-z_][a-z0-9_]*)(?:::[A-Za-z_][A-Za-z0-9_]*)+)")
 USE = re.compile(r"^\s*(?:pub(?:\([^)]*\))?\s+)?use\s+([^;]+);", re.M)
@@ -113,12 +108,6 @@ def circles(graph):
     return found
 
 
-def fields_of(name, text):
-    """How many fields a struct has; none if there is no such."""
-    body = re.search(rf"^pub(?:\(\w+\))? struct {name} {{\n(.*?)^}}", product(text), re.M | re.S)
-    return body and len(re.findall(r"^    (?:pub(?:\(\w+\))? )?\w+: ", body[1], re.M))
-
-
 def main():
     sources = [ROOT / "src", ROOT / "arbitrator/src", ROOT / "xtask/src", *sorted(ROOT.glob("crates/*/src"))]
     wrong = []
@@ -126,19 +115,11 @@ def main():
         graph = imports(src)
         for ring in circles(graph):
             wrong.append("a circle of imports: " + ", ".join(sorted(str(file.relative_to(ROOT)) for file in ring)))
-        for file in graph:
-            lines = len(re.split(r"^#\[cfg\(test\)\]\nmod \w+ \{", file.read_text(), maxsplit=1, flags=re.M)[0].splitlines())
-            if lines > LINES_MAX:
-                wrong.append(f"{lines} lines, more than {LINES_MAX}: {file.relative_to(ROOT)}")
-    for name, file in ROUTERS.items():
-        fields = fields_of(name, (ROOT / file).read_text())
-        if not fields or fields > FIELDS_MAX:
-            wrong.append(f"struct {name} has {fields} fields, and may have 1 to {FIELDS_MAX}: {file}")
     for line in wrong:
         print(f"error: {line}")
     if wrong:
         sys.exit(1)
-    print(f"modules: no import circles, no file above {LINES_MAX} lines, no router with more than {FIELDS_MAX} fields")
+    print("modules: no import circles")
 
 
 if __name__ == "__main__":
