@@ -1,7 +1,6 @@
 //! `sitegate import booth`, `sitegate export booth`: for those who come from booth, and the way back.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
@@ -9,6 +8,7 @@ use clap::{Args, Subcommand};
 use sitegate_booth::{Became, Choices, Conf, Imported, export, import};
 use sitegate_host::diagnostic::{Period, Rejected, Source};
 use sitegate_host::durable;
+use sitegate_host::modes::{PUBLIC_DIRECTORY, create_directory};
 use sitegate_member::config::{
     Address, DIRECTORY_DEFAULT, FORMATION_FILE, Formation, Host, Local, MEMBER_FILE, MemberName,
 };
@@ -119,7 +119,7 @@ fn in_lines(became: &[Became]) -> String {
 }
 
 fn write(imported: &Imported, out: &Path) -> Result<(), Failure> {
-    fs::create_dir(out).map_err(|error| {
+    create_directory(out, PUBLIC_DIRECTORY).map_err(|error| {
         Failure::new(Exit::Failed, format!("cannot create {}: {error}", out.display()))
             .hint("name a directory that does not exist yet")
     })?;
@@ -127,7 +127,7 @@ fn write(imported: &Imported, out: &Path) -> Result<(), Failure> {
     let mut names = Vec::new();
     for member in &imported.members {
         let directory = out.join(member.name.as_str());
-        fs::create_dir(&directory).map_err(|error| failed(&error))?;
+        create_directory(&directory, PUBLIC_DIRECTORY).map_err(|error| failed(&error))?;
         let fenced = member.fenced.as_ref().map(|text| ("fenced.toml", text));
         for (name, text) in
             [(FORMATION_FILE, &imported.formation), (MEMBER_FILE, &member.member)].into_iter().chain(fenced)

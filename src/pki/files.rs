@@ -1,11 +1,11 @@
 //! Files that are never overwritten by accident and never half written.
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use sitegate_host::diagnostic::Diagnostic;
+use sitegate_host::modes;
 
 use super::error::PkiError;
 
@@ -21,16 +21,10 @@ pub(super) enum Readers {
 /// Makes a directory with its parents. It may be there already.
 pub(super) fn make_directory(path: &Path, readers: Readers) -> Result<(), PkiError> {
     let mode = match readers {
-        Readers::Owner => 0o700,
-        Readers::All => 0o755,
+        Readers::Owner => modes::PRIVATE_DIRECTORY,
+        Readers::All => modes::PUBLIC_DIRECTORY,
     };
-    if path.is_dir() {
-        return Ok(());
-    }
-    if let Some(parent) = path.parent() {
-        fs::create_dir_all(parent).map_err(failed("create", parent))?;
-    }
-    DirBuilder::new().mode(mode).create(path).map_err(failed("create", path))
+    modes::ensure_directory(path, mode).map_err(failed("create", path))
 }
 
 /// Refuses if `path` is there: nothing here overwrites what it did not make.
@@ -47,23 +41,11 @@ pub(super) fn must_be_free(path: &Path, hint: &str) -> Result<(), PkiError> {
 /// Writes a whole file, so that a crash leaves the old one, or the new one, but never a part.
 pub(super) fn write(path: &Path, text: &str, readers: Readers) -> Result<(), PkiError> {
     let mode = match readers {
-        Readers::Owner => 0o600,
-        Readers::All => 0o644,
+        Readers::Owner => modes::PRIVATE_FILE,
+        Readers::All => modes::PUBLIC_FILE,
     };
     let temporary = with_suffix(path, ".new");
-    // One that a crash left behind may have other readers.
-    match fs::remove_file(&temporary) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            return Err(failed("remove", &temporary)(error));
-        }
-        _ => {}
-    }
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(mode)
-        .open(&temporary)
-        .map_err(failed("create", &temporary))?;
+    let mut file = modes::create_file(&temporary, mode).map_err(failed("create", &temporary))?;
     file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(failed("write", &temporary))?;
     fs::rename(&temporary, path).map_err(failed("replace", path))?;
     sync_directory_of(path)

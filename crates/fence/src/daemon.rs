@@ -26,6 +26,7 @@ mod clients;
 mod core;
 mod ends;
 mod error;
+mod files;
 #[cfg(test)]
 mod fixture;
 mod history;

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize, Serializer};
 use sitegate_fence_client::wire::{Name, Receipt, Token};
 use sitegate_host::durable::{self, DurableError};
+use sitegate_host::modes::PRIVATE_FILE;
 use sitegate_types::Table;
 
 use sitegate_deadman::Record;
@@ -86,7 +87,7 @@ pub fn load(dir: &Path) -> Result<Loaded, DurableError> {
     let mut loaded = parse(&bytes);
     if let Some(what) = loaded.corrupt.take() {
         let kept = path.with_extension("corrupt");
-        loaded.corrupt = Some(match durable::write(&kept, &bytes) {
+        loaded.corrupt = Some(match durable::write_with_mode(&kept, &bytes, PRIVATE_FILE) {
             Ok(()) => format!("{what}; the damaged file is kept as {}", kept.display()),
             Err(error) => format!("{what}; the damaged file is lost: {error}"),
         });
@@ -110,7 +111,7 @@ impl Journal {
         }
         let path = dir.join(FILE_NAME);
         let text = whole(&boot, &records, &receipts, &boots);
-        durable::write(&path, &text)?;
+        durable::write_with_mode(&path, &text, PRIVATE_FILE)?;
         let file = append_to(&path)?;
         let length = text.len() as u64;
         Ok(Self { path, file, length, rewritten_length: length, records, receipts, boot, boots })
@@ -171,7 +172,7 @@ impl Journal {
 
     fn rewrite(&mut self) -> Result<(), DurableError> {
         let text = whole(&self.boot, &self.records, &self.receipts, &self.boots);
-        durable::write(&self.path, &text)?;
+        durable::write_with_mode(&self.path, &text, PRIVATE_FILE)?;
         self.file = append_to(&self.path)?;
         self.length = text.len() as u64;
         self.rewritten_length = self.length;

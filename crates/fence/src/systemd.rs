@@ -22,7 +22,7 @@ mod shutdown;
 mod start;
 mod stop;
 mod teardown;
-mod ticket;
+pub(crate) mod ticket;
 mod unit;
 
 pub use call::{Call, SUBCOMMAND};

@@ -68,7 +68,7 @@ impl Cgroup {
     /// # Errors
     /// Those of `mkdir(2)`.
     pub fn create(&self) -> io::Result<()> {
-        fs::create_dir_all(&self.path)
+        crate::modes::ensure_directory(&self.path, crate::modes::PUBLIC_DIRECTORY)
     }
 
     /// Moves the calling process into it; all it forks later is born there.

@@ -1,10 +1,12 @@
-//! Files that are whole or not there, durable where asked for, and a directory's lock.
+//! Files that are whole or not there, durable where asked for.
 
 use std::ffi::OsString;
-use std::fs::{self, File, TryLockError};
-use std::io::{self, Read, Seek, Write};
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+
+use crate::modes::{PUBLIC_FILE, create_file};
 
 /// A file operation that failed; the machine's fault.
 #[derive(Debug, thiserror::Error)]
@@ -44,7 +46,15 @@ pub fn read(path: &Path) -> Result<Option<Vec<u8>>, DurableError> {
 /// # Errors
 /// If any step fails; then the file may be either one, and the disk should not be trusted.
 pub fn write(path: &Path, bytes: &[u8]) -> Result<(), DurableError> {
-    put(path, bytes, true, ANYBODY)?;
+    write_with_mode(path, bytes, PUBLIC_FILE)
+}
+
+/// Like [`write()`], with the given mode instead of one that lets every user read.
+///
+/// # Errors
+/// As [`write()`].
+pub fn write_with_mode(path: &Path, bytes: &[u8], mode: u32) -> Result<(), DurableError> {
+    put(path, bytes, true, mode)?;
     sync_parent(path)
 }
 
@@ -54,8 +64,7 @@ pub fn write(path: &Path, bytes: &[u8]) -> Result<(), DurableError> {
 /// As [`write()`]; or there is no such file.
 pub fn rewrite(path: &Path, bytes: &[u8]) -> Result<(), DurableError> {
     let before = fs::metadata(path).map_err(DurableError::on("read", path))?;
-    put(path, bytes, true, before.permissions().mode() & 0o777)?;
-    sync_parent(path)
+    write_with_mode(path, bytes, before.permissions().mode() & 0o777)
 }
 
 /// Replaces a file atomically for its readers, without a promise about power failures.
@@ -63,7 +72,7 @@ pub fn rewrite(path: &Path, bytes: &[u8]) -> Result<(), DurableError> {
 /// # Errors
 /// If any step fails; then the file is the old one.
 pub fn replace(path: &Path, bytes: &[u8]) -> Result<(), DurableError> {
-    put(path, bytes, false, ANYBODY)
+    put(path, bytes, false, PUBLIC_FILE)
 }
 
 /// The same, for those whom `mode` lets read it.
@@ -83,16 +92,11 @@ pub fn sync_parent(path: &Path) -> Result<(), DurableError> {
     File::open(parent).and_then(|dir| dir.sync_all()).map_err(DurableError::on("sync the directory", parent))
 }
 
-/// Files may be read by everybody, as far as the umask allows.
-const ANYBODY: u32 = 0o666;
-
 fn put(path: &Path, bytes: &[u8], durable: bool, mode: u32) -> Result<(), DurableError> {
     let mut temporary = OsString::from(path);
     temporary.push(".new");
     let temporary = PathBuf::from(temporary);
-    let mut create = File::options();
-    create.write(true).create(true).truncate(true).mode(mode);
-    let mut file = create.open(&temporary).map_err(DurableError::on("create", &temporary))?;
+    let mut file = create_file(&temporary, mode).map_err(DurableError::on("create", &temporary))?;
     file.write_all(bytes).map_err(DurableError::on("write", &temporary))?;
     if durable {
         file.sync_all().map_err(DurableError::on("sync", &temporary))?;
@@ -100,62 +104,10 @@ fn put(path: &Path, bytes: &[u8], durable: bool, mode: u32) -> Result<(), Durabl
     fs::rename(&temporary, path).map_err(DurableError::on("replace", path))
 }
 
-/// An exclusive lock, held as long as this value or the process lives.
-#[derive(Debug)]
-pub struct LockFile {
-    _file: File,
-}
-
-/// Why a lock was not taken.
-#[derive(Debug, thiserror::Error)]
-pub enum LockError {
-    /// Somebody else holds it.
-    #[error("{} is locked by process {holder}: stop that one first", path.display())]
-    Held {
-        /// The lock file.
-        path: PathBuf,
-        /// The pid that stands in it, or `?`.
-        holder: String,
-    },
-    /// The file cannot be used.
-    #[error(transparent)]
-    Failed(#[from] DurableError),
-}
-
-/// The longest pid, with room to spare; what else stands in a lock file is not ours.
-const PID_BYTES_MAX: u64 = 20;
-
-impl LockFile {
-    /// Takes the lock `path`, creating it if need be, and writes our pid into it, as far as there is room: a full disk does not
-    /// keep a daemon from a lock that it holds.
-    ///
-    /// # Errors
-    /// [`LockError::Held`] with the other's pid; [`LockError::Failed`] if the file cannot be opened or locked.
-    pub fn acquire(path: &Path) -> Result<Self, LockError> {
-        let open = File::options().read(true).write(true).create(true).truncate(false).open(path);
-        let mut file = open.map_err(DurableError::on("open", path))?;
-        match file.try_lock() {
-            Ok(()) => {}
-            Err(TryLockError::WouldBlock) => {
-                let mut holder = String::new();
-                let read = file.take(PID_BYTES_MAX).read_to_string(&mut holder);
-                let holder =
-                    read.ok().map(|_| holder.trim()).filter(|h| !h.is_empty()).unwrap_or("?").to_owned();
-                return Err(LockError::Held { path: path.to_path_buf(), holder });
-            }
-            Err(TryLockError::Error(error)) => return Err(DurableError::on("lock", path)(error).into()),
-        }
-        // The pid is for people. Without it, the second daemon's error names process `?`.
-        let _ = file
-            .set_len(0)
-            .and_then(|()| file.rewind())
-            .and_then(|()| writeln!(file, "{}", std::process::id()));
-        Ok(Self { _file: file })
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::OpenOptionsExt;
+
     use super::*;
 
     #[test]
@@ -185,29 +137,5 @@ mod tests {
         let error = write(Path::new("/nonexistent/state"), b"").unwrap_err();
         assert_eq!(error.to_string(), "cannot create /nonexistent/state.new");
         assert_eq!(error.source.kind(), io::ErrorKind::NotFound);
-    }
-
-    #[test]
-    fn a_lock_names_its_holder() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("lock");
-        let held = LockFile::acquire(&path).unwrap();
-        let error = LockFile::acquire(&path).unwrap_err().to_string();
-        assert!(error.contains(&format!("locked by process {}", std::process::id())), "{error}");
-        drop(held);
-        LockFile::acquire(&path).unwrap();
-    }
-
-    #[test]
-    fn a_full_disk_does_not_cost_the_lock() {
-        // Locks lie on the file, and this one is everybody's: a neighbour running the same test may hold it for a moment.
-        let until = std::time::Instant::now() + std::time::Duration::from_secs(30);
-        loop {
-            match LockFile::acquire(Path::new("/dev/full")) {
-                Ok(_) => return,
-                Err(LockError::Held { .. }) if std::time::Instant::now() < until => std::thread::yield_now(),
-                Err(error) => panic!("{error}"),
-            }
-        }
     }
 }

@@ -6,6 +6,7 @@ use std::io::{BufRead, BufReader, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
 use sitegate_host::durable::{DurableError, sync_parent};
+use sitegate_host::modes::{self, PRIVATE_DIRECTORY, PRIVATE_FILE};
 
 use crate::chain::{ChainHash, hash_of, heading, link, read_heading};
 use crate::entry::{Draft, Entry, Moment};
@@ -35,7 +36,9 @@ pub(crate) struct Files {
 impl Files {
     /// Opens what is there and goes on after its last whole line.
     pub(crate) fn open(directory: &Path) -> Result<Self, DurableError> {
-        fs::create_dir_all(directory).map_err(DurableError::on("create the directory", directory))?;
+        modes::ensure_directory(directory, PRIVATE_DIRECTORY)
+            .map_err(DurableError::on("create the directory", directory))?;
+        modes::correct_directory(directory, PRIVATE_DIRECTORY, PRIVATE_FILE);
         while let Some(newest) = list(directory)?.pop() {
             let open = File::options().read(true).write(true).open(&newest);
             let mut file = open.map_err(DurableError::on("open", &newest))?;
@@ -65,7 +68,7 @@ impl Files {
     /// A new file for the entries after `seq`.
     fn begin(directory: &Path, seq: u64, last: ChainHash) -> Result<Self, DurableError> {
         let path = directory.join(format!("{:012}{SUFFIX}", seq + 1));
-        let mut file = File::create(&path).map_err(DurableError::on("create", &path))?;
+        let mut file = modes::create_file(&path, PRIVATE_FILE).map_err(DurableError::on("create", &path))?;
         let line = heading(last) + "\n";
         file.write_all(line.as_bytes()).map_err(DurableError::on("write", &path))?;
         sync_parent(&path)?;

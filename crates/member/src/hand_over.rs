@@ -9,7 +9,8 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use sitegate_host::clock::boot_id;
-use sitegate_host::durable::{DurableError, LockError};
+use sitegate_host::durable::DurableError;
+use sitegate_host::lock::LockError;
 use sitegate_protocol::{Duty, Record, Store as _};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;

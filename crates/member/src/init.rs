@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use sitegate_host::durable::DurableError;
+use sitegate_host::modes::{PRIVATE_DIRECTORY, prepare_directory};
 use sitegate_protocol::{Identity, Incarnation};
 
 use crate::config::Configuration;
@@ -46,7 +47,8 @@ pub fn join(configuration: &Configuration, seat: &SiteIdentity) -> Result<String
         return Err(CreateError::Exists(state_dir.clone()).into());
     }
     // First the mark: without it the store would not know that it is not the newest.
-    std::fs::create_dir_all(state_dir).map_err(DurableError::on("create the directory", state_dir))?;
+    prepare_directory(state_dir, PRIVATE_DIRECTORY)
+        .map_err(DurableError::on("create the directory", state_dir))?;
     mark_older(state_dir, Incarnation(seat.incarnation))?;
     create(state_dir, &owner, Identity(identity))?;
     Ok(format!("{owner} can run here too, with its store in {}", state_dir.display()))

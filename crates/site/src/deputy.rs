@@ -16,7 +16,7 @@ use sitegate_fence_client::Client;
 use sitegate_fence_client::status::{Deadlines, Status};
 use sitegate_fence_client::wire::{Boot, Extension, Incarnation, Now, Raw, Reason};
 use sitegate_host::clock::{boot_ns, raw_ns};
-use sitegate_host::log;
+use sitegate_host::{durable, log, modes};
 use sitegate_member::config::{Configuration, DIRECTORY_DEFAULT, Local};
 use sitegate_member::older::mark_older;
 use sitegate_member::store::withdraw_proof;
@@ -239,8 +239,8 @@ impl InStep {
             let made = self
                 .file
                 .parent()
-                .map_or(Ok(()), fs::create_dir_all)
-                .and_then(|()| fs::write(&self.file, ""));
+                .map_or(Ok(()), |directory| modes::ensure_directory(directory, modes::PUBLIC_DIRECTORY))
+                .and_then(|()| durable::replace(&self.file, b"").map_err(|error| error.source));
             if let Err(error) = made {
                 warn!("cannot write {}: {error}", self.file.display());
             }

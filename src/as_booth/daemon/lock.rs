@@ -1,10 +1,14 @@
 //! booth's lock file: whoever holds it is the daemon, and one line in it says what others want to know.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{Read as _, Seek as _, Write as _};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FlockOperation, flock};
+use sitegate_host::lock::{LockError, LockFile};
+use sitegate_host::modes::{self, PRIVATE_FILE, PUBLIC_DIRECTORY, PUBLIC_FILE};
+use sitegate_host::process;
 
 use super::own::Own;
 use crate::terminal::exit::Exit;
@@ -29,6 +33,8 @@ pub(in crate::as_booth) struct Held {
 pub(super) struct Taken {
     path: PathBuf,
     file: File,
+    /// Keeps a second daemon out. Every user can open `file`, and so could lock it.
+    _private: LockFile,
     /// The line after `booth_state=…`.
     rest: String,
 }
@@ -53,6 +59,11 @@ impl Lock {
         let mut line = String::new();
         file.read_to_string(&mut line).ok()?;
         let pid = line.strip_prefix("booth_pid=")?.split(' ').next()?.parse().ok()?;
+        // Any user can lock the file that a dead daemon left. With `hidepid`, only root and the owner see the process.
+        let (owner, us) = (file.metadata().ok()?.uid(), rustix::process::geteuid().as_raw());
+        if (us == 0 || us == owner) && process::user(i32::try_from(pid).ok()?) != Some(owner) {
+            return None;
+        }
         Some(Held { pid, file: self.0.clone(), line: line.trim_end().to_owned() })
     }
 
@@ -61,14 +72,25 @@ impl Lock {
         let path = self.0;
         let failed = |error| Failure::machine(format!("open the lock file {}", path.display()), &error);
         if let Some(directory) = path.parent().filter(|directory| *directory == Path::new(DIRECTORY)) {
-            fs::create_dir_all(directory).map_err(failed)?;
+            modes::ensure_directory(directory, PUBLIC_DIRECTORY).map_err(failed)?;
         }
-        let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&path);
-        let file = file.map_err(failed)?;
-        if flock(&file, FlockOperation::NonBlockingLockExclusive).is_err() {
+        let taken = || {
             let why = format!("another boothd holds {}", path.display());
-            return Err(Failure::new(Exit::Failed, why).hint("end it first, or name another file with -l"));
+            Failure::new(Exit::Failed, why).hint("end it first, or name another file with -l")
+        };
+        let private = match LockFile::acquire(&path.with_added_extension("lock")) {
+            Ok(private) => private,
+            Err(LockError::Held { .. }) => return Err(taken()),
+            Err(LockError::Failed(error)) => return Err(failed(error.source)),
+        };
+        // A daemon of an earlier release holds only the public file.
+        if Self(path.clone()).held().is_some() {
+            return Err(taken());
         }
+        // A new file, locked before other users can open it.
+        let file = modes::create_file(&path, PRIVATE_FILE).map_err(failed)?;
+        file.lock().map_err(failed)?;
+        modes::correct(&path, PUBLIC_FILE);
         let Own { conf, peer, .. } = own;
         let place = conf.peers.iter().position(|other| other == peer).unwrap_or_default() + 1;
         let rest = format!(
@@ -78,7 +100,7 @@ impl Lock {
             peer.host,
             conf.port
         );
-        let mut taken = Taken { path, file, rest };
+        let mut taken = Taken { path, file, _private: private, rest };
         taken.say("starting")?;
         Ok(taken)
     }

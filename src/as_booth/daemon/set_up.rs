@@ -6,6 +6,7 @@ use std::path::Path;
 use sitegate_booth::{Choices, import};
 use sitegate_host::diagnostic::Source;
 use sitegate_host::durable;
+use sitegate_host::modes::{PUBLIC_DIRECTORY, create_directory};
 use sitegate_member::config::{Configuration, FORMATION_FILE, Formation, MEMBER_FILE};
 use sitegate_member::init::{InitError, init};
 use sitegate_member::store::CreateError;
@@ -62,7 +63,7 @@ fn make_files(own: &Own, directory: &Path, settings: &Settings) -> Result<(), Fa
         // Of a time before that was not finished.
         fs::remove_dir_all(&pki).map_err(|error| failed(&error))?;
     }
-    fs::create_dir(&pki).map_err(|error| failed(&error))?;
+    create_directory(&pki, PUBLIC_DIRECTORY).map_err(|error| failed(&error))?;
     let authority = Authority::of_authfile(&pki, &formation.name, Path::new(authfile))?;
     let pack = authority.make_pack(&pki, &Principal::Member(member.name.clone()), MEMBER_DAYS)?;
     let local = member.member.replace("/etc/sitegate/pki", &pack.directory.display().to_string());

@@ -3,7 +3,8 @@
 use std::io;
 use std::path::PathBuf;
 
-use sitegate_host::durable::{DurableError, LockError};
+use sitegate_host::durable::DurableError;
+use sitegate_host::lock::LockError;
 use sitegate_host::spawn::KernelError;
 
 use crate::containment::ContainmentError;

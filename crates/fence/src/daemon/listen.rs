@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
+use sitegate_host::modes;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::runtime;
 use tokio::sync::{mpsc, oneshot};
@@ -74,7 +75,7 @@ async fn listen_at_last(path: &Path, gate: &Gate) -> UnixListener {
 async fn listen(path: &Path, open: bool) -> Result<UnixListener, DaemonError> {
     let failed = |source| DaemonError::Socket { path: path.to_path_buf(), source };
     remove_left_over(path).await.map_err(failed)?;
-    let listener = UnixListener::bind(path).map_err(failed)?;
+    let listener = modes::listen(path, modes::PRIVATE_FILE).map_err(failed)?;
     admit_users(path, open).map_err(failed)?;
     Ok(listener)
 }

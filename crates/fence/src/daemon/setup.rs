@@ -1,7 +1,6 @@
 //! The start: directories, locks, and what was left of the last time.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +8,9 @@ use std::time::Duration;
 use rustix::process::{Resource as Limit, Rlimit, getrlimit, setrlimit};
 use sitegate_fence_client::wire::{Name, Receipt, Token};
 use sitegate_host::clock::boot_id;
-use sitegate_host::durable::{DurableError, LockError, LockFile};
+use sitegate_host::durable::DurableError;
+use sitegate_host::lock::{LockError, LockFile};
+use sitegate_host::modes::{self, PRIVATE_DIRECTORY, PUBLIC_DIRECTORY};
 use sitegate_host::spawn::check_kernel;
 use sitegate_shell::FencePump;
 use tokio::sync::mpsc;
@@ -18,6 +19,7 @@ use tracing::{error, info, warn};
 use super::core::{Core, Writers};
 use super::ends::{Done, ENDS_MAX};
 use super::error::DaemonError;
+use super::files::correct_modes;
 use super::history::History;
 use super::looks::Looks;
 use super::machine::Machine;
@@ -47,7 +49,8 @@ pub(super) fn set_up(
     mut config: Config,
 ) -> Result<(Locks, Core, Writers, mpsc::Receiver<Done>), DaemonError> {
     crate::guard::relieve_stand_in(&config.runtime_dir);
-    let runtime = take(&config.runtime_dir)?;
+    let runtime = take(&config.runtime_dir, PUBLIC_DIRECTORY)?;
+    correct_modes(&config);
     for (resource, problem) in config.unusable_programs() {
         warn!(ticket = %resource, "{}", with_causes(&problem));
     }
@@ -155,7 +158,7 @@ fn open_state(
     part: &mut Part,
 ) -> Result<Opened, DaemonError> {
     let mut trouble: Option<DaemonError> = None;
-    let lock = match take(&config.state_dir) {
+    let lock = match take(&config.state_dir, PRIVATE_DIRECTORY) {
         Ok(lock) => Some(lock),
         Err(held @ DaemonError::Locked(LockError::Held { .. })) => return Err(held),
         Err(error) => {
@@ -213,8 +216,8 @@ fn contain(config: &Config, open: bool) -> Result<Containment, DaemonError> {
     }
 }
 
-fn take(directory: &Path) -> Result<LockFile, DaemonError> {
-    fs::create_dir_all(directory).map_err(DurableError::on("create the directory", directory))?;
+fn take(directory: &Path, mode: u32) -> Result<LockFile, DaemonError> {
+    modes::prepare_directory(directory, mode).map_err(DurableError::on("create the directory", directory))?;
     Ok(LockFile::acquire(&directory.join(LOCK_FILE))?)
 }
 
@@ -318,6 +321,8 @@ pub(super) fn raise_open_files(config: &Config) {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use sitegate_fence_client::wire::{Activity, Boot, Deadline, Raw};
     use sitegate_host::diagnostic::Source;
 

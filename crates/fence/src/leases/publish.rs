@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use sitegate_deadman::{Changes, Leases};
 use sitegate_fence_client::wire::{Boot, CohortId, Deadline, Name, Raw};
 use sitegate_host::durable::{self, DurableError};
+use sitegate_host::modes::{PUBLIC_DIRECTORY, create_directory};
 
 use super::format::{HEADER, bucket_of, bucket_path, directory, line};
 
@@ -118,7 +119,7 @@ impl Published {
 
 /// Only this one: a runtime directory that has gone must not come back as another.
 fn make_directory(path: &Path) -> Result<(), DurableError> {
-    match fs::create_dir(path) {
+    match create_directory(path, PUBLIC_DIRECTORY) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
             Err(DurableError::on("create", path)(error))
         }

@@ -6,9 +6,10 @@ use std::{fs, io};
 
 use sitegate_fence_client::wire::Name;
 use sitegate_host::durable::{self, DurableError};
+use sitegate_host::modes::{PUBLIC_DIRECTORY, ensure_directory};
 
 /// Where the files are. On a file system in memory: no ticket is held after a reboot.
-pub(super) const DIRECTORY: &str = "/run/sitegate/tickets";
+pub(crate) const DIRECTORY: &str = "/run/sitegate/tickets";
 
 /// The instance of `sitegate-ticket@.target` that is the ticket's, and the stem of its file. Names of units hold no `/`, names of
 /// tickets no `:`.
@@ -22,7 +23,8 @@ fn file(directory: &Path, ticket: &Name) -> PathBuf {
 
 /// Says that it is held.
 pub(super) fn hold(directory: &Path, ticket: &Name, token: &str, site: &str) -> Result<(), DurableError> {
-    fs::create_dir_all(directory).map_err(DurableError::on("create the directory", directory))?;
+    ensure_directory(directory, PUBLIC_DIRECTORY)
+        .map_err(DurableError::on("create the directory", directory))?;
     remove(&withdrawn(directory, ticket))?;
     let text = format!("SITEGATE_TICKET={ticket}\nSITEGATE_TOKEN={token}\nSITEGATE_SITE={site}\n");
     durable::write(&file(directory, ticket), text.as_bytes())

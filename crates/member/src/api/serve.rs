@@ -1,7 +1,6 @@
 //! Serving HTTP/1.1 on one connection at a time, with bounds on all of it.
 
 use std::io;
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +10,7 @@ use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use sitegate_host::durable::DurableError;
+use sitegate_host::modes;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::Semaphore;
@@ -50,9 +50,7 @@ impl Server {
             }
             _ => {}
         }
-        let listener = UnixListener::bind(path).map_err(DurableError::on("listen on", path))?;
-        let mode = std::fs::Permissions::from_mode(SOCKET_MODE);
-        std::fs::set_permissions(path, mode).map_err(DurableError::on("set the mode of", path))?;
+        let listener = modes::listen(path, SOCKET_MODE).map_err(DurableError::on("listen on", path))?;
         Ok(Self { listener, router })
     }
 }

@@ -1,6 +1,5 @@
 //! Runs a daemon: puts everything together, and ends it.
 
-use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -10,6 +9,7 @@ use axum::Router;
 use sitegate_host::clock::{boot_id, clock_id};
 use sitegate_host::durable::DurableError;
 use sitegate_host::log::{self, LogFilter};
+use sitegate_host::modes::{PUBLIC_DIRECTORY, prepare_directory};
 use sitegate_protocol::{Nonce, Start};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
@@ -52,8 +52,6 @@ const STATUS_EVERY: Duration = Duration::from_secs(5);
 const STOP_WITHIN: Duration = Duration::from_secs(5);
 /// How long the journal may take to reach the disk at the end.
 const SYNC_WITHIN: Duration = Duration::from_secs(2);
-/// Sockets lie here; their own modes say who may use them.
-const RUNTIME_DIR_MODE: u32 = 0o755;
 
 /// Runs until told to stop, or until something ends it.
 pub(super) fn run(
@@ -143,9 +141,8 @@ fn find(configuration: &Configuration) -> Result<Found, Failure> {
 }
 
 fn make_runtime_dir(directory: &Path) -> Result<(), DurableError> {
-    let mut builder = std::fs::DirBuilder::new();
-    builder.recursive(true).mode(RUNTIME_DIR_MODE);
-    builder.create(directory).map_err(DurableError::on("create the directory", directory))
+    prepare_directory(directory, PUBLIC_DIRECTORY)
+        .map_err(DurableError::on("create the directory", directory))
 }
 
 /// All that runs beside the loop.

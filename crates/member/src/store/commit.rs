@@ -4,7 +4,8 @@ use std::fs;
 use std::path::PathBuf;
 
 use redb::Database;
-use sitegate_host::durable::{DurableError, LockFile, sync_parent};
+use sitegate_host::durable::{DurableError, sync_parent};
+use sitegate_host::lock::LockFile;
 use sitegate_protocol::{Durable, Lsn, Record};
 
 use super::error::CommitError;

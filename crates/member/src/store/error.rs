@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-use sitegate_host::durable::{DurableError, LockError};
+use sitegate_host::durable::DurableError;
+use sitegate_host::lock::LockError;
 
 use super::layout::FORMAT_VERSION;
 use super::owner::Owner;

@@ -118,7 +118,10 @@ impl StorageBackend for StoreFile {
     // The places of locks are only names. They keep a second process out even if somebody has removed the lock file.
 
     fn try_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
-        self.whole.try_lock_range(start, end)
+        // Earlier releases left the file readable, and a reader can hold a lock. Only a writer's lock excludes a shared one.
+        let first_byte = (Bound::Included(0), Bound::Excluded(1));
+        Ok(self.whole.try_lock_range(start, end)?
+            || self.whole.try_lock_shared_range(first_byte.0, first_byte.1)?)
     }
 
     fn try_lock_shared_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {

@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 
 use redb::backends::FileBackend;
 use redb::{Builder, Database, StorageBackend};
-use sitegate_host::durable::{DurableError, LockFile, sync_parent};
+use sitegate_host::durable::{DurableError, sync_parent};
+use sitegate_host::lock::{LockError, LockFile};
+use sitegate_host::modes::{self, PRIVATE_DIRECTORY, PRIVATE_FILE};
 use sitegate_protocol::Identity;
 
 use super::commit::{Loaded, Store};
@@ -35,20 +37,13 @@ pub(crate) fn is_there(directory: &Path) -> bool {
 /// # Errors
 /// [`CreateError::Exists`] if there is one; then nothing is changed.
 pub fn create(directory: &Path, owner: &Owner, identity: Identity) -> Result<(), CreateError> {
-    fs::create_dir_all(directory).map_err(DurableError::on("create the directory", directory))?;
-    let _lock = LockFile::acquire(&directory.join(LOCK))?;
+    let _lock = lock(directory)?;
     let (file, new) = (directory.join(FILE), directory.join(FILE_NEW));
     if file.exists() {
         return Err(CreateError::Exists(directory.to_path_buf()));
     }
-    // Left over from an init that was cut short.
-    if let Err(error) = fs::remove_file(&new)
-        && error.kind() != std::io::ErrorKind::NotFound
-    {
-        return Err(DurableError::on("remove", &new)(error).into());
-    }
     let failed = |source| CreateError::Failed { file: new.clone(), source: Box::new(source) };
-    let opened = File::options().read(true).write(true).create_new(true).open(&new);
+    let opened = modes::create_file(&new, PRIVATE_FILE);
     let backend = FileBackend::new(opened.map_err(DurableError::on("create", &new))?);
     backend.map_err(Into::into).and_then(|backend| begin(backend, owner, identity)).map_err(failed)?;
     fs::rename(&new, &file).map_err(DurableError::on("rename", &new))?;
@@ -71,7 +66,8 @@ pub fn open(directory: &Path, owner: &Owner) -> Result<Loaded, OpenError> {
             _ => Err(OpenError::Missing(directory.to_path_buf())),
         };
     }
-    let lock = LockFile::acquire(&directory.join(LOCK))?;
+    let lock = lock(directory)?;
+    modes::correct(&file, PRIVATE_FILE);
     open_file(file, owner, lock)
 }
 
@@ -82,12 +78,18 @@ pub fn open(directory: &Path, owner: &Owner) -> Result<Loaded, OpenError> {
 pub(crate) fn receive(directory: &Path, owner: &Owner, bytes: &[u8]) -> Result<Loaded, OpenError> {
     let lock = LockFile::acquire(&directory.join(LOCK))?;
     let new = directory.join(FILE_NEW);
-    let written = File::create(&new).and_then(|mut file| {
+    let written = modes::create_file(&new, PRIVATE_FILE).and_then(|mut file| {
         file.write_all(bytes)?;
         file.sync_all()
     });
     written.map_err(|error| OpenError::Failed { file: new.clone(), source: Box::new(error.into()) })?;
     open_file(new, owner, lock)
+}
+
+fn lock(directory: &Path) -> Result<LockFile, LockError> {
+    modes::prepare_directory(directory, PRIVATE_DIRECTORY)
+        .map_err(DurableError::on("create the directory", directory))?;
+    LockFile::acquire(&directory.join(LOCK))
 }
 
 fn open_file(file: PathBuf, owner: &Owner, lock: LockFile) -> Result<Loaded, OpenError> {

@@ -8,9 +8,10 @@
 
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
+use sitegate_host::modes::{self, PRIVATE_FILE};
 use sitegate_protocol::{Identity, Lsn};
 
 /// In the runtime directory.
@@ -49,7 +50,14 @@ impl Proof {
     /// If the file can be neither opened nor made.
     pub fn open(directory: &Path, boot_id: &str, identity: Identity) -> Result<Self, ProofError> {
         let path = directory.join(FILE);
-        let open = File::options().read(true).write(true).create(true).truncate(false).open(&path);
+        modes::correct(&path, PRIVATE_FILE);
+        let open = File::options()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .mode(PRIVATE_FILE)
+            .open(&path);
         match open {
             Ok(file) => Ok(Self { file, path, boot_id: boot_id.to_owned(), identity }),
             Err(source) => Err(ProofError { operation: "open", path, source }),
