@@ -22,6 +22,7 @@ mod host;
 mod init;
 mod look;
 mod pattern;
+mod reload;
 mod run;
 mod site;
 mod status;
@@ -77,7 +78,7 @@ async fn carry_out(command: &Command) -> Result<(), Failure> {
         Command::Attr(command) => attr::run(command).await,
         Command::Fence(command) => fence::run(command).await,
         Command::Check(args) => host::check(args),
-        Command::Reload(args) => host::reload(args).await,
+        Command::Reload(args) => reload::run(args).await,
         Command::Import(ImportCommand::Booth(args)) => booth::import_booth(args),
         Command::Export(ExportCommand::Booth(args)) => booth::export_booth(args),
         Command::Init(args) => init::run(args),

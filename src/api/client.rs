@@ -29,6 +29,9 @@ use crate::terminal::failure::{Failure, with_causes};
 const CONNECT_MAX: Duration = Duration::from_secs(5);
 /// How long a plain answer may take: an arbitrator may ask another member first.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
+/// How long a reload may take: longer than the member waits for the daemon that it asks.
+const RELOAD_MAX: Duration = Duration::from_secs(40);
+
 /// The largest answer, in bytes: the status of 10 000 tickets is a tenth of this.
 const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 
@@ -66,14 +69,6 @@ impl Client {
         Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 
-    /// The answer to a POST.
-    ///
-    /// # Errors
-    /// As [`get`](Self::get).
-    pub(crate) async fn post(&self, path: &str, body: &Value) -> Result<Value, Failure> {
-        self.whole(Method::POST, path, Some(body)).await
-    }
-
     /// The answer to a POST, as it comes.
     ///
     /// # Errors
@@ -87,12 +82,44 @@ impl Client {
         Err(self.refused(status, &self.read(response).await?))
     }
 
+    /// The answer to a request that may take as long as a reload. `None` if the member does not know the route.
+    ///
+    /// # Errors
+    /// As [`get`](Self::get).
+    pub(crate) async fn ask_if_known(&self, method: Method, path: &str) -> Result<Option<Value>, Failure> {
+        let body = (method == Method::POST).then(|| Value::Object(serde_json::Map::new()));
+        match self.exchange(method, path, body.as_ref(), RELOAD_MAX).await? {
+            (StatusCode::NOT_FOUND, _) => Ok(None),
+            (status, bytes) if !status.is_success() => Err(self.refused(status, &bytes)),
+            (_, bytes) => serde_json::from_slice(&bytes).map(Some).map_err(|error| self.nonsense(&error)),
+        }
+    }
+
+    /// Whether the member accepts a connection.
+    pub(crate) async fn is_listening(&self) -> bool {
+        matches!(timeout(CONNECT_MAX, self.connect()).await, Ok(Ok(_)))
+    }
+
     async fn whole(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value, Failure> {
         let bytes = self.bytes(method, path, body).await?;
         serde_json::from_slice(&bytes).map_err(|error| self.nonsense(&error))
     }
 
     async fn bytes(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Bytes, Failure> {
+        let (status, bytes) = self.exchange(method, path, body, ANSWER_MAX).await?;
+        if !status.is_success() {
+            return Err(self.refused(status, &bytes));
+        }
+        Ok(bytes)
+    }
+
+    async fn exchange(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+        within: Duration,
+    ) -> Result<(StatusCode, Bytes), Failure> {
         let answer = async {
             loop {
                 let response = self.send(method.clone(), path, body).await?;
@@ -105,12 +132,7 @@ impl Client {
                 return Ok((status, self.read(response).await?));
             }
         };
-        let (status, bytes) =
-            timeout(ANSWER_MAX, answer).await.unwrap_or_else(|_| Err(self.silent(ANSWER_MAX)))?;
-        if !status.is_success() {
-            return Err(self.refused(status, &bytes));
-        }
-        Ok(bytes)
+        timeout(within, answer).await.unwrap_or_else(|_| Err(self.silent(within)))
     }
 
     async fn send(

@@ -109,6 +109,11 @@ pub(crate) fn fence_socket() -> PathBuf {
     configured().map_or_else(|| FENCE_SOCKET_DEFAULT.into(), |local| local.fence_socket)
 }
 
+/// The directory with the socket of this host's deputy.
+pub(crate) fn deputy_directory() -> PathBuf {
+    configured().map_or_else(|| Path::new(SOCKET_DEFAULT).with_file_name(""), |local| local.runtime_dir)
+}
+
 /// The directory with this host's configuration.
 pub(crate) fn directory() -> PathBuf {
     std::env::var_os(CONFIG_VARIABLE).map_or_else(|| DIRECTORY_DEFAULT.into(), PathBuf::from)

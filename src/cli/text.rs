@@ -262,10 +262,16 @@ Examples:
   sitegate reload
   sitegate check && sitegate reload
 
-Takes tickets, hooks, certificates and addresses from the files. If anything is wrong with them, nothing changes. fenced.toml \
-belongs to sitegate-fenced: `systemctl reload sitegate-fenced`.
+Reloads every sitegate daemon of the host: sitegated or the arbitrator, sitegate-fenced, and sitegate-deputy. Prints each changed key \
+with its old and new value. A daemon that finds a mistake keeps its old configuration.
 
-Exit codes: 0 reloaded, 3 nobody answers, 5 invalid: the old configuration stays in force.";
+You can change a fence plan and acquire-after together, in either direction. A shorter plan takes effect before acquire-after \
+changes. A longer plan takes effect once the running leases carry an acquire-after that covers it.
+
+With --member, the daemons of that member's host are reloaded. Other members, and other nodes of its site, are not.
+
+Exit codes: 0 all changes are in force, 3 no member answers, 4 a change is not in force yet, 5 a daemon refused its files, \
+6 permission denied.";
 
 pub(crate) const INIT_ABOUT: &str = "\
 Create this member's identity and store, once

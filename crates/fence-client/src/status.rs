@@ -57,6 +57,17 @@ pub struct Deadlines {
 }
 
 impl Status {
+    /// The longest that fencing `resource` takes. As long as every plan has its turn at once, none waits for another.
+    #[must_use]
+    pub fn worst_case(&self, resource: &ResourceStatus) -> std::time::Duration {
+        let alone = self.resources.len() <= self.concurrency;
+        std::time::Duration::from_millis(if alone {
+            resource.plan.within_ms
+        } else {
+            resource.plan.within_all_ms
+        })
+    }
+
     /// Takes over `deadlines`. False if something else has changed as well: then the whole status has to be asked for.
     pub fn take_over(&mut self, deadlines: &Deadlines) -> bool {
         let Deadlines { boot_id, now, revision, cohorts } = deadlines;

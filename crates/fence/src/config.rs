@@ -2,6 +2,7 @@
 
 pub(crate) mod accepted;
 pub(crate) mod check;
+pub(crate) mod deferred;
 pub(crate) mod findings;
 mod load;
 pub(crate) mod machine;

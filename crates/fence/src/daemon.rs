@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use sitegate_host::clock::{Alarm, boot_ns, raw_ns};
 use sitegate_host::log::LogFilter;
+use sitegate_host::reload::Changes;
 use sitegate_host::service::ServiceManager;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior};
@@ -22,6 +23,7 @@ mod access;
 mod admission;
 mod asker;
 mod bound;
+mod change;
 mod clients;
 mod core;
 mod ends;
@@ -44,6 +46,7 @@ mod readers;
 mod reading;
 mod reload;
 mod requests;
+mod restart;
 mod runs;
 mod session;
 mod sessions;
@@ -72,7 +75,7 @@ pub use error::DaemonError;
 pub async fn run(config: Config, path: &Path, filter: LogFilter) -> Result<(), DaemonError> {
     // Where it has started itself anew, as another part of its cluster, it would be listed as `exe`.
     let _ = rustix::thread::set_name(c"sitegate-fenced");
-    let (locks, mut core, mut writers, mut done) = setup::set_up(config)?;
+    let (locks, mut core, mut writers, mut done) = setup::set_up(config, path)?;
     // Held until the process ends, since its threads may be in the middle of a kill.
     let _locks = ManuallyDrop::new(locks);
     let mut signals = Signals::new().map_err(DaemonError::machine("handle signals"))?;
@@ -81,9 +84,10 @@ pub async fn run(config: Config, path: &Path, filter: LogFilter) -> Result<(), D
     core.carry_out(&writers);
     let (to_core, mut from_clients) = mpsc::channel(REQUESTS_MAX);
     let access = begin_to_listen(&core, to_core).await?;
-    let accepted = reload::Accepted::default();
-    let mut reloader = Reloader { reread: Reread::new(path), filter, access, manager, accepted };
-    reload::keep(&core.plans.config);
+    let (waiting, next) = (Vec::new(), Vec::new());
+    let mut reloader = Reloader { reread: Reread::new(path), filter, access, manager, waiting, next };
+    core.plans.keeper()();
+    reload::log_pending(&core.report(Changes::default()));
     reloader.manager.ready();
     reload::look_for_findings(&core.plans.config, path);
     let mut watchdog = tokio::time::interval(watchdog_period(&reloader.manager));
@@ -130,6 +134,7 @@ pub async fn run(config: Config, path: &Path, filter: LogFilter) -> Result<(), D
         }
         core.carry_out(&writers);
         core.answer_readers();
+        reloader.serve(&mut core);
         if core.starts_anew() {
             break true;
         }

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 use sitegate_host::clock::boot_id;
-use sitegate_host::durable::{LockError, LockFile};
+use sitegate_host::lock::{LockError, LockFile};
 
 use crate::config::{Config, accepted};
 use crate::containment::OWN_PROGRAM;

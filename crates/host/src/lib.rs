@@ -14,6 +14,7 @@ pub mod output;
 pub mod process;
 pub mod program;
 mod readiness;
+pub mod reload;
 pub mod service;
 pub mod spawn;
 pub mod sweep;

@@ -96,7 +96,7 @@ async fn reload(State(api): State<Arc<Api>>) -> Result<axum::Json<types::Reloade
     let gone = || ApiError::unavailable("this member is ending".into(), "ask again in a moment");
     api.reloads.send(reply).await.map_err(|_| gone())?;
     match timeout(RELOAD_WITHIN, answer).await {
-        Ok(Ok(Ok(changed))) => Ok(axum::Json(types::Reloaded { changed })),
+        Ok(Ok(Ok(reloaded))) => Ok(axum::Json(reloaded)),
         Ok(Ok(Err(why))) => {
             Err(ApiError::unprocessable(why, "nothing was changed; correct it and reload again"))
         }

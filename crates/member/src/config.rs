@@ -9,6 +9,7 @@ use std::path::Path;
 use sitegate_host::diagnostic::{ConfigError, Problems, Source};
 
 mod address;
+mod changes;
 mod conditions;
 mod digest;
 mod drift;
@@ -20,6 +21,7 @@ mod terms;
 pub mod timing;
 
 pub use address::{Address, Host, PORT_DEFAULT};
+pub use changes::{compare_formations, compare_hooks, compare_tls};
 pub use conditions::check_value;
 pub use digest::FormationDigest;
 pub(crate) use digest::id_map;

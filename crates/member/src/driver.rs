@@ -26,7 +26,7 @@ mod burst;
 mod disk;
 mod effects;
 mod ended;
-mod handle;
+pub(crate) mod handle;
 mod lag;
 mod log;
 mod publisher;

@@ -41,6 +41,8 @@ pub struct Shared {
     pub deputies: Deputies,
     /// Those that may be the next seat.
     pub successors: Successors,
+    /// Held during a reload, and while the fence daemon takes longer plans on the strength of the current configuration.
+    pub reloading: tokio::sync::Mutex<()>,
     site: Live<SiteFacts>,
 }
 
@@ -60,6 +62,7 @@ impl Shared {
             failed_checks: Mutex::default(),
             deputies: Deputies::default(),
             successors: Successors::default(),
+            reloading: tokio::sync::Mutex::default(),
             site: Live::new(SiteFacts::default()),
         }
     }

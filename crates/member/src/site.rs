@@ -1,11 +1,14 @@
 //! What a site has and an arbitrator does not, as the loop sees it: orders to the fence daemon and checks go out, and
 //! their results come back. What is behind it is in `sitegated`.
 
+use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use sitegate_protocol::{Attributes, CheckId, Event, Identity, Incarnation, Order, TicketName};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
+use crate::driver::handle::Handle;
 use crate::journal::Journal;
 use crate::shared::Shared;
 
@@ -19,6 +22,8 @@ pub use seat::WayToSeat;
 
 /// Events of a site that wait for the loop.
 const EVENTS_WAITING_MAX: usize = 256;
+/// How long a reload waits for the site to compare it with the fence plans in force.
+const RELOAD_WITHIN: Duration = Duration::from_secs(5);
 
 /// Something for the site to do.
 #[derive(Debug)]
@@ -30,7 +35,8 @@ pub enum Work {
     /// Something else is said about the ticket at this site.
     Said(TicketName, Arc<Attributes>),
     /// The configuration has changed: the site renews the settings, and tells the protocol if they are others.
-    Reload,
+    /// It drops the sender when that is done.
+    Reload(oneshot::Sender<()>),
 }
 
 /// The loop's end.
@@ -58,6 +64,12 @@ pub struct SitePort {
     pub incarnation: Incarnation,
     /// What `init` made up for it.
     pub identity: Identity,
+    /// The way to see how the member stands.
+    pub handle: Handle,
+    /// The way to have the settings renewed.
+    pub reload: SiteReload,
+    /// The directory with the configuration.
+    pub directory: PathBuf,
 }
 
 /// The way to tell a site that the configuration has changed.
@@ -65,10 +77,13 @@ pub struct SitePort {
 pub struct SiteReload(mpsc::UnboundedSender<Work>);
 
 impl SiteReload {
-    /// Tells it. False if it has ended.
-    #[must_use]
-    pub fn tell(&self) -> bool {
-        self.0.send(Work::Reload).is_ok()
+    /// Tells it, and waits until the protocol has the new settings, unless the fence daemon hangs. False if the site has ended.
+    pub async fn tell(&self) -> bool {
+        let (done, is_done) = oneshot::channel();
+        let told = self.0.send(Work::Reload(done)).is_ok();
+        // Without an answer, the settings are renewed when the fence daemon is connected again.
+        let _ = tokio::time::timeout(RELOAD_WITHIN, is_done).await;
+        told
     }
 }
 

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::Path;
-use std::time::Duration;
 
 use sitegate_fence_client::status::{ResourceStatus, Status};
 use sitegate_host::diagnostic::{ConfigError, Diagnostic, Problems};
@@ -70,17 +69,6 @@ pub(super) fn late_plans(formation: &Formation, status: &Status) -> BTreeMap<Tic
         },
     );
     late.collect()
-}
-
-/// The plan in force for a resource.
-pub(super) fn fencing(status: &Status, resource: &ResourceStatus) -> Fencing {
-    Fencing { within: worst_case(status, resource), unconfirmed: false }
-}
-
-/// As long as every plan has its turn at once, none waits for another.
-fn worst_case(status: &Status, resource: &ResourceStatus) -> Duration {
-    let alone = status.resources.len() <= status.concurrency;
-    Duration::from_millis(if alone { resource.plan.within_ms } else { resource.plan.within_all_ms })
 }
 
 /// Tickets that are taken over after E + A although this site may still be fencing then.

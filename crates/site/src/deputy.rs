@@ -31,6 +31,7 @@ use tracing::{error, info, warn};
 mod fixture;
 mod line;
 mod orders;
+mod reload;
 mod successor;
 mod vouch;
 
@@ -49,6 +50,7 @@ Usage: sitegate-deputy [--config DIRECTORY]
   -V, --version           show the version
 
 It runs on every node, and waits while sitegated runs on the same one. It needs sitegate-fenced there, with the same fenced.toml on all nodes.
+On SIGHUP or `sitegate reload` it reads its configuration again.
 Exit codes: 1 could not start; 2 wrong command line; 3 wrong configuration.
 ";
 
@@ -88,11 +90,11 @@ pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
     };
     let logging = log::start(&configuration.local.log);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let (Ok(_logging), Ok(runtime)) = (logging, runtime) else {
+    let (Ok(logging), Ok(runtime)) = (logging, runtime) else {
         eprintln!("error: there is no thread for the log, or no runtime");
         return ExitCode::FAILURE;
     };
-    match runtime.block_on(keep(Path::new(directory), &configuration)) {
+    match runtime.block_on(serve(Path::new(directory), configuration, logging.filter())) {
         Ok(never) => never,
         Err(error) => {
             error!("{error}");
@@ -101,8 +103,31 @@ pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
     }
 }
 
+/// Keeps the deadlines, and starts over with the new configuration after each reload.
+async fn serve(
+    directory: &Path,
+    configuration: Configuration,
+    filter: log::LogFilter,
+) -> Result<ExitCode, String> {
+    let (sender, mut current) = watch::channel(configuration);
+    let reloader = reload::Reloader::new(directory, sender, filter);
+    tokio::spawn(reloader.map_err(|error| format!("cannot handle SIGHUP: {error}"))?.serve());
+    let stores = Arc::new(Mutex::new(()));
+    loop {
+        let configuration = current.borrow_and_update().clone();
+        tokio::select! {
+            ended = keep(directory, &configuration, Arc::clone(&stores)) => return ended,
+            Ok(()) = current.changed() => {}
+        }
+    }
+}
+
 /// Asks and does likewise, for ever.
-async fn keep(directory: &Path, configuration: &Configuration) -> Result<ExitCode, String> {
+async fn keep(
+    directory: &Path,
+    configuration: &Configuration,
+    stores: Arc<Mutex<()>>,
+) -> Result<ExitCode, String> {
     let mut line = Line::new(directory, configuration)?;
     let drift = Drift::from_ppm(configuration.formation.max_clock_drift.ppm())
         .ok_or("max-clock-drift is out of range")?;
@@ -112,12 +137,12 @@ async fn keep(directory: &Path, configuration: &Configuration) -> Result<ExitCod
     // Armings and fences under way: they take their time, and renewals do not wait for them.
     let mut under_way = JoinSet::new();
     let local = &configuration.local;
-    let stores = Arc::new(Mutex::new(()));
     let (mut here, mut there) = (Known::default(), Known::default());
     let mut successor = JoinSet::new();
     let mut in_step = InStep { file: local.runtime_dir.join("in-step"), is_so: false };
     let (heard, heard_at) = watch::channel(None);
-    tokio::spawn(Voucher::new(configuration, drift, heard_at).vouch());
+    let mut voucher = JoinSet::new();
+    voucher.spawn(Voucher::new(configuration, drift, heard_at).vouch());
     loop {
         ticks.tick().await;
         while under_way.try_join_next().is_some() {}

@@ -12,7 +12,7 @@ use sitegate_member::site::{SitePort, Work};
 use sitegate_protocol::{CheckId, CheckResult, Event, Order, TicketName};
 use sitegate_shell::SitePump;
 use sitegate_shell::site::{Answer, Deed, Line, Renewal, Renewed};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinSet, yield_now};
 use tracing::warn;
 
@@ -56,7 +56,9 @@ pub(super) struct Desk {
     said: watch::Sender<AllSaid>,
     linked: Both<(Line, Linked)>,
     /// What the fence daemon says after a reload here, and how often it had reloaded its own file when it was asked.
-    compared: Both<(Line, u64, Status)>,
+    compared: Both<(Line, u64, Status, oneshot::Sender<()>)>,
+    /// Reloads that are done once the loop has been told all that waits for it.
+    reloaded: Vec<oneshot::Sender<()>>,
     fenced_reloads: u64,
     answers: Replies<(Line, Order, Answer)>,
     renewed: Replies<(Line, Vec<Renewal>, Result<Renewed, String>)>,
@@ -87,6 +89,7 @@ impl Desk {
             said: watch::Sender::default(),
             linked: mpsc::channel(1),
             compared: mpsc::channel(1),
+            reloaded: Vec::new(),
             fenced_reloads: 0,
             answers: mpsc::unbounded_channel(),
             renewed: mpsc::unbounded_channel(),
@@ -113,6 +116,9 @@ impl Desk {
         if done >= AT_ONCE / 2 {
             yield_now().await;
         }
+        if self.telling.is_empty() {
+            self.reloaded.clear();
+        }
         let (mut work, mut answers) = (Vec::new(), Vec::new());
         tokio::select! {
             told = tell_next(&self.events, &mut self.telling), if !self.telling.is_empty() => return told,
@@ -126,7 +132,10 @@ impl Desk {
                 None => self.unlinked(line),
             },
             Some((line, linked)) = self.linked.1.recv() => self.linked(line, linked),
-            Some((line, reloads, status)) = self.compared.1.recv() => self.compared(line, reloads, &status),
+            Some((line, reloads, status, done)) = self.compared.1.recv() => {
+                self.compared(line, reloads, &status);
+                self.reloaded.push(done);
+            }
             _ = self.answers.1.recv_many(&mut answers, AT_ONCE) => {
                 answers.into_iter().for_each(|(line, order, answer)| self.pump.answered(line, order, answer));
             }
@@ -142,7 +151,7 @@ impl Desk {
             Work::Order(order) => self.pump.order(order),
             Work::Check(ticket, check) => self.pump.check(ticket, check),
             Work::Said(ticket, said) => self.said.send_modify(|all| drop(all.insert(ticket, said))),
-            Work::Reload => self.reload(),
+            Work::Reload(done) => self.reload(done),
         }
     }
 

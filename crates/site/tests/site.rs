@@ -4,6 +4,10 @@
 mod ground;
 #[path = "site/member_list.rs"]
 mod member_list;
+#[path = "site/modes.rs"]
+mod modes;
+#[path = "site/reload.rs"]
+mod reload;
 
 use std::fs;
 use std::time::Duration;

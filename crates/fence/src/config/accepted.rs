@@ -7,24 +7,21 @@ use serde::Deserialize;
 use sitegate_host::clock::boot_id;
 use sitegate_host::diagnostic::Source;
 use sitegate_host::durable::{self, DurableError};
+use sitegate_host::modes::PRIVATE_FILE;
 
 use super::model::{Config, DEFAULT_RUNTIME_DIR};
 use crate::watchdog::record::Record;
 use crate::{journal, leases};
 
 /// The copy in the runtime directory. Only its owner may read it: commands may hold passwords.
-const FILE_NAME: &str = "accepted.toml";
-const MODE: u32 = 0o600;
+pub(super) const FILE_NAME: &str = "accepted.toml";
+
+/// Keeps `text` as the accepted file.
+pub(crate) fn keep(runtime_dir: &Path, text: &str) -> Result<(), DurableError> {
+    durable::replace_with_mode(&runtime_dir.join(FILE_NAME), text.as_bytes(), PRIVATE_FILE)
+}
 
 impl Config {
-    /// Keeps it as what is in force.
-    ///
-    /// # Errors
-    /// If the copy cannot be written.
-    pub fn keep(&self) -> Result<(), DurableError> {
-        durable::replace_with_mode(&self.runtime_dir.join(FILE_NAME), self.text.as_bytes(), MODE)
-    }
-
     /// What was in force before, if the file `path` is wrong and something is armed or being fenced.
     #[must_use]
     pub fn kept(path: &Path) -> Option<Self> {

@@ -30,6 +30,7 @@ impl Core {
                     None => {}
                 }
             }
+            FromClient::Reload { client, request, .. } => self.reload_request(client, &request),
             FromClient::Finished { client } => {
                 self.sessions.finished(client);
                 self.let_go(client);

@@ -64,7 +64,7 @@ pub(super) fn core(dir: &Path, text: &str, restarter: Restarter) -> (Core, mpsc:
         cluster,
         watchdog: Guard::new(dir, "this boot", config.watchdog.clone()),
         site: SiteName::new(None, dir),
-        plans: Plans { config, coming: BTreeMap::new(), forgotten: BTreeMap::new() },
+        plans: Plans::new(config),
     };
     (core, ends)
 }

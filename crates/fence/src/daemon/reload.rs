@@ -1,32 +1,21 @@
 //! Another `fenced.toml` while the daemon works: all of it or nothing (docs/configuration.md, "Reloading").
-//!
-//! What a reload brings is in force at once, with two exceptions. Whoever waits for the end of a tenure counts with the plan that
-//! it was armed under, so a longer one waits until it is over. And with the time in which all can be fenced, so what would raise
-//! that waits until nothing is armed or being fenced.
 
-use std::collections::BTreeMap;
 use std::future::pending;
+use std::mem;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
-use sitegate_fence_client::request::reloaded_line;
-use sitegate_fence_client::wire::Name;
+use sitegate_host::log::LogFilter;
+use sitegate_host::reload::{Outcome, Report, Request, list};
 use sitegate_host::service::ServiceManager;
+use sitegate_shell::fence::ClientId;
 use tokio::sync::oneshot;
 use tracing::{error, info, warn};
 
-use super::access::Access;
-use super::bound::Bound;
+use super::access::{Access, Rights};
 use super::core::Core;
-use super::plans::Coming;
-use super::setup::raise_open_files;
 use crate::aside::aside;
-use crate::config::{Config, Findings, Resource};
-use crate::drivers::AnyDriver;
-use crate::plan::Plan;
+use crate::config::{Config, Findings};
 use crate::store::with_causes;
-use sitegate_host::log::LogFilter;
 
 /// Reads the file again, aside: it may lie on a file system that hangs, and fencing must not wait for that.
 #[derive(Debug)]
@@ -76,7 +65,10 @@ pub(super) struct Reloader {
     pub(super) filter: LogFilter,
     pub(super) access: Access,
     pub(super) manager: ServiceManager,
-    pub(super) accepted: Accepted,
+    /// The clients that wait for the file that is being read.
+    pub(super) waiting: Vec<ClientId>,
+    /// The clients that asked while it was being read, and wait for the next reading.
+    pub(super) next: Vec<ClientId>,
 }
 
 impl Reloader {
@@ -85,53 +77,85 @@ impl Reloader {
         self.reread.begin();
     }
 
+    /// Begins the reloads that clients have asked for.
+    pub(super) fn serve(&mut self, core: &mut Core) {
+        for client in mem::take(&mut core.plans.reloads_asked) {
+            if self.reread.reading.is_some() { &mut self.next } else { &mut self.waiting }.push(client);
+            self.begin();
+        }
+    }
+
     /// Takes what was read, if it is right and can be taken; else all stays as it was.
-    pub(super) fn reload(&self, core: &mut Core, read: Result<Config, String>) {
-        match read.and_then(|new| core.reload(new)) {
-            Ok(changed) => {
-                self.accepted.keep(&core.plans.config);
+    pub(super) fn reload(&mut self, core: &mut Core, read: Result<Config, String>) {
+        let outcome = match read.and_then(|new| core.reload(new)) {
+            Ok(report) => {
                 self.filter.change(&core.plans.config.log);
                 self.access.change(&core.plans.config);
-                if changed.is_empty() {
+                log_pending(&report);
+                if report.changes.is_empty() {
                     info!("reloaded; nothing has changed");
                 } else {
-                    info!(changed = changed.join(", "), "reloaded");
+                    info!(changed = list(&report.changes), "reloaded");
                 }
+                Outcome::Reloaded(report)
             }
-            Err(why) => error!("not reloaded, all stays as it was:\n{why}"),
+            Err(why) => {
+                error!("not reloaded, all stays as it was:\n{why}");
+                Outcome::Refused { why: without_excerpts(&why) }
+            }
+        };
+        for client in mem::replace(&mut self.waiting, mem::take(&mut self.next)) {
+            if let Some(connected) = core.sessions.get_mut(client) {
+                connected.reloading = false;
+            }
+            core.answer_reload(client, &outcome);
         }
         self.manager.ready();
     }
 }
 
-/// Keeps what a reload has put in force, aside: the runtime directory may hang, and fencing must not wait for that.
-#[derive(Debug, Default)]
-pub(super) struct Accepted {
-    newest: Arc<AtomicU64>,
-    writing: Arc<Mutex<()>>,
-}
-
-impl Accepted {
-    fn keep(&self, config: &Config) {
-        let number = self.newest.fetch_add(1, Ordering::Relaxed) + 1;
-        let (newest, writing, config) = (Arc::clone(&self.newest), Arc::clone(&self.writing), config.clone());
-        let keeping = aside("accepted", move || {
-            let _writing = writing.lock().unwrap_or_else(PoisonError::into_inner);
-            if newest.load(Ordering::Relaxed) == number {
-                keep(&config);
+impl Core {
+    /// Only clients that may arm and fence may reload. Users who may only join a resource may not.
+    pub(super) fn reload_request(&mut self, client: ClientId, request: &Request) {
+        let Some(connected) = self.sessions.get_mut(client) else { return };
+        let outcome = match request {
+            _ if connected.peer.rights != Rights::Everything => Outcome::Forbidden {
+                why: format!("user {} may not reload sitegate-fenced", connected.peer.uid),
+            },
+            Request::Reload {} if connected.reloading => {
+                Outcome::Refused { why: "a reload is already under way on this connection".to_owned() }
             }
-        });
-        if let Err(error) = keeping {
-            warn!("a restart with a wrong fenced.toml would find the one before: no thread: {error}");
+            Request::Reload {} => {
+                connected.reloading = true;
+                return self.plans.reloads_asked.push(client);
+            }
+            Request::Allow { leases } => Outcome::Reloaded(self.allow(leases)),
+        };
+        self.answer_reload(client, &outcome);
+    }
+
+    fn answer_reload(&mut self, client: ClientId, outcome: &Outcome) {
+        if let Ok(line) = serde_json::to_string(outcome) {
+            self.send(client, line + "\n");
         }
+        self.let_go(client);
     }
 }
 
-/// For a restart that finds the file wrong.
-pub(super) fn keep(config: &Config) {
-    if let Err(error) = config.keep() {
-        warn!("a restart with a wrong fenced.toml would not fence what is armed: {}", with_causes(&error));
+pub(super) fn log_pending(report: &Report) {
+    for change in &report.pending {
+        warn!("not in force yet: {change}");
     }
+    if report.waits_for_leases {
+        warn!("`sitegate reload` puts a longer fence plan in force once acquire-after covers it");
+    }
+}
+
+/// Drops the lines of the file that errors quote: commands may hold passwords.
+fn without_excerpts(errors: &str) -> String {
+    let is_excerpt =
+        |line: &&str| line.trim_start_matches(|c: char| c == ' ' || c.is_ascii_digit()).starts_with('|');
+    errors.lines().filter(|line| !is_excerpt(line)).collect::<Vec<_>>().join("\n")
 }
 
 /// A file is taken only if `--check` finds nothing wrong with it. Its warnings are only told.
@@ -156,188 +180,4 @@ pub(super) fn look_for_findings(config: &Config, path: &Path) {
     if let Err(error) = looking {
         warn!("fence agents are not checked: cannot start a thread: {error}");
     }
-}
-
-impl Core {
-    /// Takes another configuration; tells what is different.
-    ///
-    /// # Errors
-    /// What a running daemon cannot change; then nothing has changed.
-    pub(super) fn reload(&mut self, new: Config) -> Result<Vec<String>, String> {
-        needs_restart(&self.plans.config, &new)?;
-        let mut changed = Vec::new();
-        for (what, differs) in [
-            ("allow-uid", self.plans.config.allow_uid != new.allow_uid),
-            ("log filter", self.plans.config.log != new.log),
-            ("site", self.plans.config.site != new.site),
-        ] {
-            if differs {
-                changed.push(what.to_owned());
-            }
-        }
-        self.plans.config.text = new.text;
-        self.plans.config.level_spans = new.level_spans;
-        self.plans.config.allow_uid = new.allow_uid;
-        self.plans.config.join_uid = new.join_uid;
-        self.plans.config.log = new.log;
-        if let Some(site) = new.site.clone() {
-            self.site.set(site);
-        }
-        self.plans.config.site = new.site;
-        let of_resources = self.take_resources(new.resources);
-        if !of_resources.is_empty() {
-            self.tell_of_reload();
-        }
-        changed.extend(of_resources);
-        Ok(changed)
-    }
-
-    fn take_resources(&mut self, new: BTreeMap<Name, Resource>) -> Vec<String> {
-        let gone = self.plans.config.resources.keys().filter(|name| !new.contains_key(*name));
-        // What an earlier reload has left to come is no longer wanted, unless this one says so too.
-        self.plans.coming = gone.map(|name| (name.clone(), Coming::Gone)).collect();
-        let mut changed = Vec::new();
-        for (name, resource) in new {
-            let Some(current) = self.plans.config.resources.get_mut(&name) else {
-                self.plans.coming.insert(name, Coming::New(Box::new(resource)));
-                continue;
-            };
-            let programs =
-                |resource: &Resource| [&resource.start, &resource.stop, &resource.status].map(Option::clone);
-            if programs(current) != programs(&resource) {
-                (current.start, current.stop, current.status) =
-                    (resource.start, resource.stop, resource.status);
-                changed.push(format!("programs of {name}"));
-            }
-            if current.join != resource.join {
-                current.join = resource.join;
-                changed.push(format!("join of {name}"));
-            }
-            if current.plan != resource.plan {
-                self.plans.coming.insert(name, Coming::Plan(resource.plan));
-            }
-        }
-        changed.extend(self.take_up());
-        self.resources_changed();
-        for (name, coming) in &self.plans.coming {
-            changed.push(match coming {
-                Coming::New(_) => format!("resource {name} is new {ONCE_IDLE}"),
-                Coming::Gone => format!("resource {name} is gone once its tenure is over and fenced"),
-                Coming::Plan(_) if self.is_unarmed(name) => format!("plan of {name} {ONCE_IDLE}"),
-                Coming::Plan(_) => format!("plan of {name} once its tenure is over"),
-            });
-        }
-        changed
-    }
-
-    fn resources_changed(&self) {
-        raise_open_files(&self.plans.config);
-        self.cluster.watch(self.plans.config.pacemaker_tickets());
-    }
-
-    fn add(&mut self, name: &Name, resource: Resource) {
-        let schedule = resource.plan.schedule(self.plans.config.kill_within);
-        self.pump.add(name.clone(), schedule, self.plans.forgotten.remove(name));
-        self.plans.config.resources.insert(name.clone(), resource);
-    }
-
-    /// After each turn: whether what had to wait still has to.
-    pub(super) fn take_up_what_comes(&mut self) {
-        if self.plans.coming.is_empty() {
-            return;
-        }
-        let taken = self.take_up();
-        if !taken.is_empty() {
-            self.resources_changed();
-            info!(changed = taken.join(", "), "what the last reload had left to come is in force");
-            self.tell_of_reload();
-        }
-    }
-
-    fn take_up(&mut self) -> Vec<String> {
-        let mut taken = Vec::new();
-        let mut bound = self.bound();
-        for (name, coming) in std::mem::take(&mut self.plans.coming) {
-            match self.take_up_one(&name, coming, &mut bound) {
-                Ok(what) => taken.push(what),
-                Err(coming) => drop(self.plans.coming.insert(name, coming)),
-            }
-        }
-        taken
-    }
-
-    /// What is in force now, or the same again if it has to wait.
-    fn take_up_one(&mut self, name: &Name, coming: Coming, bound: &mut Bound) -> Result<String, Coming> {
-        match coming {
-            Coming::New(resource) => {
-                if !self.keeps(bound, &resource.plan, 1) {
-                    return Err(Coming::New(resource));
-                }
-                self.add(name, *resource);
-                bound.add();
-                Ok(format!("resource {name} is new"))
-            }
-            Coming::Gone => {
-                let Ok(receipt) = self.pump.remove(name) else { return Err(coming) };
-                self.plans.config.resources.remove(name);
-                self.plans.forgotten.extend(receipt.map(|receipt| (name.clone(), receipt)));
-                Ok(format!("resource {name} is gone"))
-            }
-            Coming::Plan(plan) => {
-                // Another plan for what no plan has fenced is better than to keep to any time.
-                let keeps = !self.is_unarmed(name) || self.keeps(bound, &plan, 0);
-                let kill_within = self.plans.config.kill_within;
-                let Some(current) = self.plans.config.resources.get_mut(name) else {
-                    return Ok(format!("resource {name} is gone"));
-                };
-                let armed_too =
-                    plan.within(kill_within) <= current.plan.within(kill_within) || is_removed(&current.plan);
-                if !keeps || self.pump.reschedule(name, &plan.schedule(kill_within), armed_too).is_err() {
-                    return Err(Coming::Plan(plan));
-                }
-                current.plan = plan;
-                Ok(format!("plan of {name}"))
-            }
-        }
-    }
-
-    /// Those who watch learn what can be armed now, and how long fencing it takes.
-    fn tell_of_reload(&mut self) {
-        match reloaded_line(&self.status()) {
-            Ok(line) => self.tell_watchers(&line),
-            Err(error) => warn!("cannot tell clients of the reload: {error}"),
-        }
-    }
-}
-
-/// Until when waits what would raise the time in which all can be fenced.
-const ONCE_IDLE: &str = "once nothing is armed, since fencing all would take longer";
-
-/// The plan that stands for one that nobody knows: anything is better.
-fn is_removed(plan: &Plan) -> bool {
-    plan.levels.iter().any(|level| level.driver == AnyDriver::Removed)
-}
-
-/// Refuses what a running daemon cannot change, or what would make every fence at once take longer than was counted with.
-fn needs_restart(old: &Config, new: &Config) -> Result<(), String> {
-    let differs = [
-        ("state-dir", old.state_dir != new.state_dir),
-        ("runtime-dir", old.runtime_dir != new.runtime_dir),
-        ("socket", old.socket != new.socket),
-        ("concurrency", old.concurrency != new.concurrency),
-        ("kill-within", old.kill_within != new.kill_within),
-        ("status-every", old.status_every != new.status_every),
-        ("containment or cgroup-parent", old.containment != new.containment),
-        ("watchdog", old.watchdog != new.watchdog),
-        ("pacemaker", old.roster != new.roster),
-        ("log format", old.log.format != new.log.format),
-    ];
-    let what: Vec<&str> = differs.iter().filter(|(_, differs)| *differs).map(|(what, _)| *what).collect();
-    if what.is_empty() {
-        return Ok(());
-    }
-    Err(format!(
-        "error: a reload cannot change: {}\nhint: restart sitegate-fenced; that fences nothing",
-        what.join(", ")
-    ))
 }

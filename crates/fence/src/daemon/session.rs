@@ -7,6 +7,7 @@ use std::time::Duration;
 use sitegate_fence_client::request::{
     LINE_BYTES_MAX, REPLY_BYTES_MAX, Reply, Request, parse_request, reply_line,
 };
+use sitegate_host::reload;
 use sitegate_shell::fence::ClientId;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, BufWriter, Interest};
 use tokio::net::UnixStream;
@@ -94,6 +95,8 @@ pub(super) enum FromClient {
         /// Its share of what all clients of its kind may ask at once, until it is done.
         room: OwnedSemaphorePermit,
     },
+    /// A request of `sitegate reload`, with its share like any other request.
+    Reload { client: ClientId, request: reload::Request, _room: OwnedSemaphorePermit },
     /// It will not ask any more, but may still wait for answers.
     Finished { client: ClientId },
     /// It is gone, or was cut off.
@@ -180,6 +183,9 @@ impl Session {
                 self.to.send(FromClient::Request { client, id, request, room }).await.is_ok()
             }
             Err((id, error)) => {
+                if let Ok(request) = serde_json::from_slice(line) {
+                    return self.to.send(FromClient::Reload { client, request, _room: room }).await.is_ok();
+                }
                 drop(room);
                 debug!(?client, "a line was not understood: {error}");
                 answer(outbox, id, &Reply::Error { why: error.to_string() }).await;

@@ -26,6 +26,8 @@ pub(super) struct Connected {
     pub(super) testing: bool,
     /// How many questions about how everything stands are not answered yet.
     pub(super) reading: usize,
+    /// Whether it waits for the end of a reload.
+    pub(super) reloading: bool,
     finished: bool,
 }
 
@@ -56,6 +58,7 @@ impl Sessions {
             joining,
             testing,
             reading: 0,
+            reloading: false,
             finished,
         };
         self.0.insert(client, connected);
@@ -82,7 +85,9 @@ impl Sessions {
 
     /// Whether it asks no more, and nothing of its runs.
     pub(super) fn is_finished(&self, client: ClientId) -> bool {
-        self.0.get(&client).is_some_and(|c| c.finished && !c.joining && !c.testing && c.reading == 0)
+        self.0
+            .get(&client)
+            .is_some_and(|c| c.finished && !c.joining && !c.testing && !c.reloading && c.reading == 0)
     }
 
     /// Whatever somebody is told each new deadline of.

@@ -1,6 +1,6 @@
 //! The start: directories, locks, and what was left of the last time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,8 +24,8 @@ use super::history::History;
 use super::looks::Looks;
 use super::machine::Machine;
 use super::part::{Part, restarted};
-use super::plans::Plans;
 use super::readers::Readers;
+use super::restart::plans_at_start;
 use super::runs::{Runs, for_sweeper};
 use super::sessions::Sessions;
 use super::site_name::SiteName;
@@ -46,7 +46,8 @@ use crate::watchdog::Guard;
 use sitegate_deadman::{Deadman, Leases, Record, State};
 
 pub(super) fn set_up(
-    mut config: Config,
+    config: Config,
+    path: &Path,
 ) -> Result<(Locks, Core, Writers, mpsc::Receiver<Done>), DaemonError> {
     crate::guard::relieve_stand_in(&config.runtime_dir);
     let runtime = take(&config.runtime_dir, PUBLIC_DIRECTORY)?;
@@ -62,14 +63,18 @@ pub(super) fn set_up(
         Leases::new()
     });
     let Opened { lock, loaded, journal } = open_state(&config, &leases, &boot_id, &mut part)?;
-    let open = loaded.records.values().any(|record| record.open.is_some());
-    let containment = contain(&config, open)?;
+    let open = loaded.records.iter().filter(|(_, record)| record.open.is_some());
+    let open: BTreeSet<Name> = open.map(|(name, _)| name.clone()).collect();
+    let containment = contain(&config, !open.is_empty())?;
     info!(containment = containment.name(), resources = config.resources.len(), "starting");
 
     let store_failed = journal.as_ref().err().cloned();
     let mut restarted = restarted(&loaded.boots, &boot_id);
     restarted.append(&mut part.restarted);
-    let (records, forgotten) = known_records(loaded.records, &mut config.resources);
+    let mut plans = plans_at_start(config, path, &open);
+    let (records, forgotten) = known_records(loaded.records, &mut plans.config.resources);
+    plans.forgotten = forgotten;
+    let config = &plans.config;
     let schedules = config
         .resources
         .iter()
@@ -82,7 +87,7 @@ pub(super) fn set_up(
         pump.fail_store(why);
     }
 
-    raise_open_files(&config);
+    raise_open_files(config);
     let (kill_within, places) = (for_sweeper(config.kill_within), Places::default());
     let programs = Programs { containment, leases: leases_file.clone(), kill_within, places };
     let thread = || DaemonError::machine("start a thread");
@@ -109,7 +114,7 @@ pub(super) fn set_up(
         cluster,
         watchdog,
         site: SiteName::new(config.site.clone(), &config.state_dir),
-        plans: Plans { config, coming: BTreeMap::new(), forgotten },
+        plans,
     };
     if core.is_idle() {
         core.watchdog.try_out().map_err(|why| DaemonError::Watchdog { why })?;

@@ -7,6 +7,7 @@ use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 use sitegate_fence_client::status::{ResourceState, Status};
 use sitegate_fence_client::wire::{Incarnation, Notice, Refusal, Token};
 use sitegate_fence_client::{Client, ClientError, Event, Events};
+use sitegate_host::reload::{Outcome, Report, Request, ask};
 
 use crate::site::{FAR_MS, Site, ahead, any, db, eventually, extend, is_alive, name, next, receipt, revoked};
 
@@ -100,7 +101,7 @@ async fn resources_come_and_programs_change() {
     let text = site.text("fenced.toml").replace(&site.path("start").display().to_string(), &other);
     fs::write(site.path("fenced.toml"), format!("{text}{}", table(&site, "new", "level-2", "1s"))).unwrap();
     let said = site.reload().await;
-    assert!(said.contains("programs of db") && said.contains("resource new is new"), "{said}");
+    assert!(said.contains("resource.db.start: ") && said.contains("resource.new: added"), "{said}");
     let status = reloaded(&mut events).await;
     assert_eq!(status.resources.iter().map(|r| &r.name).collect::<Vec<_>>(), [&db(), &name("new")]);
     assert!(matches!(status.resources[0].state, ResourceState::Armed { token: Token(1), .. }));
@@ -119,14 +120,14 @@ async fn a_longer_plan_waits_for_the_end_of_the_tenure_and_a_shorter_one_does_no
     client.arm(db(), Token(1), ahead(FAR_MS), Incarnation(1)).await.unwrap();
     let before = within_ms(&client.status().await.unwrap());
     site.configure(&table(&site, "db", "shorter", "59s"));
-    assert!(site.reload().await.contains("plan of db"));
+    assert!(site.reload().await.contains("resource.db.fence: command 1m (worst case 100s) -> command 59s"));
     assert_eq!(within_ms(&reloaded(&mut events).await), before - 1000);
     site.configure(&table(&site, "db", "longer", "61s"));
-    assert!(site.reload().await.contains("plan of db once its tenure is over"));
+    assert!(site.reload().await.contains("waits until the running lease ends"));
     assert_eq!(within_ms(&client.status().await.unwrap()), before - 1000);
     client.fence(db(), Token(1), revoked()).await.unwrap();
     assert_eq!(site.text("levels"), "shorter\n", "the tenure ends as was counted with");
-    eventually("the longer one is in force", || site.text("log").contains("left to come is in force")).await;
+    eventually("the longer one is in force", || site.text("log").contains("are now in force")).await;
     assert_eq!(within_ms(&client.status().await.unwrap()), before + 1000);
     client.arm(db(), Token(2), ahead(FAR_MS), Incarnation(1)).await.unwrap();
     client.fence(db(), Token(2), revoked()).await.unwrap();
@@ -143,13 +144,13 @@ async fn what_would_make_fencing_all_take_longer_waits_until_nothing_is_armed() 
     client.arm(db(), Token(1), ahead(FAR_MS), Incarnation(1)).await.unwrap();
     // A plan that does not become the longest may become longer, although another resource is armed.
     configure_two_at_once(&site, &[("db", "60s"), ("web", "60s")]);
-    assert!(site.reload().await.contains("changed=\"plan of web\""));
+    assert!(site.reload().await.contains("changed=\"resource.web.fence"));
     assert_eq!(all_ms(&reloaded(&mut events).await), before);
     // But not the longest of all, nor may there be more than are fenced in one turn.
     configure_two_at_once(&site, &[("db", "60s"), ("web", "61s"), ("more", "1s")]);
     let said = site.reload().await;
-    assert!(said.contains("resource more is new once nothing is armed"), "{said}");
-    assert!(said.contains("plan of web once nothing is armed"), "{said}");
+    assert!(said.contains("not in force yet: resource.more: added"), "{said}");
+    assert!(said.contains("not in force yet: resource.web.fence"), "{said}");
     assert_eq!(all_ms(&client.status().await.unwrap()), before);
     let unknown = client.fence(name("more"), Token(1), revoked()).await.unwrap_err().to_string();
     assert!(unknown.contains(&Refusal::UnknownResource.to_string()), "{unknown}");
@@ -186,7 +187,7 @@ async fn a_resource_that_is_taken_out_keeps_its_plan_until_it_is_fenced_and_its_
     let (client, mut events) = site.up().await;
     client.arm(db(), Token(5), ahead(FAR_MS), Incarnation(1)).await.unwrap();
     site.configure(&without);
-    assert!(site.reload().await.contains("resource db is gone once its tenure is over and fenced"));
+    assert!(site.reload().await.contains("keeps its fence plan until it has been fenced"));
     extend(&client, Token(5), 100).await;
     assert_eq!(receipt(&mut events).await.token, Token(5));
     assert_eq!(site.text("levels"), "first\n");
@@ -197,7 +198,7 @@ async fn a_resource_that_is_taken_out_keeps_its_plan_until_it_is_fenced_and_its_
     assert_eq!(refusal(&client, Token(5)).await, Refusal::AlreadyFenced { receipted: Token(5) });
     // A restart without it does not make it forget either.
     site.configure(&without);
-    assert!(site.reload().await.contains("resource db is gone"));
+    assert!(site.reload().await.contains("resource.db: removed"));
     assert!(site.terminate().success());
     let (client, _events) = site.up().await;
     site.configure(&both);
@@ -213,10 +214,14 @@ async fn a_plan_that_is_put_back_fences_what_was_left_without_one() {
     drop(site.running(Token(10)).await);
     assert!(site.terminate().success());
     let mine = site.text("fenced.toml");
+    fs::remove_file(site.path("run/accepted.toml")).unwrap();
     site.configure("[resource.other]\nfence = []\nunfenced = true\n");
     let (client, mut events) = site.up().await;
     fs::write(site.path("fenced.toml"), &mine).unwrap();
-    assert!(site.reload().await.contains("plan of db"), "at once, though it is longer than none");
+    assert!(
+        site.reload().await.contains("changed=\"resource.db.fence"),
+        "at once, though it is longer than none"
+    );
     extend(&client, Token(10), 50).await;
     assert_eq!(receipt(&mut events).await.token, Token(10));
     assert!(!is_alive(site.pid("pid").unwrap()));
@@ -238,4 +243,67 @@ async fn who_may_connect_can_change() {
     site.reload().await;
     assert_eq!(mode(), 0o600);
     client.status().await.unwrap();
+}
+
+async fn report(site: &Site, request: &Request) -> Report {
+    match ask(&site.socket(), request).await {
+        Outcome::Reloaded(report) => report,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[tokio::test]
+async fn a_longer_plan_takes_effect_only_if_the_armed_lease_allows_it() {
+    let mut site = Site::new();
+    site.configure(&table(&site, "db", "first", "60s"));
+    let (client, _events) = site.up().await;
+    client.arm(db(), Token(5), ahead(FAR_MS), Incarnation(1)).await.unwrap();
+    site.configure(&table(&site, "db", "longer", "70s"));
+    assert_eq!(report(&site, &Request::Reload {}).await.pending[0].key, "resource.db.fence");
+    for (token, allowed_ms, in_force_ms) in
+        [(4, 200_000, 100_000), (5, 109_999, 100_000), (5, 110_000, 110_000)]
+    {
+        report(&site, &Request::Allow { leases: vec![("db".to_owned(), token, allowed_ms)] }).await;
+        assert_eq!(within_ms(&client.status().await.unwrap()), in_force_ms);
+    }
+}
+
+#[tokio::test]
+async fn restarts_put_nothing_in_force_that_slows_down_fencing_of_an_armed_lease() {
+    let mut site = Site::new();
+    site.configure(&table(&site, "db", "first", "60s"));
+    let (client, _events) = site.up().await;
+    client.arm(db(), Token(5), ahead(FAR_MS), Incarnation(1)).await.unwrap();
+    let first = site.text("fenced.toml");
+    site.configure(&table(&site, "db", "longer", "70s"));
+    let longer = site.text("fenced.toml");
+    let slower_kills = longer.replace("\"20s\"", "\"30s\"");
+    let (removed, wrong) = (first.replace("resource.db", "resource.other"), format!("{longer}nonsense"));
+    for text in [&longer, &longer, &wrong, &slower_kills, &slower_kills, &removed, &longer] {
+        assert!(site.terminate().success());
+        fs::write(site.path("fenced.toml"), text).unwrap();
+        let (client, _events) = site.up().await;
+        assert_eq!(within_ms(&client.status().await.unwrap()), 100_000, "{text}");
+    }
+    let (client, mut events) = site.connect().await;
+    client.fence(db(), Token(5), revoked()).await.unwrap();
+    assert_eq!(site.text("levels"), "first\n");
+    assert_eq!(within_ms(&reloaded(&mut events).await), 110_000);
+}
+
+#[tokio::test]
+async fn a_reply_shows_no_arguments() {
+    let mut site = Site::new();
+    let with = |arguments: &str| {
+        format!(
+            "[resource.db]\nunfenced = true\nfence = []\nstop = {{ command = [\"/bin/true\", {arguments}], within = \"1s\" }}\n"
+        )
+    };
+    site.configure(&with("\"secret1\""));
+    let _connected = site.up().await;
+    for (arguments, expected) in [("\"secret2\"", "resource.db.stop"), ("\"secret3\" 1", "Refused")] {
+        site.configure(&with(arguments));
+        let said = format!("{:?}", ask(&site.socket(), &Request::Reload {}).await);
+        assert!(said.contains(expected) && !said.contains("secret"), "{said}");
+    }
 }

@@ -23,7 +23,7 @@ const LOOK_WITHIN: Duration = Duration::from_secs(2);
 const STUCK_AFTER: Span = Span::from_secs(3);
 
 /// Asks for a reload; what has changed comes back, or why nothing did.
-pub type Reload = oneshot::Sender<Result<Vec<String>, String>>;
+pub type Reload = oneshot::Sender<Result<super::types::Reloaded, String>>;
 
 /// Everything that requests are answered from.
 #[derive(Debug)]

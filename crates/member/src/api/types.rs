@@ -280,6 +280,9 @@ pub struct Members {
 pub struct Reloaded {
     /// What has changed, a phrase each; empty if nothing.
     pub changed: Vec<String>,
+    /// The keys that changed, with their old and new values. Older members do not say.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub changes: Vec<sitegate_host::reload::Change>,
 }
 
 /// Whatever went wrong.

@@ -7,9 +7,11 @@ use tracing::{error, info};
 
 use super::load::{Setup, load};
 use crate::api::Reload;
+use crate::api::types::Reloaded;
 use crate::config::{Configuration, Formation, FormationDigest};
+use crate::config::{compare_formations, compare_hooks, compare_tls};
 use crate::driver::{self, Handle, Request};
-use crate::journal::content::Changes;
+use crate::journal::content;
 use crate::journal::{Content, Draft, Journal, Moment};
 use crate::member_list::{ADVICE, OtherMembers};
 use crate::peers::Peers;
@@ -18,6 +20,7 @@ use crate::shared::Shared;
 use crate::site::SiteReload;
 use crate::tls::MemberTls;
 use sitegate_host::log::LogFilter;
+use sitegate_host::reload::{Change, Changes, list};
 
 /// What a reload changes.
 #[derive(Debug)]
@@ -40,8 +43,10 @@ impl Reloader {
             let done = self.reload().await;
             self.service.ready();
             match &done {
-                Ok(changed) if changed.is_empty() => info!("reloaded; nothing has changed"),
-                Ok(changed) => info!(changed = changed.join(", "), "reloaded"),
+                Ok(done) if done.changed.is_empty() && done.changes.is_empty() => {
+                    info!("reloaded; nothing has changed")
+                }
+                Ok(done) => info!(changed = list(&done.changes), "reloaded"),
                 Err(why) => error!("not reloaded, all stays as it was:\n{why}"),
             }
             // A signal waits for no reply.
@@ -49,7 +54,8 @@ impl Reloader {
         }
     }
 
-    async fn reload(&self) -> Result<Vec<String>, String> {
+    async fn reload(&self) -> Result<Reloaded, String> {
+        let _alone = self.shared.reloading.lock().await;
         let setup = self.setup.clone();
         let read = tokio::task::spawn_blocking(move || {
             let (configuration, warnings) =
@@ -62,12 +68,16 @@ impl Reloader {
         let old = self.shared.configuration.get();
         needs_restart(&old, &new)?;
         let changed = self.changes(&old, &new, &tls);
+        let changes = self.values(&old, &new, &tls);
         warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
         self.filter.change(&new.local.log);
         self.shared.configuration.swap(new);
         self.shared.tls.swap(tls);
         // What a site can run rests on its fence daemon, too: it tells the protocol itself.
-        let told = self.site.as_ref().is_some_and(SiteReload::tell);
+        let told = match &self.site {
+            Some(site) => site.tell().await,
+            None => false,
+        };
         if !told && self.shared.renew_settings() {
             self.handle.ask(Request::Reload).await.map_err(|gone| gone.to_string())?;
         }
@@ -75,7 +85,19 @@ impl Reloader {
             self.peers.renew();
             self.write_down(&changed);
         }
-        Ok(changed)
+        Ok(Reloaded { changed, changes })
+    }
+
+    fn values(&self, old: &Configuration, new: &Configuration, tls: &MemberTls) -> Vec<Change> {
+        let mut changes = Changes::default();
+        changes.compare_log(&old.local.log, &new.local.log);
+        compare_tls(&mut changes, &old.local.tls, &new.local.tls);
+        let [before, after] = [&*self.shared.tls.get(), tls]
+            .map(|tls| list(tls.credentials.reports().iter().map(|report| report.fingerprint)));
+        changes.compare(["tls", "", "fingerprints"], &before, &after, String::clone);
+        compare_formations(&mut changes, &old.formation, &new.formation);
+        compare_hooks(&mut changes, &old.local, &new.local);
+        changes.finish()
     }
 
     fn changes(&self, old: &Configuration, new: &Configuration, tls: &MemberTls) -> Vec<String> {
@@ -97,7 +119,7 @@ impl Reloader {
 
     fn write_down(&self, changed: &[String]) {
         let text = format!("the configuration has changed: {}", changed.join(", "));
-        let draft = Draft::new(text, Content::Reloaded(Changes { changed: changed.to_vec() }));
+        let draft = Draft::new(text, Content::Reloaded(content::Changes { changed: changed.to_vec() }));
         self.shared.metrics.journal_lost.add(self.journal.write(vec![draft], Moment::new(driver::now())));
     }
 }

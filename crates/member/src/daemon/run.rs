@@ -233,10 +233,11 @@ fn assemble(
     let (driver, handle) = Driver::start(parts).map_err(|error| machine(&error))?;
     let mut site_reload = None;
     let more = to_attach.map(|(attach, work, events, reload)| {
-        site_reload = Some(reload);
+        site_reload = Some(reload.clone());
+        let (handle, directory) = (handle.clone(), setup.arguments.directory.clone());
         let incarnation = driver.life().incarnation;
         let (shared, journal) = (Arc::clone(&shared), journal.clone());
-        attach(SitePort { work, events, shared, journal, incarnation, identity })
+        attach(SitePort { work, events, shared, journal, incarnation, identity, handle, reload, directory })
     });
     let (reloads, queue) = mpsc::channel(RELOADS_WAITING_MAX);
     let api = Arc::new(Api {

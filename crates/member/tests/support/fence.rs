@@ -29,8 +29,8 @@ pub fn attach(mut port: SitePort) -> Router {
             let event = match work {
                 Work::Check(ticket, check) => Event::Checked(ticket, check, CheckResult::Passed),
                 Work::Order(order) => Event::Fence(follow(order, &mut armed)),
-                Work::Reload if port.shared.renew_settings() => Event::Reload(port.shared.settings.get()),
-                Work::Reload | Work::Said(..) => continue,
+                Work::Reload(_) if port.shared.renew_settings() => Event::Reload(port.shared.settings.get()),
+                Work::Reload(_) | Work::Said(..) => continue,
             };
             write(&file, &armed);
             if port.events.send(event).await.is_err() {

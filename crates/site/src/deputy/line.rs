@@ -42,6 +42,11 @@ impl Line {
         self.ask("/v1/fence/status").await
     }
 
+    /// How much time the leases leave for fencing.
+    pub(super) async fn allowances(&mut self) -> Result<Vec<sitegate_host::reload::Allowance>, String> {
+        self.ask("/v1/fence/allowances").await
+    }
+
     async fn ask<T: DeserializeOwned>(&mut self, path: &str) -> Result<T, String> {
         let body = self.ask_for_bytes(path).await?;
         serde_json::from_slice(&body).map_err(|error| format!("the seat's answer is not understood: {error}"))

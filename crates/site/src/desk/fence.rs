@@ -54,13 +54,13 @@ impl Desk {
 
     /// Asks the fence daemon how it stands, to compare that with a new configuration of this daemon. One that does not answer is
     /// connected to again, and says it then.
-    pub(super) fn compare(&self, link: &Link) {
+    pub(super) fn compare(&self, link: &Link, done: tokio::sync::oneshot::Sender<()>) {
         let (line, reloads) = (link.line, self.fenced_reloads);
         let (client, compared) = (link.client.clone(), self.compared.0.clone());
         tokio::spawn(async move {
             if let Ok(status) = client.status().await {
                 // If the desk is gone, so is the process.
-                let _ = compared.send((line, reloads, status)).await;
+                let _ = compared.send((line, reloads, status, done)).await;
             }
         });
     }

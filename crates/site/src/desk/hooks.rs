@@ -85,10 +85,13 @@ impl Desk {
 
     /// Checks go on by the new configuration, which may also fit the fence daemon better, or worse: the protocol gets it when that
     /// is known.
-    pub(super) fn reload(&mut self) {
+    pub(super) fn reload(&mut self, done: tokio::sync::oneshot::Sender<()>) {
         match &self.link {
-            Some(link) => self.compare(link),
-            None => self.renew_settings(),
+            Some(link) => self.compare(link, done),
+            None => {
+                self.renew_settings();
+                self.reloaded.push(done);
+            }
         }
         self.pump.watch_anew();
         info!("hooks now follow the new configuration");

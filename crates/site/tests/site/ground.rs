@@ -34,6 +34,11 @@ impl Process {
         Self(child)
     }
 
+    /// Waits until it has ended by itself.
+    pub(crate) fn wait(mut self) -> ExitStatus {
+        wait_for("the end of a program", || self.0.try_wait().unwrap())
+    }
+
     pub(crate) fn kill(self) {
         drop(self);
     }
@@ -44,9 +49,9 @@ impl Process {
     }
 
     /// SIGTERM, and its end.
-    pub(crate) fn stop(mut self) -> ExitStatus {
+    pub(crate) fn stop(self) -> ExitStatus {
         kill_process(Pid::from_child(&self.0), Signal::TERM).unwrap();
-        wait_for("the end of a daemon", || self.0.try_wait().unwrap())
+        self.wait()
     }
 }
 
@@ -198,6 +203,24 @@ impl Ground {
         let arguments = ["--config", config.to_str().unwrap()];
         let program = program(programs(), "sitegate-fence", "sitegate-fenced");
         Process::start(&program, &arguments, &self.of(site, "fenced.log"))
+    }
+
+    /// Runs `sitegate reload` on the host of `site`; gives its exit code and all that it printed.
+    pub(crate) fn reload_host(&self, site: &str) -> (Option<i32>, String) {
+        let output = sitegate().arg("reload").env("SITEGATE_CONFIG", self.path(site)).output().unwrap();
+        (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+    }
+
+    /// Starts a program of `site` under `umask`.
+    pub(crate) fn start_under(&self, umask: &str, site: &str, name: &str, words: &[&str]) -> Process {
+        let (package, config) = match name {
+            "sitegate-fenced" => ("sitegate-fence", self.of(site, "fenced.toml")),
+            _ => ("sitegate-site", self.path(site)),
+        };
+        let (script, program) =
+            (format!("umask {umask}; exec \"$0\" \"$@\""), program(programs(), package, name));
+        let arguments = ["-c", &script, program.to_str().unwrap(), "--config", config.to_str().unwrap()];
+        Process::start(Path::new("/bin/sh"), &[&arguments, words].concat(), &self.of(site, "log"))
     }
 
     pub(crate) fn start_deputy(&self, site: &str) -> Process {

@@ -1,0 +1,78 @@
+//! A start with an edited `fenced.toml` while something is armed. The other sites rely on the plans that were in force, so whatever
+//! would make fencing take longer is deferred, as it is on a reload.
+
+use std::collections::BTreeSet;
+use std::mem;
+use std::path::Path;
+
+use sitegate_fence_client::wire::Name;
+use tracing::{error, warn};
+
+use super::plans::{Coming, Plans};
+use crate::config::Config;
+use crate::config::deferred::Limits;
+
+/// The plans to start with. `config` was read from `path`, and `open` are the resources that are armed or being fenced.
+pub(super) fn plans_at_start(config: Config, path: &Path, open: &BTreeSet<Name>) -> Plans {
+    let mut plans = Plans::new(config);
+    if open.is_empty() {
+        return plans;
+    }
+    match plans.config.in_force_before(path) {
+        Ok(None) => {}
+        Ok(Some((before, deferred))) => {
+            keep_limits(&mut plans, &before);
+            plans.earlier = deferred.earlier;
+            keep_plans(&mut plans, before, open);
+        }
+        Err(why) => {
+            error!("cannot tell which fence plans were in force; using {} as it is: {why}", path.display())
+        }
+    }
+    plans
+}
+
+fn keep_limits(plans: &mut Plans, before: &Config) {
+    let (old, new) = (before.limits(), plans.config.limits());
+    let count = before.resources.len();
+    let more_turns = count.div_ceil(new.concurrency.get()) > count.div_ceil(old.concurrency.get());
+    let slower_watchdog = match (&old.watchdog, &new.watchdog) {
+        (Some((_, old)), Some((_, new))) => new > old,
+        (Some(_), None) => before.resources.values().any(|resource| resource.plan.ends_in_watchdog()),
+        (None, _) => false,
+    };
+    let kept = Limits {
+        kill_within: old.kill_within.min(new.kill_within),
+        concurrency: if more_turns { old.concurrency } else { new.concurrency },
+        watchdog: if slower_watchdog { old.watchdog } else { new.watchdog.clone() },
+    };
+    if kept != new {
+        warn!(
+            "keeping the old kill-within, concurrency or watchdog: the new values would slow down fencing while tickets are armed"
+        );
+        plans.config.set_limits(kept);
+        plans.deferred_limits = Some(new);
+    }
+}
+
+fn keep_plans(plans: &mut Plans, mut before: Config, open: &BTreeSet<Name>) {
+    let kill_within = plans.config.kill_within;
+    for (name, mut resource) in mem::take(&mut plans.config.resources) {
+        match before.resources.remove(&name) {
+            Some(old) if resource.plan.within(kill_within) > old.plan.within(kill_within) => {
+                plans.coming.insert(name.clone(), Coming::Plan(mem::replace(&mut resource.plan, old.plan)));
+            }
+            None if !open.contains(&name) => {
+                plans.coming.insert(name, Coming::New(Box::new(resource)));
+                continue;
+            }
+            _ => {}
+        }
+        plans.config.resources.insert(name, resource);
+    }
+    for (name, resource) in before.resources.into_iter().filter(|(name, _)| open.contains(name)) {
+        plans.coming.insert(name.clone(), Coming::Gone);
+        plans.config.resources.insert(name, resource);
+    }
+    plans.note_origins(before.text);
+}

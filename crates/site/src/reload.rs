@@ -1,0 +1,111 @@
+//! The routes through which `sitegate reload` reaches the fence daemon and the deputy of this host.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use sitegate_host::reload::{Allowance, DEPUTY_SOCKET, Outcome, Request, ask};
+use sitegate_member::config::Configuration;
+use sitegate_member::config::timing::FENCE_MARGIN;
+use sitegate_member::driver::Handle;
+use sitegate_member::shared::Shared;
+use sitegate_member::site::{SitePort, SiteReload};
+use sitegate_protocol::{Takeover, TicketName, TicketView};
+use tokio::task::spawn_blocking;
+
+#[derive(Clone)]
+struct Host {
+    shared: Arc<Shared>,
+    handle: Handle,
+    desk: SiteReload,
+    directory: PathBuf,
+}
+
+pub(super) fn router(port: &SitePort) -> Router {
+    let (shared, handle) = (Arc::clone(&port.shared), port.handle.clone());
+    Router::new()
+        .route("/v1/fence/reload", post(reload_fence_daemon))
+        .route("/v1/fence/allow", post(allow))
+        .route("/v1/fence/allowances", get(async |State(host): State<Host>| Json(host.allowances().await)))
+        .route("/v1/deputy/reload", post(reload_deputy))
+        .with_state(Host { shared, handle, desk: port.reload.clone(), directory: port.directory.clone() })
+}
+
+/// Loads this host's files, and checks that the fence plans fit the tickets.
+pub(super) async fn load(directory: PathBuf) -> Result<Configuration, String> {
+    let loading = spawn_blocking(move || {
+        let configuration = Configuration::load(&directory)?;
+        super::budget::check(&directory, &configuration).map(|_| configuration)
+    });
+    loading.await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
+}
+
+async fn reload_fence_daemon(State(host): State<Host>) -> Json<Outcome> {
+    // A plan that does not fit formation.toml would keep this site from acquiring the ticket.
+    if let Err(why) = load(host.directory.clone()).await {
+        return Json(Outcome::Refused { why });
+    }
+    Json(host.ask_fence_daemon(&Request::Reload {}).await)
+}
+
+async fn allow(State(host): State<Host>) -> Json<Outcome> {
+    // No reload may shorten acquire-after until the member knows the plans that were allowed. A task of its own holds the lock even
+    // if the caller goes away.
+    let allowing = tokio::spawn(async move {
+        let _alone = host.shared.reloading.lock().await;
+        host.ask_fence_daemon(&Request::Allow { leases: host.allowances().await }).await
+    });
+    Json(allowing.await.unwrap_or_else(|error| Outcome::Unanswered { why: error.to_string() }))
+}
+
+async fn reload_deputy(State(host): State<Host>) -> Json<Outcome> {
+    let socket = host.shared.configuration.get().local.runtime_dir.join(DEPUTY_SOCKET);
+    Json(ask(&socket, &Request::Reload {}).await)
+}
+
+impl Host {
+    /// Returns once the member knows the plans that are in force.
+    async fn ask_fence_daemon(&self, request: &Request) -> Outcome {
+        let outcome = ask(&self.shared.configuration.get().local.fence_socket, request).await;
+        if matches!(&outcome, Outcome::Reloaded(report) if !report.changes.is_empty()) {
+            self.desk.tell().await;
+        }
+        outcome
+    }
+
+    async fn allowances(&self) -> Vec<Allowance> {
+        let Ok(snapshot) = self.handle.look().await else { return Vec::new() };
+        (&snapshot.tickets)
+            .into_iter()
+            .filter_map(|(name, ticket)| self.allowance(name, &ticket.view))
+            .collect()
+    }
+
+    /// The time that both the lease and this member's configuration leave for fencing. `None` unless this site holds the ticket and a
+    /// majority has agreed on the lease's terms.
+    fn allowance(&self, name: &TicketName, view: &TicketView) -> Option<Allowance> {
+        let token = view.local.as_ref().filter(|local| local.state == "held")?.token?;
+        let settings = self.shared.settings.get();
+        let mut timed = Vec::new();
+        if !settings.is_manual(name) {
+            let lease = view
+                .ownership
+                .held()
+                .filter(|lease| view.chosen && view.round.is_none() && lease.token == token)?;
+            let configured = settings.tickets.get(name)?;
+            timed.extend([
+                (lease.takeover, lease.acquire_after),
+                (configured.takeover, configured.acquire_after),
+            ]);
+            timed.retain(|(takeover, _)| *takeover == Takeover::Timed);
+        }
+        let drift = self.shared.configuration.get().formation.max_clock_drift;
+        let ms = timed.iter().map(|(_, after)| after.as_millis()).min().map_or(u64::MAX, |after| {
+            let left = drift.shortened(std::time::Duration::from_millis(after)).saturating_sub(FENCE_MARGIN);
+            u64::try_from(left.as_millis()).unwrap_or(0)
+        });
+        Some((name.to_string(), token.0, ms))
+    }
+}

@@ -1,0 +1,215 @@
+//! `sitegate reload`: reloads all daemons of a host, in an order that keeps every fence plan within `acquire-after`.
+//!
+//! The fence daemon goes first. It takes shorter plans at once and defers longer ones. Then the member takes its new timers, and the
+//! deferred plans follow as soon as the running leases carry an `acquire-after` that covers them.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::Args;
+use hyper::Method;
+use sitegate_fence_client::Client as Fenced;
+use sitegate_fence_client::status::{ResourceState, Status};
+use sitegate_host::diagnostic::Period;
+use sitegate_host::reload::{DEPUTY_SOCKET, Outcome, Report, Request, ask};
+use sitegate_member::api::types::Reloaded;
+use sitegate_member::config::timing::FencingBudget;
+use sitegate_member::config::{Configuration, Takeover};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::api::client::Client;
+use crate::api::place::{Place, PlaceArgs, deputy_directory, directory, fence_socket};
+use crate::api::view::read;
+use crate::terminal::exit::Exit;
+use crate::terminal::failure::Failure;
+
+mod summary;
+
+use summary::{DEPUTY, Daemon, FENCE_DAEMON, Summary};
+
+/// How often the fence daemon is offered the leases' current terms.
+const ALLOW_EVERY: Duration = Duration::from_millis(250);
+/// How long the fence daemon may take to send its status.
+const STATUS_WITHIN: Duration = Duration::from_secs(5);
+
+/// `sitegate reload`.
+#[derive(Debug, Args)]
+pub(crate) struct ReloadArgs {
+    /// Print what changed as JSON
+    #[arg(long)]
+    json: bool,
+    /// How long to wait for running leases to cover a longer fence plan
+    #[arg(long, value_name = "TIME", default_value = "15s")]
+    timeout: Period,
+    #[command(flatten)]
+    place: PlaceArgs,
+}
+
+/// Reloads the daemons, and reports on each.
+///
+/// # Errors
+/// A daemon refused or did not answer, or a change is not in force yet.
+pub(crate) async fn run(args: &ReloadArgs) -> Result<(), Failure> {
+    let is_here = matches!(args.place.resolve()?, Place::Here(..));
+    let member = Client::new(args.place.resolve_here()?);
+    let mut summary = Summary::default();
+    match member.ask_if_known(Method::POST, "/v1/fence/reload").await {
+        Ok(Some(fence)) => through_member(&member, read(&fence)?, args, &mut summary).await?,
+        Ok(None) => beside_member(&member, is_here, &mut summary).await,
+        Err(failure) if is_here && failure.exit == Exit::Unreachable && !member.is_listening().await => {
+            without_member(failure, args, &mut summary).await?;
+        }
+        Err(failure) => return Err(failure),
+    }
+    summary.finish(args.json)
+}
+
+/// `sitegated` passes the requests on, so this works from another host too.
+async fn through_member(
+    member: &Client,
+    mut fence: Outcome,
+    args: &ReloadArgs,
+    summary: &mut Summary,
+) -> Result<(), Failure> {
+    let relay = async |path| match member.ask_if_known(Method::POST, path).await {
+        Ok(Some(answer)) => read(&answer).unwrap_or(Outcome::TooOld),
+        Ok(None) => Outcome::TooOld,
+        Err(failure) => Outcome::Unanswered { why: failure.text().to_owned() },
+    };
+    if reload_member(member, "sitegated", summary).await {
+        allow(&mut fence, args, async || relay("/v1/fence/allow").await).await;
+    }
+    summary.add(Daemon::of(FENCE_DAEMON, fence));
+    let deputy = relay("/v1/deputy/reload").await;
+    let status =
+        member.get("/v1/fence/status").await.ok().map(|status| read::<Status>(&status)).transpose()?;
+    add_deputy(deputy, status.as_ref(), summary);
+    Ok(())
+}
+
+/// The member is an arbitrator, or a `sitegated` of a release that passes nothing on.
+async fn beside_member(member: &Client, is_here: bool, summary: &mut Summary) {
+    if matches!(member.ask_if_known(Method::GET, "/v1/fence/deadlines").await, Ok(None)) {
+        reload_member(member, "sitegate-arbitrator", summary).await;
+        return;
+    }
+    let fence = if is_here {
+        Daemon::of(FENCE_DAEMON, ask(&fence_socket(), &Request::Reload {}).await)
+    } else {
+        let why =
+            "sitegated is too old to pass the request on; run `systemctl reload sitegate-fenced` on its host";
+        Daemon::skipped(FENCE_DAEMON, why, None)
+    };
+    let status = member.get("/v1/fence/status").await.ok().and_then(|status| read::<Status>(&status).ok());
+    // That release would put a shorter acquire-after into a running lease, whatever the plan in force.
+    if let Some(ticket) = status.as_ref().filter(|_| is_here).and_then(too_slow) {
+        let why = format!(
+            "the fence plan in force for {ticket} does not fit the new acquire-after; reload sitegate-fenced first"
+        );
+        summary.add(Daemon::skipped("sitegated", &why, Some(Exit::Configuration)));
+    } else {
+        reload_member(member, "sitegated", summary).await;
+    }
+    summary.add(fence);
+    let deputy = if is_here { ask(&deputy_socket(), &Request::Reload {}).await } else { Outcome::NotRunning };
+    add_deputy(deputy, status.as_ref(), summary);
+}
+
+/// No member runs on this host. That is normal on a deputy's node.
+async fn without_member(failure: Failure, args: &ReloadArgs, summary: &mut Summary) -> Result<(), Failure> {
+    let (fence_socket, deputy_socket) = (fence_socket(), deputy_socket());
+    let status = fence_status(&fence_socket).await;
+    let deputy = ask(&deputy_socket, &Request::Reload {}).await;
+    let mut fence = match sitegate_check::check(&directory()).map(|checked| checked.tickets) {
+        Ok(tickets)
+            if tickets
+                .iter()
+                .any(|t| t.takeover == "timed" && t.fencing.as_ref().is_some_and(|f| !f.holds)) =>
+        {
+            Outcome::Refused {
+                why: "error: a fence plan does not fit acquire-after\nhint: run `sitegate check`".to_owned(),
+            }
+        }
+        _ => ask(&fence_socket, &Request::Reload {}).await,
+    };
+    if deputy == Outcome::NotRunning && (fence == Outcome::NotRunning || !fence_socket.exists()) {
+        return Err(failure);
+    }
+    let has_deputy = matches!(deputy, Outcome::Reloaded(_));
+    if has_deputy {
+        allow(&mut fence, args, async || ask(&deputy_socket, &Request::Allow { leases: Vec::new() }).await)
+            .await;
+    }
+    let is_expected = has_deputy || status.as_ref().is_some_and(|status| status.deputy);
+    summary.add(
+        Daemon::of("sitegated", Outcome::NotRunning).failing((!is_expected).then_some(Exit::Unreachable)),
+    );
+    summary.add(Daemon::of(FENCE_DAEMON, fence));
+    add_deputy(deputy, status.as_ref(), summary);
+    Ok(())
+}
+
+/// Whether the member accepted its files.
+async fn reload_member(member: &Client, name: &'static str, summary: &mut Summary) -> bool {
+    let answer = member.ask_if_known(Method::POST, "/v1/reload").await;
+    let answer = answer.and_then(|answer| read::<Reloaded>(&answer.unwrap_or_default()));
+    let accepted = answer.is_ok();
+    summary.add_member(name, answer);
+    accepted
+}
+
+/// Calls `offer` until the fence daemon has put all deferred plans in force, or the time is up.
+async fn allow(fence: &mut Outcome, args: &ReloadArgs, offer: impl AsyncFn() -> Outcome) {
+    let Outcome::Reloaded(report) = fence else { return };
+    let until = Instant::now() + args.timeout.get();
+    while report.waits_for_leases {
+        if let Outcome::Reloaded(Report { changes, pending, waits_for_leases }) = offer().await {
+            // A lease that ends meanwhile also lets a plan take effect.
+            if pending.is_empty() || !changes.is_empty() {
+                let taken = report.pending.drain(..).filter(|_| changes.is_empty());
+                report
+                    .changes
+                    .extend(taken.map(|change| sitegate_host::reload::Change { note: None, ..change }));
+                report.changes.extend(changes);
+            }
+            (report.pending, report.waits_for_leases) = (pending, waits_for_leases);
+        }
+        if !report.waits_for_leases || Instant::now() >= until {
+            return;
+        }
+        sleep(ALLOW_EVERY).await;
+    }
+}
+
+/// A site of one node has no deputy to report on.
+fn add_deputy(deputy: Outcome, status: Option<&Status>, summary: &mut Summary) {
+    if deputy != Outcome::NotRunning || status.is_some_and(|status| !status.nodes.is_empty()) {
+        summary.add(Daemon::of(DEPUTY, deputy));
+    }
+}
+
+fn deputy_socket() -> PathBuf {
+    deputy_directory().join(DEPUTY_SOCKET)
+}
+
+async fn fence_status(socket: &Path) -> Option<Status> {
+    timeout(STATUS_WITHIN, async { Fenced::open(socket).await.ok()?.status().await.ok() }).await.ok()?
+}
+
+/// An armed ticket whose plan in force does not fit the `acquire-after` in this host's formation.toml.
+fn too_slow(status: &Status) -> Option<String> {
+    let formation = Configuration::load(&directory()).ok()?.formation;
+    let mut armed = status.resources.iter().filter(|resource| resource.state != ResourceState::Unarmed);
+    let late = armed.find(|resource| {
+        formation.tickets.get(&resource.name).is_some_and(|terms| {
+            terms.takeover == Takeover::Timed
+                && !FencingBudget::new(
+                    terms.acquire_after,
+                    status.worst_case(resource),
+                    formation.max_clock_drift,
+                )
+                .holds()
+        })
+    });
+    late.map(|resource| resource.name.to_string())
+}
