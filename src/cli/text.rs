@@ -147,7 +147,7 @@ pub(crate) const FORGET_ABOUT: &str = "\
 Let nothing be left of a ticket that no configuration has any more
 
 Take it out of formation.toml on every member and reload them first: whoever holds it fences it then, and gives it up. No member \
-lists it any more. This also revokes it, so that nobody holds it at once should a formation.toml have it again. Its tokens are never \
+lists it any more. This also revokes it and clears its pause and its attributes, so that a new ticket of the same name starts clean. Its tokens are never \
 used again.";
 
 pub(crate) const FORGET: &str = "\

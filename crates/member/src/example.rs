@@ -111,6 +111,7 @@ pub(crate) fn view() -> View {
         heartbeats: Default::default(),
         cohorts: Default::default(),
         registers: 0,
+        departing: false,
     }
 }
 

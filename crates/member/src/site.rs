@@ -18,6 +18,7 @@ mod seat;
 pub(crate) mod successors;
 
 pub use facts::SiteFacts;
+pub use nodes::{Deputies, PlanReport};
 pub use seat::WayToSeat;
 
 /// Events of a site that wait for the loop.

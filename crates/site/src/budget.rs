@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::Path;
 
-use sitegate_fence_client::status::{ResourceStatus, Status};
 use sitegate_host::diagnostic::{ConfigError, Diagnostic, Problems};
 use sitegate_member::config::{Configuration, FORMATION_FILE, Formation};
 use sitegate_member::settings::Fencing;
@@ -51,16 +50,17 @@ pub fn check(directory: &Path, configuration: &Configuration) -> Result<Vec<Stri
 
 /// The same with the plans that the fence daemon works with, whatever its file says by now: the tickets that it might still be
 /// fencing here when another site takes them over, each with a sentence about it.
-pub(super) fn late_plans(formation: &Formation, status: &Status) -> BTreeMap<TicketName, String> {
-    let resources: BTreeMap<&TicketName, &ResourceStatus> =
-        status.resources.iter().map(|resource| (&resource.name, resource)).collect();
+pub(super) fn late_plans(
+    formation: &Formation,
+    in_force: &BTreeMap<TicketName, Fencing>,
+) -> BTreeMap<TicketName, String> {
     let late = formation.tickets.iter().filter_map(
         |(name, terms)| {
-            let budget = fencing(status, resources.get(name)?).budget(terms, formation)?;
+            let budget = in_force.get(name)?.budget(terms, formation)?;
             let text = || format!(
                 "ticket {name}: sitegate-fenced works with a plan that takes up to {} ms with its margin, and acquire-after \
                  leaves {} ms: this site does not acquire it, and a lease that it holds keeps a longer acquire-after; reload \
-                 sitegate-fenced with a shorter plan, or raise acquire-after to {} ms or more on every member",
+                 sitegate-fenced with a shorter plan on every node, or raise acquire-after to {} ms or more on every member",
                 budget.needed.as_millis(),
                 budget.available.as_millis(),
                 budget.acquire_after_min.as_millis()

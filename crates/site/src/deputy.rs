@@ -36,7 +36,7 @@ mod successor;
 mod vouch;
 
 use line::Line;
-use orders::{Orders, Renewal, is_in_step, orders};
+use orders::{Orders, Renewal, is_in_step, orders, time_left};
 use successor::succeed;
 use vouch::Voucher;
 
@@ -57,6 +57,8 @@ Exit codes: 1 could not start; 2 wrong command line; 3 wrong configuration.
 /// The shortest and the longest pause between questions; half a heartbeat is between them.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// How often to ask, at least, in what is left of a lease.
+const ASKS_MIN: u32 = 4;
 /// How long the seat and this node's fence daemon may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(4);
 
@@ -173,6 +175,13 @@ async fn keep(
             } else if mine.deputy {
                 heed_seat(&mut line, &client, local, &stores, &mut under_way).await?;
                 let orders = orders(asked, seat, mine, drift);
+                line.plans = Some(crate::plans::report(seat, mine));
+                // This deputy may have missed the reload that made the leases shorter.
+                if let Some(sooner) =
+                    time_left(seat).map(|left| left / ASKS_MIN).filter(|pause| *pause < ticks.period())
+                {
+                    ticks.reset_after(sooner.max(PAUSE_MIN));
+                }
                 in_step.tell(is_in_step(seat, mine));
                 carry_out(&client, orders, &mut under_way).await?;
             } else if UnixStream::connect(&local.socket).await.is_ok() {

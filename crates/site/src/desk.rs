@@ -142,6 +142,12 @@ impl Desk {
             Some((line, renewals, answer)) = self.renewed.1.recv() => self.pump.renewed(line, renewals, answer),
             Some((ticket, check, result)) = self.checked.1.recv() => self.pump.checked(ticket, check, result),
             Some(ill) = self.ill.1.recv() => self.found_ill(&ill),
+            () = self.port.shared.deputies.plans_changed() => {
+                // Without a link the plans are compared at the next one.
+                if let Some(link) = &self.link {
+                    self.compare(link, tokio::sync::oneshot::channel().0);
+                }
+            }
         }
         true
     }

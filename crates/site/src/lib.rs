@@ -19,6 +19,7 @@ pub mod deputy;
 mod desk;
 mod hooks;
 mod link;
+mod plans;
 mod reload;
 mod requests;
 mod routes;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::State;
+use axum::http::HeaderMap;
 use axum::routing::get;
 use axum::{Extension, Json, Router};
 use serde::{Deserialize, Serialize};
@@ -15,6 +16,8 @@ use sitegate_member::init::SiteIdentity;
 use sitegate_member::shared::Shared;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
+
+use crate::plans;
 
 /// How long the fence daemon may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
@@ -123,9 +126,11 @@ async fn deadlines(
     State(way): State<Way>,
     Extension(who): Extension<Who>,
     Asked(deputy): Asked<Deputy>,
+    headers: HeaderMap,
 ) -> Result<Json<Deadlines>, ApiError> {
     if let (Some(node), Who::Node(_)) = (deputy.node, &who) {
-        way.shared.deputies.ask(&node, deputy.in_step);
+        let plans = headers.get(plans::HEADER).and_then(|value| plans::parse(value.to_str().ok()?));
+        way.shared.deputies.ask(&node, deputy.in_step, plans);
     }
     way.ask(&who, async move |client| client.deadlines().await).await.map(Json)
 }

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use super::drained;
 use super::gates::Gates;
 use super::probe::probe_all;
-use super::proof::{Scope, is_unwatched, nothing_runs};
+use super::proof::{Scope, is_proven, is_unwatched};
 use super::tools::Tools;
 use super::view::View;
 use crate::config::Config;
@@ -117,8 +117,11 @@ impl<'a> Node<'a> {
         found.map_err(|_| "this node is not in standby".to_owned())?;
         let view = &View::take(&self.tools).await?;
         let mut gates = Gates::default();
-        self.config.pacemaker_tickets().values().for_each(|ticket| gates.join(&view.gates_of(ticket)));
-        nothing_runs(view, &gates, Scope::Here)?;
+        for ticket in self.config.pacemaker_tickets().values() {
+            let of_ticket = view.gates_of(ticket);
+            is_proven(view, ticket, &of_ticket, Scope::Here)?;
+            gates.join(&of_ticket);
+        }
         if is_unwatched(view, &gates) { probe_all(&self.tools, view, &gates).await } else { Ok(()) }
     }
 

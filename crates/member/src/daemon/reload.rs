@@ -44,7 +44,7 @@ impl Reloader {
             self.service.ready();
             match &done {
                 Ok(done) if done.changed.is_empty() && done.changes.is_empty() => {
-                    info!("reloaded; nothing has changed")
+                    info!("reloaded; nothing has changed");
                 }
                 Ok(done) => info!(changed = list(&done.changes), "reloaded"),
                 Err(why) => error!("not reloaded, all stays as it was:\n{why}"),

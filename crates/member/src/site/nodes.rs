@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use tokio::sync::Notify;
+
 use crate::api::types::NodeStatus;
 
 /// More names than any cluster has nodes are not remembered.
@@ -16,27 +18,54 @@ const SILENT_AFTER: Duration = Duration::from_secs(5);
 pub struct Deputies {
     since: Instant,
     asked: Mutex<BTreeMap<String, Asked>>,
+    plans_changed: Notify,
+}
+
+/// How a deputy's fence plans compare with those of the active node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PlanReport {
+    /// A digest of the active node's plans that the deputy compared its own with.
+    pub compared_with: u64,
+    /// The most by which one of the deputy's plans is longer.
+    pub excess: Duration,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Asked {
     at: Instant,
     in_step: bool,
+    plans: Option<PlanReport>,
 }
 
 impl Default for Deputies {
     fn default() -> Self {
-        Self { since: Instant::now(), asked: Mutex::default() }
+        Self { since: Instant::now(), asked: Mutex::default(), plans_changed: Notify::new() }
     }
 }
 
 impl Deputies {
     /// The deputy on `node` asks, and says whether its fence daemon keeps the deadlines that it was told last.
-    pub fn ask(&self, node: &str, in_step: bool) {
+    pub fn ask(&self, node: &str, in_step: bool, plans: Option<PlanReport>) {
         let Ok(mut asked) = self.asked.lock() else { return };
         if asked.len() < NODES_MAX || asked.contains_key(node) {
-            asked.insert(node.to_owned(), Asked { at: Instant::now(), in_step });
+            let before = asked.get(node).and_then(|before| before.plans);
+            let plans = plans.or(before);
+            asked.insert(node.to_owned(), Asked { at: Instant::now(), in_step, plans });
+            if plans != before {
+                self.plans_changed.notify_one();
+            }
         }
+    }
+
+    /// What the deputy on `node` has last reported of its fence plans.
+    #[must_use]
+    pub fn plans(&self, node: &str) -> Option<PlanReport> {
+        self.asked.lock().ok()?.get(node)?.plans
+    }
+
+    /// Waits until a deputy reports something new of its fence plans. Safe to cancel.
+    pub async fn plans_changed(&self) {
+        self.plans_changed.notified().await;
     }
 
     /// How `nodes` stand, of which `here` is this one.
@@ -80,14 +109,14 @@ mod tests {
     fn a_deputy_that_does_not_ask_is_missed_after_a_while() {
         let nodes = ["a", "b", "c"].map(str::to_owned);
         let mut deputies = Deputies::default();
-        deputies.ask("b", true);
+        deputies.ask("b", true, None);
         let seen = |deputies: &Deputies| {
             deputies.of(&nodes, "a").into_iter().map(|node| (node.in_step, node.silent)).collect::<Vec<_>>()
         };
         assert_eq!(seen(&deputies), [(true, false), (true, false), (false, false)], "c has had no time yet");
         deputies.since -= 2 * SILENT_AFTER;
         assert_eq!(seen(&deputies), [(true, false), (true, false), (false, true)]);
-        deputies.ask("b", false);
+        deputies.ask("b", false, None);
         assert_eq!(seen(&deputies)[1], (false, false), "it is heard, and arms");
         assert_eq!(warnings(&deputies.of(&nodes, "a")).count(), 1);
     }
@@ -95,7 +124,7 @@ mod tests {
     #[test]
     fn names_that_nobody_has_fill_no_memory() {
         let deputies = Deputies::default();
-        (0..1000).for_each(|n| deputies.ask(&n.to_string(), true));
+        (0..1000).for_each(|n| deputies.ask(&n.to_string(), true, None));
         assert_eq!(deputies.asked.lock().unwrap().len(), NODES_MAX);
     }
 }

@@ -240,7 +240,7 @@ impl Errands {
                 }
             }
             Task::Offer { from, to } => {
-                self.go_on(cx, now, command, Job { task: Task::Reserve { from, to }, ..job }, None)
+                self.go_on(cx, now, command, Job { task: Task::Reserve { from, to }, ..job }, None);
             }
             _ => self.go_on(cx, now, command, job, reserved),
         }

@@ -213,7 +213,7 @@ impl World {
         token: Token,
         before: Option<Token>,
     ) {
-        self.check_allowed(i, ticket, token);
+        self.check_start_allowed(i, ticket, token);
         if self.checks.unasked.contains(ticket) {
             return;
         }

@@ -51,7 +51,7 @@ impl World {
     }
 
     /// Something of `ticket` starts at `i`.
-    pub(super) fn check_allowed(&mut self, i: usize, ticket: &TicketName, token: Token) {
+    pub(super) fn check_start_allowed(&mut self, i: usize, ticket: &TicketName, token: Token) {
         if let Some(since) = self.checks.wishes.revoked_since(ticket) {
             let what = format!("{ticket} starts under {token}; its revoke was confirmed at {since}");
             self.checks.violate("I9", self.time, what);

@@ -24,12 +24,14 @@ pub(super) struct Line {
     sender: Option<SendRequest<Empty<Bytes>>>,
     /// Whether there may be another process at its end than before.
     pub(super) is_new: bool,
+    /// How this node's fence plans compare with the seat's, once that is known.
+    pub(super) plans: Option<String>,
 }
 
 impl Line {
     pub(super) fn new(directory: &Path, configuration: &Configuration) -> Result<Self, String> {
         let way = WayToSeat::of(configuration)?;
-        Ok(Self { directory: directory.to_path_buf(), way, sender: None, is_new: true })
+        Ok(Self { directory: directory.to_path_buf(), way, sender: None, is_new: true, plans: None })
     }
 
     /// The deadlines at the seat. It hears which node asks, and whether that is `in_step` with what it was told last.
@@ -82,7 +84,10 @@ impl Line {
             Some(sender) if sender.is_ready() => sender,
             _ => self.connect().await?,
         };
-        let request = Request::get(path).header(HOST, "sitegate.invalid");
+        let mut request = Request::get(path).header(HOST, "sitegate.invalid");
+        if let Some(plans) = &self.plans {
+            request = request.header(crate::plans::HEADER, plans);
+        }
         let request = request.body(Empty::new()).map_err(|error| error.to_string())?;
         let answer = sender.send_request(request).await.map_err(|error| format!("the seat: {error}"))?;
         let code = answer.status();

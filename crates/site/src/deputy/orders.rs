@@ -1,6 +1,7 @@
 //! What this node's fence daemon is to do, by how the seat's stands. No I/O.
 
 use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
 
 use sitegate_fence_client::status::{ResourceState, ResourceStatus, Status};
 use sitegate_fence_client::wire::{CohortId, Deadline, Extension, Incarnation, Name, Now, Token, Whose};
@@ -8,8 +9,7 @@ use sitegate_mutant::planted;
 use sitegate_protocol::Drift;
 use sitegate_shell::deputy::deadline;
 
-/// The driver of a level that spans the nodes of a cluster.
-const PACEMAKER: &str = "pacemaker";
+use crate::plans::spans_cluster;
 
 /// What to do.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -18,11 +18,6 @@ pub(super) struct Orders {
     pub(super) extend: BTreeMap<Incarnation, Vec<Renewal>>,
     /// What is over at the seat.
     pub(super) fence: Vec<(Name, Token)>,
-}
-
-/// Whether what its plan fences may run on any node of the cluster.
-pub(super) fn spans_cluster(resource: &&ResourceStatus) -> bool {
-    resource.plan.levels.iter().any(|level| level == PACEMAKER)
 }
 
 /// Whether everything that is armed at the seat and spans the cluster is armed here under the same token, and nothing else is.
@@ -36,6 +31,15 @@ pub(super) fn is_in_step(seat: &Status, mine: &Status) -> bool {
         armed.collect()
     };
     armed(seat) == armed(mine) || planted!(ReadyUnarmed)
+}
+
+/// What is left of the seat's nearest deadline.
+pub(super) fn time_left(seat: &Status) -> Option<Duration> {
+    let left = seat.resources.iter().filter(spans_cluster).filter_map(|resource| match resource.state {
+        ResourceState::Armed { deadline, .. } => Some(deadline.remaining(seat.now).as_nanos()),
+        _ => None,
+    });
+    left.min().map(Duration::from_nanos)
 }
 
 /// A new deadline for all that share one at the seat.

@@ -22,7 +22,7 @@ use tokio::sync::watch::Receiver;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tracing::{info, warn};
 
-use super::orders::spans_cluster;
+use crate::plans::spans_cluster;
 
 /// Attributes of nodes that are private: they go from node to node, and never into the CIB.
 const ASKED: &str = "sitegate-asked";

@@ -1,20 +1,18 @@
 //! The desk and the fence daemon: what it says of itself, and of what happens.
 
-use std::collections::BTreeMap;
-
-use sitegate_fence_client::status::{ResourceStatus, Status};
+use sitegate_fence_client::status::Status;
 use sitegate_fence_client::wire::{Notice, Receipt};
 use sitegate_member::journal::Content;
 use sitegate_member::journal::content::{FenceLevel, Nothing, Receipt as ReceiptDetail, TokenDetail};
-use sitegate_member::settings::Fencing;
 use sitegate_member::site::SiteFacts;
 use sitegate_protocol::TicketName;
 use sitegate_shell::site::{Line, Notice as Said};
 use tracing::warn;
 
-use super::super::budget::{fencing, late_plans};
+use super::super::budget::late_plans;
 use super::super::convert::reports;
 use super::super::link::{Linked, connect};
+use super::super::plans::in_force;
 use super::said::keep_telling;
 use super::{Desk, Link};
 
@@ -83,16 +81,9 @@ impl Desk {
     /// What the fence daemon's status says about this site.
     pub(super) fn learn(&mut self, status: &Status) {
         let configuration = self.port.shared.configuration.get();
-        self.late = late_plans(&configuration.formation, status);
-        let known = |resource: &&ResourceStatus| {
-            // What is only there until it is fenced for the last time is nothing to acquire.
-            resource.plan.levels.iter().all(|level| level != "removed")
-        };
-        let resources: Vec<_> = status.resources.iter().filter(known).collect();
-
-        let runnable: BTreeMap<TicketName, Fencing> =
-            resources.iter().map(|r| (r.name.clone(), fencing(status, r))).collect();
-        let unfenced = resources.iter().filter(|r| r.plan.levels.is_empty()).map(|r| r.name.clone());
+        let runnable = in_force(status, &self.port.shared.deputies);
+        self.late = late_plans(&configuration.formation, &runnable);
+        let unfenced = status.resources.iter().filter(|r| r.plan.levels.is_empty()).map(|r| r.name.clone());
         let unknown = configuration.formation.tickets.keys().filter(|name| !runnable.contains_key(*name));
         let mut warnings: Vec<String> = unknown
             .map(|name| format!("sitegate-fenced has no [resource.{name}]: this site never acquires {name}"))

@@ -25,7 +25,7 @@ fn start_check_and_reload_refuse_another_member_list() {
     for edited in [&shorter, &other_role] {
         fs::write(&file, edited).unwrap();
         assert!(ground.reload("paris").body.contains(REFUSAL));
-        assert_refused(&["--check"]);
+        assert_refused(&["check"]);
         let checked = sitegate_check::check(file.parent().unwrap()).unwrap();
         assert!(checked.problems.iter().any(|problem| problem.contains(REFUSAL)), "{checked:?}");
     }

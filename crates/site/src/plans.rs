@@ -1,0 +1,110 @@
+//! The fence plans in force at all nodes of a site. A node may have missed a reload, so each deputy compares its plans with those of the
+//! active node, and sends the result with its requests.
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::time::Duration;
+
+use sitegate_fence_client::status::{ResourceStatus, Status};
+use sitegate_fence_client::wire::Name;
+use sitegate_member::settings::Fencing;
+use sitegate_member::site::{Deputies, PlanReport};
+
+/// Carries a [`PlanReport`]. A header, because the last release refuses query parameters that it does not know.
+pub(crate) const HEADER: &str = "sitegate-plans";
+/// The driver of a level that spans the nodes of a cluster.
+const PACEMAKER: &str = "pacemaker";
+
+/// Whether what its plan fences may run on any node of the cluster.
+pub(crate) fn spans_cluster(resource: &&ResourceStatus) -> bool {
+    resource.plan.levels.iter().any(|level| level == PACEMAKER)
+}
+
+fn worst_cases(status: &Status) -> BTreeMap<&Name, Duration> {
+    status
+        .resources
+        .iter()
+        .filter(spans_cluster)
+        .map(|resource| (&resource.name, status.worst_case(resource)))
+        .collect()
+}
+
+/// Nodes of different versions may hash differently: then a deputy's plans count as unconfirmed.
+fn digest(worst_cases: &BTreeMap<&Name, Duration>) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    worst_cases.iter().for_each(|(name, within)| (name.as_str(), within).hash(&mut hasher));
+    hasher.finish()
+}
+
+/// The header's value, from a deputy whose fence daemon stands as `mine`.
+pub(crate) fn report(seat: &Status, mine: &Status) -> String {
+    let theirs = worst_cases(seat);
+    let longer = |(name, within): (&Name, Duration)| Some(within.saturating_sub(*theirs.get(name)?));
+    let excess = worst_cases(mine).into_iter().filter_map(longer).max().unwrap_or_default();
+    format!("{:x} {}", digest(&theirs), excess.as_millis())
+}
+
+/// Reads the header's value.
+pub(crate) fn parse(text: &str) -> Option<PlanReport> {
+    let (digest, ms) = text.split_once(' ')?;
+    let excess = Duration::from_millis(ms.parse::<u32>().ok()?.into());
+    Some(PlanReport { compared_with: u64::from_str_radix(digest, 16).ok()?, excess })
+}
+
+/// The plans in force at this site, by ticket.
+pub(crate) fn in_force(status: &Status, deputies: &Deputies) -> BTreeMap<Name, Fencing> {
+    let own = digest(&worst_cases(status));
+    let others = status.nodes.iter().filter(|node| Some(*node) != status.node.as_ref());
+    let current = |node: &String| deputies.plans(node).filter(|report| report.compared_with == own);
+    let reports: Vec<Option<PlanReport>> = others.map(current).collect();
+    let excess = reports.iter().flatten().map(|report| report.excess).max().unwrap_or_default();
+    let unconfirmed = reports.contains(&None);
+    let fencing = |resource: &ResourceStatus| match status.worst_case(resource) {
+        within if spans_cluster(&resource) => Fencing { within: within + excess, unconfirmed },
+        within => Fencing { within, unconfirmed: false },
+    };
+    // What is only there until it is fenced for the last time is nothing to acquire.
+    let known = status
+        .resources
+        .iter()
+        .filter(|resource| resource.plan.levels.iter().all(|level| level != "removed"));
+    known.map(|resource| (resource.name.clone(), fencing(resource))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn status(node: &str, within_ms: u64) -> Status {
+        let plan = json!({
+            "levels": ["pacemaker"], "within_ms": within_ms, "within_all_ms": within_ms,
+            "certain": true, "starts": true, "stops": true,
+        });
+        let status = json!({
+            "protocol": 1, "version": "", "boot_id": node, "now": { "boot_ns": 0, "raw_ns": 0 }, "containment": "tree",
+            "concurrency": 1, "node": node, "nodes": ["paris1", "paris2"],
+            "resources": [{ "name": "db", "state": "unarmed", "plan": plan }],
+        });
+        serde_json::from_value(status).unwrap()
+    }
+
+    #[test]
+    fn a_deputy_that_has_missed_a_shorter_plan_keeps_the_longer_one_in_force() {
+        let deputies = Deputies::default();
+        let (long, short) = (status("paris1", 9000), status("paris1", 2000));
+        let of = |seat: &Status| {
+            in_force(seat, &deputies).into_values().map(|f| (f.within.as_secs(), f.unconfirmed)).next()
+        };
+        let ask =
+            |seat: &Status, ms| deputies.ask("paris2", true, parse(&report(seat, &status("paris2", ms))));
+        assert_eq!(of(&long), Some((9, true)));
+        ask(&long, 9000);
+        assert_eq!((of(&long), of(&short)), (Some((9, false)), Some((2, true))));
+        ask(&short, 9000);
+        assert_eq!(of(&short), Some((9, false)));
+        ask(&short, 2000);
+        assert_eq!(of(&short), Some((2, false)));
+    }
+}
