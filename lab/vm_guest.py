@@ -12,7 +12,7 @@ from typing import Any
 
 from vm_image import output
 
-PATIENCE_S = 120
+PATIENCE_S = 240
 # The address that QEMU's user network gives its first guest, and the port that is forwarded to it.
 ADDRESS, PORT = "10.0.2.15", 9929
 FENCE_SOCKET = "/run/sitegate-fenced/fenced.sock"

@@ -10,7 +10,6 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 KERNEL_CACHE = HERE.parent / "target/vm-kernel"
-PROGRAMS = ("sitegate", "sitegated", "sitegate-fenced")
 TOOLS = ("socat", "unshare", "setpriv")
 MODULES_AT_BOOT = ("virtio_pci", "virtio_blk", "virtio_net", "crc32c_generic", "ext4", "watchdog")
 MODULES_ON_DEMAND = ("i6300esb", "softdog", "ipmi_si", "ipmi_watchdog")
@@ -35,7 +34,7 @@ def kernel() -> Path:
     return next(KERNEL_CACHE.glob("boot/vmlinuz-*"))
 
 
-def initramfs(programs: Path, target: Path) -> None:
+def initramfs(programs: list[Path], target: Path) -> None:
     with tempfile.TemporaryDirectory() as name:
         root = Path(name)
         root.chmod(0o755)
@@ -44,7 +43,7 @@ def initramfs(programs: Path, target: Path) -> None:
         shutil.copy(shutil.which("busybox") or "busybox", root / "bin")
         shutil.copy(HERE / "vm_init.sh", root / "init")
         (root / "init").chmod(0o755)
-        for program in [programs / name for name in PROGRAMS] + [Path(shutil.which(name) or name) for name in TOOLS]:
+        for program in programs + [Path(shutil.which(name) or name) for name in TOOLS]:
             output("strip", "-o", root / "usr/bin" / program.name, program)
             for library in re.findall(r"(/\S+) \(0x", output("ldd", program)):
                 (root / library[1:]).parent.mkdir(parents=True, exist_ok=True)

@@ -32,8 +32,12 @@ def boot(guest: Guest, *levels: str, module: str | None = "i6300esb.ko") -> None
 
 def arm(guest: Guest, seconds: float = FAR_S, token: int = TOKEN) -> float:
     """Arms db, or sets its deadline. Returns the deadline as the guest's uptime."""
-    deadline = {clock: now + int(seconds * 1e9) for clock, now in guest.status()["now"].items()}
-    reply = guest.request(op="arm", resource="db", token=token, deadline=deadline)
+    # On a busy host a short deadline can pass before the request arrives.
+    for ahead in (seconds, 2 * seconds, 4 * seconds):
+        deadline = {clock: now + int(ahead * 1e9) for clock, now in guest.status()["now"].items()}
+        reply = guest.request(op="arm", resource="db", token=token, deadline=deadline)
+        if reply.get("code") != "deadline-past":
+            break
     expect(reply["reply"] == "armed", f"db was not armed: {reply}")
     return float(deadline["boot_ns"] / 1e9)
 

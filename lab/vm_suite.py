@@ -33,7 +33,9 @@ def run(options: Namespace, directory: Path, _spawn: object, wait: Callable[...,
         return 2
     say(f"stories: {len(names)}, in {directory}")
     vm_image.kernel()
-    vm_image.initramfs(programs, directory / "initramfs")
+    # A smaller image boots sooner.
+    member = ["sitegate", "sitegated"] if vm_formation.STORIES.keys() & names else []
+    vm_image.initramfs([programs / name for name in ("sitegate-fenced", *member)], directory / "initramfs")
     # Each story has its own network and processes, so nothing that it starts outlives it.
     isolated = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", "-c", '"$@"; exit $?', "sh"]
     # The emulated watchdog counts real time, so a guest that is starved of CPU is reset.
