@@ -69,6 +69,14 @@ impl Client {
         Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 
+    /// The answer to a POST.
+    ///
+    /// # Errors
+    /// As [`get`](Self::get).
+    pub(crate) async fn post(&self, path: &str, body: &Value) -> Result<Value, Failure> {
+        self.whole(Method::POST, path, Some(body)).await
+    }
+
     /// The answer to a POST, as it comes.
     ///
     /// # Errors

@@ -30,7 +30,7 @@ impl World {
         match (command, done) {
             (_, Done::Held(_, token)) => drop(self.checks.wishes.held.insert(ticket.clone(), *token)),
             (Command::RevokeAt(_, site), _) => {
-                drop(self.checks.wishes.given_up.insert(ticket.clone(), *site))
+                self.checks.wishes.given_up.insert(ticket.clone(), *site);
             }
             _ => {}
         }
