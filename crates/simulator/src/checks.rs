@@ -104,11 +104,6 @@ impl Seen {
     }
 }
 
-/// The later one on each clock by itself.
-fn later_on_each(one: Deadline, other: Deadline) -> Deadline {
-    Deadline { boot: one.boot.max(other.boot), raw: one.raw.max(other.raw) }
-}
-
 /// A broken invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
@@ -161,7 +156,7 @@ impl Checks {
     fn acknowledged(&mut self, i: usize, ticket: Option<usize>, token: Token, deadline: Deadline) {
         let Some(t) = ticket else { return };
         match &mut self.seen[i].acknowledged[t] {
-            Some((newest, latest)) if *newest == token => *latest = later_on_each(*latest, deadline),
+            Some((newest, latest)) if *newest == token => *latest = latest.later(deadline),
             Some((newest, _)) if *newest > token => {}
             older => *older = Some((token, deadline)),
         }

@@ -228,6 +228,12 @@ impl Deadline {
         Self { boot: self.boot.min(other.boot), raw: self.raw.min(other.raw) }
     }
 
+    /// The later on each clock. Each clock bounds a deadline by itself, so this is as safe as the two are.
+    #[must_use]
+    pub fn later(self, other: Self) -> Self {
+        Self { boot: self.boot.max(other.boot), raw: self.raw.max(other.raw) }
+    }
+
     /// Whether `self` is no later than `other` on either clock.
     #[must_use]
     pub fn no_later_than(self, other: Self) -> bool {

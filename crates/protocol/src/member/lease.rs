@@ -82,17 +82,19 @@ impl Context {
     /// client may have missed that: after E has shrunk, the old deadline runs down.
     pub(super) fn next_deadline(&self, now: Now, ticket: &TicketName, tenure: &Tenure) -> Option<Deadline> {
         let shrunk = tenure.expire < tenure.terms.expire && planted!(DeadlineTakenBack);
-        let later = |target: Deadline| target.boot > tenure.countdown.ordered().boot;
+        let ordered = tenure.countdown.ordered();
+        // The two clocks drift apart: the old deadline may run out on one while it is still ahead on the other.
+        let later = |target: Deadline| !target.no_later_than(ordered);
         // Most answers renew nothing: with many tickets this finds out without a look at what is supported.
         let at_best = self.end_by(tenure, Mirror::newest_base);
         if !shrunk && !at_best.is_some_and(later) {
             return None;
         }
         let target = self.lease_end(ticket, tenure)?;
-        let sooner = shrunk && target.boot < tenure.countdown.ordered().boot;
+        let target = if shrunk { target } else { target.later(ordered) };
 
         let in_time = !target.has_passed(now) && !tenure.countdown.deadline().has_passed(now);
-        ((later(target) || sooner) && in_time).then_some(target)
+        (target != ordered && in_time).then_some(target)
     }
 
     /// Until when a site that gives a ticket up keeps it. Once its fence plan runs the deadman has nothing left to do at

@@ -107,8 +107,8 @@ impl Tenure {
     pub(super) fn count_with(&mut self, expire: Span, now: Now) {
         if expire < self.expire {
             let latest = Deadline::after(now, self.expire);
-            let before = self.outstanding.take().filter(|before| before.boot > latest.boot);
-            self.outstanding = Some(before.unwrap_or_else(|| Box::new(latest)));
+            let before = self.outstanding.take();
+            self.outstanding = Some(Box::new(before.map_or(latest, |before| before.later(latest))));
         }
         self.expire = expire;
     }

@@ -10,7 +10,6 @@ use sitegate_protocol::{
 
 use super::answers::{Answer, Support};
 use super::{Attempt, Justified, push, push_first};
-use crate::checks::later_on_each;
 use crate::node::Node;
 use crate::world::World;
 
@@ -163,9 +162,9 @@ impl World {
             let justified =
                 before.chain(under_it.iter().flatten()).any(|known| deadline.no_later_than(*known));
             if !justified {
-                self.check_deadline(i, t, deadline, [in_force, previous]);
+                self.check_deadline(i, t, deadline, old.map(|(ordered, _)| ordered), [in_force, previous]);
             }
-            latest = later_on_each(latest, deadline);
+            latest = latest.later(deadline);
             under_it = Some(match under_it {
                 Some([older, newer]) if deadline.no_later_than(newer) => [older, newer],
                 Some([_, newer]) => [newer, deadline],
@@ -179,11 +178,20 @@ impl World {
         self.checks.renewals.sites[i].leases[t] = Some(justified);
     }
 
-    fn check_deadline(&mut self, i: usize, t: usize, deadline: Deadline, in_force: [(Ballot, Span); 2]) {
+    /// On each clock, `deadline` is allowed by a majority's answers or is no later than the one that was ordered `before`.
+    fn check_deadline(
+        &mut self,
+        i: usize,
+        t: usize,
+        deadline: Deadline,
+        before: Option<Deadline>,
+        in_force: [(Ballot, Span); 2],
+    ) {
         let majority = self.checks.majority();
         let is_over = deadline.has_passed(self.checks.renewals.now(i));
         let is_allowed = |terms| {
-            self.ends(i, t, terms).filter(|end| deadline.no_later_than(*end)).nth(majority - 1).is_some()
+            let ends = self.ends(i, t, terms).map(|end| before.map_or(end, |before| end.later(before)));
+            ends.filter(|end| deadline.no_later_than(*end)).nth(majority - 1).is_some()
         };
         if !is_over && !in_force.into_iter().any(is_allowed) {
             let ends = in_force.map(|terms| self.ends(i, t, terms).collect::<Vec<_>>());
