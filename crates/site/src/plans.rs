@@ -13,7 +13,7 @@ use sitegate_member::site::{Deputies, PlanReport};
 /// Carries a [`PlanReport`]. A header, because the last release refuses query parameters that it does not know.
 pub(crate) const HEADER: &str = "sitegate-plans";
 /// The driver of a level that spans the nodes of a cluster.
-const PACEMAKER: &str = "pacemaker";
+pub(crate) const PACEMAKER: &str = "pacemaker";
 
 /// Whether what its plan fences may run on any node of the cluster.
 pub(crate) fn spans_cluster(resource: &&ResourceStatus) -> bool {

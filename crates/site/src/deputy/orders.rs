@@ -107,6 +107,7 @@ mod tests {
 
     use super::*;
     use crate::deputy::fixture::{armed, at, status};
+    use crate::plans::PACEMAKER;
 
     const PPM: u64 = 1000;
 
