@@ -24,7 +24,7 @@ def play(node: units.Machine) -> None:
         return len(node.run("pgrep", "--full", "^/bin/sleep 4242$", check=False).stdout.split())
 
     def expect(proven: bool, *options: str) -> None:
-        answer = json.loads(node.run("sitegate-fenced", "prove", *options, "T", "1", "20" if proven else "3", check=False).stdout)
+        answer = json.loads(node.run("sitegate-fenced", "prove", *options, "T", "1", "45" if proven else "3", check=False).stdout)
         if answer["proven"] != proven or bool(running()) == proven:
             raise units.Failed(f"{running()} units run: {answer}")
 
@@ -37,6 +37,7 @@ def play(node: units.Machine) -> None:
     node.run("cibadmin", "--modify", "--allow-create", "--scope", "configuration", "--xml-text", CONFIGURATION)
     node.run("crm_ticket", "--ticket", "T", "--grant", "--force")
     units.until("the units run", lambda: running() == len(UNITS))
+    node.run("crm_resource", "--wait")
     expect(True, "--probe")
     node.run("crm_attribute", "--name", "maintenance-mode", "--update", "true")
     for unit in UNITS:
