@@ -53,7 +53,7 @@ class Guest:
         (self.shell, shell), (self.monitor, monitor) = socket.socketpair(), socket.socketpair()
         self.shell.settimeout(PATIENCE_S)
         line = ["qemu-system-x86_64", "-accel", "tcg", "-m", "768", "-nodefaults", "-display", "none", "-no-reboot",
-                "-kernel", str(self.kernel), "-initrd", str(self.initramfs), "-append", "console=ttyS0 quiet panic=0",
+                "-kernel", str(self.kernel), "-initrd", str(self.initramfs), "-append", "console=ttyS0 quiet panic=0 no_timer_check",
                 "-drive", "file=disk,format=raw,if=virtio", "-nic", f"user,model=virtio-net-pci,hostfwd=tcp::{PORT}-{ADDRESS}:{PORT}",
                 "-chardev", f"socket,id=shell,fd={shell.fileno()}", "-chardev", f"socket,id=monitor,fd={monitor.fileno()}",
                 "-serial", f"file:console-{self.boots}", "-serial", "chardev:shell", "-serial", f"file:activity-{self.boots}",

@@ -193,7 +193,7 @@ impl Guard {
         let held = Held::open(config)?;
         match &held.flaw {
             None => {
-                info!(device = %config.device.display(), timeout_s = held.timeout.as_secs(), "the watchdog is running")
+                info!(device = %config.device.display(), timeout_s = held.timeout.as_secs(), "the watchdog is running");
             }
             Some(flaw) => error!("THE WATCHDOG IS UNRELIABLE: {flaw}"),
         }

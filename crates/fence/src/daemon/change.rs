@@ -203,7 +203,7 @@ impl Core {
             let key = |field| ["resource", name.as_str(), field];
             match (coming, config.resources.get(name)) {
                 (Coming::New(resource), _) => {
-                    pending.add(key(""), None, Some(show(&resource.plan)), Some(OTHER_LEASES))
+                    pending.add(key(""), None, Some(show(&resource.plan)), Some(OTHER_LEASES));
                 }
                 (Coming::Plan(plan), Some(old)) => {
                     let why = if self.is_unarmed(name) { OTHER_LEASES } else { OWN_LEASE };

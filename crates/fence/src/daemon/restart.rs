@@ -26,7 +26,7 @@ pub(super) fn plans_at_start(config: Config, path: &Path, open: &BTreeSet<Name>)
             keep_plans(&mut plans, before, open);
         }
         Err(why) => {
-            error!("cannot tell which fence plans were in force; using {} as it is: {why}", path.display())
+            error!("cannot tell which fence plans were in force; using {} as it is: {why}", path.display());
         }
     }
     plans

@@ -96,7 +96,7 @@ fn bundle_parts<'v>(view: &'v View, gates: &Gates) -> Result<Vec<(&'v str, Part<
             _ if view.cib.agents.contains_key(primitive_of(id)) => {}
             ("remote", _) => {}
             (agent @ ("docker" | "podman" | "rkt"), _) => {
-                parts.push((id.as_str(), Part::Container { agent, image }))
+                parts.push((id.as_str(), Part::Container { agent, image }));
             }
             ("IPaddr2", Some(address)) => parts.push((id.as_str(), Part::Address(address))),
             _ => return Err(format!("whether {id} runs is not known: {agent} cannot be probed in a bundle")),

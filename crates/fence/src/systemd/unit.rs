@@ -9,7 +9,7 @@ const KINDS: [&str; 8] = ["service", "target", "socket", "timer", "path", "mount
 
 /// Units that the machine itself rests on (systemd.special(7)), and sitegate's own. No ticket's loss stops them, whatever depends
 /// on what.
-const SPECIAL: [&str; 85] = [
+const SPECIAL: [&str; 87] = [
     "-.mount",
     "-.slice",
     "basic.target",
@@ -70,6 +70,8 @@ const SPECIAL: [&str; 85] = [
     "sitegate-arbitrator.service",
     "sitegate-deputy.service",
     "sitegate-fenced.service",
+    "sitegate-guard.service",
+    "sitegate-handover.service",
     "sitegated.service",
     "sleep.target",
     "slices.target",

@@ -251,7 +251,7 @@ async fn only_who_is_listed_may_join_and_only_what_is_armed() {
     client.arm(db(), Token(6), ahead(FAR_MS), Incarnation(1)).await.unwrap();
     let own = geteuid().as_raw();
     configure_for(&site, own + 1, "10s", "exit 0");
-    assert!(site.reload().await.contains("join of db"));
+    assert!(site.reload().await.contains("resource.db.join"));
     assert_eq!(Joiner::start(&site, "sleep 3600").refused(), Refusal::NotAllowed { uid: own });
     assert!(site.text("run/joined").lines().count() <= 1, "nobody is taken down who was refused");
 }

@@ -218,10 +218,10 @@ async fn a_plan_that_is_put_back_fences_what_was_left_without_one() {
     site.configure("[resource.other]\nfence = []\nunfenced = true\n");
     let (client, mut events) = site.up().await;
     fs::write(site.path("fenced.toml"), &mine).unwrap();
-    assert!(
-        site.reload().await.contains("changed=\"resource.db.fence"),
-        "at once, though it is longer than none"
-    );
+    let said = site.reload().await;
+    let is_changed =
+        said.split_once("changed=").is_some_and(|(_, changed)| changed.contains("resource.db.fence"));
+    assert!(is_changed, "at once, though it is longer than none: {said}");
     extend(&client, Token(10), 50).await;
     assert_eq!(receipt(&mut events).await.token, Token(10));
     assert!(!is_alive(site.pid("pid").unwrap()));

@@ -37,7 +37,8 @@ pub(crate) fn is_there(directory: &Path) -> bool {
 /// # Errors
 /// [`CreateError::Exists`] if there is one; then nothing is changed.
 pub fn create(directory: &Path, owner: &Owner, identity: Identity) -> Result<(), CreateError> {
-    let _lock = lock(directory)?;
+    prepare(directory)?;
+    let _lock = LockFile::acquire(&directory.join(LOCK))?;
     let (file, new) = (directory.join(FILE), directory.join(FILE_NEW));
     if file.exists() {
         return Err(CreateError::Exists(directory.to_path_buf()));
@@ -66,7 +67,8 @@ pub fn open(directory: &Path, owner: &Owner) -> Result<Loaded, OpenError> {
             _ => Err(OpenError::Missing(directory.to_path_buf())),
         };
     }
-    let lock = lock(directory)?;
+    prepare(directory).map_err(LockError::from)?;
+    let lock = LockFile::acquire(&directory.join(LOCK))?;
     modes::correct(&file, PRIVATE_FILE);
     open_file(file, owner, lock)
 }
@@ -86,10 +88,9 @@ pub(crate) fn receive(directory: &Path, owner: &Owner, bytes: &[u8]) -> Result<L
     open_file(new, owner, lock)
 }
 
-fn lock(directory: &Path) -> Result<LockFile, LockError> {
+fn prepare(directory: &Path) -> Result<(), DurableError> {
     modes::prepare_directory(directory, PRIVATE_DIRECTORY)
-        .map_err(DurableError::on("create the directory", directory))?;
-    LockFile::acquire(&directory.join(LOCK))
+        .map_err(DurableError::on("create the directory", directory))
 }
 
 fn open_file(file: PathBuf, owner: &Owner, lock: LockFile) -> Result<Loaded, OpenError> {

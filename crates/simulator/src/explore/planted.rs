@@ -27,5 +27,5 @@ pub fn planted() -> Vec<(World, &'static str)> {
         about: "a fence daemon dies in the middle of a plan that takes all of A",
         ..of(TWO_AND_ONE, Held, 12, &[Cut, KillFenced])
     };
-    vec![(lazy, "I2"), (hasty, "I2"), (late, "I2"), (anew, "I2"), (old, "I2"), (early, "I4")]
+    vec![(lazy, "I2"), (hasty, "I2"), (late, "I2"), (anew, "I2"), (old, "I4"), (early, "I4")]
 }
