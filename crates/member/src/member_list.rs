@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use sitegate_host::durable::{self, DurableError};
+use sitegate_host::modes::{self, PRIVATE_FILE};
 use sitegate_journal::{Content, Entry, read_all};
 use sitegate_protocol::{Durable, StandingView};
 
@@ -76,6 +77,7 @@ pub(crate) fn admit(
     durable: &Durable,
     formation: &Formation,
 ) -> Result<(), AdmitError> {
+    modes::correct(&state_dir.join(FILE), PRIVATE_FILE);
     if let Some(recorded) = recorded(state_dir)? {
         return Ok(OtherMembers::against(&recorded, formation)?);
     }
@@ -122,7 +124,7 @@ pub(crate) async fn record_once_bootstrapped(mut handle: Handle, shared: Arc<Sha
 }
 
 fn record(state_dir: &Path, formation: &Formation) -> Result<(), DurableError> {
-    durable::write(&state_dir.join(FILE), id_map(formation).as_bytes())
+    durable::write_with_mode(&state_dir.join(FILE), id_map(formation).as_bytes(), PRIVATE_FILE)
 }
 
 /// A new store begins without a list.

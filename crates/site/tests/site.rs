@@ -106,7 +106,7 @@ fn a_ticket_that_the_fence_daemon_does_not_know_is_never_acquired() {
     )
     .unwrap();
     fenced.hang_up();
-    wait_for_warning(&ground, "lyon", "this site does not acquire it; raise acquire-after to");
+    wait_for_warning(&ground, "lyon", "this site does not acquire it, and");
     ground.wait_for_log("lyon", &["WARN", "sitegate-fenced works with a plan that takes up to"]);
     assert_eq!(ground.ticket("lyon")["holder"], json!(null));
     // Nobody has to restart anything when it is put right.

@@ -34,7 +34,8 @@ fn one_reload_changes_plan_and_acquire_after_in_either_direction() {
     assert_eq!(plan_ms(&ground), 900);
 
     write_acquire_after(&ground, "6s");
-    let expected = "sitegated: reloaded\n  ticket.db.acquire-after: 1500ms -> 6s\nsitegate-fenced: reloaded\n  \
+    let expected = "sitegated: reloaded\n  recovery-wait: 7s -> 12s\n  ticket.db.acquire-after: 1500ms -> 6s\n\
+                    sitegate-fenced: reloaded\n  \
                     resource.db.fence: command 500ms (worst case 900ms) -> command 4s (worst case 4400ms)\n";
     assert_eq!(ground.reload_host("paris"), (Some(0), expected.to_owned()));
     assert_eq!((plan_ms(&ground), ground.ticket("paris")["acquire_after_ms"].as_u64()), (4400, Some(6000)));
@@ -63,7 +64,7 @@ fn a_node_without_sitegated_reloads_its_deputy_and_fence_daemon() {
     for part in [
         "sitegated: not running",
         "-> command 400ms",
-        "sitegate-deputy: reloaded\n  ticket.db.acquire-after: 1500ms -> 2s",
+        "sitegate-deputy: reloaded\n  recovery-wait: 7s -> 8s\n  ticket.db.acquire-after: 1500ms -> 2s",
     ] {
         assert!(said.contains(part), "{part:?} is not in\n{said}");
     }
