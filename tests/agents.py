@@ -216,7 +216,9 @@ def unknown_plugs(daemon):
     virsh = (f'agent = "fence_virsh", within = "30s", options = {{ ip = "127.0.0.1", username = "fence", identity_file = "{d}/key", '
              f'ssh_path = "{d}/ssh", missing_as_off = false }}')
     daemon.stop()
-    (d / "run/fenced.sock").unlink(missing_ok=True)
+    # New resources would wait for the fences that are still failing.
+    for directory in ("state", "run"):
+        shutil.rmtree(d / directory)
     daemon.configure({
         "right": f'{virsh}, plugs = ["guest"]',
         "misspelt": f'{virsh}, plugs = ["geust"]',
