@@ -96,6 +96,15 @@ impl Cgroup {
         absent_is((), fs::write(self.path.join("cgroup.kill"), "1"))
     }
 
+    /// Kills the groups below it, except those whose name begins with `prefix`.
+    ///
+    /// # Errors
+    /// Those of writing `cgroup.kill`.
+    pub fn kill_except(&self, prefix: &str) -> io::Result<()> {
+        let is_spared = |name: &OsStr| name.as_bytes().starts_with(prefix.as_bytes());
+        self.below().filter(|group| !group.path.file_name().is_some_and(is_spared)).try_for_each(|group| group.kill())
+    }
+
     /// What kills all in it and below later, without allocating anything then.
     ///
     /// # Errors

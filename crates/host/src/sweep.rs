@@ -57,6 +57,8 @@ pub struct Sweeper {
 struct Job {
     target: Target,
     until: Instant,
+    /// See [`Sweeper::kill_before`].
+    successors: Option<&'static str>,
     signalled: BTreeSet<Process>,
     /// What its control groups still hold.
     populated: Vec<String>,
@@ -87,8 +89,25 @@ impl Sweeper {
     /// # Errors
     /// [`NotSwept`] with what is left and why.
     pub async fn kill(&self, target: Target, within: Duration) -> Result<Swept, NotSwept> {
+        self.kill_before(None, target, within).await
+    }
+
+    /// Like [`kill`](Self::kill), for a caller that starts new programs inside `target` once `within` has passed. The names of
+    /// their control groups, and the next part of their marks, begin with `successors`.
+    ///
+    /// On a busy machine the kill can outlast its limit. It then spares those programs and removes no control group, but still
+    /// kills the rest, and succeeds only if nothing at all is left.
+    ///
+    /// # Errors
+    /// [`NotSwept`] with what is left and why.
+    pub async fn kill_before(
+        &self,
+        successors: Option<&'static str>,
+        target: Target,
+        within: Duration,
+    ) -> Result<Swept, NotSwept> {
         let (done, result) = oneshot::channel();
-        let job = Job::new(target, Instant::now() + within, done);
+        let job = Job { successors, ..Job::new(target, Instant::now() + within, done) };
         let gone = || NotSwept("the thread that kills has ended".to_owned());
         self.jobs.try_send(job).map_err(|refused| match refused {
             TrySendError::Full(_) => {
@@ -155,6 +174,7 @@ impl Job {
         Self {
             target,
             until,
+            successors: None,
             signalled: BTreeSet::new(),
             populated: Vec::new(),
             still_looks: 0,
@@ -169,13 +189,18 @@ impl Job {
     fn kill_groups(&mut self) {
         self.populated.clear();
         for group in &self.target.cgroups {
-            let populated = group.kill().and_then(|()| group.populated());
-            match populated {
+            let killed = self.spared().map_or_else(|| group.kill(), |spared| group.kill_except(spared));
+            match killed.and_then(|()| group.populated()) {
                 Ok(false) => {}
                 Ok(true) => self.populated.push(format!("in {}", group.path().display())),
                 Err(error) => self.populated.push(format!("{}: {error}", group.path().display())),
             }
         }
+    }
+
+    /// The prefix of what must be left alone by now. Ask right before acting: this thread may have been held up.
+    fn spared(&self) -> Option<&'static str> {
+        self.successors.filter(|_| Instant::now() >= self.until)
     }
 
     /// While its groups empty there is mostly no need to look for what is outside of them.
@@ -191,14 +216,20 @@ impl Job {
         self.trouble.clone_from(&look.failed);
         let found = look.belonging(&self.target, &self.signalled);
         if self.is_over(&found, look) {
-            for group in &self.target.cgroups {
+            // A successor's group is empty until its first process has joined.
+            for group in self.target.cgroups.iter().filter(|_| self.spared().is_none()) {
                 group.remove();
             }
             return Progress::Done(Ok(Swept { processes: self.signalled.len() }));
         }
         let signal = self.signal_for(&found);
+        let spared = self.spared().map(|spared| look.marked(&format!("{}/{spared}", self.target.mark)));
         for stat in &found {
-            self.send(stat.process, signal, dying);
+            // A process that this job has stopped is no successor, and must not stay stopped.
+            let is_spared = spared.as_ref().is_some_and(|spared| spared.contains(&stat.process));
+            if !is_spared || self.signalled.contains(&stat.process) {
+                self.send(stat.process, signal, dying);
+            }
         }
         // After one look that found nothing there is always a second, however late it is.
         if Instant::now() < self.until || (self.empty_looks > 0 && self.doubtful.is_empty()) {

@@ -9,6 +9,7 @@ use sitegate_host::sweep::{NotSwept, Swept, Target};
 use tokio::time::{sleep, timeout};
 
 use super::Containment;
+use super::role::LEVEL_PREFIX;
 use crate::strike::Striking;
 
 /// How often to look at what a kill waits for, which is mostly over.
@@ -54,7 +55,8 @@ impl Containment {
     /// Kills what is there, and what was just being started then. What begins later finds no lease.
     async fn sweep(&self, resource: &Name, target: &Target, until: Instant) -> Result<Swept, NotSwept> {
         let being_started = self.being_started(resource);
-        let swept = self.sweeper.kill(target.clone(), left_until(until)).await?;
+        let kill = |within| self.sweeper.kill_before(Some(LEVEL_PREFIX), target.clone(), within);
+        let swept = kill(left_until(until)).await?;
         if being_started == [None, None] {
             return Ok(swept);
         }
@@ -68,7 +70,7 @@ impl Containment {
         if started.is_err() || left.is_zero() {
             return Err(NotSwept(STARTING.to_owned()));
         }
-        let again = self.sweeper.kill(target.clone(), left).await?;
+        let again = kill(left).await?;
         Ok(Swept { processes: swept.processes + again.processes })
     }
 

@@ -1,5 +1,8 @@
 //! What the programs of a resource are for, which is also how their control groups and marks are called.
 
+/// How the name of every program of a plan begins.
+pub(super) const LEVEL_PREFIX: &str = "fence-";
+
 /// What a program is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
@@ -41,8 +44,8 @@ impl Role {
         match self {
             Self::Start => "start".to_owned(),
             Self::Stop => "stop".to_owned(),
-            Self::Level(run) => format!("fence-{run}"),
-            Self::Part { run, part } => format!("fence-{run}-{part}"),
+            Self::Level(run) => format!("{LEVEL_PREFIX}{run}"),
+            Self::Part { run, part } => format!("{LEVEL_PREFIX}{run}-{part}"),
             Self::Trial { run, part } => format!("trial-{run}-{part}"),
         }
     }

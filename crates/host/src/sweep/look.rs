@@ -100,6 +100,16 @@ impl Look {
         let mut todo: Vec<i32> = self.marked.iter().filter(|(m, _)| bears(m)).map(|(_, pid)| *pid).collect();
         let known = target.processes.iter().chain(known);
         todo.extend(known.filter(|process| self.has(**process)).map(|process| process.pid));
+        self.with_descendants(todo)
+    }
+
+    /// The living processes whose mark begins with `prefix`, and their descendants.
+    pub(super) fn marked(&self, prefix: &str) -> BTreeSet<Process> {
+        let roots = self.marked.iter().filter(|(mark, _)| mark.starts_with(prefix)).map(|(_, pid)| *pid);
+        self.with_descendants(roots.collect()).iter().map(|stat| stat.process).collect()
+    }
+
+    fn with_descendants(&self, mut todo: Vec<i32>) -> Vec<Stat> {
         let mut seen = BTreeSet::from([self.own]);
         let mut found = Vec::new();
         while let Some(pid) = todo.pop() {

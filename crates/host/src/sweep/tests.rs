@@ -121,23 +121,62 @@ async fn spares_others() {
 }
 
 #[tokio::test]
-async fn empties_a_control_group() {
+async fn an_overdue_kill_spares_its_successors() {
+    let mark = mark("overdue");
+    let mut workload = marked(&format!("{mark}/start"), "echo ready; exec sleep 60");
+    let mut level = marked(&format!("{mark}/fence-2"), "env -i /bin/sleep 60 & echo ready; wait");
+    let sweeper = Sweeper::start().unwrap();
+    sweeper.kill_before(Some("fence-"), target(&mark), Duration::ZERO).await.unwrap_err();
+    assert!(!workload.wait().unwrap().success());
+    let swept = sweeper.kill_before(Some("fence-"), target(&mark), WITHIN).await.unwrap();
+    assert_eq!(swept.processes, 2, "the level was alive, and a kill in time gets it");
+    level.wait().unwrap();
+}
+
+/// A new control group, unless none can be made here.
+fn group(name: &str) -> Option<Cgroup> {
     let Some(parent) = Cgroup::own().filter(|own| own.usable().is_ok()) else {
         eprintln!("skipped: no writable control group here");
-        return;
+        return None;
     };
-    let group = parent.child(&format!("sitegate-sweep-test-{}", std::process::id()));
+    Some(parent.child(&format!("sitegate-sweep-test-{}-{name}", std::process::id())))
+}
+
+/// Starts processes that only their control group gives away.
+fn inside(group: &Cgroup) -> Child {
     group.create().unwrap();
     let procs = group.path().join("cgroup.procs");
     let script = format!("echo $$ > {}; setsid env -i /bin/sleep 60 & echo ready; wait", procs.display());
-    let mut child = Command::new("/bin/sh").args(["-c", &script]).stdout(Stdio::piped()).spawn().unwrap();
-    let mut line = String::new();
-    BufReader::new(child.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
+    marked(&mark("elsewhere"), &script)
+}
+
+#[tokio::test]
+async fn empties_a_control_group() {
+    let Some(group) = group("empties") else { return };
+    let mut child = inside(&group);
     assert!(group.populated().unwrap());
-    let target = Target { mark: mark("none"), cgroups: vec![group.clone()], processes: BTreeSet::new() };
+    let target = Target { cgroups: vec![group.clone()], ..target(&mark("none")) };
     Sweeper::start().unwrap().kill(target, WITHIN).await.unwrap();
     assert!(!group.path().exists());
     child.wait().unwrap();
+}
+
+#[tokio::test]
+async fn an_overdue_kill_spares_the_control_groups_of_its_successors() {
+    let Some(group) = group("overdue") else { return };
+    let target = Target { cgroups: vec![group.clone()], ..target(&mark("none")) };
+    let (sweeper, of_level) = (Sweeper::start().unwrap(), group.child("fence-2"));
+    of_level.create().unwrap();
+    // It fails if another test's process is in the middle of an exec, which changes nothing here.
+    let _ = sweeper.kill_before(Some("fence-"), target.clone(), Duration::ZERO).await;
+    assert!(of_level.path().exists(), "the level has yet to join it");
+
+    let (mut workload, mut level) = (inside(&group.child("start")), inside(&of_level));
+    sweeper.kill_before(Some("fence-"), target.clone(), Duration::ZERO).await.unwrap_err();
+    assert!(!workload.wait().unwrap().success());
+    assert_eq!(of_level.pids().len(), 2);
+    sweeper.kill_before(Some("fence-"), target, WITHIN).await.unwrap();
+    level.wait().unwrap();
 }
 
 /// A thread that hangs is played by a queue that nobody reads.
