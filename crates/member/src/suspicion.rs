@@ -110,12 +110,16 @@ impl Clock {
     fn look(&mut self, ahead: i128, ours: u64, leap_min_ns: u64) {
         // Ours may have gone back with the memory; what lies ahead of it now is as good as fresh.
         self.ahead.retain(|(at, _)| ours.abs_diff(*at) <= WINDOW);
-        let furthest = self.ahead.iter().map(|(_, ahead)| *ahead).max();
-        if let Some(leap) = furthest.and_then(|furthest| u64::try_from(ahead - furthest).ok())
+        let furthest = |age_ns: u64| {
+            self.ahead.iter().filter(|(at, _)| ours.abs_diff(*at) >= age_ns).map(|(_, ahead)| *ahead).max()
+        };
+        // Messages that were queued during a pause arrive in a burst, each only a little ahead of the one before. So compare
+        // with readings from before any such burst, once there are some.
+        let before = furthest(2 * SLICE_NS).or_else(|| furthest(0));
+        if let Some(leap) = before.and_then(|before| u64::try_from(ahead - before).ok())
             && leap >= leap_min_ns
         {
             self.leapt = Some((ours, leap));
-            self.ahead.clear();
         }
         match self.ahead.back_mut() {
             Some((at, best)) if ours.abs_diff(*at) < SLICE_NS => *best = ahead.max(*best),
@@ -175,6 +179,21 @@ mod tests {
         }
         assert_eq!(world.suspicion.judge(world.ours * SECOND), Some(120 * SECOND));
         assert_eq!(world.suspicion.judge(world.ours * SECOND), None, "said once");
+    }
+
+    #[test]
+    fn a_pause_is_found_out_although_no_message_was_lost() {
+        let mut world = World::new();
+        assert_eq!(world.live(10, 0), None);
+        let now = world.ours * SECOND;
+        for queued in 1..=30 {
+            for id in [2, 3] {
+                let member = Witness::Member(MemberId::new(id).unwrap());
+                let sent = now + world.others_ahead * u64::from(id) * SECOND + queued * SECOND / 2;
+                world.suspicion.look(member, u128::from(id), sent, now);
+            }
+        }
+        assert_eq!(world.suspicion.judge(now), Some(15 * SECOND));
     }
 
     #[test]
