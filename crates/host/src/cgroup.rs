@@ -102,7 +102,9 @@ impl Cgroup {
     /// Those of writing `cgroup.kill`.
     pub fn kill_except(&self, prefix: &str) -> io::Result<()> {
         let is_spared = |name: &OsStr| name.as_bytes().starts_with(prefix.as_bytes());
-        self.below().filter(|group| !group.path.file_name().is_some_and(is_spared)).try_for_each(|group| group.kill())
+        self.below()
+            .filter(|group| !group.path.file_name().is_some_and(is_spared))
+            .try_for_each(|group| group.kill())
     }
 
     /// What kills all in it and below later, without allocating anything then.
