@@ -129,6 +129,7 @@ mutants! {
         ClaimRevoked = "claim-revoked": "a revoke by majority is done while a site holds the ticket as a manual one";
         GrantUsedUp = "grant-used-up": "a proposal that was outbid counts as the tenure that a grant was for";
         GiftNotAwaited = "gift-not-awaited": "a site takes a ticket that was just granted to another, because that is slow";
+        AwaitsLastHolder = "awaits-last-holder": "a site waits for the check of the site that has just given the ticket up";
         EffectsLate = "effects-late": "effects that a slow commit has overtaken are done all the same";
         ForeverHeld = "forever-held": "a holder does not look at its deadline";
         // Wishes.

@@ -38,3 +38,15 @@ fn a_departing_site_without_quorum_stops_before_its_deadline() {
     s.wait_for(2 * SECOND, "paris stops", |s| !s.runs_at(PARIS));
     s.wait_for(15 * SECOND, "lyon takes over", |s| s.token(LYON).is_some());
 }
+
+#[test]
+fn nobody_waits_for_the_check_of_a_site_that_has_given_up() {
+    for departs in [false, true] {
+        let mut plan = plan(vec![db()], 5 * MS, MS);
+        plan.settings.local.values_mut().for_each(|local| local.check = Some(Span::from_secs(60)));
+        let mut s = Stage::held_with(plan);
+        let token = s.token(PARIS).unwrap();
+        s.world.deliver(PARIS, if departs { Event::Departing(true) } else { Event::Unhealthy(db(), token) });
+        s.wait_for(3 * SECOND, "lyon acquires", |s| s.token(LYON).is_some());
+    }
+}

@@ -6,12 +6,12 @@ use super::Site;
 use crate::attributes::{Attributes, Occasion};
 use crate::durable::Record;
 use crate::event::CheckId;
-use crate::ids::{MemberId, TicketName, Token};
+use crate::ids::{Ballot, MemberId, TicketName, Token};
 use crate::member::round::{Aim, Phase};
 use crate::member::ticket::{Local, Readiness, State};
 use crate::message::Body;
 use crate::order::{FenceReason, Order};
-use crate::ownership::Takeover;
+use crate::ownership::{Ownership, Proof, Takeover};
 use crate::refusal::Refusal;
 use crate::timer::Soonest;
 use crate::value::Intent;
@@ -230,10 +230,27 @@ impl Site<'_> {
             }
             return guard.and_then(|guard| self.guarded_until(now, ticket, guard, rank));
         }
-        let step = self.cx.settings.step().plus(self.cx.check_within(ticket));
+        let steps = self.cx.settings.step().times(u64::from(rank));
+        let checking = rank - u8::from(self.better_site_gave_up(ticket, rank));
+        let checks = self.cx.check_within(ticket).times(u64::from(checking));
         let since = *local.eligible.get_or_insert(now);
-        let at = since.boot.plus(step.times(u64::from(rank))).plus(self.courtesy(ticket, local));
+        let at = since.boot.plus(steps).plus(checks).plus(self.courtesy(ticket, local));
         (now.boot < at).then_some(at)
+    }
+
+    /// Whether a site of better rank has released the ticket by itself, so that waiting for its check would only prolong the outage.
+    fn better_site_gave_up(&self, ticket: &TicketName, rank: u8) -> bool {
+        let Ownership::Free { last_token, proof: Proof::Receipt, .. } = *self.cx.ownership(ticket) else {
+            return false;
+        };
+        let (Some(intent), Some(holder)) =
+            (self.cx.intent(ticket), MemberId::new(Ballot::of(last_token).member()))
+        else {
+            return false;
+        };
+        let preferred = intent.wanted.preferred().flatten();
+        let commanded = preferred.is_some_and(|site| intent.gives(site, last_token));
+        !commanded && self.cx.settings.rank(ticket, preferred, holder) < rank && !planted!(AwaitsLastHolder)
     }
 
     /// How much longer another site has for a ticket that somebody has just given it: the network may be slower than expected.
