@@ -1,6 +1,6 @@
 //! A site that goes down in order.
 
-use sitegate_protocol::Event;
+use sitegate_protocol::{Event, Span};
 
 use super::*;
 
