@@ -2,14 +2,14 @@
 //!
 //! One port serves members (the peers' protocol) and API clients; ALPN says which. Everybody shows a certificate that the
 //! formation's CA signed and whose subjectAltName has one URI `sitegate://FORMATION/KIND/NAME`, and is that [`Principal`].
-//! DNS names and addresses play no part, so a member may move. Sessions are never resumed and no data is sent early: who
-//! was revoked is out with the next connection.
+//! DNS names and addresses play no part, so a member may move. Sessions are never resumed and no data is sent early, and
+//! open connections are checked again, so a revoked certificate gives no access.
 //!
 //! [`Credentials`] are what one loading of the files gives, for a daemon or for a client. A daemon makes [`MemberTls`] of
 //! them, and keeps it in a [`LiveTls`] to swap it while it runs.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use rustls::pki_types::CertificateDer;
 use rustls::{ClientConfig, ServerConfig};
@@ -22,6 +22,7 @@ mod certificate;
 mod credentials;
 mod explain;
 mod files;
+mod live;
 mod principal;
 mod refused;
 mod service;
@@ -35,10 +36,11 @@ pub use certificate::{
 };
 pub use credentials::Credentials;
 pub use explain::{explain, explain_tls};
+pub use live::LiveTls;
 pub use principal::{Principal, Subject};
 pub use refused::with_refusal;
 pub use service::Service;
-pub use trust::{Peer, Refusal};
+pub use trust::{Peer, Refusal, Role};
 
 /// Who is at the other end of a connection that [`Credentials`] let through.
 pub fn principal_of(chain: &[CertificateDer<'_>]) -> Result<Peer, Rejected> {
@@ -76,26 +78,5 @@ impl MemberTls {
     /// For calling `member` as a peer: the handshake fails if anybody else answers. None if the formation has no such member.
     pub fn client(&self, member: &MemberName) -> Option<Arc<ClientConfig>> {
         self.clients.get(member).cloned()
-    }
-}
-
-/// [`MemberTls`] that a reload may replace. Connections keep what they began with.
-#[derive(Debug)]
-pub struct LiveTls(RwLock<Arc<MemberTls>>);
-
-impl LiveTls {
-    /// Begins with `tls`.
-    pub fn new(tls: MemberTls) -> Self {
-        Self(RwLock::new(Arc::new(tls)))
-    }
-
-    /// The current one: take it again for every connection.
-    pub fn get(&self) -> Arc<MemberTls> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    /// Lets `tls` hold from the next connection on.
-    pub fn swap(&self, tls: MemberTls) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(tls);
     }
 }

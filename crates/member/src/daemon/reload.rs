@@ -95,6 +95,9 @@ impl Reloader {
         let [before, after] = [&*self.shared.tls.get(), tls]
             .map(|tls| list(tls.credentials.reports().iter().map(|report| report.fingerprint)));
         changes.compare(["tls", "", "fingerprints"], &before, &after, String::clone);
+        let [before, after] =
+            [&*self.shared.tls.get(), tls].map(|tls| list(tls.credentials.revocation_lists()));
+        changes.compare(["tls", "", "crl-fingerprints"], &before, &after, String::clone);
         compare_formations(&mut changes, &old.formation, &new.formation);
         compare_hooks(&mut changes, &old.local, &new.local);
         changes.finish()
@@ -109,7 +112,8 @@ impl Reloader {
             changed.push("log".into());
         }
         let fingerprints = |tls: &MemberTls| {
-            tls.credentials.reports().iter().map(|report| report.fingerprint).collect::<Vec<_>>()
+            let certificates = tls.credentials.reports().iter().map(|report| report.fingerprint);
+            certificates.chain(tls.credentials.revocation_lists().iter().copied()).collect::<Vec<_>>()
         };
         if fingerprints(&self.shared.tls.get()) != fingerprints(tls) || old.local.tls != new.local.tls {
             changed.push("certificates".into());

@@ -16,7 +16,7 @@ use super::link::{Calling, Link};
 use super::mesh::Peers;
 use super::tcp::{Pace, expect_answers, repeat_soon, set_up};
 use crate::config::{Address, Host};
-use crate::tls::{explain, principal_of, server_name};
+use crate::tls::{Role, explain, principal_of, server_name};
 use crate::wire::{Answer, HELLO_BYTES_MAX, Hello, Lane, WireError, read_message, write_message};
 
 /// The shortest pause between attempts.
@@ -66,8 +66,11 @@ async fn keep_calling(peers: Arc<Peers>, link: Arc<Link>, lane: Lane) {
                     state.one_way_since = Some(std::time::Instant::now());
                     state.refused = None;
                 });
-                let why =
-                    carry(&peers, &link, lane, stream, pace).await.unwrap_or_else(|error| explain(&error));
+                let why = tokio::select! {
+                    biased;
+                    refusal = peers.shared.tls.until_refused(stream.get_ref().1, Role::Server) => refusal.to_string(),
+                    why = carry(&peers, &link, lane, stream, pace) => why.unwrap_or_else(|error| explain(&error)),
+                };
                 info!(member = %link.name, lane = lane.name(), why, "disconnected");
                 if began.elapsed() > pace.backoff_max {
                     backoff = BACKOFF_MIN;

@@ -94,9 +94,9 @@ pub fn subject_of(certificate: &CertificateDer<'_>) -> Result<Subject, Rejected>
 
 const HINT_REISSUE: &str = "issue one with `sitegate pki issue`";
 
-/// The SHA-256 fingerprint of a certificate in DER, in lower-case hexadecimal.
-pub fn fingerprint_of(certificate: &CertificateDer<'_>) -> Fingerprint {
-    let digest = digest(&SHA256, certificate);
+/// The SHA-256 fingerprint of a certificate or revocation list in DER, in lower-case hexadecimal.
+pub fn fingerprint_of(der: &[u8]) -> Fingerprint {
+    let digest = digest(&SHA256, der);
     Fingerprint(digest.as_ref().try_into().expect("SHA-256 has 32 bytes"))
 }
 

@@ -13,11 +13,11 @@ use rustls::{ClientConfig, ServerConfig};
 use sitegate_host::diagnostic::{ConfigError, Diagnostic, Problems};
 use webpki::KeyUsage;
 
-use super::certificate::{CertificateReport, subject_of};
+use super::certificate::{CertificateReport, Fingerprint, subject_of};
 use super::files;
 use super::principal::{Principal, Subject};
 use super::service::Service;
-use super::trust::{Refusal, Trust};
+use super::trust::{Refusal, Role, Trust};
 use super::verifier::{Callee, ClientVerifier, ServerVerifier};
 use crate::config::{FormationName, MemberName, TlsFiles};
 
@@ -26,6 +26,7 @@ use crate::config::{FormationName, MemberName, TlsFiles};
 pub struct Credentials {
     subject: Subject,
     reports: Vec<CertificateReport>,
+    revocation_lists: Vec<Fingerprint>,
     trust: Arc<Trust>,
     key: Arc<CertifiedKey>,
 }
@@ -51,6 +52,7 @@ impl Credentials {
         let (Some(authority), Some(revoked), Some((key, subject))) = (authority, revoked, own) else {
             return problems.finish(None);
         };
+        let (revoked, revocation_lists) = revoked.into_iter().unzip();
         let trust = Trust {
             anchors: authority.anchors,
             revoked,
@@ -68,6 +70,7 @@ impl Credentials {
         problems.finish(reports.map(|reports| Self {
             subject,
             reports,
+            revocation_lists,
             trust: Arc::new(trust),
             key: Arc::new(key),
         }))
@@ -98,6 +101,22 @@ impl Credentials {
         let hint =
             format!("copy the files that `sitegate pki init` made for {me}, or check `name` in member.toml");
         Err(Diagnostic::of_file(&files.cert, cause).hint(hint).into())
+    }
+
+    /// Checks a chain that another side has shown, as of now.
+    pub(super) fn check(&self, chain: &[CertificateDer<'_>], role: Role) -> Result<(), Refusal> {
+        let (certificate, intermediates) =
+            chain.split_first().ok_or_else(|| Refusal::Unusable("none was shown".to_owned()))?;
+        let usage = match role {
+            Role::Client => KeyUsage::client_auth(),
+            Role::Server => KeyUsage::server_auth(),
+        };
+        self.trust.check(certificate, intermediates, usage, UnixTime::now()).map(|_| ())
+    }
+
+    /// The fingerprints of the revocation lists in force.
+    pub fn revocation_lists(&self) -> &[Fingerprint] {
+        &self.revocation_lists
     }
 
     /// For the port that `members`, operators and viewers of the formation connect to.

@@ -10,6 +10,8 @@ use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKey
 use sitegate_host::diagnostic::{ConfigError, Diagnostic};
 use webpki::{CertRevocationList, OwnedCertRevocationList, anchor_from_trusted_cert};
 
+use super::certificate::{Fingerprint, fingerprint_of};
+
 /// The largest PEM file that is read, in bytes: a list of some ten thousand revoked certificates fits.
 const PEM_BYTES_MAX: u64 = 1024 * 1024;
 
@@ -37,10 +39,10 @@ pub(super) fn read_key(file: &Path) -> Result<PrivateKeyDer<'static>, ConfigErro
 pub(super) fn read_revoked(
     file: &Path,
     anchors: &[TrustAnchor<'_>],
-) -> Result<Vec<CertRevocationList<'static>>, ConfigError> {
+) -> Result<Vec<(CertRevocationList<'static>, Fingerprint)>, ConfigError> {
     let text = read(file, None)?;
     let wrong = |cause: String| ConfigError::from(Diagnostic::of_file(file, cause).hint(HINT_CRL));
-    let mut lists: Vec<CertRevocationList<'static>> = Vec::new();
+    let mut lists: Vec<(CertRevocationList<'static>, Fingerprint)> = Vec::new();
     for der in CertificateRevocationListDer::pem_slice_iter(&text) {
         let der = der.map_err(|error| not_pem(file, "list of revoked certificates", &error))?;
         let list = OwnedCertRevocationList::from_der(&der)
@@ -49,10 +51,10 @@ pub(super) fn read_revoked(
         if !anchors.iter().any(|anchor| &*anchor.subject == list.issuer()) {
             return Err(wrong("a list of certificates that another CA revoked".to_owned()));
         }
-        if lists.iter().any(|earlier| earlier.issuer() == list.issuer()) {
+        if lists.iter().any(|(earlier, _)| earlier.issuer() == list.issuer()) {
             return Err(wrong("two lists of one CA".to_owned()));
         }
-        lists.push(list);
+        lists.push((list, fingerprint_of(&der)));
     }
     if lists.is_empty() {
         return Err(not_pem(file, "list of revoked certificates", &pem::Error::NoItemsFound));

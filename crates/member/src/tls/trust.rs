@@ -26,6 +26,15 @@ pub(super) struct Trust {
     pub(super) strict_expiry: bool,
 }
 
+/// What the other side of a connection is in TLS.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Role {
+    /// It has called us.
+    Client,
+    /// We have called it.
+    Server,
+}
+
 /// Somebody whose certificate was checked.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Peer {
