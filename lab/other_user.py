@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Checks that an unprivileged user can neither keep the fence daemon from starting nor reload it. Needs root."""
+"""Checks that an unprivileged user cannot keep the fence daemon from starting, reload it, or shut others out. Needs root."""
 
 import argparse
 import contextlib
@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 NOBODY = 65534
+NEIGHBOUR = 65533
 PATIENCE_S = 20
 CONFIG = f"""state-dir = "state"
 runtime-dir = "run"
@@ -19,13 +20,20 @@ containment = "tree"
 [resource.db]
 fence = []
 unfenced = true
-join = {{ uid = [{NOBODY}] }}
+join = {{ uid = [{NOBODY}, {NEIGHBOUR}] }}
 """
-ASK = """import socket, sys
+ASK = """import contextlib, socket, sys
 s = socket.socket(socket.AF_UNIX)
 s.connect(sys.argv[1])
-s.sendall(sys.argv[2].encode() + b"\\n")
+with contextlib.suppress(BrokenPipeError):
+    s.sendall(sys.argv[2].encode() + b"\\n")
 print(s.makefile().readline())
+"""
+HOLD = """import socket, sys, time
+held = [socket.socket(socket.AF_UNIX) for _ in range(100)]
+for s in held:
+    s.connect(sys.argv[1])
+time.sleep(120)
 """
 
 
@@ -75,6 +83,9 @@ def check(programs: Path, ground: Path) -> None:
                 if '"forbidden"' not in answers[0] or '"reloaded"' not in answers[1]:
                     sys.exit(f"FAILED: only root may send {request}: {answers}")
                 print(f"ok: only root may send {request}")
+            with running(NOBODY, "/usr/bin/python3", "-c", HOLD, ground / "run/fenced.sock"):
+                expect("one user reaches the limit of connections", lambda: "close some" in ask(NOBODY, '{"op":"status"}'))
+                expect("another user still connects", lambda: '"reply":"status"' in ask(NEIGHBOUR, '{"op":"status"}'))
 
 
 def main() -> None:

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::{DefaultBodyLimit, Request, State};
+use axum::extract::{Request, State};
 use axum::http::Method;
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
@@ -16,13 +16,16 @@ use tokio::time::timeout;
 mod asked;
 mod commands;
 mod conditions;
+mod connections;
 mod departure;
 mod error;
 mod explain;
 mod history;
+mod http;
 mod limits;
 mod majority;
 mod metrics;
+mod places;
 mod refusal;
 mod selection;
 mod serve;
@@ -37,17 +40,17 @@ mod watch;
 mod who;
 
 pub use asked::Asked;
+pub use connections::{Connections, TooMany};
 pub use error::ApiError;
+pub use http::serve_connection;
 pub use limits::Limits;
-pub use serve::{Server, serve_connection, serve_socket};
+pub use serve::{Server, serve_socket};
 pub use state::{Api, Observed, Reload};
 #[cfg(test)]
 pub(crate) use status::nothing_known;
 pub use thread::ApiThread;
 pub use who::{SUDO_HEADER, Who};
 
-/// The longest body of a request, in bytes: a command with a long reason is far shorter.
-const BODY_BYTES_MAX: usize = 64 * 1024;
 /// How long a reload may take: files are read and checked.
 const RELOAD_WITHIN: Duration = Duration::from_secs(30);
 
@@ -72,7 +75,6 @@ impl Api {
             .fallback(nothing_there)
             .method_not_allowed_fallback(wrong_method)
             .layer(from_fn_with_state(self, admit))
-            .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
     }
 }
 
@@ -88,7 +90,10 @@ async fn admit(State(api): State<Arc<Api>>, request: Request, next: Next) -> Res
     if looks && let Err(wait) = api.limits.count(who) {
         return ApiError::too_many(wait).into_response();
     }
-    next.run(request).await
+    match http::read_body(request).await {
+        Ok(request) => next.run(request).await,
+        Err(error) => error.into_response(),
+    }
 }
 
 async fn reload(State(api): State<Arc<Api>>) -> Result<axum::Json<types::Reloaded>, ApiError> {

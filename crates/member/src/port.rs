@@ -4,7 +4,7 @@
 //! cost a little memory and get no answer.
 
 use std::io;
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -14,17 +14,16 @@ use rustls::ServerConfig;
 use rustls::server::Acceptor;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
 use tokio_rustls::{LazyConfigAcceptor, StartHandshake};
 use tracing::warn;
 
-use crate::api::{ApiThread, Who, serve_connection};
+use crate::api::{ApiThread, Connections, Who};
 use crate::config::Listen;
 use crate::peers::{Peers, repeat_soon, serve};
 use crate::shared::Shared;
-use crate::tls::{Peer, Principal, Service, Standing, explain, principal_of, with_refusal};
+use crate::tls::{Peer, Principal, Role, Service, Standing, explain, principal_of, with_refusal};
 
 mod gate;
 
@@ -32,8 +31,6 @@ use gate::{Gate, Pass};
 
 /// How long proving who one is may take.
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
-/// Connections of people and programs at a time.
-const API_CONNECTIONS_MAX: usize = 32;
 /// How long to rest when the machine has no descriptors left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Connections that the kernel holds until they are accepted.
@@ -47,7 +44,7 @@ pub struct Port {
     router: Router,
     thread: ApiThread,
     gate: Gate,
-    api: Semaphore,
+    api: Connections,
 }
 
 /// The port cannot be had; mostly the configuration's fault, or another process has it.
@@ -90,14 +87,7 @@ impl Port {
     /// For `peers` and, with `router` on `thread`, for the API.
     #[must_use]
     pub fn new(shared: Arc<Shared>, peers: Arc<Peers>, router: Router, thread: ApiThread) -> Self {
-        Self {
-            shared,
-            peers,
-            router,
-            thread,
-            gate: Gate::default(),
-            api: Semaphore::new(API_CONNECTIONS_MAX),
-        }
+        Self { shared, peers, router, thread, gate: Gate::default(), api: Connections::remote() }
     }
 
     /// Serves `listener` for ever.
@@ -151,7 +141,13 @@ impl Port {
         let shaken = timeout(HANDSHAKE_WITHIN, shake_hands(tls, greeted)).await;
         drop(pass);
         match shaken {
-            Ok(Ok((stream, peer, service))) => self.serve_known(stream, address, peer, service).await,
+            Ok(Ok((stream, peer, service))) => tokio::select! {
+                biased;
+                refusal = self.shared.tls.until_refused(stream.get_ref().1, Role::Client) => {
+                    warn!(address = %address.ip(), "closed a connection: {refusal}");
+                }
+                () = self.serve_known(stream, address, peer, service) => {}
+            },
             Ok(Err(why)) => self.turn_away(address, &why),
             Err(_elapsed) => self.turn_away(address, &too_slow()),
         }
@@ -171,15 +167,17 @@ impl Port {
     ) {
         match service {
             Service::Peer => serve(&self.peers, stream, address, &peer).await,
-            Service::Api => {
-                let Ok(_slot) = self.api.try_acquire() else {
-                    let about: IpAddr = address.ip();
-                    self.shared.metrics.turned_away.add(1);
-                    self.shared.complaints.about(about, || "too many connections to the API".into());
-                    return;
-                };
-                serve_connection(stream, self.router.clone(), self.who(peer, address)).await;
-            }
+            Service::Api => self.serve_api(stream, address, peer).await,
+        }
+    }
+
+    async fn serve_api(&self, stream: TlsStream<TcpStream>, address: SocketAddr, peer: Peer) {
+        let valid_for = peer.validity.not_after.duration_since(SystemTime::now()).unwrap_or_default();
+        let (principal, who) = (peer.principal.clone(), self.who(peer, address));
+        // An expired member certificate is still accepted, but no longer speaks for the site.
+        let within = if matches!(who, Who::Node(_)) { valid_for } else { Duration::MAX };
+        if let Ok(Err(_too_many)) = timeout(within, self.api.serve(stream, self.router.clone(), who)).await {
+            self.turn_away(address, &format!("{principal} has too many connections"));
         }
     }
 

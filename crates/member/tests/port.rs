@@ -2,7 +2,7 @@
 
 mod support;
 
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -282,18 +282,100 @@ fn two_hosts_with_one_name_are_told_apart() {
     held.is_unharmed();
 }
 
+/// Opens a watch, and waits for the head of its answer.
+fn watch(mut stream: Tls) -> (Tls, u16) {
+    stream.write_all(get("/v1/watch").as_bytes()).unwrap();
+    let mut head = *b"HTTP/1.1 000";
+    stream.read_exact(&mut head).unwrap();
+    (stream, std::str::from_utf8(&head[9..]).unwrap().parse().unwrap())
+}
+
+#[test]
+fn a_revoked_certificate_loses_its_open_connections() {
+    let mut held = Held::new();
+    let authority = &mut held.formation.authority;
+    let crl = authority.revoke(&[]);
+    let [bob, alice] =
+        ["bob", "alice"].map(|name| authority.issue(&format!("sitegate://acme/operator/{name}"), -1..9));
+    let reload = |held: &Held| {
+        [0, 1].map(|site| {
+            held.formation.members[site].api().post("/v1/reload", &json!({})).json()["changed"].clone()
+        })
+    };
+    for site in &held.formation.members[..2] {
+        let file = site.directory.join("member.toml");
+        let text = std::fs::read_to_string(&file).unwrap();
+        std::fs::write(file, format!("{text}crl = \"{}\"\n", crl.display())).unwrap();
+    }
+    reload(&held);
+    let [(mut of_bob, _), (mut of_alice, _)] =
+        [&bob, &alice].map(|files| watch(tls(held.port(), client(files, Service::Api))));
+
+    // The serials of tiebreak and bob. The path of the list stays the same.
+    held.formation.authority.revoke(&[3, 4]);
+    assert_eq!(reload(&held), [json!(["certificates"]), json!(["certificates"])]);
+    assert!(is_closed(&mut of_bob));
+    held.formation.members[0].wait_for_log(&["closed a connection", "was revoked"]);
+    for (asked, other) in [(0, 2), (1, 2), (2, 0), (2, 1)] {
+        wait_for("tiebreak to be cut off", || {
+            (held.daemons[asked].get("/v1/status").json()["members"][other]["reachable"] == false)
+                .then_some(())
+        });
+    }
+    held.daemons[0].give(&json!({ "command": "pause", "ticket": "db" }));
+    let mut lines = BufReader::new(&mut of_alice).lines();
+    assert!(lines.any(|line| line.unwrap().contains("\"paused\":true")), "alice still watches");
+    assert_eq!(held.daemons[0].ticket("db")["token"], held.token);
+}
+
+#[test]
+fn no_caller_can_shut_out_another() {
+    let mut held = Held::new();
+    let [greedy, viewer, operator] = ["viewer/greedy", "viewer/grafana", "operator/alice"].map(|who| {
+        client(&held.formation.authority.issue(&format!("sitegate://acme/{who}"), -1..9), Service::Api)
+    });
+    let open = |config: &Arc<ClientConfig>| tls(held.port(), Arc::clone(config));
+    let (mut taken, statuses): (Vec<_>, Vec<_>) = (0..16).map(|_| watch(open(&greedy))).unzip();
+    assert_eq!(statuses, [200; 16]);
+    assert_eq!(ask(open(&greedy), &get("/v1/watch")).unwrap().status, 503);
+    // Connections that stay idle.
+    let refusal = wait_for("the viewer to reach its limit", || {
+        let mut idle = open(&greedy);
+        idle.conn.complete_io(&mut idle.sock).unwrap();
+        taken.push(idle);
+        ask(open(&greedy), &get("/healthz")).ok().filter(|answer| answer.status != 200)
+    });
+    assert!(refusal.status == 503 && refusal.body.contains("too many connections"), "{refusal:?}");
+    for other in [&viewer, &operator] {
+        let (_watching, status) = watch(open(other));
+        assert_eq!((status, ask(open(other), &get("/healthz")).unwrap().status), (200, 200));
+    }
+    held.is_unharmed();
+}
+
+#[test]
+fn a_body_that_is_too_long_or_never_ends_is_refused() {
+    let (formation, _daemons) = Formation::started();
+    let long = post("/v1/commands", &json!({ "reason": "x".repeat(64 * 1024) }));
+    let short = post("/v1/commands", &json!({ "command": "pause", "ticket": "db" }));
+    for request in [&long[..], &short[..short.len() - 1]] {
+        let answer = ask(formation.members[0].api().connect().unwrap(), request).unwrap();
+        assert!(answer.status == 400 && answer.body.contains("at most 64 KiB"), "{answer:?}");
+    }
+}
+
 #[test]
 fn an_expired_operator_is_out_and_an_expired_member_is_not() {
     let (mut formation, mut daemons) = Formation::started();
-    let (validity, second) = (Duration::from_secs(2), Duration::from_secs(1));
-    let operator =
-        formation.authority.issue_until("sitegate://acme/operator/alice", SystemTime::now() + validity);
-    let config = client(&operator, Service::Api);
+    let end = SystemTime::now() + Duration::from_secs(4);
+    let config =
+        client(&formation.authority.issue_until("sitegate://acme/operator/alice", end), Service::Api);
     let port = formation.members[0].port;
-    assert_eq!(ask(tls(port, config.clone()), &get("/healthz")).unwrap().status, 200);
-    std::thread::sleep(validity + second);
+    let (mut watching, status) = watch(tls(port, config.clone()));
+    assert_eq!(status, 200);
+    assert!(is_closed(&mut watching));
+    formation.members[0].wait_for_log(&["closed a connection", "the certificate of operator alice expired"]);
     assert!(ask(tls(port, config), &get("/healthz")).is_err());
-    formation.members[0].wait_for_log(&["the certificate of operator alice expired"]);
 
     let expired = formation.authority.issue("sitegate://acme/member/lyon", -9..-1);
     assert!(daemons.remove(1).stop().success());

@@ -30,7 +30,7 @@ pub(super) struct Allowed {
 pub(super) struct Gate(watch::Receiver<Allowed>);
 
 /// What a client may ask for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Rights {
     /// Everything.
     Everything,

@@ -1,6 +1,6 @@
-//! Letting clients in: as many as there are places for, those who may only join apart from those who may do everything, so that
-//! none of them can keep a site daemon out, or have it wait.
+//! Letting clients in. Each user has its own limits, so that none can shut out a site daemon or another user, or make it wait.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,17 +15,17 @@ use tracing::{debug, warn};
 use super::access::{Gate, Peer, Rights};
 use super::session::{FromClient, OUT_BYTES_MAX, Session, WRITE_WITHIN};
 
-/// How many clients of each kind may be connected: a site daemon, its successor, some status queries; more is a mistake. Of those
+/// How many clients of one user may be connected: a site daemon, its successor, some status queries; more is a mistake. Of those
 /// who join, as many as a site has programs that watch their ticket.
 const CLIENTS_MAX: usize = 64;
-/// How many bytes all requests that are under way may have had as lines, those that are being understood among them. A client that
+/// How many bytes one user's requests that are under way may have had as lines, those that are being understood among them. A client that
 /// sends more waits until those before are done, so that the memory they take stays small: four of the longest lines.
 const REQUEST_BYTES_MAX: usize = 4 * LINE_BYTES_MAX;
-/// How many bytes may wait for all clients together: that of four that read nothing. It bounds the daemon's memory; more than a
+/// How many bytes may wait for all clients of one user: that of four that read nothing. It bounds the daemon's memory; more than a
 /// site daemon and some status queries have to be told is a mistake.
 const OUT_BYTES_OF_ALL_MAX: usize = 4 * OUT_BYTES_MAX;
 
-/// Room for the clients of one kind.
+/// Room for the clients of one user.
 #[derive(Debug)]
 struct Room {
     places: Arc<Semaphore>,
@@ -46,42 +46,32 @@ impl Room {
     }
 }
 
-/// Room for all clients.
-#[derive(Debug)]
-struct Rooms {
-    everything: Room,
-    join: Room,
-}
+/// Room for all clients. Only users that fenced.toml has named get here.
+#[derive(Debug, Default)]
+struct Rooms(BTreeMap<(u32, Rights), Room>);
 
 impl Rooms {
-    fn new() -> Self {
-        Self {
-            everything: Room::new(REQUEST_BYTES_MAX, OUT_BYTES_OF_ALL_MAX),
-            join: Room::new(LINE_BYTES_MAX, OUT_BYTES_MAX),
-        }
-    }
-
-    fn of(&self, rights: Rights) -> &Room {
-        match rights {
-            Rights::Everything => &self.everything,
-            Rights::Join => &self.join,
-        }
+    fn of(&mut self, peer: Peer) -> &Room {
+        self.0.entry((peer.uid, peer.rights)).or_insert_with(|| match peer.rights {
+            Rights::Everything => Room::new(REQUEST_BYTES_MAX, OUT_BYTES_OF_ALL_MAX),
+            Rights::Join => Room::new(LINE_BYTES_MAX, OUT_BYTES_MAX),
+        })
     }
 }
 
 /// Accepts clients for ever.
 pub(super) async fn accept(listener: UnixListener, gate: Gate, to: mpsc::Sender<FromClient>) {
-    let rooms = Rooms::new();
+    let mut rooms = Rooms::default();
     let mut next = 0;
     loop {
         match listener.accept().await {
             Ok((stream, _)) => {
                 next += 1;
-                match admit(&stream, &gate, &rooms) {
+                match admit(&stream, &gate, &mut rooms) {
                     Ok((peer, place)) => {
                         let client = ClientId(next);
                         debug!(?client, ?peer, "connected");
-                        let session = rooms.of(peer.rights).session(client, peer, to.clone());
+                        let session = rooms.of(peer).session(client, peer, to.clone());
                         tokio::spawn(session.serve(stream, place));
                     }
                     Err(why) => drop(tokio::spawn(turn_away(stream, why))),
@@ -97,7 +87,11 @@ pub(super) async fn accept(listener: UnixListener, gate: Gate, to: mpsc::Sender<
 }
 
 /// Who has connected, and a place for it; or why it is turned away.
-fn admit(stream: &UnixStream, gate: &Gate, rooms: &Rooms) -> Result<(Peer, OwnedSemaphorePermit), String> {
+fn admit(
+    stream: &UnixStream,
+    gate: &Gate,
+    rooms: &mut Rooms,
+) -> Result<(Peer, OwnedSemaphorePermit), String> {
     let credentials = stream.peer_cred().map_err(|error| format!("cannot tell who you are: {error}"))?;
     let uid = credentials.uid();
     let Some(peer) = gate.admits(credentials) else {
@@ -107,8 +101,8 @@ fn admit(stream: &UnixStream, gate: &Gate, rooms: &Rooms) -> Result<(Peer, Owned
             "user {uid} may not use this socket: add it to allow-uid in fenced.toml, or ask as root"
         ));
     };
-    let place = Arc::clone(&rooms.of(peer.rights).places).try_acquire_owned();
-    let place = place.map_err(|_| format!("{CLIENTS_MAX} clients are connected: close some"))?;
+    let place = Arc::clone(&rooms.of(peer).places).try_acquire_owned();
+    let place = place.map_err(|_| format!("{CLIENTS_MAX} clients of this user are connected: close some"))?;
     Ok((peer, place))
 }
 

@@ -1,15 +1,14 @@
 //! How often one caller may ask, and how many may watch: no dashboard must keep an operator from an answer.
 
 use std::num::NonZeroU32;
-use std::sync::Arc;
 use std::time::Duration;
 
 use governor::clock::{Clock, MonotonicClock};
 use governor::middleware::NoOpMiddleware;
 use governor::state::keyed::HashMapStateStore;
 use governor::{Quota, RateLimiter};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use super::places::{Place, Places};
 use super::who::Who;
 
 /// Requests a second of one caller, in the long run.
@@ -18,8 +17,10 @@ const RATE: NonZeroU32 = NonZeroU32::new(200).unwrap();
 const BURST: NonZeroU32 = NonZeroU32::new(1000).unwrap();
 /// Callers that are remembered; more come only from a certificate for each.
 const CALLERS_MAX: usize = 1000;
-/// Watchers at a time. Each keeps its connection, of which the members' port has 32 and the socket 64.
-pub(super) const WATCHERS_MAX: usize = 16;
+/// Watches of one caller. Each keeps one of the caller's connections.
+const WATCHES_MAX: usize = 16;
+/// Those of them that do not depend on other callers.
+const WATCHES_RESERVED: usize = 2;
 
 type Limiter = RateLimiter<Who, HashMapStateStore<Who>, MonotonicClock, NoOpMiddleware<std::time::Instant>>;
 
@@ -27,14 +28,14 @@ type Limiter = RateLimiter<Who, HashMapStateStore<Who>, MonotonicClock, NoOpMidd
 #[derive(Debug)]
 pub struct Limits {
     requests: Limiter,
-    watchers: Arc<Semaphore>,
+    watches: Places,
 }
 
 impl Default for Limits {
     fn default() -> Self {
         let quota = Quota::per_second(RATE).allow_burst(BURST);
         let requests = RateLimiter::new(quota, HashMapStateStore::default(), MonotonicClock);
-        Self { requests, watchers: Arc::new(Semaphore::new(WATCHERS_MAX)) }
+        Self { requests, watches: Places::new(WATCHES_RESERVED, WATCHES_MAX) }
     }
 }
 
@@ -50,9 +51,9 @@ impl Limits {
         self.requests.check_key(who).map_err(|not_until| not_until.wait_time_from(MonotonicClock.now()))
     }
 
-    /// A place for another watcher, who gives it back by dropping it. `None` if all are taken.
-    pub(super) fn watcher(&self) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.watchers).try_acquire_owned().ok()
+    /// A place for another watch of `who`, if there is one.
+    pub(super) fn watch(&self, who: &Who) -> Option<Place> {
+        self.watches.try_take(who)
     }
 }
 
@@ -67,14 +68,5 @@ mod tests {
         let refused = (0..=2 * BURST.get()).find_map(|_| limits.count(&dashboard).err());
         assert!(refused.is_some_and(|wait| wait < Duration::from_secs(1)), "{refused:?}");
         assert_eq!(limits.count(&operator), Ok(()));
-    }
-
-    #[test]
-    fn watchers_leave_places_to_others() {
-        let limits = Limits::default();
-        let mut places: Vec<_> = (0..WATCHERS_MAX).map(|_| limits.watcher().unwrap()).collect();
-        assert!(limits.watcher().is_none());
-        places.pop();
-        assert!(limits.watcher().is_some());
     }
 }

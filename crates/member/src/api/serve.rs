@@ -1,31 +1,19 @@
-//! Serving HTTP/1.1 on one connection at a time, with bounds on all of it.
+//! The local socket of the API.
 
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::{Extension, Router};
-use hyper::server::conn::http1;
-use hyper_util::rt::{TokioIo, TokioTimer};
-use hyper_util::service::TowerToHyperService;
+use axum::Router;
 use sitegate_host::durable::DurableError;
 use sitegate_host::modes;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{UnixListener, UnixStream};
-use tokio::sync::Semaphore;
 use tracing::{debug, warn};
 
+use super::connections::Connections;
 use super::who::Who;
 
-/// Connections on the Unix socket at a time: scripts that poll, and people.
-const LOCAL_CONNECTIONS_MAX: usize = 64;
-/// How long a client may take to send a request's head, and may keep a connection idle.
-const HEAD_WITHIN: Duration = Duration::from_secs(10);
-/// How much of a request is buffered, in bytes: its head must fit.
-const BUFFER_BYTES_MAX: usize = 16 * 1024;
-/// Headers of a request.
-const HEADERS_MAX: usize = 32;
 /// How long to rest when the machine has no descriptors left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Everybody in the group may talk to the daemon; nobody else.
@@ -57,16 +45,11 @@ impl Server {
 
 /// Serves the Unix socket for ever.
 pub async fn serve_socket(server: Server) {
-    let slots = Arc::new(Semaphore::new(LOCAL_CONNECTIONS_MAX));
+    let connections = Arc::new(Connections::local());
     loop {
-        let Ok(slot) = Arc::clone(&slots).acquire_owned().await else { return };
         match server.listener.accept().await {
             Ok((stream, _)) => {
-                let router = server.router.clone();
-                tokio::spawn(async move {
-                    serve_local(stream, router).await;
-                    drop(slot);
-                });
+                tokio::spawn(serve_local(Arc::clone(&connections), stream, server.router.clone()));
             }
             Err(error) => {
                 warn!(%error, "cannot accept on the API's socket");
@@ -76,29 +59,13 @@ pub async fn serve_socket(server: Server) {
     }
 }
 
-async fn serve_local(stream: UnixStream, router: Router) {
+async fn serve_local(connections: Arc<Connections>, stream: UnixStream, router: Router) {
     // Of a client in an outer PID namespace (this daemon is in a container) the kernel tells the user, but no process.
-    match stream.peer_cred() {
-        Ok(peer) => serve_connection(stream, router, Who::Local { uid: peer.uid() }).await,
-        Err(error) => warn!(%error, "the kernel does not say who connected to the API's socket"),
-    }
-}
-
-/// Serves one connection of `who` until it ends.
-pub async fn serve_connection(
-    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    router: Router,
-    who: Who,
-) {
-    let service = TowerToHyperService::new(router.layer(Extension(who)));
-    let served = http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(HEAD_WITHIN)
-        .max_buf_size(BUFFER_BYTES_MAX)
-        .max_headers(HEADERS_MAX)
-        .serve_connection(TokioIo::new(stream), service)
-        .await;
-    if let Err(error) = served {
-        debug!(%error, "a connection to the API ended early");
+    let uid = match stream.peer_cred() {
+        Ok(peer) => peer.uid(),
+        Err(error) => return warn!(%error, "the kernel does not say who connected to the API's socket"),
+    };
+    if connections.serve(stream, router, Who::Local { uid }).await.is_err() {
+        debug!(uid, "refused a connection: this user has too many");
     }
 }

@@ -3,18 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::State;
+use axum::extract::{Extension, State};
 use axum::response::Response;
 use serde::Deserialize;
 use tokio::time::sleep;
 
 use super::asked::Asked;
 use super::error::ApiError;
-use super::limits::WATCHERS_MAX;
 use super::selection::Selection;
 use super::state::{Api, Observed};
 use super::stream::{Lines, lines};
 use super::types::Changes;
+use super::who::Who;
 use crate::driver::now;
 use crate::snapshot::{Snapshot, Ticket};
 
@@ -54,6 +54,7 @@ impl std::fmt::Display for Position {
 
 pub(super) async fn watch(
     State(api): State<Arc<Api>>,
+    Extension(who): Extension<Who>,
     Asked(question): Asked<Question>,
 ) -> Result<Response, ApiError> {
     let Question { ticket, position } = question;
@@ -64,8 +65,8 @@ pub(super) async fn watch(
     });
     let position = position.transpose()?;
     let first = api.look().await?.snapshot;
-    let place = api.limits.watcher().ok_or_else(|| {
-        let full = format!("{WATCHERS_MAX} others watch this member already");
+    let place = api.limits.watch(&who).ok_or_else(|| {
+        let full = "you have too many watches at this member".to_owned();
         ApiError::unavailable(full, "watch another member, or let one watcher tell the others")
     })?;
     let (lines, response) = lines();

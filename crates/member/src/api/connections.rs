@@ -1,0 +1,81 @@
+//! How many connections each caller may have.
+
+use std::time::Duration;
+
+use axum::Router;
+use axum::http::header::CONNECTION;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+use super::error::ApiError;
+use super::http::serve_connection;
+use super::places::Places;
+use super::who::Who;
+
+/// Connections that are being told that there are too many. Further ones are just closed.
+const REFUSALS_MAX: usize = 16;
+/// How long a refused client has to send its request and read the answer.
+const REFUSAL_WITHIN: Duration = Duration::from_secs(2);
+
+/// The connections of the members' port, or of the local socket.
+#[derive(Debug)]
+pub struct Connections {
+    open: Places,
+    /// An open connection waits for one of these, because an answer can take megabytes.
+    served: Places,
+    refusals: Semaphore,
+}
+
+/// The caller has too many connections.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TooMany;
+
+impl Connections {
+    /// For the members' port.
+    #[must_use]
+    pub fn remote() -> Self {
+        Self::new(Places::new(4, 32), Places::new(4, 32))
+    }
+
+    /// For the local socket, where scripts start many commands at once and expect them to queue.
+    pub(super) fn local() -> Self {
+        Self::new(Places::new(8, 256), Places::new(8, 64))
+    }
+
+    const fn new(open: Places, served: Places) -> Self {
+        Self { open, served, refusals: Semaphore::const_new(REFUSALS_MAX) }
+    }
+
+    /// Serves one connection of `who` until it ends.
+    ///
+    /// # Errors
+    /// [`TooMany`], after the client has been told so.
+    pub async fn serve(
+        &self,
+        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+        router: Router,
+        who: Who,
+    ) -> Result<(), TooMany> {
+        let Some(_open) = self.open.try_take(&who) else {
+            if let Ok(_refusing) = self.refusals.try_acquire() {
+                // A client that is too slow goes without the reason.
+                let _ = timeout(REFUSAL_WITHIN, serve_connection(stream, refusal(), who)).await;
+            }
+            return Err(TooMany);
+        };
+        let _served = self.served.take(&who).await;
+        serve_connection(stream, router, who).await;
+        Ok(())
+    }
+}
+
+fn refusal() -> Router {
+    Router::new().fallback(async || {
+        let error = "you have too many connections to this member".to_owned();
+        (
+            [(CONNECTION, "close")],
+            ApiError::unavailable(error, "close some, or use a smaller connection pool"),
+        )
+    })
+}
