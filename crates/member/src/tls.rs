@@ -8,14 +8,8 @@
 //! [`Credentials`] are what one loading of the files gives, for a daemon or for a client. A daemon makes [`MemberTls`] of
 //! them, and keeps it in a [`LiveTls`] to swap it while it runs.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
 use rustls::pki_types::CertificateDer;
-use rustls::{ClientConfig, ServerConfig};
-use sitegate_host::diagnostic::{ConfigError, Rejected};
-
-use crate::config::{Formation, MemberName, TlsFiles};
+use sitegate_host::diagnostic::Rejected;
 
 mod call;
 mod certificate;
@@ -23,6 +17,7 @@ mod credentials;
 mod explain;
 mod files;
 mod live;
+mod member;
 mod principal;
 mod refused;
 mod service;
@@ -37,6 +32,7 @@ pub use certificate::{
 pub use credentials::Credentials;
 pub use explain::{explain, explain_tls};
 pub use live::LiveTls;
+pub use member::MemberTls;
 pub use principal::{Principal, Subject};
 pub use refused::with_refusal;
 pub use service::Service;
@@ -48,35 +44,4 @@ pub fn principal_of(chain: &[CertificateDer<'_>]) -> Result<Peer, Rejected> {
         Rejected::new("the other side showed no certificate", "connect with a client certificate")
     })?;
     Ok(Peer { principal: subject_of(certificate)?.principal, validity: validity_of(certificate)? })
-}
-
-/// Everything that a member needs to be called and to call.
-#[derive(Debug)]
-pub struct MemberTls {
-    /// Ours.
-    pub credentials: Credentials,
-    /// For the port that the others connect to.
-    pub server: Arc<ServerConfig>,
-    clients: BTreeMap<MemberName, Arc<ClientConfig>>,
-}
-
-impl MemberTls {
-    /// Loads what member `me` of `formation` needs; the error holds everything that is wrong with the files.
-    pub fn load(files: &TlsFiles, formation: &Formation, me: &MemberName) -> Result<Self, ConfigError> {
-        let credentials = Credentials::load(files)?;
-        credentials.expect_member(files, &formation.name, me)?;
-        let names = || formation.members.iter().map(|member| member.name.clone());
-        Ok(Self {
-            server: credentials.server(names().collect()),
-            clients: names()
-                .map(|name| (name.clone(), credentials.client_to(&name, Service::Peer)))
-                .collect(),
-            credentials,
-        })
-    }
-
-    /// For calling `member` as a peer: the handshake fails if anybody else answers. None if the formation has no such member.
-    pub fn client(&self, member: &MemberName) -> Option<Arc<ClientConfig>> {
-        self.clients.get(member).cloned()
-    }
 }

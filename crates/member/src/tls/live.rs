@@ -7,7 +7,7 @@ use rustls::pki_types::CertificateDer;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::MemberTls;
+use super::member::MemberTls;
 use super::trust::{Refusal, Role};
 
 /// How often the certificate of an open connection is checked for expiry. Each check verifies a signature.
