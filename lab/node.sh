@@ -11,7 +11,9 @@ mount -t tmpfs tmpfs /run
 mount -t tmpfs tmpfs /dev/shm
 for part in etc usr var; do
     mkdir -p "/run/copy/$part/"{new,work}
-    mount -t overlay overlay -o "lowerdir=/$part,upperdir=/run/copy/$part/new,workdir=/run/copy/$part/work" "/$part"
+    lower=/$part
+    if [ "$part" = usr ] && [ -n "${LAB_CLUSTER_STACK-}" ]; then lower=$LAB_CLUSTER_STACK/usr:/usr; fi
+    mount -t overlay overlay -o "lowerdir=$lower,upperdir=/run/copy/$part/new,workdir=/run/copy/$part/work" "/$part"
 done
 rm -rf /var/log /var/lib/corosync /var/lib/pacemaker
 mkdir -p /run/{crm,lock,resource-agents,writers} /etc/corosync /var/lib/corosync /var/lib/pacemaker/{blackbox,cib,cores,pengine} \

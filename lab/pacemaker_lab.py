@@ -86,6 +86,7 @@ class PacemakerLab:
               "--out", str(self.ground / "pki")])
         for node in self.nodes():
             node.up()
+        self.say(self.seat("paris").must("pacemakerd", "--version").splitlines()[0])
         for site in SITES:
             self.configure_cluster(site)
             self.start_site(site)
@@ -316,5 +317,7 @@ class PacemakerLab:
 
     def begin_daemon(self, site):
         node = self.seat(site)
-        node.must("crm_resource", "--resource", SEAT, "--meta", "--delete-parameter", "is-managed")
+        # Pacemaker 3 fails to delete a parameter that is not set.
+        if node.cib().find(".//clone[@id='c_seat']//nvpair[@name='is-managed']") is not None:
+            node.must("crm_resource", "--resource", SEAT, "--meta", "--delete-parameter", "is-managed")
         until("Pacemaker has forgotten its end", lambda: node.answers("crm_resource", "--resource", SEAT, "--refresh"), 2 * COMMAND_S_MAX)

@@ -22,6 +22,7 @@ import time
 from pathlib import Path
 
 import booth_suite
+import cluster_stack
 import compare
 import fencing
 import from_booth
@@ -63,6 +64,8 @@ def arguments():
     parser.add_argument("--runs", type=int, default=4, help="of each scenario of `compare`, `booth` or `pacemaker`")
     parser.add_argument("--parallel", type=int, default=4, help="formations at once in `compare` and `booth`")
     parser.add_argument("--booth", type=Path, help="where boothd and booth are: see lab/get_booth.sh")
+    parser.add_argument("--cluster-stack", type=lambda path: Path(path).resolve(), metavar="DIRECTORY",
+                        help="clusters run the Pacemaker and pcs in there: see lab/get_pacemaker.sh")
     parser.add_argument("--package", type=Path, help="the .deb that `lifecycle` and the stops of `pacemaker` install, if not one built from --programs")
     parser.add_argument("--previous", type=Path, help="the .deb from which `upgraded` of `lifecycle` upgrades, if not the same")
     parser.add_argument("--no-key", action="store_true", help="booth without its authfile")
@@ -107,6 +110,9 @@ def outside(options):
     if clusters and (missing := not_found(clusters.NEEDED)):
         say(f"error: the suite `{options.suite}` needs {', '.join(missing)} here: apt-get install {clusters.PACKAGES}")
         return 2
+    if options.cluster_stack and (problem := cluster_stack.problem(options.cluster_stack)):
+        say(f"error: {problem}")
+        return 2
     for system in options.sut.split(",") if options.suite in ("compare", "latency") else ():
         if missing := not_found(NEEDED_BY.get(system, ())):
             say(f"error: {system} needs {', '.join(missing)} here: apt-get install {PACKAGES[system]}")
@@ -141,7 +147,7 @@ def spawn(options, directory, members, **more):
     line = ["unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", "-c", '"$@"; exit $?', "sh", sys.executable, "-B", __file__,
             "--inside", str(members), "--suite", options.suite, "--programs", str(options.programs.resolve()), "--directory", str(directory)]
     for name, value in {"seed": options.seed, "kinds": options.kinds, "booth": options.booth, "loss-for": options.loss_for,
-                        "beside": options.beside, "hold": options.hold, "arbitrators": options.arbitrators,
+                        "beside": options.beside, "hold": options.hold, "arbitrators": options.arbitrators, "cluster-stack": options.cluster_stack,
                         "sut": "sitegate", **more}.items():
         line += [f"--{name}", str(value)] if value else []
     line += ["--pretend"] if options.pretend else []
@@ -208,6 +214,8 @@ def inside(options):
     os.makedirs("/run/netns", exist_ok=True)
     subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/run/netns"], check=True)
     if clusters := CLUSTERS.get(options.suite):
+        if options.cluster_stack:
+            cluster_stack.use(options.cluster_stack, ground)
         options.times = PACEMAKER_MANY if options.beside else PACEMAKER
         options.directory.mkdir(parents=True)
         threading.Thread(target=end_with_input, daemon=True).start()

@@ -10,7 +10,7 @@ mount --make-rprivate /
 hostname "$name"
 mkdir -p "$disk"/{new,work,root}
 first=$([ -e "$disk/new/etc/hostname" ] || echo yes)
-mount -t overlay overlay -o "lowerdir=/,upperdir=$disk/new,workdir=$disk/work" "$root"
+mount -t overlay overlay -o "lowerdir=${LAB_CLUSTER_STACK:+$LAB_CLUSTER_STACK:}/,upperdir=$disk/new,workdir=$disk/work" "$root"
 mount -t proc proc "$root/proc"
 for part in dev sys; do mount --rbind "/$part" "$root/$part"; done
 for part in run tmp var/tmp dev/shm; do mount -t tmpfs tmpfs "$root/$part"; done

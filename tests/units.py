@@ -159,7 +159,7 @@ set -e
 mount --make-rprivate /
 hostname "$1"
 mkdir -p "$2/upper" "$2/work" "$2/root"
-mount -t overlay overlay -o "lowerdir=/,upperdir=$2/upper,workdir=$2/work" "$2/root"
+mount -t overlay overlay -o "lowerdir=${LAB_CLUSTER_STACK:+$LAB_CLUSTER_STACK:}/,upperdir=$2/upper,workdir=$2/work" "$2/root"
 cd "$2/root"
 mount -t proc proc proc
 mount --rbind /dev dev
