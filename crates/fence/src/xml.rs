@@ -15,6 +15,11 @@ pub(crate) fn document(text: &str, nodes_max: u32) -> Result<Document<'_>, Strin
     Document::parse_with_options(text, options).map_err(|error| error.to_string())
 }
 
+/// `text` as the value of an attribute in double quotes.
+pub(crate) fn escaped(text: &str) -> String {
+    text.replace('&', "&amp;").replace('<', "&lt;").replace('"', "&quot;")
+}
+
 /// The parser calls itself for each element in an element: nothing is parsed that could exhaust the stack.
 fn shallow(text: &str) -> Result<(), String> {
     let (mut depth, mut rest) = (0_usize, text);

@@ -129,8 +129,8 @@ async fn wait(client: &Client, next: &str, timeout: Duration) -> bool {
 
 /// What the cluster calls the clone that runs the seat.
 async fn clone() -> Result<String, Failure> {
-    let found = tool("cibadmin", &["--query", "--xpath", CLONE, "--node-path"]).await.ok();
-    let id = found.as_deref().and_then(|path| path.trim().rsplit_once("[@id='")?.1.strip_suffix("']"));
+    let found = tool("cibadmin", &["--query", "--xpath", CLONE, "--no-children"]).await.ok();
+    let id = found.as_deref().and_then(|element| element.rsplit_once(" id=\"")?.1.split('"').next());
     id.map(str::to_owned).ok_or_else(|| {
         Failure::new(Exit::Refused, "Pacemaker has no resource ocf:sitegate:site, which would move it")
             .hint("docs/pacemaker.md, \"Clusters of several nodes\", says how to make it")

@@ -9,7 +9,7 @@ use roxmltree::Node;
 
 use super::cib::Cib;
 use super::gates::Gate;
-use super::tools::{Tools, understood};
+use super::tools::Tools;
 use crate::containment::OWN_PROGRAM;
 use crate::xml;
 
@@ -86,15 +86,33 @@ fn ids(line: &str) -> Option<(u32, u32)> {
 
 async fn ask(wanted: &[String]) -> Result<(), String> {
     let tools = Tools::default();
-    let cib = tools.cib().await?;
+    let text = tools.said("cibadmin", &["-Q"]).await?;
+    let cib = Cib::parse(&text)?;
     if !cib.has_quorum {
         return Err("this part of the cluster has no quorum: nothing would start".to_owned());
     }
     // Granting them all does no harm: what matters is what becomes of those that were asked for.
-    let grants = cib.gated.keys().flat_map(|ticket| ["-g", ticket]);
-    let arguments: Vec<&str> = ["-L", "-S", "--output-as=xml"].into_iter().chain(grants).collect();
-    let found = understood(tools.said("crm_simulate", &arguments).await?, resources).await?;
+    let granted = with_grants(&text, cib.gated.keys())?;
+    let simulated = tools.run("crm_simulate", &["--xml-pipe", "-S", "--output-as=xml"], &granted).await?;
+    let found = resources(&simulated.success("crm_simulate")?)?;
     wanted.iter().try_for_each(|id| could_run(id, &found, &cib))
+}
+
+/// A copy of the CIB in which `tickets` are granted and not on standby, as after a grant by sitegate.
+///
+/// `crm_simulate --ticket-grant` cannot do this: since Pacemaker 2.1.8, that option drops the result from the XML output.
+fn with_grants<'t>(cib: &str, tickets: impl Iterator<Item = &'t String>) -> Result<String, String> {
+    // The status section comes last and holds no comments, and `<` is escaped in its values.
+    let (configuration, status) = cib.rsplit_once("<status>").ok_or("the cluster has no status yet")?;
+    let without_tickets = status.split_once("<tickets").and_then(|(before, rest)| {
+        let (_, after) = rest.split_once("</tickets>").or_else(|| rest.split_once("/>"))?;
+        Some((before, after))
+    });
+    let (before, after) = without_tickets.unwrap_or(("", status));
+    let states: Vec<String> = tickets
+        .map(|id| format!("<ticket_state id=\"{}\" granted=\"true\" standby=\"false\"/>", xml::escaped(id)))
+        .collect();
+    Ok(format!("{configuration}<status>{before}<tickets>{}</tickets>{after}", states.concat()))
 }
 
 /// By the id of a resource and of everything that it is in: the roles of each primitive.
@@ -104,7 +122,7 @@ fn resources(text: &str) -> Result<Roles, String> {
     let document =
         xml::document(text, NODES_MAX).map_err(|why| format!("crm_simulate cannot be understood: {why}"))?;
     let after = document.descendants().find(|node| node.has_tag_name("revised_cluster_status"));
-    let after = after.ok_or("crm_simulate does not say what would be")?;
+    let after = after.ok_or("the output of crm_simulate has no revised_cluster_status")?;
     let mut roles = Roles::new();
     for resource in after.descendants().filter(|node| node.has_tag_name("resource")) {
         let id = name(resource);
@@ -150,6 +168,21 @@ mod tests {
         <clone id='cl'><resource id='r_c:0' role='Started' active='true'/><resource id='r_c:1' role='Stopped' active='false'/></clone>
         <clone id='ms_db'><resource id='r_db' role='Unpromoted' active='true'/></clone>
         </resources></revised_cluster_status></pacemaker-result>";
+
+    #[test]
+    fn grants_tickets_in_a_copy_of_the_cib() {
+        let names = ["T", "a\"<&b"].map(str::to_owned);
+        let revoked = CIB.replace("granted=\"true\"", "granted=\"false\" standby=\"true\"");
+        let absent = CIB.replace("tickets>", "other>");
+        let empty = absent.replace("<other>", "<tickets sitegate-write=\"1\"/><other>");
+        for text in [revoked, absent, empty] {
+            let cib = Cib::parse(&with_grants(&text, names.iter()).unwrap()).unwrap();
+            assert!(cib.tickets.keys().eq(&names));
+            assert!(cib.tickets.values().all(|ticket| ticket.granted && !ticket.standby));
+            assert_eq!(cib.nodes.len(), 2);
+        }
+        assert!(with_grants("<cib><status/></cib>", names.iter()).unwrap_err().contains("no status"));
+    }
 
     #[test]
     fn all_of_a_group_one_of_a_clone_and_its_role() {

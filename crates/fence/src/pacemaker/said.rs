@@ -95,7 +95,7 @@ fn state(ticket: &Name, wanted: &Attributes, there: &Attributes) -> Option<Strin
     let names: Vec<&str> = all.keys().map(String::as_str).collect();
     let mut state = format!("<ticket_state id=\"{ticket}\" {SAID}=\"{}\"", names.join(" "));
     for (name, value) in &all {
-        let value = value.replace('&', "&amp;").replace('<', "&lt;").replace('"', "&quot;");
+        let value = crate::xml::escaped(value);
         // A String takes all.
         let _ = write!(state, " {name}=\"{value}\"");
     }

@@ -53,6 +53,8 @@ impl Tools {
     }
 
     /// The same from the copy of the node that decides: only what stands there has any effect.
+    ///
+    /// Pacemaker 3.0.2 deprecates `-N` without a replacement, which is why `check` warns of later series.
     pub(super) async fn cib_of(&self, dc: &str) -> Result<Cib, String> {
         understood(self.said("cibadmin", &["-Q", "-N", dc]).await?, Cib::parse).await
     }
@@ -64,12 +66,12 @@ impl Tools {
 
     /// What any change of the CIB raises, in this node's copy.
     pub(super) async fn version(&self) -> Result<Version, String> {
-        parse_version(&self.said("cibadmin", &["-Ql", "-n"]).await?)
+        parse_version(&self.said("cibadmin", &["-Q", "-n"]).await?)
     }
 
     /// The states of all tickets, from this node's copy.
     pub(super) async fn tickets(&self) -> Result<Tickets, String> {
-        let said = self.run("cibadmin", &["-Ql", "-A", "/cib/status/tickets"], "").await?;
+        let said = self.run("cibadmin", &["-Q", "-A", "/cib/status/tickets"], "").await?;
         match said.code {
             Some(NO_SUCH) => Ok(Tickets::new()),
             _ => understood(said.success("cibadmin")?, parse_tickets).await,
@@ -135,7 +137,7 @@ impl Tools {
 }
 
 impl Said {
-    fn success(self, tool: &str) -> Result<String, String> {
+    pub(super) fn success(self, tool: &str) -> Result<String, String> {
         match self.code {
             Some(0) => Ok(self.out),
             Some(code) => Err(format!("{tool} exited with code {code}: {}", self.why())),
