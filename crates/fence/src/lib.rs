@@ -27,5 +27,6 @@ pub mod store;
 pub mod strike;
 pub mod systemd;
 pub mod verb;
+mod versions;
 pub mod watchdog;
 mod xml;

@@ -13,6 +13,7 @@ use super::stops::Stops;
 use super::tools::Tools;
 use crate::config::Config;
 use crate::roster::Roster;
+use crate::versions;
 
 /// Asks the cluster about all tickets of a configuration; blocks, for at most some five seconds. Without any, nobody is asked.
 #[must_use]
@@ -21,18 +22,27 @@ pub fn warnings(config: &Config) -> Vec<String> {
     if tickets.is_empty() {
         return Vec::new();
     }
+    let mut unsupported = None;
     let ask = || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let text = runtime
-            .map_err(|error| error.to_string())?
-            .block_on(Tools::default().said("cibadmin", &["-Q"]))?;
-        Cib::parse_with(&text, Stops::new)
+        let tools = Tools::default();
+        let (version, text) = runtime.map_err(|error| error.to_string())?.block_on(async {
+            tokio::join!(tools.said("cibadmin", &["--version"]), tools.said("cibadmin", &["-Q"]))
+        });
+        // The version is known even while the cluster is down.
+        unsupported = version.ok().and_then(|version| versions::of_pacemaker(&version));
+        Cib::parse_with(&text?, Stops::new)
     };
     // A thread of its own, since the caller's may be one of a runtime.
     let asked = thread::scope(|scope| scope.spawn(ask).join());
     let (cib, stops) = match asked.unwrap_or_else(|_| Err("it was misunderstood: this is a bug".to_owned())) {
         Ok(read) => read,
-        Err(why) => return vec![format!("tickets of Pacemaker are not checked: {why}")],
+        Err(why) => {
+            return unsupported
+                .into_iter()
+                .chain([format!("tickets of Pacemaker are not checked: {why}")])
+                .collect();
+        }
     };
     let level_of = |resource: &Name| {
         let levels = config.resources[resource].plan.levels.iter();
@@ -46,8 +56,9 @@ pub fn warnings(config: &Config) -> Vec<String> {
     };
     let levels =
         tickets.iter().filter_map(|(resource, ticket)| Some((resource, ticket, level_of(resource)?)));
-    of_cluster(&cib)
+    unsupported
         .into_iter()
+        .chain(of_cluster(&cib))
         .chain(without_probes(&cib))
         .chain(unseen_remotes(&cib))
         .chain(nodes(&cib, &config.roster))
@@ -57,11 +68,10 @@ pub fn warnings(config: &Config) -> Vec<String> {
 }
 
 fn of_cluster(cib: &Cib) -> Option<String> {
-    (!cib.stonith).then(|| {
-        "stonith is off in this cluster: a node that fails or is cut off is never known to be down, so the level `pacemaker` fails and \
-         the next one has its turn: configure fence devices, then `pcs property set stonith-enabled=true` or \
-         `crm configure property stonith-enabled=true`"
-            .to_owned()
+    cib.fencing_disabled_by.map(|property| {
+        format!("stonith is off in this cluster: a node that fails or is cut off is never known to be down, so the level `pacemaker` fails and \
+         the next one has its turn: configure fence devices, then `pcs property set {property}=true` or \
+         `crm configure property {property}=true`")
     })
 }
 
@@ -232,6 +242,8 @@ mod tests {
             let cib = Cib::parse(&CIB.replace(from, to)).unwrap();
             assert!(of_ticket(&cib, &Name::new("U").unwrap())[0].contains(warning), "{warning}");
         }
+        let renamed = Cib::parse(&CIB.replace("stonith-enabled", "fencing-enabled")).unwrap();
+        assert!(of_cluster(&renamed).unwrap().contains("set fencing-enabled=true"));
         let mut cib = Cib::parse(CIB).unwrap();
         assert_eq!(unseen_remotes(&cib), None);
         cib.agents.insert("far".to_owned(), Agent::Remote);

@@ -13,6 +13,9 @@ use crate::xml;
 /// The most elements, attributes and texts: some ten thousand resources on a hundred nodes.
 const NODES_MAX: u32 = 20_000_000;
 
+/// The property that enables node fencing: its name since Pacemaker 3.0.2, and the older name that still works.
+const FENCING: [&str; 2] = ["fencing-enabled", "stonith-enabled"];
+
 #[derive(Clone, Debug, Default)]
 pub(super) struct Cib {
     /// What a change of the configuration raises.
@@ -20,7 +23,8 @@ pub(super) struct Cib {
     pub(super) has_quorum: bool,
     /// The name of the node that decides (the designated controller), if there is one.
     pub(super) dc: Option<String>,
-    pub(super) stonith: bool,
+    /// The cluster property that turns node fencing off, if one does.
+    pub(super) fencing_disabled_by: Option<&'static str>,
     pub(super) tickets: Tickets,
     /// The mark of sitegate's last write.
     pub(super) mark: Option<String>,
@@ -161,7 +165,7 @@ impl Cib {
             epoch: epoch(cib),
             has_quorum: cib.attribute("have-quorum").is_some_and(is_true),
             dc: cib.attribute("dc-uuid").and_then(|id| named.get(id)).map(|&name| name.to_owned()),
-            stonith: index.property("stonith-enabled").all(is_true),
+            fencing_disabled_by: FENCING.into_iter().find(|name| !index.property(name).all(is_true)),
             tickets: child(&["status", "tickets"]).map(tickets).unwrap_or_default(),
             mark: child(&["status", "tickets"])
                 .and_then(|tickets| tickets.attribute("sitegate-write"))
@@ -294,7 +298,7 @@ mod tests {
     #[test]
     fn reads_what_pacemaker_2_1_5_writes() {
         let cib = Cib::parse(CIB).unwrap();
-        assert!(cib.has_quorum && !cib.stonith);
+        assert!(cib.has_quorum && cib.fencing_disabled_by.is_some());
         assert_eq!(cib.dc.as_deref(), Some("paris1"));
         assert!(cib.tickets["T"].granted);
         assert_eq!((cib.tickets["T"].token, cib.tickets["U"].expires), (Some(300), 0));

@@ -1,26 +1,30 @@
-//! Whether the units that a configuration names are there, and run only with their tickets.
+//! Whether systemd's version is supported, and whether the units that a configuration names are there, and run only with their tickets.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use super::call::Call;
 use super::look::forecast;
-use super::ticket;
+use super::{manager, ticket};
 use crate::config::Config;
 use crate::verb::Verb;
+use crate::versions;
 
 /// How long systemd may take to answer all of it.
 const WITHIN: Duration = Duration::from_secs(3);
+/// Exists if systemd is this host's init (`sd_booted(3)`).
+const BOOTED: &str = "/run/systemd/system";
 
-/// Asks systemd about all units of a configuration; blocks, for at most some three seconds. Without any, nobody is asked.
+/// Asks systemd about all units of a configuration; blocks, for at most some three seconds. Without units and without a
+/// running systemd, nobody is asked.
 #[must_use]
 pub fn warnings(config: &Config) -> Vec<String> {
     let calls = calls(config);
-    if calls.is_empty() {
+    if calls.is_empty() && !Path::new(BOOTED).exists() {
         return Vec::new();
     }
     // A thread of its own, since the caller's may be one of a runtime.
@@ -56,7 +60,12 @@ fn ask(calls: &[Call]) -> Vec<String> {
     };
     runtime.block_on(async {
         let until = Instant::now() + WITHIN;
-        let mut warnings = Vec::new();
+        // If systemd cannot be reached, the first unit reports that.
+        let version = timeout_at(until, manager::version()).await.ok().flatten();
+        let mut warnings = Vec::from_iter(version.and_then(|version| match version {
+            Ok(version) => versions::of_systemd(&version),
+            Err(why) => Some(format!("cannot read systemd's version: {why}")),
+        }));
         for call in calls {
             let forecast = match forecast(call, Path::new(ticket::DIRECTORY), until).await {
                 Ok(forecast) => forecast,

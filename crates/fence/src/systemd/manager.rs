@@ -6,12 +6,12 @@
 use std::collections::BTreeSet;
 
 use zbus::connection::Builder;
-use zbus::{Connection, Error, Message, OwnedObjectPath};
+use zbus::{Connection, Error, Message, OwnedObjectPath, OwnedVariant};
 
 use super::call::Call;
 use super::groups::populated;
 use super::members::{Looked, Table, Unit, members};
-use super::properties::Properties;
+use super::properties::{Properties, text};
 use super::teardown::Teardown;
 
 const DESTINATION: &str = "org.freedesktop.systemd1";
@@ -36,6 +36,17 @@ async fn connect(bus: Builder<'_>) -> Result<Connection, String> {
     bus.build().await.map_err(|error| {
         format!("cannot reach systemd over the system's message bus: {error}; is dbus.service (or dbus-broker.service) up?")
     })
+}
+
+/// systemd's version, as it reports it; `None` if the message bus cannot be reached.
+pub(super) async fn version() -> Option<Result<String, String>> {
+    let connection = connect(Builder::system()).await.ok()?;
+    let property = (INTERFACE, "Version");
+    let answer = connection.call_method(Some(DESTINATION), PATH, Some(PROPERTIES), "Get", &property).await;
+    Some(answer.map_err(|error| in_words(&error)).and_then(|answer| {
+        let value: OwnedVariant = answer.body().deserialize().map_err(|error| error.to_string())?;
+        text(&value).ok_or_else(|| "it is not a string".to_owned())
+    }))
 }
 
 impl<'a> Manager<'a> {

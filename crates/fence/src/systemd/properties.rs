@@ -143,7 +143,7 @@ impl Command {
     }
 }
 
-fn text(value: &Variant<'_>) -> Option<String> {
+pub(super) fn text(value: &Variant<'_>) -> Option<String> {
     <&str>::try_from(value).ok().map(str::to_owned)
 }
 
