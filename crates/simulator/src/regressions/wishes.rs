@@ -27,6 +27,17 @@ fn a_revoke_is_not_answered_by_the_release_for_a_later_move() {
 }
 
 #[test]
+fn a_move_to_the_holder_succeeds_and_keeps_the_token() {
+    let mut s = Stage::held();
+    let token = s.token(PARIS).expect("it holds");
+    for asked in [PARIS, LYON, TIEBREAK] {
+        let moved = s.ask(asked, Command::Move(db(), id_of(PARIS)));
+        s.run(5 * SECOND);
+        assert_eq!(s.answer(moved), Some(&Reply::Done(Done::Held(id_of(PARIS), token))));
+    }
+}
+
+#[test]
 fn what_is_granted_to_a_slow_site_is_not_taken_by_another() {
     let mut s = Stage::held();
     let revoke = s.ask(LYON, Command::Revoke(db()));

@@ -261,7 +261,11 @@ fn next_intent(
                 return Err(CommandRefusal::Revoked);
             }
             check_site(cx, pending, ticket, *site)?;
-            let Some(t) = held else { return Err(CommandRefusal::NotHeld) };
+            let Some(t) = held else {
+                // A move that is repeated between the release and the acquisition waits for the same outcome.
+                let is_under_way = current.wanted.preferred() == Some(Some(*site));
+                return if is_under_way { Ok(current.clone()) } else { Err(CommandRefusal::NotHeld) };
+            };
             let vacate = if t.site == *site { current.vacate } else { Some(t.token) };
             Ok(Intent { wanted: given(*site), vacate, ..current.clone() })
         }

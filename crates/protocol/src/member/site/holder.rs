@@ -51,6 +51,10 @@ impl Site<'_> {
             self.rest(now, ticket, local);
             return self.leave(ticket, tenure, GiveUp::Unhealthy);
         }
+        // A move to the holder needs no check before acquiring: nothing is acquired.
+        for (to, nonce, id) in core::mem::take(&mut local.askers) {
+            self.cx.reply(to, nonce, Body::Willingness { ticket: ticket.clone(), id, refusal: None });
+        }
         let aim = if local.waiters.is_empty() {
             self.reason_to_renew(now, ticket, &mut tenure, soonest)
         } else {
