@@ -97,7 +97,7 @@ fn parse_name(text: &str) -> Result<(Host, MemberName), Rejected> {
 /// # Errors
 /// The file is wrong, cannot be had here, or nothing can be written.
 pub(crate) fn import_booth(args: &ImportArgs) -> Result<(), Failure> {
-    let source = Source::read(&args.file)?;
+    let source = sitegate_booth::read(&args.file)?;
     let conf = Conf::parse(&source)?;
     let names: BTreeMap<Host, MemberName> = args.names.iter().cloned().collect();
     let imported = import(&source, &conf, &Choices { names, stop_within: args.stop_within })?;

@@ -86,7 +86,7 @@ impl Conf {
     /// Reads a file as booth does, but for names of hosts, which are not looked up.
     ///
     /// # Errors
-    /// Everything that booth would reject: it stops at the first.
+    /// Every line that cannot be understood.
     pub fn parse(source: &Source) -> Result<Self, ConfigError> {
         let mut reading = Reading::new(source);
         for entry in entries(source) {
@@ -103,7 +103,6 @@ struct Reading<'s> {
     source: &'s Source,
     problems: Problems,
     conf: Conf,
-    has_transport: bool,
     defaults: Draft,
     /// The ticket that lines are about now, if it is not the defaults.
     ticket: Option<Draft>,
@@ -122,7 +121,6 @@ impl<'s> Reading<'s> {
             source,
             problems: Problems::new(),
             conf,
-            has_transport: false,
             defaults: Draft::new(),
             ticket: None,
             begun: false,
@@ -151,9 +149,6 @@ impl<'s> Reading<'s> {
         let at = |cause: String| Diagnostic::at(self.source, entry.value_at.clone(), cause);
         match entry.key {
             "transport" => {
-                if std::mem::replace(&mut self.has_transport, true) {
-                    return Err(at("a second transport line".into()).hint("leave one"));
-                }
                 if !["udp", "sctp"].contains(&entry.value.to_ascii_lowercase().as_str()) {
                     let cause = format!("invalid transport protocol \"{}\"", entry.value.escape_debug());
                     return Err(at(cause).hint("write UDP, or remove the line"));
@@ -230,11 +225,7 @@ impl<'s> Reading<'s> {
     }
 
     fn end_ticket(&mut self) {
-        match self.ticket.take().map(|draft| draft.finish(self.source)) {
-            Some(Ok(ticket)) => self.conf.tickets.extend(ticket),
-            Some(Err(diagnostic)) => self.problems.add(diagnostic),
-            None => {}
-        }
+        self.conf.tickets.extend(self.ticket.take().and_then(Draft::finish));
     }
 
     fn unknown(&self, entry: &Entry<'_>, how: &str) -> Diagnostic {

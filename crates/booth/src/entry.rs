@@ -4,8 +4,8 @@ use std::ops::Range;
 
 use sitegate_host::diagnostic::{Diagnostic, Source};
 
-/// The longest key or value, in bytes.
-const LENGTH_MAX: usize = 64;
+/// The longest key or value, in bytes: as long as a whole line of booth's.
+const LENGTH_MAX: usize = 1024;
 
 /// A key and its value, with where they stand in the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,7 +82,7 @@ fn entry<'s>(
     let value_at = value_begin..value_begin + value.len();
     if key.len() > LENGTH_MAX || value.len() > LENGTH_MAX {
         let at = if key.len() > LENGTH_MAX { indent..key_end } else { value_at };
-        return wrong(at, "key or value is longer than 64 bytes", "shorten it: booth reads no more");
+        return wrong(at, &format!("key or value is longer than {LENGTH_MAX} bytes"), "shorten it");
     }
     let shift = |at: Range<usize>| begin + at.start..begin + at.end;
     Ok(Some(Entry { line: number, key, key_at: shift(indent..key_end), value, value_at: shift(value_at) }))
@@ -130,7 +130,7 @@ mod tests {
             ("expire =", "no value"),
             ("ticket = \"a", "unterminated quoted string"),
             ("ticket = \"a\" b", "surplus text after the value"),
-            (&format!("authfile = /{}", "x".repeat(64)), "key or value is longer than 64 bytes"),
+            (&format!("authfile = /{}", "x".repeat(1024)), "key or value is longer than 1024 bytes"),
         ] {
             assert_eq!(read(line), [Err(cause.to_owned())], "{line}");
         }

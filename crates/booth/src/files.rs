@@ -83,11 +83,19 @@ pub(crate) fn formation(
     Ok(text)
 }
 
-pub(crate) fn member(name: &MemberName, handlers: &[Handler<'_>]) -> Result<String, fmt::Error> {
-    let mut text = format!(
-        "# What is this host's own.\nname = \"{name}\"\n\n[tls]\nca = \"/etc/sitegate/pki/ca.pem\"\ncert = \"/etc/sitegate/pki/{name}.pem\"\n\
-         key = \"/etc/sitegate/pki/{name}.key\"\n\n[log]\nformat = \"journald\"\n"
-    );
+/// Its paths are relative, so it works in the directory of any instance.
+pub(crate) fn member(
+    Named { peer, name }: &Named<'_>,
+    handlers: &[Handler<'_>],
+) -> Result<String, fmt::Error> {
+    let mut text = format!("# What is this host's own.\nname = \"{name}\"\n");
+    if peer.is_site {
+        text.push_str("# For Hawk. It gives every user in this group full control of the tickets:\n# socket-group = \"haclient\"\n");
+    }
+    write!(
+        text,
+        "\n[tls]\nca = \"pki/ca.pem\"\ncert = \"pki/{name}.pem\"\nkey = \"pki/{name}.key\"\n\n[log]\nformat = \"journald\"\n"
+    )?;
     for Handler { ticket, command, within, every } in handlers {
         write!(text, "\n[ticket.{}]\n", key(ticket))?;
         let command = list(command);

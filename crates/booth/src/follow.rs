@@ -63,7 +63,7 @@ pub fn follow(
     let checked = check_sources(&files.formation, Some(&files.member), files.fenced.as_ref())?;
     match checked.problems.first() {
         Some(problem) => Err(Diagnostic::of_file(source.file(), problem.clone())
-            .hint("change it there, or in /etc/sitegate: nothing was taken over")
+            .hint("change it there, or in sitegate's own files: nothing was taken over")
             .into()),
         None => Ok(changes),
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use sitegate_check::check_sources;
 use sitegate_host::diagnostic::{ConfigError, Diagnostic, Period, Problems, Source};
 use sitegate_member::config::timing::RenewalBudget;
-use sitegate_member::config::{ClockDrift, FormationName, Host, MemberName};
+use sitegate_member::config::{ClockDrift, Formation, FormationName, Host, Local, MemberName};
 use sitegate_protocol::TicketName;
 
 use crate::conf::{Conf, Peer, Said};
@@ -97,24 +97,28 @@ pub fn import(source: &Source, conf: &Conf, choices: &Choices) -> Result<Importe
     let acquire_after = |ticket: &Ticket| {
         least.get(ticket.name.as_str()).copied().unwrap_or(ticket.acquire_after).max(ticket.acquire_after)
     };
-    let became = conf.said.iter().map(|said| became(said, conf, &named, &acquire_after)).collect();
+    let by_name: BTreeMap<_, _> = conf.tickets.iter().map(|ticket| (&ticket.name, ticket)).collect();
+    let ticket_of = |said: &Said| said.ticket.as_ref().and_then(|name| by_name.get(name).copied());
+    let became =
+        conf.said.iter().map(|said| became(said, ticket_of(said), conf, &named, &acquire_after)).collect();
     let members = named.iter().map(|member| MemberFiles {
         name: member.name.clone(),
-        member: files::member(&member.name, &handlers(conf, member)).expect(WRITES),
+        member: files::member(member, &handlers(conf, member)).expect(WRITES),
         fenced: fenced.clone().filter(|_| member.peer.is_site),
     });
     let imported = Imported { members: members.collect(), formation: formation(&acquire_after), became };
+    // The files are for other hosts, so member.toml is only parsed: the certificates and programs of this host do not matter.
+    let written = Source::new("formation.toml", imported.formation.as_str());
+    let parsed = Formation::parse(&written)?;
     for member in &imported.members {
-        let source = |name: &str, text: &String| Source::new(format!("{}/{name}", member.name), text);
-        let fenced = member.fenced.as_ref().map(|fenced| source("fenced.toml", fenced));
-        let checked = check_sources(
-            &source("formation.toml", &imported.formation),
-            Some(&source("member.toml", &member.member)),
-            fenced.as_ref(),
+        Local::parse(
+            &Source::new(format!("{}/member.toml", member.name), member.member.as_str()),
+            Some(&parsed),
         )?;
-        if let Some(problem) = checked.problems.first() {
-            return Err(Diagnostic::of_file(file, problem.clone()).hint("change it in booth.conf").into());
-        }
+    }
+    let fenced = fenced.map(|text| Source::new("fenced.toml", text));
+    if let Some(problem) = check_sources(&written, None, fenced.as_ref())?.problems.first() {
+        return Err(Diagnostic::of_file(file, problem.clone()).hint("change it in booth.conf").into());
     }
     Ok(imported)
 }
@@ -144,7 +148,9 @@ fn name_all<'c>(conf: &'c Conf, choices: &Choices, wrong: &mut impl FnMut(String
 
 /// The longest heartbeat that the shortest `expire` allows.
 fn heartbeat(source: &Source, conf: &Conf) -> Result<Period, ConfigError> {
-    let Some(shortest) = conf.tickets.iter().min_by_key(|ticket| ticket.expire) else {
+    let Some(shortest) =
+        conf.tickets.iter().filter(|ticket| !ticket.manual).min_by_key(|ticket| ticket.expire)
+    else {
         return Ok(Period::from_secs(1));
     };
     let holds = |heartbeat: &Period| {
@@ -217,12 +223,12 @@ pub(crate) const RUNNABLE: &str = "/usr/sbin/sitegate-runnable";
 
 fn became(
     said: &Said,
+    ticket: Option<&Ticket>,
     conf: &Conf,
     named: &[Named<'_>],
     acquire_after: &impl Fn(&Ticket) -> Period,
 ) -> Became {
-    let Said { line, key, value, ticket } = said;
-    let ticket = ticket.as_ref().and_then(|name| conf.tickets.iter().find(|ticket| ticket.name == *name));
+    let Said { line, key, value, .. } = said;
     let (now, attention) = match (key.as_str(), ticket) {
         ("transport", _) => ("not needed: members speak TLS over TCP".into(), false),
         ("port", _) => (format!("the members' addresses: TCP {}", conf.port), false),
@@ -247,6 +253,7 @@ fn became(
         ("before-acquire-handler" | "attr-prereq" | "renewal-freq", None) => {
             ("ignored, as by booth: write it below each ticket".into(), true)
         }
+        ("renewal-freq", Some(ticket)) if is_usable(&ticket.handler) => ("`every` of before-acquire in member.toml".into(), false),
         ("timeout" | "retries" | "renewal-freq", _) => ("not needed: one heartbeat renews all tickets".into(), false),
         ("weights", _) => ("not kept: `order` of the ticket says who takes it over first".into(), true),
         (_, None) => ("the tickets below say it themselves".into(), false),

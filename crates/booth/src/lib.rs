@@ -1,6 +1,6 @@
 //! For those who come from booth: its configuration, read as booth reads it, and what it becomes here.
 //!
-//! [`Conf::parse`] accepts what booth accepts, and says everything that booth would stumble over. [`import`] makes the files of a
+//! [`Conf::parse`] accepts what booth accepts, and does not check values that sitegate discards. [`import`] makes the files of a
 //! formation from it, which pass `sitegate check`, and says of every line what it has become. [`export`] is the way back. [`follow`] takes over what changes in a booth.conf later.
 
 #![expect(clippy::result_large_err, reason = "mistakes are few, and read by people")]
@@ -11,10 +11,12 @@ mod export;
 mod files;
 mod follow;
 mod import;
+mod read;
 mod ticket;
 
 pub use conf::{Conf, Peer};
 pub use export::{Exported, export};
 pub use follow::{HostFiles, follow};
 pub use import::{Became, Choices, Imported, MemberFiles, import};
+pub use read::read;
 pub use ticket::Ticket;

@@ -33,8 +33,6 @@ pub struct Ticket {
 pub(crate) struct Draft {
     pub(crate) name: Option<(TicketName, Range<usize>)>,
     expire_ms: u64,
-    timeout_ms: u64,
-    retries: u64,
     renewal_ms: Option<u64>,
     acquire_after_ms: u64,
     handler: Vec<String>,
@@ -48,8 +46,6 @@ impl Draft {
         Self {
             name: None,
             expire_ms: 600_000,
-            timeout_ms: 5_000,
-            retries: 10,
             renewal_ms: None,
             acquire_after_ms: 0,
             handler: Vec::new(),
@@ -88,18 +84,11 @@ impl Draft {
         };
         match entry.key {
             "expire" => self.expire_ms = time(1)?,
-            "timeout" => self.timeout_ms = time(1)?,
             "renewal-freq" => self.renewal_ms = Some(time(1)?),
             "acquire-after" => self.acquire_after_ms = time(0)?,
-            "retries" => match number(entry.value) {
-                Some(retries @ 3..=100) => self.retries = retries,
-                _ => {
-                    return wrong(
-                        format!("`{}` is no number of retries", entry.value.escape_debug()),
-                        "write 3 to 100",
-                    );
-                }
-            },
+            "before-acquire-handler" | "attr-prereq" if entry.value.contains(char::REPLACEMENT_CHARACTER) => {
+                return wrong(format!("the value of `{}` is not UTF-8", entry.key), "save the file as UTF-8");
+            }
             "before-acquire-handler" => {
                 self.handler = entry.value.split_ascii_whitespace().map(ToOwned::to_owned).collect();
             }
@@ -116,34 +105,18 @@ impl Draft {
                 self.prerequisites.push(words[..4].join(" "));
             }
             "mode" => self.manual = entry.value.eq_ignore_ascii_case("manual"),
-            "weights" => {
-                let mut weights =
-                    entry.value.split([' ', '\t', ',', ';', ':', '-', '+']).filter(|one| !one.is_empty());
-                if !weights.all(|one| number(one).is_some()) {
-                    return wrong(
-                        "weights are numbers".into(),
-                        "write them between commas, or remove the line",
-                    );
-                }
-            }
+            // Discarded, so any value will do. The example in booth's manual breaks booth's own rule for the first two.
+            "timeout" | "retries" | "weights" => {}
             _ => return Ok(false),
         }
         Ok(true)
     }
 
     /// What it is, once all its keys are read; `None` of the defaults.
-    pub(crate) fn finish(self, source: &Source) -> Result<Option<Ticket>, Diagnostic> {
-        let Some((name, at)) = self.name else { return Ok(None) };
+    pub(crate) fn finish(self) -> Option<Ticket> {
+        let (name, at) = self.name?;
         let renewal_ms = self.renewal_ms.unwrap_or(self.expire_ms / 2);
-        let resends_ms = self.timeout_ms.saturating_mul(self.retries + 1);
-        if resends_ms >= renewal_ms {
-            let cause = format!(
-                "ticket {name}: booth may resend for {resends_ms} ms (timeout·(retries+1)), and would renew after {renewal_ms} ms"
-            );
-            let hint = "lower timeout or retries, or raise renewal-freq or expire";
-            return Err(Diagnostic::at(source, at, cause).hint(hint));
-        }
-        Ok(Some(Ticket {
+        Some(Ticket {
             name,
             expire: Period::from_millis(self.expire_ms),
             acquire_after: Period::from_millis(self.acquire_after_ms),
@@ -152,16 +125,7 @@ impl Draft {
             prerequisites: self.prerequisites,
             manual: self.manual,
             at,
-        }))
-    }
-}
-
-/// A whole number as C reads it: 0x begins a hexadecimal one, 0 an octal one.
-fn number(text: &str) -> Option<u64> {
-    match (text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")), text.strip_prefix('0')) {
-        (Some(digits), _) => u64::from_str_radix(digits, 16).ok(),
-        (None, Some(digits)) if !digits.is_empty() => u64::from_str_radix(digits, 8).ok(),
-        _ => text.parse().ok(),
+        })
     }
 }
 

@@ -54,6 +54,34 @@ fn each_file_comes_back_with_the_same_meaning() {
     }
 }
 
+#[test]
+fn discarded_values_are_no_reason_to_refuse_a_file() {
+    let head = "site = 10.0.0.1\nsite = \"::ffff:10.0.0.2\"\narbitrator = 10.0.0.3\nticket = db\n";
+    for lines in [
+        "timeout = 10\nretries = 5\nrenewal-freq = 60\nbefore-acquire-handler = /bin/true db",
+        "expire = 60",
+        "retries = 2\ntimeout = 5 # seconds\nweights = high",
+        "transport = udp\ntransport = UDP",
+        "mode = manual\nexpire = 100ms",
+        &format!("authfile = /{}", "x".repeat(100)),
+    ] {
+        imported("booth", &format!("{head}{lines}\n")).unwrap_or_else(|error| panic!("{lines}: {error}"));
+    }
+}
+
+#[test]
+fn only_values_that_are_kept_must_be_utf8() {
+    let file = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join("latin-1.conf");
+    let parse = |last: &[u8]| {
+        std::fs::write(&file, [&b"site = 10.0.0.1\nticket = \"db\" # Z\xfcrich\n"[..], last].concat())
+            .unwrap();
+        Conf::parse(&sitegate_booth::read(&file).unwrap())
+    };
+    assert_eq!(parse(b"# Z\xfcrich\n").unwrap().tickets.len(), 1);
+    let refused = parse(b"before-acquire-handler = /z\xfcrich\n").unwrap_err().to_string();
+    assert!(refused.contains("not UTF-8"), "{refused}");
+}
+
 fn site_of(conf: &Conf) -> usize {
     conf.peers.iter().position(|peer| peer.is_site).unwrap()
 }
