@@ -20,6 +20,7 @@ use crate::roster::Roster;
 use crate::verb::{NOT_RUNNING, Verb, time_to_tell};
 
 mod agents;
+mod cfg_name;
 mod change;
 pub mod check;
 mod cib;
@@ -46,6 +47,7 @@ mod watch;
 pub mod while_armed;
 mod writer;
 
+pub(crate) use cfg_name::cfg_name;
 use change::{Change, What};
 use gates::Gates;
 use probe::probe_all;
@@ -107,10 +109,10 @@ impl Cluster {
     /// Begins the tasks that speak to it. They do nothing as long as nobody asks.
     ///
     /// `is_seat`: this node speaks for the whole cluster. What is seen in the CIB goes to `tell`.
-    pub(crate) fn start(leases: PathBuf, roster: Roster, is_seat: bool, tell: Tell) -> Self {
+    pub(crate) fn start(leases: PathBuf, roster: Roster, cfg_name: &str, is_seat: bool, tell: Tell) -> Self {
         let tools = Tools::default();
         let drained = leases.with_file_name(drained::FILE_NAME);
-        let writer = Writer::start(tools.clone(), leases.clone(), roster);
+        let writer = Writer::start(tools.clone(), leases.clone(), roster, cfg_name.into());
         let watch = Watch::start(tools.clone(), writer.clone(), leases, is_seat, tell);
         let (viewer, sayer) = (Viewer::start(tools.clone()), Sayer::start(tools.clone()));
         Self { viewer, writer, watch, sayer, tools, is_deputy: !is_seat, drained }

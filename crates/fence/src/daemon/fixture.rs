@@ -44,7 +44,7 @@ pub(super) fn core(dir: &Path, text: &str, restarter: Restarter) -> (Core, mpsc:
     let deadman = Deadman::recover(leases::now(), 1, schedules, [].into(), &Leases::new());
     let containment = Containment::set_up(&ContainmentChoice::Tree, dir, dir).unwrap();
     let (leases, kill_within) = (dir.join(leases::FILE_NAME), config.kill_within);
-    let cluster = Cluster::start(leases.clone(), config.roster.clone(), true, Box::new(|_| {}));
+    let cluster = Cluster::start(leases.clone(), config.roster.clone(), "acme", true, Box::new(|_| {}));
     let programs = Programs { containment, leases, kill_within, places: Places::default() };
     let (done, ends) = mpsc::channel(ENDS_MAX);
     let core = Core {

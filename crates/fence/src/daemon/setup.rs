@@ -35,7 +35,7 @@ use crate::drivers::AnyDriver;
 use crate::guard::LOCK_FILE;
 use crate::journal::{self, Journal, Loaded};
 use crate::leases;
-use crate::pacemaker::{Cluster, Tell};
+use crate::pacemaker::{Cluster, Tell, cfg_name};
 use crate::plan::{Level, Plan};
 use crate::programs::{Places, Programs};
 use crate::publisher::Publisher;
@@ -100,7 +100,7 @@ pub(super) fn set_up(
         // The queue is full of ends: it is told again at the next look.
         let _ = told.try_send(Done::Told(seen));
     });
-    let cluster = Cluster::start(leases_file, config.roster.clone(), part.is_seat, tell);
+    let cluster = Cluster::start(leases_file, config.roster.clone(), &cfg_name(path), part.is_seat, tell);
     let watchdog = Guard::new(&config.runtime_dir, &boot_id, config.watchdog.clone());
     let mut core = Core {
         pump,

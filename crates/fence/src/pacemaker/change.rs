@@ -67,19 +67,19 @@ impl Change {
 
     /// About how many it takes in a write.
     pub(super) fn bytes(&self) -> usize {
-        self.state(0).len()
+        self.state(0, "").len()
     }
 
     fn grants(&self) -> bool {
         matches!(self.what, What::Grant { .. } | What::Renew { .. } | What::Armed { .. })
     }
 
-    fn state(&self, now: u64) -> String {
+    fn state(&self, now: u64, cfg_name: &str) -> String {
         let (ticket, token) = (&self.ticket, self.token);
         let attributes = match &self.what {
             What::Grant { owner, node, expires, gates, .. } => format!(
                 "granted=\"true\" standby=\"false\" last-granted=\"{now}\" owner=\"{owner}\" expires=\"{expires}\" term=\"{token}\" \
-                 booth-cfg-name=\"sitegate\" sitegate-node=\"{node}\" sitegate-token=\"{token}\" sitegate-gates=\"{gates}\""
+                 booth-cfg-name=\"{cfg_name}\" sitegate-node=\"{node}\" sitegate-token=\"{token}\" sitegate-gates=\"{gates}\""
             ),
             What::Renew { node, expires, gates } => {
                 format!("expires=\"{expires}\" sitegate-node=\"{node}\" sitegate-gates=\"{gates}\"")
@@ -102,6 +102,7 @@ pub(super) fn write(
     epoch: u64,
     mark: &str,
     now: u64,
+    cfg_name: &str,
 ) -> (String, String) {
     let mut xpath = match read {
         Some(read) => format!("/cib[status/tickets/@sitegate-write='{read}']"),
@@ -114,7 +115,7 @@ pub(super) fn write(
     } else {
         String::new()
     };
-    let states: String = changes.iter().map(|change| change.state(now)).collect();
+    let states: String = changes.iter().map(|change| change.state(now, cfg_name)).collect();
     let xml =
         format!("<cib{epoch}><status><tickets sitegate-write=\"{mark}\">{states}</tickets></status></cib>");
     (xpath, xml)
@@ -146,6 +147,7 @@ mod tests {
             1_000_005,
             "5-2",
             50,
+            "geo",
         );
         assert_eq!(xpath, "/cib[status/tickets/@sitegate-write='5-1'][@epoch=1000005]");
         let document = crate::xml::document(&xml, 100).unwrap();
@@ -153,11 +155,12 @@ mod tests {
         let states: Vec<_> =
             document.descendants().filter(|node| node.has_tag_name("ticket_state")).collect();
         assert_eq!(states[0].attribute("granted"), Some("false"));
+        assert_eq!(states[1].attribute("booth-cfg-name"), Some("geo"));
         assert_eq!(
             (states[1].attribute("sitegate-gates"), states[1].attribute("last-granted")),
             (Some("db"), Some("50"))
         );
-        let (xpath, xml) = write(&[change("b", 9, grant())], None, 3, "5-1", 50);
+        let (xpath, xml) = write(&[change("b", 9, grant())], None, 3, "5-1", 50, "geo");
         assert!(xpath.contains("not(") && !xpath.contains("epoch") && !xml.contains("epoch"));
     }
 

@@ -89,7 +89,7 @@ async fn prove(arguments: &Arguments) -> Result<Proven, String> {
     let Arguments { tenure, within, node_only, probe } = arguments;
     let until = Instant::now() + *within;
     // No lease is asked for: nothing is granted.
-    let cluster = Cluster::start(PathBuf::new(), Roster::default(), true, Box::new(|_| {}));
+    let cluster = Cluster::start(PathBuf::new(), Roster::default(), "", true, Box::new(|_| {}));
     let scope = if *node_only { Scope::Here } else { Scope::Cluster };
     cluster.fence(tenure, scope, *probe, until).await
 }

@@ -70,9 +70,9 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    pub(super) fn start(tools: Tools, leases: PathBuf, roster: Roster) -> Self {
+    pub(super) fn start(tools: Tools, leases: PathBuf, roster: Roster, cfg_name: Arc<str>) -> Self {
         let (wanted, mut waiting) = mpsc::channel::<Wanted>(WAITING_MAX);
-        let hand = Hand { tools, leases, roster, writes: Arc::default() };
+        let hand = Hand { tools, leases, roster, cfg_name, writes: Arc::default() };
         tokio::spawn(async move {
             let turns = Turns::new(WRITES_AT_ONCE);
             while let Some(first) = waiting.recv().await {
@@ -124,6 +124,8 @@ struct Hand {
     tools: Tools,
     leases: PathBuf,
     roster: Roster,
+    /// Written as `booth-cfg-name`.
+    cfg_name: Arc<str>,
     /// So many so far: no two have the same mark.
     writes: Arc<AtomicU64>,
 }
@@ -154,7 +156,8 @@ impl Hand {
         }
         let (now, writes) = (unix_ms(), self.writes.fetch_add(1, Ordering::Relaxed));
         let mark = format!("{now}-{}-{writes}", std::process::id());
-        let (xpath, xml) = write(&changes, cib.mark.as_deref(), cib.epoch.1, &mark, now / 1000);
+        let (xpath, xml) =
+            write(&changes, cib.mark.as_deref(), cib.epoch.1, &mark, now / 1000, &self.cfg_name);
         let armed = armed(&batch).map(|all| Armed { leases: self.leases.clone(), all });
         let written = tokio::select! {
             written = self.tools.modify(&xpath, &xml, armed.as_ref()) => written,
