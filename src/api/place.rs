@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use sitegate_host::diagnostic::Source;
+use sitegate_host::instance::default_path;
 use sitegate_member::config::{
     Address, DIRECTORY_DEFAULT, FENCE_SOCKET_DEFAULT, Local, MEMBER_FILE, TlsFiles,
 };
@@ -41,6 +42,9 @@ pub(crate) struct PlaceArgs {
     /// The certificate of the formation's CA [default: ca.pem beside our certificate] [env: SITEGATE_CA]
     #[arg(long, value_name = "FILE", env = "SITEGATE_CA", hide_env = true)]
     ca: Option<PathBuf>,
+    /// The configuration directory of an instance that was chosen explicitly; the environment does not override it.
+    #[arg(skip)]
+    instance: Option<PathBuf>,
 }
 
 /// Where to connect.
@@ -59,7 +63,18 @@ impl PlaceArgs {
     /// Only a socket; for programs that know where it is.
     #[must_use]
     pub(crate) fn at_socket(path: PathBuf) -> Self {
-        Self { socket: Some(path), member: None, cert: None, key: None, ca: None }
+        Self { socket: Some(path), ..Self::default() }
+    }
+
+    /// The member of this host whose configuration is in `directory`.
+    #[must_use]
+    pub(crate) fn of_instance(directory: PathBuf) -> Self {
+        Self { instance: Some(directory), ..Self::default() }
+    }
+
+    /// The directory with the configuration of the member on this host.
+    pub(crate) fn directory(&self) -> PathBuf {
+        self.instance.clone().unwrap_or_else(directory)
     }
 
     /// Finds the place.
@@ -72,8 +87,9 @@ impl PlaceArgs {
             return Ok(Place::Member(address.clone(), Box::new(Credentials::load(&files)?)));
         }
         let named = || std::env::var_os(SOCKET_VARIABLE).filter(|path| !path.is_empty()).map(PathBuf::from);
-        let socket = self.socket.clone().or_else(named);
-        Ok(socket.map_or_else(|| Place::Here(configured_socket(), directory()), Place::Socket))
+        let socket = self.socket.clone().or_else(|| named().filter(|_| self.instance.is_none()));
+        let directory = self.directory();
+        Ok(socket.map_or_else(|| Place::Here(configured_socket(&directory), directory), Place::Socket))
     }
 
     /// The same for what concerns a host and not its site: never another node.
@@ -100,18 +116,24 @@ impl PlaceArgs {
 }
 
 /// The socket of this host's member, as far as its configuration can be read: a command must work while somebody edits it.
-fn configured_socket() -> PathBuf {
-    configured().map_or_else(|| SOCKET_DEFAULT.into(), |local| local.socket)
+pub(crate) fn configured_socket(directory: &Path) -> PathBuf {
+    configured(directory).map_or_else(|| default_path(SOCKET_DEFAULT, directory), |local| local.socket)
 }
 
 /// The socket of this host's fence daemon, likewise.
 pub(crate) fn fence_socket() -> PathBuf {
-    configured().map_or_else(|| FENCE_SOCKET_DEFAULT.into(), |local| local.fence_socket)
+    let directory = directory();
+    configured(&directory)
+        .map_or_else(|| default_path(FENCE_SOCKET_DEFAULT, &directory), |local| local.fence_socket)
 }
 
 /// The directory with the socket of this host's deputy.
 pub(crate) fn deputy_directory() -> PathBuf {
-    configured().map_or_else(|| Path::new(SOCKET_DEFAULT).with_file_name(""), |local| local.runtime_dir)
+    let directory = directory();
+    configured(&directory).map_or_else(
+        || default_path(SOCKET_DEFAULT, &directory).with_file_name(""),
+        |local| local.runtime_dir,
+    )
 }
 
 /// The directory with this host's configuration.
@@ -119,8 +141,8 @@ pub(crate) fn directory() -> PathBuf {
     std::env::var_os(CONFIG_VARIABLE).map_or_else(|| DIRECTORY_DEFAULT.into(), PathBuf::from)
 }
 
-fn configured() -> Option<Local> {
-    Source::read(&directory().join(MEMBER_FILE)).and_then(|file| Local::parse(&file, None)).ok()
+fn configured(directory: &Path) -> Option<Local> {
+    Source::read(&directory.join(MEMBER_FILE)).and_then(|file| Local::parse(&file, None)).ok()
 }
 
 /// Where a person keeps the pack that was issued to them.

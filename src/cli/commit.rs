@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use super::status::escaped;
 use crate::api::client::Client;
-use crate::api::place::{Place, PlaceArgs, directory};
+use crate::api::place::{Place, PlaceArgs};
 use crate::api::view::read;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
@@ -36,7 +36,7 @@ pub(crate) async fn wait(tickets: &[String], place: &PlaceArgs, patience: Durati
             return Err(Failure::new(Exit::Failed, format!("{site} has given up {ticket} again"))
                 .hint(format!("`sitegate history {ticket}` says why; what it gates may not start there")));
         }
-        let (what, late) = match first_unstarted(&here, &query).await {
+        let (what, late) = match first_unstarted(&here, &query, place).await {
             Ok(None) => {
                 shown.clear();
                 return Ok(());
@@ -71,14 +71,14 @@ fn holders(status: &Status) -> BTreeMap<String, String> {
 }
 
 /// What has not, if anything; by the word of each site about itself.
-async fn first_unstarted(here: &Status, query: &str) -> Result<Option<String>, Unasked> {
+async fn first_unstarted(here: &Status, query: &str, place: &PlaceArgs) -> Result<Option<String>, Unasked> {
     let sites: BTreeSet<&String> = here.tickets.iter().filter_map(|ticket| ticket.holder.as_ref()).collect();
     for site in sites {
         let there;
         let status = if *site == here.member {
             here
         } else {
-            there = ask(site, query).await?;
+            there = ask(site, query, place).await?;
             &there
         };
         let mut own = status.tickets.iter().filter(|ticket| ticket.holder.as_ref() == Some(site));
@@ -94,13 +94,13 @@ fn has_started(ticket: &TicketStatus) -> bool {
 }
 
 /// As this host's member, whom the others answer.
-async fn ask(site: &str, query: &str) -> Result<Status, Unasked> {
+async fn ask(site: &str, query: &str, place: &PlaceArgs) -> Result<Status, Unasked> {
     let unseen = |why: &str| {
         let text = format!("{site} holds it; cannot see whether what it gates has started: {why}");
         Failure::new(Exit::Unreachable, text).hint("run this on a member's host, as root; or look there")
     };
     let never = |why: &str| Unasked::Never(unseen(why));
-    let configuration = Configuration::load(&directory()).map_err(|error| never(&error.to_string()))?;
+    let configuration = Configuration::load(&place.directory()).map_err(|error| never(&error.to_string()))?;
     let member = configuration.formation.members.iter().find(|member| member.name.as_str() == site);
     let member = member.ok_or_else(|| never("formation.toml does not have it"))?;
     let mut why = String::new();

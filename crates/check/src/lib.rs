@@ -122,6 +122,8 @@ impl<'a> Host<'a> {
         };
         self.check_fencing(&mut checked);
         checked.warnings.extend(self.program_warnings());
+        let group = self.local.and_then(|local| local.socket_group.as_ref());
+        checked.warnings.extend(group.and_then(|group| group.id().err()).map(|error| error.to_string()));
         self.check_certificates(&mut checked);
         checked
     }

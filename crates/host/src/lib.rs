@@ -6,6 +6,7 @@ pub mod clock;
 pub mod diagnostic;
 pub mod durable;
 pub mod few;
+pub mod instance;
 pub mod journald;
 pub mod lock;
 pub mod log;

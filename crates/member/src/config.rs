@@ -27,7 +27,9 @@ pub use digest::FormationDigest;
 pub(crate) use digest::id_map;
 pub use drift::ClockDrift;
 pub use formation::{Formation, TICKETS_MAX};
-pub use local::{Check, FENCE_SOCKET_DEFAULT, Hook, Listen, Local, LocalTicket, TlsFiles};
+pub use local::{
+    Check, FENCE_SOCKET_DEFAULT, GroupError, Hook, Listen, Local, LocalTicket, SocketGroup, TlsFiles,
+};
 pub use member::{MEMBERS_MAX, MEMBERS_MIN, Member, Role};
 pub use names::{FormationName, MemberName, NAME_LENGTH_MAX, PersonName, parse_attribute, parse_ticket};
 pub use sitegate_host::log::{Log, LogFormat};

@@ -7,6 +7,7 @@ use serde::Deserialize;
 use sitegate_host::clock::boot_id;
 use sitegate_host::diagnostic::Source;
 use sitegate_host::durable::{self, DurableError};
+use sitegate_host::instance::default_path;
 use sitegate_host::modes::PRIVATE_FILE;
 
 use super::model::{Config, DEFAULT_RUNTIME_DIR};
@@ -57,6 +58,6 @@ pub(crate) fn runtime_dir(path: &Path) -> PathBuf {
     let text = String::from_utf8_lossy(&text);
     let named = text.lines().filter(|line| line.trim_start().starts_with("runtime-dir"));
     let named = named.filter_map(|line| Source::new(path, line).parse::<Named>().ok()).next();
-    let named = named.map_or_else(|| DEFAULT_RUNTIME_DIR.into(), |named| named.runtime_dir);
-    path.parent().unwrap_or(Path::new("")).join(named)
+    let base = path.parent().unwrap_or(Path::new(""));
+    base.join(named.map_or_else(|| default_path(DEFAULT_RUNTIME_DIR, base), |named| named.runtime_dir))
 }

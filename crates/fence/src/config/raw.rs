@@ -9,6 +9,7 @@ use std::time::Duration;
 use serde::Deserialize;
 use sitegate_fence_client::wire::Name;
 use sitegate_host::diagnostic::{ConfigError, Diagnostic, Period, Problems, Source, Spanned};
+use sitegate_host::instance::default_path;
 
 use super::check::Check;
 use super::machine::{ContainmentChoice, WatchdogConfig};
@@ -97,8 +98,8 @@ struct RawResource {
 pub(super) fn check(source: &Source, raw: RawConfig) -> Result<Config, ConfigError> {
     let mut check = Check { source, problems: Problems::new(), watchdog: None, level_spans: Vec::new() };
     let base = source.file().parent().unwrap_or(Path::new(""));
-    let state_dir = base.join(raw.state_dir.unwrap_or_else(|| DEFAULT_STATE_DIR.into()));
-    let runtime_dir = base.join(raw.runtime_dir.unwrap_or_else(|| DEFAULT_RUNTIME_DIR.into()));
+    let state_dir = base.join(raw.state_dir.unwrap_or_else(|| default_path(DEFAULT_STATE_DIR, base)));
+    let runtime_dir = base.join(raw.runtime_dir.unwrap_or_else(|| default_path(DEFAULT_RUNTIME_DIR, base)));
     let socket = check.socket(base, raw.socket, runtime_dir.join(SOCKET_NAME));
     let log = check.log(raw.log);
     let watchdog = raw.watchdog.map(|raw| check.watchdog(base, raw));

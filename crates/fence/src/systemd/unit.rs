@@ -104,7 +104,10 @@ const WORKLOADS: [&str; 2] = ["systemd-nspawn@", "systemd-vmspawn@"];
 
 /// Whether a unit is nobody's to stop: one of the machine's own.
 pub(super) fn is_special(name: &str) -> bool {
-    SPECIAL.binary_search(&name).is_ok() || kind(name) == "device"
+    // Each of sitegate's services also exists as a template, for named instances.
+    let template = name.split_once('@').filter(|(stem, _)| stem.starts_with("sitegate"));
+    let plain = template.map(|(stem, _)| format!("{stem}.{}", kind(name)));
+    SPECIAL.binary_search(&plain.as_deref().unwrap_or(name)).is_ok() || kind(name) == "device"
 }
 
 /// Whether a unit is named like a part of systemd, which the machine probably needs.
@@ -204,6 +207,7 @@ mod tests {
             ("multi-user.target", "belongs to the machine"),
             ("systemd-logind.service", "belongs to the machine"),
             ("sitegate-fenced.service", "belongs to the machine"),
+            ("sitegate-fenced@second.service", "belongs to the machine"),
         ] {
             let error = UnitName::new(name).unwrap_err();
             assert!(error.contains(why), "{name}: {error}");

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 use sitegate_host::diagnostic::{ConfigError, Diagnostic, Problems, Source, Spanned, nearest};
+use sitegate_host::instance::default_path;
 use sitegate_host::log::{Log, LogFormat, parse_filter};
 use sitegate_protocol::TicketName;
 
@@ -14,8 +15,10 @@ use super::formation::Formation;
 use super::member::{Member, Role};
 use super::names::{MemberName, WrittenTicket};
 
+mod group;
 mod hooks;
 
+pub use group::{GroupError, SocketGroup};
 use hooks::LocalTicketEntry;
 pub use hooks::{Check, Hook, LocalTicket};
 
@@ -42,6 +45,8 @@ pub struct Local {
     pub runtime_dir: PathBuf,
     /// The Unix socket of the API.
     pub socket: PathBuf,
+    /// The group that may use the socket, if not the daemon's own.
+    pub socket_group: Option<SocketGroup>,
     /// The Unix socket of sitegate-fenced; sites only look at it.
     pub fence_socket: PathBuf,
     /// Where to listen for members and for API clients with a certificate.
@@ -93,6 +98,7 @@ struct LocalFile {
     state_dir: Option<PathBuf>,
     runtime_dir: Option<PathBuf>,
     socket: Option<Spanned<PathBuf>>,
+    socket_group: Option<Spanned<SocketGroup>>,
     fence_socket: Option<Spanned<PathBuf>>,
     listen: Option<Spanned<Vec<Spanned<String>>>>,
     tls: TlsSection,
@@ -129,15 +135,20 @@ impl LocalFile {
         }
         let base = source.file().parent().unwrap_or(Path::new(""));
         let path = |written: PathBuf| base.join(written);
-        let runtime_dir = path(self.runtime_dir.unwrap_or_else(|| RUNTIME_DIR_DEFAULT.into()));
+        let runtime_dir = path(self.runtime_dir.unwrap_or_else(|| default_path(RUNTIME_DIR_DEFAULT, base)));
         let socket = resolve_socket(self.socket, runtime_dir.join(SOCKET_DEFAULT), source, &mut problems);
-        let fence_socket =
-            resolve_socket(self.fence_socket, FENCE_SOCKET_DEFAULT.into(), source, &mut problems);
+        let fence_socket = resolve_socket(
+            self.fence_socket,
+            default_path(FENCE_SOCKET_DEFAULT, base),
+            source,
+            &mut problems,
+        );
         let local = Local {
             name: self.name.into_inner(),
-            state_dir: path(self.state_dir.unwrap_or_else(|| STATE_DIR_DEFAULT.into())),
+            state_dir: path(self.state_dir.unwrap_or_else(|| default_path(STATE_DIR_DEFAULT, base))),
             runtime_dir,
             socket,
+            socket_group: self.socket_group.map(Spanned::into_inner),
             fence_socket,
             listen: resolve_listen(self.listen, me, source, &mut problems),
             tls: TlsFiles {
@@ -178,6 +189,12 @@ impl LocalFile {
         if let Some(written) = &self.fence_socket {
             let cause = format!("`{name}` is an arbitrator and fences nothing");
             problems.add(Diagnostic::at(source, written.span(), cause).hint("remove fence-socket"));
+        }
+        if let Some(written) = &self.socket_group {
+            // Its unit forbids chown(2).
+            let cause = format!("`{name}` is an arbitrator and cannot change the group of its socket");
+            let hint = "remove socket-group, and set Group= in a drop-in for sitegate-arbitrator.service";
+            problems.add(Diagnostic::at(source, written.span(), cause).hint(hint));
         }
         if let Some(ticket) = self.ticket.keys().next() {
             let cause = format!("`{name}` is an arbitrator and runs no hooks");

@@ -156,6 +156,7 @@ fn needs_restart(old: &Configuration, new: &Configuration) -> Result<(), String>
         ("state-dir", o.state_dir != n.state_dir),
         ("runtime-dir", o.runtime_dir != n.runtime_dir),
         ("socket", o.socket != n.socket),
+        ("socket-group", o.socket_group != n.socket_group),
         ("fence-socket", o.fence_socket != n.fence_socket),
         ("listen", o.listen != n.listen),
         ("log format", o.log.format != n.log.format),

@@ -167,6 +167,7 @@ async fn live(
         failed(&e, "is the daemon running already? `listen` in member.toml says where to listen")
     })?;
     let socket = configuration.local.socket.clone();
+    let socket_group = configuration.local.socket_group.clone();
     let departing = crate::departure::is_marked(&configuration.local.runtime_dir);
     let (driver, alive, router) = assemble(setup, configuration, filter, found, listeners)?;
     if departing {
@@ -178,6 +179,10 @@ async fn live(
     };
     let server = bound
         .map_err(|e| failed(&e, "correct `socket` in member.toml, or the owner and mode of its directory"))?;
+    // Not fatal: the site's tickets matter more than the group's access.
+    if let Some(Err(error)) = socket_group.map(|group| group.own(&socket)) {
+        error!("{error}");
+    }
     alive.api.spawn(serve_socket(server));
     alive.service.ready();
     alive.note_start(setup);

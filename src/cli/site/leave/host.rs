@@ -10,6 +10,7 @@ use sitegate_fence_client::wire::{Name, Reason, Token};
 use sitegate_fence_client::{Client as FenceClient, ClientError};
 use sitegate_host::diagnostic::Source;
 use sitegate_host::few::few;
+use sitegate_host::instance::default_path;
 use sitegate_member::api::types::Status;
 use sitegate_member::config::{Local, MEMBER_FILE};
 use sitegate_member::departure;
@@ -54,7 +55,8 @@ impl Host {
         let fenced_path = directory.join("fenced.toml");
         let fenced = Config::kept(&fenced_path).or_else(|| Config::load(&fenced_path).ok())?;
         let local = Source::read(&directory.join(MEMBER_FILE)).and_then(|file| Local::parse(&file, None));
-        let defaults = |_| (SOCKET_DEFAULT.into(), Path::new(SOCKET_DEFAULT).with_file_name(""));
+        let socket = default_path(SOCKET_DEFAULT, directory);
+        let defaults = |_| (socket.clone(), socket.with_file_name(""));
         let (socket, runtime_dir) = local.map_or_else(defaults, |local| (local.socket, local.runtime_dir));
         let place = if fenced.roster.is_shared() {
             Place::Here(socket, directory.to_path_buf())
