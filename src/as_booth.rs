@@ -12,6 +12,8 @@ use crate::terminal::failure::Failure;
 mod args;
 mod code;
 mod daemon;
+mod hints;
+mod instance;
 mod keygen;
 mod length;
 mod places;
@@ -57,10 +59,12 @@ impl Program {
 
     async fn carry_out(self, arguments: Vec<OsString>) -> Result<u8, Failure> {
         match self {
-            Self::Boothd if is_daemon(&arguments) => match parse::<Boothd>(arguments.clone()) {
-                Ok(Boothd { role: DaemonRole::Daemon(args) }) => daemon::run(&args, &arguments).await,
-                Err(code) => Ok(code),
-            },
+            Self::Booth | Self::Boothd if self.is_daemon(&arguments) => {
+                match parse::<Boothd>(arguments.clone()) {
+                    Ok(Boothd { role: DaemonRole::Daemon(args) }) => daemon::run(&args, &arguments).await,
+                    Err(code) => Ok(code),
+                }
+            }
             // booth has one program for both.
             Self::Booth | Self::Boothd => run_booth(arguments).await,
             Self::Geostore => match parse::<Geostore>(arguments) {
@@ -70,12 +74,17 @@ impl Program {
             Self::Keygen => keygen::run(&arguments),
         }
     }
-}
 
-/// Else it is called as `booth`.
-fn is_daemon(arguments: &[OsString]) -> bool {
-    let client = ["client", "list", "peers", "grant", "revoke", "status", "version", "--version", "-V"];
-    !arguments.get(1).and_then(|word| word.to_str()).is_some_and(|word| client.contains(&word))
+    /// Under either name the first argument decides. The name only decides whose help is shown.
+    fn is_daemon(self, arguments: &[OsString]) -> bool {
+        match arguments.get(1).and_then(|word| word.to_str()) {
+            Some("daemon" | "site" | "arbitrator" | "start") => true,
+            Some(
+                "client" | "list" | "peers" | "grant" | "revoke" | "status" | "version" | "--version" | "-V",
+            ) => false,
+            _ => self == Self::Boothd,
+        }
+    }
 }
 
 async fn run_booth(mut arguments: Vec<OsString>) -> Result<u8, Failure> {
@@ -129,6 +138,8 @@ mod tests {
             "booth status",
             "booth status -c geo",
             "booth list -c geo",
+            "booth list 2>/dev/null",
+            "booth status -c geo -DD -l /run/geo.pid",
             "booth peers",
             "booth grant -s 10.0.0.1 apacheticket",
             "booth revoke -s 10.0.0.1 apacheticket",

@@ -88,3 +88,16 @@ fn wrong_configurations_are_refused_as_by_booth() {
         assert_eq!(output.status.code(), Some(1));
     }
 }
+
+/// Neither may reach the member that the environment names.
+#[test]
+fn a_forced_revoke_and_an_unknown_instance_are_refused() {
+    let booth = Booth::new();
+    for (option, why) in [("-F", "-F is only for `booth grant`"), ("-csecond", "no instance is set up")] {
+        let mut revoke = Command::new(booth.path("boothd"));
+        revoke.env("SITEGATE_CONFIG", booth.path("main")).env("SITEGATE_SOCKET", booth.path("socket"));
+        let output = revoke.args(["revoke", option, "db"]).output().unwrap();
+        let said = String::from_utf8(output.stderr).unwrap();
+        assert!(output.status.code() == Some(1) && said.contains(why), "{said}");
+    }
+}

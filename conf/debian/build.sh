@@ -37,6 +37,7 @@ for program in sitegate sitegated sitegate-arbitrator sitegate-deputy sitegate-f
     strip -o "$to/usr/sbin/$program" "$programs/$program"
 done
 install -Dm 644 -t "$to/usr/lib/systemd/system" conf/systemd/*
+conf/template-units.sh "$to/usr/lib/systemd/system"
 install -Dm 644 -t "$to/usr/lib/systemd/system/pacemaker.service.d" conf/pacemaker/sitegate.conf
 install -D -t "$to/usr/lib/ocf/resource.d/sitegate" conf/pacemaker/site
 install -Dm 644 -t "$to/usr/share/doc/sitegate" docs/*.md README.md CHANGELOG.md LICENSE-*
@@ -57,10 +58,12 @@ for name in booth boothd geostore booth-keygen; do
     ln -s sitegate "$to/usr/sbin/$name"
 done
 install -D -t "$to/usr/lib/ocf/resource.d/pacemaker" conf/booth/booth-site
+install -D -t "$to/usr/lib/ocf/resource.d/booth" conf/booth/geostore conf/booth/sharedrsc
 install -Dm 644 -t "$to/usr/lib/ocf/lib/booth" conf/booth/geo_attr.sh
 install -D -t "$to/usr/share/booth" conf/booth/service-runnable
 install -Dm 644 -t "$to/usr/lib/systemd/system" conf/booth/booth@.service
 install -dm 755 "$to/etc/booth"
+install -D conf/debian/booth.prerm "$to/DEBIAN/prerm"
 package sitegate-booth all <<END
 Depends: sitegate (= $version)
 Provides: booth-pacemaker (= 1.2)

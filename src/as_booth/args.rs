@@ -24,7 +24,7 @@ pub(super) enum Command {
     /// List the other members, and when they were last heard
     Peers(ShowArgs),
     /// Say whether the daemon runs here
-    Status(ShowArgs),
+    Status(StatusArgs),
     /// Print the version
     Version,
 }
@@ -32,12 +32,12 @@ pub(super) enum Command {
 /// What all take.
 #[derive(Debug, Args)]
 pub(super) struct CommonArgs {
-    /// booth's configuration, by name or path; only its addresses matter
+    /// booth's configuration, by name or path; selects the instance [default: booth]
     #[arg(short = 'c', value_name = "CONF")]
     pub(super) conf: Option<String>,
     /// No effect
-    #[arg(short = 'D')]
-    pub(super) debug: bool,
+    #[arg(short = 'D', action = clap::ArgAction::Count)]
+    pub(super) debug: u8,
 }
 
 /// What those take that show something.
@@ -48,6 +48,22 @@ pub(super) struct ShowArgs {
     /// No effect: every member answers for all
     #[arg(short = 's', value_name = "SITE")]
     pub(super) site: Option<String>,
+    /// Ignored, as by booth. Hawk passes a literal `2>/dev/null`
+    #[arg(hide = true)]
+    pub(super) ignored: Option<String>,
+}
+
+/// `booth status`. It takes the daemon's options, so that an agent can pass the same to both.
+#[derive(Debug, Args)]
+pub(super) struct StatusArgs {
+    #[command(flatten)]
+    pub(super) show: ShowArgs,
+    /// The daemon's lock file [default: /run/booth/NAME.pid]
+    #[arg(short = 'l', value_name = "FILE")]
+    pub(super) lock: Option<String>,
+    /// No effect
+    #[arg(short = 'S', hide = true)]
+    pub(super) foreground: bool,
 }
 
 /// `boothd`.
@@ -97,13 +113,13 @@ pub(super) struct WishArgs {
     /// The site, by address or name; `other` is the other one of two [default: this one]
     #[arg(short = 's', value_name = "SITE")]
     pub(super) site: Option<String>,
-    /// Of a manual ticket, do not ask the other sites. Else no effect: nobody gets a ticket before its last site has stopped
+    /// Grant only: grant a manual ticket without asking the other sites. No effect on other tickets
     #[arg(short = 'F')]
     pub(super) force: bool,
     /// No effect: it always waits
     #[arg(short = 'w')]
     pub(super) wait: bool,
-    /// No effect: it always waits for that, too
+    /// Grant only: fail if this user cannot see whether another site has started the resources
     #[arg(short = 'C')]
     pub(super) wait_commit: bool,
     /// The ticket [default: the only one there is]

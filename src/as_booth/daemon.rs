@@ -7,12 +7,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use sitegate_booth::Conf;
-use sitegate_host::diagnostic::Source;
-
 use super::args::DaemonArgs;
+use super::instance::Instance;
 use super::length::{PATH_MAX, check_length};
-use super::places::files;
 use super::{code, say};
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
@@ -47,12 +44,12 @@ pub(super) async fn run(args: &DaemonArgs, arguments: &[OsString]) -> Result<u8,
         say::info("boothd runs already");
         return Ok(code::OK);
     }
-    begin(&lock, arguments)?;
+    begin(&own, &lock, arguments)?;
     Ok(code::OK)
 }
 
 /// Starts the same in the background, and waits until commands can be given.
-fn begin(lock: &Lock, arguments: &[OsString]) -> Result<(), Failure> {
+fn begin(own: &Own, lock: &Lock, arguments: &[OsString]) -> Result<(), Failure> {
     let called = arguments.first().map(PathBuf::from).unwrap_or_default();
     // Tools look for a process of that name.
     let program = if called.parent() == Some(Path::new("")) { "boothd".into() } else { called };
@@ -60,7 +57,7 @@ fn begin(lock: &Lock, arguments: &[OsString]) -> Result<(), Failure> {
     command.args(arguments.get(1..).unwrap_or_default()).arg("-S").process_group(0);
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log());
     let mut daemon = command.spawn().map_err(|error| Failure::machine("start boothd", &error))?;
-    let (began, pid, is_set_up) = (Instant::now(), daemon.id(), member::is_set_up());
+    let (began, pid, is_set_up) = (Instant::now(), daemon.id(), member::is_set_up(own));
     let is_ready = |held: Held| held.pid == pid && (held.line.contains(lock::STARTED) || !is_set_up);
     while !lock.held().is_some_and(is_ready) {
         if let Ok(Some(status)) = daemon.try_wait() {
@@ -87,15 +84,7 @@ fn log() -> Stdio {
     logger.spawn().ok().and_then(|mut logger| logger.stdin.take()).map_or_else(Stdio::null, Stdio::from)
 }
 
-/// What the lock says of the daemon that looks after `conf`, if it runs; and that file.
-pub(super) fn running(conf: Option<&str>) -> Option<(Held, PathBuf)> {
-    let file = files(Some(conf.unwrap_or("booth"))).pop()?;
-    let held = Lock::of(None, file.file_stem()?.to_str()?).held()?;
-    Some((held, file))
-}
-
-/// The same with what the file says, for as long as no member answers.
-pub(super) fn unanswered(conf: Option<&str>) -> Option<Conf> {
-    let (_, file) = running(conf)?;
-    Conf::parse(&Source::read(&file).ok()?).ok()
+/// The lock of the daemon, if it runs, for these values of `-c` and `-l`.
+pub(super) fn running(conf: Option<&str>, lock: Option<&str>) -> Option<Held> {
+    Lock::of(lock, &Instance::lock_name(conf).ok()?).held()
 }

@@ -1,19 +1,13 @@
 //! Members by address: booth's people and tools know no names.
 
-use std::fs;
 use std::net::{IpAddr, ToSocketAddrs};
-use std::path::{Path, PathBuf};
 
 use sitegate_booth::{Conf, Peer};
-use sitegate_host::diagnostic::Source;
-use sitegate_member::config::{FORMATION_FILE, Formation, Host, Member, Role};
+use sitegate_host::diagnostic::ConfigError;
+use sitegate_member::config::{Formation, Host, Member, Role};
 
-use crate::api::place::directory;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
-
-/// Where booth's configurations are.
-const BOOTH: &str = "/etc/booth";
 
 /// Who is where.
 pub(super) struct Places {
@@ -32,18 +26,11 @@ struct Known {
 }
 
 impl Places {
-    /// From formation.toml, and from booth's file `conf`, or whichever there are. Without formation.toml members go by their names.
-    pub(super) fn find(conf: Option<&str>) -> Self {
-        let mut unread = Vec::new();
-        let mut read = |file: PathBuf| {
-            let conf = Source::read(&file).and_then(|source| Conf::parse(&source));
-            conf.inspect_err(|error| unread.push(error.to_string())).ok()
-        };
-        let confs: Vec<Conf> = files(conf).into_iter().filter_map(&mut read).collect();
-        let formation =
-            Source::read(&directory().join(FORMATION_FILE)).and_then(|source| Formation::parse(&source));
-        let formation = formation.inspect_err(|error| unread.push(error.to_string())).ok();
-        let members = formation.map(|formation| known(&formation, &confs)).unwrap_or_default();
+    /// From an instance's formation.toml and booth.conf. Without formation.toml members go by their names.
+    pub(super) fn new(formation: Result<Formation, ConfigError>, conf: Result<Conf, ConfigError>) -> Self {
+        let unread = [conf.as_ref().err(), formation.as_ref().err()];
+        let unread = unread.into_iter().flatten().map(ToString::to_string).collect();
+        let members = formation.map(|formation| known(&formation, conf.ok().as_slice())).unwrap_or_default();
         Self { members, unread }
     }
 
@@ -131,22 +118,6 @@ fn floating(member: &Member, formation: &Formation, conf: &Conf) -> Option<Host>
     }
 }
 
-/// What `-c` names; all that there are without it, since pcs forgets it at times.
-pub(super) fn files(conf: Option<&str>) -> Vec<PathBuf> {
-    match conf {
-        Some(path) if path.contains('/') => vec![PathBuf::from(path)],
-        Some(name) if name.contains('.') => vec![Path::new(BOOTH).join(name)],
-        Some(name) => vec![Path::new(BOOTH).join(format!("{name}.conf"))],
-        None => {
-            let entries = fs::read_dir(BOOTH).into_iter().flatten().flatten().map(|entry| entry.path());
-            let mut files: Vec<PathBuf> =
-                entries.filter(|path| path.extension().is_some_and(|end| end == "conf")).collect();
-            files.sort();
-            files
-        }
-    }
-}
-
 pub(super) fn looked_up(host: &str) -> Vec<IpAddr> {
     let found = (host, 0).to_socket_addrs().into_iter().flatten();
     found.map(|address| address.ip()).collect()
@@ -154,6 +125,8 @@ pub(super) fn looked_up(host: &str) -> Vec<IpAddr> {
 
 #[cfg(test)]
 mod tests {
+    use sitegate_host::diagnostic::Source;
+
     use super::*;
 
     const FORMATION: &str = r#"

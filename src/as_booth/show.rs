@@ -1,36 +1,57 @@
 //! What booth shows: tickets, members, whether the daemon runs.
 
+use std::io::ErrorKind;
 use std::os::unix::net::UnixStream;
 
 use sitegate_host::diagnostic::Source;
 use sitegate_member::api::types::{Status, TicketStatus};
 use sitegate_member::config::{Local, MEMBER_FILE};
 
-use super::args::ShowArgs;
+use super::args::{ShowArgs, StatusArgs};
+use super::instance::Instance;
 use super::places::Places;
-use super::{code, daemon, say};
+use super::{code, daemon, hints, say};
 use crate::api::client::Client;
-use crate::api::place::{PlaceArgs, directory};
+use crate::api::place::PlaceArgs;
 use crate::api::view::read;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::print;
 
+/// What a command can show.
+enum Known {
+    Status(Box<Status>, Places),
+    /// `boothd` runs, and its member does not answer yet.
+    OnlyConf(sitegate_booth::Conf),
+}
+
+async fn ask(args: &ShowArgs) -> Result<Known, Failure> {
+    let conf = args.common.conf.as_deref();
+    let asked = async {
+        let instance = Instance::for_command(conf, args.site.as_deref())?;
+        Ok::<_, Failure>(Known::Status(Box::new(all(&instance).await?), instance.places()))
+    };
+    // A user who may not ask must not be told that nobody holds a ticket.
+    asked.await.or_else(|failure| match failure.exit {
+        Exit::Unreachable | Exit::Configuration => {
+            let running = Instance::select(conf).ok().filter(|_| daemon::running(conf, None).is_some());
+            running.and_then(|instance| instance.conf().ok()).map(Known::OnlyConf).ok_or(failure)
+        }
+        _ => Err(failure),
+    })
+}
+
 /// `booth list`.
 pub(super) async fn list(args: &ShowArgs) -> Result<u8, Failure> {
-    let places = Places::find(args.common.conf.as_deref());
-    let status = match all().await {
-        Ok(status) => status,
-        // The daemon runs, and knows nothing yet.
-        Err(failure) => {
-            let conf = daemon::unanswered(args.common.conf.as_deref()).ok_or(failure)?;
-            let line = |ticket: &sitegate_booth::Ticket| format!("ticket: {}, leader: NONE\n", ticket.name);
-            print(&conf.tickets.iter().map(line).collect::<String>())?;
-            return Ok(code::OK);
+    let lines: String = match ask(args).await? {
+        Known::Status(status, places) => {
+            status.tickets.iter().map(|ticket| line(ticket, &status, &places)).collect()
+        }
+        Known::OnlyConf(conf) => {
+            conf.tickets.iter().map(|ticket| format!("ticket: {}, leader: NONE\n", ticket.name)).collect()
         }
     };
-    let lines: Vec<String> = status.tickets.iter().map(|ticket| line(ticket, &status, &places)).collect();
-    print(&lines.concat())?;
+    print(&lines)?;
     Ok(code::OK)
 }
 
@@ -78,11 +99,9 @@ fn guarded_ms(ticket: &TicketStatus, holder: &str) -> Option<u64> {
 
 /// `booth peers`.
 pub(super) async fn peers(args: &ShowArgs) -> Result<u8, Failure> {
-    let places = Places::find(args.common.conf.as_deref());
-    let status = match all().await {
-        Ok(status) => status,
-        Err(failure) => {
-            let conf = daemon::unanswered(args.common.conf.as_deref()).ok_or(failure)?;
+    let (status, places) = match ask(args).await? {
+        Known::Status(status, places) => (status, places),
+        Known::OnlyConf(conf) => {
             let role = |peer: &sitegate_booth::Peer| if peer.is_site { "site" } else { "arbitrator" };
             let line = |peer| format!("{} {}, last recv: never\n", role(peer), peer.host);
             print(&conf.peers.iter().map(line).collect::<String>())?;
@@ -100,21 +119,31 @@ pub(super) async fn peers(args: &ShowArgs) -> Result<u8, Failure> {
 }
 
 /// `booth status`.
-pub(super) async fn status(args: &ShowArgs) -> Result<u8, Failure> {
-    if let Some((held, _)) = daemon::running(args.common.conf.as_deref()) {
+pub(super) async fn status(args: &StatusArgs) -> Result<u8, Failure> {
+    let conf = args.show.common.conf.as_deref();
+    if let Some(held) = daemon::running(conf, args.lock.as_deref()) {
         let (pid, file) = (held.pid, held.file.display());
         print(&format!("booth_lockpid={pid} booth_lockfile='{file}' {}\n", held.line))?;
         return Ok(code::OK);
     }
-    let member = directory().join(MEMBER_FILE);
+    let instance = Instance::select(conf)?;
+    let member = instance.directory.join(MEMBER_FILE);
     let local = Source::read(&member).and_then(|file| Local::parse(&file, None));
     let Ok(local) = local else { return Ok(code::NOT_RUNNING) };
-    let Ok(daemon) = UnixStream::connect(&local.socket) else { return Ok(code::NOT_RUNNING) };
+    let daemon = match UnixStream::connect(&local.socket) {
+        Ok(daemon) => daemon,
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+            let text = format!("cannot connect to {}: {error}", local.socket.display());
+            return Err(hints::of_connection(Failure::new(Exit::Forbidden, text), &instance));
+        }
+        Err(_) => return Ok(code::NOT_RUNNING),
+    };
     let credentials = rustix::net::sockopt::socket_peercred(&daemon);
     let pid = credentials.map_err(|error| Failure::machine("ask who the daemon is", &error.into()))?.pid;
     let client = Client::new(PlaceArgs::at_socket(local.socket.clone()).resolve()?);
-    let status: Status = read(&client.get("/v1/status?limit=1").await?)?;
-    let places = Places::find(args.common.conf.as_deref());
+    let answer = client.get("/v1/status?limit=1").await;
+    let status: Status = read(&answer.map_err(|failure| hints::of_connection(failure, &instance))?)?;
+    let places = instance.places();
     let state = if status.standing == "voting" { "started" } else { "starting" };
     let id = status.members.iter().find(|member| member.name == status.member).map_or(0, |member| member.id);
     print(&format!(
@@ -122,7 +151,7 @@ pub(super) async fn status(args: &ShowArgs) -> Result<u8, Failure> {
          booth_addr_string='{}' booth_port={}\n",
         local.state_dir.join("lock").display(),
         status.role,
-        status.formation,
+        instance.conf().map_or_else(|_| status.formation.clone(), |conf| conf.name),
         places.address(&status.member),
         places.port(&status.member)
     ))?;
@@ -136,12 +165,13 @@ pub(super) fn version() -> Result<u8, Failure> {
 }
 
 /// All tickets, page by page.
-pub(super) async fn all() -> Result<Status, Failure> {
-    let client = Client::new(PlaceArgs::default().resolve()?);
-    let mut status: Status = read(&client.get("/v1/status").await?)?;
+async fn all(instance: &Instance) -> Result<Status, Failure> {
+    let client = instance.client()?;
+    let explain = |failure| hints::of_connection(failure, instance);
+    let mut status: Status = read(&client.get("/v1/status").await.map_err(explain)?)?;
     while let Some(last) = status.more.take() {
-        let page: Status =
-            read(&client.get(&format!("/v1/status?after={}", last.replace('/', "%2F"))).await?)?;
+        let path = format!("/v1/status?after={}", last.replace('/', "%2F"));
+        let page: Status = read(&client.get(&path).await.map_err(explain)?)?;
         status.tickets.extend(page.tickets);
         status.more = page.more;
     }
@@ -149,8 +179,11 @@ pub(super) async fn all() -> Result<Status, Failure> {
 }
 
 /// The ticket of that name, or the only one there is.
-pub(super) async fn ticket(name: Option<&str>) -> Result<(Status, TicketStatus), Failure> {
-    let mut status = all().await?;
+pub(super) async fn ticket(
+    instance: &Instance,
+    name: Option<&str>,
+) -> Result<(Status, TicketStatus), Failure> {
+    let mut status = all(instance).await?;
     let mut found = std::mem::take(&mut status.tickets)
         .into_iter()
         .filter(|ticket| name.is_none_or(|name| ticket.ticket == name));

@@ -1,13 +1,15 @@
 //! What booth's people want: grants, revokes, attributes.
 
-use sitegate_host::diagnostic::Period;
-use sitegate_member::api::types::CommandRequest;
+use std::fs::File;
 
-use super::args::{Geostore, StoreArgs, StoreCommand, WishArgs};
+use sitegate_host::diagnostic::Period;
+use sitegate_member::api::types::{AttributeStatus, CommandRequest, Status, TicketStatus};
+use sitegate_member::config::Configuration;
+
+use super::args::{CommonArgs, Geostore, StoreArgs, StoreCommand, WishArgs};
+use super::instance::Instance;
 use super::length::{NAME_MAX, check_length};
-use super::places::Places;
-use super::{code, say, show};
-use crate::api::place::PlaceArgs;
+use super::{code, hints, say, show};
 use crate::cli::command::{WaitArgs, obtain};
 use crate::cli::commit;
 use crate::terminal::exit::Exit;
@@ -17,65 +19,143 @@ use crate::terminal::output::print;
 /// It ends, whatever happens.
 const PATIENCE: Period = Period::from_secs(300);
 
-async fn give(command: &str, wish: CommandRequest) -> Result<String, Failure> {
-    let reason = Some("by booth's command line".to_owned());
-    let wish = CommandRequest { command: command.to_owned(), reason, ..wish };
-    obtain(wish, &WaitArgs::for_long(PlaceArgs::default(), PATIENCE)).await
+/// What a command line selects.
+struct Target {
+    instance: Instance,
+    status: Status,
+    ticket: TicketStatus,
+    /// The name of the site after `-s`.
+    site: Option<String>,
+}
+
+impl Target {
+    async fn find(common: &CommonArgs, site: Option<&str>, ticket: Option<&str>) -> Result<Self, Failure> {
+        site.map_or(Ok(()), |site| check_length(site, "site name", NAME_MAX))?;
+        ticket.map_or(Ok(()), |ticket| check_length(ticket, "ticket name", NAME_MAX))?;
+        let instance = Instance::for_command(common.conf.as_deref(), site)?;
+        let (status, ticket) = show::ticket(&instance, ticket).await?;
+        let site = match site {
+            Some("other") => Some(other_site(&status)?),
+            Some(site) => Some(instance.places().site(site)?),
+            None => None,
+        };
+        Ok(Self { instance, status, ticket, site })
+    }
+
+    /// The site after `-s`, or else this one.
+    fn site_or_own(&self) -> Result<String, Failure> {
+        let own = (self.status.role == "site").then(|| self.status.member.clone());
+        self.site.clone().or(own).ok_or_else(|| {
+            Failure::new(Exit::Usage, "an arbitrator holds no tickets").hint("name a site with -s")
+        })
+    }
+
+    fn request(&self, command: &str, site: Option<String>) -> CommandRequest {
+        CommandRequest {
+            command: command.to_owned(),
+            ticket: Some(self.ticket.ticket.clone()),
+            site,
+            reason: Some("by booth's command line".to_owned()),
+            ..CommandRequest::default()
+        }
+    }
+
+    async fn give(&self, request: &CommandRequest) -> Result<String, Failure> {
+        let given = obtain(request.clone(), &WaitArgs::for_long(self.instance.place(), PATIENCE)).await;
+        given.map_err(|failure| self.explain(failure, request))
+    }
+
+    fn explain(&self, failure: Failure, request: &CommandRequest) -> Failure {
+        hints::of_command(failure, &self.instance, request, &self.ticket)
+    }
+
+    /// Asking another site takes this member's key, which the users of the socket's group cannot read.
+    fn can_ask_other_sites(&self) -> bool {
+        Configuration::load(&self.instance.directory)
+            .is_ok_and(|loaded| File::open(loaded.local.tls.key).is_ok())
+    }
+
+    fn attributes(&self) -> Result<impl Iterator<Item = &AttributeStatus>, Failure> {
+        let site = self.site_or_own()?;
+        Ok(self.ticket.attributes.iter().filter(move |attribute| attribute.site == site))
+    }
+
+    /// Sets an attribute, or deletes it.
+    async fn change(&self, attribute: String, value: Option<String>) -> Result<String, Failure> {
+        let command = if value.is_some() { "set-attribute" } else { "delete-attribute" };
+        let request = self.request(command, Some(self.site_or_own()?));
+        let request = CommandRequest { attribute: Some(attribute), value, ..request };
+        match self.give(&request).await {
+            Err(unset) if request.value.is_none() && unset.code.as_deref() == Some("no-such-attribute") => {
+                Ok(unset.text().to_owned())
+            }
+            given => given,
+        }
+    }
+}
+
+fn other_site(status: &Status) -> Result<String, Failure> {
+    let mut others =
+        status.members.iter().filter(|member| member.role == "site" && member.name != status.member);
+    match (others.next(), others.next()) {
+        (Some(other), None) => Ok(other.name.clone()),
+        _ => {
+            Err(Failure::new(Exit::Usage, "there is no single other site").hint("give its address after -s"))
+        }
+    }
 }
 
 impl WishArgs {
-    fn check(&self) -> Result<(), Failure> {
-        let site = self.site.as_deref().map_or(Ok(()), |site| check_length(site, "site name", NAME_MAX));
-        let ticket = self.ticket.as_deref().or(self.last.as_deref());
-        site.and_then(|()| ticket.map_or(Ok(()), |ticket| check_length(ticket, "ticket name", NAME_MAX)))
+    async fn target(&self) -> Result<Target, Failure> {
+        Target::find(&self.common, self.site.as_deref(), self.ticket.as_deref().or(self.last.as_deref()))
+            .await
     }
 }
 
 /// `booth grant`.
 pub(super) async fn grant(args: &WishArgs) -> Result<u8, Failure> {
-    args.check()?;
-    let places = Places::find(args.common.conf.as_deref());
-    let (status, ticket) = show::ticket(args.ticket.as_deref().or(args.last.as_deref())).await?;
-    let site = match &args.site {
-        Some(site) => places.site(site)?,
-        None if status.role == "site" => status.member.clone(),
-        None => {
-            return Err(
-                Failure::new(Exit::Usage, "an arbitrator holds no tickets").hint("name a site with -s")
-            );
-        }
-    };
+    let target = args.target().await?;
+    let site = target.site_or_own()?;
+    let waits = args.wait_commit || site == target.status.member || target.can_ask_other_sites();
     // Elsewhere it means not to wait until a lost site must have stopped: that is not done here.
-    let force = args.force && ticket.wanted == "manual";
-    let tickets = [ticket.ticket];
-    let wish = CommandRequest {
-        ticket: Some(tickets[0].clone()),
-        site: Some(site),
-        force,
-        ..CommandRequest::default()
-    };
+    let force = args.force && target.ticket.wanted == "manual";
+    let request = CommandRequest { force, ..target.request("grant", Some(site)) };
     let granted = async {
-        let holds = give("grant", wish).await?;
-        commit::wait(&tickets, &PlaceArgs::default(), PATIENCE.get()).await?;
-        Ok(holds)
+        let holds = target.give(&request).await?;
+        if !waits {
+            return Ok(format!("grant succeeded (CIB commit pending) {holds}"));
+        }
+        let place = target.instance.place();
+        let started = commit::wait(request.ticket.as_slice(), &place, PATIENCE.get()).await;
+        started.map_err(|failure| match failure.exit {
+            // Its hint is about the other site, and names no flag.
+            Exit::Unreachable if !target.can_ask_other_sites() => failure,
+            _ => target.explain(failure, &request),
+        })?;
+        Ok(format!("grant succeeded! {holds}"))
     };
-    let holds = granted.await.inspect_err(|_: &Failure| say::info("grant failed!"))?;
-    say::info(&format!("grant succeeded! {holds}"));
+    say::info(&granted.await.inspect_err(|_: &Failure| say::info("grant failed!"))?);
     Ok(code::OK)
 }
 
 /// `booth revoke`.
 pub(super) async fn revoke(args: &WishArgs) -> Result<u8, Failure> {
-    args.check()?;
-    if let Some(site) = &args.site {
-        // Nobody else has to be asked; but somebody who names another formation's site means another ticket.
-        Places::find(args.common.conf.as_deref()).site(site)?;
+    if args.force || args.wait_commit {
+        let option = if args.force { "-F" } else { "-C" };
+        return Err(Failure::new(Exit::Usage, format!("{option} is only for `booth grant`"))
+            .hint(format!("leave out {option}: a revoke always waits until the resources have stopped")));
     }
-    let (_, ticket) = show::ticket(args.ticket.as_deref().or(args.last.as_deref())).await?;
-    let owned = ticket.holder.is_some();
-    let wish = CommandRequest { ticket: Some(ticket.ticket), ..CommandRequest::default() };
-    let holds = give("revoke", wish).await.inspect_err(|_| say::info("revoke failed!"))?;
-    say::info(&if owned { format!("revoke succeeded! {holds}") } else { "ticket is not owned".to_owned() });
+    let target = args.target().await?;
+    let TicketStatus { holder, holders, .. } = &target.ticket;
+    // `-s` only says whom to ask, except to pick one of several sites that hold a manual ticket.
+    let only_at = target.site.clone().filter(|site| holders.len() > 1 && holders.contains(site));
+    let holds =
+        target.give(&target.request("revoke", only_at)).await.inspect_err(|_| say::info("revoke failed!"))?;
+    say::info(&if holder.is_some() {
+        format!("revoke succeeded! {holds}")
+    } else {
+        "ticket is not owned".to_owned()
+    });
     Ok(code::OK)
 }
 
@@ -84,31 +164,24 @@ impl Geostore {
     pub(super) async fn run(self) -> Result<u8, Failure> {
         match self.command {
             StoreCommand::Set { of, attribute, value } => {
-                let (wish, _) = of.find(Some(attribute), Some(value)).await?;
-                say::info(&give("set-attribute", wish).await?);
+                say::info(&of.target().await?.change(attribute, Some(value)).await?);
             }
             StoreCommand::Delete { of, attribute } => {
-                let (wish, _) = of.find(Some(attribute), None).await?;
-                say::info(&give("delete-attribute", wish).await?);
+                say::info(&of.target().await?.change(attribute, None).await?)
             }
             StoreCommand::Get { of, attribute } => {
-                let (_, lines) = of.find(None, None).await?;
-                let Some((_, value, _)) = lines.iter().find(|(name, ..)| *name == attribute) else {
-                    return Err(Failure::new(
-                        Exit::Refused,
-                        format!("attribute \"{attribute}\" does not exist"),
-                    ));
-                };
-                print(&format!("{value}\n"))?;
+                let target = of.target().await?;
+                let found = target.attributes()?.find(|found| found.name == attribute);
+                let unset =
+                    || Failure::new(Exit::Refused, format!("attribute \"{attribute}\" does not exist"));
+                print(&format!("{}\n", found.ok_or_else(unset)?.value))?;
             }
             StoreCommand::List { of } => {
-                let (_, lines) = of.find(None, None).await?;
-                print(
-                    &lines
-                        .iter()
-                        .map(|(name, value, at)| format!("{name} {value} {at}\n"))
-                        .collect::<String>(),
-                )?;
+                let line = |AttributeStatus { name, value, age_ms, .. }: &AttributeStatus| {
+                    format!("{name} {value} {}\n", say::at(-i64::try_from(*age_ms).unwrap_or(i64::MAX)))
+                };
+                let target = of.target().await?;
+                print(&target.attributes()?.map(line).collect::<String>())?;
             }
         }
         Ok(code::OK)
@@ -116,42 +189,7 @@ impl Geostore {
 }
 
 impl StoreArgs {
-    /// A command about its ticket and site; and all that is said there: name, value, and when it was set.
-    async fn find(
-        &self,
-        attribute: Option<String>,
-        value: Option<String>,
-    ) -> Result<(CommandRequest, Vec<(String, String, String)>), Failure> {
-        let places = Places::find(self.common.conf.as_deref());
-        let (status, ticket) = show::ticket(self.ticket.as_deref()).await?;
-        let site = match &self.site {
-            Some(site) if site == "other" => {
-                let other = |name: &String| *name != status.member && places.role(name) == "site";
-                let others: Vec<String> =
-                    status.members.iter().map(|member| member.name.clone()).filter(other).collect();
-                match <[String; 1]>::try_from(others) {
-                    Ok([other]) => other,
-                    Err(_) => {
-                        return Err(
-                            Failure::new(Exit::Usage, "there is no single other site").hint("name the site")
-                        );
-                    }
-                }
-            }
-            Some(site) => places.site(site)?,
-            None => status.member,
-        };
-        let said = ticket.attributes.into_iter().filter(|said| said.site == site);
-        let lines = said
-            .map(|said| (said.name, said.value, say::at(-i64::try_from(said.age_ms).unwrap_or(i64::MAX))));
-        let lines = lines.collect();
-        let wish = CommandRequest {
-            ticket: Some(ticket.ticket),
-            site: Some(site),
-            attribute,
-            value,
-            ..CommandRequest::default()
-        };
-        Ok((wish, lines))
+    async fn target(&self) -> Result<Target, Failure> {
+        Target::find(&self.common, self.site.as_deref(), self.ticket.as_deref()).await
     }
 }

@@ -220,8 +220,8 @@ impl Giving {
             Progress::Waiting { text } => self.shown.waits_for(&text),
             Progress::TicketRefused { text, hint, .. } => self.ticket_refused(&text, &hint),
             Progress::Done { text, .. } => return Ok(self.end(&text)),
-            Progress::Refused { text, hint, .. } => {
-                return Err(Failure::new(Exit::Refused, text).maybe_hint(Some(hint)));
+            Progress::Refused { code, text, hint } => {
+                return Err(Failure::new(Exit::Refused, text).maybe_hint(Some(hint)).with_code(code));
             }
             // Before its time, the member ends rather than the wait.
             Progress::Timeout { text } if Instant::now() + GRACE < self.until => {

@@ -17,12 +17,14 @@ pub(crate) struct Failure {
     hint: Option<String>,
     /// Whether `text` is a whole message, `error:` and `hint:` included.
     rendered: bool,
+    /// The API's code, if a member refused a command.
+    pub(crate) code: Option<String>,
 }
 
 impl Failure {
     /// Says `text`, one sentence without a full stop.
     pub(crate) fn new(exit: Exit, text: impl Into<String>) -> Self {
-        Self { exit, text: text.into(), hint: None, rendered: false }
+        Self { exit, text: text.into(), hint: None, rendered: false, code: None }
     }
 
     /// Adds what to do about it.
@@ -41,7 +43,14 @@ impl Failure {
 
     /// A message that a member or library made, with its own `error:` and `hint:`.
     pub(crate) fn rendered(exit: Exit, text: impl Into<String>) -> Self {
-        Self { exit, text: text.into(), hint: None, rendered: true }
+        Self { exit, text: text.into(), hint: None, rendered: true, code: None }
+    }
+
+    /// Records the code with which a member refused a command.
+    #[must_use]
+    pub(crate) fn with_code(mut self, code: String) -> Self {
+        self.code = Some(code);
+        self
     }
 
     /// What has happened, without what to do about it.

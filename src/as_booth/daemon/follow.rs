@@ -9,8 +9,7 @@ use sitegate_member::config::{FORMATION_FILE, MEMBER_FILE};
 
 use super::own::Own;
 use super::settings::Settings;
-use super::units::{has_units, systemctl};
-use crate::api::place::directory;
+use super::units::{systemctl, unit};
 use crate::as_booth::say;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::{Failure, with_causes};
@@ -20,15 +19,15 @@ use crate::terminal::failure::{Failure, with_causes};
 /// # Errors
 /// The files are wrong, or do not go together; then they are as before. Or the fence daemon has refused its new one.
 pub(super) async fn take_over(own: &Own) -> Result<bool, String> {
-    let directory = directory();
-    let changes = changes(own, &directory)
+    let directory = &own.directory;
+    let changes = changes(own, directory)
         .map_err(|failure| failure.to_string().trim_start_matches("error: ").to_owned())?;
     for change in &changes {
         say::info(&format!("{}: {change}", own.file.display()));
     }
     if !changes.is_empty() && directory.join("fenced.toml").exists() {
-        if has_units(&directory) {
-            systemctl("reload", "sitegate-fenced").await?;
+        if let Some(unit) = unit("sitegate-fenced", directory) {
+            systemctl("reload", &unit).await?;
         } else {
             say::info("have sitegate-fenced read its file again: send it SIGHUP");
         }
@@ -50,7 +49,7 @@ fn changes(own: &Own, directory: &Path) -> Result<Vec<String>, Failure> {
         member: Source::read(&at(MEMBER_FILE))?,
         fenced: fenced.exists().then(|| Source::read(&fenced)).transpose()?,
     };
-    let source = Source::read(&own.file)?;
+    let source = sitegate_booth::read(&own.file)?;
     let changes = follow(&source, &Conf::parse(&source)?, &own.peer, settings.stop_within, &mut files)?;
     if !changes.is_empty() {
         // What is fenced comes first: a ticket without a plan would not be held.

@@ -38,7 +38,7 @@ pub(super) async fn run(own: &Own, mut lock: Taken) -> Result<(), Failure> {
             say::error_text(why);
             said.clone_from(why);
         }
-        let answers = !matches!(member, Member::Missing(_)) && answers().await;
+        let answers = !matches!(member, Member::Missing(_)) && answers(own).await;
         let now = if answers { "started" } else { "starting" };
         if now != state {
             lock.say(now)?;

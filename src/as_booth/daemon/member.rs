@@ -10,14 +10,14 @@ use tokio::process::{Child, Command};
 
 use super::own::Own;
 use super::set_up::set_up;
-use super::units::{has_units, systemctl};
-use crate::api::place::directory;
+use super::units::{systemctl, unit};
+use crate::api::place::configured_socket;
 
 pub(super) enum Member {
     /// This process has started it, and it ends with this one.
     Child(Box<Child>),
     /// The unit of this name runs it.
-    Unit(&'static str),
+    Unit(String),
     /// It runs already, by somebody else's doing.
     Beside,
     /// Why it cannot run.
@@ -26,25 +26,26 @@ pub(super) enum Member {
 
 impl Member {
     pub(super) async fn start(own: &Own) -> Self {
-        let directory = directory();
-        if let Err(failure) = set_up(own, &directory) {
+        let directory = &own.directory;
+        if let Err(failure) = set_up(own, directory) {
             return Self::Missing(failure.to_string());
         }
-        let configuration = match Configuration::load(&directory) {
+        let configuration = match Configuration::load(directory) {
             Ok(configuration) => configuration,
-            Err(error) => return Self::Missing(not_set_up(own, &directory, &error.to_string())),
+            Err(error) => return Self::Missing(not_set_up(own, directory, &error.to_string())),
         };
         let is_site = configuration.me().role == Role::Site;
         let name = if is_site { "sitegated" } else { "sitegate-arbitrator" };
-        if has_units(&directory) {
-            return systemctl("start", name).await.map_or_else(Self::Missing, |()| Self::Unit(name));
+        if let Some(unit) = unit(name, directory) {
+            let started = systemctl("start", &unit).await;
+            return started.map_or_else(Self::Missing, |()| Self::Unit(unit));
         }
         if UnixStream::connect(&configuration.local.socket).await.is_ok() {
             return Self::Beside;
         }
         // Nobody would end it if this process were killed.
         let mut command = Command::new("setpriv");
-        command.args(["--pdeathsig", "TERM", "--"]).arg(program(name)).arg("--config").arg(&directory);
+        command.args(["--pdeathsig", "TERM", "--"]).arg(program(name)).arg("--config").arg(directory);
         match command.spawn() {
             Ok(child) => Self::Child(Box::new(child)),
             Err(error) => Self::Missing(format!("cannot run setpriv, which util-linux has: {error}")),
@@ -68,23 +69,20 @@ impl Member {
                 pass_on(&child, Signal::TERM);
                 child.wait().await.map(drop).map_err(|error| error.to_string())
             }
-            Self::Unit(name) => systemctl("stop", name).await,
+            Self::Unit(name) => systemctl("stop", &name).await,
             Self::Beside | Self::Missing(_) => Ok(()),
         }
     }
 }
 
 /// Whether this host has what a member needs.
-pub(super) fn is_set_up() -> bool {
-    Configuration::load(&directory()).is_ok()
+pub(super) fn is_set_up(own: &Own) -> bool {
+    Configuration::load(&own.directory).is_ok()
 }
 
 /// Whether the member of this host can be asked.
-pub(super) async fn answers() -> bool {
-    match Configuration::load(&directory()) {
-        Ok(configuration) => UnixStream::connect(&configuration.local.socket).await.is_ok(),
-        Err(_) => false,
-    }
+pub(super) async fn answers(own: &Own) -> bool {
+    UnixStream::connect(configured_socket(&own.directory)).await.is_ok()
 }
 
 /// The program `name`: beside this one, or wherever there is one.

@@ -4,10 +4,9 @@ use std::net::UdpSocket;
 use std::path::PathBuf;
 
 use sitegate_booth::{Conf, Peer};
-use sitegate_host::diagnostic::Source;
 
-use crate::as_booth::length::{CONF_NAME_MAX, PATH_MAX, check_length};
-use crate::as_booth::places::{files, looked_up};
+use crate::as_booth::instance::Instance;
+use crate::as_booth::places::looked_up;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 
@@ -16,27 +15,23 @@ pub(super) struct Own {
     pub(super) conf: Conf,
     pub(super) file: PathBuf,
     pub(super) peer: Peer,
+    /// The configuration of the instance's member.
+    pub(super) directory: PathBuf,
 }
 
 impl Own {
     /// From what `-c` names; `/etc/booth/booth.conf` without it.
     pub(super) fn find(conf: Option<&str>) -> Result<Self, Failure> {
-        let conf = conf.unwrap_or("booth");
-        if conf.contains('/') {
-            check_length(conf, "config file", PATH_MAX)?;
-        } else {
-            check_length(conf, "config name", CONF_NAME_MAX)?;
-        }
-        let file = files(Some(conf)).pop().unwrap_or_default();
-        let source =
-            Source::read(&file).map_err(|error| Failure::from(error).hint("name another file with -c"))?;
+        let Instance { file, directory, .. } = Instance::select(Some(conf.unwrap_or("booth")))?;
+        let source = sitegate_booth::read(&file)
+            .map_err(|error| Failure::from(error).hint("name another file with -c"))?;
         let conf = Conf::parse(&source)?;
         let Some(peer) = conf.peers.iter().find(|peer| is_here(peer)).cloned() else {
             return Err(Failure::new(Exit::Configuration, "Cannot find myself in the configuration.").hint(
                 format!("{} has to list an address of this host as `site` or `arbitrator`", file.display()),
             ));
         };
-        Ok(Self { conf, file, peer })
+        Ok(Self { conf, file, peer, directory })
     }
 }
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use sitegate_booth::{Choices, import};
 use sitegate_host::diagnostic::Source;
 use sitegate_host::durable;
-use sitegate_host::modes::{PUBLIC_DIRECTORY, create_directory};
+use sitegate_host::modes::{PUBLIC_DIRECTORY, ensure_directory};
 use sitegate_member::config::{Configuration, FORMATION_FILE, Formation, MEMBER_FILE};
 use sitegate_member::init::{InitError, init};
 use sitegate_member::store::CreateError;
@@ -47,7 +47,7 @@ const PKI: &str = "pki-by-authfile";
 
 /// Writes what is missing, and leaves what somebody wrote. The formation's own file comes last: it says that all is there.
 fn make_files(own: &Own, directory: &Path, settings: &Settings) -> Result<(), Failure> {
-    let source = Source::read(&own.file)?;
+    let source = sitegate_booth::read(&own.file)?;
     let choices = Choices { names: [].into(), stop_within: settings.stop_within };
     let imported = import(&source, &own.conf, &choices)?;
     let place = own.conf.peers.iter().position(|peer| *peer == own.peer).unwrap_or_default();
@@ -63,10 +63,10 @@ fn make_files(own: &Own, directory: &Path, settings: &Settings) -> Result<(), Fa
         // Of a time before that was not finished.
         fs::remove_dir_all(&pki).map_err(|error| failed(&error))?;
     }
-    create_directory(&pki, PUBLIC_DIRECTORY).map_err(|error| failed(&error))?;
+    ensure_directory(&pki, PUBLIC_DIRECTORY).map_err(|error| failed(&error))?;
     let authority = Authority::of_authfile(&pki, &formation.name, Path::new(authfile))?;
     let pack = authority.make_pack(&pki, &Principal::Member(member.name.clone()), MEMBER_DAYS)?;
-    let local = member.member.replace("/etc/sitegate/pki", &pack.directory.display().to_string());
+    let local = member.member.replace("\"pki/", &format!("\"{}/", pack.directory.display()));
     let fenced = member.fenced.as_ref().map(|text| ("fenced.toml", text));
     let files = fenced.into_iter().chain([(MEMBER_FILE, &local), (FORMATION_FILE, &imported.formation)]);
     for (path, text) in files.map(|(name, text)| (directory.join(name), text)) {
@@ -106,7 +106,12 @@ mod tests {
         );
         fs::write(path("booth.conf"), conf).unwrap();
         let conf = Conf::parse(&Source::read(&path("booth.conf")).unwrap()).unwrap();
-        let own = Own { peer: conf.peers[0].clone(), conf, file: path("booth.conf") };
+        let own = Own {
+            peer: conf.peers[0].clone(),
+            conf,
+            file: path("booth.conf"),
+            directory: directory.path().into(),
+        };
 
         let settings =
             Settings { follow: false, authfile_is_enough: true, stop_within: Period::from_secs(20) };

@@ -26,12 +26,10 @@ const fn stop_within() -> Period {
 }
 
 impl Settings {
-    /// Those in `directory`; nothing without the file.
+    /// Those in `directory`. A named instance without the file uses the host's main one.
     pub(super) fn read(directory: &Path) -> Result<Option<Self>, ConfigError> {
-        let file = directory.join(FILE);
-        if !file.exists() {
-            return Ok(None);
-        }
+        let mut files = [directory.join(FILE), crate::api::place::directory().join(FILE)].into_iter();
+        let Some(file) = files.find(|file| file.exists()) else { return Ok(None) };
         Source::read(&file)?.parse().map(Some)
     }
 }

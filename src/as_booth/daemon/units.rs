@@ -1,13 +1,20 @@
-//! systemd's units of sitegate, where they run what `/etc/sitegate` says.
+//! systemd's units of sitegate, which run the main configuration and those of named instances.
 
 use std::path::Path;
 
+use sitegate_host::instance;
 use sitegate_member::config::DIRECTORY_DEFAULT;
 use tokio::process::Command;
 
-/// Whether the daemons for the files in `directory` are units.
-pub(super) fn has_units(directory: &Path) -> bool {
-    directory == Path::new(DIRECTORY_DEFAULT) && Path::new("/run/systemd/system").is_dir()
+/// The unit that runs `program` with the files in `directory`, if systemd runs here and there is one.
+pub(super) fn unit(program: &str, directory: &Path) -> Option<String> {
+    if !Path::new("/run/systemd/system").is_dir() {
+        return None;
+    }
+    if directory == Path::new(DIRECTORY_DEFAULT) {
+        return Some(program.to_owned());
+    }
+    instance::name(directory).map(|name| format!("{program}@{name}.service"))
 }
 
 /// Has systemd do `what` with `unit`, and waits until it has.

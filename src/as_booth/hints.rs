@@ -1,0 +1,88 @@
+//! Hints in terms of booth's commands. Those of the member and of the API's client name flags that only `sitegate` has.
+
+use sitegate_member::api::types::{CommandRequest, TicketStatus};
+
+use super::instance::Instance;
+use crate::api::place::CONFIG_VARIABLE;
+use crate::terminal::exit::Exit;
+use crate::terminal::failure::Failure;
+
+/// For a failure to reach the member.
+pub(super) fn of_connection(failure: Failure, instance: &Instance) -> Failure {
+    let hint = match failure.exit {
+        Exit::Forbidden => format!(
+            "run this as root, or set socket-group in {}/member.toml to one of this user's groups (\"haclient\" for Hawk) and restart the daemon",
+            instance.directory.display()
+        ),
+        Exit::Unreachable => {
+            format!(
+                "`booth status{}` shows whether the daemon runs here; any other member can answer instead",
+                option(instance)
+            )
+        }
+        _ => return failure,
+    };
+    failure.hint(hint)
+}
+
+/// For a command that was refused or did not finish.
+pub(super) fn of_command(
+    failure: Failure,
+    instance: &Instance,
+    request: &CommandRequest,
+    ticket: &TicketStatus,
+) -> Failure {
+    let (conf, name) = (option(instance), &ticket.ticket);
+    let site =
+        request.site.as_deref().map_or_else(|| "SITE".to_owned(), |site| instance.places().address(site));
+    let is_grant = request.command == "grant";
+    let force = format!(
+        "once you are sure that no other site runs {name}, `booth grant{conf} -F -s {site} {name}` skips asking them"
+    );
+    let can_force = is_grant && ticket.wanted == "manual" && !request.force;
+    let hint = match (failure.code.as_deref(), failure.exit) {
+        (Some("held-elsewhere"), _) if can_force => {
+            format!("revoke it first: `booth revoke{conf} {name}`; or, {force}")
+        }
+        (Some("held-elsewhere" | "went-elsewhere"), _) if is_grant => {
+            format!("revoke it first: `booth revoke{conf} {name}`")
+        }
+        (Some("unreachable"), _) if can_force => force,
+        (Some("unreachable"), _) if request.command == "revoke" => return failure,
+        (Some("unreachable" | "not-voting"), _) => {
+            format!("`booth peers{conf}` shows which members answer; try again when they do")
+        }
+        (Some("unmet"), _) => {
+            format!("set the attribute: `geostore set{conf} -t {name} -s {site} ATTRIBUTE VALUE`")
+        }
+        (Some("no-such-attribute"), _) => {
+            format!("`geostore list{conf} -t {name} -s {site}` shows what is set")
+        }
+        (Some("no-such-ticket"), _) => format!("`booth list{conf}` shows the tickets"),
+        (None, Exit::Unfinished | Exit::Interrupted) => {
+            format!("`booth list{conf}` shows the outcome; repeat the command to keep waiting")
+        }
+        (None, Exit::Forbidden | Exit::Unreachable) => return of_connection(failure, instance),
+        // The remedy is a command that booth lacks.
+        _ => return for_sitegate(failure, instance),
+    };
+    failure.hint(hint)
+}
+
+/// Makes the `sitegate` commands in a hint select the same instance.
+fn for_sitegate(failure: Failure, instance: &Instance) -> Failure {
+    if !instance.is_named {
+        return failure;
+    }
+    let command = format!("`{CONFIG_VARIABLE}={} sitegate ", instance.directory.display());
+    Failure::rendered(failure.exit, failure.to_string().replace("`sitegate ", &command))
+}
+
+/// ` -c NAME`, unless the default selects the instance.
+fn option(instance: &Instance) -> String {
+    if !instance.is_named {
+        return String::new();
+    }
+    let name = instance.file.strip_prefix("/etc/booth").unwrap_or(&instance.file).to_string_lossy();
+    format!(" -c {}", name.strip_suffix(".conf").filter(|name| !name.contains(['/', '.'])).unwrap_or(&name))
+}
