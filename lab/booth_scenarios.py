@@ -9,6 +9,7 @@ import time
 
 from booth_sites import (ACTED_S, ACQUIRE_AFTER_S, AGENT, ARBITRATOR, CONF, DAEMON, EXPIRE_S, FAILOVER_S, KNOWN_S, PLACES, RESOURCE, SITES,
                          RUNNABLE, TICKET, TIMEOUT_S)
+from booth_tools import CONF_LINES, TOOLS
 from machine import until
 from network import address
 
@@ -16,6 +17,8 @@ RENEWAL_S = EXPIRE_S / 2
 PREREQUISITE = "attr-prereq = auto replica eq ok"
 # For commands that must end, whatever they say.
 PATIENCE_S = 330
+# With this renewal-freq an imported handler may take 20 s, twice as long as the failover may.
+SLOW_RENEWAL_S = 40
 
 
 # As booth's own live tests have it.
@@ -282,6 +285,14 @@ def service_runnable(sites):
     sites.grant("paris")
 
 
+def handler_failed(sites):
+    """The holder gives the ticket up because its handler fails. The other site takes it at once, however long a handler may take."""
+    sites.grant("paris")
+    sites.do("paris", "touch", "/run/unhealthy")
+    until("paris gives the ticket up", lambda: not sites.nodes["paris"].granted(TICKET), SLOW_RENEWAL_S + ACTED_S)
+    sites.expect_at("lyon", ACTED_S)
+
+
 def controller_frozen(sites):
     """The cluster's controller hangs, and does nothing that its CIB says, when the holder is cut off."""
     sites.grant("paris")
@@ -295,11 +306,13 @@ LIVE = {function.__name__.replace("_", "-"): function for function in (
     restart_granted, reload_granted, restart_granted_nocib, restart_notgranted, failover, split_leader, split_follower, split_edge, external_prog_failed,
     attr_prereq_ok, attr_prereq_fail)}
 HURTS = {function.__name__.replace("_", "-"): function for function in (
-    daemon_killed, daemon_frozen, stop_slow, arbitrator_restarts, write_fails, without_majority, service_runnable, controller_frozen)}
-SCENARIOS = LIVE | HURTS
+    daemon_killed, daemon_frozen, stop_slow, arbitrator_restarts, write_fails, without_majority, service_runnable, handler_failed, controller_frozen)}
+SCENARIOS = LIVE | HURTS | TOOLS
 # What else stands in booth.conf below the ticket.
 MORE = {
     "external-prog-failed": [f"before-acquire-handler = {RUNNABLE} {RESOURCE}"],
     "attr-prereq-ok": [PREREQUISITE], "attr-prereq-fail": [PREREQUISITE],
     "service-runnable": [f"before-acquire-handler = /usr/share/booth/service-runnable {RESOURCE}"],
+    "handler-failed": [f"expire = {3 * SLOW_RENEWAL_S}", f"renewal-freq = {SLOW_RENEWAL_S}", "before-acquire-handler = /usr/bin/test ! -e /run/unhealthy"],
+    **dict.fromkeys(TOOLS, CONF_LINES),
 }

@@ -102,6 +102,8 @@ class Sitegate:
         for name in ("sitegate", "sitegate-runnable", "sitegate-fenced"):
             node.must("ln", "-sf", self.at / name, f"/usr/sbin/{name}")
         node.must("cp", HERE.parent / "conf/booth/booth-site", AGENT)
+        node.must("install", "-D", "-t", "/usr/lib/ocf/resource.d/booth", *(HERE.parent / "conf/booth" / name for name in ("geostore", "sharedrsc")))
+        node.must("install", "-D", "-t", "/usr/lib/ocf/lib/booth", HERE.parent / "conf/booth/geo_attr.sh")
 
     def install(self, node):
         self.put_programs(node)

@@ -7,19 +7,28 @@ import json
 import subprocess
 from collections import defaultdict
 
+import booth_units
 import checker
 from booth_scenarios import LIVE, MORE, SCENARIOS
 from booth_sites import BUILT, FAILOVER_S, FAULTS, SYSTEMS, TICKET, BoothSites
+from booth_tools import TOOLS
 from history import read_events, read_writes
 from machine import HERE
 
-NEEDED = ("crm", "corosync", "pacemakerd", "crm_mon")
-PACKAGES = "corosync pacemaker pacemaker-cli-utils resource-agents crmsh"
+NEEDED = ("crm", "corosync", "pacemakerd", "crm_mon", "sshd", "systemctl", "dbus-daemon", "strip")
+PACKAGES = "corosync pacemaker pacemaker-cli-utils resource-agents crmsh openssh-server systemd dbus binutils"
+NAMES = [*SCENARIOS, booth_units.NAME]
+# They need sitegate's own files.
+OURS_ONLY = [*TOOLS, booth_units.NAME]
 
 
 def inside(options, ground, say):
     """One scenario after the other, up to the first that fails: who plays the next must not find what that has left."""
     names = options.scenario.split(",")
+    if names == [booth_units.NAME]:
+        found = booth_units.inside(options, ground, say)
+        verdict = {"system": options.sut, "faults": options.kinds, "scenario": names[0], **{key: found[key] for key in ("ok", "overlaps", "losses", "why")}}
+        return {"ok": found["ok"], "verdicts": [verdict], "unfit": None}
     sites = BoothSites(options, ground, options.directory, MORE.get(names[0], []))
     verdicts = []
     for name in names:
@@ -55,8 +64,8 @@ def play(sites, name):
 def run(options, directory, spawn, wait, say):
     """Exit code: 0 if sitegate has passed everything, however it was set up."""
     systems, faults = options.sut.split(","), options.kinds.split(",") if options.kinds else list(FAULTS)
-    names = options.scenarios.split(",") if options.scenarios else list(SCENARIOS)
-    for what, asked, known in (("system", systems, SYSTEMS), ("kind of fault", faults, FAULTS), ("scenario", names, SCENARIOS)):
+    names = options.scenarios.split(",") if options.scenarios else NAMES
+    for what, asked, known in (("system", systems, SYSTEMS), ("kind of fault", faults, FAULTS), ("scenario", names, NAMES)):
         if unknown := [name for name in asked if name not in known]:
             say(f"error: no such {what}: {', '.join(unknown)}; there are {', '.join(known)}")
             return 2
@@ -67,7 +76,7 @@ def run(options, directory, spawn, wait, say):
         subprocess.run([HERE.parent / "conf/debian/build.sh", options.programs, directory / BUILT], check=True, stdout=subprocess.DEVNULL)
     # What hurts booth's users needs no bad network.
     left = [(system, kind, number, group) for number in range(options.runs) for kind in faults for group in groups_of(names) for system in systems
-            if group[0] in LIVE or kind == faults[0]]
+            if (group[0] in LIVE or kind == faults[0]) and (system == "sitegate" or group[0] not in OURS_ONLY)]
     verdicts, unfit, ended = [], [], None
     while left and not ended:
         say(f"{sum(len(group) for *_, group in left)} scenarios in {len(left)} formations, {options.parallel} at a time, in {directory}")
@@ -97,7 +106,7 @@ def groups_of(names):
     """What booth's tests do leaves everything as it was found: those with the same booth.conf have one formation. What hurts has one each."""
     live, groups = defaultdict(list), []
     for name in names:
-        if name in LIVE:
+        if name in LIVE or name in TOOLS:
             live[tuple(MORE.get(name, []))].append(name)
         else:
             groups.append([name])
@@ -128,5 +137,7 @@ def table(verdicts):
 
 
 def cell(verdicts):
+    if not verdicts:
+        return "not run"
     passed, twice = sum(verdict["ok"] for verdict in verdicts), sum(verdict["overlaps"] > 0 for verdict in verdicts)
     return f"{passed} of {len(verdicts)}" + (f", **ran twice** in {twice}" if twice else "")
