@@ -12,10 +12,11 @@ use hyper::header::{CONTENT_TYPE, HOST, RETRY_AFTER};
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
-use sitegate_member::api::{SUDO_HEADER, types};
+use sitegate_member::api::{KEEP_ALIVE_HEADER, SUDO_HEADER, types};
 use sitegate_member::config::{Address, Configuration};
+use sitegate_member::net::Resolver;
 use sitegate_member::site::WayToSeat;
-use sitegate_member::tls::{Service, call, explain};
+use sitegate_member::tls::{Service, call, explain, is_tls};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::UnixStream;
 use tokio::time::{sleep, timeout};
@@ -24,8 +25,7 @@ use super::place::Place;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::{Failure, with_causes};
 
-/// How long connecting may take, TLS handshake included: a member that is reachable at all answers within two round
-/// trips, each of at most seconds.
+/// How long a member may take to accept a connection. Looking up its name takes as long as the host's resolver allows.
 const CONNECT_MAX: Duration = Duration::from_secs(5);
 /// How long a plain answer may take: an arbitrator may ask another member first.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
@@ -43,13 +43,14 @@ const OTHER_PKI: &str = "look at our certificate and CA with `sitegate pki show`
 #[derive(Debug)]
 pub(crate) struct Client {
     place: Place,
+    resolver: Resolver,
 }
 
 impl Client {
     /// Of the member at `place`. Nothing is connected yet.
     #[must_use]
     pub(crate) fn new(place: Place) -> Self {
-        Self { place }
+        Self { place, resolver: Resolver::for_command() }
     }
 
     /// The answer to a GET.
@@ -82,7 +83,7 @@ impl Client {
     /// # Errors
     /// As [`get`](Self::get).
     pub(crate) async fn post_streaming(&self, path: &str, body: &Value) -> Result<Incoming, Failure> {
-        let response = self.send(Method::POST, path, Some(body)).await?;
+        let response = self.send(self.connect().await?, Method::POST, path, Some(body)).await?;
         if response.status().is_success() {
             return Ok(response.into_body());
         }
@@ -105,7 +106,7 @@ impl Client {
 
     /// Whether the member accepts a connection.
     pub(crate) async fn is_listening(&self) -> bool {
-        matches!(timeout(CONNECT_MAX, self.connect()).await, Ok(Ok(_)))
+        self.connect().await.is_ok()
     }
 
     async fn whole(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value, Failure> {
@@ -128,13 +129,15 @@ impl Client {
         body: Option<&Value>,
         within: Duration,
     ) -> Result<(StatusCode, Bytes), Failure> {
-        let answer = async {
+        let mut stream = self.connect().await?;
+        let answer = async move {
             loop {
-                let response = self.send(method.clone(), path, body).await?;
+                let response = self.send(stream, method.clone(), path, body).await?;
                 let status = response.status();
                 if status == StatusCode::TOO_MANY_REQUESTS {
                     // Somebody asks in a loop under the same name: it is our turn soon.
                     sleep(retry_after(&response)).await;
+                    stream = self.connect().await?;
                     continue;
                 }
                 return Ok((status, self.read(response).await?));
@@ -145,6 +148,7 @@ impl Client {
 
     async fn send(
         &self,
+        stream: Box<dyn Stream>,
         method: Method,
         path: &str,
         body: Option<&Value>,
@@ -153,14 +157,15 @@ impl Client {
         if let Some(user) = sudo_user() {
             request = request.header(SUDO_HEADER, user);
         }
+        if !matches!(self.place, Place::Socket(_)) {
+            request = request.header(KEEP_ALIVE_HEADER, "1");
+        }
         let bytes = body.map(|body| Bytes::from(body.to_string()));
         if bytes.is_some() {
             request = request.header(CONTENT_TYPE, "application/json");
         }
         let request = request.body(Full::new(bytes.unwrap_or_default()));
         let request = request.map_err(|error| Failure::new(Exit::Usage, error.to_string()))?;
-        let connected = timeout(CONNECT_MAX, self.connect()).await;
-        let stream = connected.unwrap_or_else(|_| Err(self.silent(CONNECT_MAX)))?;
         let (mut sender, connection) =
             http1::handshake(TokioIo::new(stream)).await.map_err(|e| self.lost(&e))?;
         // Ends with the connection; what it has to say comes out of the request as well.
@@ -184,7 +189,7 @@ impl Client {
             }
             Place::Here(path, directory) => match UnixStream::connect(path).await {
                 Ok(stream) => Ok(Box::new(stream)),
-                Err(error) => match call_other_node(directory, &error).await {
+                Err(error) => match call_other_node(directory, &error, &self.resolver).await {
                     Some(Ok(stream)) => Ok(Box::new(stream)),
                     Some(Err(why)) => Err(Failure::new(
                         Exit::Unreachable,
@@ -201,7 +206,7 @@ impl Client {
                 },
             },
             Place::Member(address, credentials) => {
-                let stream = call(address, credentials.client_to_any(Service::Api)).await;
+                let stream = call(&self.resolver, address, credentials.client_to_any(Service::Api), CONNECT_MAX).await;
                 Ok(Box::new(stream.map_err(|error| not_connected_tls(address, &error))?))
             }
         }
@@ -265,6 +270,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 async fn call_other_node(
     directory: &Path,
     error: &io::Error,
+    resolver: &Resolver,
 ) -> Option<Result<impl Stream + 'static, String>> {
     if !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused) {
         return None;
@@ -274,7 +280,7 @@ async fn call_other_node(
         return None;
     }
     // Without the site's key this is a question for the member of this host alone.
-    Some(WayToSeat::of(&configuration).ok()?.call().await)
+    Some(WayToSeat::of(&configuration).ok()?.call(resolver).await)
 }
 
 fn not_connected(path: &Path, error: &io::Error) -> Failure {
@@ -297,12 +303,8 @@ fn not_connected_tls(address: &Address, error: &io::Error) -> Failure {
         Failure::new(Exit::Forbidden, text).hint(OTHER_PKI)
     } else {
         Failure::new(Exit::Unreachable, text)
-            .hint("check the address and the firewall, or ask another member")
+            .hint("check the address, DNS and the firewall, or ask another member")
     }
-}
-
-fn is_tls(error: &io::Error) -> bool {
-    error.get_ref().is_some_and(<dyn std::error::Error + Send + Sync>::is::<rustls::Error>)
 }
 
 fn io_error_of(error: &hyper::Error) -> Option<&io::Error> {

@@ -27,6 +27,8 @@ const GRACE: Duration = Duration::from_secs(2);
 const ASK_AGAIN: Duration = Duration::from_millis(500);
 /// How long a member may take that does not vote yet: mostly it has just been started.
 const VOTES_WITHIN: Duration = Duration::from_secs(10);
+/// How long a member that keeps the connection alive may be silent: five of its empty lines.
+const SILENT_MAX: Duration = Duration::from_secs(10);
 /// Refused tickets that are shown, one by one.
 const REFUSED_SHOWN_MAX: usize = 20;
 /// The longest line of a member, in bytes: a sentence or two.
@@ -170,7 +172,7 @@ impl Giving {
         let Ok(body) = timeout_at(self.until, asking).await else {
             return Err(self.late("the member has not answered"));
         };
-        let mut lines = Lines { body: body?, buffer: Vec::new() };
+        let mut lines = Lines { body: body?, buffer: Vec::new(), silent_at: None };
         self.asked = true;
         let mut seconds = interval(Duration::from_secs(1));
         seconds.set_missed_tick_behavior(MissedTickBehavior::Skip);
@@ -281,6 +283,8 @@ fn unfinished(exit: Exit, text: String) -> Failure {
 struct Lines {
     body: Incoming,
     buffer: Vec<u8>,
+    /// When the connection counts as dead. Only set once the member has shown that it sends empty lines to keep it alive.
+    silent_at: Option<Instant>,
 }
 
 impl Lines {
@@ -292,6 +296,7 @@ impl Lines {
             if let Some(end) = self.buffer.iter().position(|byte| *byte == b'\n') {
                 let line: Vec<u8> = self.buffer.drain(..=end).collect();
                 if line.trim_ascii().is_empty() {
+                    self.silent_at = Some(Instant::now() + SILENT_MAX);
                     continue;
                 }
                 return Ok(Some(line));
@@ -299,7 +304,12 @@ impl Lines {
             if self.buffer.len() > LINE_BYTES_MAX {
                 return Err(broken("a line that is too long".to_owned()));
             }
-            match self.body.frame().await {
+            let frame = match self.silent_at {
+                Some(at) => timeout_at(at, self.body.frame()).await,
+                None => Ok(self.body.frame().await),
+            };
+            self.silent_at = self.silent_at.map(|_| Instant::now() + SILENT_MAX);
+            match frame.map_err(|_| broken(format!("nothing has arrived for {} s", SILENT_MAX.as_secs())))? {
                 None => return Ok(None),
                 Some(Err(error)) => return Err(broken(error.to_string())),
                 Some(Ok(frame)) => {

@@ -8,7 +8,7 @@ use sitegate_member::api::types::{Explanation, History, Members, NextStep};
 use sitegate_member::config::parse_ticket;
 use sitegate_protocol::TicketName;
 
-use super::status::escaped;
+use super::status::{escaped, version};
 use crate::api::client::Client;
 use crate::api::place::PlaceArgs;
 use crate::api::view::read;
@@ -125,7 +125,7 @@ pub(crate) async fn members(args: &MemberListArgs) -> Result<(), Failure> {
     if args.json {
         return print_json(&answer["members"]);
     }
-    let mut table = Table::new(&["MEMBER", "ID", "ROLE", "REACHABLE", "CERTIFICATE", "NOTES"]);
+    let mut table = Table::new(&["MEMBER", "ID", "ROLE", "REACHABLE", "CERTIFICATE", "VERSION", "NOTES"]);
     for member in &members {
         let certificate = member.certificate_days_left.map(|days| format!("{days} days left"));
         let quarantined = member.quarantined.then(|| "QUARANTINED".to_owned());
@@ -135,6 +135,7 @@ pub(crate) async fn members(args: &MemberListArgs) -> Result<(), Failure> {
             member.role.clone(),
             (if member.reachable { "yes" } else { "NO" }).to_owned(),
             certificate.unwrap_or_else(|| "-".to_owned()),
+            version(member),
             quarantined.into_iter().chain(member.problem.clone()).collect::<Vec<_>>().join(", "),
         ]);
     }

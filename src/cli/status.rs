@@ -10,8 +10,8 @@ use sitegate_member::config::parse_ticket;
 
 mod render;
 
-pub(crate) use render::nodes;
 use render::render;
+pub(crate) use render::{nodes, version};
 
 use super::pattern::{is_pattern, parse_pattern};
 use crate::api::client::Client;

@@ -48,6 +48,7 @@ pub use serve::{Server, serve_socket};
 pub use state::{Api, Observed, Reload};
 #[cfg(test)]
 pub(crate) use status::nothing_known;
+pub use stream::KEEP_ALIVE_HEADER;
 pub use thread::ApiThread;
 pub use who::{SUDO_HEADER, Who};
 

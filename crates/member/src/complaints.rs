@@ -24,6 +24,7 @@ pub struct Complaints(Mutex<BTreeMap<About, Said>>);
 enum About {
     Address(IpAddr),
     Member(MemberName),
+    Certificate(MemberName),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -44,7 +45,16 @@ impl Complaints {
 
     /// Says what is wrong with what a member sent.
     pub fn about_member(&self, member: &MemberName, what: impl FnOnce() -> String) {
-        if let Some(held_back) = self.may_say(About::Member(member.clone()), Instant::now()) {
+        self.warn(About::Member(member.clone()), member, what);
+    }
+
+    /// Says what is wrong with a member's certificate.
+    pub fn about_certificate(&self, member: &MemberName, what: impl FnOnce() -> String) {
+        self.warn(About::Certificate(member.clone()), member, what);
+    }
+
+    fn warn(&self, about: About, member: &MemberName, what: impl FnOnce() -> String) {
+        if let Some(held_back) = self.may_say(about, Instant::now()) {
             warn!(%member, held_back, "{}", what());
         }
     }

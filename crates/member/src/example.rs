@@ -49,6 +49,8 @@ pub(crate) fn member_status(name: &str) -> MemberStatus {
         certificate_days_left: None,
         standby: Some("online".into()),
         problem: None,
+        version: None,
+        protocol_version: None,
     }
 }
 

@@ -22,6 +22,7 @@ use tracing::warn;
 use crate::api::{ApiThread, Connections, Who};
 use crate::config::Listen;
 use crate::peers::{Peers, repeat_soon, serve};
+use crate::repeats::Repeats;
 use crate::shared::Shared;
 use crate::tls::{Peer, Principal, Role, Service, Standing, explain, principal_of, with_refusal};
 
@@ -92,11 +93,14 @@ impl Port {
 
     /// Serves `listener` for ever.
     pub async fn serve(self: Arc<Self>, listener: TcpListener) {
+        let mut repeats = Repeats::default();
         loop {
             match listener.accept().await {
                 Ok((stream, address)) => self.admit(stream, address),
                 Err(error) => {
-                    warn!(%error, "cannot accept a connection");
+                    if let Some(tally) = repeats.failed(&error.to_string(), std::time::Instant::now()) {
+                        warn!(%error, failures = tally.failures, "cannot accept a connection");
+                    }
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                 }
             }

@@ -30,7 +30,7 @@ pub use certificate::{
     subject_of, validity_of,
 };
 pub use credentials::Credentials;
-pub use explain::{explain, explain_tls};
+pub use explain::{explain, explain_tls, is_tls};
 pub use live::LiveTls;
 pub use member::MemberTls;
 pub use principal::{Principal, Subject};

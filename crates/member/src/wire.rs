@@ -1,16 +1,18 @@
 //! What goes over a peer connection, as bytes: a length of four bytes, big endian, then that many bytes of postcard.
 //!
 //! The caller sends a [`Hello`], the other side answers with an [`Answer`], then the caller sends [`Packet`]s for as long
-//! as the connection lasts and the other side says nothing more. `tests/golden` holds the bytes of every version.
+//! as the connection lasts and the other side only answers a [`probe()`]. `tests/golden` holds the bytes of every version.
 
 use serde::{Deserialize, Serialize};
 use sitegate_protocol::{Body, Boot, Frame, Header};
 
 mod hello;
 mod message;
+mod probe;
 
-pub use hello::{Answer, Hello, Lane, Refused, VERSION_NEWEST, VERSION_OLDEST};
+pub use hello::{Answer, Extras, Hello, Lane, Refused, VERSION_NEWEST, VERSION_OLDEST};
 pub use message::{WireError, decode, encode, read_length, read_message, read_rest, write_message};
+pub use probe::{ECHO, PADDING_BYTES_MAX, VERSION_PROBES, padding_of, probe};
 
 use message::with_length;
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-use sitegate_member::wire::{Answer, Hello, Lane, Packet, Refused, decode, encode};
+use sitegate_member::wire::{Answer, ECHO, Extras, Hello, Lane, Packet, Refused, decode, encode, probe};
 use sitegate_protocol::{
     Accepted, Author, Ballot, Body, Boot, Claim, Done, Epoch, Errand, Frame, Header, Identities, Identity,
     Incarnation, Intent, Key, Life, Lsn, MemberId, Nonce, Ownership, Proof, Refusal, Register, Reply,
@@ -17,6 +17,7 @@ use sitegate_protocol::{
 };
 
 const VERSION_1: &str = include_str!("golden/version-1.txt");
+const VERSION_2: &str = include_str!("golden/version-2.txt");
 
 fn member(id: u8) -> MemberId {
     MemberId::new(id).unwrap()
@@ -288,4 +289,26 @@ fn version_1_is_read_as_ever() {
         let read: Packet = decode(&golden[format!("packet/{name}").as_str()]).unwrap();
         assert_eq!(read, packet(body), "{name}");
     }
+}
+
+#[test]
+fn version_2_is_written_and_read_as_ever() {
+    let golden = lines(VERSION_2);
+    let extras = |is_path_check| Extras { release: "0.1.0".into(), is_path_check };
+    let hello = Hello { newest: 2, ..hello() };
+    let welcome = Answer::Welcome { version: 2, configuration: [0x33; 32] };
+    let written = BTreeMap::from([
+        ("hello", extras(false).after(hello.encode())),
+        ("hello-path-check", extras(true).after(hello.encode())),
+        ("welcome", extras(false).after(welcome.encode())),
+        ("probe", probe(0)),
+        ("probe-padded", probe(3)),
+        ("echo", ECHO.to_vec()),
+    ]);
+    assert_eq!(golden, written);
+    assert_eq!(Hello::decode(&golden["hello"]).unwrap(), hello);
+    assert_eq!(Extras::of::<Hello>(&golden["hello-path-check"]), Some(extras(true)));
+    assert_eq!(Answer::decode(&golden["welcome"]).unwrap(), welcome);
+    assert_eq!(Extras::of::<Answer>(&golden["welcome"]), Some(extras(false)));
+    assert_eq!(Extras::of::<Hello>(&lines(VERSION_1)["hello"]), None);
 }

@@ -11,7 +11,9 @@ use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use serde_json::json;
 use sitegate_member::config::{Formation as FormationFile, MemberName, TlsFiles};
 use sitegate_member::tls::{Credentials, Service, server_name};
-use sitegate_member::wire::{Answer, Hello, Lane, PACKET_BYTES_MAX, Packet, Refused, encode};
+use sitegate_member::wire::{
+    Answer, ECHO, Hello, Lane, PACKET_BYTES_MAX, PADDING_BYTES_MAX, Packet, Refused, encode, probe,
+};
 use sitegate_protocol::{
     Body, Boot, Epoch, Frame, Header, Identity, Incarnation, Life, Lsn, MemberId, Nonce,
 };
@@ -113,7 +115,8 @@ fn garbage_and_silence_are_turned_away() {
     let log = held.formation.members[0].log();
     let complaints = log.lines().filter(|line| line.contains("WARN") && line.contains("address=127.0.0.1"));
     assert_eq!(complaints.count(), 1, "said once a minute:\n{log}");
-    assert_eq!(turned_away(&held) - before, 44);
+    // So is a member's check of the path, if it comes while the silent ones take all places.
+    assert!(turned_away(&held) - before >= 44);
 }
 
 /// Connections that paris has turned away.
@@ -194,7 +197,7 @@ fn a_member_that_talks_nonsense_is_cut_off_or_passed_over() {
     let mut held = Held::new();
     let oversized = (u32::try_from(PACKET_BYTES_MAX).unwrap() + 1).to_be_bytes().to_vec();
     let garbage = [&8_u32.to_be_bytes()[..], &[0xff; 8]].concat();
-    for bytes in [oversized, garbage] {
+    for bytes in [oversized, garbage, probe(PADDING_BYTES_MAX + 1)] {
         let (mut stream, formation) = as_lyon(&mut held);
         assert!(matches!(greet(&mut stream, &Hello::new(&formation, Lane::Bulk, 1)), Answer::Welcome { .. }));
         stream.write_all(&bytes).unwrap();
@@ -218,6 +221,33 @@ fn a_member_that_talks_nonsense_is_cut_off_or_passed_over() {
     held.is_unharmed();
 }
 
+#[test]
+fn probes_are_echoed_in_version_2_and_version_1_is_still_spoken() {
+    let mut held = Held::new();
+    let (mut stream, formation) = as_lyon(&mut held);
+    let hello = Hello::new(&formation, Lane::Bulk, 1);
+    assert!(matches!(greet(&mut stream, &hello), Answer::Welcome { version: 2, .. }));
+    for padding in [0, PADDING_BYTES_MAX] {
+        stream.write_all(&probe(padding)).unwrap();
+        let mut echo = [1];
+        stream.read_exact(&mut echo).unwrap();
+        assert_eq!(echo, ECHO);
+    }
+
+    assert!(held.daemons.remove(1).stop().success());
+    let (mut stream, _) = as_lyon(&mut held);
+    assert!(matches!(greet(&mut stream, &Hello { newest: 1, ..hello }), Answer::Welcome { version: 1, .. }));
+    wait_for("lyon to be shown as an older member", || {
+        let lyon = held.daemons[0].get("/v1/status").json()["members"][1].clone();
+        (lyon["protocol_version"] == 1 && lyon["version"].is_null()).then_some(())
+    });
+    // Version 1 has no probes, and a caller of that version hangs up on any byte.
+    stream.write_all(&probe(0)).unwrap();
+    let mut sent = Vec::new();
+    let _closed = stream.read_to_end(&mut sent);
+    assert!(sent.is_empty(), "{sent:?}");
+}
+
 fn frame_of(id: u8) -> Packet {
     let from = MemberId::new(id).unwrap();
     let life = Life { incarnation: Incarnation(1), nonce: Nonce(1) };
@@ -231,7 +261,7 @@ fn versions_and_id_maps_that_do_not_fit_are_refused() {
     let mut held = Held::new();
     let (mut stream, formation) = as_lyon(&mut held);
     let newer = Hello { oldest: 7, newest: 9, ..Hello::new(&formation, Lane::Bulk, 1) };
-    assert_eq!(greet(&mut stream, &newer), Answer::Refused(Refused::Version { oldest: 1, newest: 1 }));
+    assert_eq!(greet(&mut stream, &newer), Answer::Refused(Refused::Version { oldest: 1, newest: 2 }));
     let (mut stream, formation) = as_lyon(&mut held);
     let other = Hello { id_map: [7; 32], ..Hello::new(&formation, Lane::Bulk, 1) };
     assert_eq!(greet(&mut stream, &other), Answer::Refused(Refused::IdMap));

@@ -18,7 +18,9 @@ use sitegate_fence_client::wire::{Boot, Extension, Incarnation, Now, Raw, Reason
 use sitegate_host::clock::{boot_ns, raw_ns};
 use sitegate_host::{durable, log, modes};
 use sitegate_member::config::{Configuration, DIRECTORY_DEFAULT, Local};
+use sitegate_member::net::Resolver;
 use sitegate_member::older::mark_older;
+use sitegate_member::repeats::{Repeats, Tally};
 use sitegate_member::store::withdraw_proof;
 use sitegate_protocol::Drift;
 use tokio::net::UnixStream;
@@ -61,6 +63,9 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 const ASKS_MIN: u32 = 4;
 /// How long the seat and this node's fence daemon may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(4);
+
+/// The file in the state directory with the last known addresses of the site's nodes.
+const ADDRESSES_FILE: &str = "deputy-addresses.json";
 
 /// Does what the command line says; as a daemon, for ever.
 #[must_use]
@@ -105,48 +110,64 @@ pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
     }
 }
 
+/// What outlasts a reload.
+struct Lasting {
+    resolver: Resolver,
+    line: Line,
+    /// The task that waits for the seat's store, on a line of its own.
+    successor: JoinSet<()>,
+    stores: Arc<Mutex<()>>,
+}
+
 /// Keeps the deadlines, and starts over with the new configuration after each reload.
 async fn serve(
     directory: &Path,
     configuration: Configuration,
     filter: log::LogFilter,
 ) -> Result<ExitCode, String> {
+    let resolver = Resolver::for_daemon(configuration.local.state_dir.join(ADDRESSES_FILE));
+    let line = Line::new(directory, &configuration, &resolver)?;
     let (sender, mut current) = watch::channel(configuration);
-    let reloader = reload::Reloader::new(directory, sender, filter);
+    let reloader = reload::Reloader::new(directory, sender, filter, resolver.clone());
     tokio::spawn(reloader.map_err(|error| format!("cannot handle SIGHUP: {error}"))?.serve());
-    let stores = Arc::new(Mutex::new(()));
+    let mut lasting = Lasting { resolver, line, successor: JoinSet::new(), stores: Arc::default() };
     loop {
         let configuration = current.borrow_and_update().clone();
-        tokio::select! {
-            ended = keep(directory, &configuration, Arc::clone(&stores)) => return ended,
-            Ok(()) = current.changed() => {}
+        lasting.resolver.track(configuration.me().addresses.iter());
+        if !lasting.line.reload(&configuration)? {
+            lasting.successor = JoinSet::new();
         }
+        keep(directory, &configuration, &mut current, &mut lasting).await?;
     }
 }
 
-/// Asks and does likewise, for ever.
+/// Asks and does likewise, until the next reload.
 async fn keep(
     directory: &Path,
     configuration: &Configuration,
-    stores: Arc<Mutex<()>>,
-) -> Result<ExitCode, String> {
-    let mut line = Line::new(directory, configuration)?;
+    reloads: &mut watch::Receiver<Configuration>,
+    Lasting { resolver, line, successor, stores }: &mut Lasting,
+) -> Result<(), String> {
     let drift = Drift::from_ppm(configuration.formation.max_clock_drift.ppm())
         .ok_or("max-clock-drift is out of range")?;
     let mut ticks = interval((configuration.formation.heartbeat / 2).clamp(PAUSE_MIN, PAUSE_MAX));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut trouble, mut fenced): (Option<String>, Option<Client>) = (None, None);
+    let (mut trouble, mut fenced): (Repeats, Option<Client>) = (Repeats::default(), None);
     // Armings and fences under way: they take their time, and renewals do not wait for them.
     let mut under_way = JoinSet::new();
     let local = &configuration.local;
     let (mut here, mut there) = (Known::default(), Known::default());
-    let mut successor = JoinSet::new();
     let mut in_step = InStep { file: local.runtime_dir.join("in-step"), is_so: false };
     let (heard, heard_at) = watch::channel(None);
     let mut voucher = JoinSet::new();
     voucher.spawn(Voucher::new(configuration, drift, heard_at).vouch());
     loop {
-        ticks.tick().await;
+        // Between two turns: a question that is cut short takes its connection with it.
+        tokio::select! {
+            biased;
+            Ok(()) = reloads.changed() => return Ok(()),
+            _ = ticks.tick() => {}
+        }
         while under_way.try_join_next().is_some() {}
         let turn = async {
             let client = match fenced.take() {
@@ -162,8 +183,8 @@ async fn keep(
                 return Err("fenced.toml has no `nodes` in [pacemaker], so sitegate-fenced takes itself for the only one of its site".to_owned());
             };
             if successor.is_empty() {
-                let line = Line::new(directory, configuration)?;
-                let stores = Arc::clone(&stores);
+                let line = Line::new(directory, configuration, resolver)?;
+                let stores = Arc::clone(stores);
                 successor.spawn(succeed(directory.to_path_buf(), node.to_owned(), line, stores));
             }
             let deadlines = line.deadlines(node, in_step.is_so).await?;
@@ -173,7 +194,7 @@ async fn keep(
                 // It is this node.
                 in_step.tell(true);
             } else if mine.deputy {
-                heed_seat(&mut line, &client, local, &stores, &mut under_way).await?;
+                heed_seat(line, &client, local, stores, &mut under_way).await?;
                 let orders = orders(asked, seat, mine, drift);
                 line.plans = Some(crate::plans::report(seat, mine));
                 // This deputy may have missed the reload that made the leases shorter.
@@ -321,13 +342,17 @@ fn now() -> Now {
     Now { boot: Boot(boot_ns()), raw: Raw(raw_ns()) }
 }
 
-fn tell(trouble: &mut Option<String>, why: Option<String>) {
-    match (&trouble, &why) {
-        (before, Some(why)) if before.as_ref() != Some(why) => {
-            warn!("this node does not hear from the seat how long the leases are good: {why}");
+fn tell(trouble: &mut Repeats, why: Option<String>) {
+    match why {
+        Some(why) => {
+            if let Some(Tally { failures, for_s }) = trouble.failed(&why, Instant::now().into_std()) {
+                warn!(
+                    failures,
+                    for_s, "this node does not hear from the seat how long the leases are good: {why}"
+                );
+            }
         }
-        (Some(_), None) => info!("this node hears from the seat again"),
-        _ => {}
+        None if trouble.succeeded() > 0 => info!("this node hears from the seat again"),
+        None => {}
     }
-    *trouble = why;
 }

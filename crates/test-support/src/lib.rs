@@ -4,5 +4,6 @@ pub mod fence_site;
 pub mod http;
 pub mod port;
 pub mod programs;
+pub mod proxy;
 pub mod terms;
 pub mod wait;

@@ -33,12 +33,13 @@ pub(crate) fn render(status: &Status, style: Style) -> String {
 }
 
 fn members(status: &Status) -> Table {
-    let mut table = Table::new(&["MEMBER", "ROLE", "REACHABLE", "NOTES"]);
+    let mut table = Table::new(&["MEMBER", "ROLE", "REACHABLE", "VERSION", "NOTES"]);
     for member in &status.members {
         table.row([
             member.name.clone(),
             member.role.clone(),
             reachable(member, member.name == status.member),
+            version(member),
             member_notes(member).join(", "),
         ]);
     }
@@ -69,6 +70,14 @@ fn reachable(member: &MemberStatus, is_asked: bool) -> String {
         (true, None) => "yes".to_owned(),
         (false, Some(ago)) => format!("NO, for {}", length(ago)),
         (false, None) => "NO, never heard".to_owned(),
+    }
+}
+
+/// The program's version, and that of the members' protocol.
+pub(crate) fn version(member: &MemberStatus) -> String {
+    match member.protocol_version {
+        Some(protocol) => format!("{} (protocol {protocol})", member.version.as_deref().unwrap_or("older")),
+        None => "-".to_owned(),
     }
 }
 
@@ -245,10 +254,10 @@ mod tests {
             shown,
             "formation acme, as paris (site, voting) sees it\n\
              \n\
-             MEMBER    ROLE        REACHABLE       NOTES\n\
-             paris     site        this one\n\
-             lyon      site        NO, for 12 s    standby, QUARANTINED: its identity is not the formation's, connection refused\n\
-             tiebreak  arbitrator  yes, 0.2 s ago\n\
+             MEMBER    ROLE        REACHABLE       VERSION             NOTES\n\
+             paris     site        this one        0.1.0 (protocol 2)\n\
+             lyon      site        NO, for 12 s    -                   standby, QUARANTINED: its identity is not the formation's, connection refused\n\
+             tiebreak  arbitrator  yes, 0.2 s ago  older (protocol 1)\n\
              \n\
              TICKET     HOLDER  TOKEN  UNTIL                   WANTED         NOTES\n\
              db         paris   257    2.8 s more, or renewed  prefers paris  lyon waits for the guard to end\n\

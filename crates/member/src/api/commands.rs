@@ -75,6 +75,7 @@ pub(super) async fn give(
     let patience = asked.timeout_ms.map_or(FOR_EVER, Duration::from_millis).min(FOR_EVER);
     let until = Instant::now() + patience;
     let (lines, response) = lines();
+    lines.keep_alive_if_asked(&headers);
     if many.len() > 1 {
         tokio::spawn(Many::new(api, lines, many, until).follow(caller));
     } else {

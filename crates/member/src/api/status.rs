@@ -18,11 +18,12 @@ use super::state::{Api, Observed};
 use super::ticket::{Context, ticket_status};
 use super::types::{MemberStatus, Members, Status, Summary, TicketStatus};
 use crate::config::parse_ticket;
-use crate::peers::LinkState;
+use crate::peers::{LinkState, Version};
 use crate::settings::Names;
 use crate::site::nodes;
 use crate::snapshot::{Counts, Snapshot, Ticket};
 use crate::tls::Validity;
+use crate::wire::{Extras, VERSION_NEWEST};
 
 /// Heartbeats that may be missed until a member counts as out of reach.
 const MISSED_MAX: u64 = 3;
@@ -157,6 +158,10 @@ impl Api {
         let own = id == names.me();
         let ours = self.shared.configuration.get().digest();
         let theirs = if own { Some(*ours.as_bytes()) } else { link.and_then(|link| link.configuration) };
+        let version = match link {
+            Some(link) => link.version.clone(),
+            None => Some(Version::new(VERSION_NEWEST, Some(Extras::ours()))),
+        };
         MemberStatus {
             name: names.name(id),
             id: id.get(),
@@ -173,6 +178,8 @@ impl Api {
             certificate_days_left: self.certificate_days_left(own, link),
             standby: observed.snapshot.view.standby.get(&id).map(|mode| standby_name(*mode).into()),
             problem: link.and_then(|link| link.refused.clone().or_else(|| link.failure().map(str::to_owned))),
+            protocol_version: version.as_ref().map(|version| version.wire),
+            version: version.and_then(|version| version.release),
         }
     }
 

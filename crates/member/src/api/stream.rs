@@ -3,14 +3,20 @@
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use axum::body::{Body, Bytes};
+use axum::http::HeaderMap;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use hyper::body::Frame;
 use serde::Serialize;
 use tokio::sync::mpsc;
 
+/// With this header, a request gets empty lines between the others, by which the client can tell a long wait from a dead connection.
+pub const KEEP_ALIVE_HEADER: &str = "sitegate-keep-alive";
+/// How often an empty line is sent.
+const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(2);
 /// Lines that wait until the reader has taken them.
 const LINES_WAITING_MAX: usize = 16;
 
@@ -25,6 +31,22 @@ impl Lines {
             serde_json::to_vec(value).expect("what the API says has nothing that JSON cannot hold");
         line.push(b'\n');
         self.0.send(line.into()).await.is_ok()
+    }
+
+    /// If the request has [`KEEP_ALIVE_HEADER`], writes an empty line now and again and again until the response ends.
+    pub(super) fn keep_alive_if_asked(&self, headers: &HeaderMap) {
+        if !headers.contains_key(KEEP_ALIVE_HEADER) {
+            return;
+        }
+        let weak = self.0.downgrade();
+        tokio::spawn(async move {
+            while let Some(lines) = weak.upgrade() {
+                // A full queue has lines for the client anyway.
+                let _ = lines.try_send(Bytes::from_static(b"\n"));
+                drop(lines);
+                tokio::time::sleep(KEEP_ALIVE_EVERY).await;
+            }
+        });
     }
 
     /// Writes a line that is one already, from outside of the loop's thread. False once nobody reads any more.

@@ -109,6 +109,12 @@ pub struct MemberStatus {
     pub standby: Option<String>,
     /// Why connecting to it fails; null if it does not.
     pub problem: Option<String>,
+    /// The version of its program; null if not known, or if it speaks only version 1 of the members' protocol.
+    #[serde(default)]
+    pub version: Option<String>,
+    /// The version of the members' protocol that it speaks with the one that answers; null if not known.
+    #[serde(default)]
+    pub protocol_version: Option<u16>,
 }
 
 /// One node of a site's cluster.

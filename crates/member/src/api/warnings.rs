@@ -81,7 +81,13 @@ impl Api {
                      another host with its name",
                     names.name(*id)
                 ));
+            } else if let Some(why) = link.outdated() {
+                warnings.push(format!(
+                    "{} is only reached over a connection from before the last reload; a new one fails: {why}",
+                    names.name(*id)
+                ));
             }
+            warnings.extend(link.black_hole.map(|black_hole| black_hole.warning(&names.name(*id))));
         }
         for member in members.iter().filter(|member| member.name != names.name(names.me())) {
             if member.quarantined {

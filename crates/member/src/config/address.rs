@@ -17,6 +17,8 @@ pub struct Address {
     pub host: Host,
     /// The TCP port, never 0.
     pub port: u16,
+    /// The name was written with a dot at the end, so the host's search domains do not apply.
+    pub is_absolute: bool,
 }
 
 /// A machine.
@@ -24,7 +26,7 @@ pub struct Address {
 pub enum Host {
     /// By address.
     Ip(IpAddr),
-    /// By DNS name, in lower case and without a dot at the end.
+    /// By DNS name, in lower case and without a dot at the end; or an IPv6 address with a zone, which also needs a lookup.
     Name(String),
 }
 
@@ -41,6 +43,8 @@ impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.host {
             Host::Ip(IpAddr::V6(ip)) => write!(f, "[{ip}]:{}", self.port),
+            Host::Name(zoned) if zoned.contains(':') => write!(f, "[{zoned}]:{}", self.port),
+            host if self.is_absolute => write!(f, "{host}.:{}", self.port),
             host => write!(f, "{host}:{}", self.port),
         }
     }
@@ -61,7 +65,8 @@ impl FromStr for Address {
             None => PORT_DEFAULT,
             Some(port) => parse_port(text, port)?,
         };
-        Ok(Self { host, port })
+        let is_absolute = text.split(':').next().is_some_and(|host| host.ends_with('.'));
+        Ok(Self { host, port, is_absolute })
     }
 }
 
@@ -69,16 +74,14 @@ impl FromStr for Address {
 fn split(text: &str) -> Result<(Host, Option<&str>), Rejected> {
     if let Some(rest) = text.strip_prefix('[') {
         let (ip, rest) = rest.split_once(']').ok_or_else(|| bad_ipv6(text))?;
-        let ip: Ipv6Addr = ip.parse().map_err(|_| bad_ipv6(text))?;
         let port = match rest {
             "" => None,
             rest => Some(rest.strip_prefix(':').ok_or_else(|| bad_ipv6(text))?),
         };
-        return Ok((reachable(text, ip.into())?, port));
+        return Ok((ipv6(text, ip)?, port));
     }
     if text.matches(':').count() > 1 {
-        let ip: Ipv6Addr = text.parse().map_err(|_| bad_ipv6(text))?;
-        return Ok((reachable(text, ip.into())?, None));
+        return Ok((ipv6(text, text)?, None));
     }
     let (host, port) = match text.split_once(':') {
         Some((host, port)) => (host, Some(port)),
@@ -89,6 +92,22 @@ fn split(text: &str) -> Result<(Host, Option<&str>), Rejected> {
         Err(_) => dns_name(text, host)?,
     };
     Ok((host, port))
+}
+
+/// An IPv6 address, with or without a zone (RFC 4007 §11).
+fn ipv6(text: &str, host: &str) -> Result<Host, Rejected> {
+    let (ip, zone) = host.split_once('%').map_or((host, None), |(ip, zone)| (ip, Some(zone)));
+    let ip: Ipv6Addr = ip.parse().map_err(|_| bad_ipv6(text))?;
+    let plain = reachable(text, ip.into())?;
+    let is_interface = |zone: &str| {
+        (1..=15).contains(&zone.len())
+            && zone.bytes().all(|c| c.is_ascii_alphanumeric() || b"-_.".contains(&c))
+    };
+    match zone {
+        None => Ok(plain),
+        Some(zone) if is_interface(zone) => Ok(Host::Name(format!("{ip}%{zone}"))),
+        Some(_) => Err(bad_ipv6(text)),
+    }
 }
 
 fn bad_ipv6(text: &str) -> Rejected {
@@ -145,7 +164,8 @@ mod tests {
     fn reads_names_and_both_kinds_of_ip() {
         for (text, shown) in [
             ("paris.example.net", "paris.example.net:9929"),
-            ("Paris.Example.NET.", "paris.example.net:9929"),
+            ("Paris.Example.NET.", "paris.example.net.:9929"),
+            ("[FE80::1%eth0]:77", "[fe80::1%eth0]:77"),
             ("paris_2:1234", "paris_2:1234"),
             ("192.0.2.10", "192.0.2.10:9929"),
             ("192.0.2.10:77", "192.0.2.10:77"),

@@ -4,6 +4,7 @@ use std::fmt::{self, Write as _};
 
 use ring::digest::{SHA256, digest};
 
+use super::address::Address;
 use super::formation::Formation;
 
 /// A SHA-256 over the meaning of a formation file: not over its bytes, so comments, order and defaults written out make no
@@ -67,6 +68,8 @@ fn describe(text: &mut String, formation: &Formation) -> fmt::Result {
     writeln!(text, "trust-disk {}", formation.trust_disk)?;
     for member in &formation.members {
         for address in &member.addresses {
+            // Earlier releases drop the dot at the end of a name, and must arrive at the same digest.
+            let address = Address { is_absolute: false, ..address.clone() };
             writeln!(text, "address {} {address}", member.id)?;
         }
     }

@@ -81,8 +81,8 @@ impl Reloader {
         if !told && self.shared.renew_settings() {
             self.handle.ask(Request::Reload).await.map_err(|gone| gone.to_string())?;
         }
+        self.peers.reloaded();
         if !changed.is_empty() {
-            self.peers.renew();
             self.write_down(&changed);
         }
         Ok(Reloaded { changed, changes })

@@ -1,6 +1,7 @@
 //! The way to one member, and back.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -10,7 +11,9 @@ use tokio::sync::{Notify, watch};
 use super::heartbeats::Heartbeats;
 use super::outbox::Outbox;
 use crate::config::MemberName;
-use crate::wire::Lane;
+use crate::net::PACKET_BYTES_SMALL;
+use crate::repeats::Repeats;
+use crate::wire::{Extras, Lane};
 
 /// What may take the pulse lane while the bulk lane is down, in bytes: votes and commands, no lists.
 const DETOUR_BYTES_MAX: usize = 4096;
@@ -31,6 +34,10 @@ pub(super) struct Link {
     /// The numbers of the connections on which it reaches us. More than one is one that is dying and its successor, or
     /// two hosts with one name, of which the protocol knows the right one.
     pub(super) called: BTreeMap<Lane, watch::Sender<BTreeSet<u64>>>,
+    /// Where the latest connection on the bulk lane leads, if the member there answers probes.
+    pub(super) path: watch::Sender<Option<SocketAddr>>,
+    /// How often we have refused it.
+    pub(super) refusals: Mutex<Repeats>,
 }
 
 /// What is known about the connections with one member.
@@ -48,6 +55,50 @@ pub struct LinkState {
     pub certificate_ends: Option<SystemTime>,
     /// Why we refuse each other, if we do.
     pub refused: Option<String>,
+    /// What it runs, as of its last hello or answer.
+    pub version: Option<Version>,
+    /// Set if the path to it drops large packets.
+    pub black_hole: Option<BlackHole>,
+}
+
+/// What a member runs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Version {
+    /// The version of the wire that it speaks with us.
+    pub wire: u16,
+    /// The version of its program, which version 1 of the wire does not carry.
+    pub release: Option<String>,
+}
+
+impl Version {
+    /// From what a handshake has agreed on and carried.
+    #[must_use]
+    pub fn new(wire: u16, extras: Option<Extras>) -> Self {
+        Self { wire, release: extras.map(|extras| extras.release) }
+    }
+}
+
+/// A path that drops large packets without an ICMP error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BlackHole {
+    /// The packets of members are small enough to pass.
+    Avoided,
+    /// Even they are dropped.
+    Blocking,
+}
+
+impl BlackHole {
+    /// The warning about the path to `member`.
+    #[must_use]
+    pub fn warning(self, member: &str) -> String {
+        let impact = match self {
+            Self::Avoided => format!(
+                "members get through with packets of {PACKET_BYTES_SMALL} bytes, but other traffic may hang"
+            ),
+            Self::Blocking => "heartbeats get through, but a failover of many tickets would hang".to_owned(),
+        };
+        format!("the path to {member} drops large packets: {impact}; correct the MTU, or let ICMP through")
+    }
 }
 
 /// How it goes with calling a member.
@@ -55,6 +106,8 @@ pub struct LinkState {
 pub enum Calling {
     /// It listens.
     Connected,
+    /// It listens on a connection from before a reload. A new one cannot be opened, for this reason.
+    Outdated(String),
     /// It could not be reached, and why.
     Failed(String),
 }
@@ -67,7 +120,7 @@ impl LinkState {
     }
 
     fn reaches_on(&self, lane: Lane) -> bool {
-        self.calling.get(&lane) == Some(&Calling::Connected)
+        matches!(self.calling.get(&lane), Some(Calling::Connected | Calling::Outdated(_)))
     }
 
     /// Whether we reach it and it does not reach us, for longer than calling takes.
@@ -83,7 +136,16 @@ impl LinkState {
     pub fn failure(&self) -> Option<&str> {
         self.calling.values().find_map(|calling| match calling {
             Calling::Failed(why) => Some(why.as_str()),
-            Calling::Connected => None,
+            Calling::Connected | Calling::Outdated(_) => None,
+        })
+    }
+
+    /// Why a connection from before a reload cannot be replaced, if so.
+    #[must_use]
+    pub fn outdated(&self) -> Option<&str> {
+        self.calling.values().find_map(|calling| match calling {
+            Calling::Outdated(why) => Some(why.as_str()),
+            Calling::Connected | Calling::Failed(_) => None,
         })
     }
 }
@@ -98,7 +160,26 @@ impl Link {
             heartbeats: Mutex::default(),
             shown: Lane::ALL.map(|lane| (lane, Notify::new())).into(),
             called: Lane::ALL.map(|lane| (lane, watch::Sender::default())).into(),
+            path: watch::Sender::default(),
+            refusals: Mutex::default(),
         }
+    }
+
+    pub(super) fn set_calling(&self, lane: Lane, calling: Calling) {
+        self.with_state(|state| {
+            if !state.reaches_on(lane) && calling == Calling::Connected {
+                state.one_way_since = Some(Instant::now());
+            }
+            state.calling.insert(lane, calling);
+        });
+    }
+
+    /// Records a handshake that has succeeded, in either direction.
+    pub(super) fn welcomed(&self, configuration: [u8; 32], version: Version) {
+        self.refusals.lock().unwrap_or_else(PoisonError::into_inner).succeeded();
+        self.with_state(|state| {
+            (state.configuration, state.version, state.refused) = (Some(configuration), Some(version), None);
+        });
     }
 
     pub(super) fn state(&self) -> LinkState {

@@ -10,8 +10,12 @@ use super::inbox::Inbox;
 use super::link::{Link, LinkState};
 use super::tcp::Pace;
 use crate::config::MemberName;
+use crate::net::Resolver;
 use crate::shared::Shared;
 use crate::wire::{self, Lane};
+
+/// The file in the state directory with the last known addresses of the other members.
+const ADDRESSES_FILE: &str = "addresses.json";
 
 /// The other members, and the ways to them.
 #[derive(Debug)]
@@ -19,8 +23,9 @@ pub struct Peers {
     pub(super) shared: Arc<Shared>,
     pub(super) links: BTreeMap<MemberId, Arc<Link>>,
     pub(super) inbox: Inbox,
-    /// Grows when all connections have to be made anew.
-    pub(super) renewals: watch::Sender<u64>,
+    pub(super) resolver: Resolver,
+    /// Changes with each reload.
+    pub(super) reloads: watch::Sender<()>,
 }
 
 impl Peers {
@@ -30,7 +35,8 @@ impl Peers {
         let link =
             |(member, name): (MemberId, &MemberName)| (member, Arc::new(Link::new(member, name.clone())));
         let links = shared.names.others().map(link).collect();
-        Self { links, inbox, renewals: watch::Sender::new(0), shared }
+        let resolver = Resolver::for_daemon(shared.configuration.get().local.state_dir.join(ADDRESSES_FILE));
+        Self { links, inbox, resolver, reloads: watch::Sender::new(()), shared }
     }
 
     /// Sends a frame, as far as there is a way. Bodies that must not wait go before the rest.
@@ -54,9 +60,9 @@ impl Peers {
         }
     }
 
-    /// Makes all connections anew: with other certificates, or another file to compare.
-    pub fn renew(&self) {
-        self.renewals.send_modify(|count| *count += 1);
+    /// Call after a reload. If the formation file or our certificate has changed, each connection is replaced once a new one is open.
+    pub fn reloaded(&self) {
+        self.reloads.send_replace(());
     }
 
     /// How it stands with each of the others.

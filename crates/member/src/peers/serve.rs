@@ -1,28 +1,32 @@
 //! Being called by a member: its frames, checked, on their way to the driver.
 
+use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
+use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::sync::{Arc, PoisonError};
+use std::time::{Duration, Instant, SystemTime};
 
 use sitegate_protocol::{MemberId, ValidFrame};
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_rustls::server::TlsStream;
 use tracing::{error, info, warn};
 
-use super::link::Link;
+use super::link::{Link, Version};
 use super::mesh::Peers;
-use super::tcp::set_up;
+use super::silence::SILENT_MAX;
+use super::tcp::{MESSAGE_WITHIN, set_up};
+use crate::repeats::Tally;
 use crate::tls::{Peer, Principal, Standing, explain};
 use crate::wire::{
-    Answer, HELLO_BYTES_MAX, Hello, Lane, PACKET_BYTES_MAX, Packet, Refused, WireError, decode, read_length,
-    read_message, read_rest, write_message,
+    Answer, ECHO, Extras, HELLO_BYTES_MAX, Hello, Lane, PACKET_BYTES_MAX, PADDING_BYTES_MAX, Packet, Refused,
+    VERSION_PROBES, WireError, decode, padding_of, read_length, read_message, read_rest, write_message,
 };
 
-/// How long a message may take from its first byte to its last: a megabyte over a slow line.
-const MESSAGE_WITHIN: Duration = Duration::from_secs(10);
+/// How often the caller gets an echo while the driver has no room for its frames, so that it does not replace the connection.
+const BUSY_ECHO_EVERY: Duration = Duration::from_millis(250);
 
 /// Serves a connection that `caller`, a member by its certificate, has opened, until it ends. What is wrong with it is
 /// said in the log, and nobody else is any worse for it.
@@ -36,19 +40,19 @@ pub async fn serve(peers: &Arc<Peers>, mut stream: TlsStream<TcpStream>, address
         return;
     };
     link.with_state(|state| state.certificate_ends = Some(caller.validity.not_after));
-    let standing = caller.standing(std::time::SystemTime::now());
-    match standing {
+    let (complaints, now) = (&peers.shared.complaints, SystemTime::now());
+    match caller.standing(now) {
         Standing::Valid => {}
-        Standing::Expiring => {
-            let days_left = caller.validity.days_left(std::time::SystemTime::now());
-            warn!(member = %link.name, days_left, "a member's certificate expires soon: run `sitegate pki renew`");
-        }
-        Standing::NotYetValid | Standing::Expired => {
-            warn!(member = %link.name, ?standing, "a member's certificate has expired: run `sitegate pki renew`");
-        }
+        Standing::Expiring => complaints.about_certificate(name, || {
+            let days = caller.validity.days_left(now);
+            format!("a member's certificate expires soon, in {days} days: run `sitegate pki renew`")
+        }),
+        Standing::NotYetValid => complaints
+            .about_certificate(name, || "a member's certificate is not valid yet: check the clocks".into()),
+        Standing::Expired => complaints.about_certificate(name, || {
+            "a member's certificate has expired: run `sitegate pki renew`".into()
+        }),
     }
-    // It runs: no need to wait before calling back.
-    link.shown.values().for_each(tokio::sync::Notify::notify_one);
     if let Err(error) = set_up(stream.get_ref().0, peers.pace()) {
         warn!(member = %link.name, %error, "cannot set up a connection");
     }
@@ -75,7 +79,13 @@ async fn listen_to(
 ) {
     let (complaints, name) = (&peers.shared.complaints, &link.name);
     match timeout(MESSAGE_WITHIN, greet(peers, link, stream)).await {
+        // The caller judges a check by whether the echo arrives.
+        Ok(Ok(Some(greeted))) if greeted.is_path_check => {
+            drop(timeout(SILENT_MAX, answer_check(stream)).await);
+        }
         Ok(Ok(Some(greeted))) => {
+            // It runs and we accept it: no need to wait before calling back.
+            link.shown.values().for_each(tokio::sync::Notify::notify_one);
             let why = Served::begin(peers, link, greeted).run(stream).await;
             complaints.note_end(address, name, greeted.lane, why);
         }
@@ -91,6 +101,8 @@ async fn listen_to(
 struct Greeted {
     lane: Lane,
     boot: u128,
+    has_probes: bool,
+    is_path_check: bool,
 }
 
 async fn greet(
@@ -102,14 +114,14 @@ async fn greet(
     let hello = Hello::decode(&message)?;
     let ours = peers.shared.configuration.get();
     let answer = hello.answer(&ours.formation, ours.digest());
-    write_message(stream, &answer.encode()).await?;
+    write_message(stream, &Extras::ours().after(answer.encode())).await?;
     match answer {
-        Answer::Welcome { .. } => {
-            link.with_state(|state| {
-                state.configuration = Some(hello.configuration);
-                state.refused = None;
-            });
-            Ok(Some(Greeted { lane: hello.lane, boot: hello.boot }))
+        Answer::Welcome { version, .. } => {
+            let extras = Extras::of::<Hello>(&message);
+            let is_path_check = extras.as_ref().is_some_and(|extras| extras.is_path_check);
+            link.welcomed(hello.configuration, Version::new(version, extras));
+            let has_probes = version >= VERSION_PROBES;
+            Ok(Some(Greeted { lane: hello.lane, boot: hello.boot, has_probes, is_path_check }))
         }
         Answer::Refused(why) => {
             let why = match why {
@@ -123,13 +135,33 @@ async fn greet(
                     )
                 }
             };
-            let told = link.with_state(|state| state.refused.replace(why.clone()));
-            if told.as_ref() != Some(&why) {
-                error!(member = %link.name, why, "refused a member");
+            let tally =
+                link.refusals.lock().unwrap_or_else(PoisonError::into_inner).failed(&why, Instant::now());
+            if let Some(Tally { failures, for_s }) = tally {
+                error!(member = %link.name, why, failures, for_s, "refused a member");
             }
+            link.with_state(|state| state.refused = state.refused.take().or(Some(why)));
             Ok(None)
         }
     }
+}
+
+/// Echoes the one probe of a connection that checks the path.
+async fn answer_check(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> Result<(), WireError> {
+    if let Some(padding) = read_length(stream).await?.and_then(padding_of) {
+        read_rest(stream, padding, PADDING_BYTES_MAX.into()).await?;
+        echo(stream).await;
+    }
+    Ok(())
+}
+
+/// A failure is ignored: frames that have arrived are still good, and reading finds the end of the connection.
+async fn echo(stream: &mut (impl AsyncWrite + Unpin)) {
+    let sent = async {
+        stream.write_all(&ECHO).await?;
+        stream.flush().await
+    };
+    let _ = timeout(MESSAGE_WITHIN, sent).await;
 }
 
 /// A connection on which a member reaches us.
@@ -161,30 +193,43 @@ impl<'p> Served<'p> {
 
     /// Takes frames until the end; what is wrong, if anything.
     async fn run(&self, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> Option<String> {
-        let mut renewals = self.peers.renewals.subscribe();
         let mut open = self.link.called[&self.greeted.lane].subscribe();
+        let has_probes = self.greeted.has_probes;
         loop {
             let length = tokio::select! {
                 length = read_length(stream) => length,
-                _ = renewals.changed() => return None,
+                () = sleep(SILENT_MAX), if has_probes => return Some(format!("it was silent for {SILENT_MAX:?}")),
                 _ = open.wait_for(|open| !open.contains(&self.number)) => {
                     return Some("it has opened too many connections".into());
                 }
             };
-            let message = match length {
+            let length = match length {
+                Ok(Some(length)) => length,
                 Ok(None) => return None,
-                Ok(Some(length)) => {
-                    timeout(MESSAGE_WITHIN, read_rest(stream, length, PACKET_BYTES_MAX)).await
-                }
+                // A process that ends with an unread echo resets its connection.
+                Err(WireError::Io(error)) if error.kind() == io::ErrorKind::ConnectionReset => return None,
                 Err(error) => return Some(wire_error(&error)),
             };
-            let taken = match message {
-                Ok(Ok(message)) => self.take(&message).await,
-                Ok(Err(error)) => Err(wire_error(&error)),
-                Err(_elapsed) => Err("a message took too long".into()),
+            let padding = padding_of(length).filter(|_| has_probes);
+            let (length, most) =
+                padding.map_or((length, PACKET_BYTES_MAX), |padding| (padding, PADDING_BYTES_MAX.into()));
+            let message = match timeout(MESSAGE_WITHIN, read_rest(stream, length, most)).await {
+                Ok(Ok(message)) => message,
+                Ok(Err(error)) => return Some(wire_error(&error)),
+                Err(_elapsed) => return Some("a message took too long".into()),
             };
-            if let Err(why) = taken {
-                return Some(why);
+            if padding.is_some() {
+                echo(stream).await;
+                continue;
+            }
+            let mut taking = pin!(self.take(&message));
+            loop {
+                match timeout(BUSY_ECHO_EVERY, &mut taking).await {
+                    Ok(Ok(())) => break,
+                    Ok(Err(why)) => return Some(why),
+                    Err(_elapsed) if has_probes => echo(stream).await,
+                    Err(_elapsed) => {}
+                }
             }
         }
     }

@@ -22,8 +22,10 @@ pub struct Pace {
     pub call_again_after: Duration,
     /// The longest pause between attempts to reach a member.
     pub backoff_max: Duration,
-    /// How long what was sent may stay unacknowledged until the connection counts as dead.
+    /// How long what was sent may stay unacknowledged, by TCP or by an echo, until another connection is opened.
     pub unanswered_max: Duration,
+    /// The longest pause between probes on the pulse lane.
+    pub probe_every: Duration,
 }
 
 /// Where no ticket says how soon it matters.
@@ -42,11 +44,12 @@ impl Pace {
         };
         let again_after = share(30, 200, 1);
         Self {
-            connect_within: share(4, 500, 5),
+            connect_within: share(4, 500, 5).max(formation.rtt_max * (ROUND_TRIPS_OF_CALL + 1)),
             again_after,
             call_again_after: again_after.max(formation.rtt_max * ROUND_TRIPS_OF_CALL),
             backoff_max: share(8, 100, 5),
-            unanswered_max: share(8, 1000, 5),
+            unanswered_max: share(8, 1000, 5).max(formation.rtt_max * 2),
+            probe_every: share(8, 250, 10),
         }
     }
 
@@ -57,7 +60,17 @@ impl Pace {
     }
 }
 
-/// Probes of an idle connection that may stay unanswered. Where 30 % of all packets are lost, every second one does.
+/// How long a message may take from its first byte to its last: a megabyte over a slow line.
+pub(super) const MESSAGE_WITHIN: Duration = Duration::from_secs(10);
+/// How long a byte takes on the slowest line that is provided for, 16 kbit/s.
+const BYTE_WITHIN: Duration = Duration::from_micros(500);
+
+/// How long `bytes` may keep a slow line busy.
+pub(super) fn time_to_send(bytes: usize) -> Duration {
+    BYTE_WITHIN.saturating_mul(u32::try_from(bytes).unwrap_or(u32::MAX)).min(MESSAGE_WITHIN)
+}
+
+/// Keep-alive probes of an idle connection that may stay unanswered. Where 30 % of all packets are lost, every second one does.
 const PROBES_MAX: u32 = 8;
 /// The kernel counts this in whole seconds.
 const PROBE_EVERY: Duration = Duration::from_secs(1);
@@ -115,7 +128,8 @@ mod tests {
                 again_after: ms(200),
                 call_again_after: ms(200),
                 backoff_max: ms(375),
-                unanswered_max: ms(1000)
+                unanswered_max: ms(1000),
+                probe_every: ms(375),
             }
         );
     }

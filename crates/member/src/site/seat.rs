@@ -1,20 +1,38 @@
 //! The way to the node of a site that runs `sitegated`, with the site's own certificate.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use rustls::ClientConfig;
+use rustls::pki_types::CertificateDer;
 use tokio::net::TcpStream;
-use tokio::task::JoinSet;
 use tokio_rustls::client::TlsStream;
 
 use crate::config::{Address, Configuration};
-use crate::tls::{Credentials, Service, call, explain};
+use crate::net::{Resolver, first_success};
+use crate::tls::{Credentials, Role, Service, call, explain};
+
+/// How long a node may take to accept a connection: two round trips around the world, and a packet that is lost.
+const ACCEPT_WITHIN: Duration = Duration::from_millis(1500);
 
 /// Where that may be, and how to speak to it. No cluster software is in it, so it works while that hangs.
 #[derive(Clone, Debug)]
 pub struct WayToSeat {
     addresses: Vec<Address>,
     config: Arc<ClientConfig>,
+    credentials: Arc<Credentials>,
+}
+
+/// The certificates that the seat showed on a connection.
+#[derive(Debug)]
+pub struct SeatChain(Vec<CertificateDer<'static>>);
+
+impl SeatChain {
+    /// Of a connection that [`WayToSeat::call`] has opened.
+    #[must_use]
+    pub fn of(stream: &TlsStream<TcpStream>) -> Self {
+        Self(stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec())
+    }
 }
 
 impl WayToSeat {
@@ -26,33 +44,35 @@ impl WayToSeat {
         let local = &configuration.local;
         let credentials = Credentials::load(&local.tls).map_err(|error| error.to_string())?;
         let config = credentials.client_to(&local.name, Service::Api);
-        Ok(Self { addresses: configuration.me().addresses.clone(), config })
+        Ok(Self {
+            addresses: configuration.me().addresses.clone(),
+            config,
+            credentials: Arc::new(credentials),
+        })
+    }
+
+    /// Whether the certificates that the seat showed on an earlier connection are still trusted.
+    #[must_use]
+    pub fn trusts(&self, chain: &SeatChain) -> bool {
+        self.credentials.check(&chain.0, Role::Server).is_ok()
     }
 
     /// Calls all nodes at once: only the seat listens, and one without power does not even refuse.
     ///
     /// # Errors
     /// What each of them says.
-    pub async fn call(&self) -> Result<TlsStream<TcpStream>, String> {
-        let mut calls = JoinSet::new();
-        for address in self.addresses.clone() {
-            let config = Arc::clone(&self.config);
-            calls.spawn(async move {
-                let called = call(&address, config).await;
+    pub async fn call(&self, resolver: &Resolver) -> Result<TlsStream<TcpStream>, String> {
+        if self.addresses.is_empty() {
+            return Err("the site has no address in formation.toml".to_owned());
+        }
+        let one = |address: &Address| {
+            let (resolver, address, config) = (resolver.clone(), address.clone(), Arc::clone(&self.config));
+            async move {
+                let called = call(&resolver, &address, config, ACCEPT_WITHIN).await;
                 called.map_err(|error| format!("the seat at {address}: {}", explain(&error)))
-            });
-        }
-        let mut whys = Vec::new();
-        while let Some(called) = calls.join_next().await {
-            match called.map_err(|error| error.to_string()).flatten() {
-                Ok(stream) => return Ok(stream),
-                Err(why) => whys.push(why),
             }
-        }
-        Err(if whys.is_empty() {
-            "the site has no address in formation.toml".to_owned()
-        } else {
-            whys.join("; ")
-        })
+        };
+        let calls = self.addresses.iter().map(one).collect();
+        first_success(Duration::ZERO, calls).await.map_err(|whys| whys.join("; "))
     }
 }

@@ -1,39 +1,59 @@
 //! Calling a member's port for its API.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use crate::config::{Address, Host};
+use super::explain::{explain, is_tls};
+use crate::config::Address;
+use crate::net::{Packets, Resolver, connect, hedged};
 
-/// How long one address may take: two round trips around the world, and a packet that is lost.
-const CONNECT_WITHIN: Duration = Duration::from_millis(1500);
+/// How long an attempt runs alone before the next one starts beside it.
+const STAGGER: Duration = Duration::from_millis(300);
+/// How long the TLS handshake may take: as long as a member waits for it.
+const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
 
-/// Connects to `address` as `config` says. Tries every address of a name, as one of them may lead nowhere.
+/// Connects to `address` as `config` says. Tries every address of a name, and gives each `accept_within` to accept the connection.
+/// The name's lookup does not count towards that.
 ///
 /// # Errors
-/// Of the last one.
-pub async fn call(address: &Address, config: Arc<ClientConfig>) -> io::Result<TlsStream<TcpStream>> {
-    let host = match &address.host {
-        Host::Ip(ip) => ip.to_string(),
-        Host::Name(name) => name.clone(),
-    };
-    let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
-    for socket in lookup_host((host, address.port)).await? {
-        let silent = || Err(io::Error::new(io::ErrorKind::TimedOut, "it does not answer"));
-        match timeout(CONNECT_WITHIN, TcpStream::connect(socket)).await.unwrap_or_else(|_| silent()) {
-            Ok(tcp) => return TlsConnector::from(config).connect(server_name(), tcp).await,
-            Err(error) => last = error,
-        }
-    }
-    Err(last)
+/// An error of TLS as it is, if there was one; otherwise one that lists all causes.
+pub async fn call(
+    resolver: &Resolver,
+    address: &Address,
+    config: Arc<ClientConfig>,
+    accept_within: Duration,
+) -> io::Result<TlsStream<TcpStream>> {
+    let called =
+        resolver.reach(address, STAGGER, |socket| call_at(socket, Arc::clone(&config), accept_within));
+    called.await.map_err(|unreached| {
+        let all = io::Error::other(unreached.describe(explain));
+        let mut errors = unreached.attempts.into_iter().map(|(_, error)| error);
+        errors.find(is_tls).unwrap_or(all)
+    })
+}
+
+async fn call_at(
+    socket: SocketAddr,
+    config: Arc<ClientConfig>,
+    accept_within: Duration,
+) -> io::Result<TlsStream<TcpStream>> {
+    let late = |why: String| io::Error::new(io::ErrorKind::TimedOut, why);
+    let tcp = timeout(accept_within, hedged(STAGGER, || connect(socket, Packets::Small))).await;
+    let tcp = tcp.map_err(|_| late(format!("it does not answer within {accept_within:?}")))??;
+    tcp.set_nodelay(true)?;
+    let shaken = timeout(HANDSHAKE_WITHIN, TlsConnector::from(config).connect(server_name(), tcp)).await;
+    shaken.map_err(|_| {
+        late(format!("it accepts the connection, but does not answer within {HANDSHAKE_WITHIN:?}"))
+    })?
 }
 
 /// The name to pass to rustls' clients. It goes nowhere: certificates are checked by identity, and no SNI is sent.

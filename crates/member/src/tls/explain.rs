@@ -15,6 +15,11 @@ pub fn explain(error: &io::Error) -> String {
     }
 }
 
+/// Whether TLS has failed, and not the connection below it.
+pub fn is_tls(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(<dyn std::error::Error + Send + Sync>::is::<Error>)
+}
+
 /// As [`explain`], of an error of rustls itself.
 pub fn explain_tls(error: &Error) -> String {
     match error {

@@ -1,5 +1,6 @@
 //! How a peer connection begins.
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::message::{WireError, encode};
@@ -8,7 +9,9 @@ use crate::config::{Formation, FormationDigest};
 /// The oldest version of frames that this one understands.
 pub const VERSION_OLDEST: u16 = 1;
 /// The newest version of frames that this one understands.
-pub const VERSION_NEWEST: u16 = 1;
+pub const VERSION_NEWEST: u16 = 2;
+/// The longest release that is shown, in characters.
+const RELEASE_CHARS_MAX: usize = 32;
 
 /// What a connection carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -73,6 +76,39 @@ pub enum Answer {
     },
     /// Go away.
     Refused(Refused),
+}
+
+/// What follows a [`Hello`] or an [`Answer`] in the same message, since version 2. Version 1 ignores it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Extras {
+    /// The version of the sender's program.
+    pub release: String,
+    /// In a hello: the connection only carries one probe, to check the path.
+    pub is_path_check: bool,
+}
+
+impl Extras {
+    /// Of this program.
+    #[must_use]
+    pub fn ours() -> Self {
+        Self { release: env!("CARGO_PKG_VERSION").into(), is_path_check: false }
+    }
+
+    /// `message`, followed by these.
+    #[must_use]
+    pub fn after(&self, mut message: Vec<u8>) -> Vec<u8> {
+        message.extend(encode(self));
+        message
+    }
+
+    /// Reads them from behind the `T` that `message` begins with, if they are there. The release is made safe to print.
+    #[must_use]
+    pub fn of<T: DeserializeOwned>(message: &[u8]) -> Option<Self> {
+        let (_, rest) = postcard::take_from_bytes::<T>(message).ok()?;
+        let (extras, _later) = postcard::take_from_bytes::<Self>(rest).ok()?;
+        let release = extras.release.chars().filter(char::is_ascii_graphic).take(RELEASE_CHARS_MAX).collect();
+        Some(Self { release, ..extras })
+    }
 }
 
 /// Why a caller was refused.
@@ -171,7 +207,7 @@ mod tests {
         let ours = formation("1s", "lyon");
         let digest = FormationDigest::of(&ours);
         let hello = |of: &Formation| Hello::new(of, Lane::Bulk, 1);
-        assert!(matches!(hello(&ours).answer(&ours, digest), Answer::Welcome { version: 1, .. }));
+        assert!(matches!(hello(&ours).answer(&ours, digest), Answer::Welcome { version: 2, .. }));
         let slower = formation("2s", "lyon");
         let Answer::Welcome { configuration, .. } = hello(&slower).answer(&ours, digest) else {
             panic!("another heartbeat is no other formation")
@@ -188,8 +224,9 @@ mod tests {
         let of = |oldest, newest| {
             Hello { oldest, newest, ..Hello::new(&ours, Lane::Pulse, 1) }.answer(&ours, digest)
         };
-        assert!(matches!(of(1, 9), Answer::Welcome { version: 1, .. }));
-        assert!(matches!(of(2, 9), Answer::Refused(Refused::Version { oldest: 1, newest: 1 })));
+        assert!(matches!(of(1, 1), Answer::Welcome { version: 1, .. }));
+        assert!(matches!(of(1, 9), Answer::Welcome { version: 2, .. }));
+        assert!(matches!(of(3, 9), Answer::Refused(Refused::Version { oldest: 1, newest: 2 })));
         assert!(matches!(of(0, 0), Answer::Refused(Refused::Version { .. })));
     }
 

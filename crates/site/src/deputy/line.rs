@@ -1,19 +1,23 @@
 //! The line to the seat: its API, over mutual TLS with the site's own certificate.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use http_body_util::{BodyExt, Empty, Limited};
-use hyper::body::Bytes;
+use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper::header::HOST;
-use hyper::{Request, StatusCode};
+use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
 use sitegate_fence_client::status::{Deadlines, Status};
 use sitegate_fence_client::wire::Incarnation;
 use sitegate_member::config::Configuration;
 use sitegate_member::init::SiteIdentity;
-use sitegate_member::site::WayToSeat;
+use sitegate_member::net::Resolver;
+use sitegate_member::peers::Pace;
+use sitegate_member::site::{SeatChain, WayToSeat};
+use tokio::time::sleep;
 
 /// The longest answer, in bytes: the status of 10 000 tickets is a fifth of this.
 const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -21,17 +25,44 @@ const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub(super) struct Line {
     directory: PathBuf,
     way: WayToSeat,
-    sender: Option<SendRequest<Empty<Bytes>>>,
+    resolver: Resolver,
+    connection: Option<Connection>,
+    /// How long an open connection may leave a question unanswered until a new one is tried beside it.
+    answer_within: Duration,
     /// Whether there may be another process at its end than before.
     pub(super) is_new: bool,
     /// How this node's fence plans compare with the seat's, once that is known.
     pub(super) plans: Option<String>,
 }
 
+struct Connection {
+    sender: SendRequest<Empty<Bytes>>,
+    chain: SeatChain,
+}
+
 impl Line {
-    pub(super) fn new(directory: &Path, configuration: &Configuration) -> Result<Self, String> {
-        let way = WayToSeat::of(configuration)?;
-        Ok(Self { directory: directory.to_path_buf(), way, sender: None, is_new: true, plans: None })
+    pub(super) fn new(
+        directory: &Path,
+        configuration: &Configuration,
+        resolver: &Resolver,
+    ) -> Result<Self, String> {
+        Ok(Self {
+            directory: directory.to_path_buf(),
+            way: WayToSeat::of(configuration)?,
+            resolver: resolver.clone(),
+            connection: None,
+            answer_within: Pace::of(&configuration.formation).unanswered_max,
+            is_new: true,
+            plans: None,
+        })
+    }
+
+    /// Takes on a new configuration. Hangs up only if that no longer trusts the seat; returns whether a connection is left.
+    pub(super) fn reload(&mut self, configuration: &Configuration) -> Result<bool, String> {
+        let new = Self::new(&self.directory, configuration, &self.resolver)?;
+        let connection = self.connection.take().filter(|open| new.way.trusts(&open.chain));
+        *self = Self { connection, ..new };
+        Ok(self.connection.is_some())
     }
 
     /// The deadlines at the seat. It hears which node asks, and whether that is `in_step` with what it was told last.
@@ -50,12 +81,12 @@ impl Line {
     }
 
     async fn ask<T: DeserializeOwned>(&mut self, path: &str) -> Result<T, String> {
-        let body = self.ask_for_bytes(path).await?;
+        let body = self.ask_for_bytes(path, self.answer_within).await?;
         serde_json::from_slice(&body).map_err(|error| format!("the seat's answer is not understood: {error}"))
     }
 
-    async fn ask_for_bytes(&mut self, path: &str) -> Result<Bytes, String> {
-        let (code, body) = self.get(path).await?;
+    async fn ask_for_bytes(&mut self, path: &str, within: Duration) -> Result<Bytes, String> {
+        let (code, body) = self.get(path, within).await?;
         if code.is_success() {
             Ok(body)
         } else {
@@ -65,12 +96,13 @@ impl Line {
 
     /// The seat's store, once it is handed over to `node`.
     pub(super) async fn store(&mut self, node: &str) -> Result<Bytes, String> {
-        self.ask_for_bytes(&format!("/v1/site/store?node={node}")).await
+        // The seat holds this question back on purpose.
+        self.ask_for_bytes(&format!("/v1/site/store?node={node}"), Duration::MAX).await
     }
 
     /// Whether the seat's member votes.
     pub(super) async fn votes(&mut self) -> Result<bool, String> {
-        Ok(self.get("/healthz").await?.0.is_success())
+        Ok(self.get("/healthz", self.answer_within).await?.0.is_success())
     }
 
     /// Which life the seat's member is in.
@@ -79,40 +111,65 @@ impl Line {
         Ok(Incarnation(identity.incarnation))
     }
 
-    async fn get(&mut self, path: &str) -> Result<(StatusCode, Bytes), String> {
-        let mut sender = match self.sender.take() {
-            Some(sender) if sender.is_ready() => sender,
-            _ => self.connect().await?,
+    /// Asks on the open connection. If that does not begin to answer `within` this time, asks on a new one too, and keeps the one
+    /// that answers first.
+    async fn get(&mut self, path: &str, within: Duration) -> Result<(StatusCode, Bytes), String> {
+        let plans = self.plans.clone();
+        let open = self.connection.take().filter(|open| open.sender.is_ready());
+        let delay = open.is_some().then_some(within);
+        let on_new = async {
+            if let Some(delay) = delay {
+                sleep(delay).await;
+            }
+            self.connect().await?.request(path, plans.as_deref()).await
         };
-        let mut request = Request::get(path).header(HOST, "sitegate.invalid");
-        if let Some(plans) = &self.plans {
-            request = request.header(crate::plans::HEADER, plans);
-        }
-        let request = request.body(Empty::new()).map_err(|error| error.to_string())?;
-        let answer = sender.send_request(request).await.map_err(|error| format!("the seat: {error}"))?;
+        let (connection, answer) = match open {
+            Some(open) => tokio::select! {
+                answered = open.request(path, plans.as_deref()) => answered?,
+                Ok(answered) = on_new => answered,
+            },
+            None => on_new.await?,
+        };
         let code = answer.status();
         let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await;
         let body = body.map_err(|error| format!("the seat broke off its answer: {error}"))?.to_bytes();
-        self.sender = Some(sender);
+        self.connection = Some(connection);
         Ok((code, body))
     }
 
-    async fn connect(&mut self) -> Result<SendRequest<Empty<Bytes>>, String> {
+    async fn connect(&mut self) -> Result<Connection, String> {
         // Certificates and addresses may have been replaced; files that are wrong now leave it at the old ones.
         if let Ok(Ok(found)) = Configuration::load(&self.directory).map(|found| WayToSeat::of(&found)) {
             self.way = found;
         }
         self.is_new = true;
-        let stream = self.way.call().await?;
+        let stream = self.way.call(&self.resolver).await?;
+        let chain = SeatChain::of(&stream);
         let (sender, connection) =
             http1::handshake(TokioIo::new(stream)).await.map_err(|error| error.to_string())?;
         // Ends with the connection; what it has to say comes out of the requests as well.
         tokio::spawn(async move { connection.await.ok() });
-        Ok(sender)
+        Ok(Connection { sender, chain })
     }
 
     /// The next question begins with a new connection.
     pub(super) fn hang_up(&mut self) {
-        self.sender = None;
+        self.connection = None;
+    }
+}
+
+impl Connection {
+    async fn request(
+        mut self,
+        path: &str,
+        plans: Option<&str>,
+    ) -> Result<(Self, Response<Incoming>), String> {
+        let mut request = Request::get(path).header(HOST, "sitegate.invalid");
+        if let Some(plans) = plans {
+            request = request.header(crate::plans::HEADER, plans);
+        }
+        let request = request.body(Empty::new()).map_err(|error| error.to_string())?;
+        let answer = self.sender.send_request(request).await.map_err(|error| format!("the seat: {error}"))?;
+        Ok((self, answer))
     }
 }

@@ -8,6 +8,7 @@ use sitegate_host::log::LogFilter;
 use sitegate_host::modes::{self, PRIVATE_FILE, PUBLIC_DIRECTORY};
 use sitegate_host::reload::{Changes, DEPUTY_SOCKET, Outcome, Report, Request, ask, list};
 use sitegate_member::config::{Configuration, compare_formations, compare_tls};
+use sitegate_member::net::Resolver;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -26,6 +27,7 @@ pub(super) struct Reloader {
     directory: PathBuf,
     configuration: watch::Sender<Configuration>,
     filter: LogFilter,
+    resolver: Resolver,
     hang_up: Signal,
     listener: Option<UnixListener>,
 }
@@ -35,12 +37,13 @@ impl Reloader {
         directory: &Path,
         configuration: watch::Sender<Configuration>,
         filter: LogFilter,
+        resolver: Resolver,
     ) -> io::Result<Self> {
         let hang_up = signal(SignalKind::hangup())?;
         let listener = listen(&configuration.borrow().local.runtime_dir);
         let listener =
             listener.inspect_err(|error| warn!("`sitegate reload` cannot reach this deputy: {error}")).ok();
-        Ok(Self { directory: directory.to_path_buf(), configuration, filter, hang_up, listener })
+        Ok(Self { directory: directory.to_path_buf(), configuration, filter, resolver, hang_up, listener })
     }
 
     /// Serves one request after the other, for ever.
@@ -91,7 +94,7 @@ impl Reloader {
 
     fn take(&self, new: Configuration) -> Result<Report, String> {
         // The certificates must be usable.
-        Line::new(&self.directory, &new)?;
+        Line::new(&self.directory, &new, &self.resolver)?;
         let old = self.configuration.borrow().clone();
         let (o, n) = (&old.local, &new.local);
         if (&o.name, &o.state_dir, &o.runtime_dir, &o.socket, &o.fence_socket, &o.log.format)
@@ -115,7 +118,7 @@ impl Reloader {
     /// Tells this node's fence daemon how much time the leases leave, as the active node knows them.
     async fn allow(&self) -> Result<Outcome, String> {
         let configuration = self.configuration.borrow().clone();
-        let mut line = Line::new(&self.directory, &configuration)?;
+        let mut line = Line::new(&self.directory, &configuration, &self.resolver)?;
         let leases = timeout(LINE_WITHIN, line.allowances())
             .await
             .map_err(|_| "the active node does not answer")??;

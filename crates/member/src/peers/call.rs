@@ -1,0 +1,186 @@
+//! One attempt to connect to a member: its addresses, TLS, and the hello.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+
+use super::link::{Link, Version};
+use super::mesh::Peers;
+use super::tcp::{Pace, repeat_soon, set_up};
+use crate::config::{Address, FormationDigest};
+use crate::net::{Packets, connect, first_success, hedged};
+use crate::shared::Shared;
+use crate::tls::{Fingerprint, explain, is_tls, principal_of, server_name};
+use crate::wire::{
+    Answer, Extras, HELLO_BYTES_MAX, Hello, Lane, Refused, VERSION_NEWEST, VERSION_OLDEST, WireError,
+    read_message, write_message,
+};
+
+/// Why a member could not be called.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(super) enum CallError {
+    /// The network's fault, or the member is down.
+    #[error("{0}")]
+    Unreachable(String),
+    /// Something answers, but with the wrong certificate or protocol, or it does not accept our certificate.
+    #[error("{0}")]
+    Mismatch(String),
+    #[error("it refuses us: {0}")]
+    Refused(Refused),
+}
+
+impl From<io::Error> for CallError {
+    fn from(error: io::Error) -> Self {
+        if is_tls(&error) { Self::Mismatch(explain(&error)) } else { Self::Unreachable(explain(&error)) }
+    }
+}
+
+impl From<WireError> for CallError {
+    fn from(error: WireError) -> Self {
+        match error {
+            // With TLS 1.3 a caller learns only from the answer that its certificate was refused.
+            WireError::Io(error) => error.into(),
+            error => Self::Mismatch(format!("it sent an unexpected answer: {error}")),
+        }
+    }
+}
+
+impl CallError {
+    /// One error for several: a refusal if there is one, and else `text`.
+    fn of_all<'e>(errors: impl Iterator<Item = &'e Self>, text: String) -> Self {
+        let mut is_mismatch = false;
+        for error in errors {
+            match error {
+                Self::Refused(_) => return error.clone(),
+                Self::Mismatch(_) => is_mismatch = true,
+                Self::Unreachable(_) => {}
+            }
+        }
+        if is_mismatch { Self::Mismatch(text) } else { Self::Unreachable(text) }
+    }
+}
+
+/// What a member learns about this one only when a connection is opened.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Introduction {
+    formation: FormationDigest,
+    certificate: Option<Fingerprint>,
+}
+
+impl Introduction {
+    pub(super) fn current(shared: &Shared) -> Self {
+        let certificate = shared.tls.get().credentials.reports().first().map(|own| own.fingerprint);
+        Self { formation: shared.configuration.get().digest(), certificate }
+    }
+}
+
+/// A connection that the member has welcomed.
+pub(super) struct Called {
+    pub(super) stream: TlsStream<TcpStream>,
+    /// The version of the wire.
+    pub(super) version: u16,
+    /// As of the start of the call, so a reload during the call makes it outdated.
+    pub(super) introduction: Introduction,
+    pub(super) pace: Pace,
+}
+
+/// All that a call needs. Attempts run as tasks, so each has a clone.
+#[derive(Clone)]
+pub(super) struct Call {
+    peers: Arc<Peers>,
+    link: Arc<Link>,
+    lane: Lane,
+    introduction: Introduction,
+    pub(super) pace: Pace,
+}
+
+impl Call {
+    pub(super) fn new(peers: &Arc<Peers>, link: &Arc<Link>, lane: Lane) -> Self {
+        let introduction = Introduction::current(&peers.shared);
+        Self { peers: Arc::clone(peers), link: Arc::clone(link), lane, introduction, pace: peers.pace() }
+    }
+
+    /// Tries the member's addresses in order, without waiting for one that hangs.
+    pub(super) async fn make(self) -> Result<Called, CallError> {
+        let configuration = self.peers.shared.configuration.get();
+        let member = configuration.formation.member(&self.link.name).ok_or_else(unknown)?;
+        let attempts = member.addresses.iter().map(|address| self.clone().at_host(address.clone())).collect();
+        first_success(self.pace.call_again_after, attempts).await.map_err(|errors| {
+            let text = errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
+            CallError::of_all(errors.iter(), text)
+        })
+    }
+
+    async fn at_host(self, address: Address) -> Result<Called, CallError> {
+        let resolver = &self.peers.resolver;
+        let called = resolver.reach(&address, self.pace.again_after, |socket| self.clone().at_socket(socket));
+        called.await.map_err(|unreached| {
+            let text = format!("{address}: {}", unreached.describe(ToString::to_string));
+            CallError::of_all(unreached.attempts.iter().map(|(_, error)| error), text)
+        })
+    }
+
+    async fn at_socket(self, socket: SocketAddr) -> Result<Called, CallError> {
+        let was_accepted = Arc::new(AtomicBool::new(false));
+        let attempt = || {
+            let (call, was_accepted) = (self.clone(), Arc::clone(&was_accepted));
+            async move {
+                let stream = call.connect(socket, Packets::Small).await?;
+                was_accepted.store(true, Ordering::Relaxed);
+                call.shake_hands(stream, &Extras::ours()).await
+            }
+        };
+        let within = self.pace.connect_within;
+        timeout(within, hedged(self.pace.call_again_after, attempt)).await.unwrap_or_else(|_elapsed| {
+            Err(CallError::Unreachable(if was_accepted.load(Ordering::Relaxed) {
+                format!("it accepts the connection, but does not answer within {within:?}")
+            } else {
+                format!("no answer within {within:?}")
+            }))
+        })
+    }
+
+    /// Opens the TCP connection.
+    pub(super) async fn connect(&self, socket: SocketAddr, packets: Packets) -> io::Result<TcpStream> {
+        let stream = hedged(self.pace.again_after, || connect(socket, packets)).await?;
+        repeat_soon(&stream);
+        set_up(&stream, self.pace)?;
+        Ok(stream)
+    }
+
+    /// Runs TLS and the hello over `stream`, and records what they tell about the member.
+    pub(super) async fn shake_hands(&self, stream: TcpStream, extras: &Extras) -> Result<Called, CallError> {
+        let (shared, link) = (&self.peers.shared, &self.link);
+        let tls = shared.tls.get().client(&link.name).ok_or_else(unknown)?;
+        let mut stream = TlsConnector::from(tls).connect(server_name(), stream).await?;
+        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+        if let Ok(peer) = principal_of(chain) {
+            link.with_state(|state| state.certificate_ends = Some(peer.validity.not_after));
+        }
+        let ours = shared.configuration.get();
+        let hello = Hello::with_digest(&ours.formation, ours.digest(), self.lane, shared.boot);
+        write_message(&mut stream, &extras.after(hello.encode())).await?;
+        let answer = read_message(&mut stream, HELLO_BYTES_MAX).await?;
+        let answer = answer.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?;
+        match Answer::decode(&answer)? {
+            Answer::Refused(why) => Err(CallError::Refused(why)),
+            Answer::Welcome { version, .. } if !(VERSION_OLDEST..=VERSION_NEWEST).contains(&version) => {
+                Err(CallError::Refused(Refused::Version { oldest: version, newest: version }))
+            }
+            Answer::Welcome { version, configuration } => {
+                link.welcomed(configuration, Version::new(version, Extras::of::<Answer>(&answer)));
+                Ok(Called { stream, version, introduction: self.introduction, pace: self.pace })
+            }
+        }
+    }
+}
+
+fn unknown() -> CallError {
+    CallError::Mismatch("it is not in formation.toml any more".into())
+}
