@@ -6,6 +6,7 @@ itself. Two faults that `touch` the same thing are never there at once: so what 
 
 import fault_machine as machine
 import fault_network as network
+import fault_path as path
 
 
 def signalled(base, which):
@@ -18,6 +19,8 @@ KINDS = {
     "partition-pair-one-way": network.PartitionPairOneWay,
     "loss": network.Loss, "delay": network.Delay, "rate": network.Rate, "flood": network.Flood,
     "forged": network.Forged,
+    "dns-outage": path.DnsOutage, "dead-name-server": path.DeadNameServer,
+    "proxy-stalls": path.ProxyStalls, "mtu-black-hole": path.MtuBlackHole,
     "kill-sitegated": signalled(machine.Killed, "sitegated"), "kill-fenced": signalled(machine.Killed, "sitegate-fenced"),
     "kill-both": signalled(machine.Killed, "both"), "kill-arbitrator": signalled(machine.Killed, "arbitrator"),
     "down-sitegated": signalled(machine.Down, "sitegated"), "down-arbitrator": signalled(machine.Down, "arbitrator"),

@@ -6,6 +6,7 @@ import subprocess
 from pathlib import Path
 
 from machine import DISK_MIB, HERE, LARGE_DISK_MIB, PYTHON, Machine, until
+from names import host
 from network import address, run
 from times import RTT_MAX_S, ms
 from watchdog import TIMEOUT_S
@@ -34,6 +35,8 @@ class Formation:
     name = "sitegate"
     port = PORT
     has_commands = True
+    # Whether members know each other by host name (names.py).
+    has_names = False
 
     def __init__(self, options, network, ground, logs, writes, clock):
         self.programs, self.pretend, self.levels = options.programs, options.pretend, bool(options.fencing)
@@ -73,7 +76,8 @@ class Formation:
     def formation_toml(self):
         text = f'formation = "lab"\nheartbeat = "{ms(self.times.heartbeat_s)}"\nrtt-max = "{ms(RTT_MAX_S)}"\n'
         for node, (name, role) in enumerate(self.roles.items(), 1):
-            text += f'\n[[member]]\nid = {node}\nname = "{name}"\nrole = "{role}"\naddress = ["{address(node)}"]\n'
+            where = host(name) if self.has_names else address(node)
+            text += f'\n[[member]]\nid = {node}\nname = "{name}"\nrole = "{role}"\naddress = ["{where}"]\n'
         # Takeovers without end: pausing a ticket that flaps would be the end of the run.
         text += (f'\n[ticket-defaults]\nexpire = "{ms(self.times.expire_s)}"\nacquire-after = "{ms(self.times.acquire_after_s)}"\n'
                  "takeover-limit = 1000000\n")

@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import checker
 import faults
 import fencing
+import names
 import scenarios
 from booth import BoothFormation
 from etcd import EtcdFormation
@@ -72,6 +73,8 @@ class Lab:
     def chaos(self):
         """Returns the verdict."""
         def work():
+            names.serve(self.network, {name: machine.node for name, machine in self.machines.items()}, self.formation.ground)
+            self.formation.has_names = True
             self.bring_up(lambda index: self.sites[index % len(self.sites)])
             self.log("plan", faults=self.options.faults, seed=self.options.seed, members=self.options.members)
             Nemesis(self, self.chance, self.options.faults, self.say).run()

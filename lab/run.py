@@ -38,7 +38,7 @@ from verdict import merge, summary
 HERE = Path(__file__).resolve().parent
 GROUND_MIB = 700
 END_S_MAX = 20
-NEEDED = ("ip", "nft", "tc", "unshare", "nsenter", "losetup", "mkfs.ext4", "e2fsck", "fsfreeze")
+NEEDED = ("ip", "nft", "tc", "ss", "unshare", "nsenter", "losetup", "mkfs.ext4", "e2fsck", "fsfreeze")
 # What else the other systems of `compare` and `latency` need, and the Debian packages that have it.
 NEEDED_BY = {
     "booth": ("crm_ticket", "cibadmin"),
