@@ -35,6 +35,8 @@ pub struct Agent {
     pub options: BTreeMap<String, String>,
     /// A file with more of that, secrets mostly.
     pub options_file: Option<PathBuf>,
+    /// A file of variables for the agent's environment, such as `https_proxy`.
+    pub environment_file: Option<PathBuf>,
     /// What to switch off, at once; without any, the agent is run once and knows from its options.
     pub plugs: Vec<String>,
     /// The option that names the plug.

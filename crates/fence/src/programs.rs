@@ -40,7 +40,7 @@ pub struct Run {
     pub role: Role,
     /// Program and arguments.
     pub command: Vec<String>,
-    /// What it reads on stdin.
+    /// What it reads on stdin, and its own variables.
     pub input: Input,
     /// What the log calls it.
     pub shown: String,
@@ -50,25 +50,28 @@ pub struct Run {
     pub environment: Environment,
 }
 
-/// What a program reads on stdin. It may hold secrets: nothing shows it.
+/// What a program reads on stdin, and extra variables for its environment. Both may hold secrets: nothing shows them.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub struct Input(Vec<u8>);
+pub struct Input {
+    bytes: Vec<u8>,
+    variables: BTreeMap<String, String>,
+}
 
 impl Input {
-    /// These bytes.
+    /// These bytes and variables. The variables cannot override those that sitegate sets for every program.
     #[must_use]
-    pub fn new(bytes: Vec<u8>) -> Self {
-        Self(bytes)
+    pub fn new(bytes: Vec<u8>, variables: BTreeMap<String, String>) -> Self {
+        Self { bytes, variables }
     }
 
     fn stdin(&self) -> io::Result<Stdio> {
-        if self.0.is_empty() { Ok(Stdio::null()) } else { spawn::input(&self.0) }
+        if self.bytes.is_empty() { Ok(Stdio::null()) } else { spawn::input(&self.bytes) }
     }
 }
 
 impl fmt::Debug for Input {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Input({} bytes)", self.0.len())
+        write!(f, "Input({} bytes)", self.bytes.len())
     }
 }
 
@@ -127,7 +130,7 @@ impl Programs {
             lease: self.lease(run),
             cgroup: None,
             stay: run.role == Role::Start,
-            input: !run.input.0.is_empty(),
+            input: !run.input.bytes.is_empty(),
             argv: run.command.iter().map(Into::into).collect(),
         };
         let stdin = run.input.stdin().map_err(|e| format!("there is no room for its input: {e}"))?;
@@ -224,6 +227,7 @@ async fn read_report(from: pipe::Receiver) -> Ending {
 
 fn environment(run: &Run) -> BTreeMap<String, String> {
     let mut env = base_environment();
+    env.extend(run.input.variables.clone());
     env.extend(variables(&run.resource, run.token, &run.environment));
     env
 }

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use sitegate_host::diagnostic::{Diagnostic, Source};
 
 use super::here::Here;
 use super::metadata::{self, Metadata};
+use super::options::credential;
 use super::{Agent, Options};
 use crate::config::findings::Findings;
 use crate::config::spans::LevelSpans;
@@ -70,7 +71,14 @@ struct OfLevel<'a> {
 
 impl OfLevel<'_> {
     fn check(&mut self, described: Option<&Result<Metadata, String>>, here: &Here) {
-        let secrets = self.secrets();
+        let agent = self.agent;
+        let secrets = self.read("options-file", agent.options_file.as_deref());
+        self.environment();
+        for name in self.credentials() {
+            let cause = format!("`{name}` is a secret, but fenced.toml is often copied and readable by all");
+            let hint = "move the option to the file that `options-file` names";
+            self.warn(self.at(&format!("options.{name}")), &cause, hint);
+        }
         match described {
             Some(Ok(metadata)) => self.options(metadata, secrets.as_ref()),
             Some(Err(why)) => {
@@ -109,14 +117,32 @@ impl OfLevel<'_> {
         self.warn(at, &cause, hint);
     }
 
-    /// What is in the options file, or nothing if it cannot be used, which is an error.
-    fn secrets(&mut self) -> Option<Options> {
-        let Some(path) = &self.agent.options_file else { return Some(Options::default()) };
+    /// The options in `fenced.toml` that belong in the options file. `@PATH` makes IBM's agents read the value from a file.
+    fn credentials(&self) -> Vec<String> {
+        let exposed =
+            self.agent.options.iter().filter(|(name, value)| credential(name) && !value.starts_with('@'));
+        exposed.map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Unlike systemd and the shell, sitegate does not remove quotes.
+    fn environment(&mut self) {
+        const KEY: &str = "environment-file";
+        let agent = self.agent;
+        let variables = self.read(KEY, agent.environment_file.as_deref()).unwrap_or_default();
+        for (name, _) in variables.iter().filter(|(_, value)| value.starts_with(['"', '\''])) {
+            let cause = format!("the value of {name} is quoted, and the agent receives the quotes too");
+            self.warn(self.at(KEY), &cause, "remove the quotes");
+        }
+    }
+
+    /// The content of the file that `key` names, or nothing if it cannot be used, which is an error.
+    fn read(&mut self, key: &str, path: Option<&Path>) -> Option<Options> {
+        let Some(path) = path else { return Some(Options::default()) };
         match Options::read(path) {
             Ok(options) => Some(options),
             Err(error) => {
                 self.refuse(
-                    self.at("options-file"),
+                    self.at(key),
                     &with_causes(&error),
                     "make it a file of key=value lines that only its owner can read",
                 );
@@ -161,7 +187,10 @@ impl OfLevel<'_> {
 
     fn diagnostic(&self, at: Range<usize>, cause: &str, hint: &str) -> Diagnostic {
         let LevelSpans { resource, number, .. } = self.spans;
-        Diagnostic::at(self.source, at, format!("resource {resource}, level {number}: {cause}")).hint(hint)
+        let cause = format!("resource {resource}, level {number}: {cause}");
+        let diagnostic = Diagnostic::at(self.source, at, cause).hint(hint);
+        // The line may hold the secret, and diagnostics go to the log.
+        if self.credentials().is_empty() { diagnostic } else { diagnostic.without_text() }
     }
 
     /// Where a key of the level stands.

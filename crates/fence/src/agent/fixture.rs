@@ -14,6 +14,7 @@ pub(crate) fn agent(name: &str, plugs: &[&str]) -> Agent {
         name: name.to_owned(),
         options: BTreeMap::new(),
         options_file: None,
+        environment_file: None,
         plugs: plugs.iter().map(|&plug| plug.to_owned()).collect(),
         plug_option: "plug".to_owned(),
         retry_after: Duration::from_millis(100),

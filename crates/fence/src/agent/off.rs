@@ -1,5 +1,6 @@
 //! The level: each plug is switched off, and is off when the agent's `status` says so.
 
+use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -78,7 +79,7 @@ where
     let (go_on, cancelled) = watch::channel(());
     runs.cancelled = cancelled;
     tokio::select! {
-        read = runs.read_secrets() => read?,
+        read = runs.read_files() => read?,
         _ = &mut cancel => return Err("was cancelled before it began".to_owned()),
     }
     let targets = runs.agent.targets();
@@ -118,6 +119,7 @@ pub(super) struct Runs {
     case: Case,
     programs: Programs,
     secrets: Options,
+    variables: Options,
     role: fn(u64, u32) -> Role,
     /// How many programs were run.
     parts: AtomicU32,
@@ -137,19 +139,25 @@ impl Runs {
         // The other end comes with the work; see all_plugs.
         let (_, cancelled) = watch::channel(());
         let (secrets, parts, until) = (Options::default(), AtomicU32::new(0), Instant::now() + within);
-        Self { agent, case, programs, secrets, role, parts, until, cancelled }
+        Self { agent, case, programs, secrets, variables: Options::default(), role, parts, until, cancelled }
     }
 
-    /// Reads them once for all runs, aside: a file system may hang.
-    async fn read_secrets(&mut self) -> Result<(), String> {
-        let Some(path) = self.agent.options_file.clone() else { return Ok(()) };
+    /// Reads the options file and the environment file, once for all runs.
+    async fn read_files(&mut self) -> Result<(), String> {
+        self.secrets = self.read(self.agent.options_file.as_deref()).await?;
+        self.variables = self.read(self.agent.environment_file.as_deref()).await?;
+        Ok(())
+    }
+
+    /// On another thread, because a file system may hang.
+    async fn read(&self, path: Option<&Path>) -> Result<Options, String> {
+        let Some(path) = path.map(Path::to_owned) else { return Ok(Options::default()) };
         let shown = path.display().to_string();
         let read = aside("options-file", move || Options::read(&path).map_err(|error| with_causes(&error)));
         let read = read.map_err(|error| format!("cannot start a thread: {error}"))?;
         let read = timeout(self.left(), read).await;
         let read = read.map_err(|_| format!("{shown} cannot be read in time: its file system hangs"))?;
-        self.secrets = read.map_err(|_| "the thread that reads the options file has ended".to_owned())??;
-        Ok(())
+        read.map_err(|_| format!("the thread that reads {shown} has ended"))?
     }
 
     async fn off_for_certain(&self, plug: Option<&str>) -> Result<(), String> {
@@ -201,7 +209,7 @@ impl Runs {
             token,
             role: (self.role)(run, part),
             command: vec![program],
-            input: Input::new(self.agent.input(&self.secrets, action, plug)),
+            input: Input::new(self.agent.input(&self.secrets, action, plug), self.variables.to_map()),
             shown: format!("{} {action}", self.shown(plug)),
             within: within.min(self.left()),
             environment,

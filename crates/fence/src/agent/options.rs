@@ -120,6 +120,10 @@ impl Options {
         Ok(Self(options))
     }
 
+    pub(super) fn to_map(&self) -> BTreeMap<String, String> {
+        self.0.clone()
+    }
+
     pub(super) fn iter(&self) -> impl Iterator<Item = (&String, &String)> {
         self.0.iter()
     }
@@ -160,6 +164,13 @@ pub(crate) fn usable_value(value: &str) -> Result<(), String> {
 pub(crate) fn secret(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     (name.contains("passw") || name.contains("secret")) && !name.ends_with("script")
+}
+
+/// Whether an option of this name is a token, an API key or an SNMP community. In `fenced.toml` these cause only a warning: refusing
+/// them would keep a daemon from starting with a file that earlier releases accept.
+pub(super) fn credential(name: &str) -> bool {
+    let name = name.to_ascii_lowercase().replace(['_', '-'], "");
+    ["token", "apikey", "community"].iter().any(|ending| name.ends_with(ending))
 }
 
 #[cfg(test)]
@@ -227,6 +238,12 @@ mod tests {
         }
         for name in ["passwd_script", "ip", "username", "identity_file"] {
             assert!(!secret(name), "{name}");
+        }
+        for name in ["apikey", "api-key", "token", "api_token", "session_token", "community"] {
+            assert!(credential(name), "{name}");
+        }
+        for name in ["token_file", "apikey_file", "key", "tlskey", "api_path"] {
+            assert!(!credential(name), "{name}");
         }
     }
 }

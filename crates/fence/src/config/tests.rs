@@ -246,6 +246,7 @@ fn reads_a_level_with_an_agent() {
         name: "fence_x".to_owned(),
         options: [].into(),
         options_file: None,
+        environment_file: None,
         plugs: vec![],
         plug_option: "plug".to_owned(),
         retry_after: Duration::from_secs(1),

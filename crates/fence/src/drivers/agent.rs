@@ -33,6 +33,7 @@ keys! {
     "agent" => agent: String,
     "options" => options: WrittenOptions,
     "options-file" => options_file: PathBuf,
+    "environment-file" => environment_file: PathBuf,
     "plugs" => plugs: Vec<Spanned<String>>,
     "plug-option" => plug_option: String,
     "retry-after" => retry_after: Period,
@@ -63,6 +64,7 @@ impl Configured for Agent {
         let base = check.source.file().parent().unwrap_or(Path::new(""));
         let agent = Self {
             options_file: keys.options_file.map(|path| base.join(path.into_inner())),
+            environment_file: keys.environment_file.map(|path| base.join(path.into_inner())),
             name: agent_name(name, check),
             options,
             plugs,

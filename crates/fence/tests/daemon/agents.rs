@@ -203,6 +203,31 @@ async fn secrets_go_to_stdin_and_nowhere_else() {
 }
 
 #[tokio::test]
+async fn an_agent_gets_the_variables_of_its_environment_file() {
+    let mut site = Site::new();
+    let agent = agent(&site, "*) env > $D/env-$action; [ $action = off ] || exit 2 ;;");
+    fs::write(site.path("env"), "https_proxy=http://ann:hunter2@192.0.2.1\nSITEGATE_TICKET=other\n").unwrap();
+    fs::set_permissions(site.path("env"), fs::Permissions::from_mode(0o600)).unwrap();
+    configure(&site, &agent, "plugs = [\"a\"], environment-file = \"env\", within = \"60s\"");
+    assert_eq!(fenced(&mut site).await.level, Some(1));
+    for seen in [site.text("env-off"), site.text("env-status")] {
+        assert!(seen.contains("https_proxy=http://ann:hunter2@192.0.2.1\n"), "{seen}");
+        assert!(seen.contains("SITEGATE_TICKET=db\n"), "{seen}");
+    }
+    assert!(!site.text("log").contains("hunter2"));
+}
+
+#[tokio::test]
+async fn a_token_in_the_configuration_works_but_is_warned_of_and_never_logged() {
+    let mut site = Site::new();
+    let agent = agent(&site, "off) ;; status) exit 2 ;;");
+    configure(&site, &agent, "plugs = [\"a\"], options = { api_token = \"hunter2\" }, within = \"60s\"");
+    assert_eq!(fenced(&mut site).await.level, Some(1));
+    eventually("the warning is logged", || site.text("log").contains("`api_token` is a secret")).await;
+    assert!(!site.text("log").contains("hunter2"), "{}", site.text("log"));
+}
+
+#[tokio::test]
 async fn secrets_that_others_can_read_are_not_used() {
     let mut site = Site::new();
     let agent = agent(&site, "off) ;; status) exit 2 ;;");
@@ -271,6 +296,7 @@ fn trial(
         name: agent.to_owned(),
         options: [].into(),
         options_file: None,
+        environment_file: None,
         plugs: plugs.iter().map(|&plug| plug.to_owned()).collect(),
         plug_option: "plug".to_owned(),
         retry_after: Duration::from_secs(1),

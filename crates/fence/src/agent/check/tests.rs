@@ -159,3 +159,18 @@ fn an_agent_that_reports_unknown_plugs_as_off_is_a_warning() {
     fs::set_permissions(dir.path().join("more"), fs::Permissions::from_mode(0o600)).unwrap();
     assert!(warnings("", &format!("{plain}, options-file = \"more\"")).contains("remove the option"));
 }
+
+#[test]
+fn warns_of_a_quoted_variable_and_refuses_an_unsafe_environment_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let keys = "plugs = [\"1\"], options = { ip = \"192.0.2.7\" }, environment-file = \"env\"";
+    let file = dir.path().join("env");
+    assert!(found(dir.path(), PDU, keys).0[0].contains("cannot read"));
+    fs::write(&file, "AWS_PROFILE=fence\nhttps_proxy=\"http://ann:hunter2@192.0.2.1\"\n").unwrap();
+    fs::set_permissions(&file, fs::Permissions::from_mode(0o644)).unwrap();
+    assert!(found(dir.path(), PDU, keys).0[0].contains("chmod 600"));
+    fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).unwrap();
+    let (errors, warnings) = found(dir.path(), PDU, keys);
+    assert!(errors.is_empty() && warnings.len() == 1, "{errors:?} {warnings:?}");
+    assert!(warnings[0].contains("https_proxy is quoted") && !warnings[0].contains("hunter2"));
+}
