@@ -82,9 +82,9 @@ fn nanoseconds(time: Timespec) -> u64 {
 const NS_PER_S: u64 = 1_000_000_000;
 
 /// The kernel has timers on `CLOCK_BOOTTIME` only. The raw clock may run faster than that by what time
-/// synchronisation slews (far less than this share), so the alarm wakes up this much of the rest too early, looks again,
-/// and only aims at the very moment when the rest is below [`RAW_AIM_NS`].
-const RAW_EARLY_SHARE: u64 = 16;
+/// synchronisation slews, so the alarm wakes up this share of the rest too early, looks again, and only aims at the very
+/// moment when the rest is below [`RAW_AIM_NS`]. chrony slews by up to 1/12 by default; adjtimex(2) allows 10.1 % in all.
+const RAW_EARLY_SHARE: u64 = 8;
 /// A rest of a millisecond is off by less than the timer itself.
 const RAW_AIM_NS: u64 = 1_000_000;
 
@@ -188,9 +188,12 @@ fn set(timer: &OwnedFd, when: Option<(u64, u64)>) -> io::Result<()> {
 fn boot_estimate(raw: u64) -> u64 {
     // First: whoever is interrupted between the two rings too early, not too late.
     let boot = boot_ns();
-    let rest = raw.saturating_sub(raw_ns());
-    let sleep = if rest > RAW_AIM_NS { rest - rest / RAW_EARLY_SHARE } else { rest };
-    boot.saturating_add(sleep)
+    boot.saturating_add(sleep_for(raw.saturating_sub(raw_ns())))
+}
+
+/// How long to sleep on `CLOCK_BOOTTIME` when `rest` nanoseconds are left on the raw clock.
+const fn sleep_for(rest: u64) -> u64 {
+    if rest > RAW_AIM_NS { rest - rest / RAW_EARLY_SHARE } else { rest }
 }
 
 /// A length of time for people: `0.3 s`, `12 s`, `5 min`, `3 h`.
@@ -247,6 +250,14 @@ mod tests {
         alarm.set(None).unwrap();
         let rang = tokio::time::timeout(Duration::from_millis(20), alarm.ring()).await;
         assert!(rang.is_err(), "an alarm that is off has rung");
+    }
+
+    #[test]
+    fn does_not_oversleep_under_the_strongest_slew() {
+        for rest in [2 * RAW_AIM_NS, NS_PER_S, 3600 * NS_PER_S] {
+            // The boot clock advances by 899 ns for every 1000 of the raw clock.
+            assert!(sleep_for(rest) * 1000 / 899 <= rest, "{rest}");
+        }
     }
 
     #[test]
