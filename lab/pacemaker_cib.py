@@ -204,7 +204,68 @@ def slow_stops(lab: PacemakerLab) -> None:
             expect(f"may take {seconds} s to stop" in found, f"--check does not warn of {seconds} s: {found}")
 
 
+def runnable(lab: PacemakerLab) -> None:
+    """`sitegate-runnable` follows the cluster's state, whether the ticket is unknown or on standby, and starts nothing."""
+    node = lab.seat("lyon")
+
+    def answer(resource: str = "w") -> tuple[int, str]:
+        done = node.run(lab.program("sitegate-runnable"), resource)
+        return done.returncode, done.stdout.strip()
+
+    with configured(node, f'<resources>{writer("w")}</resources><constraints><rsc_ticket id="t" ticket="{TRIAL}" rsc="w"/></constraints>'):
+        expect((found := answer()) == (0, ""), f"a healthy resource is not runnable: {found}")
+        node.must("crm_ticket", "--ticket", TRIAL, "--standby")
+        expect((found := answer()) == (0, ""), f"a ticket on standby hides a healthy resource: {found}")
+        expect(not node.granted(TRIAL) and not writes(node, "w"), "the simulation has changed the cluster")
+        expect((found := answer("absent")) == (1, "the cluster has no resource absent"), f"an unknown resource: {found}")
+        node.must("crm_resource", "--ban", "--resource", "w", "--node", node.name)
+        expect((found := answer())[0] == 1 and "would run on no node" in found[1], f"a banned resource: {found}")
+
+
+def supported_version(lab: PacemakerLab) -> None:
+    """`--check` accepts the Pacemaker under test, and warns when its tools report an older or a later series."""
+    node = lab.seat("lyon")
+    expect("sitegate supports" not in (found := warnings(lab)), f"--check warns of this Pacemaker: {found}")
+    node.must("cp", "/usr/sbin/cibadmin", "/usr/sbin/cibadmin.real")
+    for version, warning in (("2.0.5", "is too old"), ("3.1.0", "is untested")):
+        script = f'#!/bin/sh\n[ "$1" != --version ] || exec echo Pacemaker {version}\nexec /usr/sbin/cibadmin.real "$@"\n'
+        node.write("/usr/sbin/cibadmin.new", script, "755")
+        node.must("mv", "/usr/sbin/cibadmin.new", "/usr/sbin/cibadmin")
+        expect(f"Pacemaker {version} {warning}" in (found := warnings(lab)), f"--check does not warn of {version}: {found}")
+    node.must("mv", "/usr/sbin/cibadmin.real", "/usr/sbin/cibadmin")
+
+
+def agent_validates(lab: PacemakerLab) -> None:
+    """ocf:sitegate:site gives the exit codes of the OCF standard, and advertises notify."""
+    node, agent = lab.seat("lyon"), "/usr/lib/ocf/resource.d/sitegate/site"
+    node.must("mkdir", "-p", "/run/invalid")
+    node.write("/run/invalid/member.toml", "invalid")
+    programs = lab.options.programs
+    for action, directory, config, code in (
+        ("validate-all", programs, "/etc/sitegate", 0),
+        ("validate-all", "/absent", "/etc/sitegate", 5),
+        ("validate-all", programs, "/absent", 5),
+        ("validate-all", programs, "/run/invalid", 6),
+        ("start", "/absent", "/etc/sitegate", 5),
+    ):
+        done = node.run("env", f"OCF_RESKEY_programs={directory}", f"OCF_RESKEY_config={config}", agent, action)
+        expect(done.returncode == code, f"{action} with {directory} and {config} exits with {done.returncode}: {done.stderr}")
+    expect('name="notify"' in node.must("crm_resource", "--show-metadata", "ocf:sitegate:site"), "the agent does not advertise notify")
+
+
 SCENARIOS = {
     function.__name__.replace("_", "-"): function
-    for function in (set_by_reference, empty_constraint, high_epoch, comments, node_in_maintenance, probe_bundle, probe_systemd, slow_stops)
+    for function in (
+        runnable,
+        supported_version,
+        agent_validates,
+        set_by_reference,
+        empty_constraint,
+        high_epoch,
+        comments,
+        node_in_maintenance,
+        probe_bundle,
+        probe_systemd,
+        slow_stops,
+    )
 }

@@ -48,7 +48,8 @@ def set_up(lab: Lab) -> None:
     lyon.run("systemctl", "enable", "--now", "sitegate-fenced", "sitegated")
     for node in paris:
         node.run("systemctl", "enable", "--now", "sitegate-fenced", "sitegate-deputy")
-    paris[0].run("pcs", "resource", "create", "sitegate", "ocf:sitegate:site", "promotable", "notify=true")
+    paris[0].run("pcs", "resource", "create", "sitegate", "ocf:sitegate:site", "promotable")
+    paris[0].run("pcs", "resource", "meta", "sitegate-clone", "notify=true")
     paris[0].run("pcs", "constraint", "location", "mydb", "rule", "score=-INFINITY", "not_defined", "sitegate-ready")
     lab.expect_well()
     lyon.run("sitegate", "grant", "db", "--site", "paris")
