@@ -147,6 +147,21 @@ fn issue_makes_one_more() {
 }
 
 #[test]
+fn ordinary_tls_clients_can_verify_a_member_but_take_nobody_else_for_one() {
+    use rustls::pki_types::{CertificateDer, pem::PemObject};
+
+    let directory = initialised();
+    pki(directory.path(), "issue --pki @/pki --viewer grafana").unwrap();
+    let has_name = |files: TlsFiles| {
+        let der = CertificateDer::from_pem_file(files.cert).unwrap();
+        let parsed = rustls::server::ParsedCertificate::try_from(&der).unwrap();
+        rustls::client::verify_server_name(&parsed, &"sitegate.invalid".try_into().unwrap()).is_ok()
+    };
+    assert!(has_name(pack(directory.path(), "paris", "paris")));
+    assert!(!has_name(pack(directory.path(), "viewer-grafana", "grafana")));
+}
+
+#[test]
 fn renew_keeps_the_old_ones() {
     let directory = initialised();
     let at = directory.path().join("pki/paris");

@@ -13,7 +13,7 @@ use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 use sitegate_host::diagnostic::Diagnostic;
 use sitegate_member::config::FormationName;
-use sitegate_member::tls::{Principal, Subject, Validity, validity_of};
+use sitegate_member::tls::{MEMBER_DNS_NAME, Principal, Subject, Validity, validity_of};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::FromDer;
@@ -175,6 +175,10 @@ impl Authority {
         params.distinguished_name.push(DnType::OrganizationName, self.formation.as_str());
         params.distinguished_name.push(DnType::CommonName, principal.name());
         params.subject_alt_names = vec![uri(&subject.to_string())?];
+        if let Principal::Member(_) = principal {
+            let name = MEMBER_DNS_NAME.try_into().map_err(PkiError::making("DNS name"))?;
+            params.subject_alt_names.push(SanType::DnsName(name));
+        }
         params.serial_number = Some(new_serial()?);
         params.not_before = (now - BACKDATED).into();
         params.not_after = not_after.into();

@@ -34,7 +34,7 @@ pub struct Shown {
     pub not_after: String,
     /// Whole days left, negative once it has ended.
     pub days_left: i64,
-    /// `valid`, `expiring` (within 60 days), `expired` or `not-yet-valid`.
+    /// `valid`, `expiring` (due for renewal), `expired` or `not-yet-valid`.
     pub standing: &'static str,
     /// SHA-256 over the certificate in DER, in hexadecimal.
     pub fingerprint_sha256: String,

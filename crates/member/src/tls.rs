@@ -19,15 +19,15 @@ mod files;
 mod live;
 mod member;
 mod principal;
+mod reasons;
 mod refused;
 mod service;
 mod trust;
 mod verifier;
 
-pub use call::{call, server_name};
+pub use call::{MEMBER_DNS_NAME, call, server_name};
 pub use certificate::{
-    BY_AUTHFILE, CertificateReport, EXPIRY_WARNING_DAYS, Fingerprint, Standing, Validity, fingerprint_of,
-    subject_of, validity_of,
+    BY_AUTHFILE, CertificateReport, Fingerprint, Standing, Validity, fingerprint_of, subject_of, validity_of,
 };
 pub use credentials::Credentials;
 pub use explain::{explain, explain_tls, is_tls};

@@ -264,6 +264,18 @@ fn history_metrics_and_health_tell_what_happened() {
     ] {
         assert!(single.lines().any(|have| have == line), "{line} is not in\n{single}");
     }
+    let value = |page: &str, series: &str| -> f64 {
+        let found = page.lines().find_map(|line| line.strip_prefix(series));
+        found.unwrap_or_else(|| panic!("{series} is not in\n{page}")).trim().parse().unwrap()
+    };
+    let remaining = |unit| value(&single, &format!("sitegate_ticket_remaining_{unit}{{ticket=\"db\"}}"));
+    assert!((remaining("seconds") - remaining("milliseconds") / 1000.0).abs() < 0.0005);
+    for peer in ["paris", "lyon"] {
+        let of_peer = |name| value(&metrics, &format!("sitegate_certificate_{name}{{peer=\"{peer}\"}}"));
+        let left_s =
+            of_peer("expiry_timestamp_seconds") - std::time::UNIX_EPOCH.elapsed().unwrap().as_secs_f64();
+        assert!((left_s / 86_400.0 - of_peer("days_left")).abs() < 2.0, "{metrics}");
+    }
     let families: Vec<&str> = metrics.lines().filter(|line| line.starts_with("# TYPE")).collect();
     let distinct: std::collections::BTreeSet<&&str> = families.iter().collect();
     assert_eq!(families.len(), distinct.len(), "a family is described twice");

@@ -225,6 +225,57 @@ fn revoked_members_are_refused() {
 }
 
 #[test]
+fn the_list_of_an_intermediate_ca_revokes() {
+    let mut ca = Authority::alone();
+    let of_root = ca.member("paris");
+    ca.delegate(-1..1000);
+    let (paris, tiebreak) = (load(&ca.member("paris"), "paris"), load(&ca.member("tiebreak"), "tiebreak"));
+    let crl = Some(ca.revoke(&[2]));
+    let lyon = load(&TlsFiles { crl: crl.clone(), ..ca.member("lyon") }, "lyon");
+    let refused = handshake(paris.client(&name("lyon")).unwrap(), &lyon);
+    assert_eq!(refused.server.unwrap_err(), Error::InvalidCertificate(CertificateError::Revoked));
+    assert!(handshake(tiebreak.client(&name("lyon")).unwrap(), &lyon).server.is_ok());
+
+    let error = load_error(&TlsFiles { crl, ..of_root }, ca.directory());
+    assert!(error.contains("\"CN=issuing CA\" is in neither") && error.contains("append"), "{error}");
+
+    let mut impostor = Authority::alone();
+    impostor.delegate(-1..1000);
+    let error =
+        load_error(&TlsFiles { crl: Some(impostor.revoke(&[])), ..ca.member("paris") }, ca.directory());
+    assert!(error.contains("signed with another key"), "{error}");
+}
+
+#[test]
+fn faults_of_another_ca_are_named_in_words() {
+    let mut ca = Authority::alone();
+    let directory = ca.directory().to_owned();
+    let expect = |files: &TlsFiles, words: &str| {
+        let error = load_error(files, &directory);
+        assert!(error.contains(words), "{error}");
+    };
+    for (content, words) in [
+        (&b"-----BEGIN ENCRYPTED PRIVATE KEY-----\n"[..], "is encrypted"),
+        (b"-----BEGIN EC PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\n", "is encrypted"),
+        (&[0x30, 0x81, 0x87, 2, 1, 0], "DER"),
+    ] {
+        let files = ca.member("paris");
+        std::fs::write(&files.key, content).unwrap();
+        expect(&files, words);
+    }
+    let both = std::mem::replace(&mut ca.usages, vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth]);
+    expect(&ca.member("paris"), "members need serverAuth and clientAuth");
+    ca.usages = both;
+    ca.delegate(-1000..9);
+    let paris = load(&ca.member("paris"), "paris");
+    assert!(paris.credentials.reports().last().unwrap().validity.is_due(SystemTime::now()));
+
+    let mut ca = Authority::alone();
+    ca.delegate(-9..-3);
+    expect(&ca.member("paris"), "a certificate in its chain has expired");
+}
+
+#[test]
 fn somebody_else_at_the_address_is_not_spoken_to() {
     let mut ca = Authority::alone();
     let paris = load(&ca.member("paris"), "paris");

@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 use std::sync::Arc;
+use std::time::UNIX_EPOCH;
 
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
@@ -19,6 +20,7 @@ use crate::wire::Lane;
 pub(super) async fn metrics(State(api): State<Arc<Api>>) -> Result<impl IntoResponse, ApiError> {
     let mut page = Page::default();
     page.status(&api.status(&api.look().await?));
+    page.certificates(&api);
     page.counters(&api.shared.metrics);
     Ok(page.response())
 }
@@ -142,6 +144,18 @@ impl Page {
         }
     }
 
+    fn certificates(&mut self, api: &Api) {
+        let name = "certificate_expiry_timestamp_seconds";
+        self.family(name, "gauge", "Unix time at which a member's certificate expires.");
+        let (names, links) = (&api.shared.names, api.peers.states());
+        for (id, _) in names.all() {
+            if let Some(validity) = api.certificate(id, links.get(&id)) {
+                let expiry = validity.not_after.duration_since(UNIX_EPOCH).unwrap_or_default();
+                self.sample(name, &format!("peer=\"{}\"", names.name(id)), expiry.as_secs());
+            }
+        }
+    }
+
     fn tickets(&mut self, tickets: &[TicketStatus]) {
         self.family(
             "ticket_holder",
@@ -174,6 +188,17 @@ impl Page {
                 if let Some(value) = value(ticket) {
                     self.sample(name, &format!("ticket=\"{}\"", ticket.ticket), value);
                 }
+            }
+        }
+        self.family(
+            "ticket_remaining_seconds",
+            "gauge",
+            "Time until the fence daemon fences a ticket that is not renewed.",
+        );
+        for ticket in tickets {
+            if let Some(ms) = ticket.local.as_ref().and_then(|local| local.remaining_ms) {
+                let labels = format!("ticket=\"{}\"", ticket.ticket);
+                self.sample("ticket_remaining_seconds", &labels, seconds(ms.saturating_mul(1000)));
             }
         }
     }

@@ -175,7 +175,9 @@ impl Api {
             },
             clock_off: peer.is_some_and(|peer| peer.clock_off),
             config_digest: theirs.map(|digest| short(&digest)),
-            certificate_days_left: self.certificate_days_left(own, link),
+            certificate_days_left: self
+                .certificate(id, link)
+                .map(|validity| validity.days_left(SystemTime::now())),
             standby: observed.snapshot.view.standby.get(&id).map(|mode| standby_name(*mode).into()),
             problem: link.and_then(|link| link.refused.clone().or_else(|| link.failure().map(str::to_owned))),
             protocol_version: version.as_ref().map(|version| version.wire),
@@ -183,14 +185,12 @@ impl Api {
         }
     }
 
-    fn certificate_days_left(&self, own: bool, link: Option<&LinkState>) -> Option<i64> {
-        let now = SystemTime::now();
-        if own {
-            let tls = self.shared.tls.get();
-            return tls.credentials.reports().first().map(|report| report.validity.days_left(now));
+    /// The validity of this member's certificate, or of the one that another member has shown last.
+    pub(super) fn certificate(&self, id: MemberId, link: Option<&LinkState>) -> Option<Validity> {
+        if id == self.shared.names.me() {
+            return self.shared.tls.get().credentials.reports().first().map(|report| report.validity);
         }
-        let not_after = link?.certificate_ends?;
-        Some(Validity { not_before: SystemTime::UNIX_EPOCH, not_after }.days_left(now))
+        link?.certificate
     }
 
     pub(super) fn ticket(&self, name: &TicketName, ticket: &Ticket, observed: &Observed) -> TicketStatus {

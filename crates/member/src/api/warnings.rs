@@ -9,7 +9,6 @@ use sitegate_protocol::{ATTRIBUTE_REGISTERS_MAX, MemberId, REGISTERS_MAX, Standi
 use super::state::{Api, Observed};
 use super::types::MemberStatus;
 use crate::peers::LinkState;
-use crate::tls::EXPIRY_WARNING_DAYS;
 
 mod tickets;
 
@@ -100,10 +99,15 @@ impl Api {
                 warnings.push(format!("the clock of {} drifts by more than max-clock-drift", member.name));
             }
         }
-        for member in members {
-            if let Some(days) = member.certificate_days_left.filter(|days| *days < EXPIRY_WARNING_DAYS) {
+        let now = SystemTime::now();
+        for (id, _) in names.all() {
+            if let Some(validity) =
+                self.certificate(id, links.get(&id)).filter(|validity| validity.is_due(now))
+            {
+                let days = validity.days_left(now);
                 let when = if days < 0 { "has ended".into() } else { format!("ends in {days} days") };
-                warnings.push(format!("the certificate of {} {when}: run `sitegate pki renew`", member.name));
+                warnings
+                    .push(format!("the certificate of {} {when}: run `sitegate pki renew`", names.name(id)));
             }
         }
         warnings.extend(self.authority_warning());
@@ -121,9 +125,10 @@ impl Api {
     fn authority_warning(&self) -> Option<String> {
         let tls = self.shared.tls.get();
         let authorities = tls.credentials.reports().iter().skip(1);
-        let days = authorities.map(|report| report.validity.days_left(SystemTime::now())).min()?;
-        (days < EXPIRY_WARNING_DAYS)
-            .then(|| format!("the certificate of the CA ends in {days} days: replace it"))
+        let now = SystemTime::now();
+        let due = authorities.map(|report| report.validity).filter(|validity| validity.is_due(now));
+        let days = due.map(|validity| validity.days_left(now)).min()?;
+        Some(format!("the certificate of the CA ends in {days} days: replace it"))
     }
 }
 

@@ -161,7 +161,7 @@ impl Call {
         let mut stream = TlsConnector::from(tls).connect(server_name(), stream).await?;
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
         if let Ok(peer) = principal_of(chain) {
-            link.with_state(|state| state.certificate_ends = Some(peer.validity.not_after));
+            link.with_state(|state| state.certificate = Some(peer.validity));
         }
         let ours = shared.configuration.get();
         let hello = Hello::with_digest(&ours.formation, ours.digest(), self.lane, shared.boot);

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::{Mutex, PoisonError};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use sitegate_protocol::{Body, MemberId};
 use tokio::sync::{Notify, watch};
@@ -51,8 +51,8 @@ pub struct LinkState {
     pub one_way_since: Option<Instant>,
     /// The digest of its formation file, as of its last hello or answer.
     pub configuration: Option<[u8; 32]>,
-    /// When its certificate ends.
-    pub certificate_ends: Option<SystemTime>,
+    /// From when to when its certificate is valid.
+    pub certificate: Option<crate::tls::Validity>,
     /// Why we refuse each other, if we do.
     pub refused: Option<String>,
     /// What it runs, as of its last hello or answer.

@@ -39,7 +39,7 @@ pub async fn serve(peers: &Arc<Peers>, mut stream: TlsStream<TcpStream>, address
         });
         return;
     };
-    link.with_state(|state| state.certificate_ends = Some(caller.validity.not_after));
+    link.with_state(|state| state.certificate = Some(caller.validity));
     let (complaints, now) = (&peers.shared.complaints, SystemTime::now());
     match caller.standing(now) {
         Standing::Valid => {}

@@ -56,7 +56,11 @@ async fn call_at(
     })?
 }
 
+/// The DNS name in every member certificate that `sitegate pki` issues, for clients such as Prometheus and curl, which cannot verify a
+/// certificate without one. RFC 6761 reserves `.invalid`, so the name never resolves.
+pub const MEMBER_DNS_NAME: &str = "sitegate.invalid";
+
 /// The name to pass to rustls' clients. It goes nowhere: certificates are checked by identity, and no SNI is sent.
 pub fn server_name() -> ServerName<'static> {
-    ServerName::try_from("sitegate.invalid").expect("this is a DNS name")
+    ServerName::try_from(MEMBER_DNS_NAME).expect("this is a DNS name")
 }

@@ -13,8 +13,11 @@ use x509_parser::time::ASN1Time;
 
 use super::principal::{Subject, is_identity};
 
-/// How many days before its end a certificate counts as expiring: long enough to renew it at leisure.
-pub const EXPIRY_WARNING_DAYS: i64 = 60;
+/// The longest time before its end for which a certificate counts as expiring: long enough to renew it at leisure.
+const EXPIRY_WARNING_MAX: Duration = DAY.saturating_mul(60);
+/// A short-lived certificate counts as expiring for this share of its lifetime. Automatic renewal usually happens when a third is left,
+/// and so causes no warning.
+const EXPIRY_WARNING_SHARE: u32 = 4;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
@@ -35,7 +38,7 @@ pub struct Validity {
 pub enum Standing {
     /// Nothing to do.
     Valid,
-    /// Ends within [`EXPIRY_WARNING_DAYS`]: time to renew it.
+    /// Ends within 60 days, and within a quarter of its lifetime: time to renew it.
     Expiring,
     /// Begins later than now: the clock is wrong, here or where it was issued.
     NotYetValid,
@@ -53,13 +56,20 @@ impl Validity {
         }
     }
 
+    /// Whether the certificate is expiring or has expired at `now`.
+    pub fn is_due(&self, now: SystemTime) -> bool {
+        let lifetime = self.not_after.duration_since(self.not_before).unwrap_or_default();
+        let warning = EXPIRY_WARNING_MAX.min(lifetime / EXPIRY_WARNING_SHARE);
+        !self.not_after.duration_since(now).is_ok_and(|left| left >= warning)
+    }
+
     /// How it stands at `now`.
     pub fn standing(&self, now: SystemTime) -> Standing {
         if now > self.not_after {
             Standing::Expired
         } else if now < self.not_before {
             Standing::NotYetValid
-        } else if self.days_left(now) < EXPIRY_WARNING_DAYS {
+        } else if self.is_due(now) {
             Standing::Expiring
         } else {
             Standing::Valid
@@ -151,8 +161,8 @@ mod tests {
         for (day, left, standing) in [
             (99, 101, Standing::NotYetValid),
             (100, 100, Standing::Valid),
-            (140, 60, Standing::Valid),
-            (141, 59, Standing::Expiring),
+            (175, 25, Standing::Valid),
+            (176, 24, Standing::Expiring),
             (200, 0, Standing::Expiring),
             (202, -3, Standing::Expired),
         ] {
@@ -163,5 +173,7 @@ mod tests {
             );
         }
         assert_eq!(validity.days_left(at(200) + Duration::from_secs(1)), -1);
+        let long = Validity { not_before: at(0), not_after: at(1000) };
+        assert_eq!([940, 941, 1001].map(|day| long.is_due(at(day))), [false, true, true]);
     }
 }

@@ -42,11 +42,14 @@ impl Credentials {
     pub(super) fn load_at(files: &TlsFiles, now: UnixTime) -> Result<Self, ConfigError> {
         let mut problems = Problems::new();
         let authority = problems.take(files::read_authority(&files.ca));
+        let chain = problems.take(files::read_certificates(&files.cert));
+        let intermediates = chain.as_ref().map_or(&[][..], |chain| &chain[1..]);
         let revoked = match (&files.crl, &authority) {
-            (Some(crl), Some(authority)) => problems.take(files::read_revoked(crl, &authority.anchors)),
+            (Some(crl), Some(authority)) => {
+                problems.take(files::read_revoked(crl, &authority.anchors, intermediates))
+            }
             _ => Some(Vec::new()),
         };
-        let chain = problems.take(files::read_certificates(&files.cert));
         let key = problems.take(files::read_key(&files.key));
         let own = chain.zip(key).and_then(|(chain, key)| problems.take(pair(files, chain, &key)));
         let (Some(authority), Some(revoked), Some((key, subject))) = (authority, revoked, own) else {
@@ -64,6 +67,7 @@ impl Credentials {
         let authority = authority
             .certificates
             .iter()
+            .chain(&key.cert[1..])
             .map(|certificate| CertificateReport::of("ca".to_owned(), certificate));
         let reports: Result<Vec<_>, _> = own.into_iter().chain(authority).collect();
         let reports = problems.take(reports.map_err(|error| error.of_file(&files.cert).into()));
@@ -81,7 +85,7 @@ impl Credentials {
         &self.subject
     }
 
-    /// Our own certificate and the CA's, for warnings that come in time.
+    /// Our own certificate, the CA's and those of our intermediate CAs, for warnings that come in time.
     pub fn reports(&self) -> &[CertificateReport] {
         &self.reports
     }
@@ -201,7 +205,7 @@ fn check_own(
         let (cause, hint) = match &refusal {
             Refusal::OtherCa(_) => (
                 format!("not signed by the CA in {}", files.ca.display()),
-                "copy ca.pem and certificate from one pack of `sitegate pki`".to_owned(),
+                "copy ca.pem and certificate from one pack of `sitegate pki`; if an intermediate CA issued the certificate, append the intermediate to it".to_owned(),
             ),
             Refusal::Expired(who, days) => (
                 format!("the certificate of {who} expired {days} days ago"),
@@ -212,6 +216,10 @@ fn check_own(
                 "issue a new one with `sitegate pki renew`".to_owned(),
             ),
             Refusal::NotYetValid(_) => (refusal.to_string(), "set this host's clock".to_owned()),
+            Refusal::Unusable(why) => (
+                format!("the certificate is unusable: {why}"),
+                "see \"Use your own CA\" in docs/operations.md, or issue one with `sitegate pki issue`".to_owned(),
+            ),
             _ => (refusal.to_string(), "issue one with `sitegate pki issue`".to_owned()),
         };
         Diagnostic::of_file(&files.cert, cause).hint(hint).into()

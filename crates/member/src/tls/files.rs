@@ -9,8 +9,10 @@ use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, TrustAnchor};
 use sitegate_host::diagnostic::{ConfigError, Diagnostic};
 use webpki::{CertRevocationList, OwnedCertRevocationList, anchor_from_trusted_cert};
+use x509_parser::prelude::{CertificateRevocationList, FromDer};
 
 use super::certificate::{Fingerprint, fingerprint_of};
+use super::reasons::{CRL_VERSION, in_words};
 
 /// The largest PEM file that is read, in bytes: a list of some ten thousand revoked certificates fits.
 const PEM_BYTES_MAX: u64 = 1024 * 1024;
@@ -32,24 +34,51 @@ pub(super) fn read_certificates(file: &Path) -> Result<Vec<CertificateDer<'stati
 /// The private key of a file, which nobody but its owner and group may be able to read.
 pub(super) fn read_key(file: &Path) -> Result<PrivateKeyDer<'static>, ConfigError> {
     let text = read(file, Some(KEY_MODE_FORBIDDEN))?;
+    // PKCS #8 has the word in its label, and OpenSSL's older format in a header.
+    if ["BEGIN ENCRYPTED", "Proc-Type: 4,ENCRYPTED"]
+        .iter()
+        .any(|mark| String::from_utf8_lossy(&text).contains(mark))
+    {
+        let hint = format!(
+            "decrypt it with `openssl pkey -in {} -out NEW_FILE`, and protect it by its mode",
+            file.display()
+        );
+        let cause = "the private key is encrypted, and sitegate cannot ask for a passphrase";
+        return Err(Diagnostic::of_file(file, cause).hint(hint).into());
+    }
     PrivateKeyDer::from_pem_slice(&text).map_err(|error| not_pem(file, "private key", &error))
 }
 
-/// The lists of revoked certificates of a file, at most one of each CA in `anchors`, and of nobody else.
+/// The lists of revoked certificates of a file, at most one of each CA in `anchors` or `intermediates`, and of nobody else.
 pub(super) fn read_revoked(
     file: &Path,
     anchors: &[TrustAnchor<'_>],
+    intermediates: &[CertificateDer<'_>],
 ) -> Result<Vec<(CertRevocationList<'static>, Fingerprint)>, ConfigError> {
     let text = read(file, None)?;
+    // Only their names are used: an intermediate CA does not become an anchor.
+    let intermediates: Vec<_> =
+        intermediates.iter().filter_map(|der| anchor_from_trusted_cert(der).ok()).collect();
     let wrong = |cause: String| ConfigError::from(Diagnostic::of_file(file, cause).hint(HINT_CRL));
     let mut lists: Vec<(CertRevocationList<'static>, Fingerprint)> = Vec::new();
     for der in CertificateRevocationListDer::pem_slice_iter(&text) {
         let der = der.map_err(|error| not_pem(file, "list of revoked certificates", &error))?;
-        let list = OwnedCertRevocationList::from_der(&der)
-            .map_err(|error| wrong(format!("not a usable list of revoked certificates: {error}")))?;
+        let parsed = CertificateRevocationList::from_der(&der).ok().map(|(_, parsed)| parsed);
+        let list = OwnedCertRevocationList::from_der(&der).map_err(|error| {
+            let is_bare = parsed.as_ref().is_some_and(|parsed| parsed.extensions().is_empty());
+            let why = if is_bare { CRL_VERSION.to_owned() } else { in_words(&error) };
+            wrong(format!("not a usable list of revoked certificates: {why}"))
+        })?;
         let list = CertRevocationList::from(list);
-        if !anchors.iter().any(|anchor| &*anchor.subject == list.issuer()) {
-            return Err(wrong("a list of certificates that another CA revoked".to_owned()));
+        if !anchors.iter().chain(&intermediates).any(|known| &*known.subject == list.issuer()) {
+            let issuer = parsed.map(|parsed| parsed.issuer().to_string()).unwrap_or_default();
+            let cause = format!(
+                "a list of certificates that another CA revoked: {issuer:?} is in neither `ca` nor `cert`"
+            );
+            let hint = format!(
+                "if that is an intermediate of your CA, append its certificate to `ca`; otherwise {HINT_CRL}"
+            );
+            return Err(Diagnostic::of_file(file, cause).hint(hint).into());
         }
         if lists.iter().any(|(earlier, _)| earlier.issuer() == list.issuer()) {
             return Err(wrong("two lists of one CA".to_owned()));
@@ -75,7 +104,7 @@ pub(super) fn read_authority(file: &Path) -> Result<Authority, ConfigError> {
     let certificates = read_certificates(file)?;
     let anchors: Result<Vec<_>, _> = certificates.iter().map(anchor_from_trusted_cert).collect();
     let anchors = anchors.map_err(|error| {
-        Diagnostic::of_file(file, format!("not the certificate of a CA: {error}"))
+        Diagnostic::of_file(file, format!("not the certificate of a CA: {}", in_words(&error)))
             .hint("copy the ca.pem that `sitegate pki init` wrote")
     })?;
     let anchors = anchors.iter().map(TrustAnchor::to_owned).collect();
@@ -105,6 +134,14 @@ fn read(file: &Path, forbidden_mode: Option<u32>) -> Result<Vec<u8>, ConfigError
     if bytes.len() as u64 > PEM_BYTES_MAX {
         let cause = format!("larger than {} MiB", PEM_BYTES_MAX / 1024 / 1024);
         return Err(Diagnostic::of_file(file, cause).hint("check that this is the right file").into());
+    }
+    // A SEQUENCE with a length in long form, which is not text.
+    if matches!(bytes[..], [0x30, 0x81..=0x83, ..]) {
+        let hint =
+            "convert it to PEM with `openssl x509`, `openssl crl` or `openssl pkey`, and `-inform DER`";
+        return Err(Diagnostic::of_file(file, "this file is in DER or PKCS #12 form, not in PEM form")
+            .hint(hint)
+            .into());
     }
     Ok(bytes)
 }

@@ -11,6 +11,7 @@ use webpki::{
 
 use super::certificate::{Standing, Validity, subject_of, validity_of};
 use super::principal::{Principal, Subject};
+use super::reasons::in_words;
 use crate::config::FormationName;
 
 /// What the certificates of others are checked against.
@@ -18,7 +19,7 @@ use crate::config::FormationName;
 pub(super) struct Trust {
     /// At least one; two while a CA is being replaced.
     pub(super) anchors: Vec<TrustAnchor<'static>>,
-    /// At most one for each anchor, each signed by it.
+    /// At most one for each anchor and each of our own intermediate CAs. Signatures are verified with each chain.
     pub(super) revoked: Vec<CertRevocationList<'static>>,
     /// The only formation to which others may belong.
     pub(super) formation: FormationName,
@@ -171,15 +172,18 @@ impl Trust {
         now: UnixTime,
     ) -> Refusal {
         match (error, subject) {
-            (webpki::Error::CertExpired { .. }, Some(subject)) => {
+            // With valid dates of its own, the error concerns an intermediate CA.
+            (webpki::Error::CertExpired { .. }, Some(subject)) if system_time(now) > validity.not_after => {
                 let days = -validity.days_left(system_time(now));
                 Refusal::Expired(subject.principal.clone(), days)
             }
-            (webpki::Error::CertNotValidYet { .. }, Some(subject)) => {
+            (webpki::Error::CertNotValidYet { .. }, Some(subject))
+                if system_time(now) < validity.not_before =>
+            {
                 Refusal::NotYetValid(subject.principal.clone())
             }
             (webpki::Error::CertRevoked, Some(subject)) => Refusal::Revoked(subject.principal.clone()),
-            (error, _) => Refusal::Unusable(error.to_string()),
+            (error, _) => Refusal::Unusable(in_words(&error)),
         }
     }
 }

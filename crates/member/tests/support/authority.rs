@@ -19,6 +19,10 @@ pub struct Authority {
     /// Removes the directory in the end, if it is its own.
     own: Option<TempDir>,
     issuer: Issuer<'static, KeyPair>,
+    /// Follows each certificate in its file: that of this CA in PEM, if it is an intermediate one.
+    chain: String,
+    /// The extended key usages of the certificates that it issues.
+    pub usages: Vec<ExtendedKeyUsagePurpose>,
     serials: u64,
 }
 
@@ -26,13 +30,25 @@ impl Authority {
     /// A new CA whose files lie in `directory`.
     pub fn new(directory: &Path) -> Self {
         std::fs::create_dir_all(directory).unwrap();
-        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
-        let mut params = CertificateParams::new([]).unwrap();
-        params.distinguished_name.push(DnType::CommonName, "test CA");
-        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        let (params, key) = authority("test CA");
         std::fs::write(directory.join("ca.pem"), params.self_signed(&key).unwrap().pem()).unwrap();
-        Self { directory: directory.into(), own: None, issuer: Issuer::new(params, key), serials: 0 }
+        let usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+        Self {
+            directory: directory.into(),
+            own: None,
+            issuer: Issuer::new(params, key),
+            chain: String::new(),
+            usages,
+            serials: 0,
+        }
+    }
+
+    /// Replaces this CA by an intermediate one that is valid for these days from now. `ca.pem` keeps only the root.
+    pub fn delegate(&mut self, days: std::ops::Range<i64>) {
+        let (mut params, key) = authority("issuing CA");
+        (params.not_before, params.not_after) = (in_days(days.start).into(), in_days(days.end).into());
+        self.chain = params.signed_by(&key, &self.issuer).unwrap().pem();
+        self.issuer = Issuer::new(params, key);
     }
 
     /// A new CA with a directory of its own, which goes when it goes.
@@ -70,8 +86,7 @@ impl Authority {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
         let mut params = CertificateParams::new([]).unwrap();
         params.subject_alt_names = vec![SanType::URI(uri.try_into().unwrap())];
-        params.extended_key_usages =
-            vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+        params.extended_key_usages.clone_from(&self.usages);
         self.serials += 1;
         params.serial_number = Some(SerialNumber::from(self.serials));
         params.not_before = start.into();
@@ -79,7 +94,7 @@ impl Authority {
         let name = uri.rsplit('/').next().unwrap();
         let file = |kind: &str| self.path(&format!("{}-{name}.{kind}", self.serials));
         let (cert, key_file) = (file("pem"), file("key"));
-        std::fs::write(&cert, params.signed_by(&key, &self.issuer).unwrap().pem()).unwrap();
+        std::fs::write(&cert, params.signed_by(&key, &self.issuer).unwrap().pem() + &self.chain).unwrap();
         std::fs::write(&key_file, key.serialize_pem()).unwrap();
         std::fs::set_permissions(&key_file, std::fs::Permissions::from_mode(0o600)).unwrap();
         TlsFiles { ca: self.path("ca.pem"), cert, key: key_file, crl: None, strict_expiry: false }
@@ -105,6 +120,14 @@ impl Authority {
         std::fs::write(&file, list.signed_by(&self.issuer).unwrap().pem().unwrap()).unwrap();
         file
     }
+}
+
+fn authority(name: &str) -> (CertificateParams, KeyPair) {
+    let mut params = CertificateParams::new([]).unwrap();
+    params.distinguished_name.push(DnType::CommonName, name);
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(1));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    (params, KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap())
 }
 
 fn in_days(days: i64) -> SystemTime {
