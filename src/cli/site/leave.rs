@@ -19,6 +19,8 @@ use host::{Host, POLL};
 
 /// How long a release may take after the resources have stopped. Without quorum it never happens.
 const RELEASED_WITHIN: Duration = Duration::from_secs(5);
+/// How long `sitegated` may refuse to hand over before that counts as final. It also refuses while it stops, which takes seconds.
+const REFUSED_FOR: Duration = Duration::from_secs(10);
 /// How long Pacemaker may take to show which nodes are leaving.
 const ANNOUNCED_WITHIN: Duration = Duration::from_secs(30);
 
@@ -80,11 +82,13 @@ pub(super) async fn leave(args: &LeaveArgs) -> Result<(), Failure> {
 /// Has the whole site stop its resources and release its tickets.
 async fn hand_over(host: &Host, until: Instant) -> Result<(), Failure> {
     host.mark(true)?;
-    let (mut stopped_at, mut announced) = (None, false);
+    let (mut stopped_at, mut refused_at, mut announced) = (None, None::<Instant>, false);
     loop {
         // Every time: sitegated may have moved to another node.
         let answer = host.announce(true).await;
         announced |= answer.is_ok();
+        let is_refused = answer.as_ref().is_err_and(|failure| failure.exit != Exit::Unreachable);
+        refused_at = is_refused.then(|| refused_at.unwrap_or_else(Instant::now));
         let armed = host.armed().await?;
         if armed.leased.is_empty() {
             let released_by = *stopped_at.get_or_insert_with(Instant::now) + RELEASED_WITHIN;
@@ -106,6 +110,7 @@ async fn hand_over(host: &Host, until: Instant) -> Result<(), Failure> {
                 Err(failure) if failure.exit == Exit::Unreachable => {
                     host.stop_and_fence(&armed, until).await?;
                 }
+                Err(_) if refused_at.is_some_and(|at| at.elapsed() < REFUSED_FOR) => {}
                 Err(failure) => {
                     let text = format!("sitegated cannot hand its tickets over: {}", failure.text());
                     return Err(Failure::new(Exit::Refused, text)
