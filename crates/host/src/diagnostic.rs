@@ -12,6 +12,8 @@
 //! Every step reports all the errors it can find, not only the first.
 
 mod excerpt;
+mod list;
+mod lookalike;
 mod message;
 mod nearest;
 mod parse;
@@ -20,7 +22,9 @@ mod problems;
 mod read;
 mod rejected;
 mod source;
+mod tables;
 
+pub use list::List;
 pub use message::Diagnostic;
 pub use nearest::nearest;
 pub use period::{PERIOD_MAX, Period};

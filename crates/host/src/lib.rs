@@ -3,9 +3,11 @@
 
 pub mod cgroup;
 pub mod clock;
+pub mod console;
 pub mod diagnostic;
 pub mod durable;
 pub mod few;
+pub mod input;
 pub mod instance;
 pub mod journald;
 pub mod lock;
@@ -19,3 +21,4 @@ pub mod reload;
 pub mod service;
 pub mod spawn;
 pub mod sweep;
+pub mod text;

@@ -19,6 +19,10 @@ use tracing_subscriber::{Layer, Registry, fmt, reload};
 
 use crate::journald::JournalLines;
 
+mod fields;
+
+use fields::PrintableFields;
+
 /// How many lines may wait to be written; more are dropped, and counted.
 const LINES_MAX: usize = 8192;
 /// How long the last lines may take at the end.
@@ -96,9 +100,9 @@ pub fn start(log: &Log) -> io::Result<Logging> {
     let lines = Lines::start(io::stderr())?;
     let layer = fmt::layer().with_writer(lines.clone()).with_ansi(false);
     let layer: Box<dyn Layer<_> + Send + Sync> = match log.format {
-        LogFormat::Text => layer.with_target(false).with_ansi(colours()).boxed(),
+        LogFormat::Text => layer.fmt_fields(PrintableFields).with_target(false).with_ansi(colours()).boxed(),
         LogFormat::Json => layer.json().flatten_event(true).boxed(),
-        LogFormat::Journald => layer.event_format(JournalLines).boxed(),
+        LogFormat::Journald => layer.fmt_fields(PrintableFields).event_format(JournalLines).boxed(),
     };
     Registry::default().with(filter).with(layer).try_init().map_err(io::Error::other)?;
     let panics = lines.clone();

@@ -1,10 +1,12 @@
 //! What programs write, on its way to the log: line by line, bounded.
 
 use std::collections::VecDeque;
-use std::fmt::Write as _;
+use std::time::{Duration, Instant};
 
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tracing::{info, warn};
+
+use crate::text;
 
 /// How much of one program run goes to the log, in bytes. A hook that prints more is broken; the log must not suffer.
 pub const LOGGED_BYTES_MAX: u64 = 64 * 1024;
@@ -15,6 +17,9 @@ pub const LINE_OVERHEAD_BYTES: u64 = 128;
 pub const LINE_BYTES_MAX: usize = 1024;
 /// How much of the end is kept to be shown with an error, in bytes.
 pub const TAIL_BYTES_MAX: usize = 2048;
+
+/// A program that keeps running may log [`LOGGED_BYTES_MAX`] again after each such period.
+const ALLOWANCE_PERIOD: Duration = Duration::from_secs(60);
 
 /// Collects the output of one run.
 #[derive(Debug)]
@@ -27,6 +32,8 @@ pub struct Collector {
     logged: u64,
     /// What was not logged, in bytes as they were written.
     dropped: u64,
+    /// When the current [`ALLOWANCE_PERIOD`] began; none for a run with a time limit.
+    period_began: Option<Instant>,
 }
 
 impl Collector {
@@ -34,7 +41,15 @@ impl Collector {
     #[must_use]
     pub fn new(ticket: &str, program: &str) -> Self {
         let (ticket, program) = (ticket.to_owned(), program.to_owned());
-        Self { ticket, program, line: Vec::new(), tail: VecDeque::new(), logged: 0, dropped: 0 }
+        Self {
+            ticket,
+            program,
+            line: Vec::new(),
+            tail: VecDeque::new(),
+            logged: 0,
+            dropped: 0,
+            period_began: None,
+        }
     }
 
     /// Reads until the end or an error, which is an end too. Can be dropped between reads without losing what was read.
@@ -45,7 +60,30 @@ impl Collector {
         }
     }
 
+    /// Logs the output of a program that keeps running, until it ends. The limit applies to each minute instead of the whole run.
+    pub async fn follow(mut self, from: &mut (impl AsyncRead + Unpin)) {
+        self.begin_period();
+        self.drain(from).await;
+        // The tail is only of use in an error message.
+        let _ = self.finish();
+    }
+
+    fn begin_period(&mut self) {
+        self.report_dropped();
+        (self.logged, self.dropped, self.period_began) = (0, 0, Some(Instant::now()));
+    }
+
+    fn report_dropped(&self) {
+        if self.dropped > 0 {
+            let (ticket, program) = (&self.ticket, &self.program);
+            warn!(%ticket, %program, dropped_bytes = self.dropped, "wrote more than is logged of one run; the rest was dropped");
+        }
+    }
+
     fn take(&mut self, bytes: &[u8]) {
+        if self.period_began.is_some_and(|began| began.elapsed() >= ALLOWANCE_PERIOD) {
+            self.begin_period();
+        }
         let keep = bytes.len().min(TAIL_BYTES_MAX);
         self.tail.extend(&bytes[bytes.len() - keep..]);
         let excess = self.tail.len().saturating_sub(TAIL_BYTES_MAX);
@@ -65,6 +103,10 @@ impl Collector {
         let text = printable(&line);
         let cost = text.len() as u64 + 1 + LINE_OVERHEAD_BYTES;
         if self.logged + cost > LOGGED_BYTES_MAX {
+            if self.dropped == 0 && self.period_began.is_some() {
+                let (ticket, program, limit) = (&self.ticket, &self.program, LOGGED_BYTES_MAX / 1024);
+                warn!(%ticket, %program, "output exceeds {limit} KiB a minute; dropping it for the rest of this minute");
+            }
             self.dropped += line.len() as u64 + 1;
             return;
         }
@@ -78,28 +120,13 @@ impl Collector {
         if !self.line.is_empty() {
             self.log_line();
         }
-        if self.dropped > 0 {
-            let (ticket, program) = (&self.ticket, &self.program);
-            warn!(%ticket, %program, dropped_bytes = self.dropped, "wrote more than is logged of one run; the rest was dropped");
-        }
+        self.report_dropped();
         printable(self.tail.make_contiguous()).trim().to_owned()
     }
 }
 
-/// As text without control characters, which could forge log lines or upset a terminal.
 fn printable(bytes: &[u8]) -> String {
-    let mut text = String::new();
-    for c in String::from_utf8_lossy(bytes).chars() {
-        match c {
-            '\n' | '\t' => text.push(c),
-            c if c.is_control() => {
-                // Writing to a string cannot fail.
-                let _ = write!(text, "{}", c.escape_default());
-            }
-            c => text.push(c),
-        }
-    }
-    text
+    text::printable(&String::from_utf8_lossy(bytes)).into_owned()
 }
 
 #[cfg(test)]
@@ -135,6 +162,17 @@ mod tests {
         let mut collector = Collector::new("db", "/bin/flood");
         collector.drain(&mut line.repeat(100).as_slice()).await;
         assert_eq!(100 - collector.dropped / 1001, LOGGED_BYTES_MAX / printed);
+    }
+
+    #[test]
+    fn a_program_that_keeps_running_is_logged_again_after_a_minute() {
+        let mut collector = Collector::new("db", "/bin/service");
+        collector.begin_period();
+        collector.take("x\n".repeat(1000).as_bytes());
+        assert!(collector.dropped > 0);
+        collector.period_began = Instant::now().checked_sub(ALLOWANCE_PERIOD);
+        collector.take(b"x\n");
+        assert_eq!((collector.logged, collector.dropped), (LINE_OVERHEAD_BYTES + 2, 0));
     }
 
     #[tokio::test]

@@ -18,7 +18,7 @@ use crate::readiness::watch;
 #[derive(Debug, thiserror::Error)]
 pub enum SpawnError {
     /// There is none.
-    #[error("{} does not exist: correct the path in the configuration, or install the program", .0.display())]
+    #[error("{}", missing(.0))]
     Missing(PathBuf),
     /// It is there but cannot be executed.
     #[error("{} cannot be executed: check its owner and mode (chmod +x), and that it is not a directory", .0.display())]
@@ -34,6 +34,19 @@ pub enum SpawnError {
         /// Why.
         source: io::Error,
     },
+}
+
+/// Arguments that were written into the path are left out, because they may be passwords.
+fn missing(program: &Path) -> String {
+    let path = program.to_string_lossy();
+    match path.split_once(' ').filter(|(first, rest)| rest.starts_with('-') || Path::new(first).is_file()) {
+        Some((first, _)) => format!(
+            "{first} and its arguments are in one string: write each argument as an item of the list, because no shell splits it"
+        ),
+        None => {
+            format!("{path} does not exist: correct the path in the configuration, or install the program")
+        }
+    }
 }
 
 /// A system call without which programs cannot be run or killed has failed.
@@ -219,6 +232,12 @@ mod tests {
         assert!(!fcntl_getfl(running.exit.get_ref()).unwrap().contains(OFlags::NONBLOCK));
         running.ended().await.unwrap();
         assert!(running.reap().unwrap().success());
+    }
+
+    #[test]
+    fn arguments_in_the_path_are_named_as_the_cause_but_not_shown() {
+        let shown = inspect(Path::new("/bin/true user hunter2")).unwrap_err().to_string();
+        assert!(shown.starts_with("/bin/true and its arguments") && !shown.contains("hunter2"), "{shown}");
     }
 
     #[test]

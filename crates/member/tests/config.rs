@@ -174,7 +174,7 @@ fn bad_formations() -> Vec<(&'static str, String)> {
     let no_site = FORMATION.replace("\"site\"", "\"arbitrator\"").replace(order, "");
     vec![
         ("unknown keys", bad(acquire_after, "acquire_after = \"45s\"\nexpires = \"60s\"\nquorum = 2")),
-        ("wrong units", bad(acquire_after, "expire = \"1 minute\"\nacquire-after = 45")),
+        ("wrong units", bad(acquire_after, "expire = \"1 minit\"\nacquire-after = 45")),
         ("wrong unit of clock drift", with_top_line("max-clock-drift = \"0.1%\"")),
         ("inequality 1, by one ticket", bad("[ticket.db]", "[ticket.db]\nexpire = \"3s\"")),
         ("inequality 1, by the heartbeat", with_top_line("heartbeat = \"20s\"")),

@@ -192,10 +192,10 @@ fn shows_line_cause_and_fix() {
         ),
         ("[resource.\"a b\"]\nfence = [{ driver = \"reboot\" }]", Some(1), "not a resource name", ""),
         (
-            "[resource.db]\nfence = [{ driver = \"reboot\" }]\nstart = { command = [\"start\"], within = \"8 sec\" }",
+            "[resource.db]\nfence = [{ driver = \"reboot\" }]\nstart = { command = [\"start\"], within = \"8 sek\" }",
             Some(3),
-            "is not a unit of time",
-            "8s",
+            "is not a length of time",
+            "30s",
         ),
         (
             "[resource.db]\nfence = [{ driver = \"reboot\" }]\nstart = { command = [\"start\"], within = \"0s\" }",

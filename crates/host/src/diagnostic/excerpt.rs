@@ -3,46 +3,60 @@
 use std::fmt;
 use std::ops::Range;
 
-/// A line of the file with the place in it that is meant.
-#[derive(Debug, Clone, PartialEq, Eq)]
+use super::source::Source;
+use crate::text::is_control;
+
+/// How many characters of a long line are shown before the marked place, and how many from there on.
+const CONTEXT_CHARS_MAX: usize = 160;
+
+/// A place in a file. Its line and column are worked out only when it is shown, which most of a flood of errors never are.
+#[derive(Debug, Clone)]
 pub(super) struct Excerpt {
-    /// From 1.
-    pub(super) line: usize,
-    /// From 1, in characters.
-    pub(super) column: usize,
-    /// None if it is not to be shown.
-    pub(super) text: Option<String>,
-    /// How many characters of the line are meant, at least 1.
-    width: usize,
+    source: Source,
+    pub(super) span: Range<usize>,
+    /// Whether the text of the line may be shown.
+    pub(super) quoted: bool,
 }
 
 impl Excerpt {
-    pub(super) fn cut(text: &str, span: Range<usize>) -> Self {
-        let start = floor_char_boundary(text, span.start);
-        let line_start = text[..start].rfind('\n').map_or(0, |newline| newline + 1);
-        let line_end = text[start..].find('\n').map_or(text.len(), |length| start + length);
-        let end = floor_char_boundary(text, span.end).clamp(start, line_end);
-        Self {
-            line: text[..start].matches('\n').count() + 1,
-            column: text[line_start..start].chars().count() + 1,
-            // Control characters would move the caret, or the terminal.
-            text: Some(text[line_start..line_end].replace(char::is_control, " ").trim_end().to_owned()),
-            width: text[start..end].chars().count().max(1),
-        }
+    pub(super) fn cut(source: &Source, span: Range<usize>) -> Self {
+        let start = source.text().floor_char_boundary(span.start);
+        let end = source.text().floor_char_boundary(span.end).max(start);
+        Self { source: source.clone(), span: start..end, quoted: true }
+    }
+
+    /// Both from 1, the column in characters.
+    pub(super) fn line_column(&self) -> (usize, usize) {
+        let (number, line) = self.source.line_at(self.span.start);
+        (number, self.source.text()[line.start..self.span.start].chars().count() + 1)
     }
 }
+
+impl PartialEq for Excerpt {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.span, self.quoted) == (&other.span, other.quoted)
+    }
+}
+
+impl Eq for Excerpt {}
 
 impl fmt::Display for Excerpt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let number = self.line.to_string();
-        let gutter = " ".repeat(number.len());
-        let indent = " ".repeat(self.column - 1);
-        let carets = "^".repeat(self.width);
-        let text = self.text.as_deref().unwrap_or_default();
-        write!(f, "{gutter} |\n{number} | {text}\n{gutter} | {indent}{carets}")
+        let (text, start) = (self.source.text(), self.span.start);
+        let (number, line) = self.source.line_at(start);
+        let before: String = context(text[line.start..start].chars().rev()).chars().rev().collect();
+        let rest = context(text[start..line.end].chars());
+        let width = text[start..self.span.end.min(line.end)].chars().take(CONTEXT_CHARS_MAX).count();
+        let gutter = " ".repeat(number.to_string().len());
+        let (indent, carets) = (" ".repeat(before.chars().count()), "^".repeat(width.max(1)));
+        write!(f, "{gutter} |\n{number} | {}\n{gutter} | {indent}{carets}", (before + &rest).trim_end())
     }
 }
 
-fn floor_char_boundary(text: &str, offset: usize) -> usize {
-    (0..=offset.min(text.len())).rev().find(|&at| text.is_char_boundary(at)).unwrap_or(0)
+/// The first of `chars`. Control characters become spaces, because they would move the caret or the terminal.
+fn context(mut chars: impl Iterator<Item = char>) -> String {
+    let first = chars.by_ref().take(CONTEXT_CHARS_MAX);
+    let mut shown: String = first.map(|c| if is_control(c) { ' ' } else { c }).collect();
+    shown.extend(chars.next().map(|_| '…'));
+    shown
 }

@@ -6,6 +6,10 @@ use std::path::{Path, PathBuf};
 
 use super::excerpt::Excerpt;
 use super::source::Source;
+use crate::text::{one_line, shortened};
+
+/// The longest cause or hint, in characters. Only one that quotes an absurd value is longer.
+const SENTENCE_CHARS_MAX: usize = 600;
 
 /// One thing that is wrong with a configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,30 +30,30 @@ enum Severity {
 impl Diagnostic {
     /// About the file as a whole: it is missing, say.
     pub fn of_file(file: impl Into<PathBuf>, cause: impl Into<String>) -> Self {
-        Self { severity: Severity::Error, file: file.into(), excerpt: None, cause: cause.into(), hint: None }
+        Self {
+            severity: Severity::Error,
+            file: file.into(),
+            excerpt: None,
+            cause: sentence(&cause.into()),
+            hint: None,
+        }
     }
 
     /// About the bytes `span` of `source`.
     pub fn at(source: &Source, span: Range<usize>, cause: impl Into<String>) -> Self {
-        Self {
-            severity: Severity::Error,
-            file: source.file().to_path_buf(),
-            excerpt: Some(Excerpt::cut(source.text(), span)),
-            cause: cause.into(),
-            hint: None,
-        }
+        Self { excerpt: Some(Excerpt::cut(source, span)), ..Self::of_file(source.file(), cause) }
     }
 
     /// Adds what to do about it: an imperative sentence without a full stop.
     #[must_use]
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
-        self.hint = Some(hint.into());
+        self.hint = Some(sentence(&hint.into()));
         self
     }
 
     /// As [`Self::hint`], where there may be none.
     pub(super) fn with_advice(self, hint: Option<String>) -> Self {
-        Self { hint, ..self }
+        Self { hint: hint.map(|hint| sentence(&hint)), ..self }
     }
 
     /// Makes it a warning: what it is about may be meant.
@@ -62,7 +66,7 @@ impl Diagnostic {
     #[must_use]
     pub fn without_text(mut self) -> Self {
         if let Some(excerpt) = &mut self.excerpt {
-            excerpt.text = None;
+            excerpt.quoted = false;
         }
         self
     }
@@ -74,7 +78,12 @@ impl Diagnostic {
 
     /// Line and column, both from 1, the column in characters; none if it is about the whole file.
     pub fn line_column(&self) -> Option<(usize, usize)> {
-        self.excerpt.as_ref().map(|excerpt| (excerpt.line, excerpt.column))
+        self.excerpt.as_ref().map(Excerpt::line_column)
+    }
+
+    /// Orders diagnostics file by file, from the top of each.
+    pub(super) fn rank(&self) -> (&Path, Option<usize>, &str) {
+        (&self.file, self.excerpt.as_ref().map(|excerpt| excerpt.span.start), &self.cause)
     }
 
     /// What is wrong, one sentence.
@@ -88,6 +97,10 @@ impl Diagnostic {
     }
 }
 
+fn sentence(text: &str) -> String {
+    shortened(&one_line(text), SENTENCE_CHARS_MAX).into_owned()
+}
+
 impl fmt::Display for Diagnostic {
     /// Several lines of plain text, without a newline at the end.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -95,12 +108,12 @@ impl fmt::Display for Diagnostic {
             Severity::Error => "error",
             Severity::Warning => "warning",
         };
-        write!(f, "{severity}: {}", self.file.display())?;
+        write!(f, "{severity}: {}", sentence(&self.file.to_string_lossy()))?;
         if let Some((line, column)) = self.line_column() {
             write!(f, ":{line}:{column}")?;
         }
         write!(f, ": {}", self.cause)?;
-        if let Some(excerpt) = self.excerpt.as_ref().filter(|excerpt| excerpt.text.is_some()) {
+        if let Some(excerpt) = self.excerpt.as_ref().filter(|excerpt| excerpt.quoted) {
             write!(f, "\n{excerpt}")?;
         }
         if let Some(hint) = &self.hint {
@@ -129,6 +142,18 @@ mod tests {
         assert_eq!(shown, "error: f.toml:2:1: no\nhint: yes");
         let shown = Diagnostic::of_file("f.toml", "perhaps").warning().to_string();
         assert_eq!(shown, "warning: f.toml: perhaps");
+    }
+
+    #[test]
+    fn a_huge_line_gets_a_short_message_without_control_characters() {
+        let value = "\x1b[2J".repeat(100_000);
+        let source = Source::new("f.toml", format!("{value}here{value}"));
+        let shown =
+            Diagnostic::at(&source, value.len()..value.len() + 4, format!("`{value}` is wrong")).to_string();
+        assert!(shown.len() < 1500 && !shown.contains('\x1b') && shown.contains("` is wrong\n"), "{shown}");
+        let lines: Vec<&str> = shown.lines().collect();
+        let column = |line: &str, mark| line.split(mark).next().unwrap().chars().count();
+        assert_eq!(column(lines[2], "here"), column(lines[3], "^^^^"));
     }
 
     #[test]

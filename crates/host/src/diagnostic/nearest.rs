@@ -1,16 +1,25 @@
 //! "Did you mean …?"
 
-/// The one of `known` that `word` was probably meant to be: at most a third of its letters wrong.
+/// Up to this many wrong letters are a typing error. More suggest that another word was remembered.
+const TYPO_EDITS_MAX: usize = 2;
+
+/// The one of `known` that `word` was probably meant to be: at most a third of its letters wrong, or its first part, as `expire` is of
+/// `expire-after`.
 ///
 /// Ties go to the earlier one.
 pub fn nearest<'k>(word: &str, known: impl IntoIterator<Item = &'k str>) -> Option<&'k str> {
-    let limit = word.chars().count().div_ceil(3);
-    known
-        .into_iter()
-        .map(|candidate| (edits(word, candidate), candidate))
-        .filter(|(distance, _)| *distance <= limit)
-        .min_by_key(|(distance, _)| *distance)
-        .map(|(_, candidate)| candidate)
+    let (length, plain) = (word.chars().count(), letters(word));
+    let limit = length.div_ceil(3);
+    let rank = |candidate: &str| {
+        let is_comparable = length.abs_diff(candidate.chars().count()) <= limit;
+        let distance = is_comparable.then(|| edits(word, candidate)).filter(|distance| *distance <= limit);
+        let is_first_part = plain.strip_prefix(&letters(candidate)).is_some_and(|rest| rest.starts_with('-'));
+        let ranks =
+            [distance.map(|distance| (distance, false)), is_first_part.then_some((TYPO_EDITS_MAX, true))];
+        ranks.into_iter().flatten().min()
+    };
+    let ranked = known.into_iter().filter_map(|candidate| Some((rank(candidate)?, candidate)));
+    ranked.min_by_key(|(rank, _)| *rank).map(|(_, candidate)| candidate)
 }
 
 /// How many letters to insert, drop, replace or swap with their neighbour to make `b` of `a`, by letters without case; `_` counts
@@ -42,6 +51,8 @@ mod tests {
         assert_eq!(nearest("expires", known), Some("expire"));
         assert_eq!(nearest("acquireafter", known), Some("acquire-after"));
         assert_eq!(nearest("take-over", known), Some("takeover"));
+        assert_eq!(nearest("expire_after", known), Some("expire"));
+        assert_eq!(nearest("takeover-limt", known), Some("takeover-limit"));
         assert_eq!(nearest("renewal-freq", known), None);
         assert_eq!(nearest("", known), None);
     }

@@ -7,11 +7,13 @@ use serde::de::DeserializeOwned;
 use toml::Spanned;
 use toml::de::{DeArray, DeTable, DeValue, Deserializer};
 
+use super::lookalike;
 use super::message::Diagnostic;
 use super::nearest::nearest;
 use super::problems::{ConfigError, DIAGNOSTICS_MAX, Problems};
 use super::rejected::Rejected;
 use super::source::Source;
+use super::tables::{covers, misplaced_key, repeated_heading, wrong_brackets};
 
 impl Source {
     /// Parses the file as TOML into `T`, or says everything that stands in the way.
@@ -33,8 +35,8 @@ impl Source {
     fn parse_reporting_all<T: DeserializeOwned>(&self) -> Result<T, ConfigError> {
         let (mut document, syntax) = DeTable::parse_recoverable(self.text());
         let mut problems = Problems::new();
-        for error in &syntax {
-            problems.add(self.syntax_error(error));
+        for error in syntax.iter().take(DIAGNOSTICS_MAX) {
+            problems.add(self.syntax_error::<T>(error));
         }
         if !problems.is_empty() {
             return problems.finish(None);
@@ -46,12 +48,15 @@ impl Source {
                 Ok(value) => return problems.finish(Some(value)),
                 Err(error) => error,
             };
-            let span = error.span().unwrap_or_else(|| document.span());
+            let mut span = error.span().unwrap_or_else(|| document.span());
             let follows = missing_field(error.message())
                 .is_some_and(|field| taken_out.contains(&(span.start, field.to_owned())));
             let table = document.span();
-            if !follows {
-                problems.add(self.shape_error(error.message(), span.clone(), span == table));
+            if let Some((diagnostic, key)) = wrong_brackets::<T>(self, document.get_ref(), &span) {
+                problems.add(diagnostic);
+                span = key;
+            } else if !follows {
+                problems.add(self.shape_error::<T>(error.message(), span.clone(), &document));
             }
             match take_out(document.get_mut(), &table, &span) {
                 Some(entry) => taken_out.insert(entry),
@@ -61,25 +66,48 @@ impl Source {
         problems.finish(None)
     }
 
-    fn syntax_error(&self, error: &toml::de::Error) -> Diagnostic {
+    fn syntax_error<T: DeserializeOwned>(&self, error: &toml::de::Error) -> Diagnostic {
         let end = self.text().len();
-        let hint = if error.message().starts_with("duplicate key") {
-            "write it once; the name of a table counts as a key too"
+        let span = error.span().unwrap_or(end..end);
+        let (_, line) = self.line_at(span.start);
+        let code = self.text()[line.clone()].split(" #").next().unwrap_or_default();
+        let is_duplicate = error.message().starts_with("duplicate key");
+        let cause = if is_duplicate {
+            repeated_heading::<T>(self, line)
         } else {
-            "check quotes, brackets and `=`; the format is TOML"
+            lookalike::find(self, line.start..line.start + code.len())
         };
-        Diagnostic::at(self, error.span().unwrap_or(end..end), error.message()).hint(hint)
+        let hint = match code.trim_start() {
+            _ if is_duplicate => "write it once; the name of a table counts as a key too",
+            code if code.starts_with(';') || code.starts_with("//") => "start comments with #",
+            code if code.starts_with('[') && code.contains('/') && !code.contains('"') => {
+                "quote a name that contains `/`, as in \"db/main\""
+            }
+            _ if error.message().contains("must be quoted") => "put text and times in quotes, as in \"30s\"",
+            _ => "check quotes, brackets and `=`; the format is TOML",
+        };
+        cause.unwrap_or_else(|| Diagnostic::at(self, span, error.message()).hint(hint))
     }
 
-    /// An error of serde's about the types, in our words; `whole` if it is about the outermost table.
-    fn shape_error(&self, message: &str, span: Range<usize>, whole: bool) -> Diagnostic {
+    /// An error of serde's about the types, in our words.
+    fn shape_error<T: DeserializeOwned>(
+        &self,
+        message: &str,
+        span: Range<usize>,
+        document: &Spanned<DeTable<'_>>,
+    ) -> Diagnostic {
+        let whole = span == document.span();
         if let Some((what, word, known)) = unknown_word(message) {
-            let hint = match nearest(word, known.iter().copied()) {
-                Some(meant) => format!("did you mean `{meant}`?"),
+            let meant = nearest(word, known.iter().copied()).map(|meant| format!("did you mean `{meant}`?"));
+            let misplaced = || misplaced_key::<T>(document.get_ref(), &span).filter(|_| what == "key");
+            let hint = match meant.or_else(misplaced) {
+                Some(hint) => hint,
                 None if known.is_empty() => "remove it".to_owned(),
                 None => format!("known here: {}", known.join(", ")),
             };
-            return Diagnostic::at(self, span, format!("unknown {what} `{word}`")).hint(hint);
+            return lookalike::find(self, span.clone()).unwrap_or_else(|| {
+                Diagnostic::at(self, span, format!("unknown {what} `{word}`")).hint(hint)
+            });
         }
         if let Some(field) = missing_field(message) {
             let hint = format!("add `{field} = …`");
@@ -90,6 +118,13 @@ impl Source {
             };
         }
         if let Some((found, expected)) = wrong_type(message) {
+            let found = match found {
+                // The text may be a password, and the cause is logged.
+                _ if found.starts_with("string ") => "text",
+                "map" => "a table",
+                "sequence" => "a list",
+                _ => found,
+            };
             return Diagnostic::at(self, span, format!("{found} does not belong here"))
                 .hint(format!("write {}", in_words(expected)));
         }
@@ -97,7 +132,7 @@ impl Source {
             return Diagnostic::at(self, span, "one of certain words belongs here")
                 .hint("write it in quotes");
         }
-        Rejected::from_text(message).at(self, span)
+        lookalike::find(self, span.clone()).unwrap_or_else(|| Rejected::from_text(message).at(self, span))
     }
 
     /// A missing key is shown at the head of its table, not over all of it.
@@ -147,10 +182,6 @@ fn take_out_of_value(
     }
 }
 
-fn covers(outer: &Range<usize>, inner: &Range<usize>) -> bool {
-    outer.start <= inner.start && inner.end <= outer.end && !outer.is_empty()
-}
-
 /// Takes apart serde's "unknown field `x`, expected one of `a`, `b`" (or variant): what it is, the word, the known ones.
 fn unknown_word(message: &str) -> Option<(&'static str, &str, Vec<&str>)> {
     let (what, rest) = if let Some(rest) = message.strip_prefix("unknown field `") {
@@ -177,7 +208,7 @@ fn in_words(expected: &str) -> &str {
         "u32" | "u64" | "usize" => "a whole number",
         "a nonzero u32" | "a nonzero u64" | "a nonzero usize" => "a whole number, 1 or more",
         "a boolean" => "true or false",
-        "a string" => "text in quotes",
+        "a string" | "path string" => "text in quotes",
         "a sequence" => "a list in [ ]",
         "a map" => "a table",
         _ if expected.starts_with("struct ") => "a table",
@@ -264,7 +295,7 @@ mod tests {
             "side = 7\n",
             "\n",
             "[room.cellar]\n",
-            "clean = \"2 days\"\n",
+            "clean = \"2 dais\"\n",
             "[room.attic]\n",
             "clean = \"2h\"\n",
             "[room]\n",
@@ -282,7 +313,7 @@ error: shop.toml:1:1: unknown key `opens_within`
   | ^^^^^^^^^^^^
 hint: did you mean `opens-within`?
 
-error: shop.toml:4:6: string "one" does not belong here
+error: shop.toml:4:6: text does not belong here
   |
 4 | id = "one"
   |      ^^^^^
@@ -312,11 +343,11 @@ error: shop.toml:9:8: one of certain words belongs here
   |        ^
 hint: write it in quotes
 
-error: shop.toml:12:9: "days" in "2 days" is not a unit of time
+error: shop.toml:12:9: "2 dais" is not a length of time
    |
-12 | clean = "2 days"
+12 | clean = "2 dais"
    |         ^^^^^^^^
-hint: write "48h"; the units are ms, s, m and h
+hint: write it like "30s", "1.5s" or "1m30s"; the units are ms, s, m, h and d
 
 error: shop.toml:13:1: `size` is missing here
    |
@@ -329,6 +360,29 @@ error: shop.toml:16:8: integer `1` does not belong here
 16 | hall = 1
    |        ^
 hint: write a table"#;
+
+    #[test]
+    fn names_the_cause_of_common_slips() {
+        let shelf = "[shelf]\nid = 1\nside = \"left\"\n";
+        let room = "clean = \"1h\"\nsize = 1\n";
+        for (text, named) in [
+            ("opens-within = “1h”".to_owned(), "typographic quotation mark (U+201C)"),
+            ("opens-within =\u{a0}\"1h\"".to_owned(), "no-break space (U+00A0)"),
+            ("opens-within = \"1h\u{200b}\"".to_owned(), "invisible character (U+200B)"),
+            ("opens–within = \"1h\"".to_owned(), "typographic dash"),
+            ("opens-within = 1h".to_owned(), "in quotes"),
+            ("; note".to_owned(), "start comments with #"),
+            (shelf.to_owned(), "write [[shelf]]"),
+            (shelf.repeat(2), "write [[shelf]]"),
+            (format!("[[room.a]]\n{room}"), "write [room.a]"),
+            (format!("[room.a.b]\n{room}"), "[room.\"a.b\"]"),
+            (format!("[room.a/b]\n{room}"), "quote a name"),
+            (format!("[room.a]\n{room}opens-within = \"1h\""), "move `opens-within` to the top"),
+        ] {
+            let shown = errors(&format!("owner = \"a\"\n{text}"));
+            assert!(shown.contains(named), "{text}: {shown}");
+        }
+    }
 
     #[test]
     fn shows_syntax_errors() {

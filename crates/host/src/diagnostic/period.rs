@@ -4,6 +4,8 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use jiff::SpanRelativeTo;
+use jiff::fmt::friendly::SpanParser;
 use serde::de::{self, Deserialize, Deserializer, Visitor};
 
 use super::rejected::Rejected;
@@ -11,7 +13,7 @@ use super::rejected::Rejected;
 /// The longest period that a configuration may state: a year. What is longer is a slip of the unit.
 pub const PERIOD_MAX: Duration = Duration::from_secs(366 * 24 * 3600);
 
-/// A length of time in whole milliseconds, written as `"300ms"`, `"8s"`, `"5m"` or `"1h"`.
+/// A length of time in whole milliseconds, written as `"300ms"`, `"1.5s"`, `"2min"` or `"1h 30m"`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Period(Duration);
 
@@ -38,70 +40,51 @@ impl From<Period> for Duration {
     }
 }
 
-const UNITS: &str = "the units are ms, s, m and h";
+const UNITS: &str = "the units are ms, s, m, h and d";
 
 impl FromStr for Period {
     type Err = Rejected;
 
     fn from_str(text: &str) -> Result<Self, Rejected> {
-        let split = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-        let (number, unit) = (&text[..split], text[split..].trim());
-        if number.is_empty() {
-            return Err(Rejected::new(
-                format!("\"{text}\" is not a length of time"),
-                format!("write a whole number and a unit, as in \"30s\"; {UNITS}"),
+        let plain = text.trim().replace(char::is_whitespace, " ");
+        let rejected = |cause: &str, hint: &str| Rejected::new(format!("\"{text}\" {cause}"), hint);
+        let malformed = || {
+            rejected(
+                "is not a length of time",
+                &format!("write it like \"30s\", \"1.5s\" or \"1m30s\"; {UNITS}"),
+            )
+        };
+        if plain.starts_with(|c: char| c.is_ascii_digit())
+            && plain.chars().all(|c| c.is_ascii_digit() || c == '.')
+        {
+            return Err(no_unit(&plain));
+        }
+        // jiff reads "1,500s" as one and a half seconds, which is not what every writer means.
+        if plain.split(',').skip(1).any(|after| !after.starts_with(' ')) {
+            return Err(rejected(
+                "has an ambiguous comma",
+                "use a decimal point, and no thousands separator",
             ));
         }
-        let too_long =
-            || Rejected::new(format!("\"{text}\" is longer than a year"), format!("check the unit; {UNITS}"));
-        let number: u64 = number.parse().map_err(|_| too_long())?;
-        if unit.is_empty() {
-            return Err(no_unit(number));
+        let span = SpanParser::new().parse_span(&plain).map_err(|_| malformed())?;
+        let length = span.to_duration(SpanRelativeTo::days_are_24_hours());
+        let length = length.map_err(|_| rejected("counts months or years, whose length varies", UNITS))?;
+        let length = Duration::try_from(length).map_err(|_| malformed())?;
+        if length > PERIOD_MAX {
+            return Err(rejected("is longer than a year", &format!("check the unit; {UNITS}")));
         }
-        let millis = unit_millis(unit).ok_or_else(|| wrong_unit(text, number, unit))?;
-        let period = Duration::from_millis(number.checked_mul(millis).ok_or_else(too_long)?);
-        if period > PERIOD_MAX { Err(too_long()) } else { Ok(Self(period)) }
+        if !length.subsec_nanos().is_multiple_of(1_000_000) {
+            return Err(rejected("is not a whole number of milliseconds", "round it"));
+        }
+        Ok(Self(length))
     }
 }
 
-fn unit_millis(unit: &str) -> Option<u64> {
-    match unit {
-        "ms" => Some(1),
-        "s" => Some(1000),
-        "m" => Some(60 * 1000),
-        "h" => Some(60 * 60 * 1000),
-        _ => None,
-    }
-}
-
-fn no_unit(number: u64) -> Rejected {
+fn no_unit(number: impl fmt::Display) -> Rejected {
     Rejected::new(
         format!("the length of time {number} has no unit"),
         format!("write \"{number}s\" if seconds are meant; {UNITS}"),
     )
-}
-
-fn wrong_unit(text: &str, number: u64, unit: &str) -> Rejected {
-    let meant = match unit.to_lowercase().as_str() {
-        "msec" | "msecs" | "millis" | "millisecond" | "milliseconds" => Some(format!("{number}ms")),
-        "sec" | "secs" | "second" | "seconds" => Some(format!("{number}s")),
-        "min" | "mins" | "minute" | "minutes" => Some(format!("{number}m")),
-        "hr" | "hrs" | "hour" | "hours" => Some(format!("{number}h")),
-        "d" | "day" | "days" => Some(format!("{}h", number.saturating_mul(24))),
-        _ => None,
-    };
-    let cause = match unit.chars().next() {
-        Some('.' | ',') => format!("\"{text}\" is not a whole number of a unit"),
-        Some(first) if first.is_alphabetic() && unit.chars().all(char::is_alphabetic) => {
-            format!("\"{unit}\" in \"{text}\" is not a unit of time")
-        }
-        _ => format!("\"{text}\" is not one number and one unit"),
-    };
-    let hint = match meant {
-        Some(meant) => format!("write \"{meant}\"; {UNITS}"),
-        None => format!("write one whole number and one unit, as in \"1500ms\" or \"90m\"; {UNITS}"),
-    };
-    Rejected::new(cause, hint)
 }
 
 impl fmt::Display for Period {
@@ -142,6 +125,10 @@ impl Visitor<'_> for PeriodVisitor {
             Err(_) => E::invalid_value(de::Unexpected::Signed(number), &self),
         })
     }
+
+    fn visit_f64<E: de::Error>(self, number: f64) -> Result<Period, E> {
+        Err(E::custom(no_unit(number)))
+    }
 }
 
 #[cfg(test)]
@@ -161,18 +148,34 @@ mod tests {
     }
 
     #[test]
+    fn accepts_what_is_unambiguous() {
+        for (text, millis) in [
+            ("1m30s", 90_000),
+            ("1 minute, 30 seconds", 90_000),
+            ("1.5s", 1500),
+            ("2min", 120_000),
+            (" 30\u{a0}sec ", 30_000),
+            ("2 days", 172_800_000),
+            ("31622400000ms", 31_622_400_000),
+        ] {
+            assert_eq!(text.parse(), Ok(Period::from_millis(millis)), "{text}");
+        }
+    }
+
+    #[test]
     fn teaches_units() {
         for (text, cause, hint) in [
             ("30", "the length of time 30 has no unit", "write \"30s\" if seconds are meant"),
-            ("30sec", "\"sec\" in \"30sec\" is not a unit of time", "write \"30s\""),
-            ("2 days", "\"days\" in \"2 days\" is not a unit of time", "write \"48h\""),
-            ("5us", "\"us\" in \"5us\" is not a unit of time", "write one whole number and one unit"),
-            ("1.5s", "\"1.5s\" is not a whole number of a unit", "as in \"1500ms\""),
-            ("1h30m", "\"1h30m\" is not one number and one unit", "or \"90m\""),
-            ("-5s", "\"-5s\" is not a length of time", "write a whole number and a unit"),
-            ("", "\"\" is not a length of time", "write a whole number and a unit"),
+            ("1.5", "the length of time 1.5 has no unit", "write \"1.5s\""),
+            ("1,500s", "\"1,500s\" has an ambiguous comma", "decimal point"),
+            ("5us", "\"5us\" is not a whole number of milliseconds", "round it"),
+            ("1mo", "\"1mo\" counts months or years, whose length varies", "the units are"),
+            ("1M", "\"1M\" is not a length of time", "the units are"),
+            ("1m30", "\"1m30\" is not a length of time", "\"1m30s\""),
+            ("-5s", "\"-5s\" is not a length of time", "write it like"),
+            ("5s ago", "\"5s ago\" is not a length of time", "write it like"),
+            ("", "\"\" is not a length of time", "write it like"),
             ("99999999h", "\"99999999h\" is longer than a year", "check the unit"),
-            ("99999999999999999999s", "\"99999999999999999999s\" is longer than a year", "check the unit"),
         ] {
             let rejected = text.parse::<Period>().unwrap_err();
             assert_eq!(rejected.cause(), cause);

@@ -16,6 +16,12 @@ impl ConfigError {
     pub fn diagnostics(&self) -> &[Diagnostic] {
         &self.0
     }
+
+    /// Leaves out the quoted lines, for logs and replies about a file that may contain passwords.
+    #[must_use]
+    pub fn without_text(self) -> Self {
+        Self(self.0.into_iter().map(Diagnostic::without_text).collect())
+    }
 }
 
 impl From<Diagnostic> for ConfigError {
@@ -50,6 +56,14 @@ impl Problems {
     /// Notes one.
     pub fn add(&mut self, diagnostic: Diagnostic) {
         self.0.push(diagnostic);
+        if self.0.len() > 4 * DIAGNOSTICS_MAX {
+            self.keep_first();
+        }
+    }
+
+    /// Whether as many were noted as are shown. A check with costly hints can stop then.
+    pub fn is_full(&self) -> bool {
+        self.0.len() >= DIAGNOSTICS_MAX
     }
 
     /// Notes all of `error`.
@@ -75,12 +89,14 @@ impl Problems {
         if self.0.is_empty() {
             return Ok(value.expect("a configuration without problems has a value"));
         }
-        self.0.sort_by(|a, b| {
-            (a.file(), a.line_column(), a.cause()).cmp(&(b.file(), b.line_column(), b.cause()))
-        });
+        self.keep_first();
+        Err(ConfigError(self.0))
+    }
+
+    fn keep_first(&mut self) {
+        self.0.sort_by(|a, b| a.rank().cmp(&b.rank()));
         self.0.dedup();
         self.0.truncate(DIAGNOSTICS_MAX);
-        Err(ConfigError(self.0))
     }
 }
 

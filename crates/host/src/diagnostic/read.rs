@@ -1,26 +1,30 @@
 //! Reading a configuration file.
 
-use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::path::Path;
 
 use super::message::Diagnostic;
 use super::problems::ConfigError;
 use super::source::Source;
+use crate::input::read_at_most;
 
 /// The largest configuration file that is read, in bytes: room for ten thousand tickets with all their keys.
 pub const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 impl Source {
-    /// Reads `file`. It must be UTF-8 and at most [`FILE_BYTES_MAX`] long.
+    /// Reads `file`. It must be UTF-8, with or without a byte order mark, and at most [`FILE_BYTES_MAX`] long.
     pub fn read(file: &Path) -> Result<Self, ConfigError> {
-        let mut bytes = Vec::new();
-        File::open(file)
-            .and_then(|open| open.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
-            .map_err(|error| cannot_read(file, &error))?;
-        if bytes.len() as u64 > FILE_BYTES_MAX {
-            let cause = format!("larger than {} MiB", FILE_BYTES_MAX / 1024 / 1024);
-            return Err(Diagnostic::of_file(file, cause).hint("check that this is the right file").into());
+        let mut bytes = read_at_most(file, FILE_BYTES_MAX).map_err(|error| cannot_read(file, &error))?;
+        match bytes[..] {
+            [0xef, 0xbb, 0xbf, ..] => drop(bytes.drain(..3)),
+            [0xff, 0xfe, ..]
+            | [0xfe, 0xff, ..]
+            | [1..=127, 0, 1..=127, 0, ..]
+            | [0, 1..=127, 0, 1..=127, ..] => {
+                let utf16 = Diagnostic::of_file(file, "the file is UTF-16 text, not UTF-8");
+                return Err(utf16.hint("save the file as UTF-8").into());
+            }
+            _ => {}
         }
         String::from_utf8(bytes).map(|text| Self::new(file, text)).map_err(|error| {
             let good = error.utf8_error().valid_up_to();
@@ -34,6 +38,12 @@ impl Source {
 
 fn cannot_read(file: &Path, error: &io::Error) -> ConfigError {
     let hint = match error.kind() {
+        io::ErrorKind::FileTooLarge => {
+            return Diagnostic::of_file(file, error.to_string())
+                .hint("check that this is the right file")
+                .into();
+        }
+        io::ErrorKind::NotADirectory => "name the directory that contains the file",
         io::ErrorKind::NotFound => "create it, or say where it is",
         io::ErrorKind::PermissionDenied => "let the user that this runs as read it",
         io::ErrorKind::IsADirectory => "name a file",
@@ -45,6 +55,15 @@ fn cannot_read(file: &Path, error: &io::Error) -> ConfigError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn reads_or_names_the_encodings_of_windows_editors() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "\u{feff}a = 1").unwrap();
+        assert_eq!(Source::read(file.path()).unwrap().text(), "a = 1");
+        std::fs::write(&file, b"\xff\xfea\0").unwrap();
+        assert!(Source::read(file.path()).unwrap_err().to_string().contains("UTF-16"));
+    }
 
     #[test]
     fn names_what_cannot_be_read() {
