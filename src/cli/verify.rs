@@ -74,7 +74,7 @@ impl From<SourceError> for Failure {
             SourceError::Unreadable { .. } => return Self::new(Exit::Failed, error.to_string()),
             SourceError::NoJournal(_) => "a member's journal is in `journal` below its state-dir",
             SourceError::TooLarge(_) => "give it in parts, each a file",
-            SourceError::NotALine(..) => {
+            SourceError::NotALine(..) | SourceError::LineTooLong(..) => {
                 "give what lies in a member's `journal` directory, or what /v1/journal or \
                  `sitegate history --json` gave"
             }

@@ -1,11 +1,12 @@
 //! One ticket's facts of all members, and what of them bears on one tenure following another.
 
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 
 use sitegate_protocol::{Ballot, Token, majority};
 
 use crate::fact::{Chosen, Fact, Vote, What};
+use crate::index::Index;
 use crate::order::{Enough, Node, Order};
 
 /// How many facts before and after those of the two tenures are looked at too: rounds that tell how clocks lie.
@@ -20,6 +21,7 @@ pub(crate) struct Witness<'a> {
     pub(crate) name: &'a str,
     pub(crate) id: Option<u8>,
     pub(crate) facts: &'a [Fact],
+    pub(crate) index: Index,
     /// Starts of this member and of its fence daemon.
     pub(crate) starts: &'a [Fact],
     pub(crate) reboots: &'a [crate::fact::Stamp],
@@ -32,12 +34,11 @@ impl Witness<'_> {
     /// begin anew between that and whatever is newer. A process that is killed may take its last entries along, and a disk
     /// that was lost or put back in time some more.
     fn covers(&self, token: Token) -> bool {
-        let is_older = |fact: &&Fact| fact.what.reach().is_some_and(|reach| reach < token);
-        let is_newer = |fact: &&Fact| fact.what.reach().is_some_and(|reach| reach >= token);
-        let Some(older) = self.facts.iter().rfind(is_older) else { return false };
-        let newer = self.facts.iter().find(is_newer).map_or(u64::MAX, |fact| fact.seq);
-        let began = |start: &Fact| start.what == What::Began && older.seq < start.seq && start.seq < newer;
-        self.whole && !self.starts.iter().any(began)
+        let Some(older) = self.index.last_before(token).map(|at| self.facts[at].seq) else { return false };
+        let newer = self.index.first_from(token).map_or(u64::MAX, |at| self.facts[at].seq);
+        let since = &self.starts[self.starts.partition_point(|start| start.seq <= older)..];
+        self.whole
+            && !since.iter().take_while(|start| start.seq < newer).any(|start| start.what == What::Began)
     }
 }
 
@@ -52,23 +53,6 @@ pub(crate) struct Case<'a> {
 /// The site that a token names.
 pub(crate) const fn site_of(token: Token) -> u8 {
     Ballot::of(token).member()
-}
-
-impl What {
-    /// The token that it is about, or the one of the tenure that its ballot would begin: facts about a ticket grow with it.
-    fn reach(&self) -> Option<Token> {
-        match self {
-            Self::Vote(vote) if vote.ownership => Some(vote.promised.token()),
-            Self::Acquired(token)
-            | Self::Holds(token)
-            | Self::Had(token)
-            | Self::Lost(token)
-            | Self::Fenced(token)
-            | Self::Receipt(token)
-            | Self::Released(token) => Some(*token),
-            Self::Vote(_) | Self::Intent(_) | Self::Began | Self::FenceBegan => None,
-        }
-    }
 }
 
 impl<'a> Case<'a> {
@@ -120,28 +104,13 @@ impl<'a> Case<'a> {
 
     /// E and A of a tenure: the longest that it ever had.
     pub(crate) fn terms(&self, token: Token) -> Option<(i128, i128)> {
-        let held = |fact: &Fact| match &fact.what {
-            What::Vote(Vote {
-                accepted: Some((_, Chosen::Held { token: t, expire_ns, acquire_after_ns })),
-                ..
-            }) if *t == token => Some((*expire_ns, *acquire_after_ns)),
-            _ => None,
-        };
-        let all = self.witnesses.iter().flat_map(|witness| witness.facts).filter_map(held);
+        let all = self.witnesses.iter().filter_map(|witness| witness.index.terms.get(&token).copied());
         all.max_by_key(|(expire, acquire_after)| expire + acquire_after)
     }
 
     /// Whether an operator vouched for the end of a tenure.
     pub(crate) fn is_attested(&self, token: Token) -> bool {
-        let attests = |fact: &Fact| {
-            let (What::Intent(wish) | What::Vote(Vote { accepted: Some((_, Chosen::Intent(wish))), .. })) =
-                &fact.what
-            else {
-                return false;
-            };
-            wish.attested.is_some_and(|attested| token <= attested)
-        };
-        self.witnesses.iter().flat_map(|witness| witness.facts).any(attests)
+        self.witnesses.iter().any(|witness| Some(token) <= witness.index.attested)
     }
 
     /// Everything between the beginnings of two tenures, and around, with what orders it.
@@ -150,9 +119,8 @@ impl<'a> Case<'a> {
         let mut facts: Vec<Vec<(Node, &'a Fact)>> = Vec::new();
         let (mut rebooted, mut cut) = (Vec::new(), false);
         for witness in &self.witnesses {
-            let between = |fact: &Fact| fact.what.reach().is_some_and(|token| from <= token && token <= to);
-            let first = witness.facts.iter().position(between).unwrap_or(witness.facts.len());
-            let last = witness.facts.iter().rposition(between).map_or(first, |last| last + 1);
+            let next = witness.index.first_from(from).unwrap_or(witness.facts.len());
+            let Range { start: first, end: last } = witness.index.span(from..=to).unwrap_or(next..next);
             let window =
                 &witness.facts[first.saturating_sub(AROUND)..(last + AROUND).min(witness.facts.len())];
             let (head, tail) = window.split_at(window.len().saturating_sub(FACTS_MAX / 2).min(FACTS_MAX / 2));
@@ -193,7 +161,7 @@ impl<'a> Case<'a> {
             for (node, fact) in facts {
                 let What::Vote(vote) = &fact.what else { continue };
                 let round = rounds.entry((vote.ownership, vote.promised)).or_default();
-                round.promised.entry(index).or_insert(*node);
+                round.promised.entry(index).or_insert(vote.is_promise.then_some(*node));
                 if let Some((ballot, value)) = &vote.accepted {
                     let round = rounds.entry((vote.ownership, *ballot)).or_default();
                     round.accepted.entry(index).or_insert(*node);
@@ -207,6 +175,12 @@ impl<'a> Case<'a> {
                 }
             }
         }
+        // Two promises in one commit leave only an entry for the later one, although both are sent.
+        let mut next_promise = BTreeMap::new();
+        for (_, round) in rounds.iter_mut().rev().filter(|((ownership, _), _)| *ownership) {
+            round.overtaken.clone_from(&next_promise);
+            next_promise.extend(round.promised.clone());
+        }
         for ((ownership, ballot), round) in &rounds {
             // Of other rounds only what happens to be near is looked at.
             let token = ballot.token();
@@ -217,13 +191,16 @@ impl<'a> Case<'a> {
 
     fn order_round(&self, scene: &mut Scene<'a>, ballot: Ballot, round: &Round, silent: u64) {
         let proposer = self.index_of(ballot.member());
-        let own = proposer.and_then(|index| round.promised.get(&index)).copied();
+        let own = proposer.and_then(|index| *round.promised.get(&index)?);
+        let mut promised = round.overtaken.clone();
+        promised.retain(|index, _| silent & 1 << index != 0);
+        promised.extend(round.promised.clone());
         let told = round.accepted.iter().map(|(index, node)| (*index, *node));
         for (index, node) in told.chain(round.learnt.iter().copied()) {
             if let Some(own) = own.filter(|_| Some(index) != proposer) {
                 scene.order.led(own, node);
             }
-            scene.order.enough(self.enough(&round.promised, proposer, silent, node));
+            scene.order.enough(self.enough(&promised, proposer, silent, node));
         }
         // A receipt is known before it is reported: by the site that the token names, to everybody else.
         if let Some(token) = round.receipt
@@ -240,16 +217,17 @@ impl<'a> Case<'a> {
     }
 
     /// Enough of all but the proposer: with its own, which always counts, a majority. Those in `silent` that did nothing
-    /// were not among them.
+    /// were not among them. `did` has no moment for a member that took part at an unknown time.
     fn enough(
         &self,
-        did: &BTreeMap<usize, Node>,
+        did: &BTreeMap<usize, Option<Node>>,
         proposer: Option<usize>,
         silent: u64,
         then: Node,
     ) -> Enough {
         let others = |index: &usize| Some(*index) != proposer;
-        let known: Vec<Node> = did.iter().filter(|(index, _)| others(index)).map(|(_, node)| *node).collect();
+        let known: Vec<Node> =
+            did.iter().filter(|(index, _)| others(index)).filter_map(|(_, node)| *node).collect();
         let did_nothing = |index: &usize| silent & 1 << index != 0 && !did.contains_key(index);
         let excluded = (0..self.witnesses.len()).filter(others).filter(did_nothing).count();
         let unknown = (self.members - 1).saturating_sub(known.len() + excluded);
@@ -264,18 +242,18 @@ impl<'a> Case<'a> {
         let vote_of = |facts: &[(Node, &Fact)]| {
             facts.iter().find(|(_, fact)| is_vote_for(&fact.what, token)).map(|(node, _)| *node)
         };
-        let votes: BTreeMap<usize, Node> = scene
+        let votes: BTreeMap<usize, Option<Node>> = scene
             .facts
             .iter()
             .enumerate()
-            .filter_map(|(index, facts)| vote_of(facts).map(|node| (index, node)))
+            .filter_map(|(index, facts)| vote_of(facts).map(|node| (index, Some(node))))
             .collect();
         if acquired.is_none() && votes.is_empty() {
             return None;
         }
         let begin = acquired.unwrap_or_else(|| scene.order.moment(None));
-        if let Some(vote) = index.and_then(|index| votes.get(&index)) {
-            scene.order.led(*vote, begin);
+        if let Some(vote) = index.and_then(|index| *votes.get(&index)?) {
+            scene.order.led(vote, begin);
         }
         scene.order.enough(self.enough(&votes, index, silent, begin));
         Some(begin)
@@ -291,7 +269,10 @@ pub(crate) fn is_vote_for(what: &What, token: Token) -> bool {
 /// What members did about one ballot.
 #[derive(Debug, Default)]
 struct Round {
-    promised: BTreeMap<usize, Node>,
+    /// None where the promise was committed before the entries that are in view.
+    promised: BTreeMap<usize, Option<Node>>,
+    /// Each member's next promise, for a later ballot.
+    overtaken: BTreeMap<usize, Option<Node>>,
     accepted: BTreeMap<usize, Node>,
     learnt: Vec<(usize, Node)>,
     /// The token whose receipt it reports.

@@ -62,6 +62,9 @@ pub(crate) enum What {
 pub(crate) struct Vote {
     pub(crate) ownership: bool,
     pub(crate) promised: Ballot,
+    /// Whether this entry is certainly the one that committed the promise. A vote repeats a promise whose own entry may have been
+    /// rotated away or lost.
+    pub(crate) is_promise: bool,
     /// A vote at that ballot.
     pub(crate) accepted: Option<(Ballot, Chosen)>,
     /// A value that was taken over from others, and its ballot.
@@ -124,6 +127,8 @@ pub(crate) fn read(member: &str, entries: &[Entry], clocks: &mut Clocks) -> Read
     let mut clock = clocks.number(format!("{member} 0"));
     let mut boot: Option<String> = None;
     let mut last_ns = 0;
+    // The entries after which others may be missing.
+    let mut gaps = Vec::new();
     for entry in entries {
         let content = entry.content();
         let start = match &content {
@@ -142,12 +147,31 @@ pub(crate) fn read(member: &str, entries: &[Entry], clocks: &mut Clocks) -> Read
             boot = next;
         }
         last_ns = entry.boot_ns;
+        if matches!(content, Err(_) | Ok(Content::Started(_) | Content::EntriesLost(_))) {
+            gaps.push(entry.seq);
+        }
         match content {
             Ok(content) => read.take(entry, content, stamp(entry, clock)),
             Err(why) => read.unread.push((entry.seq, format!("{} ({why})", entry.kind))),
         }
     }
+    read.facts.values_mut().for_each(|facts| mark_promises(facts, &gaps));
     read
+}
+
+/// Sets [`Vote::is_promise`] in the facts of one ticket.
+fn mark_promises(facts: &mut [Fact], gaps: &[u64]) {
+    // By register: its last promise, and how many gaps lie before that.
+    let mut last: [Option<(Ballot, usize)>; 2] = [None; 2];
+    for fact in facts {
+        let What::Vote(vote) = &mut fact.what else { continue };
+        let stretch = gaps.partition_point(|gap| *gap < fact.seq);
+        vote.is_promise = match last[usize::from(vote.ownership)].replace((vote.promised, stretch)) {
+            Some((before, _)) if before == vote.promised => false,
+            Some((_, same)) if same == stretch => true,
+            _ => vote.accepted.is_none() && vote.learnt.is_none(),
+        };
+    }
 }
 
 impl Read {
@@ -260,6 +284,7 @@ fn vote(vote: content::Vote) -> Option<Vote> {
     Some(Vote {
         ownership,
         promised: vote.promised.0,
+        is_promise: false,
         accepted: vote.accepted.map(|accepted| (accepted.ballot.0, Chosen::of(&accepted.value))),
         learnt: vote.learnt.map(|learnt| learnt.ballot.0),
         renewed: vote.renewed.map(|at| (at.token, at.boot_ns.into(), at.raw_ns.into())),

@@ -13,6 +13,7 @@ use sitegate_protocol::majority;
 
 mod case;
 mod fact;
+mod index;
 pub mod judge;
 mod order;
 pub mod source;
@@ -25,6 +26,7 @@ pub use source::{Condition, Journal, SourceError, read};
 
 use case::{Case, Witness};
 use fact::Clocks;
+use index::Index;
 
 /// The bound on rates of clocks where no journal says which was configured: the default of `max-clock-drift`.
 const DRIFT_PPM_DEFAULT: u64 = 1000;
@@ -86,13 +88,17 @@ pub fn verify(journals: &[Journal], uncertainty: Duration, only: Option<&str>) -
     let tickets: BTreeSet<&String> = read.iter().flat_map(|read| read.facts.keys()).collect();
     let mut judged: Vec<Judged> = Vec::new();
     for ticket in tickets.into_iter().filter(|ticket| only.is_none_or(|only| only == ticket.as_str())) {
-        let witnesses = journals.iter().zip(&read).map(|(journal, read)| Witness {
-            name: &journal.member,
-            id: numbers.get(&journal.member).copied(),
-            facts: read.facts.get(ticket).map(Vec::as_slice).unwrap_or_default(),
-            starts: &read.starts,
-            reboots: &read.reboots,
-            whole: journal.is_whole() && read.is_whole(),
+        let witnesses = journals.iter().zip(&read).map(|(journal, read)| {
+            let facts = read.facts.get(ticket).map(Vec::as_slice).unwrap_or_default();
+            Witness {
+                name: &journal.member,
+                id: numbers.get(&journal.member).copied(),
+                facts,
+                index: Index::of(facts),
+                starts: &read.starts,
+                reboots: &read.reboots,
+                whole: journal.is_whole() && read.is_whole(),
+            }
         });
         let case = Case {
             members: numbers.len().max(journals.len()).max(2),
@@ -210,7 +216,7 @@ fn missing(journals: &[Journal], read: &[fact::Read], numbers: &BTreeMap<String,
 fn lines_around(finding: &Finding, journals: &[Journal]) -> Vec<Line> {
     let moments = finding.at.iter().filter_map(|(member, seq)| {
         let journal = journals.iter().find(|journal| journal.member == *member)?;
-        journal.entries.iter().find(|entry| entry.seq == *seq).map(|entry| entry.at.clone())
+        journal.entry(*seq).map(|entry| entry.at.clone())
     });
     let Some(last) = moments.max() else { return Vec::new() };
     let mut lines: Vec<Line> = Vec::new();
@@ -220,7 +226,7 @@ fn lines_around(finding: &Finding, journals: &[Journal]) -> Vec<Line> {
             [after.saturating_sub(LINES_BEFORE)..(after + LINES_AFTER).min(journal.entries.len())];
         let named = finding.at.iter().filter(|(member, _)| *member == journal.member).map(|(_, seq)| *seq);
         let named: BTreeSet<u64> = named.chain(shown.iter().map(|entry| entry.seq)).collect();
-        lines.extend(journal.entries.iter().filter(|entry| named.contains(&entry.seq)).map(|entry| Line {
+        lines.extend(named.into_iter().filter_map(|seq| journal.entry(seq)).map(|entry| Line {
             member: journal.member.clone(),
             seq: entry.seq,
             at: entry.at.clone(),

@@ -1,14 +1,16 @@
 //! Journals as they were given: found, read, put together by member, and each entry checked against the one before it.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
 use sitegate_journal::{Chain, Content, Entry, History};
 
 /// The largest file that is read, in bytes: a daemon keeps 32 MiB, exports may have been kept for years.
 const FILE_BYTES_MAX: u64 = 1 << 30;
+/// The longest line, in bytes. An answer of `GET /v1/history` is one line with many entries.
+const LINE_BYTES_MAX: u64 = 32 << 20;
 /// What the files of a journal's directory end in.
 const SUFFIX: &str = "jsonl";
 
@@ -55,6 +57,9 @@ pub enum SourceError {
     /// A file beyond the bound.
     #[error("{} is larger than {} MiB", .0.display(), FILE_BYTES_MAX >> 20)]
     TooLarge(PathBuf),
+    /// A file with a line, counted from 1, beyond the bound.
+    #[error("{}:{}: the line is longer than {} MiB", .0.display(), .1, LINE_BYTES_MAX >> 20)]
+    LineTooLong(PathBuf, usize),
     /// A file with a line, counted from 1, that no journal has.
     #[error("{}:{}: this is not a line of a journal", .0.display(), .1)]
     NotALine(PathBuf, usize),
@@ -67,6 +72,10 @@ impl SourceError {
 }
 
 impl Journal {
+    pub(crate) fn entry(&self, seq: u64) -> Option<&Entry> {
+        self.entries.binary_search_by_key(&seq, |entry| entry.seq).ok().map(|at| &self.entries[at])
+    }
+
     /// Whether every entry from the first that there is to the last is there.
     pub(crate) fn is_whole(&self) -> bool {
         matches!(self.condition, Condition::Whole | Condition::Rotated)
@@ -144,21 +153,29 @@ fn files_of(directory: &Path) -> Result<Vec<PathBuf>, SourceError> {
 
 fn lines_of(file: &Path) -> Result<Vec<Line>, SourceError> {
     let unreadable = SourceError::unreadable(file);
-    if fs::metadata(file).map_err(&unreadable)?.len() > FILE_BYTES_MAX {
+    let open = File::open(file).map_err(&unreadable)?;
+    if open.metadata().map_err(&unreadable)?.len() > FILE_BYTES_MAX {
         return Err(SourceError::TooLarge(file.to_path_buf()));
     }
-    let bytes = fs::read(file).map_err(&unreadable)?;
-    parse(&bytes).map_err(|line| SourceError::NotALine(file.to_path_buf(), line))
+    parse(file, BufReader::new(open))
 }
 
-/// The lines, or the number of the first that is none.
-fn parse(bytes: &[u8]) -> Result<Vec<Line>, usize> {
-    let text = String::from_utf8_lossy(bytes);
-    let mut lines = Vec::new();
-    for (index, line) in text.lines().enumerate() {
-        // The last may have been cut short with the power.
-        let whole = text.ends_with('\n') || index + 1 < text.lines().count();
-        if line.trim().is_empty() {
+/// Reads line by line, so that a file that is no journal is refused at once. Pipes and devices have no length to check beforehand.
+fn parse(file: &Path, from: impl BufRead) -> Result<Vec<Line>, SourceError> {
+    let mut from = from.take(FILE_BYTES_MAX + 1);
+    let (mut lines, mut bytes) = (Vec::new(), Vec::new());
+    for number in 1.. {
+        bytes.clear();
+        let read = from.by_ref().take(LINE_BYTES_MAX + 1).read_until(b'\n', &mut bytes);
+        match read.map_err(SourceError::unreadable(file))? as u64 {
+            _ if from.limit() == 0 => return Err(SourceError::TooLarge(file.to_path_buf())),
+            0 => break,
+            1..=LINE_BYTES_MAX => {}
+            _ => return Err(SourceError::LineTooLong(file.to_path_buf(), number)),
+        }
+        let text = String::from_utf8_lossy(&bytes);
+        let line = text.trim_start_matches('\u{feff}').trim();
+        if line.is_empty() {
             continue;
         } else if line.starts_with("{\"sitegate-journal\"") || is_stored(line) {
             lines.push(Line::Stored(line.to_owned()));
@@ -166,11 +183,12 @@ fn parse(bytes: &[u8]) -> Result<Vec<Line>, usize> {
             lines.push(Line::Exported(Box::new(entry)));
         } else if let Ok(history) = serde_json::from_str::<History>(line) {
             lines.extend(history.entries.into_iter().map(|entry| Line::Exported(Box::new(entry))));
-        } else if whole {
-            return Err(index + 1);
+        } else if text.ends_with('\n') {
+            // Only the last line may have been cut short by a power failure.
+            return Err(SourceError::NotALine(file.to_path_buf(), number));
         }
     }
-    if lines.is_empty() { Err(1) } else { Ok(lines) }
+    if lines.is_empty() { Err(SourceError::NotALine(file.to_path_buf(), 1)) } else { Ok(lines) }
 }
 
 /// Stored lines have their fields in the order of their names, exported ones begin with the number.
@@ -247,8 +265,15 @@ mod tests {
 
     #[test]
     fn what_is_no_journal_is_said_with_its_line() {
-        assert_eq!(parse(b"").unwrap_err(), 1);
-        assert_eq!(parse(b"{\"sitegate-journal\":1}\nnonsense\n").unwrap_err(), 2);
+        let parse = |bytes: &[u8]| parse(Path::new("j"), bytes);
+        assert!(matches!(parse(b""), Err(SourceError::NotALine(_, 1))));
+        assert!(matches!(parse(b"{\"sitegate-journal\":1}\nnonsense\n"), Err(SourceError::NotALine(_, 2))));
         assert_eq!(parse(b"{\"sitegate-journal\":1}\n{\"at\":\"20").unwrap().len(), 1);
+    }
+
+    #[test]
+    fn a_file_without_an_end_is_refused() {
+        let error = read(&["/dev/zero".to_owned()]).unwrap_err();
+        assert_eq!(error.to_string(), "/dev/zero:1: the line is longer than 32 MiB");
     }
 }

@@ -124,7 +124,7 @@ impl Succession<'_, '_> {
     fn held_after(&self, after: &Bounds) -> Option<i128> {
         // Without its site's own word, the next tenure may have begun at any time after its votes.
         let next = self.case.witness_of(self.to)?;
-        next.facts.iter().any(|fact| fact.what == What::Acquired(self.to)).then_some(())?;
+        next.index.acquired.get(&self.to)?;
         // Entries are written when what they tell of is durable, and may come late: only those count that show their deadline.
         let held = self.of_holder().iter().rfind(|(_, fact)| fact.what == What::Holds(self.from));
         let last = held.map(|(node, _)| *node);

@@ -205,6 +205,51 @@ fn a_move_is_proven_without_any_clock() {
     assert!(ticket.gap_min_ms.unwrap() > 80.0, "{ticket:?}");
 }
 
+/// A proposer commits its own vote while the others already vote, so its entry can be the last of the round.
+fn with_slow_proposer(d: &mut Deployment, site: usize, ms: u64, ballot: &str, value: &Value) {
+    d.promise(site, ms, ballot, None);
+    for member in ALL.into_iter().filter(|member| *member != site) {
+        d.promise(member, ms + 1, ballot, None);
+        d.accept(member, ms + 3, ballot, value);
+    }
+    d.accept(site, ms + 5, ballot, value);
+}
+
+/// Only the entries around a succession are looked at, and their edge may fall between a promise and its vote.
+#[test]
+fn moves_are_proven_wherever_the_entries_in_view_begin() {
+    for padding in 0..12 {
+        let mut d = Deployment::on_one_machine();
+        for n in 0..10_u64 {
+            let (site, ms, round) = (if n % 2 == 0 { PARIS } else { LYON }, 100 + 100 * n, 2 * n + 1);
+            let id = site as u64 + 1;
+            let token = round * 256 + id;
+            with_slow_proposer(&mut d, site, ms, &format!("{round}.{id}"), &held(site, token));
+            d.about(site, ms + 8, "acquired", token);
+            d.receipt(site, ms + 20, token);
+            with_slow_proposer(&mut d, site, ms + 30, &format!("{}.{id}", round + 1), &free(token));
+            (0..padding).for_each(|_| d.intent(PARIS, ms + 50, n + 1, "managed"));
+        }
+        let found = d.verify(&ALL, 0);
+        assert_eq!(found.verdict, Verdict::Proven, "{padding}: {:?}", found.tickets[0].successions);
+    }
+}
+
+#[test]
+fn a_promise_that_shares_its_commit_with_a_later_one_is_no_contradiction() {
+    let mut d = Deployment::on_one_machine();
+    d.acquire(PARIS, 100, "1.1", FIRST, &ALL);
+    d.receipt(PARIS, 1100, FIRST);
+    d.promise(PARIS, 1110, "2.1", None);
+    // Tiebreak promises 2.1 and 2.2 in one commit. Lyon gets to 2.1 only after paris has voted.
+    d.promise(TIEBREAK, 1112, "2.2", None);
+    d.accept(PARIS, 1114, "2.1", &free(FIRST));
+    d.promise(LYON, 1116, "2.1", None);
+    d.acquire(LYON, 1200, "3.2", 770, &ALL);
+    let found = d.verify(&ALL, 0);
+    assert_eq!(found.verdict, Verdict::Proven, "{found:?}");
+}
+
 #[test]
 fn nothing_is_proven_without_who_knew() {
     let found = moved().verify(&[LYON], 0);

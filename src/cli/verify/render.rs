@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use sitegate_host::text::one_line;
 use sitegate_verify::{Judged, Line, Verdict, Verification};
 
 use crate::terminal::style::Style;
@@ -50,7 +51,7 @@ pub(super) fn text(found: &Verification, style: Style) -> String {
     }
     put(&mut text, format_args!("{journals}\n{tickets}"));
     for missing in &found.missing {
-        put(&mut text, format_args!("missing: {missing}\n"));
+        put_line(&mut text, &format!("missing: {missing}"));
     }
     for judged in &found.tickets {
         details(&mut text, judged, style);
@@ -78,25 +79,31 @@ fn details(text: &mut String, judged: &Judged, style: Style) {
     let unproven: Vec<_> = judged.successions.iter().filter_map(|s| Some((s, s.why.as_ref()?))).collect();
     for (succeeded, why) in unproven.iter().take(REASONS_SHOWN) {
         let (from, to) = (&succeeded.from, &succeeded.to);
-        put(
+        put_line(
             text,
-            format_args!(
-                "{}: {} ({}) before {} ({}) is not proven: {why}\n",
+            &format!(
+                "{}: {} ({}) before {} ({}) is not proven: {why}",
                 judged.ticket, from.token, from.site, to.token, to.site
             ),
         );
     }
     if let Some(more) = unproven.len().checked_sub(REASONS_SHOWN).filter(|more| *more > 0) {
-        put(text, format_args!("{}: and {more} more; --json tells why\n", judged.ticket));
+        put_line(text, &format!("{}: and {more} more; --json tells why", judged.ticket));
     }
     for finding in &judged.findings {
-        put(text, format_args!("\n{} {}: {}\n", style.bad("FOUND"), judged.ticket, finding.text));
+        put(text, format_args!("\n{} ", style.bad("FOUND")));
+        put_line(text, &format!("{}: {}", judged.ticket, finding.text));
         finding.lines.iter().for_each(|line| show(text, line));
     }
 }
 
 fn show(text: &mut String, Line { member, seq, at, text: said }: &Line) {
-    put(text, format_args!("  {at}  {member:12} {seq:>7}  {said}\n"));
+    put_line(text, &format!("  {at}  {member:12} {seq:>7}  {said}"));
+}
+
+/// For lines that quote a journal, which may contain anything.
+fn put_line(text: &mut String, line: &str) {
+    put(text, format_args!("{}\n", one_line(line)));
 }
 
 fn put(text: &mut String, what: std::fmt::Arguments<'_>) {
