@@ -195,7 +195,7 @@ impl Containment {
         self.parents.iter().for_each(Cgroup::remove);
     }
 
-    fn mark(&self, resource: &Name, role: Option<&str>) -> String {
+    pub(crate) fn mark(&self, resource: &Name, role: Option<&str>) -> String {
         let (id, resource) = (&self.id, resource.file_name());
         role.map_or_else(|| format!("{id}/{resource}"), |role| format!("{id}/{resource}/{role}"))
     }

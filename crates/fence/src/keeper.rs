@@ -40,7 +40,7 @@ pub use report::Report;
 pub const SUBCOMMAND: &str = "keeper";
 
 /// What keepers are called in process lists.
-const PROCESS_NAME: &CStr = c"fenced-keeper";
+pub(crate) const PROCESS_NAME: &CStr = c"fenced-keeper";
 /// How long the daemon may leave a full pipe unread before output is dropped. A program must not stall because
 /// somebody froze the daemon.
 const UNREAD_MAX: Timespec = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };

@@ -23,6 +23,7 @@ use crate::keeper::{Errand, Lease, Report};
 use crate::store::with_causes;
 
 mod ending;
+mod inherited;
 mod places;
 
 use ending::Ending;
@@ -209,10 +210,8 @@ impl Programs {
 }
 
 /// Reads on as long as something is left of what was started.
-async fn keep_reading(keeper: Running, mut collector: Collector, mut output: pipe::Receiver) {
-    collector.drain(&mut output).await;
-    // The tail was kept for an error that did not come.
-    let _ = collector.finish();
+async fn keep_reading(keeper: Running, collector: Collector, mut output: pipe::Receiver) {
+    collector.follow(&mut output).await;
     keeper.reap_when_ended().await;
 }
 

@@ -11,8 +11,10 @@ use sitegate_fence::config::{Config, DEFAULT_PATH, Findings};
 use sitegate_fence::pacemaker::{self, prove, while_armed};
 use sitegate_fence::store::with_causes;
 use sitegate_fence::{daemon, guard, keeper, systemd};
+use sitegate_host::diagnostic::ConfigError;
 use sitegate_host::log::{self, LogFilter};
 use sitegate_host::spawn::check_kernel;
+use sitegate_host::{errln, outln};
 
 const HELP: &str = "\
 sitegate-fenced: fences resources at their deadlines, unless somebody extends them
@@ -69,18 +71,18 @@ fn main() -> ExitCode {
     }
     match parse(arguments) {
         Ok(Command::Help) => {
-            print!("{HELP}");
+            outln!("{}", HELP.trim_end());
             ExitCode::SUCCESS
         }
         Ok(Command::Version) => {
-            println!("sitegate-fenced {}", env!("CARGO_PKG_VERSION"));
+            outln!("sitegate-fenced {}", env!("CARGO_PKG_VERSION"));
             ExitCode::SUCCESS
         }
         Ok(Command::Check { config }) => check(&config),
         Ok(Command::Guard { config }) => guard::run(&config),
         Ok(Command::Serve { config }) => serve(&config),
         Err(why) => {
-            eprintln!("error: {why}\nhint: sitegate-fenced --help shows what there is");
+            errln!("error: {why}\nhint: sitegate-fenced --help shows what there is");
             ExitCode::from(WRONG_USAGE)
         }
     }
@@ -101,6 +103,9 @@ fn parse(mut arguments: impl Iterator<Item = OsString>) -> Result<Command, Strin
             _ => return Err(format!("unknown argument {name}")),
         }
     }
+    if config.is_dir() {
+        config.push("fenced.toml");
+    }
     match (check, guard) {
         (true, true) => Err("--check and --guard cannot be used together".to_owned()),
         (true, false) => Ok(Command::Check { config }),
@@ -113,30 +118,30 @@ fn check(path: &Path) -> ExitCode {
     let config = match Config::load(path) {
         Ok(config) => config,
         Err(error) => {
-            eprintln!("{error}");
+            errln!("{error}");
             return ExitCode::from(WRONG_CONFIGURATION);
         }
     };
     if let Err(error) = check_kernel() {
-        eprintln!("error: {error}");
+        errln!("error: {error}");
         return ExitCode::from(FAILED);
     }
     let unusable = config.unusable_programs();
     for (resource, problem) in &unusable {
-        eprintln!("error: resource {resource}: {}", with_causes(problem));
+        errln!("error: resource {resource}: {}", with_causes(problem));
     }
     let Findings { errors, warnings } = config.findings(path);
     for finding in errors.iter().chain(&warnings) {
-        eprintln!("{finding}");
+        errln!("{finding}");
     }
     for warning in systemd::check::warnings(&config).into_iter().chain(pacemaker::check::warnings(&config)) {
-        eprintln!("warning: {warning}");
+        errln!("warning: {warning}");
     }
     for name in config.resources.keys() {
         let within = config.fenced_within(name).unwrap_or_default();
-        println!("{name}: fenced within {} ms", within.as_millis());
+        outln!("{name}: fenced within {} ms", within.as_millis());
     }
-    println!("all at once: fenced within {} ms", config.all_fenced_within(None).as_millis());
+    outln!("all at once: fenced within {} ms", config.all_fenced_within(None).as_millis());
     if unusable.is_empty() && errors.is_empty() {
         ExitCode::SUCCESS
     } else {
@@ -146,12 +151,14 @@ fn check(path: &Path) -> ExitCode {
 
 fn serve(path: &Path) -> ExitCode {
     let (kept, _announced) = guard::as_stand_in(path).unzip();
-    let (config, wrong) = match kept.map_or_else(|| Config::load(path), Ok) {
+    // Errors end up in the log, and commands in the file may contain passwords.
+    let load = || Config::load(path).map_err(ConfigError::without_text);
+    let (config, wrong) = match kept.map_or_else(load, Ok) {
         Ok(config) => (config, None),
         Err(error) => match Config::kept(path) {
             Some(config) => (config, Some(error)),
             None => {
-                eprintln!("{error}");
+                errln!("{error}");
                 return ExitCode::from(WRONG_CONFIGURATION);
             }
         },
@@ -159,7 +166,7 @@ fn serve(path: &Path) -> ExitCode {
     let logging = match log::start(&config.log) {
         Ok(logging) => logging,
         Err(why) => {
-            eprintln!("error: cannot start logging: {why}");
+            errln!("error: cannot start logging: {why}");
             return ExitCode::from(FAILED);
         }
     };

@@ -5,8 +5,9 @@ use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 use sitegate_host::clock::boot_id;
-use sitegate_host::diagnostic::Source;
+use sitegate_host::diagnostic::{FILE_BYTES_MAX, Source};
 use sitegate_host::durable::{self, DurableError};
+use sitegate_host::input::read_at_most;
 use sitegate_host::instance::default_path;
 use sitegate_host::modes::PRIVATE_FILE;
 
@@ -54,7 +55,7 @@ struct Named {
 
 /// The runtime directory that a wrong file names, as far as it can be told: by the line that names it, if that one is right.
 pub(crate) fn runtime_dir(path: &Path) -> PathBuf {
-    let text = durable::read(path).ok().flatten().unwrap_or_default();
+    let text = read_at_most(path, FILE_BYTES_MAX).unwrap_or_default();
     let text = String::from_utf8_lossy(&text);
     let named = text.lines().filter(|line| line.trim_start().starts_with("runtime-dir"));
     let named = named.filter_map(|line| Source::new(path, line).parse::<Named>().ok()).next();

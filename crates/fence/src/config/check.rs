@@ -50,6 +50,8 @@ impl Check<'_> {
         match command.get_ref().first() {
             Some(program) if program.starts_with('/') => {}
             Some(program) => {
+                // Whatever follows a space was meant as arguments, which may be passwords.
+                let program = program.split(' ').next().unwrap_or_default();
                 let cause = format!("\"{program}\" is not an absolute path");
                 self.problem(
                     command.span(),

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use sitegate_fence_client::wire::Name;
-use sitegate_host::diagnostic::{ConfigError, Diagnostic, Period, Problems, Source, Spanned};
+use sitegate_host::diagnostic::{ConfigError, Diagnostic, List, Period, Problems, Source, Spanned};
 use sitegate_host::instance::default_path;
 
 use super::check::Check;
@@ -47,8 +47,7 @@ pub(super) struct RawConfig {
     concurrency: Option<NonZeroUsize>,
     kill_within: Option<Spanned<Period>>,
     status_every: Option<Spanned<Period>>,
-    #[serde(default)]
-    allow_uid: Vec<u32>,
+    allow_uid: Option<List<u32>>,
     containment: Option<Spanned<RawContainment>>,
     cgroup_parent: Option<Spanned<PathBuf>>,
     watchdog: Option<RawWatchdog>,
@@ -123,7 +122,7 @@ pub(super) fn check(source: &Source, raw: RawConfig) -> Result<Config, ConfigErr
         site: raw.site,
         concurrency: raw.concurrency.unwrap_or(DEFAULT_CONCURRENCY),
         kill_within,
-        allow_uid: raw.allow_uid,
+        allow_uid: raw.allow_uid.map(List::into_items).unwrap_or_default(),
         join_uid: join::users(&resources),
         status_every,
         containment,

@@ -4,6 +4,7 @@ use std::future::pending;
 use std::mem;
 use std::path::{Path, PathBuf};
 
+use sitegate_host::diagnostic::Diagnostic;
 use sitegate_host::log::LogFilter;
 use sitegate_host::reload::{Outcome, Report, Request, list};
 use sitegate_host::service::ServiceManager;
@@ -101,7 +102,7 @@ impl Reloader {
             }
             Err(why) => {
                 error!("not reloaded, all stays as it was:\n{why}");
-                Outcome::Refused { why: without_excerpts(&why) }
+                Outcome::Refused { why }
             }
         };
         for client in mem::replace(&mut self.waiting, mem::take(&mut self.next)) {
@@ -151,22 +152,20 @@ pub(super) fn log_pending(report: &Report) {
     }
 }
 
-/// Drops the lines of the file that errors quote: commands may hold passwords.
-fn without_excerpts(errors: &str) -> String {
-    let is_excerpt =
-        |line: &&str| line.trim_start_matches(|c: char| c == ' ' || c.is_ascii_digit()).starts_with('|');
-    errors.lines().filter(|line| !is_excerpt(line)).collect::<Vec<_>>().join("\n")
+/// A finding for the log or a reply, without the quoted line: commands may contain passwords.
+fn unquoted(finding: Diagnostic) -> String {
+    finding.without_text().to_string()
 }
 
 /// A file is taken only if `--check` finds nothing wrong with it. Its warnings are only told.
 fn read(path: &Path) -> Result<Config, String> {
-    let config = Config::load(path).map_err(|error| error.to_string())?;
+    let config = Config::load(path).map_err(|error| error.without_text().to_string())?;
     let unusable = config.unusable_programs();
     let mut problems: Vec<String> =
         unusable.iter().map(|(name, why)| format!("resource {name}: {}", with_causes(why))).collect();
     let Findings { errors, warnings } = config.findings(path);
-    problems.extend(errors.iter().map(ToString::to_string));
-    warnings.iter().for_each(|warning| warn!("{warning}"));
+    problems.extend(errors.into_iter().map(unquoted));
+    warnings.into_iter().map(unquoted).for_each(|warning| warn!("{warning}"));
     if problems.is_empty() { Ok(config) } else { Err(problems.join("\n")) }
 }
 
@@ -175,7 +174,7 @@ pub(super) fn look_for_findings(config: &Config, path: &Path) {
     let (config, path) = (config.clone(), path.to_path_buf());
     let looking = aside("findings", move || {
         let Findings { errors, warnings } = config.findings(&path);
-        errors.iter().chain(&warnings).for_each(|finding| warn!("{finding}"));
+        errors.into_iter().chain(warnings).map(unquoted).for_each(|finding| warn!("{finding}"));
     });
     if let Err(error) = looking {
         warn!("fence agents are not checked: cannot start a thread: {error}");

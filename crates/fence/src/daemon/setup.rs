@@ -90,6 +90,7 @@ pub(super) fn set_up(
     raise_open_files(config);
     let (kill_within, places) = (for_sweeper(config.kill_within), Places::default());
     let programs = Programs { containment, leases: leases_file.clone(), kill_within, places };
+    programs.follow_inherited();
     let thread = || DaemonError::machine("start a thread");
     let store = Store::start(journal).map_err(thread())?;
     let publisher = Publisher::start(leases_file.clone(), boot_id.clone()).map_err(thread())?;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use sitegate_fence_client::status::Found;
-use sitegate_host::diagnostic::Spanned;
+use sitegate_host::diagnostic::List;
 
 use super::configured::Configured;
 use super::driver::{Attempt, BoxFuture, Driver, Host, found};
@@ -24,7 +24,7 @@ pub struct Systemd {
 
 keys! {
     "unit" => unit: String,
-    "kill-is-enough" => kill_is_enough: Vec<Spanned<String>>,
+    "kill-is-enough" => kill_is_enough: List<String>,
 }
 
 impl Configured for Systemd {
@@ -43,7 +43,7 @@ impl Configured for Systemd {
             return None;
         };
         let mut kill_is_enough = Vec::new();
-        for name in keys.kill_is_enough.into_iter().flat_map(Spanned::into_inner) {
+        for name in keys.kill_is_enough.iter().flat_map(|list| list.get_ref().get_ref()) {
             match UnitName::of_member(name.get_ref()) {
                 Ok(unit) => kill_is_enough.push(unit),
                 Err(why) => {

@@ -83,7 +83,7 @@ async fn write_some(tools: &Tools, wanted: &BTreeMap<Name, Attributes>) -> Resul
 /// What has to be merged into a `ticket_state`, if anything. Nothing can be taken away like that: what is not said any more is left empty.
 fn state(ticket: &Name, wanted: &Attributes, there: &Attributes) -> Option<String> {
     let mut all: Attributes = there.keys().map(|name| (name.clone(), String::new())).collect();
-    for (name, value) in wanted.iter().filter(|(name, _)| !is_foreign(name)) {
+    for (name, value) in wanted.iter().filter(|(name, value)| !is_foreign(name) && survives(name, value)) {
         if all.len() < NAMES_MAX || all.contains_key(name) {
             all.insert(name.clone(), value.replace(is_no_xml, "\u{fffd}"));
         }
@@ -100,6 +100,13 @@ fn state(ticket: &Name, wanted: &Attributes, there: &Attributes) -> Option<Strin
         let _ = write!(state, " {name}=\"{value}\"");
     }
     Some(state + "/>")
+}
+
+/// Whether the CIB stores the attribute as it is. Members refuse all others, but an earlier release may have accepted them.
+fn survives(name: &str, value: &str) -> bool {
+    let is_increment =
+        value.strip_prefix(name).is_some_and(|rest| matches!(rest.get(..2), Some("++" | "+=")));
+    name != "xmlns" && !is_increment
 }
 
 fn is_no_xml(c: char) -> bool {
@@ -135,6 +142,12 @@ mod tests {
         let there = said([("lag", "3"), ("replica", "ok")]);
         assert_eq!(merged(&said([("lag", "4")]), &there), Some(said([("lag", "4"), ("replica", "")])));
         assert_eq!(merged(&said([]), &said([("lag", "")])), None);
+    }
+
+    #[test]
+    fn what_pacemaker_would_evaluate_is_not_written() {
+        let wanted = said([("build", "build++"), ("lag", "lag+=5"), ("xmlns", "urn:x")]);
+        assert_eq!(merged(&wanted, &said([("lag", "3")])), Some(said([("lag", "")])));
     }
 
     #[test]

@@ -33,6 +33,18 @@ contained! {
         assert!(matches!(&status.resources[0].state, ResourceState::Armed { activity: Activity::Failed(_), .. }));
     }
 
+    async fn output_is_logged_again_after_a_restart(site) {
+        let mut site = site;
+        let service = "(while [ ! -e $D/go ]; do sleep 0.1; done; while :; do echo still serving; sleep 0.1; done) &";
+        site.configure_db(service, "exit 0", "exit 0");
+        drop(site.running(Token(1)).await);
+        site.crash();
+        fs::write(site.path("go"), "").unwrap();
+        let _connected = site.up().await;
+        eventually("its output is logged", || site.text("log").contains("still serving")).await;
+        assert!(site.text("log").contains("was not running is lost, for: db"));
+    }
+
     async fn a_start_that_fails_leaves_nothing_running(site) {
         let mut site = site;
         site.configure_db("setsid sleep 3600 & echo $! > $D/pid; echo no license >&2; exit 7", "exit 0", "exit 0");

@@ -307,3 +307,21 @@ async fn a_reply_shows_no_arguments() {
         assert!(said.contains(expected) && !said.contains("secret"), "{said}");
     }
 }
+
+#[tokio::test]
+async fn a_refused_file_is_not_quoted_in_the_log() {
+    let mut site = Site::new();
+    site.configure_db("exit 0", "exit 0", "exit 0");
+    let _connected = site.up().await;
+    for command in [
+        r#"["/bin/true", "hunter2"], oops = 1"#,
+        r#""/bin/true hunter2""#,
+        r#"["true hunter2"]"#,
+        r#"["/bin/true hunter2"]"#,
+    ] {
+        let level = format!("{{ driver = \"command\", command = {command}, within = \"1s\" }}");
+        site.configure(&format!("[resource.db]\nlast-level-may-fail = true\nfence = [{level}]\n"));
+        let said = site.reload().await;
+        assert!(said.contains("not reloaded") && !said.contains("hunter2"), "{said}");
+    }
+}

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 use sitegate_fence_client::wire::Name;
-use sitegate_host::diagnostic::{Period, Spanned};
+use sitegate_host::diagnostic::{List, Period, Spanned};
 
 use crate::config::check::Check;
 use crate::config::resource::{DEFAULT_JOIN_WITHIN, Join, Resource};
@@ -12,7 +12,7 @@ use crate::config::resource::{DEFAULT_JOIN_WITHIN, Join, Resource};
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub(super) struct RawJoin {
-    uid: Vec<u32>,
+    uid: List<u32>,
     within: Option<Spanned<Period>>,
 }
 
@@ -20,6 +20,7 @@ impl Check<'_> {
     pub(super) fn join(&mut self, raw: Spanned<RawJoin>) -> Join {
         let at = raw.span();
         let RawJoin { uid, within } = raw.into_inner();
+        let uid = uid.into_items();
         if uid.is_empty() {
             self.problem(at, "`join` that lets nobody join", "list user ids in `uid`, or remove it");
         }

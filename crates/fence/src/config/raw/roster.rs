@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use sitegate_fence_client::wire::Name;
-use sitegate_host::diagnostic::Spanned;
+use sitegate_host::diagnostic::List;
 
 use crate::agent::host_name;
 use crate::config::Resource;
@@ -14,7 +14,7 @@ use crate::roster::Roster;
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub(super) struct RawRoster {
-    nodes: Spanned<Vec<Spanned<String>>>,
+    nodes: List<String>,
     node: Option<String>,
 }
 
@@ -27,7 +27,7 @@ impl Check<'_> {
                 self.problem(node.span(), "not the name of a node", "write them as `crm_node -l` shows them");
             }
         }
-        let nodes: Vec<String> = raw.nodes.into_inner().into_iter().map(Spanned::into_inner).collect();
+        let nodes: Vec<String> = raw.nodes.into_items();
         // Its receipts would say nothing of the other nodes.
         for (name, _) in resources.iter().filter(|(_, resource)| !resource.plan.spans_cluster()) {
             let cause = format!("{name} may run on any of these nodes, and its plan fences this one alone");
