@@ -4,12 +4,13 @@ use std::io;
 use std::process::ExitCode;
 
 use clap::CommandFactory;
+use sitegate_host::errln;
 use sitegate_member::api::types::CommandRequest;
 use sitegate_member::config::MemberName;
 
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
-use crate::terminal::output;
+use crate::terminal::output::{self, Discarding};
 
 mod args;
 mod attest;
@@ -48,7 +49,7 @@ pub fn main() -> ExitCode {
         Ok(code) => code,
         Err(failure) => {
             // The message is all that is left to say; if nobody can read it, the code still tells.
-            eprintln!("{failure}");
+            errln!("{failure}");
             failure.exit.into()
         }
     }
@@ -85,9 +86,11 @@ async fn carry_out(command: &Command) -> Result<(), Failure> {
         Command::Site(command) => site::run(command).await,
         Command::Verify(args) => verify::run(args),
         Command::Simulate(args) => crate::simulate::run(args),
-        Command::Pki(command) => {
-            Ok(crate::pki::run(command, &mut io::stdout().lock(), &mut io::stderr().lock())?)
-        }
+        Command::Pki(command) => Ok(crate::pki::run(
+            command,
+            &mut Discarding::new(io::stdout()),
+            &mut Discarding::new(io::stderr()),
+        )?),
         Command::Playground(args) => crate::playground::run(args).await,
         Command::PlaygroundWriter(command) => crate::playground::run_writer(command),
         Command::Completions { shell } => {

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use sitegate_host::diagnostic::{Period, Source};
-use sitegate_member::config::Formation;
+use sitegate_member::config::{Formation, formation_file};
 
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
@@ -81,7 +81,7 @@ impl FromStr for Loss {
 /// The formation cannot be used, or the simulation has broken an invariant.
 pub(crate) fn run(args: &SimulateArgs) -> Result<(), Failure> {
     let source = match &args.formation {
-        Some(path) => Source::read(path)?,
+        Some(path) => Source::read(&formation_file(path))?,
         None => Source::new("formation.toml", EXAMPLE),
     };
     let formation = Formation::parse(&source)?;

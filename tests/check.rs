@@ -1,6 +1,7 @@
 //! `sitegate check`: what it says of good and of doubtful configurations.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
 use sitegate::pki::FormationCertificates;
@@ -176,7 +177,7 @@ fn errors_of_all_files_come_at_once() {
     let files = [
         ("formation.toml", FORMATION.replace("id = 3", "id = 2")),
         ("member.toml", MEMBER.replace("\"paris\"", "\"rome\"")),
-        ("fenced.toml", FENCED.replace("8s", "8 sec")),
+        ("fenced.toml", FENCED.replace("8s", "8 sek")),
     ];
     let directory = host(&files.each_ref().map(|(name, text)| (*name, text.as_str())));
     let error = check(directory.path()).unwrap_err();
@@ -205,4 +206,67 @@ fn asks_systemd_about_the_units_that_a_ticket_gates() {
     let told =
         |warning: &String| warning.contains(UNIT) || warning.contains("units of systemd are not checked");
     assert!(checked.warnings.iter().any(told), "{checked}");
+}
+
+#[test]
+fn a_site_needs_no_plan_for_a_ticket_that_excludes_it() {
+    let formation = format!("{FORMATION}[ticket.web]\nacquire-after = \"45s\"\nnever = \"paris\"\n");
+    let checked =
+        checked(&[("formation.toml", &formation), ("member.toml", MEMBER), ("fenced.toml", FENCED)]);
+    assert!(checked.is_good(), "{checked}");
+}
+
+#[test]
+fn other_spellings_mean_the_same() {
+    let respelt = FORMATION
+        .replace("\"45s\"", "\"0.75 min\"")
+        .replace("[\"lyon.example.net\"]", "\"lyon.example.net\"");
+    assert!(respelt.contains("address = \"lyon"));
+    let from_windows = format!("\u{feff}{}", respelt.replace('\n', "\r\n"));
+    assert_eq!(checked(&[("formation.toml", &from_windows)]), checked(&[("formation.toml", FORMATION)]));
+}
+
+#[test]
+fn the_defaults_of_booth_are_pointed_out() {
+    let checked = checked(&[("formation.toml", &FORMATION.replace("ticket.db", "ticket.__defaults__"))]);
+    assert!(checked.warnings[0].contains("[ticket-defaults]"), "{checked}");
+}
+
+#[test]
+fn a_file_is_checked_together_with_those_beside_it() {
+    let (short, slow) = (FORMATION.replace("45s", "10s"), FENCED.replace("8s", "80s"));
+    let files = [("formation.toml", FORMATION), ("member.toml", MEMBER), ("fenced.toml", FENCED)];
+    let host = host(&[&files[..], &[("short.toml", &short), ("slow.new", &slow)]].concat());
+    for (name, _) in files {
+        assert_eq!(check(&host.path().join(name)), check(host.path()), "{name}");
+    }
+    for draft in ["short.toml", "slow.new"] {
+        let checked = check(&host.path().join(draft)).unwrap();
+        assert!(checked.problems[0].contains("raise acquire-after"), "{checked}");
+    }
+}
+
+/// The watchdog resets the machine only once the plan has overrun, however few tickets there are.
+#[test]
+fn the_watchdog_counts_towards_the_plan() {
+    let fenced = format!("{FENCED}[watchdog]\ntimeout = \"40s\"\n");
+    let checked =
+        checked(&[("formation.toml", FORMATION), ("member.toml", MEMBER), ("fenced.toml", &fenced)]);
+    assert_eq!(checked.tickets[0].fencing.as_ref().unwrap().plan_ms, 14_500 + 41_000);
+    assert!(checked.problems[0].contains("watchdog"), "{checked}");
+}
+
+#[test]
+fn what_a_daemon_refuses_is_a_problem_on_its_host_only() {
+    let fenced =
+        FENCED.replace("/bin/sh", "/nonexistent/stop") + "[watchdog]\ndevice = \"none\"\ntimeout = \"2s\"\n";
+    let host = host(&[("formation.toml", FORMATION), ("member.toml", MEMBER), ("fenced.toml", &fenced)]);
+    let key = host.path().join("pki/paris/paris.key");
+    fs::set_permissions(&key, fs::Permissions::from_mode(0o644)).unwrap();
+    let problems = check_host(host.path()).unwrap().problems.join("\n");
+    for part in ["mode 0644", "/nonexistent/stop does not exist", "[watchdog]"] {
+        assert!(problems.contains(part), "{part}: {problems}");
+    }
+    fs::remove_file(key).unwrap();
+    assert!(check_host(host.path()).unwrap().is_good());
 }

@@ -9,12 +9,16 @@ fn sitegate(arguments: &[&str]) -> Output {
 
 /// Runs it with nothing of this machine's configuration.
 fn in_home(home: &Path, arguments: &[&str]) -> Output {
+    command(home, arguments).output().unwrap()
+}
+
+fn command(home: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_sitegate"));
     for variable in ["XDG_CONFIG_HOME", "SITEGATE_SOCKET", "SITEGATE_CERT", "SITEGATE_KEY", "SITEGATE_CA"] {
         command.env_remove(variable);
     }
     command.env("HOME", home).env("SITEGATE_CONFIG", home).args(arguments);
-    command.output().unwrap()
+    command
 }
 
 fn stdout(output: &Output) -> String {
@@ -133,4 +137,57 @@ fn the_configuration_of_the_install_guide_is_good() {
     assert_eq!(output.status.code(), Some(0), "{said}");
     let checked: serde_json::Value = serde_json::from_str(&stdout(&output)).unwrap();
     assert_eq!((&checked["me"], &checked["tickets"][0]["name"]), (&"paris".into(), &"db".into()));
+}
+
+const MEMBERS: &str = include_str!("../crates/member/tests/acme.toml");
+
+#[test]
+fn the_exit_code_does_not_depend_on_a_reader() {
+    let directory = tempfile::tempdir().unwrap();
+    let write = |name: &str, text: &str| std::fs::write(directory.path().join(name), text).unwrap();
+    write("formation.toml", &format!("{MEMBERS}[ticket.db]\nacquire-after = \"1s\"\n"));
+    write("fenced.toml", "[resource.db]\nfence = [{ driver = \"reboot\", within = \"5s\" }]\n");
+    let (path, pki) = (directory.path().to_str().unwrap(), directory.path().join("pki"));
+    for (arguments, code) in [
+        (&["check", path][..], 5),
+        (&["status", "--socket", "/nonexistent/sock"], 3),
+        (&["pki", "init", "--formation", path, "--out", pki.to_str().unwrap()], 0),
+    ] {
+        let (reader, writer) = std::io::pipe().unwrap();
+        drop(reader);
+        let mut command = command(directory.path(), arguments);
+        let status = command.stdout(writer.try_clone().unwrap()).stderr(writer).status().unwrap();
+        assert_eq!(status.code(), Some(code), "{arguments:?}");
+    }
+}
+
+#[test]
+fn input_without_an_end_gets_a_short_refusal() {
+    for (arguments, code, limit) in [
+        (&["check", "/dev/zero"][..], 5, "4 MiB"),
+        (&["simulate", "/dev/zero"], 5, "4 MiB"),
+        (&["import", "booth", "/dev/zero"], 5, "4 MiB"),
+        (&["pki", "show", "/dev/zero"], 5, "1 MiB"),
+        (&["verify", "/dev/zero"], 9, "32 MiB"),
+    ] {
+        let said = failure(arguments, code);
+        assert!(said.contains(limit) && said.len() < 500, "{arguments:?}: {said}");
+    }
+    assert!(failure(&["revoke", &"x".repeat(100_000)], 2).len() < 5000);
+}
+
+/// Each of these files would take hours if the work grew with the square of its size.
+#[test]
+fn a_flood_of_errors_gets_a_short_refusal() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let addresses = format!("[{}]", "\"a\",".repeat(100_000));
+    for (command, text) in [
+        (&["import", "booth"][..], "junk = 1\n".repeat(100_000)),
+        (&["check"], MEMBERS.replace("[\"lyon.example.net\"]", &addresses)),
+        (&["check"], format!("{} = 1\n", "k".repeat(1_000_000))),
+    ] {
+        std::fs::write(&file, text).unwrap();
+        let said = failure(&[command, &[file.path().to_str().unwrap()]].concat(), 5);
+        assert!(said.len() < 20_000, "{command:?}: {} bytes", said.len());
+    }
 }

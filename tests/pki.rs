@@ -109,16 +109,36 @@ fn validities_are_those_of_the_manual() {
 }
 
 #[test]
+fn repeating_a_command_succeeds_and_changes_nothing() {
+    let directory = initialised();
+    let keys = || {
+        ["ca/ca.key", "operator-admin/admin.key"]
+            .map(|key| fs::read(directory.path().join("pki").join(key)).unwrap())
+    };
+    let (before, issue) = (keys(), "issue --pki @/pki --operator admin");
+    for line in ["init --formation @ --out @/pki", issue] {
+        assert!(pki(directory.path(), line).unwrap().contains("nothing was changed"), "{line}");
+    }
+    assert_eq!(keys(), before);
+    pki(directory.path(), "revoke --pki @/pki @/pki/operator-admin").unwrap();
+    assert!(
+        pki(directory.path(), issue).unwrap_err().contains("pki renew"),
+        "a revoked certificate is no success"
+    );
+}
+
+#[test]
 fn nothing_is_overwritten() {
     let directory = initialised();
     let key = fs::read(directory.path().join("pki/ca/ca.key")).unwrap();
-    let again = pki(directory.path(), "init --formation @/formation.toml --out @/pki").unwrap_err();
+    let again =
+        pki(directory.path(), "init --formation @/formation.toml --out @/pki --operator bob").unwrap_err();
     assert_eq!(
         again,
         "error: @/pki/ca: exists already, and nothing is overwritten\n\
          hint: use `sitegate pki issue` and `renew` with the existing CA, or another directory for a new one"
     );
-    let other = pki(directory.path(), "issue --pki @/pki --operator admin").unwrap_err();
+    let other = pki(directory.path(), "issue --pki @/pki --operator admin --days 7").unwrap_err();
     assert!(other.starts_with("error: @/pki/operator-admin: exists already"), "{other}");
     // A directory that is in the way stops it before it makes anything.
     fs::create_dir_all(directory.path().join("new/tiebreak")).unwrap();

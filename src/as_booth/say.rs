@@ -1,6 +1,7 @@
 //! How booth's programs speak: messages on standard error with time, host and process, times of day as the host has them.
 
 use jiff::{SignedDuration, Zoned};
+use sitegate_host::errln;
 
 use crate::terminal::failure::Failure;
 
@@ -20,7 +21,7 @@ pub(super) fn error_text(text: &str) {
 fn say(level: &str, text: &str) {
     let host = rustix::system::uname();
     let now = Zoned::now().strftime("%b %d %H:%M:%S").to_string();
-    eprintln!("{now} {} booth: [{}]: {level}: {text}", host.nodename().to_string_lossy(), std::process::id());
+    errln!("{now} {} booth: [{}]: {level}: {text}", host.nodename().to_string_lossy(), std::process::id());
 }
 
 /// The time of day in `ms` from now; before now if that is negative.

@@ -1,6 +1,9 @@
 //! The command line: what can be said, and the help that teaches it. What is parsed here is done elsewhere.
 
+use clap::error::ErrorKind;
 use clap::{Args, Parser, Subcommand};
+use sitegate_host::errln;
+use sitegate_host::text::{printable, shortened};
 use sitegate_member::config::{MemberName, parse_ticket};
 use sitegate_protocol::TicketName;
 
@@ -270,7 +273,20 @@ impl Cli {
     pub(crate) fn from_command_line() -> Self {
         // clap exits with 2 by itself, which is ours too.
         const { assert!(Exit::Usage.code() == 2) };
-        Self::parse()
+        Self::try_parse().unwrap_or_else(|error| {
+            /// More than any usage message that quotes a sensible argument.
+            const CHARS_MAX: usize = 4000;
+            let text = error.render().to_string();
+            let safe = shortened(&printable(&text), CHARS_MAX).into_owned();
+            if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand
+                || !error.use_stderr()
+                || safe == text
+            {
+                error.exit();
+            }
+            errln!("{}", safe.trim_end());
+            std::process::exit(Exit::Usage.code().into())
+        })
     }
 }
 

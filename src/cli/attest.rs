@@ -5,6 +5,9 @@ use std::io::{self, BufRead, IsTerminal, Write};
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 
+/// More than any site name.
+const ANSWER_BYTES_MAX: u64 = 1024;
+
 /// What is asserted, in full.
 fn assertion(site: &str, ticket: Option<&str>) -> String {
     let what = match ticket {
@@ -51,7 +54,7 @@ fn ask(
     for (question, expected) in questions {
         write!(to, "{question}").and_then(|()| to.flush()).map_err(lost)?;
         let mut answer = String::new();
-        from.read_line(&mut answer).map_err(lost)?;
+        io::Read::take(&mut *from, ANSWER_BYTES_MAX).read_line(&mut answer).map_err(lost)?;
         if answer.trim() != expected {
             return Err(Failure::new(Exit::Refused, "not confirmed; nothing was changed"));
         }

@@ -2,6 +2,7 @@
 
 use clap::{Args, Subcommand};
 use sitegate_host::clock::length;
+use sitegate_host::errln;
 use sitegate_member::api::types::{AttributeStatus, CommandRequest, Status, TicketStatus};
 use sitegate_member::config::{MemberName, parse_attribute, parse_ticket};
 use sitegate_protocol::TicketName;
@@ -168,7 +169,7 @@ async fn list(args: &ListArgs) -> Result<(), Failure> {
         return print_json(&said);
     }
     if said.is_empty() {
-        eprintln!("nothing is said about {}", args.ticket);
+        errln!("nothing is said about {}", args.ticket);
         return Ok(());
     }
     let mut table = Table::new(&["SITE", "ATTRIBUTE", "VALUE", "SET"]);

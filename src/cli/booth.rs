@@ -7,8 +7,8 @@ use std::str::FromStr;
 use clap::{Args, Subcommand};
 use sitegate_booth::{Became, Choices, Conf, Imported, export, import};
 use sitegate_host::diagnostic::{Period, Rejected, Source};
-use sitegate_host::durable;
 use sitegate_host::modes::{PUBLIC_DIRECTORY, create_directory};
+use sitegate_host::{durable, errln};
 use sitegate_member::config::{
     Address, DIRECTORY_DEFAULT, FORMATION_FILE, Formation, Host, Local, MEMBER_FILE, MemberName,
 };
@@ -101,7 +101,7 @@ pub(crate) fn import_booth(args: &ImportArgs) -> Result<(), Failure> {
     let conf = Conf::parse(&source)?;
     let names: BTreeMap<Host, MemberName> = args.names.iter().cloned().collect();
     let imported = import(&source, &conf, &Choices { names, stop_within: args.stop_within })?;
-    eprint!("{}", in_lines(&imported.became));
+    errln!("{}", in_lines(&imported.became).trim_end());
     match &args.out {
         None => print(&imported.formation),
         Some(out) => write(&imported, out),
@@ -136,7 +136,7 @@ fn write(imported: &Imported, out: &Path) -> Result<(), Failure> {
         }
         names.push(member.name.as_str());
     }
-    eprintln!(
+    errln!(
         "\n{} has a directory for each of {}: what goes to /etc/sitegate there. docs/from-booth.md says how to go on.",
         out.display(),
         names.join(", ")
@@ -155,7 +155,7 @@ pub(crate) fn export_booth(args: &ExportArgs) -> Result<(), Failure> {
         if member.exists() { Some(Local::parse(&Source::read(&member)?, Some(&formation))?) } else { None };
     let exported = export(&formation, local.as_ref());
     for lost in &exported.lost {
-        eprintln!("lost: {lost}");
+        errln!("lost: {lost}");
     }
     print(&exported.conf)
 }

@@ -10,6 +10,9 @@ use ring::rand::{SecureRandom, SystemRandom};
 use serde::Deserialize;
 use serde_json::Value;
 use sitegate_host::diagnostic::Period;
+use sitegate_host::errln;
+use sitegate_host::few::few;
+use sitegate_host::text::one_line;
 use sitegate_member::api::types::{CommandRequest, Progress, Status};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout_at};
 
@@ -74,7 +77,7 @@ impl WaitArgs {
 /// It was refused, nobody answers, or it does not hold in time.
 pub(crate) async fn give(wish: CommandRequest, args: &WaitArgs) -> Result<(), Failure> {
     let holds = obtain(wish, args).await?;
-    if args.json { Ok(()) } else { print(&format!("{holds}\n")) }
+    if args.json { Ok(()) } else { print(&format!("{}\n", one_line(&holds))) }
 }
 
 /// Gives a command, waits as `args` say, and tells what holds in a sentence.
@@ -211,9 +214,10 @@ impl Giving {
         match progress {
             Progress::Accepted { .. } => self.shown.waits_for("waiting until the wish is recorded"),
             Progress::Recorded if self.no_wait => {
-                return Ok(
-                    self.end("recorded: it takes effect even if nobody waits; look with `sitegate status`")
-                );
+                let asked = CommandRequest::deserialize(&self.body).map_err(nonsense)?;
+                let text =
+                    format!("recorded: {}; check its progress with `sitegate status`", summary(&asked));
+                return Ok(self.end(&text));
             }
             Progress::Recorded => {
                 self.recorded = true;
@@ -244,9 +248,9 @@ impl Giving {
         }
         self.shown.clear();
         if self.refused > REFUSED_SHOWN_MAX {
-            eprintln!("refused: more tickets; --json names all");
+            errln!("refused: more tickets; --json names all");
         } else {
-            eprintln!("refused: {text}{}{hint}", if hint.is_empty() { "" } else { "; " });
+            errln!("refused: {text}{}{hint}", if hint.is_empty() { "" } else { "; " });
         }
     }
 
@@ -271,6 +275,18 @@ impl Giving {
             (false, true) => "the wish may or may not be recorded, and may still take effect",
             (false, false) => "no member has accepted the command",
         }
+    }
+}
+
+/// The command in a few words, as in `move db to lyon`.
+fn summary(asked: &CommandRequest) -> String {
+    let tickets = few(asked.ticket.iter().chain(&asked.tickets));
+    let (command, site) = (asked.command.as_str(), asked.site.as_ref().or(asked.member.as_ref()));
+    match site {
+        None => format!("{command} {tickets}"),
+        Some(site) if tickets.is_empty() => format!("{command} {site}"),
+        Some(site) if matches!(command, "grant" | "move") => format!("{command} {tickets} to {site}"),
+        Some(site) => format!("{command} {tickets} at {site}"),
     }
 }
 

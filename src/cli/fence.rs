@@ -8,6 +8,8 @@ use serde_json::{Value, json};
 use sitegate_fence_client::client::{Client as Fenced, ClientError};
 use sitegate_fence_client::status::{Found, ResourceStatus, TestedLevel};
 use sitegate_fence_client::wire::Name;
+use sitegate_host::errln;
+use sitegate_host::text::one_line;
 
 use super::status::escaped;
 use crate::api::client::Client;
@@ -122,11 +124,12 @@ async fn history(args: &FenceHistoryArgs) -> Result<(), Failure> {
         return entries.iter().try_for_each(print_json_line);
     }
     if entries.is_empty() {
-        eprintln!("nothing yet");
+        errln!("nothing yet");
     }
     let mut text = String::new();
     for entry in &entries {
-        text.push_str(&history_line(&read(entry)?));
+        text.push_str(&one_line(history_line(&read(entry)?).trim_end()));
+        text.push('\n');
     }
     print(&text)
 }

@@ -13,8 +13,8 @@ use sitegate_check::check_host;
 /// `sitegate check`.
 #[derive(Debug, Args)]
 pub(crate) struct CheckArgs {
-    /// The directory with formation.toml, member.toml and fenced.toml
-    #[arg(value_name = "DIR", default_value = DIRECTORY_DEFAULT)]
+    /// The directory with formation.toml, member.toml and fenced.toml, or one such file
+    #[arg(value_name = "PATH", default_value = DIRECTORY_DEFAULT)]
     directory: PathBuf,
     /// Print what was found as JSON
     #[arg(long)]

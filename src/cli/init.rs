@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use sitegate_member::config::{Configuration, DIRECTORY_DEFAULT};
-use sitegate_member::init::{InitError, init};
+use sitegate_member::init::{InitError, init_once};
 use sitegate_member::store::CreateError;
 
 use crate::api::place::CONFIG_VARIABLE;
@@ -23,10 +23,10 @@ pub(crate) struct InitArgs {
 /// Creates the identity and store of the member that the configuration is for.
 ///
 /// # Errors
-/// The configuration is invalid, there is a store already, or it cannot be written.
+/// The configuration is invalid, there is a damaged store or another member's, or it cannot be written.
 pub(crate) fn run(args: &InitArgs) -> Result<(), Failure> {
     let configuration = Configuration::load(&args.config)?;
-    let done = init(&configuration).map_err(|error| not_created(&error))?;
+    let done = init_once(&configuration).map_err(|error| not_created(&error))?;
     print(&format!("{done}\n"))
 }
 
@@ -34,7 +34,7 @@ pub(crate) fn run(args: &InitArgs) -> Result<(), Failure> {
 pub(crate) fn not_created(error: &InitError) -> Failure {
     match error {
         InitError::Create(CreateError::Exists(_)) => Failure::new(Exit::Refused, with_causes(error)).hint(
-            "start the daemon; if this machine is to forget what it promised, read \"Lost disks\" in \
+            "the store is damaged or another member's, and the daemon reports which; if this machine is to forget what it promised, read \"Lost disks\" in \
              docs/operations.md first",
         ),
         InitError::NoIdentity => Failure::new(Exit::Failed, with_causes(error))

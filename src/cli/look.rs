@@ -4,6 +4,8 @@ use std::fmt::Write as _;
 
 use clap::Args;
 use sitegate_host::clock::length;
+use sitegate_host::errln;
+use sitegate_host::text::one_line;
 use sitegate_member::api::types::{Explanation, History, Members, NextStep};
 use sitegate_member::config::parse_ticket;
 use sitegate_protocol::TicketName;
@@ -45,10 +47,10 @@ pub(crate) async fn explain(args: &ExplainArgs) -> Result<(), Failure> {
 }
 
 fn in_sentences(headline: &str, reasons: &[String], next: &[NextStep], style: Style) -> String {
-    let mut text = format!("{}\n", style.bold(headline));
+    let mut text = format!("{}\n", style.bold(&one_line(headline)));
     for reason in reasons {
         text.push_str("  - ");
-        text.push_str(reason);
+        text.push_str(&one_line(reason));
         text.push('\n');
     }
     if !next.is_empty() {
@@ -56,7 +58,7 @@ fn in_sentences(headline: &str, reasons: &[String], next: &[NextStep], style: St
     }
     for step in next {
         let when = step.in_ms.map(|ms| format!("in {}: ", length(ms))).unwrap_or_default();
-        writeln!(text, "  - {when}{}", step.what).expect("writing to a String cannot fail");
+        writeln!(text, "  - {when}{}", one_line(&step.what)).expect("writing to a String cannot fail");
     }
     text
 }
@@ -94,12 +96,13 @@ pub(crate) async fn history(args: &HistoryArgs) -> Result<(), Failure> {
         return history.entries.iter().try_for_each(print_json_line);
     }
     if history.entries.is_empty() {
-        eprintln!("nothing yet");
+        errln!("nothing yet");
     }
     let mut text = String::new();
     for entry in &history.entries {
         let ticket = entry.ticket.as_deref().unwrap_or("-");
-        writeln!(text, "{}  {ticket:12}  {}", entry.at, entry.text).expect("writing to a String cannot fail");
+        writeln!(text, "{}  {ticket:12}  {}", entry.at, one_line(&entry.text))
+            .expect("writing to a String cannot fail");
     }
     print(&text)
 }

@@ -120,16 +120,10 @@ async fn without_member(failure: Failure, args: &ReloadArgs, summary: &mut Summa
     let (fence_socket, deputy_socket) = (fence_socket(), deputy_socket());
     let status = fence_status(&fence_socket).await;
     let deputy = ask(&deputy_socket, &Request::Reload {}).await;
-    let mut fence = match sitegate_check::check(&directory()).map(|checked| checked.tickets) {
-        Ok(tickets)
-            if tickets
-                .iter()
-                .any(|t| t.takeover == "timed" && t.fencing.as_ref().is_some_and(|f| !f.holds)) =>
-        {
-            Outcome::Refused {
-                why: "error: a fence plan does not fit acquire-after\nhint: run `sitegate check`".to_owned(),
-            }
-        }
+    let mut fence = match sitegate_check::check(&directory()) {
+        Ok(checked) if !checked.is_good() => Outcome::Refused {
+            why: format!("error: {}\nhint: `sitegate check` lists all problems", checked.problems[0]),
+        },
         _ => ask(&fence_socket, &Request::Reload {}).await,
     };
     if deputy == Outcome::NotRunning && (fence == Outcome::NotRunning || !fence_socket.exists()) {

@@ -11,6 +11,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 use sitegate_client::{Name, Tenure, Watch, WatchError};
 use sitegate_fence_client::{Client, ClientError};
+use sitegate_host::errln;
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::api::place::fence_socket;
@@ -47,7 +48,7 @@ pub(crate) async fn run(args: &RunArgs) -> Result<ExitCode, Failure> {
             tenure = held(&mut watch, &socket, ticket) => tenure,
             signal = signals.next() => return Ok(ended_by(signal)),
         };
-        eprintln!("{ticket} is held here, with token {}", tenure.token);
+        errln!("{ticket} is held here, with token {}", tenure.token);
         let mut child = Child::start(args, &socket)?;
         match child.see_through(&mut watch, tenure.token, within, &mut signals).await? {
             Ended::BySignal(code) => return Ok(code),
@@ -58,7 +59,7 @@ pub(crate) async fn run(args: &RunArgs) -> Result<ExitCode, Failure> {
         if !args.again {
             return Err(Failure::new(Exit::Lost, lost));
         }
-        eprintln!("{lost}; waiting for the ticket again");
+        errln!("{lost}; waiting for the ticket again");
         // Some time may be left of what was not renewed, too little to begin with. The next renewal, or the next tenure, is news.
         tokio::select! {
             () = watch.changed() => {}

@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::Value;
 use sitegate_host::diagnostic::Period;
+use sitegate_host::text::printable;
 use sitegate_member::api::types::Status;
 use sitegate_member::config::parse_ticket;
 
@@ -19,7 +20,7 @@ use crate::api::place::PlaceArgs;
 use crate::api::view::read;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
-use crate::terminal::output::{print, print_json, print_json_line};
+use crate::terminal::output::{print, print_json, print_while_read};
 use crate::terminal::style::Style;
 
 /// `sitegate status`.
@@ -77,16 +78,19 @@ async fn watch(client: &Client, args: &StatusArgs) -> Result<(), Failure> {
     loop {
         every.tick().await;
         let answer = fetch(client, args).await;
-        if args.json {
-            print_json_line(&answer?)?;
-            continue;
-        }
-        let text = match answer.and_then(|answer| read::<Status>(&answer)) {
-            Ok(status) => render(&status, style),
-            // The member may come back; who watches wants to see that.
-            Err(failure) => format!("{failure}\n"),
+        let text = if args.json {
+            answer?.to_string()
+        } else {
+            match answer.and_then(|answer| read::<Status>(&answer)) {
+                Ok(status) => render(&status, style),
+                // The member may come back; who watches wants to see that.
+                Err(failure) => format!("{}\n", printable(&failure.to_string())),
+            }
         };
-        print(&if terminal { format!("{CLEAR_SCREEN}{text}") } else { format!("{text}\n") })?;
+        let text = if terminal && !args.json { format!("{CLEAR_SCREEN}{text}") } else { format!("{text}\n") };
+        if !print_while_read(&text)? {
+            return Ok(());
+        }
     }
 }
 

@@ -11,11 +11,13 @@ use std::time::{Duration, SystemTime};
 use rcgen::{KeyPair, SerialNumber};
 use ring::hkdf::{HKDF_SHA512, KeyType, Salt};
 use sitegate_host::diagnostic::Diagnostic;
+use sitegate_host::input::read_at_most;
 use sitegate_member::config::FormationName;
 use sitegate_member::tls::BY_AUTHFILE;
 
 use super::authority::{Authority, Root};
 use super::error::PkiError;
+use super::files::FILE_BYTES_MAX;
 
 /// As it stands in the derivation: another one is another CA.
 const SALT: &[u8] = b"sitegate: CA by booth's authfile, 1";
@@ -34,7 +36,8 @@ impl Authority {
             Diagnostic::of_file(authfile, cause)
                 .hint("make a key with `booth-keygen`, and have the same file on all hosts")
         };
-        let bytes = std::fs::read(authfile).map_err(|error| wrong(format!("cannot read it: {error}")))?;
+        let bytes = read_at_most(authfile, FILE_BYTES_MAX)
+            .map_err(|error| wrong(format!("cannot read it: {error}")))?;
         let secret = bytes.trim_ascii_end();
         if secret.len() < KEY_BYTES_MIN {
             let cause = format!("a key of {} bytes can be guessed: it takes {KEY_BYTES_MIN}", secret.len());

@@ -29,7 +29,7 @@ const REVOKED_FILE: &str = "crl.pem";
 /// How far certificates reach back: the clocks of the hosts that check them may be behind.
 const BACKDATED: Duration = Duration::from_secs(3600);
 
-const DAY: Duration = Duration::from_secs(24 * 3600);
+pub(super) const DAY: Duration = Duration::from_secs(24 * 3600);
 
 const HINT_INIT: &str =
     "make a CA with `sitegate pki init`, or name the directory that holds `ca/` with --pki";
@@ -143,6 +143,10 @@ impl Authority {
     /// Where the list of the certificates that it revoked is, if there is one.
     pub fn revoked_file(&self) -> PathBuf {
         self.directory.join(REVOKED_FILE)
+    }
+
+    pub(super) fn certificate_file(&self) -> PathBuf {
+        self.directory.join(CERTIFICATE_FILE)
     }
 
     pub(super) fn certificate_pem(&self) -> &str {

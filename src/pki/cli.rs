@@ -6,7 +6,7 @@ use std::time::SystemTime;
 
 use clap::{Args, Subcommand};
 use sitegate_host::diagnostic::Source;
-use sitegate_member::config::{Formation, MemberName, PersonName};
+use sitegate_member::config::{Formation, MemberName, PersonName, formation_file};
 use sitegate_member::tls::Principal;
 
 use super::authority::Authority;
@@ -200,8 +200,11 @@ pub fn run(command: &PkiCommand, out: &mut dyn Write, talk: &mut dyn Write) -> R
     }
 }
 
+const UNCHANGED: &str =
+    "note: already issued, so nothing was changed; `sitegate pki renew` issues new keys and dates";
+
 fn init(args: &InitArgs, out: &mut dyn Write, talk: &mut dyn Write) -> Result<(), PkiError> {
-    let formation = Formation::parse(&Source::read(&args.formation)?)?;
+    let formation = Formation::parse(&Source::read(&formation_file(&args.formation))?)?;
     let wanted = FormationCertificates {
         formation: formation.name,
         members: formation.members.into_iter().map(|member| member.name).collect(),
@@ -209,7 +212,13 @@ fn init(args: &InitArgs, out: &mut dyn Write, talk: &mut dyn Write) -> Result<()
         member_days: args.days,
         operator_days: args.operator_days,
     };
-    let (authority, packs) = wanted.make(&args.out)?;
+    let (authority, packs) = match wanted.existing(&args.out) {
+        Some(existing) => {
+            say(talk, UNCHANGED)?;
+            existing
+        }
+        None => wanted.make(&args.out)?,
+    };
     let ca = authority.directory().display();
     let until = rfc3339(authority.validity().not_after);
     say(out, &format!("{ca}: the CA of formation {}, valid until {until}", authority.formation()))?;
@@ -227,6 +236,10 @@ fn issue(args: &IssueArgs, out: &mut dyn Write, talk: &mut dyn Write) -> Result<
     let authority = Authority::load(&args.directory.pki)?;
     let principal = args.who.principal();
     let days = args.days.unwrap_or_else(|| usual_days(&principal));
+    if let Some(pack) = authority.existing_pack(&args.directory.pki, &principal, days) {
+        say(talk, UNCHANGED)?;
+        return say_pack(out, &pack);
+    }
     let pack = authority.make_pack(&args.directory.pki, &principal, days)?;
     say_pack(out, &pack)?;
     warn_if_cut_short(&authority, &pack, days, talk)

@@ -5,9 +5,13 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use sitegate_host::diagnostic::Diagnostic;
+use sitegate_host::input::read_at_most;
 use sitegate_host::modes;
 
 use super::error::PkiError;
+
+/// The largest certificate, key or revocation list that is read, in bytes. Daemons have the same limit.
+pub(super) const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
 /// Who may read a file.
 #[derive(Debug, Clone, Copy)]
@@ -54,14 +58,15 @@ pub(super) fn write(path: &Path, text: &str, readers: Readers) -> Result<(), Pki
 /// Copies `path` to `path.old`, in place of an older one.
 pub(super) fn keep_old(path: &Path, readers: Readers) -> Result<PathBuf, PkiError> {
     let old = with_suffix(path, ".old");
-    let text = fs::read_to_string(path).map_err(failed("read", path))?;
+    let text = read(path, "check its permissions")?;
     write(&old, &text, readers)?;
     Ok(old)
 }
 
 /// Reads a text file that somebody named.
 pub(super) fn read(path: &Path, hint: &str) -> Result<String, PkiError> {
-    fs::read_to_string(path)
+    read_at_most(path, FILE_BYTES_MAX)
+        .map(|bytes| String::from_utf8_lossy(&bytes).trim_start_matches('\u{feff}').to_owned())
         .map_err(|error| Diagnostic::of_file(path, format!("cannot be read: {error}")).hint(hint).into())
 }
 

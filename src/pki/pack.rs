@@ -8,9 +8,9 @@ use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 use sitegate_host::diagnostic::Diagnostic;
 use sitegate_member::config::{FormationName, MemberName, PersonName, TlsFiles};
-use sitegate_member::tls::{Principal, subject_of};
+use sitegate_member::tls::{Credentials, Principal, Validity, subject_of};
 
-use super::authority::{Authority, Issued};
+use super::authority::{Authority, DAY, Issued};
 use super::days::{MEMBER_DAYS, PERSON_DAYS};
 use super::error::PkiError;
 use super::files::{self, Readers};
@@ -55,12 +55,25 @@ impl FormationCertificates {
         Self { formation, members, operators, member_days: MEMBER_DAYS, operator_days: PERSON_DAYS }
     }
 
-    /// Makes a CA in `pki/ca` and a pack for everybody beside it. None of these directories may be there yet.
-    pub fn make(&self, pki: &Path) -> Result<(Authority, Vec<Pack>), PkiError> {
+    fn wanted(&self) -> Vec<(Principal, u32)> {
         let members = self.members.iter().map(|name| (Principal::Member(name.clone()), self.member_days));
         let operators =
             self.operators.iter().map(|name| (Principal::Operator(name.clone()), self.operator_days));
-        let wanted: Vec<_> = members.chain(operators).collect();
+        members.chain(operators).collect()
+    }
+
+    /// What an earlier [`make`](Self::make) left in `pki`, if all of it is there and usable.
+    pub(super) fn existing(&self, pki: &Path) -> Option<(Authority, Vec<Pack>)> {
+        let authority = Authority::load(pki).ok().filter(|ca| *ca.formation() == self.formation)?;
+        let packs =
+            self.wanted().into_iter().map(|(principal, days)| authority.existing_pack(pki, &principal, days));
+        let packs = packs.collect::<Option<_>>()?;
+        Some((authority, packs))
+    }
+
+    /// Makes a CA in `pki/ca` and a pack for everybody beside it. None of these directories may be there yet.
+    pub fn make(&self, pki: &Path) -> Result<(Authority, Vec<Pack>), PkiError> {
+        let wanted = self.wanted();
         Authority::check_place(pki)?;
         for (principal, _) in &wanted {
             check_place(pki, principal)?;
@@ -80,6 +93,19 @@ impl Authority {
         files::make_directory(&directory, Readers::All)?;
         self.write_pack(&directory, principal, &issued)?;
         Ok(Pack { principal: principal.clone(), directory, not_after: issued.not_after })
+    }
+
+    /// The pack of `principal` in `pki`, if this CA issued it for `days` and members would accept it.
+    pub(super) fn existing_pack(&self, pki: &Path, principal: &Principal, days: u32) -> Option<Pack> {
+        let directory = place_of(pki, principal);
+        let [_, cert, key] = paths(&directory, principal.name());
+        let (ca, crl) = (self.certificate_file(), Some(self.revoked_file()).filter(|list| list.exists()));
+        let files = TlsFiles { ca, cert, key, crl, strict_expiry: true };
+        let Validity { not_before, not_after } = Credentials::load(&files).ok()?.reports().first()?.validity;
+        let issued_for = not_after.duration_since(not_before).ok()?.as_secs() / DAY.as_secs();
+        let is_as_long = issued_for == u64::from(days) || not_after == self.validity().not_after;
+        let is_theirs = self.owner_of(&files.cert).ok()? == *principal;
+        (is_theirs && is_as_long).then(|| Pack { principal: principal.clone(), directory, not_after })
     }
 
     /// Issues a new certificate for the owner of the one in `pack`, with a new key unless `keep_key`. The files that it
@@ -146,14 +172,18 @@ pub(super) fn certificate_in(pack: &Path) -> Result<PathBuf, PkiError> {
     }
 }
 
-/// Where the pack goes, if nothing is there yet.
-fn check_place(pki: &Path, principal: &Principal) -> Result<PathBuf, PkiError> {
-    let directory = match principal {
+fn place_of(pki: &Path, principal: &Principal) -> PathBuf {
+    match principal {
         Principal::Member(name) => pki.join(name.as_str()),
         Principal::Operator(_) | Principal::Viewer(_) => {
             pki.join(format!("{}-{}", principal.kind(), principal.name()))
         }
-    };
+    }
+}
+
+/// Where the pack goes, if nothing is there yet.
+fn check_place(pki: &Path, principal: &Principal) -> Result<PathBuf, PkiError> {
+    let directory = place_of(pki, principal);
     if matches!(principal, Principal::Member(name) if name.as_str() == "ca") {
         return Err(Diagnostic::of_file(
             &directory,

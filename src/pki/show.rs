@@ -9,6 +9,7 @@ use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use serde::Serialize;
 use sitegate_host::diagnostic::Diagnostic;
+use sitegate_host::text::one_line;
 use sitegate_member::tls::{Standing, Subject, Validity, fingerprint_of, subject_of, validity_of};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer;
@@ -139,8 +140,9 @@ fn find_key(file: &Path, certificate: &CertificateDer<'static>) -> Option<ShownK
     if !key_file.exists() {
         return None;
     }
-    let matches = PrivateKeyDer::from_pem_file(&key_file)
+    let matches = files::read(&key_file, "check its permissions")
         .ok()
+        .and_then(|text| PrivateKeyDer::from_pem_slice(text.as_bytes()).ok())
         .and_then(|key| rustls::crypto::ring::sign::any_supported_type(&key).ok())
         .is_some_and(|key| {
             rustls::sign::CertifiedKey::new(vec![certificate.clone()], key).keys_match().is_ok()
@@ -165,9 +167,9 @@ pub(super) fn rfc3339(time: SystemTime) -> String {
 impl fmt::Display for Shown {
     /// Several lines, with a newline at the end.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "{}", self.file.display())?;
+        writeln!(f, "{}", one_line(&self.file.to_string_lossy()))?;
         writeln!(f, "  subject      {}", self.subject.as_deref().unwrap_or("no sitegate identity"))?;
-        writeln!(f, "  issuer       {}", self.issuer)?;
+        writeln!(f, "  issuer       {}", one_line(&self.issuer))?;
         let left = match self.days_left {
             days if days < 0 => format!("EXPIRED {} days ago", -days),
             days => format!("{days} days left"),
@@ -184,7 +186,7 @@ impl fmt::Display for Shown {
             None => writeln!(f, "  key          none beside it")?,
             Some(key) => {
                 let matches = if key.matches { "matches" } else { "DOES NOT MATCH" };
-                writeln!(f, "  key          {}: {matches}", key.file.display())?;
+                writeln!(f, "  key          {}: {matches}", one_line(&key.file.to_string_lossy()))?;
             }
         }
         match self.signed_by_ca {

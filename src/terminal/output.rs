@@ -1,25 +1,64 @@
 //! Data on standard output.
 
 use std::io::{self, Write};
-use std::process;
 
 use serde::Serialize;
 
 use super::exit::Exit;
 use super::failure::Failure;
 
-/// Writes `text` as it is. If nobody reads any more (`sitegate history | head`), the program ends without a word.
+/// Discards what is written after the reader has gone (`sitegate revoke db --json | head -n 1`). The command runs to its end, so
+/// that its exit code is true.
+#[derive(Debug)]
+pub(crate) struct Discarding<W> {
+    to: W,
+    has_reader: bool,
+}
+
+impl<W: Write> Discarding<W> {
+    pub(crate) const fn new(to: W) -> Self {
+        Self { to, has_reader: true }
+    }
+
+    fn unless_unread<T>(&mut self, result: io::Result<T>, discarded: T) -> io::Result<T> {
+        match result {
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {
+                self.has_reader = false;
+                Ok(discarded)
+            }
+            result => result,
+        }
+    }
+}
+
+impl<W: Write> Write for Discarding<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let written = self.to.write(bytes);
+        self.unless_unread(written, bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        let flushed = self.to.flush();
+        self.unless_unread(flushed, ())
+    }
+}
+
+/// Writes `text` as it is. A reader that has gone is not an error.
 ///
 /// # Errors
 /// The output cannot be written.
 pub(crate) fn print(text: &str) -> Result<(), Failure> {
-    let mut out = io::stdout().lock();
-    match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {
-            process::exit(i32::from(Exit::Done.code()));
-        }
-        result => result.map_err(|error| Failure::machine("write the output", &error)),
-    }
+    print_while_read(text).map(drop)
+}
+
+/// Like [`print`], for output without an end. Returns false once the reader has gone.
+///
+/// # Errors
+/// As [`print`].
+pub(crate) fn print_while_read(text: &str) -> Result<bool, Failure> {
+    let mut out = Discarding::new(io::stdout().lock());
+    let written = out.write_all(text.as_bytes()).and_then(|()| out.flush());
+    written.map(|()| out.has_reader).map_err(|error| Failure::machine("write the output", &error))
 }
 
 /// Writes one JSON document for people and programs.

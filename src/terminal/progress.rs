@@ -3,6 +3,8 @@
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
 
+use sitegate_host::text::one_line;
+
 /// One wait.
 #[derive(Debug)]
 pub(crate) struct Waiting {
@@ -37,8 +39,9 @@ impl Waiting {
 
     /// Shows what it waits for now.
     pub(crate) fn waits_for(&mut self, text: &str) {
-        self.said &= same_but_for_numbers(&self.text, text);
-        text.clone_into(&mut self.text);
+        let text = one_line(text).into_owned();
+        self.said &= same_but_for_numbers(&self.text, &text);
+        self.text = text;
         self.tick();
     }
 

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use sitegate_host::text::one_line;
+
 /// Rows under a heading.
 #[derive(Debug)]
 pub(crate) struct Table {
@@ -21,7 +23,7 @@ impl Table {
     /// Adds a row, a cell for each heading.
     pub(crate) fn row<const N: usize>(&mut self, cells: [String; N]) {
         debug_assert_eq!(cells.len(), self.rows[0].len(), "a row has a cell for each heading");
-        self.rows.push(cells.into());
+        self.rows.push(cells.map(|cell| one_line(&cell).into_owned()).into());
     }
 }
 
@@ -42,6 +44,13 @@ impl fmt::Display for Table {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_cell_stays_on_its_line() {
+        let mut table = Table::new(&["WHY"]);
+        table.row(["a\n\x1b[2J".to_owned()]);
+        assert_eq!(table.to_string(), "WHY\na\\n\\u{1b}[2J\n");
+    }
 
     #[test]
     fn columns_line_up() {

@@ -50,6 +50,9 @@ pub struct CheckedTicket {
     pub renewal: CheckedRenewal,
     /// Inequality 2; none where this host has no fence plan for the ticket.
     pub fencing: Option<CheckedFencing>,
+    /// Whether this site may hold the ticket but has no fence plan for it. JSON has this among the problems.
+    #[serde(skip)]
+    pub lacks_plan: bool,
     /// The longest from losing the holder to the first in the order holding it, where takeover is `timed`.
     pub failover_ms: Option<u64>,
     /// The same where only the last in the order is willing.
@@ -82,6 +85,9 @@ pub struct CheckedFencing {
     pub acquire_after_min_ms: u64,
     /// Whether it holds. It need not where takeover is `confirmed`.
     pub holds: bool,
+    /// Whether the levels fit, and only the watchdog's reset after them would come too late.
+    #[serde(skip)]
+    pub only_watchdog_is_late: bool,
 }
 
 impl Checked {

@@ -12,45 +12,37 @@ use std::time::Duration;
 use sitegate_fence::config::Config as FenceConfig;
 use sitegate_fence::{pacemaker, systemd};
 use sitegate_fence_client::wire::Name;
-use sitegate_host::diagnostic::{ConfigError, Problems, Source};
+use sitegate_host::diagnostic::{ConfigError, Source};
 use sitegate_host::program::programs;
 use sitegate_host::spawn::{check_kernel, inspect};
 use sitegate_member::config::timing::{FencingBudget, RenewalBudget};
 use sitegate_member::config::{
-    Configuration, FORMATION_FILE, Formation, FormationDigest, Local, MEMBER_FILE, Role, Takeover, Terms,
+    Configuration, FENCED_FILE, FORMATION_FILE, Formation, FormationDigest, Local, Role, Takeover, Terms,
 };
 use sitegate_member::member_list;
 use sitegate_member::settings::failover_max;
 use sitegate_member::tls::{MemberTls, Standing};
 
 mod checked;
+mod files;
 mod render;
 
 use checked::millis;
 pub use checked::{Checked, CheckedFencing, CheckedRenewal, CheckedTicket};
+use files::{Files, read_if_there};
 
-/// The fence daemon's file beside the two others.
-const FENCED_FILE: &str = "fenced.toml";
+/// Checks the files in a directory: formation.toml, and member.toml and fenced.toml if they are there. `path` may also be one of the
+/// files, or a draft of one. The error holds everything that is wrong with any of them.
+pub fn check(path: &Path) -> Result<Checked, ConfigError> {
+    Files::load(path).map(|files| check_files(&files))
+}
 
-/// Checks the files in `directory`: formation.toml, and member.toml and fenced.toml if they are there. The error holds
-/// everything that is wrong with any of them.
-pub fn check(directory: &Path) -> Result<Checked, ConfigError> {
-    let mut found = Problems::new();
-    let formation = Source::read(&directory.join(FORMATION_FILE)).and_then(|file| Formation::parse(&file));
-    let formation = found.take(formation);
-    let local =
-        found.take(if_there(&directory.join(MEMBER_FILE), |file| Local::parse(file, formation.as_ref())));
-    let fence = found.take(if_there(&directory.join(FENCED_FILE), FenceConfig::from_source));
-    match (formation, local, fence) {
-        (Some(formation), Some(local), Some(fence)) => {
-            let mut checked = Host::new(&formation, local.as_ref(), fence).check();
-            if let Some(Err(error)) = local.map(|local| member_list::check(&local.state_dir, &formation)) {
-                checked.problems.push(format!("{error}; {}", member_list::ADVICE));
-            }
-            found.finish(Some(checked))
-        }
-        _ => found.finish(None),
+fn check_files(Files { formation, local, fence }: &Files) -> Checked {
+    let mut checked = Host::new(formation, local.as_ref(), fence.as_ref().map(|(fence, _)| fence)).check();
+    if let Some(Err(error)) = local.as_ref().map(|local| member_list::check(&local.state_dir, formation)) {
+        checked.problems.push(format!("{error}; {}", member_list::ADVICE));
     }
+    checked
 }
 
 /// The same of files that are not written yet.
@@ -62,53 +54,65 @@ pub fn check_sources(
     let formation = Formation::parse(formation)?;
     let local = member.map(|file| Local::parse(file, Some(&formation))).transpose()?;
     let fence = fenced.map(FenceConfig::from_source).transpose()?;
-    Ok(Host::new(&formation, local.as_ref(), fence).check())
+    Ok(Host::new(&formation, local.as_ref(), fence.as_ref()).check())
 }
 
 /// The same of what a daemon has loaded from there.
 pub fn check_loaded(directory: &Path, configuration: &Configuration) -> Result<Checked, ConfigError> {
     let Configuration { formation, local, .. } = configuration;
-    let fence = if_there(&directory.join(FENCED_FILE), FenceConfig::from_source)?;
-    Ok(Host { formation, digest: configuration.digest(), local: Some(local), fence }.check())
+    let fence = read_if_there(&directory.join(FENCED_FILE))?;
+    let fence = fence.as_ref().map(FenceConfig::from_source).transpose()?;
+    Ok(Host::new(formation, Some(local), fence.as_ref()).check())
 }
 
-/// The same on the host itself, where systemd and Pacemaker can be asked about what tickets gate. Waits for their answers, but not for long.
-pub fn check_host(directory: &Path) -> Result<Checked, ConfigError> {
-    let mut checked = check(directory)?;
-    let fence = if_there(&directory.join(FENCED_FILE), FenceConfig::from_source)?;
-    if fence.is_some() {
-        checked.problems.extend(check_kernel().err().map(|error| error.to_string()));
+/// The same on the host itself, where systemd, Pacemaker and fence agents can be asked. Waits for their answers, but not for long.
+pub fn check_host(path: &Path) -> Result<Checked, ConfigError> {
+    let files = Files::load(path)?;
+    let mut checked = check_files(&files);
+    let Some((fence, source)) = &files.fence else { return Ok(checked) };
+    checked.problems.extend(check_kernel().err().map(|error| error.to_string()));
+    if files.local.as_ref().is_some_and(is_installed) {
+        // What `sitegate-fenced --check` and its reload refuse.
+        let unusable: BTreeSet<String> = unusable_programs(fence).collect();
+        checked.warnings.retain(|warning| !unusable.contains(warning));
+        checked.problems.extend(unusable);
+        checked.problems.extend(fence.findings(source.file()).errors.iter().map(render::in_one_line));
     }
-    checked.warnings.extend(fence.iter().flat_map(systemd::check::warnings));
-    checked.warnings.extend(fence.iter().flat_map(pacemaker::check::warnings));
+    checked.warnings.extend(systemd::check::warnings(fence));
+    checked.warnings.extend(pacemaker::check::warnings(fence));
     Ok(checked)
 }
 
-fn if_there<T>(
-    file: &Path,
-    parse: impl FnOnce(&Source) -> Result<T, ConfigError>,
-) -> Result<Option<T>, ConfigError> {
-    if file.exists() { Source::read(file).and_then(|source| parse(&source)).map(Some) } else { Ok(None) }
+/// Whether this is the host that the files are for, and the caller has the daemon's rights. Elsewhere, missing programs and
+/// certificates mean nothing.
+fn is_installed(Local { tls, .. }: &Local) -> bool {
+    [&tls.ca, &tls.cert, &tls.key].into_iter().all(|file| File::open(file).is_ok())
+}
+
+fn unusable_programs(fence: &FenceConfig) -> impl Iterator<Item = String> {
+    fence.unusable_programs().into_iter().map(|(name, error)| format!("resource {name}: {error}"))
 }
 
 /// What was loaded for one host.
 struct Host<'a> {
     formation: &'a Formation,
-    digest: FormationDigest,
     local: Option<&'a Local>,
-    fence: Option<FenceConfig>,
+    fence: Option<&'a FenceConfig>,
+    /// The longest that fencing all resources at once takes.
+    all_within: Duration,
 }
 
 impl<'a> Host<'a> {
-    fn new(formation: &'a Formation, local: Option<&'a Local>, fence: Option<FenceConfig>) -> Self {
-        Self { formation, digest: FormationDigest::of(formation), local, fence }
+    fn new(formation: &'a Formation, local: Option<&'a Local>, fence: Option<&'a FenceConfig>) -> Self {
+        let all_within = fence.map(|fence| fence.all_fenced_within(None)).unwrap_or_default();
+        Self { formation, local, fence, all_within }
     }
 
     fn check(&self) -> Checked {
         let formation = self.formation;
         let mut checked = Checked {
             formation: formation.name.to_string(),
-            digest: self.digest.to_string(),
+            digest: FormationDigest::of(formation).to_string(),
             members: formation.members.len(),
             majority: formation.majority(),
             me: self.local.map(|local| local.name.to_string()),
@@ -147,32 +151,39 @@ impl<'a> Host<'a> {
                 available_ms: millis(renewal.available),
                 lost_heartbeats: renewal.survives.unwrap_or(0),
             },
-            fencing: self.plan_worst_case(name).map(|plan| {
-                let budget = FencingBudget::new(acquire_after, plan, drift);
-                CheckedFencing {
-                    plan_ms: millis(plan),
-                    needed_ms: millis(budget.needed),
-                    available_ms: millis(budget.available),
-                    acquire_after_min_ms: millis(budget.acquire_after_min),
-                    holds: budget.holds(),
-                }
-            }),
+            fencing: self.fencing(name, terms),
+            lacks_plan: self.lacks_plan(name, terms),
             failover_ms: timed.then(|| failover(false, 0)),
             failover_last_ms: timed.then(|| failover(false, last)),
             deaf_failover_ms: timed.then(|| failover(true, last)),
         }
     }
 
-    /// The longest that fencing takes if all tickets are lost at once; none without a plan for this one.
-    fn plan_worst_case(&self, ticket: &Name) -> Option<Duration> {
-        let fence = self.fence.as_ref()?;
-        let resource = fence.resources.get(ticket)?;
+    /// Inequality 2 if all tickets are lost at once; none without a plan for this one.
+    fn fencing(&self, ticket: &Name, terms: &Terms) -> Option<CheckedFencing> {
+        let fence = self.fence?;
+        let plan = &fence.resources.get(ticket)?.plan;
         // As long as every plan has its turn at once, none waits for another.
-        if fence.resources.len() <= fence.concurrency.get() {
-            Some(resource.plan.within(fence.kill_within))
-        } else {
-            Some(fence.all_fenced_within(None))
-        }
+        let is_queued = fence.resources.len() > fence.concurrency.get();
+        let planned = if is_queued { self.all_within } else { plan.within(fence.kill_within) };
+        // The watchdog is petted until the longest plan should be over, unless this one stops the petting itself.
+        let has_backstop = fence.watchdog.is_some() && !plan.ends_in_watchdog();
+        let longest = if has_backstop { self.all_within } else { planned };
+        let [planned, budget] = [planned, longest]
+            .map(|within| FencingBudget::new(terms.acquire_after, within, self.formation.max_clock_drift));
+        Some(CheckedFencing {
+            plan_ms: millis(longest),
+            needed_ms: millis(budget.needed),
+            available_ms: millis(budget.available),
+            acquire_after_min_ms: millis(budget.acquire_after_min),
+            holds: budget.holds(),
+            only_watchdog_is_late: planned.holds() && !budget.holds(),
+        })
+    }
+
+    fn lacks_plan(&self, ticket: &Name, terms: &Terms) -> bool {
+        let is_excluded = self.local.is_some_and(|local| terms.never.contains(&local.name));
+        !is_excluded && self.fence.is_some_and(|fence| !fence.resources.contains_key(ticket))
     }
 
     /// Inequality 2, and that every ticket has a plan and every plan a ticket.
@@ -194,7 +205,7 @@ impl<'a> Host<'a> {
             checked.warnings.push(format!("{FENCED_FILE} has no effect on an arbitrator"));
             return;
         }
-        for ticket in checked.tickets.iter().filter(|ticket| ticket.fencing.is_none()) {
+        for ticket in checked.tickets.iter().filter(|ticket| ticket.lacks_plan) {
             let name = &ticket.name;
             checked.problems.push(format!(
                 "ticket {name}: {FENCED_FILE} has no [resource.{name}], so this site could not fence it and never acquires it"
@@ -218,7 +229,7 @@ impl<'a> Host<'a> {
         let formation = self.formation;
         let members = formation.members.len();
         let mut warnings = Vec::new();
-        let is_cluster = self.fence.as_ref().is_some_and(|fence| fence.roster.is_shared());
+        let is_cluster = self.fence.is_some_and(|fence| fence.roster.is_shared());
         if is_cluster && members == 3 {
             warnings.push(
                 "with 3 members sitegated cannot move to another node of this site while another member is down; \
@@ -242,6 +253,12 @@ impl<'a> Host<'a> {
         }
         if formation.sites().count() == 1 {
             warnings.push("there is only one site, so no ticket can fail over".to_owned());
+        }
+        if formation.tickets.keys().any(|name| name.as_str() == "__defaults__") {
+            warnings.push(
+                "[ticket.__defaults__] is an ordinary ticket, unlike in booth; write [ticket-defaults] for defaults"
+                    .to_owned(),
+            );
         }
         if formation.tickets.is_empty() {
             warnings.push(format!("{FORMATION_FILE} has no [ticket.…], so there is nothing to grant"));
@@ -270,8 +287,7 @@ impl<'a> Host<'a> {
                 warnings.extend(unusable.map(|error| format!("ticket {name}: {error}")));
             }
         }
-        let fence = self.fence.iter().flat_map(FenceConfig::unusable_programs);
-        warnings.extend(fence.map(|(name, error)| format!("resource {name}: {error}")));
+        warnings.extend(self.fence.into_iter().flat_map(unusable_programs));
         warnings
     }
 
@@ -280,11 +296,10 @@ impl<'a> Host<'a> {
     fn check_certificates(&self, checked: &mut Checked) {
         let Some(local) = &self.local else { return };
         let files = &local.tls;
-        let are_here = [&files.ca, &files.cert, &files.key].into_iter().all(|file| File::open(file).is_ok());
         match MemberTls::load(files, self.formation, &local.name) {
             Err(error) => {
                 let found = error.diagnostics().iter().map(render::in_one_line);
-                let list = if are_here { &mut checked.problems } else { &mut checked.warnings };
+                let list = if is_installed(local) { &mut checked.problems } else { &mut checked.warnings };
                 list.extend(found);
             }
             Ok(tls) => {

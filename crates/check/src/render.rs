@@ -3,6 +3,7 @@
 use std::fmt;
 
 use sitegate_host::diagnostic::{Diagnostic, Period};
+use sitegate_host::text::one_line;
 use sitegate_member::config::timing::{FENCE_MARGIN, LOST_HEARTBEATS_MIN, WAKE_LATENESS_MAX};
 
 use crate::checked::{Checked, CheckedFencing, CheckedTicket, millis};
@@ -31,7 +32,7 @@ impl fmt::Display for Checked {
             if !lines.is_empty() {
                 writeln!(f)?;
             }
-            lines.iter().try_for_each(|line| writeln!(f, "{kind}: {line}"))?;
+            lines.iter().try_for_each(|line| writeln!(f, "{kind}: {}", one_line(line)))?;
         }
         Ok(())
     }
@@ -92,13 +93,18 @@ fn fmt_fencing(fencing: &CheckedFencing, ticket: &CheckedTicket, f: &mut fmt::Fo
 pub(super) fn fence_too_long(ticket: &CheckedTicket, fencing: &CheckedFencing) -> String {
     format!(
         "ticket {}: fencing may take {} ({} plan + {} margin), longer than acquire-after·(1−ρ) = {}; raise acquire-after to {} \
-         or more, or shorten the plan",
+         or more, or shorten the {}",
         ticket.name,
         length(fencing.needed_ms),
         length(fencing.plan_ms),
         length_of(FENCE_MARGIN),
         length(fencing.available_ms),
-        length(fencing.acquire_after_min_ms)
+        length(fencing.acquire_after_min_ms),
+        if fencing.only_watchdog_is_late {
+            "plans or the watchdog's timeout, which counts too"
+        } else {
+            "plan"
+        }
     )
 }
 

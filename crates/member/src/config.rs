@@ -4,7 +4,7 @@
 //! line and fix. `docs/configuration.md` lists every key. What starts, stops and fences
 //! resources stands in the fence daemon's own file, not here.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use sitegate_host::diagnostic::{ConfigError, Problems, Source};
 
@@ -22,7 +22,7 @@ pub mod timing;
 
 pub use address::{Address, Host, PORT_DEFAULT};
 pub use changes::{compare_formations, compare_hooks, compare_tls};
-pub use conditions::check_value;
+pub use conditions::{check_assignment, check_value};
 pub use digest::FormationDigest;
 pub(crate) use digest::id_map;
 pub use drift::ClockDrift;
@@ -44,6 +44,20 @@ pub const FORMATION_FILE: &str = "formation.toml";
 /// The name of the file that is one host's own.
 pub const MEMBER_FILE: &str = "member.toml";
 
+/// The name of the fence daemon's file.
+pub const FENCED_FILE: &str = "fenced.toml";
+
+/// The directory of the configuration, given either that directory or one of its three files.
+pub fn directory_of(path: &Path) -> &Path {
+    let is_known = [FORMATION_FILE, MEMBER_FILE, FENCED_FILE].iter().any(|name| path.ends_with(name));
+    path.parent().filter(|_| is_known && !path.is_dir()).unwrap_or(path)
+}
+
+/// The formation file, given either that file or its directory.
+pub fn formation_file(path: &Path) -> PathBuf {
+    if path.is_dir() { path.join(FORMATION_FILE) } else { path.to_owned() }
+}
+
 /// Both files of a member, checked against each other.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Configuration {
@@ -57,6 +71,7 @@ pub struct Configuration {
 impl Configuration {
     /// Loads `formation.toml` and `member.toml` of `directory`; the error holds everything that is wrong with either.
     pub fn load(directory: &Path) -> Result<Self, ConfigError> {
+        let directory = directory_of(directory);
         let mut problems = Problems::new();
         let formation =
             Source::read(&directory.join(FORMATION_FILE)).and_then(|file| Formation::parse(&file));

@@ -1,9 +1,14 @@
 //! A daemon from its command line to its end: what `sitegated` and `sitegate-arbitrator` share.
 
 use std::ffi::OsString;
+use std::path::Path;
 use std::process::ExitCode;
 
+use sitegate_host::{errln, outln};
+
 use crate::arguments::{self, Action, Arguments, usage};
+use crate::config::directory_of;
+use crate::tls::MemberTls;
 
 mod exit;
 mod failure;
@@ -15,7 +20,7 @@ mod run;
 mod signals;
 
 pub use exit::Exit;
-pub use program::{Program, nothing_to_check};
+pub use program::{Program, Strictness, nothing_to_check};
 
 use failure::Failure;
 use load::load;
@@ -37,14 +42,14 @@ pub fn start(program: &Program, words: impl IntoIterator<Item = OsString>) -> Ex
         }
     };
     done.unwrap_or_else(|failure| {
-        eprintln!("{}", failure.text);
+        errln!("{}", failure.text);
         failure.exit
     })
 }
 
 /// Absolute, so that a reload finds the same files wherever the working directory is.
 fn absolute(mut arguments: Arguments) -> Arguments {
-    if let Ok(directory) = std::path::absolute(&arguments.directory) {
+    if let Ok(directory) = std::path::absolute(Path::new(".").join(directory_of(&arguments.directory))) {
         arguments.directory = directory;
     }
     arguments
@@ -52,28 +57,29 @@ fn absolute(mut arguments: Arguments) -> Arguments {
 
 fn act(program: &Program, arguments: &Arguments) -> Result<Exit, Failure> {
     match arguments.action {
-        Action::Help => println!("{}", usage(program.name, program.what)),
-        Action::Version => println!("{} {}", program.name, env!("CARGO_PKG_VERSION")),
+        Action::Help => outln!("{}", usage(program.name, program.what)),
+        Action::Version => outln!("{} {}", program.name, env!("CARGO_PKG_VERSION")),
         Action::Check => {
-            let (configuration, warnings) = load(program, arguments)?;
+            let (configuration, warnings) = load(program, arguments, Strictness::Strict)?;
+            MemberTls::load(&configuration.local.tls, &configuration.formation, &configuration.local.name)?;
             crate::member_list::check(&configuration.local.state_dir, &configuration.formation)
                 .map_err(|error| Failure::new(Exit::Configuration, &error, crate::member_list::ADVICE))?;
-            warnings.iter().for_each(|warning| println!("warning: {warning}"));
-            println!("{}: the configuration is valid", arguments.directory.display());
+            warnings.iter().for_each(|warning| outln!("warning: {warning}"));
+            outln!("{}: the configuration is valid", arguments.directory.display());
         }
         Action::Init => {
-            let (configuration, _) = load(program, arguments)?;
-            let done = crate::init::init(&configuration).map_err(|error| {
+            let (configuration, _) = load(program, arguments, Strictness::Lenient)?;
+            let done = crate::init::init_once(&configuration).map_err(|error| {
                 Failure::new(
                     Exit::Store,
                     &error,
                     "a member is initialised once; look into state-dir of member.toml",
                 )
             })?;
-            println!("{done}");
+            outln!("{done}");
         }
         Action::Run => {
-            let (configuration, warnings) = load(program, arguments)?;
+            let (configuration, warnings) = load(program, arguments, Strictness::Lenient)?;
             return run::run(program, arguments, configuration, &warnings);
         }
     }

@@ -7,7 +7,7 @@ use sitegate_protocol::{Identity, Incarnation};
 
 use crate::config::Configuration;
 use crate::older::mark_older;
-use crate::store::{CreateError, Owner, create, is_there};
+use crate::store::{CreateError, Owner, create, identity_in, is_there};
 
 /// Who the member of a site is, for a node that is to run it, too: `GET /v1/site/identity`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,6 +43,9 @@ pub enum InitError {
 pub fn join(configuration: &Configuration, seat: &SiteIdentity) -> Result<String, InitError> {
     let identity = u128::from_str_radix(&seat.identity, 16).map_err(|_| InitError::NoIdentity)?;
     let (owner, state_dir) = (Owner::of(configuration), &configuration.local.state_dir);
+    if identity_in(state_dir, &owner) == Some(Identity(identity)) {
+        return Ok(unchanged(configuration));
+    }
     if is_there(state_dir) {
         return Err(CreateError::Exists(state_dir.clone()).into());
     }
@@ -52,6 +55,22 @@ pub fn join(configuration: &Configuration, seat: &SiteIdentity) -> Result<String
     mark_older(state_dir, Incarnation(seat.incarnation))?;
     create(state_dir, &owner, Identity(identity))?;
     Ok(format!("{owner} can run here too, with its store in {}", state_dir.display()))
+}
+
+/// Like [`init`], but succeeds without a change if this member has an intact store.
+///
+/// # Errors
+/// [`CreateError::Exists`] if the store that is there is damaged or another member's.
+pub fn init_once(configuration: &Configuration) -> Result<String, InitError> {
+    match identity_in(&configuration.local.state_dir, &Owner::of(configuration)) {
+        Some(_) => Ok(unchanged(configuration)),
+        None => init(configuration),
+    }
+}
+
+fn unchanged(configuration: &Configuration) -> String {
+    let (owner, directory) = (Owner::of(configuration), configuration.local.state_dir.display());
+    format!("{owner} already has its store in {directory}; nothing was changed")
 }
 
 /// Creates the identity and the store of the member that `configuration` is for; says so in a sentence.
@@ -83,7 +102,9 @@ mod tests {
         let seat = SiteIdentity { identity: format!("{:032x}", 77), incarnation: 7 };
         paris.local.state_dir = dir.path().join("state");
         join(&paris, &seat).unwrap();
-        assert!(matches!(join(&paris, &seat), Err(InitError::Create(CreateError::Exists(_)))));
+        assert!(join(&paris, &seat).unwrap().ends_with("nothing was changed"));
+        let other = SiteIdentity { identity: format!("{:032x}", 78), ..seat };
+        assert!(matches!(join(&paris, &other), Err(InitError::Create(CreateError::Exists(_)))));
         let mut loaded = open(&paris.local.state_dir, &Owner::of(&paris)).unwrap();
         heed_mark(&mut loaded, &paris.local.state_dir).unwrap();
         let own = loaded.durable.own;

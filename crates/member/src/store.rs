@@ -23,6 +23,6 @@ pub use commit::{Loaded, Store};
 pub use error::{CommitError, CreateError, OpenError};
 pub use layout::{DATABASE_OFFSET, FORMAT_VERSION};
 pub use open::{create, open};
-pub(crate) use open::{is_there, receive};
+pub(crate) use open::{identity_in, is_there, receive};
 pub use owner::Owner;
 pub use proof::{Proof, ProofError, withdraw_proof};

@@ -104,6 +104,28 @@ fn what_is_done_is_said_by_name() {
         (last["code"] != "heard").then_some(last)
     });
     assert_eq!(attested["text"], format!("paris is attested dead for db (token {token})"), "{attested}");
+    wait_for("lyon to take over", || (daemons[0].ticket("db")["holder"] == "lyon").then_some(()));
+    assert_eq!(text(&daemons[0], attest), "paris was already attested dead, and no longer holds any ticket");
+}
+
+#[test]
+fn a_command_that_has_succeeded_can_be_repeated() {
+    let (_formation, daemons) = Formation::new().with_long_leases().launch();
+    for command in [
+        json!({ "command": "grant", "tickets": ["db", "d*"], "site": "paris" }),
+        json!({ "command": "pause", "ticket": "db" }),
+        json!({ "command": "resume", "ticket": "db" }),
+        json!({ "command": "delete-attribute", "ticket": "db", "attribute": "lag", "site": "lyon" }),
+        json!({ "command": "readmit", "member": "lyon" }),
+        json!({ "command": "standby", "site": "lyon" }),
+        json!({ "command": "online", "site": "lyon" }),
+        json!({ "command": "revoke", "ticket": "db" }),
+    ] {
+        for member in [&daemons[0], &daemons[2]] {
+            let last = member.give(&command).pop().unwrap();
+            assert_eq!(last["event"], "done", "{command}: {last}");
+        }
+    }
 }
 
 #[test]
@@ -139,8 +161,8 @@ fn a_site_gets_a_ticket_only_as_its_prerequisites_say_and_keeps_it_as_long() {
     let again =
         last(&daemons[0], json!({ "command": "delete-attribute", "ticket": "db", "attribute": "state" }));
     assert_eq!(
-        (&again["code"], &again["text"]),
-        (&json!("no-such-attribute"), &json!("`state` of db is not set at paris"))
+        (&again["event"], &again["text"]),
+        (&json!("done"), &json!("`state` of db is not set at paris"))
     );
 }
 
@@ -506,5 +528,5 @@ fn one_command_is_given_for_many_tickets() {
     let nothing = json!({ "command": "revoke", "tickets": ["mail*"] });
     let answer = paris.files.api().post("/v1/commands", &nothing);
     assert_eq!(answer.status, 400);
-    assert!(answer.body.contains("no other ticket matches `mail*`"), "{}", answer.body);
+    assert!(answer.body.contains("no ticket matches `mail*`"), "{}", answer.body);
 }

@@ -44,15 +44,11 @@ fn without_a_store_nothing_begins() {
 }
 
 #[test]
-fn init_twice_is_an_error_and_changes_nothing() {
+fn init_twice_succeeds_and_changes_nothing() {
     let (_formation, paris) = paris();
     assert!(paris.run(&["init"]).0.success());
     let before = std::fs::read(paris.state_dir().join("store.redb")).unwrap();
-    said(
-        paris.run(&["init"]),
-        NO_STORE,
-        &["has a store already: this member was initialised before", "hint:"],
-    );
+    said(paris.run(&["init"]), 0, &["nothing was changed"]);
     assert_eq!(std::fs::read(paris.state_dir().join("store.redb")).unwrap(), before);
 }
 
@@ -67,6 +63,7 @@ fn a_store_of_another_member_or_formation_is_refused() {
         "hint: check",
     ];
     said(paris.run(&[]), NO_STORE, &parts);
+    said(paris.run(&["init"]), NO_STORE, &["has a store already"]);
 }
 
 #[test]

@@ -5,20 +5,22 @@ use std::fs::File;
 use std::path::Path;
 
 use sitegate_host::diagnostic::{ConfigError, Diagnostic, Problems};
-use sitegate_member::config::{Configuration, FORMATION_FILE, Formation};
+use sitegate_member::config::{Configuration, FENCED_FILE, FORMATION_FILE, Formation};
+use sitegate_member::daemon::Strictness;
 use sitegate_member::settings::Fencing;
 use sitegate_protocol::TicketName;
 
 use sitegate_check::Checked;
 
-/// The fence daemon's file beside the two others.
-const FENCED_FILE: &str = "fenced.toml";
-
 /// Checks that every ticket leaves this site the time to fence (inequality 2). Gives what an operator should know.
 ///
 /// # Errors
 /// Every ticket that does not, and everything that is wrong with fenced.toml.
-pub fn check(directory: &Path, configuration: &Configuration) -> Result<Vec<String>, ConfigError> {
+pub fn check(
+    directory: &Path,
+    configuration: &Configuration,
+    strictness: Strictness,
+) -> Result<Vec<String>, ConfigError> {
     let fenced = directory.join(FENCED_FILE);
     if let Err(error) = File::open(&fenced) {
         return Ok(vec![format!(
@@ -26,8 +28,10 @@ pub fn check(directory: &Path, configuration: &Configuration) -> Result<Vec<Stri
             fenced.display()
         )]);
     }
-    let checked = sitegate_check::check_loaded(directory, configuration)?;
-    let mut problems = Problems::new();
+    // The error goes to the log and to callers, and commands in the file may contain passwords.
+    let checked =
+        sitegate_check::check_loaded(directory, configuration).map_err(ConfigError::without_text)?;
+    let (mut problems, mut warnings) = (Problems::new(), Vec::new());
     for (ticket, fencing) in too_short(&checked) {
         let cause = format!(
             "ticket {ticket}: acquire-after leaves {} ms to fence (A·(1−ρ)), but the plan in {FENCED_FILE} takes up to {} ms with \
@@ -38,13 +42,23 @@ pub fn check(directory: &Path, configuration: &Configuration) -> Result<Vec<Stri
             "raise acquire-after to {} ms or more on every member, or shorten the plan's limits",
             fencing.acquire_after_min_ms
         );
-        problems.add(Diagnostic::of_file(directory.join(FORMATION_FILE), cause).hint(hint));
+        // Earlier releases start with such files, and an upgrade must not cost their tickets.
+        if fencing.only_watchdog_is_late && strictness == Strictness::Lenient {
+            warnings.push(format!("{cause} and the watchdog's timeout; {hint}"));
+        } else {
+            problems.add(Diagnostic::of_file(directory.join(FORMATION_FILE), cause).hint(hint));
+        }
     }
-    let without_plan = checked.tickets.iter().filter(|ticket| ticket.fencing.is_none()).map(|ticket| {
+    for ticket in checked.tickets.iter().filter(|ticket| ticket.lacks_plan) {
         let name = &ticket.name;
-        format!("{FENCED_FILE} has no [resource.{name}]: this site never acquires ticket {name}")
-    });
-    let warnings = without_plan.chain(checked.warnings.iter().cloned()).collect();
+        let cause = format!("{FENCED_FILE} has no [resource.{name}]: this site never acquires ticket {name}");
+        let hint = "add the resource, or list this site in the ticket's `never`";
+        match strictness {
+            Strictness::Lenient => warnings.push(cause),
+            Strictness::Strict => problems.add(Diagnostic::of_file(&fenced, cause).hint(hint)),
+        }
+    }
+    warnings.extend(checked.warnings);
     problems.finish(Some(warnings))
 }
 

@@ -16,8 +16,8 @@ use sitegate_fence_client::Client;
 use sitegate_fence_client::status::{Deadlines, Status};
 use sitegate_fence_client::wire::{Boot, Extension, Incarnation, Now, Raw, Reason};
 use sitegate_host::clock::{boot_ns, raw_ns};
-use sitegate_host::{durable, log, modes};
-use sitegate_member::config::{Configuration, DIRECTORY_DEFAULT, Local};
+use sitegate_host::{durable, errln, log, modes, outln};
+use sitegate_member::config::{Configuration, DIRECTORY_DEFAULT, Local, directory_of};
 use sitegate_member::net::Resolver;
 use sitegate_member::older::mark_older;
 use sitegate_member::repeats::{Repeats, Tally};
@@ -76,32 +76,33 @@ pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
         [] => DIRECTORY_DEFAULT,
         ["-c" | "--config", directory] => directory,
         ["-h" | "--help"] => {
-            print!("{HELP}");
+            outln!("{}", HELP.trim_end());
             return ExitCode::SUCCESS;
         }
         ["-V" | "--version"] => {
-            println!("sitegate-deputy {}", env!("CARGO_PKG_VERSION"));
+            outln!("sitegate-deputy {}", env!("CARGO_PKG_VERSION"));
             return ExitCode::SUCCESS;
         }
         _ => {
-            eprintln!("error: unknown arguments\nhint: sitegate-deputy --help shows what there is");
+            errln!("error: unknown arguments\nhint: sitegate-deputy --help shows what there is");
             return ExitCode::from(2);
         }
     };
-    let configuration = match Configuration::load(Path::new(directory)) {
+    let directory = directory_of(Path::new(directory));
+    let configuration = match Configuration::load(directory) {
         Ok(configuration) => configuration,
         Err(error) => {
-            eprintln!("{error}");
+            errln!("{error}");
             return ExitCode::from(3);
         }
     };
     let logging = log::start(&configuration.local.log);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let (Ok(logging), Ok(runtime)) = (logging, runtime) else {
-        eprintln!("error: there is no thread for the log, or no runtime");
+        errln!("error: there is no thread for the log, or no runtime");
         return ExitCode::FAILURE;
     };
-    match runtime.block_on(serve(Path::new(directory), configuration, logging.filter())) {
+    match runtime.block_on(serve(directory, configuration, logging.filter())) {
         Ok(never) => never,
         Err(error) => {
             error!("{error}");

@@ -9,6 +9,7 @@ use axum::{Json, Router};
 use sitegate_host::reload::{Allowance, DEPUTY_SOCKET, Outcome, Request, ask};
 use sitegate_member::config::Configuration;
 use sitegate_member::config::timing::FENCE_MARGIN;
+use sitegate_member::daemon::Strictness;
 use sitegate_member::driver::Handle;
 use sitegate_member::shared::Shared;
 use sitegate_member::site::{SitePort, SiteReload};
@@ -37,7 +38,7 @@ pub(super) fn router(port: &SitePort) -> Router {
 pub(super) async fn load(directory: PathBuf) -> Result<Configuration, String> {
     let loading = spawn_blocking(move || {
         let configuration = Configuration::load(&directory)?;
-        super::budget::check(&directory, &configuration).map(|_| configuration)
+        super::budget::check(&directory, &configuration, Strictness::Strict).map(|_| configuration)
     });
     loading.await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
 }

@@ -8,6 +8,8 @@ mod ground;
 mod member_list;
 #[path = "site/modes.rs"]
 mod modes;
+#[path = "site/output.rs"]
+mod output;
 #[path = "site/reload.rs"]
 mod reload;
 

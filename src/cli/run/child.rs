@@ -10,6 +10,7 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use sitegate_client::{Deadline, Token, Watch, now};
 use sitegate_fence_client::status::ResourceState;
 use sitegate_fence_client::wire::Activity;
+use sitegate_host::errln;
 use tokio::signal::unix::{self, SignalKind};
 use tokio::time::{Instant, sleep_until};
 
@@ -90,7 +91,7 @@ impl Child {
                         // Once is enough; what a kill does not end, another one does not.
                         due.kill += FAR;
                     } else {
-                        eprintln!("the ticket is not renewed: ending the command");
+                        errln!("the ticket is not renewed: ending the command");
                         asked = true;
                         self.signal(Signal::TERM);
                     }

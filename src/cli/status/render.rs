@@ -5,6 +5,7 @@ use sitegate_member::api::types::{MemberStatus, NodeStatus, Status, Summary, Tic
 use crate::terminal::style::Style;
 use crate::terminal::table::Table;
 use sitegate_host::clock::length;
+use sitegate_host::text::one_line;
 
 /// For people; each line with a newline.
 pub(crate) fn render(status: &Status, style: Style) -> String {
@@ -27,7 +28,7 @@ pub(crate) fn render(status: &Status, style: Style) -> String {
     if !warnings.is_empty() {
         text.push('\n');
         let word = style.bad("warning:");
-        text.extend(warnings.iter().map(|warning| format!("{word} {warning}\n")));
+        text.extend(warnings.iter().map(|warning| format!("{word} {}\n", one_line(warning))));
     }
     text
 }

@@ -24,15 +24,17 @@ use super::state::Api;
 use super::stream::{Lines, lines};
 use super::types::{CommandRequest, Progress};
 use super::who::Who;
-use crate::config::{check_value, parse_attribute, parse_ticket};
+use crate::config::{check_assignment, parse_attribute, parse_ticket};
 use crate::driver::{Handle, Request};
 use crate::settings::Names;
 use crate::snapshot::Ticket;
 
 mod many;
+mod repeated;
 mod words;
 
 use many::Many;
+use repeated::already_holds;
 use words::LOOK_EVERY;
 
 /// How long a question to a majority may take.
@@ -150,12 +152,13 @@ fn site_or_own(asked: &CommandRequest, names: &Names) -> Result<MemberId, ApiErr
 }
 
 fn change(asked: &CommandRequest, set: bool) -> Result<Change, ApiError> {
-    let wrong = |rejected: Rejected| ApiError::bad_request(rejected.cause(), SEE_MANUAL);
+    let wrong =
+        |rejected: Rejected| ApiError::bad_request(rejected.cause(), rejected.advice().unwrap_or(SEE_MANUAL));
     let name = asked.attribute.as_deref().ok_or_else(|| missing(&asked.command, "attribute"))?;
     let name = parse_attribute(name).map_err(wrong)?;
     let value = if set {
         let value = asked.value.clone().ok_or_else(|| missing(&asked.command, "value"))?;
-        check_value(&value).map_err(wrong)?;
+        check_assignment(&name, &value).map_err(wrong)?;
         Some(value)
     } else {
         None
@@ -229,12 +232,12 @@ impl Api {
             let pattern = WildMatch::new(wanted);
             let known = observed.snapshot.tickets.into_iter().filter(|(_, ticket)| is_meant(ticket));
             let known = known.map(|(name, _)| name);
-            let before = chosen.len();
-            chosen.extend(known.filter(|name| pattern.matches(name.as_str())).cloned());
-            if chosen.len() == before {
-                let error = format!("no other ticket matches `{}`", wanted.escape_debug());
+            let matching: Vec<_> = known.filter(|name| pattern.matches(name.as_str())).cloned().collect();
+            if matching.is_empty() {
+                let error = format!("no ticket matches `{}`", wanted.escape_debug());
                 return Err(ApiError::bad_request(error, "`sitegate status` lists them"));
             }
+            chosen.extend(matching);
         }
         Ok(chosen)
     }
@@ -291,7 +294,11 @@ impl Watched {
                     Some(Reply::Recorded) => { recorded = true; Progress::Recorded }
                     Some(Reply::Done(done)) => return self.end(accepted, self.done(&done).await).await,
                     Some(Reply::Refused(why)) => {
-                        return self.end(accepted, refused(&self.command, &why, &self.api.shared.names)).await;
+                        let last = match already_holds(&self.api, &self.command, &why).await {
+                            Some(text) => Progress::Done { text, holder: None, token: None },
+                            None => refused(&self.command, &why, &self.api.shared.names),
+                        };
+                        return self.end(accepted, last).await;
                     }
                     None => return self.end(accepted, self.cut_off(recorded)).await,
                 },

@@ -6,6 +6,7 @@ use axum::Json;
 use axum::http::StatusCode;
 use axum::http::header::RETRY_AFTER;
 use axum::response::{IntoResponse, Response};
+use sitegate_host::text::{one_line, shortened};
 
 use super::types::Failure;
 
@@ -26,7 +27,7 @@ impl ApiError {
 
     /// 400: the request makes no sense.
     pub fn bad_request(error: impl Into<String>, hint: impl Into<String>) -> Self {
-        Self::new(StatusCode::BAD_REQUEST, error, hint)
+        Self::new(StatusCode::BAD_REQUEST, quoting(error), hint)
     }
 
     /// 403: the caller may not.
@@ -36,7 +37,7 @@ impl ApiError {
 
     /// 404: there is no such thing.
     pub fn not_found(error: String, hint: impl Into<String>) -> Self {
-        Self::new(StatusCode::NOT_FOUND, error, hint)
+        Self::new(StatusCode::NOT_FOUND, quoting(error), hint)
     }
 
     /// 405: not with this method.
@@ -73,4 +74,10 @@ impl IntoResponse for ApiError {
         let retry = self.retry_after.map(|seconds| [(RETRY_AFTER, seconds.to_string())]);
         (self.status, retry, Json(Failure { error: self.error, hint })).into_response()
     }
+}
+
+/// An error that quotes the request stays one short line.
+fn quoting(error: impl Into<String>) -> String {
+    const CHARS_MAX: usize = 600;
+    shortened(&one_line(&error.into()), CHARS_MAX).into_owned()
 }

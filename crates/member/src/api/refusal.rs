@@ -1,6 +1,6 @@
 //! Why a command was refused, and what to do instead.
 
-use sitegate_protocol::{Attributes, Change, Command, CommandRefusal, MemberId, Refusal, TicketName};
+use sitegate_protocol::{Attributes, Command, CommandRefusal, MemberId, Refusal, TicketName};
 
 use super::conditions::lack;
 use super::types::Progress;
@@ -65,13 +65,15 @@ impl RefusedCommand<'_> {
             CommandRefusal::HeldElsewhere(id) | CommandRefusal::ClaimedBy(id) => {
                 format!("{} holds {ticket}", name(id))
             }
-            CommandRefusal::NotHeld if matches!(self.command, Command::RevokeAt(..)) => {
-                format!("{site} does not hold {ticket}")
-            }
             CommandRefusal::NotHeld => format!("nobody holds {ticket}"),
             CommandRefusal::Paused => format!("{ticket} is paused"),
             CommandRefusal::Revoked => format!("{ticket} is revoked"),
             CommandRefusal::OnStandby(id) => format!("{} is on standby", name(id)),
+            CommandRefusal::Unwilling(id, why)
+                if matches!(self.command, Command::Revoke(_) | Command::RevokeAt(..)) =>
+            {
+                format!("{} cannot confirm that {ticket} has stopped: {}", name(id), unwilling(*why))
+            }
             CommandRefusal::Unwilling(id, why) => {
                 format!("{} does not want {ticket}: {}", name(id), unwilling(*why))
             }
@@ -82,6 +84,9 @@ impl RefusedCommand<'_> {
                 format!("the command needs a new register, and this member has reached the limit of {limit}")
             }
             CommandRefusal::Unreachable(id) => format!("{} does not answer", name(id)),
+            CommandRefusal::Heard(id) if matches!(self.command, Command::Readmit(_)) => {
+                format!("the previous installation of {} is still running", name(id))
+            }
             CommandRefusal::Heard(id) => format!("{} was heard since: it is not dead", name(id)),
             CommandRefusal::NothingHeld(id) => format!("{} holds nothing that could be attested", name(id)),
             CommandRefusal::Overruled => "another command has changed the wish since".into(),
@@ -101,15 +106,10 @@ impl RefusedCommand<'_> {
                 format!("{ticket} is a manual ticket: it is granted, moved and revoked, and nothing else")
             }
             CommandRefusal::NotManual => format!("{ticket} is not a manual ticket"),
-            CommandRefusal::NoSuchAttribute => match self.command {
-                Command::Attribute(_, _, Change { name, value: None, .. }) => {
-                    format!("`{name}` of {ticket} is not set at {site}")
-                }
-                _ => format!(
-                    "the attributes of {ticket} at {site} would take more than {} bytes",
-                    Attributes::BYTES_MAX
-                ),
-            },
+            CommandRefusal::NoSuchAttribute => format!(
+                "the attributes of {ticket} at {site} would take more than {} bytes",
+                Attributes::BYTES_MAX
+            ),
         }
     }
 
@@ -122,7 +122,10 @@ impl RefusedCommand<'_> {
                 "`sitegate status` lists them; a new one needs [ticket.{ticket}] in formation.toml and a reload"
             ),
             CommandRefusal::NotASite(_) => "name a site: arbitrators never hold tickets".into(),
-            CommandRefusal::ClaimedBy(holder) if matches!(self.command, Command::Revoke(_)) => format!(
+            CommandRefusal::ClaimedBy(_) if matches!(self.command, Command::RevokeAt(..)) => {
+                format!("{site} does not hold it; `sitegate revoke {ticket}` revokes it at every site")
+            }
+            CommandRefusal::ClaimedBy(holder) if matches!(self.command, Command::Revoke(_) | Command::Forget(_)) => format!(
                 "{} has it as a manual ticket: revoke it there, and see that all members have the same formation.toml",
                 self.names.name(*holder)
             ),

@@ -60,6 +60,20 @@ impl FromStr for Address {
     type Err = Rejected;
 
     fn from_str(text: &str) -> Result<Self, Rejected> {
+        if let Some((_, rest)) = text.split_once("://") {
+            let address = rest.split('/').next().unwrap_or_default();
+            return Err(Rejected::new(
+                format!("\"{text}\" is a URL, not an address"),
+                format!("write only the host and the port: \"{address}\""),
+            ));
+        }
+        let text = text.trim();
+        if text.contains([',', ' ']) {
+            return Err(Rejected::new(
+                format!("\"{text}\" is more than one address"),
+                "write several addresses as a list, as in [\"192.0.2.10\", \"198.51.100.10\"]",
+            ));
+        }
         let (host, port) = split(text)?;
         let port = match port {
             None => PORT_DEFAULT,
@@ -183,7 +197,9 @@ mod tests {
             ("", "\"\" is neither a DNS name nor an IP address"),
             ("-a.example", "\"-a.example\" is neither a DNS name nor an IP address"),
             ("192.0.2.300", "\"192.0.2.300\" is neither a DNS name nor an IP address"),
-            ("https://paris", "\"//paris\" in \"https://paris\" is not a port"),
+            ("https://paris", "\"https://paris\" is a URL, not an address"),
+            ("tcp://192.0.2.10:77", "\"tcp://192.0.2.10:77\" is a URL, not an address"),
+            ("a:1, b:2", "\"a:1, b:2\" is more than one address"),
             ("paris:0", "\"0\" in \"paris:0\" is not a port"),
             ("paris:99999", "\"99999\" in \"paris:99999\" is not a port"),
             ("2001:db8::g", "\"2001:db8::g\" is not an IPv6 address"),

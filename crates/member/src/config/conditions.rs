@@ -78,6 +78,25 @@ pub fn check_value(value: &str) -> Result<(), Rejected> {
     }
 }
 
+/// Checks that an attribute can be set to this value, and reaches Pacemaker's CIB unchanged.
+///
+/// # Errors
+/// What is wrong with it.
+pub fn check_assignment(name: &str, value: &str) -> Result<(), Rejected> {
+    check_value(value)?;
+    if name == "xmlns" {
+        return Err(Rejected::new("XML reserves the attribute name `xmlns`", "choose another name"));
+    }
+    if value.strip_prefix(name).is_some_and(|rest| rest.starts_with("++") || rest.starts_with("+=")) {
+        let cause = format!("Pacemaker would read `{value}` as an increment of `{name}`");
+        return Err(Rejected::new(
+            cause,
+            "do not start the value with the attribute's name and `++` or `+=`",
+        ));
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -92,6 +111,16 @@ mod tests {
             "auto free gt 10 max-age 1500ms",
         ] {
             assert_eq!(text.parse::<WrittenPrerequisite>().unwrap().0.to_string(), text);
+        }
+    }
+
+    #[test]
+    fn what_pacemaker_would_change_cannot_be_set() {
+        for (name, value) in [("build", "build++"), ("lag", "lag+=5"), ("xmlns", "urn:x")] {
+            assert!(check_assignment(name, value).is_err(), "{name} {value}");
+        }
+        for (name, value) in [("build", "c++"), ("lag", "lag+5"), ("xmlnsx", "<a b=\"c\">")] {
+            assert_eq!(check_assignment(name, value), Ok(()));
         }
     }
 

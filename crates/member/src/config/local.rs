@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
-use sitegate_host::diagnostic::{ConfigError, Diagnostic, Problems, Source, Spanned, nearest};
+use sitegate_host::diagnostic::{ConfigError, Diagnostic, List, Problems, Source, Spanned, nearest};
 use sitegate_host::instance::default_path;
 use sitegate_host::log::{Log, LogFormat, parse_filter};
 use sitegate_protocol::TicketName;
@@ -100,7 +100,7 @@ struct LocalFile {
     socket: Option<Spanned<PathBuf>>,
     socket_group: Option<Spanned<SocketGroup>>,
     fence_socket: Option<Spanned<PathBuf>>,
-    listen: Option<Spanned<Vec<Spanned<String>>>>,
+    listen: Option<List<String>>,
     tls: TlsSection,
     #[serde(default)]
     log: LogSection,
@@ -230,7 +230,7 @@ fn resolve_socket(
 }
 
 fn resolve_listen(
-    written: Option<Spanned<Vec<Spanned<String>>>>,
+    written: Option<List<String>>,
     me: Option<&Member>,
     source: &Source,
     problems: &mut Problems,
@@ -243,7 +243,8 @@ fn resolve_listen(
     }
     let mut addresses = Vec::new();
     for text in written.get_ref() {
-        match text.get_ref().parse::<SocketAddr>() {
+        let without_port = |_| text.get_ref().parse().map(|ip| SocketAddr::new(ip, port));
+        match text.get_ref().parse::<SocketAddr>().or_else(without_port) {
             Ok(address) => addresses.push(address),
             Err(_) => {
                 let cause = format!("\"{}\" is not an IP address and port to listen on", text.get_ref());
@@ -275,6 +276,8 @@ fn resolve_tickets(
     let mut tickets = BTreeMap::new();
     for (written, entry) in entries {
         let (span, WrittenTicket(name)) = (written.span(), written.into_inner());
+        // Each suggestion takes a search through all tickets.
+        let formation = formation.filter(|_| !problems.is_full());
         if let Some(formation) = formation.filter(|formation| !formation.tickets.contains_key(&name)) {
             let known = formation.tickets.keys().map(TicketName::as_str);
             let hint = match nearest(name.as_str(), known) {

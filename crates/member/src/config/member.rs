@@ -1,10 +1,11 @@
 //! `[[member]]` of `formation.toml`: who votes.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::num::NonZeroU8;
 
 use serde::Deserialize;
-use sitegate_host::diagnostic::{Diagnostic, Problems, Source, Spanned};
+use sitegate_host::diagnostic::{Diagnostic, List, Problems, Source, Spanned};
 
 use super::address::Address;
 use super::names::MemberName;
@@ -52,7 +53,7 @@ pub(super) struct MemberEntry {
     id: Spanned<NonZeroU8>,
     name: Spanned<MemberName>,
     role: Role,
-    address: Spanned<Vec<Spanned<Address>>>,
+    address: List<Address>,
 }
 
 /// The members by ascending id, checked against each other.
@@ -77,8 +78,9 @@ pub(super) fn resolve_members(
         problems.add(file(cause).hint("give the members that run resources `role = \"site\"`"));
     }
     let mut members: Vec<Member> = Vec::new();
-    for entry in entries {
-        for problem in entry.clashes(&members, source) {
+    let mut owners = BTreeMap::new();
+    for entry in entries.iter().take(MEMBERS_MAX) {
+        for problem in entry.clashes(&members, &mut owners, source) {
             problems.add(problem);
         }
         members.push(entry.resolve(source, problems));
@@ -103,8 +105,13 @@ impl MemberEntry {
         }
     }
 
-    /// What this member shares with those before it, or twice with itself.
-    fn clashes(&self, before: &[Member], source: &Source) -> Vec<Diagnostic> {
+    /// What this member shares with those before it, or twice with itself. `owners` has the addresses seen so far.
+    fn clashes<'e>(
+        &'e self,
+        before: &[Member],
+        owners: &mut BTreeMap<&'e Address, &'e MemberName>,
+        source: &Source,
+    ) -> Vec<Diagnostic> {
         let mut clashes = Vec::new();
         if let Some(other) = before.iter().find(|other| other.id == *self.id.get_ref()) {
             let cause = format!("`{}` has the id {} already", other.name, other.id);
@@ -118,12 +125,8 @@ impl MemberEntry {
                 Diagnostic::at(source, self.name.span(), cause).hint("give every member a name of its own"),
             );
         }
-        let addresses = self.address.get_ref();
-        for (index, address) in addresses.iter().enumerate() {
-            let other = before.iter().find(|other| other.addresses.contains(address.get_ref()));
-            let twice = addresses[..index].contains(address);
-            let owner = other.map(|other| &other.name).or(twice.then_some(name));
-            if let Some(owner) = owner {
+        for address in self.address.get_ref() {
+            if let Some(owner) = owners.insert(address.get_ref(), name) {
                 let cause = format!("{} is an address of `{owner}` already", address.get_ref());
                 let hint = "give every address once; members on one machine need different ports";
                 clashes.push(Diagnostic::at(source, address.span(), cause).hint(hint));

@@ -6,12 +6,12 @@ use std::ops::Range;
 use std::time::Duration;
 
 use serde::Deserialize;
-use sitegate_host::diagnostic::{Diagnostic, Period, Problems, Source, Spanned, nearest};
+use sitegate_host::diagnostic::{Diagnostic, List, Period, Problems, Source, Spanned, nearest};
 use sitegate_protocol::{Prerequisite, TicketName};
 
 use super::conditions::WrittenPrerequisite;
 use super::drift::ClockDrift;
-use super::member::{Member, Role};
+use super::member::{MEMBERS_MAX, Member, Role};
 use super::names::MemberName;
 use super::timing::{LOST_HEARTBEATS_MIN, RenewalBudget, WAKE_LATENESS_MAX};
 
@@ -20,6 +20,9 @@ const EXPIRE_DEFAULT: Period = Period::from_secs(60);
 
 /// The longest `expire` and `acquire-after`: a ticket that waits longer is better moved by people.
 const LEASE_MAX: Period = Period::from_secs(24 * 3600);
+
+/// The most prerequisites of one ticket. Every ticket gets a copy of those in `[ticket-defaults]`.
+const PREREQUISITES_MAX: usize = 256;
 
 const TAKEOVER_LIMIT_DEFAULT: NonZeroU32 = NonZeroU32::new(3).expect("3 is not 0");
 
@@ -85,11 +88,11 @@ pub(super) struct TermsEntry {
     expire: Option<Spanned<Period>>,
     acquire_after: Option<Spanned<Period>>,
     takeover: Option<Takeover>,
-    order: Option<Spanned<Vec<Spanned<MemberName>>>>,
+    order: Option<List<MemberName>>,
     failback: Option<bool>,
     takeover_limit: Option<NonZeroU32>,
-    never: Option<Spanned<Vec<Spanned<MemberName>>>>,
-    prerequisites: Option<Vec<WrittenPrerequisite>>,
+    never: Option<List<MemberName>>,
+    prerequisites: Option<List<WrittenPrerequisite>>,
     manual: Option<Spanned<bool>>,
     granted_twice: Option<Spanned<GrantedTwice>>,
 }
@@ -137,7 +140,6 @@ impl TermsEntry {
         let order = order.map(|order| setting.order(order, problems)).unwrap_or_default();
         let never = self.never.as_ref().or(defaults.never.as_ref());
         let never = never.map(|never| setting.never(never, problems)).unwrap_or_default();
-        let prerequisites = self.prerequisites.as_ref().or(defaults.prerequisites.as_ref());
         Some(Terms {
             expire: expire.get(),
             acquire_after: acquire_after?.get_ref().get(),
@@ -146,9 +148,21 @@ impl TermsEntry {
             failback: self.failback.or(defaults.failback).unwrap_or(false),
             takeover_limit: self.takeover_limit.or(defaults.takeover_limit).unwrap_or(TAKEOVER_LIMIT_DEFAULT),
             never,
-            prerequisites: prerequisites.into_iter().flatten().map(|written| written.0.clone()).collect(),
+            prerequisites: self.prerequisites(defaults, setting.source, problems),
             manual: None,
         })
+    }
+
+    fn prerequisites(&self, defaults: &Self, source: &Source, problems: &mut Problems) -> Vec<Prerequisite> {
+        let Some(list) = self.prerequisites.as_ref().or(defaults.prerequisites.as_ref()) else {
+            return Vec::new();
+        };
+        if list.get_ref().len() > PREREQUISITES_MAX {
+            let cause = format!("more than {PREREQUISITES_MAX} prerequisites");
+            let hint = "let a script combine the conditions into one attribute";
+            problems.add(Diagnostic::at(source, list.span(), cause).hint(hint));
+        }
+        list.get_ref().iter().take(PREREQUISITES_MAX).map(|written| written.get_ref().0.clone()).collect()
     }
 
     fn is_manual(&self, defaults: &Self) -> bool {
@@ -160,8 +174,8 @@ impl TermsEntry {
         let written = [
             ("expire", self.expire.as_ref().map(Spanned::span)),
             ("acquire-after", self.acquire_after.as_ref().map(Spanned::span)),
-            ("order", self.order.as_ref().map(Spanned::span)),
-            ("never", self.never.as_ref().map(Spanned::span)),
+            ("order", self.order.as_deref().map(Spanned::span)),
+            ("never", self.never.as_deref().map(Spanned::span)),
         ];
         for (key, at) in written.into_iter().filter_map(|(key, at)| Some((key, at?))) {
             let cause = format!(
@@ -172,7 +186,6 @@ impl TermsEntry {
                     .hint(format!("leave out `{key}`, or `manual`: then a majority decides who holds it")),
             );
         }
-        let prerequisites = self.prerequisites.as_ref().or(defaults.prerequisites.as_ref());
         let twice = self.granted_twice.as_ref().or(defaults.granted_twice.as_ref());
         Terms {
             expire: EXPIRE_DEFAULT.get(),
@@ -182,7 +195,7 @@ impl TermsEntry {
             failback: false,
             takeover_limit: TAKEOVER_LIMIT_DEFAULT,
             never: Vec::new(),
-            prerequisites: prerequisites.into_iter().flatten().map(|written| written.0.clone()).collect(),
+            prerequisites: self.prerequisites(defaults, setting.source, problems),
             manual: Some(twice.map_or(GrantedTwice::default(), |twice| *twice.get_ref())),
         }
     }
@@ -228,7 +241,7 @@ impl Setting<'_> {
     }
 
     /// A written order: sites, each once.
-    fn order(&self, written: &Spanned<Vec<Spanned<MemberName>>>, problems: &mut Problems) -> Vec<MemberName> {
+    fn order(&self, written: &List<MemberName>, problems: &mut Problems) -> Vec<MemberName> {
         let names = written.get_ref();
         if names.is_empty() {
             problems.add(
@@ -240,7 +253,7 @@ impl Setting<'_> {
     }
 
     /// Sites that are excluded: each once, and one has to be left.
-    fn never(&self, written: &Spanned<Vec<Spanned<MemberName>>>, problems: &mut Problems) -> Vec<MemberName> {
+    fn never(&self, written: &List<MemberName>, problems: &mut Problems) -> Vec<MemberName> {
         let never = self.sites_once(written.get_ref(), "never", problems);
         if self.sites().iter().all(|site| never.contains(site)) {
             problems.add(
@@ -257,6 +270,8 @@ impl Setting<'_> {
         key: &str,
         problems: &mut Problems,
     ) -> Vec<MemberName> {
+        // A longer list has an error among these already.
+        let names = &names[..names.len().min(MEMBERS_MAX + 1)];
         for (index, name) in names.iter().enumerate() {
             if let Some(problem) = self.wrong_site(name, &names[..index], key) {
                 problems.add(problem);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::exit::Exit;
 use super::failure::Failure;
-use super::program::Program;
+use super::program::{Program, Strictness};
 use crate::arguments::Arguments;
 use crate::config::{Configuration, Role};
 
@@ -19,6 +19,7 @@ pub(super) struct Setup {
 pub(super) fn load(
     program: &Program,
     arguments: &Arguments,
+    strictness: Strictness,
 ) -> Result<(Configuration, Vec<String>), Failure> {
     let configuration = Configuration::load(&arguments.directory)?;
     let me = configuration.me();
@@ -34,7 +35,7 @@ pub(super) fn load(
         );
         return Err(Failure { exit: Exit::Configuration, text });
     }
-    let warnings = (program.check)(&arguments.directory, &configuration)?;
+    let warnings = (program.check)(&arguments.directory, &configuration, strictness)?;
     Ok((configuration, warnings))
 }
 

@@ -6,6 +6,7 @@ use tokio::sync::mpsc;
 use tracing::{error, info};
 
 use super::load::{Setup, load};
+use super::program::Strictness;
 use crate::api::Reload;
 use crate::api::types::Reloaded;
 use crate::config::{Configuration, Formation, FormationDigest};
@@ -59,7 +60,7 @@ impl Reloader {
         let setup = self.setup.clone();
         let read = tokio::task::spawn_blocking(move || {
             let (configuration, warnings) =
-                load(&setup.program, &setup.arguments).map_err(|failure| failure.text)?;
+                load(&setup.program, &setup.arguments, Strictness::Strict).map_err(|failure| failure.text)?;
             let local = &configuration.local;
             let tls = MemberTls::load(&local.tls, &configuration.formation, &local.name);
             Ok::<_, String>((configuration, tls.map_err(|error| error.to_string())?, warnings))

@@ -1,5 +1,6 @@
 //! Commands, in words.
 
+use sitegate_host::text::one_line;
 use sitegate_journal::content::Command as CommandDetail;
 use sitegate_journal::{Content, Draft};
 use sitegate_protocol::{Caller, Change, Command, StandbyMode};
@@ -14,7 +15,7 @@ pub fn describe_command(command: &Command, caller: &Caller, names: &Names) -> Dr
     Draft {
         ticket,
         member,
-        text: format!("{} wants {what}{because}", caller.who),
+        text: one_line(&format!("{} wants {what}{because}", caller.who)).into_owned(),
         content: Content::Command(CommandDetail {
             command: name.to_owned(),
             by: caller.who.clone(),

@@ -1,5 +1,6 @@
 //! What the protocol noted: for programs, and in words.
 
+use sitegate_host::text::one_line;
 use sitegate_journal::content::{
     Acquiring, Armed, Ballot, EpochDetail, GivingUp, Holders, Intent as IntentDetail, Life, Mode, Nothing,
     Offset, Parked, Silence, TokenDetail, Until, Wanted as WantedDetail, Witnesses,
@@ -264,11 +265,11 @@ fn intent(ticket: &TicketName, intent: &Intent, names: &Names) -> String {
     if let Some(token) = intent.attested {
         text.push_str(&format!("; attested dead up to token {token}"));
     }
-    let who = &intent.author.who;
+    let who = one_line(&intent.author.who);
     if !who.is_empty() {
         text.push_str(&format!(" (by {who}"));
         if !intent.reason.is_empty() {
-            text.push_str(&format!(": {}", intent.reason));
+            text.push_str(&format!(": {}", one_line(&intent.reason)));
         }
         text.push(')');
     }

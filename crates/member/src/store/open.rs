@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use redb::backends::FileBackend;
+use redb::backends::{FileBackend, InMemoryBackend};
 use redb::{Builder, Database, StorageBackend};
 use sitegate_host::durable::{DurableError, sync_parent};
 use sitegate_host::lock::{LockError, LockFile};
@@ -30,6 +30,14 @@ const CACHE_BYTES: usize = 512 * 1024;
 /// Whether there is a store in `directory`.
 pub(crate) fn is_there(directory: &Path) -> bool {
     directory.join(FILE).exists()
+}
+
+/// The identity in `directory`, if an intact store of `owner` is there. Reads a copy, because opening a store writes to it and a
+/// daemon may be using it.
+pub(crate) fn identity_in(directory: &Path, owner: &Owner) -> Option<Identity> {
+    let (bytes, copy) = (fs::read(directory.join(FILE)).ok()?, InMemoryBackend::new());
+    copy.set_len(bytes.len() as u64).and_then(|()| copy.write(0, &bytes)).ok()?;
+    Some(Store::open_backend(copy, owner).ok()?.durable.own.identity)
 }
 
 /// Creates the store of `owner` under `identity` in `directory`, which is made if need be.

@@ -78,7 +78,7 @@ fn programs() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_sitegated")).parent().unwrap()
 }
 
-fn sitegate() -> Command {
+pub(crate) fn sitegate() -> Command {
     Command::new(program(programs(), "sitegate", "sitegate"))
 }
 

@@ -72,3 +72,20 @@ fn a_node_without_sitegated_reloads_its_deputy_and_fence_daemon() {
     deputy.hang_up();
     ground.wait_for_log("paris", &["reloaded", "2s -> 3s"]);
 }
+
+#[test]
+fn a_reload_refuses_what_check_refuses_and_quotes_no_command() {
+    let (ground, _fence_daemons, _sites) = started(&["paris"]);
+    let refused = |cause: &str| {
+        let (code, said) = ground.reload_host("paris");
+        assert!(code == Some(5) && said.contains("sitegated: refused") && said.contains(cause), "{said}");
+        let (status, checked) = ground.run("paris", &["--check"]);
+        assert!(!status.success() && checked.contains(cause), "{checked}");
+        assert!(!(said + &ground.log("paris")).contains("hunter2"));
+    };
+    ground.write_tickets("[ticket-defaults]\nacquire-after = \"2s\"\n[ticket.db]\n[ticket.web]\n");
+    refused("has no [resource.web]");
+    write_acquire_after(&ground, "2s");
+    std::fs::write(ground.of("paris", "fenced.toml"), "[resource.db]\nfense = [\"hunter2\"]\n").unwrap();
+    refused("unknown key `fense`");
+}

@@ -14,6 +14,7 @@ use super::super::refusal::refused;
 use super::super::state::Api;
 use super::super::stream::Lines;
 use super::super::types::Progress;
+use super::repeated::already_holds;
 use super::words::{self, LOOK_EVERY};
 
 /// Under way at a time.
@@ -137,6 +138,12 @@ impl Many {
     }
 
     async fn refuse(&mut self, ticket: &TicketName, command: Option<Command>, why: &CommandRefusal) {
+        if let Some(command) = &command
+            && already_holds(&self.api, command, why).await.is_some()
+        {
+            self.done += 1;
+            return;
+        }
         self.refused += 1;
         let line = command.map(|command| refused(&command, why, &self.api.shared.names));
         if let Some(Progress::Refused { code, text, hint }) = line {

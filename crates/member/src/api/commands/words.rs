@@ -74,7 +74,7 @@ fn gives_up(site: MemberId, tickets: &Tickets, names: &Names) -> Option<String> 
         .into_iter()
         .filter(|(_, ticket)| ticket.view.ownership.held().is_some_and(|t| t.site == site));
     let held: Vec<&str> = held.map(|(ticket, _)| ticket.as_str()).collect();
-    (!held.is_empty()).then(|| format!("{} still gives up {}", names.name(site), held.join(", ")))
+    (!held.is_empty()).then(|| format!("{} still gives up {}", names.name(site), few(held.iter())))
 }
 
 /// The last line of a command whose time is up while it was waiting for `what`.
@@ -114,7 +114,13 @@ pub(super) fn many(
         (Command::Forget(_), _) => format!("{tickets} {are} forgotten"),
         (Command::Revoke(_), _) => format!("nobody holds {tickets}, and nobody will until the next grant"),
         (Command::Pause(_), _) => format!("{tickets} {are} paused"),
-        _ => format!("{tickets} {are} resumed"),
+        (Command::Resume(_), _) => format!("{tickets} {are} resumed"),
+        (Command::Attribute(_, site, Change { name, value, .. }), _) => {
+            let state = value.as_ref().map_or_else(|| "not set".into(), |value| format!("`{value}`"));
+            format!("`{name}` of {tickets} is {state} at {}", names.name(*site))
+        }
+        (Command::AttestDead(site, _), _) => format!("{} is attested dead for {tickets}", names.name(*site)),
+        _ => format!("the command is done for {tickets}"),
     };
     if refused == 0 {
         return Progress::Done { text: holds, holder, token: None };
@@ -235,7 +241,7 @@ fn attested(site: MemberId, request: u64, tickets: Option<&Tickets>, names: &Nam
     if what.is_empty() {
         return format!("{site} is attested dead");
     }
-    format!("{site} is attested dead for {}", what.join(", "))
+    format!("{site} is attested dead for {}", few(what.iter()))
 }
 
 #[cfg(test)]
@@ -301,6 +307,20 @@ mod tests {
         }
         let grant = Command::Grant(db(), id(1));
         assert_eq!(said(&grant, &Done::Held(id(1), Token(257)), &held), "paris holds db, with token 257");
+    }
+
+    #[test]
+    fn the_last_line_about_many_tickets_names_the_command() {
+        let names = Names::of(&example::configuration("tiebreak", ""));
+        let lag = Change { name: "lag".into(), value: Some("3".into()), at: sitegate_protocol::Date(0) };
+        for (command, expected) in [
+            (Command::Attribute(db(), id(2), lag), "`lag` of 2 tickets is `3` at lyon"),
+            (Command::AttestDead(id(1), Some(db())), "paris is attested dead for 2 tickets"),
+            (Command::Resume(db()), "2 tickets are resumed"),
+        ] {
+            let last = many(&command, 2, 0, &BTreeSet::new(), &names);
+            assert!(matches!(&last, Progress::Done { text, .. } if text == expected), "{last:?}");
+        }
     }
 
     #[test]

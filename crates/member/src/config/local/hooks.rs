@@ -114,7 +114,7 @@ fn resolve_command(written: Spanned<Vec<String>>, source: &Source, problems: &mu
     let cause = match written.get_ref().first() {
         None => Some("no command".to_owned()),
         Some(program) if !Path::new(program).is_absolute() => {
-            Some(format!("`{program}` is not an absolute path"))
+            Some(format!("`{}` is not an absolute path", program.split(' ').next().unwrap_or_default()))
         }
         Some(_) => None,
     };

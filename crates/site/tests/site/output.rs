@@ -1,0 +1,37 @@
+//! What the command line and the daemons print of a command.
+
+use std::io::pipe;
+
+use crate::ground::sitegate;
+use crate::started;
+
+#[test]
+fn a_command_runs_to_its_end_without_a_reader() {
+    let (ground, _fence_daemons, _sites) = started(&["paris"]);
+    let unread = |words: &[&str]| {
+        let (reader, writer) = pipe().unwrap();
+        drop(reader);
+        let socket = ground.of("paris", "run/sitegate.sock");
+        sitegate().args(words).arg("--socket").arg(socket).stdout(writer).status().unwrap().code()
+    };
+    assert_eq!(unread(&["move", "db", "--to", "paris", "--json"]), Some(1));
+    assert_eq!(unread(&["grant", "db", "--site", "paris", "--json"]), Some(0));
+    assert_eq!(ground.ticket("paris")["local"]["state"], "held");
+    assert_eq!(unread(&["status", "--watch"]), Some(0));
+    let recorded = ground.shown("paris", &["revoke", "db", "--no-wait"]);
+    assert!(recorded.starts_with("recorded: revoke db;"), "{recorded}");
+}
+
+#[test]
+fn a_reason_stays_on_its_line() {
+    let (ground, _fence_daemons, _sites) = started(&["paris"]);
+    let (reason, escaped) = ("ok\nforged\x1b[2J", r"ok\nforged\u{1b}[2J");
+    ground.shown("paris", &["grant", "db", "--site", "paris", "--reason", reason]);
+    assert_eq!(ground.ticket("paris")["intent_reason"], reason);
+    ground.wait_for_log("paris", &[escaped]);
+    for shown in
+        [ground.log("paris"), ground.shown("paris", &["history"]), ground.shown("paris", &["explain", "db"])]
+    {
+        assert!(shown.contains(escaped) && !shown.contains('\x1b') && !shown.contains("\nforged"), "{shown}");
+    }
+}
