@@ -9,8 +9,9 @@ use serde_json::Value;
 use crate::status::{Deadlines, Extended, HistoryEntry, Joined, Status, TestedResource, Watched};
 use crate::wire::{Deadline, Extension, Incarnation, Name, Notice, Reason, Receipt, Refusal, Token};
 
-/// The version of this protocol, sent in the answer to `hello`. It grows when a client has to know.
-pub const PROTOCOL_VERSION: u32 = 1;
+/// The version of this protocol, sent in the answer to `hello`. It grows with every change, and the daemon goes on serving
+/// the clients of earlier versions. Version 2 added `reload` and `allow`.
+pub const PROTOCOL_VERSION: u32 = 2;
 
 /// The longest line the daemon accepts, in bytes: an `extend` of ten thousand resources with the longest names fits.
 pub const LINE_BYTES_MAX: usize = 2 * 1024 * 1024;

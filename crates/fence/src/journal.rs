@@ -14,6 +14,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize, Serializer};
 use sitegate_fence_client::wire::{Name, Receipt, Token};
 use sitegate_host::durable::{self, DurableError};
+use sitegate_host::format;
 use sitegate_host::modes::PRIVATE_FILE;
 use sitegate_types::Table;
 
@@ -21,8 +22,9 @@ use sitegate_deadman::Record;
 
 /// The name of the file in the state directory.
 pub const FILE_NAME: &str = "journal";
-/// The first line; after it comes the boot of the machine in which the file was begun.
-const HEADER: &str = "sitegate-fenced journal 2 ";
+/// Begins the first line. The format follows, and then the boot of the machine in which the file was begun.
+const HEADER: &str = "sitegate-fenced journal ";
+const FORMAT: u32 = 2;
 /// When the file is longer than this, in bytes, and twice what it was after it was last rewritten, it is rewritten.
 const REWRITE_BYTES: u64 = 1024 * 1024;
 /// How many receipts are kept beyond the last one of each resource, for `history`.
@@ -80,10 +82,11 @@ struct Entry<N = Name, B = String, R = Receipt> {
 /// Reads the journal in `dir`. A damaged one is kept under another name, for people to look at.
 ///
 /// # Errors
-/// If it is there but cannot be read.
+/// If it is there but cannot be read, or has a later format, which is `InvalidData`. Such a file must not be replaced.
 pub fn load(dir: &Path) -> Result<Loaded, DurableError> {
     let path = dir.join(FILE_NAME);
     let Some(bytes) = durable::read(&path)? else { return Ok(Loaded::empty()) };
+    format::check(&bytes, HEADER, FORMAT).map_err(|later| DurableError::on("read", &path)(later.into()))?;
     let mut loaded = parse(&bytes);
     if let Some(what) = loaded.corrupt.take() {
         let kept = path.with_extension("corrupt");
@@ -243,7 +246,7 @@ pub fn parse(bytes: &[u8]) -> Loaded {
 
 /// The boot in the first line, and what comes after that.
 fn parse_header(bytes: &[u8]) -> Option<(String, &[u8])> {
-    let rest = bytes.strip_prefix(HEADER.as_bytes())?;
+    let rest = bytes.strip_prefix(format!("{HEADER}{FORMAT} ").as_bytes())?;
     let (boot, batches) = rest.split_at(rest.iter().position(|b| *b == b'\n')?);
     // No checksum covers this line: were its end to rot, the next one would be taken for a part of the boot's name.
     let boot = str::from_utf8(boot).ok()?;
@@ -318,7 +321,7 @@ fn whole(boot: &str, records: &Table<Name, Record>, receipts: &VecDeque<Receipt>
         .iter()
         .map(|receipt| (&receipt.resource, Record { open: None, receipt: Some(Arc::new(receipt.clone())) }))
         .collect();
-    let mut text = format!("{HEADER}{boot}\n").into_bytes();
+    let mut text = format!("{HEADER}{FORMAT} {boot}\n").into_bytes();
     add_batch(&mut text, past.iter().map(|(name, record)| (*name, record)), boots);
     add_batch(&mut text, records.iter(), boots);
     text

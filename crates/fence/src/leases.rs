@@ -12,19 +12,24 @@
 //!
 //! A cohort's deadline stands for that of each resource in it; where there is none yet, the resource's own is good, and no later. So
 //! files are replaced one by one, those in `leases.d` first, and read the other way round; without `leases` nothing is armed.
+//!
+//! Format 1 has no `leases.d` and no cohorts: the lines of the resources follow the header.
 
 use std::path::Path;
 
 use sitegate_fence_client::wire::{Boot, CohortId, Name, Now, Raw, Token};
 use sitegate_host::clock::{boot_id, boot_ns, raw_ns};
 use sitegate_host::durable::{self, DurableError};
+use sitegate_host::format::LaterFormat;
 
 use sitegate_deadman::{Lease, Leases};
 
 mod format;
 mod publish;
 
-use format::{Cohorts, HEADER, bucket_of, bucket_path, number, parse, parse_deadline};
+use format::{
+    Cohorts, FORMAT, FORMAT_ONE_FILE, HEADER, bucket_of, bucket_path, number, parse, parse_deadline,
+};
 pub use publish::Published;
 
 /// The name of the file in the runtime directory.
@@ -41,7 +46,13 @@ pub fn now() -> Now {
 /// # Errors
 /// If they cannot be read, or are none of ours.
 pub fn read(path: &Path, boot_id: &str) -> Result<Leases, LeaseError> {
-    let Some(cohorts) = read_cohorts(path, boot_id)? else { return Ok(Leases::new()) };
+    let cohorts = match read_index(path, boot_id)? {
+        Index::Leases(lines) => {
+            let leases = lines.lines().map(|line| parse(line, &Cohorts::new())).collect::<Option<_>>();
+            return leases.ok_or(LeaseError::Garbled);
+        }
+        Index::Cohorts(cohorts) => cohorts,
+    };
     let mut leases = Leases::new();
     for bucket in 0..=u8::MAX {
         for line in read_text(&bucket_path(path, bucket))?.lines() {
@@ -57,6 +68,9 @@ pub enum LeaseError {
     /// A file cannot be read.
     #[error(transparent)]
     File(#[from] DurableError),
+    /// A later version has published them.
+    #[error(transparent)]
+    Later(#[from] LaterFormat),
     /// It holds something else.
     #[error("the files with the leases are garbled")]
     Garbled,
@@ -75,30 +89,46 @@ pub fn may_exec(path: &Path, resource: &Name, token: Token) -> Result<(), String
 }
 
 fn read_one(path: &Path, boot_id: &str, resource: &Name) -> Result<Option<(Name, Lease)>, LeaseError> {
-    let Some(cohorts) = read_cohorts(path, boot_id)? else { return Ok(None) };
-    let text = read_text(&bucket_path(path, bucket_of(resource)))?;
+    let (text, cohorts) = match read_index(path, boot_id)? {
+        Index::Leases(lines) => (lines, Cohorts::new()),
+        Index::Cohorts(cohorts) => (read_text(&bucket_path(path, bucket_of(resource)))?, cohorts),
+    };
     let line = text.lines().find(|line| line.split(' ').next() == Some(resource.as_str()));
     line.map(|line| parse(line, &cohorts).ok_or(LeaseError::Garbled)).transpose()
 }
 
-/// The deadlines of cohorts; nothing if nothing is armed.
-fn read_cohorts(path: &Path, boot_id: &str) -> Result<Option<Cohorts>, LeaseError> {
-    let text = read_text(path)?;
-    let Some((header, lines)) = text.split_once('\n') else {
-        return if text.is_empty() { Ok(None) } else { Err(LeaseError::Garbled) };
-    };
-    let boot =
-        header.strip_prefix(HEADER).and_then(|rest| rest.strip_prefix(' ')).ok_or(LeaseError::Garbled)?;
-    if boot != boot_id {
-        return Ok(None);
+/// What the file with the boot id holds.
+enum Index {
+    /// The deadlines of cohorts. The leases are in `leases.d`.
+    Cohorts(Cohorts),
+    /// The lines of all leases: none if nothing is armed, else those of format 1.
+    Leases(String),
+}
+
+fn read_index(path: &Path, boot_id: &str) -> Result<Index, LeaseError> {
+    let bytes = durable::read(path)?.unwrap_or_default();
+    sitegate_host::format::check(&bytes, HEADER, FORMAT)?;
+    if bytes.is_empty() {
+        return Ok(Index::Leases(String::new()));
     }
+    let parts = || {
+        let (header, lines) = str::from_utf8(&bytes).ok()?.split_once('\n')?;
+        let (format, boot) = header.strip_prefix(HEADER)?.split_once(' ')?;
+        Some((format.parse::<u32>().ok()?, boot, lines))
+    };
     let cohort = |line: &str| {
         let mut words = line.split(' ');
         let (id, deadline) = (CohortId(number(&mut words)?), parse_deadline(&mut words)?);
         words.next().is_none().then_some((id, deadline))
     };
-    let cohorts = lines.lines().map(cohort).collect::<Option<_>>();
-    cohorts.ok_or(LeaseError::Garbled).map(Some)
+    match parts() {
+        Some((FORMAT_ONE_FILE | FORMAT, boot, _)) if boot != boot_id => Ok(Index::Leases(String::new())),
+        Some((FORMAT_ONE_FILE, _, lines)) => Ok(Index::Leases(lines.to_owned())),
+        Some((FORMAT, _, lines)) => {
+            lines.lines().map(cohort).collect::<Option<_>>().map(Index::Cohorts).ok_or(LeaseError::Garbled)
+        }
+        _ => Err(LeaseError::Garbled),
+    }
 }
 
 fn read_text(path: &Path) -> Result<String, LeaseError> {
@@ -140,6 +170,21 @@ mod tests {
         assert!(read(&path, "another").unwrap().is_empty());
         fs::write(bucket_path(&path, bucket_of(&name("a"))), "a 1 x\n").unwrap();
         assert!(matches!(read(&path, "boot"), Err(LeaseError::Garbled)));
+    }
+
+    #[test]
+    fn format_1_is_read_and_replaced_and_a_later_format_is_named() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, boot) = (dir.path().join(FILE_NAME), boot_id().unwrap());
+        fs::write(&path, format!("sitegate-leases-1 {boot}\ndb 259 1 {0} {0} started\n", u64::MAX)).unwrap();
+        may_exec(&path, &name("db"), Token(259)).unwrap();
+        assert!(read(&path, "another").unwrap().is_empty());
+        let leases = read(&path, &boot).unwrap();
+        assert_eq!(leases[&name("db")].activity, Activity::Started);
+        publish(&path, &boot, &leases).unwrap();
+        assert_eq!(read(&path, &boot).unwrap(), leases);
+        fs::write(&path, b"sitegate-leases-3 \xff").unwrap();
+        assert!(matches!(read(&path, &boot), Err(LeaseError::Later(_))));
     }
 
     #[test]

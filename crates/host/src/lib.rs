@@ -7,6 +7,7 @@ pub mod console;
 pub mod diagnostic;
 pub mod durable;
 pub mod few;
+pub mod format;
 pub mod input;
 pub mod instance;
 pub mod journald;

@@ -71,6 +71,11 @@ pub(crate) fn read_heading(line: &str) -> Option<ChainHash> {
     split(line, BEFORE_LINK).filter(|(start, _)| *start == "{\"sitegate-journal\":1").map(|(_, hash)| hash)
 }
 
+/// Whether this line begins a file of a later format.
+pub(crate) fn is_later_heading(line: &str) -> bool {
+    sitegate_host::format::check(line.as_bytes(), "{\"sitegate-journal\":", 1).is_err()
+}
+
 /// Adds the line of an entry that follows `before` to `lines`, without its newline; gives its hash.
 pub(crate) fn link(before: ChainHash, line: &Line<'_, impl Serialize>, lines: &mut Vec<u8>) -> ChainHash {
     let start = lines.len();
@@ -125,6 +130,11 @@ impl Chain {
             }
             self.before = Some(follows);
             return Ok(None);
+        }
+        if is_later_heading(line) {
+            return Err(
+                "a later version of sitegate wrote this file, in a format that this version does not read",
+            );
         }
         let before = self.before.ok_or("no heading before the first entry")?;
         let (start, hash) = split(line, BEFORE_HASH).ok_or("not an entry")?;

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use sitegate_host::durable::{DurableError, sync_parent};
 use sitegate_host::modes::{self, PRIVATE_DIRECTORY, PRIVATE_FILE};
 
-use crate::chain::{ChainHash, hash_of, heading, link, read_heading};
+use crate::chain::{ChainHash, hash_of, heading, is_later_heading, link, read_heading};
 use crate::entry::{Draft, Entry, Moment};
 
 /// How long a file grows before the next is begun, in bytes.
@@ -144,6 +144,10 @@ struct End {
 fn find_end(file: &mut File, next: u64) -> std::io::Result<Option<End>> {
     let (mut lines, mut length) = (Vec::new(), 0);
     let mut reader = BufReader::new(file);
+    if read_line(&mut reader)?.is_some_and(|(first, _)| is_later_heading(&first)) {
+        return Ok(None);
+    }
+    reader.rewind()?;
     // Readers go no further than a line that is too long.
     while let bytes @ 1..=LINE_BYTES_MAX = reader.skip_until(b'\n')? as u64 {
         lines.push(length);
@@ -295,6 +299,18 @@ mod tests {
         fill(&mut Files::open(directory.path()).unwrap(), 2, 10);
         let text = whole(directory.path());
         assert_eq!(verify(text.lines()), Ok(5));
+    }
+
+    #[test]
+    fn a_file_of_a_later_format_is_left_as_it_is() {
+        let directory = tempfile::tempdir().unwrap();
+        fill(&mut Files::open(directory.path()).unwrap(), 3, 10);
+        let path = list(directory.path()).unwrap().pop().unwrap();
+        let later = whole(directory.path()).replace("\"sitegate-journal\":1", "\"sitegate-journal\":2");
+        fs::write(&path, &later).unwrap();
+        fill(&mut Files::open(directory.path()).unwrap(), 2, 10);
+        assert_eq!(fs::read_to_string(&path).unwrap(), later);
+        assert!(verify(later.lines()).unwrap_err().why.contains("a later version"));
     }
 
     #[test]

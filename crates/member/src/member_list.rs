@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use sitegate_host::durable::{self, DurableError};
+use sitegate_host::format::{self, LaterFormat};
 use sitegate_host::modes::{self, PRIVATE_FILE};
 use sitegate_journal::{Content, Entry, read_all};
 use sitegate_protocol::{Durable, StandingView};
@@ -54,7 +55,12 @@ impl OtherMembers {
 /// If they differ.
 pub fn check(state_dir: &Path, formation: &Formation) -> Result<(), OtherMembers> {
     let recorded = recorded(state_dir).ok().flatten().filter(|_| crate::store::is_there(state_dir));
+    let recorded = recorded.filter(|recorded| check_format(recorded).is_ok());
     recorded.map_or(Ok(()), |recorded| OtherMembers::against(&recorded, formation))
+}
+
+fn check_format(recorded: &str) -> Result<(), LaterFormat> {
+    format::check(recorded.as_bytes(), "sitegate formation ", 1)
 }
 
 fn recorded(state_dir: &Path) -> Result<Option<String>, DurableError> {
@@ -66,6 +72,8 @@ fn recorded(state_dir: &Path) -> Result<Option<String>, DurableError> {
 pub(crate) enum AdmitError {
     #[error(transparent)]
     Other(#[from] OtherMembers),
+    #[error("cannot read the file `{FILE}` in the state directory")]
+    Later(#[from] LaterFormat),
     #[error(transparent)]
     File(#[from] DurableError),
 }
@@ -79,6 +87,7 @@ pub(crate) fn admit(
 ) -> Result<(), AdmitError> {
     modes::correct(&state_dir.join(FILE), PRIVATE_FILE);
     if let Some(recorded) = recorded(state_dir)? {
+        check_format(&recorded)?;
         return Ok(OtherMembers::against(&recorded, formation)?);
     }
     let Some(born) = &durable.own.formation else { return Ok(()) };

@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use sitegate_fence_client::wire::Name;
 use sitegate_host::clock::boot_id;
 use sitegate_host::durable::{self, DurableError};
+use sitegate_host::format;
 use sitegate_host::process::{self, Process};
 use tracing::{error, warn};
 
@@ -130,6 +131,7 @@ impl Joined {
 fn read(file: &Path) -> Result<Processes, String> {
     let bytes = durable::read(file).map_err(|error| with_causes(&error))?.unwrap_or_default();
     let boot = boot_id().map_err(|error| format!("cannot read the boot id: {error}"))?;
+    format::check(&bytes, "sitegate-joined-", 1).map_err(|later| format!("{}: {later}", file.display()))?;
     let garbled = || format!("{} is garbled", file.display());
     parse(std::str::from_utf8(&bytes).map_err(|_| garbled())?, &boot).ok_or_else(garbled)
 }

@@ -173,8 +173,9 @@ fn open_state(
         }
     };
     let mut loaded = journal::load(&config.state_dir).unwrap_or_else(|error| {
+        let is_later = error.source.kind() == std::io::ErrorKind::InvalidData;
         trouble.get_or_insert(error.into());
-        Loaded::empty()
+        if is_later { after_later_version(config, leases) } else { Loaded::empty() }
     });
     amend(&mut loaded, config, leases);
     if config.roster.is_shared() {
@@ -225,6 +226,19 @@ fn contain(config: &Config, open: bool) -> Result<Containment, DaemonError> {
 fn take(directory: &Path, mode: u32) -> Result<LockFile, DaemonError> {
     modes::prepare_directory(directory, mode).map_err(DurableError::on("create the directory", directory))?;
     Ok(LockFile::acquire(&directory.join(LOCK_FILE))?)
+}
+
+/// Stands in for a journal of a later format. If that version has run during this boot, it may have left anything running, so
+/// every resource counts as armed: it is fenced unless its lease stands.
+fn after_later_version(config: &Config, leases: &Leases) -> Loaded {
+    let mut loaded = Loaded { missing: false, ..Loaded::empty() };
+    if config.runtime_dir.join(leases::FILE_NAME).exists() {
+        for resource in config.resources.keys() {
+            let token = leases.get(resource).map_or(Token(0), |lease| lease.token);
+            loaded.records.entry(resource.clone()).or_default().open = Some(token);
+        }
+    }
+    loaded
 }
 
 /// Makes up for what the journal does not know. What may have been armed counts as armed: it is fenced, or carried on if

@@ -76,7 +76,7 @@ fn notices_damage_and_keeps_the_file() {
     record(&mut journal, "a", Some(Token(5)), None);
     record(&mut journal, "b", Some(Token(6)), None);
     let good = fs::read(&path).unwrap();
-    let begin = HEADER.len() + "this boot\n".len();
+    let begin = HEADER.len() + "2 this boot\n".len();
     let first = begin + good[begin..].iter().position(|b| *b == b'5').unwrap();
     let mut bad = good.clone();
     bad[first] = b'4';

@@ -6,8 +6,12 @@ use std::path::{Path, PathBuf};
 use sitegate_deadman::Lease;
 use sitegate_fence_client::wire::{Activity, Boot, CohortId, Deadline, Incarnation, Name, Raw, Token};
 
-/// Begins the file that bears the boot id.
-pub(super) const HEADER: &str = "sitegate-leases-2";
+/// Begins the file that bears the boot id. The number of its format follows.
+pub(super) const HEADER: &str = "sitegate-leases-";
+/// The format that is written.
+pub(super) const FORMAT: u32 = 2;
+/// The format in which that file holds the leases themselves, without cohorts. It is only read.
+pub(super) const FORMAT_ONE_FILE: u32 = 1;
 
 pub(super) type Cohorts = BTreeMap<CohortId, Deadline>;
 

@@ -10,7 +10,7 @@ use sitegate_fence_client::wire::{Boot, CohortId, Deadline, Name, Raw};
 use sitegate_host::durable::{self, DurableError};
 use sitegate_host::modes::{PUBLIC_DIRECTORY, create_directory};
 
-use super::format::{HEADER, bucket_of, bucket_path, directory, line};
+use super::format::{FORMAT, HEADER, bucket_of, bucket_path, directory, line};
 
 /// The leases as they are to be published, and what of them is.
 #[derive(Debug)]
@@ -110,7 +110,7 @@ impl Published {
                 format!("{} {boot_ns} {raw_ns}\n", id.0)
             };
             let cohorts: String = self.cohorts.iter().map(cohort).collect();
-            durable::replace(&self.path, format!("{HEADER} {}\n{cohorts}", self.boot_id).as_bytes())?;
+            durable::replace(&self.path, format!("{HEADER}{FORMAT} {}\n{cohorts}", self.boot_id).as_bytes())?;
             self.is_written = true;
         }
         Ok(())

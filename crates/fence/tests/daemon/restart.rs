@@ -195,6 +195,28 @@ async fn a_damaged_journal_fences_everything_that_is_not_provably_armed() {
 }
 
 #[tokio::test]
+async fn files_of_a_later_version_are_kept_and_what_it_left_running_is_fenced() {
+    const JOURNAL: &str = "sitegate-fenced journal 3 boot\n";
+    let mut site = Site::new();
+    site.configure_db("setsid sleep 3600 & echo $! > $D/pid", "exit 0", "exit 0");
+    drop(site.running(Token(10)).await);
+    site.crash();
+    fs::write(site.path("state/journal"), JOURNAL).unwrap();
+    fs::write(site.path("run/leases"), "sitegate-leases-3 boot\n").unwrap();
+    let (client, _events) = site.up().await;
+    let why = client.status().await.unwrap().store_failed.unwrap();
+    assert!(why.contains("a later version of sitegate wrote it in format 3"), "{why}");
+    eventually("what ran is dead", || !is_alive(site.pid("pid").unwrap())).await;
+    site.crash();
+    // After a reboot there is nothing to fence.
+    fs::remove_file(site.path("run/leases")).unwrap();
+    let (_, said) = site.fails();
+    assert!(said.contains("a later version of sitegate wrote it in format 3"), "{said}");
+    assert_eq!(site.text("state/journal"), JOURNAL);
+    assert!(!site.path("state/journal.corrupt").exists());
+}
+
+#[tokio::test]
 async fn a_resource_taken_out_of_the_configuration_is_not_forgotten() {
     let mut site = Site::new();
     site.configure_db("setsid sleep 3600 & echo $! > $D/pid", "exit 0", "exit 0");

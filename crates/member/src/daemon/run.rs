@@ -121,6 +121,9 @@ fn find(configuration: &Configuration) -> Result<Found, Failure> {
     )
     .map_err(|error| match error {
         AdmitError::Other(_) => Failure::new(Exit::Configuration, &error, member_list::ADVICE),
+        AdmitError::Later(_) => {
+            Failure::new(Exit::Store, &error, "run the version of sitegate that wrote it")
+        }
         AdmitError::File(_) => machine(&error, "the state directory must be writable"),
     })?;
     make_runtime_dir(&local.runtime_dir)
