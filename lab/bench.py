@@ -71,7 +71,7 @@ ROWS = {
     "resident_fenced": "resident, its sitegate-fenced: MiB",
     "resident_arbitrator": "resident, sitegate-arbitrator: MiB",
     "booth_resident": "booth, resident, the holder: MiB",
-    "status_ms": "GET /v1/status: ms",
+    "status_ms": "GET /v1/status?limit=1000: ms",
     "command_ms": "`sitegate status`: ms",
     "restart_s": "SIGTERM of all, start, until all are renewed: s",
     "restarted_holder": "resident after that, sitegated of the holder: MiB",
@@ -204,7 +204,7 @@ def resident(crowd, row):
 
 def status_ms(crowd):
     began = time.monotonic()
-    crowd.get("paris", "/v1/status")
+    crowd.get("paris", "/v1/status?limit=1000")
     return 1000 * (time.monotonic() - began)
 
 

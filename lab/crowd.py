@@ -184,7 +184,7 @@ class Crowd:
                         go_on(client)
 
     def metric(self, name, family):
-        lines = self.get(name, "/metrics").decode().splitlines()
+        lines = self.get(name, "/metrics?tickets=false").decode().splitlines()
         return sum(float(line.rsplit(" ", 1)[1]) for line in lines if line.startswith(family))
 
     def held_by(self, name):

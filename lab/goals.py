@@ -35,7 +35,7 @@ def goals(one, many):
     yield Goal("restart: s", many["restart_s"], 1)
     yield Goal("latest heartbeat under readers: ms", many["late_ms"], 100)
     yield Goal("latest deadline under readers of sitegate-fenced: ms", many["published_ms"], 100)
-    yield Goal("GET /v1/status: ms", many["status_ms"], 100)
+    yield Goal("GET /v1/status?limit=1000: ms", many["status_ms"], 100)
     yield Goal("`sitegate status`: ms", many["command_ms"], 100)
     yield Goal("one grant while a member hangs, against none: times", many["grant_without_ms"] / many["grant_ms"], 1.2)
     yield Goal("one grant, against etcd: times", many["etcd_ms"] and many["grant_in_turn_ms"] / many["etcd_ms"], 0.5)

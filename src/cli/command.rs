@@ -86,7 +86,11 @@ pub(crate) async fn give(wish: CommandRequest, args: &WaitArgs) -> Result<(), Fa
 /// As [`give`].
 pub(crate) async fn obtain(wish: CommandRequest, args: &WaitArgs) -> Result<String, Failure> {
     let client = Client::new(args.place.resolve()?);
-    let wish = if wish.is_about_tickets() { with_ticket(wish, &client).await? } else { wish };
+    let mut wish = if wish.is_about_tickets() { with_ticket(wish, &client).await? } else { wish };
+    if wish.command == "revoke" && wish.site.is_some() {
+        // Members ignore `site` when they revoke a single leased `ticket`. With `tickets`, they refuse a misplaced `--site`.
+        wish.tickets.extend(wish.ticket.take());
+    }
     let timeout = args.timeout.get();
     let timeout_ms = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
     let body = CommandRequest { request: Some(random()?), timeout_ms: Some(timeout_ms), ..wish };

@@ -35,7 +35,7 @@ pub(crate) struct StatusArgs {
     /// List all tickets, however many there are
     #[arg(long, conflicts_with_all = ["tickets", "holder", "consistent"])]
     all: bool,
-    /// Print what the member answers, as JSON
+    /// Print what the member answers, as JSON; never only a summary
     #[arg(long)]
     json: bool,
     /// Refresh it until Ctrl-C
@@ -105,7 +105,7 @@ async fn fetch(client: &Client, args: &StatusArgs) -> Result<Value, Failure> {
         let ticket = parse_ticket(ticket)?;
         return client.get(&format!("/v1/status?consistent={}", escaped(ticket.as_str()))).await;
     }
-    if args.all || !args.tickets.is_empty() || args.holder.is_some() {
+    if args.all || args.json || !args.tickets.is_empty() || args.holder.is_some() {
         return selected(client, args).await;
     }
     let first = client.get(&format!("/v1/status?limit={LISTED_MAX}")).await?;

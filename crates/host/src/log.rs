@@ -17,6 +17,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, Registry, fmt, reload};
 
+use crate::diagnostic::nearest;
 use crate::journald::JournalLines;
 
 mod fields;
@@ -72,10 +73,11 @@ impl LogFilter {
     }
 }
 
-/// Reads a filter: levels with commas between them, each for all modules or as `MODULE=LEVEL`. For all it is `info` otherwise.
+/// Reads a filter: a comma-separated list of `LEVEL`, `MODULE=LEVEL` and `MODULE`, which logs everything of that module. Other
+/// modules log at `info` unless a `LEVEL` is given.
 ///
 /// # Errors
-/// What is no level. The library would take that for a module, and log nothing else.
+/// A word that is neither a level nor a module, or that looks like a misspelt level.
 pub fn parse_filter(text: &str) -> Result<Targets, String> {
     let level = |word: &str| {
         let level = word.parse::<LevelFilter>().ok().filter(|_| !word.is_empty());
@@ -85,9 +87,17 @@ pub fn parse_filter(text: &str) -> Result<Targets, String> {
     parts.try_fold(Targets::new().with_default(LevelFilter::INFO), |filter, part| {
         match part.split_once('=') {
             Some((module, word)) => Ok(filter.with_target(module.trim(), level(word.trim())?)),
+            None if level(part).is_err() && is_module(part) => {
+                Ok(filter.with_target(part, LevelFilter::TRACE))
+            }
             None => Ok(filter.with_default(level(part)?)),
         }
     })
+}
+
+fn is_module(word: &str) -> bool {
+    let is_path = word.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | ':' | '-'));
+    is_path && nearest(word, ["error", "warn", "warning", "info", "debug", "trace"]).is_none()
 }
 
 /// Starts logging, once per process. Panics go to the log from then on.
@@ -247,6 +257,18 @@ mod tests {
         }
         assert!(lost > 0);
         assert_eq!(written + lost, LINES_MAX as u64 + 1000);
+    }
+
+    #[test]
+    fn a_bare_module_logs_everything_and_silences_no_other() {
+        let filter = parse_filter("sitegate_member::peers,rustls").unwrap();
+        assert!(filter.would_enable("sitegate_member::peers::dial", &tracing::Level::TRACE));
+        assert!(filter.would_enable("rustls", &tracing::Level::TRACE));
+        assert!(filter.would_enable("sitegate_site", &tracing::Level::INFO));
+        assert!(!filter.would_enable("sitegate_site", &tracing::Level::DEBUG));
+        for wrong in ["warning", "debgu", "info debug"] {
+            assert!(parse_filter(wrong).is_err(), "{wrong}");
+        }
     }
 
     #[test]

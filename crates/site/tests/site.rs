@@ -1,5 +1,7 @@
 //! `sitegated` with real fence daemons and hooks, as an ordinary user on loopback.
 
+#[path = "site/compatibility.rs"]
+mod compatibility;
 #[path = "site/deputy.rs"]
 mod deputy;
 #[path = "site/ground.rs"]

@@ -66,7 +66,7 @@ pub(super) struct Counts(String);
 
 /// What a member has counted so far.
 pub(super) async fn counts(stage: &Stage, member: &str) -> Result<Counts, Unmet> {
-    Ok(Counts(client(stage, member)?.get_text("/metrics").await?))
+    Ok(Counts(client(stage, member)?.get_text("/metrics?tickets=false").await?))
 }
 
 impl Counts {

@@ -50,7 +50,10 @@ pub(super) async fn give(
     headers: HeaderMap,
     body: Result<Json<CommandRequest>, JsonRejection>,
 ) -> Result<Response, ApiError> {
-    let Json(asked) = body.map_err(|error| ApiError::bad_request(error.body_text(), SEE_MANUAL))?;
+    let Json(mut asked) = body.map_err(|error| ApiError::bad_request(error.body_text(), SEE_MANUAL))?;
+    if api.revokes_one_lease(&asked) {
+        asked.site = None;
+    }
     let names = &api.shared.names;
     let (command, many) = if asked.tickets.is_empty() {
         (parse(&asked, names)?, Vec::new())
@@ -167,6 +170,17 @@ fn change(asked: &CommandRequest, set: bool) -> Result<Change, ApiError> {
 }
 
 impl Api {
+    /// Whether `asked` revokes a single `ticket` that is not manual. Its `site` is ignored then, as it was before manual tickets
+    /// existed. With `tickets` it is not: a pattern that is meant for one site's manual tickets must not revoke every lease.
+    fn revokes_one_lease(&self, asked: &CommandRequest) -> bool {
+        let configuration = self.shared.configuration.get();
+        let ticket = asked.ticket.as_deref().and_then(|name| TicketName::new(name).ok());
+        let terms = ticket.and_then(|ticket| configuration.formation.tickets.get(&ticket));
+        asked.command == "revoke"
+            && asked.tickets.is_empty()
+            && terms.is_some_and(|terms| terms.manual.is_none())
+    }
+
     /// Whether all of these are in no file any more, as far as this member knows: who holds a ticket that its files do not have gives it
     /// up by itself.
     async fn may_forget(&self, tickets: impl Iterator<Item = TicketName>) -> Result<(), ApiError> {

@@ -12,15 +12,29 @@ use serde::Deserialize;
 use super::asked::Asked;
 use super::error::ApiError;
 use super::selection::Selection;
-use super::state::Api;
+use super::state::{Api, Observed};
 use super::types::{Status, Summary, TicketStatus};
 use crate::metrics::{BUCKETS_US, Metrics, Times, Traffic};
 use crate::wire::Lane;
 
-pub(super) async fn metrics(State(api): State<Arc<Api>>) -> Result<impl IntoResponse, ApiError> {
+/// The query of `/metrics`. Scrapers may add parameters of their own, so unknown ones are ignored.
+#[derive(Debug, Deserialize)]
+pub(super) struct Scrape {
+    /// False leaves out the series of single tickets. The page then costs the same however many there are.
+    tickets: Option<bool>,
+}
+
+pub(super) async fn metrics(
+    State(api): State<Arc<Api>>,
+    Asked(scrape): Asked<Scrape>,
+) -> Result<impl IntoResponse, ApiError> {
+    let observed = api.look().await?;
     let mut page = Page::default();
-    page.status(&api.status(&api.look().await?));
+    page.status(&api.status(&observed));
     page.certificates(&api);
+    if scrape.tickets != Some(false) {
+        page.tickets(&selected(&api, &Selection::default(), &observed));
+    }
     page.counters(&api.shared.metrics);
     Ok(page.response())
 }
@@ -33,7 +47,7 @@ pub(super) struct Question {
     holder: Option<String>,
 }
 
-/// Series for single tickets: a page of its own, so that the other costs the same however many there are.
+/// Only the series of single tickets.
 pub(super) async fn tickets(
     State(api): State<Arc<Api>>,
     Asked(question): Asked<Question>,
@@ -41,12 +55,14 @@ pub(super) async fn tickets(
     let Question { ticket, holder } = question;
     let selection = Selection::parse(ticket.as_deref(), holder.as_deref(), None, &api.shared.names)?;
     let observed = api.look().await?;
-    let chosen = selection.page(&observed.snapshot, None, Some(usize::MAX)).tickets;
-    let tickets: Vec<TicketStatus> =
-        chosen.into_iter().map(|(name, ticket)| api.ticket(name, ticket, &observed)).collect();
     let mut page = Page::default();
-    page.tickets(&tickets);
+    page.tickets(&selected(&api, &selection, &observed));
     Ok(page.response())
+}
+
+fn selected(api: &Api, selection: &Selection, observed: &Observed) -> Vec<TicketStatus> {
+    let tickets = selection.page(&observed.snapshot, None, None).tickets;
+    tickets.into_iter().map(|(name, ticket)| api.ticket(name, ticket, observed)).collect()
 }
 
 /// The text so far.

@@ -7,11 +7,6 @@ use super::error::ApiError;
 use crate::settings::Names;
 use crate::snapshot::{Snapshot, Ticket};
 
-/// Tickets of one answer if nobody says how many.
-const LIMIT_DEFAULT: usize = 1000;
-/// Tickets of one answer at most.
-const LIMIT_MAX: usize = 10_000;
-
 /// A choice of tickets. Without any condition it is all of them.
 #[derive(Debug, Default)]
 pub(super) struct Selection {
@@ -83,20 +78,21 @@ impl Selection {
             && (self.names.is_empty() || self.names.iter().any(|pattern| pattern.matches(name.as_str())))
     }
 
-    /// The first of them behind the name `after`.
+    /// The selected tickets whose names sort behind `after`: all of them, or the first `limit`.
     pub(super) fn page<'s>(
         &self,
         snapshot: &'s Snapshot,
         after: Option<&TicketName>,
         limit: Option<usize>,
     ) -> Page<'s> {
-        let limit = limit.unwrap_or(LIMIT_DEFAULT).clamp(1, LIMIT_MAX);
+        let limit = limit.unwrap_or(usize::MAX).max(1);
         let behind = |name: &TicketName| after.is_none_or(|after| name > after);
         let is_shown = |name: &TicketName, ticket: &Ticket| {
             behind(name) && !ticket.is_forgotten() && self.has(name, ticket)
         };
         let chosen = snapshot.tickets.into_iter().filter(|(name, ticket)| is_shown(name, ticket));
-        let mut tickets: Vec<_> = chosen.take(limit + 1).map(|(name, ticket)| (name, &**ticket)).collect();
+        let mut tickets: Vec<_> =
+            chosen.take(limit.saturating_add(1)).map(|(name, ticket)| (name, &**ticket)).collect();
         let more = tickets.len() > limit;
         tickets.truncate(limit);
         Page { more: tickets.last().filter(|_| more).map(|(name, _)| name.to_string()), tickets }

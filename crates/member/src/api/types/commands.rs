@@ -2,44 +2,44 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The body of `POST /v1/commands`.
+/// The body of `POST /v1/commands`. Unset fields are not sent, because an older member refuses the fields that it does not know.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CommandRequest {
     /// `grant`, `revoke`, `move`, `pause`, `resume`, `standby`, `online`, `attest-dead`, `readmit`, `set-attribute`, `delete-attribute`.
     pub command: String,
     /// For `grant`, `revoke`, `move`, `pause`, `resume`; for `attest-dead` if only this ticket is meant.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ticket: Option<String>,
     /// In place of `ticket`: names, in which `*` and `?` stand for any characters. The command is given for each.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tickets: Vec<String>,
     /// For `grant`, `move`, `standby`, `online`, `attest-dead`; for `revoke` of a manual ticket that several sites hold; for attributes if not the site that is asked.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub site: Option<String>,
     /// For `readmit`.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub member: Option<String>,
     /// For `standby`: keep the tickets that the site holds.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keep: bool,
     /// For `grant` of a manual ticket: whoever else holds it.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
     /// The name of an attribute.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attribute: Option<String>,
     /// What it is to be.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,
     /// Why; must be given for `attest-dead`.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// Chosen by the caller: a command with the number of an earlier one is that command. 0 or null: a new one.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request: Option<u64>,
     /// How long to wait for the end; null: as long as the connection lasts.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
 }
 
