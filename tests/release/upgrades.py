@@ -1,0 +1,134 @@
+"""Formations in which versions meet: on disk, on the wire and on the fence socket."""
+
+import json
+import signal
+from collections.abc import Collection, Sequence
+from pathlib import Path
+from typing import Any
+
+from formation import DAEMONS, LEASED, MANUAL, MEMBERS, SITES, Formation, expect
+
+# What a member reports of a ticket from its store.
+STORED = ("ticket", "holder", "token", "wanted", "preferred", "paused", "intent_version", "intent_by", "intent_reason")
+JOURNALS = [f"{member}/state/journal" for member in MEMBERS]
+
+
+def rolling(formation: Formation, old: Path, new: Path, order: Sequence[str]) -> None:
+    """Restarts one daemon at a time with the new version, and then with the old one again, as docs/install.md says."""
+    formation.start(dict.fromkeys(DAEMONS, old))
+    formation.grant_db("paris")
+    before = formation.ticket("db")["token"], formation.workload("paris")
+    for step, programs in (("upgrade", new), ("rollback", old)):
+        for daemon in order:
+            formation.stop(daemon)
+            formation.start({daemon: programs})
+            await_renewal(formation, f"after the {step} of {daemon}")
+            formation.expect_same_wire()
+            after = formation.ticket("db")["token"], formation.workload("paris")
+            expect(after == before, f"the {step} of {daemon} changed the token and process of db from {before} to {after}")
+    formation.move_db("lyon")
+    expect_proven(formation, new)
+
+
+def await_renewal(formation: Formation, when: str) -> None:
+    def deadline() -> int:
+        resources = formation.ask_fence_daemon("paris", op="status")["resources"]
+        db = next(resource for resource in resources if resource["name"] == "db")
+        expect(db["state"] == "armed", f"db is {db['state']} {when}")
+        return int(db["deadline"]["boot_ns"])
+
+    first = deadline()
+    formation.wait(f"paris renews db {when}", lambda: deadline() > first and formation.runs_at("paris"))
+
+
+def mixed(formation: Formation, old: Path, new: Path, upgraded: Collection[str]) -> None:
+    """Gives commands at every member, so that each version sends and receives them. Then the holder dies."""
+    formation.start({daemon: new if daemon in upgraded else old for daemon in DAEMONS})
+    formation.grant_db("paris")
+    formation.move_db("lyon", at="tiebreak")
+    formation.move_db("paris", at="lyon")
+    for member in MEMBERS:
+        for command in (
+            f"attr set db said-by {member} --site lyon",
+            "status db --consistent",
+            f"grant {MANUAL} --site paris",
+            f"move {MANUAL} --to lyon",
+            f"revoke {MANUAL} --site lyon",
+        ):
+            formation.sitegate(command, member)
+    formation.expect_same_wire()
+    token = formation.ticket("db")["token"]
+    formation.stop("paris", how=signal.SIGKILL)
+    formation.wait("db fails over to lyon", formation.runs_at, "lyon", longer_s=formation.lease_s)
+    formation.expect_no_accident()
+    formation.expect_same_wire()
+    expect(formation.ticket("db", "lyon")["token"] > token, "the token did not grow in the failover")
+
+
+def fill(formation: Formation) -> None:
+    """Has a running formation store something of every kind."""
+    for ticket in LEASED:
+        formation.sitegate(f"grant {ticket} --site lyon --reason première")
+    formation.move_db("paris")
+    commands = ["move revoked --to paris", "revoke revoked", f"move {LEASED[-1]} --to paris", "move paused --to paris", "pause paused"]
+    if MANUAL in formation.tickets:
+        commands += [f"grant {MANUAL} --site paris", "attr set db replica current"]
+    commands += ["standby lyon --keep", "pki issue --viewer former --pki pki", "pki revoke pki/viewer-former --pki pki"]
+    for command in commands:
+        formation.sitegate(command)
+    with open(formation.directory / "paris/member.toml", "r+") as file:
+        text = file.read().replace("[tls]\n", '[tls]\ncrl = "../pki/ca/crl.pem"\n')
+        file.seek(0)
+        file.write(text)
+    formation.wait("all members know the same", lambda: all(known(formation, member) == known(formation, "paris") for member in MEMBERS))
+
+
+def known(formation: Formation, member: str) -> Any:
+    status = formation.status(member)
+    tickets = [
+        [ticket[field] for field in STORED] + [(said["site"], said["name"], said["value"]) for said in ticket.get("attributes", [])]
+        for ticket in status["tickets"]
+    ]
+    return tickets, [peer["standby"] for peer in status["members"]], status["config_digest"]
+
+
+def stored(formation: Formation, writer: Path, reader: Path) -> None:
+    """Stops all daemons of one version and starts the other. One site is killed, which leaves commits in its write-ahead log."""
+
+    def history() -> list[str]:
+        return [entry["hash"] for entry in json.loads(formation.http("paris", "/v1/history?limit=5000")[1])["entries"]]
+
+    def fence_states() -> list[Any]:
+        resources = (resource for site in SITES for resource in formation.ask_fence_daemon(site, op="status")["resources"])
+        return [(resource["name"], resource["state"], resource.get("token"), resource["receipt"]) for resource in resources]
+
+    formation.start(dict.fromkeys(DAEMONS, writer))
+    fill(formation)
+    before, entries, fenced, workload = known(formation, "paris"), history(), fence_states(), formation.workload("paris")
+    token = formation.ticket("revoked")["token"]
+    formation.stop("lyon", "lyon-fenced", how=signal.SIGKILL)
+    formation.stop(*formation.daemons)
+    formation.programs = reader
+    formation.start(dict.fromkeys(DAEMONS, reader))
+    await_renewal(formation, "after the restart")
+    for member in MEMBERS:
+        formation.sitegate(f"check {member}")
+        expect(known(formation, member) == before, f"{member} knew {before}, and now knows {known(formation, member)}")
+    expect(history()[: len(entries)] == entries, "the history has changed")
+    expect(fence_states() == fenced, f"the fence daemons knew {fenced}, and now know {fence_states()}")
+    expect(formation.workload("paris") == workload, "the process of db was restarted")
+    remotely = f"status --member {formation.addresses['paris']} --cert pki"
+    formation.sitegate(f"{remotely}/operator-admin/admin.pem")
+    expect(formation.sitegate(f"{remotely}/viewer-former/former.pem", check=False).returncode != 0, "a revoked certificate is accepted")
+    for command in ("pki renew pki/lyon --pki pki", "online lyon", "grant revoked --site paris"):
+        formation.sitegate(command)
+    formation.wait("the tokens go on", lambda: formation.ticket("revoked")["token"] > token)
+    formation.move_db("lyon")
+    expect_proven(formation, reader)
+
+
+def expect_proven(formation: Formation, programs: Path) -> None:
+    formation.stop(*formation.daemons)
+    report = json.loads(formation.sitegate(f"verify --json {' '.join(JOURNALS)}", programs=programs).stdout)
+    chains = {journal["chain"] for journal in report["journals"]}
+    expect(report["verdict"] == "proven" and chains == {"whole"}, f"the journals are {chains}, and the verdict is {report['verdict']}")
