@@ -146,6 +146,22 @@ def upgraded(lab: Lab) -> None:
     expect_undisturbed(lab, ["systemctl", "restart", *DAEMONS])
 
 
+def rolled_back(lab: Lab) -> None:
+    """To the package that --previous names, as docs/install.md says, and forward again. The restart is a slow one."""
+    host = paris(lab)
+    expect_undisturbed(lab, ["dpkg", "--install", "/opt/previous.deb"])
+    for unit in ("sitegate-guard", "sitegate-handover"):
+        if host.out("systemctl", "show", "--value", "--property=LoadState", unit).strip() == "not-found":
+            host.run("systemctl", "stop", unit)
+    expect_undisturbed(lab, ["systemctl", "stop", "sitegate-fenced"], ["sleep", "1"], ["systemctl", "restart", *DAEMONS])
+    if not all(map(host.is_active, DAEMONS)):
+        raise RuntimeError(f"after the rollback: {host.out('journalctl', '--lines=5', '--unit=sitegate-fenced')}")
+    lab.move("lyon", *LEASED)
+    expect_all_at(lab, "lyon")
+    back(lab)
+    expect_undisturbed(lab, ["dpkg", "--install", "/opt/sitegate.deb"], ["systemctl", "restart", *DAEMONS])
+
+
 def expect_all_at_some_site(lab: Lab) -> None:
     def are_held() -> bool:
         return all(any(holds(lab.hosts[site], ticket) for site in ("paris", "lyon")) for ticket in LEASED)
@@ -268,6 +284,7 @@ SCENARIOS: dict[str, Callable[[Lab], None]] = {
         isolated,
         restarted,
         upgraded,
+        rolled_back,
         removed,
         purged,
         shutdown,

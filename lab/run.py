@@ -67,7 +67,7 @@ def arguments():
     parser.add_argument("--cluster-stack", type=lambda path: Path(path).resolve(), metavar="DIRECTORY",
                         help="clusters run the Pacemaker and pcs in there: see lab/get_pacemaker.sh")
     parser.add_argument("--package", type=Path, help="the .deb that `lifecycle` and the stops of `pacemaker` install, if not one built from --programs")
-    parser.add_argument("--previous", type=Path, help="the .deb from which `upgraded` of `lifecycle` upgrades, if not the same")
+    parser.add_argument("--previous", type=Path, help="the older .deb for `upgraded` and `rolled-back` of `lifecycle`, if not the same")
     parser.add_argument("--no-key", action="store_true", help="booth without its authfile")
     parser.add_argument("--scenarios", help="only these of `compare`, `booth`, `fencing`, `pacemaker`, `systemd` or `vm`, with commas")
     parser.add_argument("--loss-for", type=float,
