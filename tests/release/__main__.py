@@ -63,7 +63,7 @@ def plan(parts: list[str], old: Path, new: Path, libraries: dict[str, builds.Bui
     for name, order in ORDERS.items():
         cases[f"rolling/{name}"] = in_formation(old, upgrades.rolling, old, new, order)
     for name, ours, other in (("old", old, new), ("new", new, old)):
-        cases[f"stored/by-{name}"] = in_formation(ours, upgrades.stored, ours, other)
+        cases[f"stored/by-{name}"] = in_formation(ours, upgrades.stored, ours, other, new)
         cases[f"surface/{name}"] = in_formation(ours, surface.everything, ours)
         cases[f"surface/{name}-cli"] = in_formation(other, surface.command_line, other, ours)
     cases["surface/flags"] = lambda _: surface.expect_kept(surface.flags(old), surface.flags(new))

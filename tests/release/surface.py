@@ -9,7 +9,7 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-from builds import LAST_RELEASE, PROGRAMS, git
+from builds import LAST_RELEASE, PROGRAMS, ROOT, git
 from formation import DAEMONS, MANUAL, Formation, expect
 from upgrades import JOURNALS
 
@@ -66,7 +66,7 @@ QUESTIONS = (
     "check paris",
     "check nowhere",
     "pki show pki/paris",
-    f"verify {' '.join(JOURNALS)}",
+    f"verify {' '.join(f'stored/{journal}' for journal in JOURNALS)}",
     "verify nowhere",
 )
 WITHOUT_JSON = ("attr get db replica", "run --ticket paused -- false", "run --ticket paused -- /nowhere", "init --config paris", "unknown")
@@ -114,6 +114,9 @@ def json_fields(text: str, source: str) -> Iterator[str]:
         documents = [json.loads(text)]
     except ValueError:
         documents = [json.loads(line) for line in text.splitlines() if line.startswith("{")]
+        # Only a slow refusal is preceded by `accepted`.
+        if documents and documents[-1].get("event") == "refused":
+            documents = documents[-1:]
     for document in documents:
         yield from fields(document, f"{source}: field ")
 
@@ -138,6 +141,8 @@ def flags(programs: Path) -> set[str]:
 def command_line(formation: Formation, daemons: Path, programs: Path) -> set[str]:
     """Plays a story with the command line in `programs`."""
     formation.start(dict.fromkeys(DAEMONS, daemons))
+    # What `verify` reports of journals that are being written depends on the moment.
+    (formation.directory / "stored").symlink_to(ROOT / "tests/stored/3b42b4c")
     facts = set()
     lines = [f"{line} --json" for line in COMMANDS + QUESTIONS]
     for line in (*lines, *QUESTIONS, *WITHOUT_JSON):

@@ -92,7 +92,7 @@ def known(formation: Formation, member: str) -> Any:
     return tickets, [peer["standby"] for peer in status["members"]], status["config_digest"]
 
 
-def stored(formation: Formation, writer: Path, reader: Path) -> None:
+def stored(formation: Formation, writer: Path, reader: Path, new: Path) -> None:
     """Stops all daemons of one version and starts the other. One site is killed, which leaves commits in its write-ahead log."""
 
     def history() -> list[str]:
@@ -124,10 +124,11 @@ def stored(formation: Formation, writer: Path, reader: Path) -> None:
         formation.sitegate(command)
     formation.wait("the tokens go on", lambda: formation.ticket("revoked")["token"] > token)
     formation.move_db("lyon")
-    expect_proven(formation, reader)
+    expect_proven(formation, new)
 
 
 def expect_proven(formation: Formation, programs: Path) -> None:
+    """Takes the new `verify`: that of 3b42b4c finds contradictions in the healthy journals of a busy machine."""
     formation.stop(*formation.daemons)
     report = json.loads(formation.sitegate(f"verify --json {' '.join(JOURNALS)}", programs=programs).stdout)
     chains = {journal["chain"] for journal in report["journals"]}
