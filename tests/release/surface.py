@@ -42,7 +42,7 @@ COMMANDS = (
     "attr delete db other",
     "standby lyon --keep",
     "online lyon",
-    "member readmit lyon",
+    "member readmit nobody",
     "ticket forget db",
     "attest-dead paris --reason test --yes-i-have-seen-it-dead",
     "reload",
@@ -69,7 +69,7 @@ QUESTIONS = (
     f"verify {' '.join(f'stored/{journal}' for journal in JOURNALS)}",
     "verify nowhere",
 )
-WITHOUT_JSON = ("attr get db replica", "run --ticket paused -- false", "run --ticket paused -- /nowhere", "init --config paris", "unknown")
+WITHOUT_JSON = ("attr get db replica", "run --ticket paused -- false", "run --ticket paused -- /nowhere", "init --config nowhere", "unknown")
 QUERIES = (
     "/v1/status?consistent=db",
     "/v1/status?ticket=d*&holder=paris&state=held&after=a&limit=1",
