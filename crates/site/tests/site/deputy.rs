@@ -18,7 +18,7 @@ nodes = ["one", "two"]
 node = "one"
 [resource.db]
 last-level-may-fail = true
-fence = [ { driver = "pacemaker", ticket = "only-in-a-test-of-sitegate", within = "1s" } ]
+fence = [ { driver = "pacemaker", ticket = "only-in-a-test-of-sitegate", within = "500ms" } ]
 "#;
 
 #[test]
