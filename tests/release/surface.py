@@ -69,7 +69,7 @@ QUESTIONS = (
     f"verify {' '.join(f'stored/{journal}' for journal in JOURNALS)}",
     "verify nowhere",
 )
-WITHOUT_JSON = ("attr get db replica", "run --ticket paused -- false", "run --ticket paused -- /nowhere", "init --config nowhere", "unknown")
+WITHOUT_JSON = ("attr get db replica", "run --ticket paused -- false", "run --ticket paused -- /nowhere", "init --config none", "unknown")
 QUERIES = (
     "/v1/status?consistent=db",
     "/v1/status?ticket=d*&holder=paris&state=held&after=a&limit=1",
