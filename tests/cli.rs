@@ -191,3 +191,18 @@ fn a_flood_of_errors_gets_a_short_refusal() {
         assert!(said.len() < 20_000, "{command:?}: {} bytes", said.len());
     }
 }
+
+#[test]
+fn an_import_can_be_repeated_but_overwrites_nothing() {
+    let directory = tempfile::tempdir().unwrap();
+    let (conf, out) = (directory.path().join("booth.conf"), directory.path().join("out"));
+    std::fs::write(&conf, "site = 192.0.2.1\nsite = 192.0.2.2\narbitrator = 192.0.2.3\nticket = db\n")
+        .unwrap();
+    let import = ["import", "booth", conf.to_str().unwrap(), "--out", out.to_str().unwrap()];
+    failure(&import, 0);
+    assert!(failure(&import, 0).contains("nothing was changed"));
+    let edited = out.read_dir().unwrap().next().unwrap().unwrap().path().join("member.toml");
+    std::fs::write(&edited, "# edited").unwrap();
+    failure(&import, 7);
+    assert_eq!(std::fs::read_to_string(edited).unwrap(), "# edited");
+}

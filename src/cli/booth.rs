@@ -10,7 +10,7 @@ use sitegate_host::diagnostic::{Period, Rejected, Source};
 use sitegate_host::modes::{PUBLIC_DIRECTORY, create_directory};
 use sitegate_host::{durable, errln};
 use sitegate_member::config::{
-    Address, DIRECTORY_DEFAULT, FORMATION_FILE, Formation, Host, Local, MEMBER_FILE, MemberName,
+    Address, DIRECTORY_DEFAULT, FENCED_FILE, FORMATION_FILE, Formation, Host, Local, MEMBER_FILE, MemberName,
 };
 
 use crate::terminal::exit::Exit;
@@ -118,7 +118,24 @@ fn in_lines(became: &[Became]) -> String {
     became.iter().map(line).collect()
 }
 
+/// Each file with its text.
+fn files<'i>(imported: &'i Imported, out: &Path) -> Vec<(PathBuf, &'i String)> {
+    let mut files = Vec::new();
+    for member in &imported.members {
+        let directory = out.join(member.name.as_str());
+        files.push((directory.join(FORMATION_FILE), &imported.formation));
+        files.push((directory.join(MEMBER_FILE), &member.member));
+        files.extend(member.fenced.iter().map(|text| (directory.join(FENCED_FILE), text)));
+    }
+    files
+}
+
 fn write(imported: &Imported, out: &Path) -> Result<(), Failure> {
+    let files = files(imported, out);
+    if files.iter().all(|(file, text)| Source::read(file).is_ok_and(|there| there.text() == text.as_str())) {
+        errln!("\n{} already has these files; nothing was changed.", out.display());
+        return Ok(());
+    }
     create_directory(out, PUBLIC_DIRECTORY).map_err(|error| {
         Failure::new(Exit::Failed, format!("cannot create {}: {error}", out.display()))
             .hint("name a directory that does not exist yet")
@@ -126,15 +143,12 @@ fn write(imported: &Imported, out: &Path) -> Result<(), Failure> {
     let failed = |error: &dyn std::error::Error| Failure::new(Exit::Failed, error.to_string());
     let mut names = Vec::new();
     for member in &imported.members {
-        let directory = out.join(member.name.as_str());
-        create_directory(&directory, PUBLIC_DIRECTORY).map_err(|error| failed(&error))?;
-        let fenced = member.fenced.as_ref().map(|text| ("fenced.toml", text));
-        for (name, text) in
-            [(FORMATION_FILE, &imported.formation), (MEMBER_FILE, &member.member)].into_iter().chain(fenced)
-        {
-            durable::write(&directory.join(name), text.as_bytes()).map_err(|error| failed(&error))?;
-        }
+        create_directory(&out.join(member.name.as_str()), PUBLIC_DIRECTORY)
+            .map_err(|error| failed(&error))?;
         names.push(member.name.as_str());
+    }
+    for (file, text) in files {
+        durable::write(&file, text.as_bytes()).map_err(|error| failed(&error))?;
     }
     errln!(
         "\n{} has a directory for each of {}: what goes to /etc/sitegate there. docs/from-booth.md says how to go on.",
