@@ -79,7 +79,7 @@ fn a_reload_refuses_what_check_refuses_and_quotes_no_command() {
     let refused = |cause: &str| {
         let (code, said) = ground.reload_host("paris");
         assert!(code == Some(5) && said.contains("sitegated: refused") && said.contains(cause), "{said}");
-        let (status, checked) = ground.run("paris", &["--check"]);
+        let (status, checked) = ground.run("paris", &["check"]);
         assert!(!status.success() && checked.contains(cause), "{checked}");
         assert!(!(said + &ground.log("paris")).contains("hunter2"));
     };
