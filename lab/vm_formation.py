@@ -13,7 +13,9 @@ from vm_image import output
 # An address of the lab's own network namespace. QEMU forwards one of its ports to paris.
 OUTSIDE = "192.0.2.2"
 MEMBERS = {"paris": ("site", f"{OUTSIDE}:{PORT}"), "lyon": ("site", f"{OUTSIDE}:9930"), "tiebreak": ("arbitrator", f"{OUTSIDE}:9931")}
-EXPIRE_S, ACQUIRE_AFTER_S = 10, 4
+EXPIRE_S, ACQUIRE_AFTER_S = 10, 8
+# An emulated machine that is busy with commands needs seconds to search its processes.
+KILL_WITHIN_S = 4
 POWER_CUTS = 3
 
 
@@ -74,7 +76,7 @@ def boot_paris(guest: Guest) -> None:
     guest.run("umask 022")
     guest.write("/etc/sitegate/formation.toml", formation_toml())
     guest.write("/etc/sitegate/member.toml", 'name = "paris"\n' + tls_toml("paris", "/etc/sitegate"))
-    guest.write("/etc/sitegate/fenced.toml", resource_toml("/dev/ttyS2"))
+    guest.write("/etc/sitegate/fenced.toml", f'kill-within = "{KILL_WITHIN_S}s"\n' + resource_toml("/dev/ttyS2"))
 
 
 def start_member(guest: Guest) -> None:
