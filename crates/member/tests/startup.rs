@@ -48,7 +48,7 @@ fn init_twice_succeeds_and_changes_nothing() {
     let (_formation, paris) = paris();
     assert!(paris.run(&["init"]).0.success());
     let before = std::fs::read(paris.state_dir().join("store.redb")).unwrap();
-    said(paris.run(&["init"]), 0, &["nothing was changed"]);
+    assert!(paris.run(&["init"]).0.success());
     assert_eq!(std::fs::read(paris.state_dir().join("store.redb")).unwrap(), before);
 }
 

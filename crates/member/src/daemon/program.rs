@@ -28,7 +28,7 @@ pub struct Program {
 pub enum Strictness {
     /// At a start it is a warning: the formation needs this member's vote.
     Lenient,
-    /// For `--check` and a reload it is an error, as it is for `sitegate check`.
+    /// For the daemon's `check` and a reload it is an error, as it is for `sitegate check`.
     Strict,
 }
 
