@@ -387,7 +387,7 @@ fn a_list_of_another_ca_is_refused() {
     let files = TlsFiles { crl: Some(theirs.revoke(&[1])), ..ours.member("paris") };
     // Both test CAs have one name: what gives the list away is its signature.
     let error = load_error(&files, ours.directory());
-    assert!(error.contains("InvalidCrlSignatureForPublicKey"), "{error}");
+    assert!(error.contains("signed with another key"), "{error}");
 }
 
 /// A client that shows any certificate at all and believes every server.
