@@ -37,9 +37,20 @@ def listed() -> set[str]:
     return {match[1] for match in map(LINE.match, lines) if match}
 
 
+def wrongly_marked(directories: list[Path]) -> list[str]:
+    """Only the client crate and what it needs may be published. All other packages are internal."""
+    manifests = [tomllib.loads((directory / "Cargo.toml").read_text()) for directory in directories]
+    by_name = {manifest["package"]["name"]: manifest for manifest in manifests}
+    public = ["sitegate-client"]
+    for name in public:
+        public += [needed for needed in by_name[name].get("dependencies", {}) if needed in by_name]
+    return [f"{name} must {'not ' * (name in public)}have `publish = false`"
+            for name, manifest in by_name.items() if manifest["package"].get("publish", True) != (name in public)]
+
+
 def main() -> int:
-    wrong = []
     packages, lines = declared(), listed()
+    wrong = wrongly_marked(list(packages))
     for directory, (package, names) in packages.items():
         wrong += [f"{package} declares {name} and uses it nowhere" for name in unused(directory, names)]
         wrong += [f"{package} depends on {name}, which is not listed" for name in names - lines]
