@@ -167,7 +167,7 @@ impl Geostore {
                 say::info(&of.target().await?.change(attribute, Some(value)).await?);
             }
             StoreCommand::Delete { of, attribute } => {
-                say::info(&of.target().await?.change(attribute, None).await?)
+                say::info(&of.target().await?.change(attribute, None).await?);
             }
             StoreCommand::Get { of, attribute } => {
                 let target = of.target().await?;

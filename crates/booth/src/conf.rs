@@ -148,11 +148,10 @@ impl<'s> Reading<'s> {
     fn take_global(&mut self, entry: &Entry<'_>) -> Result<(), Diagnostic> {
         let at = |cause: String| Diagnostic::at(self.source, entry.value_at.clone(), cause);
         match entry.key {
+            "transport" if ["udp", "sctp"].contains(&entry.value.to_ascii_lowercase().as_str()) => {}
             "transport" => {
-                if !["udp", "sctp"].contains(&entry.value.to_ascii_lowercase().as_str()) {
-                    let cause = format!("invalid transport protocol \"{}\"", entry.value.escape_debug());
-                    return Err(at(cause).hint("write UDP, or remove the line"));
-                }
+                let cause = format!("invalid transport protocol \"{}\"", entry.value.escape_debug());
+                return Err(at(cause).hint("write UDP, or remove the line"));
             }
             // What stands behind the number is overlooked.
             "port" => match entry.value[..digits(entry.value)].parse() {

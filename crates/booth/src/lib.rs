@@ -3,8 +3,6 @@
 //! [`Conf::parse`] accepts what booth accepts, and does not check values that sitegate discards. [`import`] makes the files of a
 //! formation from it, which pass `sitegate check`, and says of every line what it has become. [`export`] is the way back. [`follow`] takes over what changes in a booth.conf later.
 
-#![expect(clippy::result_large_err, reason = "mistakes are few, and read by people")]
-
 mod conf;
 mod entry;
 mod export;

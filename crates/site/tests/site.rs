@@ -263,6 +263,9 @@ fn a_ticket_that_no_file_has_any_more_is_fenced_and_forgotten() {
             let text = fs::read_to_string(ground.of(site, file)).unwrap();
             fs::write(ground.of(site, file), text.replace("[ticket.db]", "[ticket.web]")).unwrap();
         }
+        let fenced = fs::read_to_string(ground.of(site, "fenced.toml")).unwrap();
+        fs::write(ground.of(site, "fenced.toml"), fenced + "[resource.web]\nfence = []\nunfenced = true\n")
+            .unwrap();
         assert_eq!(ground.reload(site).status, 200);
     }
     for site in SITES {

@@ -35,7 +35,7 @@ impl Proxy {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let (front, proxy) = (listener.local_addr().unwrap().port(), self.clone());
         thread::spawn(move || {
-            listener.incoming().flatten().for_each(|client| drop(proxy.join(client, port)))
+            listener.incoming().flatten().for_each(|client| drop(proxy.join(client, port)));
         });
         front
     }
