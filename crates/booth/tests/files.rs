@@ -71,7 +71,8 @@ fn discarded_values_are_no_reason_to_refuse_a_file() {
 
 #[test]
 fn only_values_that_are_kept_must_be_utf8() {
-    let file = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join("latin-1.conf");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("latin-1.conf");
     let parse = |last: &[u8]| {
         std::fs::write(&file, [&b"site = 10.0.0.1\nticket = \"db\" # Z\xfcrich\n"[..], last].concat())
             .unwrap();
