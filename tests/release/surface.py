@@ -42,7 +42,7 @@ COMMANDS = (
     "attr delete db other",
     "standby lyon --keep",
     "online lyon",
-    "member readmit nobody",
+    "member readmit lyon",
     "ticket forget db",
     "attest-dead paris --reason test --yes-i-have-seen-it-dead",
     "reload",

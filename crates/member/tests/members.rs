@@ -116,7 +116,6 @@ fn a_command_that_has_succeeded_can_be_repeated() {
         json!({ "command": "pause", "ticket": "db" }),
         json!({ "command": "resume", "ticket": "db" }),
         json!({ "command": "delete-attribute", "ticket": "db", "attribute": "lag", "site": "lyon" }),
-        json!({ "command": "readmit", "member": "lyon" }),
         json!({ "command": "standby", "site": "lyon" }),
         json!({ "command": "online", "site": "lyon" }),
         json!({ "command": "revoke", "ticket": "db" }),
@@ -126,6 +125,8 @@ fn a_command_that_has_succeeded_can_be_repeated() {
             assert_eq!(last["event"], "done", "{command}: {last}");
         }
     }
+    let never_replaced = daemons[0].give(&json!({ "command": "readmit", "member": "lyon" })).pop().unwrap();
+    assert_eq!(never_replaced["code"], "not-quarantined", "{never_replaced}");
 }
 
 #[test]

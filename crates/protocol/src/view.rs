@@ -98,6 +98,8 @@ pub struct PeerView {
     pub heard: Option<Boot>,
     /// Whether it speaks with an identity that is not the formation's.
     pub stranger: bool,
+    /// Whether its current identity was readmitted.
+    pub readmitted: bool,
     /// Whether its clock runs off.
     pub clock_off: bool,
 }

@@ -40,6 +40,7 @@ pub(super) async fn wiped(stage: &mut Stage) -> Played {
 
     stage.command("paris", &["member", "readmit", "lyon", "--reason", "new disk"]).await?;
     stage.standing("lyon", "voting", READMITTED_MAX).await?;
+    stage.command("paris", &["member", "readmit", "lyon"]).await?; // repeating it succeeds
     stage.says("lyon", "it guards paris's lease", READMITTED_MAX, guards).await?;
     stage.timeline.note("lyon votes again");
     stage.signal("tiebreak", Program::Arbitrator, Signal::KILL)?;

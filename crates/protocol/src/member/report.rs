@@ -76,6 +76,8 @@ impl Member {
         let view = |peer: &Peer| PeerView {
             heard: peer.heard.map(|at| at.boot),
             stranger: peer.stranger.is_some(),
+            // Its incarnations begin at 2³² times the epoch that readmitted it.
+            readmitted: peer.life.is_some_and(|life| life.incarnation.0 >> 32 > 0),
             clock_off: peer.clock_off,
         };
         others.map(|(id, peer)| (id, view(peer))).collect()

@@ -27,7 +27,7 @@ pub(super) async fn already_holds(api: &Api, command: &Command, refusal: &Comman
             was_attested(api, *site, ticket.as_ref()).await.then_some(text)
         }
         (Command::Readmit(member), CommandRefusal::NotQuarantined(_)) => {
-            is_admitted(api, *member).await.then(|| format!("{} is already a member", name(member)))
+            is_readmitted(api, *member).await.then(|| format!("{} was already readmitted", name(member)))
         }
         _ => None,
     }
@@ -43,15 +43,17 @@ async fn was_attested(api: &Api, site: MemberId, ticket: Option<&TicketName>) ->
         .any(|token| Ballot::of(token).is_of(site))
 }
 
-/// Waits for a new message from `member`. An older one may be from the installation that is being replaced, and then the command
+/// Waits for a new message from a readmitted `member`. An older one may be from the installation that is being replaced, and then the command
 /// came too early.
-async fn is_admitted(api: &Api, member: MemberId) -> bool {
+async fn is_readmitted(api: &Api, member: MemberId) -> bool {
     let until = Instant::now() + api.shared.configuration.get().formation.heartbeat * HEARD_WITHIN_HEARTBEATS;
     let mut asked = None;
     while let Ok(observed) = api.look().await {
         let asked = *asked.get_or_insert(observed.now.boot);
-        let peer = observed.snapshot.view.peers.get(&member);
-        if peer.is_some_and(|peer| !peer.stranger && peer.heard.is_some_and(|heard| heard > asked)) {
+        let Some(peer) = observed.snapshot.view.peers.get(&member).filter(|peer| peer.readmitted) else {
+            break;
+        };
+        if !peer.stranger && peer.heard.is_some_and(|heard| heard > asked) {
             return true;
         }
         if Instant::now() >= until {
