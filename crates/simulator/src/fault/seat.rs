@@ -7,7 +7,7 @@ use sitegate_deadman::{Lease, Leases, Record};
 use sitegate_mutant::planted;
 use sitegate_protocol::{Durable, Duty, Incarnation};
 use sitegate_shell::deputy::deadline;
-use sitegate_types::{Boot, Name, Now, Raw};
+use sitegate_types::{Activity, Boot, Name, Now, Raw};
 
 use crate::clock::{SECOND, Time};
 use crate::fenced::FenceHost;
@@ -46,7 +46,8 @@ impl World {
         let kept = host.leases.iter().map(|(name, lease)| {
             let since = if planted!(DeputyCountsFromAnswer) { told } else { asked };
             let deadline = deadline(since, lease.deadline.remaining(asked), drift);
-            (name.clone(), Lease { deadline, cohort: None, ..lease.clone() })
+            // A deputy only arms its fence daemon, which has therefore started nothing.
+            (name.clone(), Lease { deadline, cohort: None, activity: Activity::Idle, ..lease.clone() })
         });
         let mut leases: Leases = kept.collect();
         self.power_off(i);
