@@ -127,6 +127,10 @@ mutants! {
         ResumesLate = "resumes-late": "a tenure is resumed after its deadline";
         SilenceOfFormerHolder = "silence-of-former-holder": "a candidate waits for the silence of a site that has given the ticket up";
         ClaimRevoked = "claim-revoked": "a revoke by majority is done while a site holds the ticket as a manual one";
+        ClaimNotAnnounced = "claim-not-announced": "a site starts a manual ticket before the other sites know of its claim";
+        ClaimKeptBack = "claim-kept-back": "a site confirms a revoke by majority without reporting the claim that it knows of";
+        TakenBesideMajority = "taken-beside-majority": "a site takes a manual ticket that another site has revoked by majority since";
+        RoundOutlivesReload = "round-outlives-reload": "a site begins a lease after it has called the ticket a free, manual one";
         GrantUsedUp = "grant-used-up": "a proposal that was outbid counts as the tenure that a grant was for";
         GiftNotAwaited = "gift-not-awaited": "a site takes a ticket that was just granted to another, because that is slow";
         AwaitsLastHolder = "awaits-last-holder": "a site waits for the check of the site that has just given the ticket up";

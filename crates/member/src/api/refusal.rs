@@ -105,12 +105,18 @@ impl RefusedCommand<'_> {
             CommandRefusal::Manual => {
                 format!("{ticket} is a manual ticket: it is granted, moved and revoked, and nothing else")
             }
-            CommandRefusal::NotManual => format!("{ticket} is not a manual ticket"),
+            CommandRefusal::NotManual if self.needs_manual() => format!("{ticket} is not a manual ticket"),
+            CommandRefusal::NotManual => format!("{ticket} is a manual ticket here, but not at every site"),
             CommandRefusal::NoSuchAttribute => format!(
                 "the attributes of {ticket} at {site} would take more than {} bytes",
                 Attributes::BYTES_MAX
             ),
         }
+    }
+
+    /// Whether the command exists for manual tickets only.
+    const fn needs_manual(&self) -> bool {
+        matches!(self.command, Command::GrantUnasked(..) | Command::RevokeAt(..))
     }
 
     fn hint(&self, refusal: &CommandRefusal) -> String {
@@ -138,9 +144,10 @@ impl RefusedCommand<'_> {
                 self.names.name(*id)
             ),
             CommandRefusal::Manual => format!("`sitegate explain {ticket}` says how it stands"),
-            CommandRefusal::NotManual => {
+            CommandRefusal::NotManual if self.needs_manual() => {
                 "leave out `--force` and, of a revoke, `--site`: a majority decides who holds it".into()
             }
+            CommandRefusal::NotManual => "copy formation.toml to every member, and reload each".into(),
             CommandRefusal::HeldElsewhere(_) => {
                 format!("move it instead: `sitegate move {ticket} --to {site}`")
             }

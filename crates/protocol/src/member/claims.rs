@@ -139,11 +139,12 @@ impl Member {
         ticket: &TicketName,
         id: RequestId,
         ownership: &Ownership,
+        is_leased: bool,
     ) -> bool {
         let (mut site, tickets) = self.site();
         let is_asking = |local: &Local| matches!(local.manual.stage, Stage::Asking { .. });
         tickets.get(ticket).is_some_and(is_asking)
-            && site.told_manual(now, from, ticket, tickets.or_default(ticket), id, ownership)
+            && site.told_manual(now, from, ticket, tickets.or_default(ticket), id, ownership, is_leased)
     }
 }
 

@@ -204,7 +204,7 @@ impl Member {
             Body::Want { keys } => cx.on_want(from, &keys),
             Body::Settle { ticket, id } => self.on_settle(now, from, nonce, &ticket, id),
             Body::Settled { ticket, id, ownership, intent } => {
-                if !self.told_manual(now, from, &ticket, id, &ownership) {
+                if !self.told_manual(now, from, &ticket, id, &ownership, intent.is_some()) {
                     let cx = &mut self.cx;
                     self.commands.on_settled(cx, now, &ticket, id, ownership, intent.as_deref());
                 }

@@ -43,6 +43,8 @@ pub(super) enum Stage {
         last: Token,
         since: Boot,
         asked: Boot,
+        /// Whether the site has claimed the ticket for this question. It withdraws that claim unless it takes the ticket.
+        tentative: bool,
     },
     /// It has taken it, and its fence daemon is not armed yet.
     Arming(Token),

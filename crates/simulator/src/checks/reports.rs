@@ -7,7 +7,9 @@ use crate::world::World;
 impl World {
     /// `command` is reported as done, and no other command about its ticket has run beside it.
     pub(crate) fn check_report(&mut self, command: &Command, done: &Done) {
-        let Some(ticket) = command.ticket() else { return };
+        let Some(ticket) = command.ticket().filter(|ticket| !self.may_be_forced_unseen(ticket)) else {
+            return;
+        };
         let runs = |i: &usize| {
             let running = self.nodes[*i].fence.running.get(ticket);
             running.is_some_and(|token| !self.is_attested(ticket, *token))
@@ -52,7 +54,9 @@ impl World {
 
     /// Something of `ticket` starts at `i`.
     pub(super) fn check_start_allowed(&mut self, i: usize, ticket: &TicketName, token: Token) {
-        if let Some(since) = self.checks.wishes.revoked_since(ticket) {
+        if let Some(since) =
+            self.checks.wishes.revoked_since(ticket).filter(|_| !self.may_be_forced_unseen(ticket))
+        {
             let what = format!("{ticket} starts under {token}; its revoke was confirmed at {since}");
             self.checks.violate("I9", self.time, what);
         }
@@ -75,6 +79,11 @@ impl World {
             );
             self.checks.violate("I13", self.time, what);
         }
+    }
+
+    /// A site that takes a ticket with `--force` tells nobody first, so a majority that has it as a leased one cannot know.
+    fn may_be_forced_unseen(&self, ticket: &TicketName) -> bool {
+        self.may_be_leased(ticket) && self.checks.unasked.contains(ticket)
     }
 
     /// Whether it is the manual ticket, and some files have it as a leased one: each kind has commands of its own.

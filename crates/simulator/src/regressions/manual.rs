@@ -1,6 +1,6 @@
 //! Manual tickets: who may take one, and what becomes of two at once.
 
-use sitegate_protocol::{Body, Command, CommandRefusal, Done, Identity, Ownership, Reply};
+use sitegate_protocol::{Body, Command, CommandRefusal, Done, Identity, Note, Ownership, Reply, Twice};
 
 use super::*;
 use crate::node::Disk;
@@ -13,6 +13,13 @@ fn takes(site: usize) -> Command {
 /// The sites that hold db, as `i` shows it.
 fn shown(s: &Stage, i: usize) -> Vec<MemberId> {
     s.ticket(i).claims.into_iter().map(|(site, _)| site).collect()
+}
+
+/// Edits `manual` in the file of `i` alone, and reloads it.
+fn set_manual(s: &mut Stage, i: usize, manual: Option<Twice>) {
+    let mut settings = s.world.nodes[i].settings.clone();
+    settings.tickets.values_mut().for_each(|ticket| Arc::make_mut(ticket).manual = manual);
+    s.world.reload_with(i, settings);
 }
 
 fn is_done(s: &Stage, id: CommandId) -> bool {
@@ -47,7 +54,7 @@ fn a_late_answer_lets_nobody_take_a_manual_ticket() {
     let late = said.borrow()[0].clone();
     s.run(10 * SECOND);
     overhear(&mut s, LYON, |_| false, |body| matches!(body, Body::Chosen { .. }));
-    s.ask(LYON, takes(LYON));
+    s.ask(LYON, Command::GrantUnasked(db(), id_of(LYON)));
     s.run(SECOND);
     assert!(s.runs_at(LYON) && shown(&s, PARIS).is_empty());
     // Paris does not know that yet, and asks again.
@@ -57,7 +64,11 @@ fn a_late_answer_lets_nobody_take_a_manual_ticket() {
     let frame = s.frame_of(LYON, PARIS, late);
     let settings = s.world.plan.settings_of(id_of(PARIS), 0);
     let frame = sitegate_protocol::ValidFrame::check(frame, id_of(LYON), &settings).unwrap();
-    s.world.deliver(PARIS, Event::Frame(frame));
+    // Once for each of the two questions.
+    for _ in 0..2 {
+        s.world.deliver(PARIS, Event::Frame(frame.clone()));
+        s.run(20 * MS);
+    }
     s.run(2 * SECOND);
     assert!(s.runs_at(LYON) && !s.runs_at(PARIS));
 }
@@ -157,12 +168,72 @@ fn a_revoke_by_majority_does_not_call_free_what_a_site_claims() {
     let mut s = Stage::born_with(manual());
     s.ask(PARIS, takes(PARIS));
     s.run(SECOND);
-    let settings = &mut s.world.nodes[LYON].settings;
-    settings.tickets.values_mut().for_each(|ticket| Arc::make_mut(ticket).manual = None);
-    let reload = Event::Reload(settings.clone().into());
-    s.world.deliver(LYON, reload);
+    set_manual(&mut s, LYON, None);
     let revoked = s.ask(LYON, Command::Revoke(db()));
     s.run(5 * SECOND);
     assert!(s.runs_at(PARIS));
     assert_eq!(s.answer(revoked), Some(&Reply::Refused(CommandRefusal::ClaimedBy(id_of(PARIS)))));
+}
+
+fn is_claim(body: &Body) -> bool {
+    matches!(body, Body::Chosen { key: Key::Claim(..), .. })
+}
+
+#[test]
+fn a_site_does_not_start_a_manual_ticket_before_the_others_know_its_claim() {
+    let mut s = Stage::born_with(manual());
+    overhear(&mut s, PARIS, |_| false, is_claim);
+    let granted = s.ask(PARIS, takes(PARIS));
+    s.run(5 * SECOND);
+    assert_eq!(s.answer(granted), Some(&Reply::Refused(CommandRefusal::Unanswered(id_of(LYON)))));
+    assert!(!s.runs_at(PARIS) && shown(&s, PARIS).is_empty());
+}
+
+#[test]
+fn a_revoke_by_majority_learns_of_a_claim_from_the_site_that_confirms_it() {
+    let mut s = Stage::born_with(manual());
+    s.isolate(TIEBREAK, 2 * SECOND);
+    s.ask(PARIS, takes(PARIS));
+    s.run(SECOND);
+    s.isolate(PARIS, 20 * SECOND);
+    [LYON, TIEBREAK].into_iter().for_each(|i| set_manual(&mut s, i, None));
+    // Comparing digests would tell the arbitrator, too, sooner or later.
+    overhear(&mut s, LYON, |_| false, |body| matches!(body, Body::Compare { .. }));
+    s.run(2 * SECOND);
+    let revoked = s.ask(TIEBREAK, Command::Revoke(db()));
+    s.run(10 * SECOND);
+    assert_eq!(s.answer(revoked), Some(&Reply::Refused(CommandRefusal::ClaimedBy(id_of(PARIS)))));
+}
+
+#[test]
+fn a_manual_grant_that_has_timed_out_does_not_undo_a_revoke_by_majority() {
+    let mut s = Stage::born_with(manual());
+    set_manual(&mut s, LYON, None);
+    let asks = |body: &Body| matches!(body, Body::Settle { .. });
+    let said = overhear(&mut s, PARIS, asks, asks);
+    let granted = s.ask(TIEBREAK, takes(PARIS));
+    s.wait_for(SECOND, "paris asks", |_| !said.borrow().is_empty());
+    s.run(20 * MS);
+    s.world.time_out(granted);
+    s.world.lost = None;
+    s.run(MS);
+    let revoked = s.ask(LYON, Command::Revoke(db()));
+    s.run(10 * SECOND);
+    assert!(matches!(s.answer(revoked), Some(Reply::Done(Done::Free(_)))) && !s.runs_at(PARIS));
+}
+
+#[test]
+fn a_round_for_a_lease_ends_when_the_ticket_becomes_manual() {
+    let mut s = Stage::born_with(manual());
+    [PARIS, LYON, TIEBREAK].into_iter().for_each(|i| set_manual(&mut s, i, None));
+    let is_tenure = |body: &Body| matches!(body, Body::Accept { key: Key::Ownership(_), .. });
+    let said = overhear(&mut s, LYON, is_tenure, is_tenure);
+    s.ask(TIEBREAK, takes(LYON));
+    s.wait_for(SECOND, "lyon proposes its lease", |_| !said.borrow().is_empty());
+    [PARIS, LYON].into_iter().for_each(|i| set_manual(&mut s, i, Some(Twice::Fence)));
+    s.run(20 * MS);
+    s.world.lost = None;
+    s.ask(PARIS, takes(PARIS));
+    s.run(10 * SECOND);
+    assert!(s.runs_at(PARIS) && !s.noted(LYON, |note| matches!(note, Note::Acquired(..))));
 }

@@ -3,6 +3,8 @@
 
 mod asked;
 
+use sitegate_mutant::planted;
+
 use super::Site;
 use crate::attributes::Occasion;
 use crate::command::{CommandRefusal, Done, Reply};
@@ -49,6 +51,10 @@ impl Site<'_> {
         soonest: &mut Soonest,
     ) {
         let me = self.cx.me();
+        // A round from before the ticket was manual must not begin a lease after this site has called the ticket free.
+        if self.proposer.round_for(ticket).is_some() && !planted!(RoundOutlivesReload) {
+            self.end_own_round(ticket);
+        }
         match &local.manual.stage {
             Stage::Idle => self.step_idle_manual(now, ticket, local, soonest),
             Stage::Asking { .. } => self.step_asking(now, ticket, local, soonest),
@@ -243,11 +249,16 @@ impl Site<'_> {
         }
     }
 
-    fn take(&mut self, now: Now, ticket: &TicketName, local: &mut Local) {
+    /// Claims the ticket under a token above all that this site has heard of.
+    fn claim_anew(&mut self, ticket: &TicketName, local: &Local) -> Token {
         let told = if let Stage::Asking { last, .. } = local.manual.stage { last } else { Token(0) };
         let ballot = self.cx.next_claim(ticket, told.max(local.receipt.unwrap_or_default()));
-        let token = ballot.token();
-        self.cx.say_claim(ticket, ballot, Claim { token, held: true });
+        self.cx.say_claim(ticket, ballot, Claim { token: ballot.token(), held: true });
+        ballot.token()
+    }
+
+    fn take(&mut self, now: Now, ticket: &TicketName, local: &mut Local) {
+        let token = self.claim_anew(ticket, local);
         self.cx.note(Note::Taken(ticket.clone(), token));
         self.arm_manual(now, ticket, local, token);
     }

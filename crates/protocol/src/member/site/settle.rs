@@ -176,6 +176,11 @@ impl Site<'_> {
         let (answered, waiting): (Vec<Waiter>, _) =
             core::mem::take(&mut local.waiters).into_iter().partition(in_time);
         local.waiters = waiting;
+        if !answered.is_empty() && !planted!(ClaimKeptBack) {
+            // The member that asked may not know of a claim, and no majority ends one.
+            let claimants: Vec<_> = self.cx.claimants(ticket).map(|(site, _)| site).collect();
+            claimants.into_iter().for_each(|site| self.cx.announce(&Key::Claim(ticket.clone(), site)));
+        }
         for waiter in answered {
             let intent = self.cx.shared_intent(ticket);
             let (ticket, ownership) = (ticket.clone(), ownership.clone());

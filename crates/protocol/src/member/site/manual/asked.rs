@@ -13,7 +13,7 @@ use crate::note::GiveUp;
 use crate::ownership::Ownership;
 use crate::refusal::Refusal;
 use crate::timer::Soonest;
-use crate::value::Claim;
+use crate::value::{Claim, Key};
 use sitegate_types::{Boot, Now};
 
 impl Site<'_> {
@@ -145,7 +145,24 @@ impl Site<'_> {
         let me = self.cx.me();
         let open = self.cx.settings.sites().filter(|site| !unasked && *site != me).collect();
         let (id, since) = (self.cx.request_id(), now.boot);
-        Stage::Asking { id, unasked, open, last: Token(0), since, asked: Boot(0) }
+        Stage::Asking { id, unasked, open, last: Token(0), since, asked: Boot(0), tentative: false }
+    }
+
+    /// Claims the ticket and asks again. The claim goes with the question, so no site can later treat the ticket as a free, leased one.
+    fn announce_claim(&mut self, now: Now, ticket: &TicketName, local: &mut Local) {
+        self.claim_anew(ticket, local);
+        local.manual.stage = self.asking(now, false);
+        if let Stage::Asking { tentative, .. } = &mut local.manual.stage {
+            *tentative = true;
+        }
+    }
+
+    /// Refuses the callers and stops asking.
+    fn stop_asking(&mut self, now: Now, ticket: &TicketName, local: &mut Local, why: &CommandRefusal) {
+        self.refuse_callers(local, why);
+        if let Stage::Asking { tentative: true, .. } = core::mem::take(&mut local.manual.stage) {
+            self.disclaim(now, ticket);
+        }
     }
 
     pub(super) fn step_asking(
@@ -165,11 +182,13 @@ impl Site<'_> {
         }
         // A site that takes up its own again asks for as long as it takes: nobody waits for that.
         if !local.manual.callers.is_empty() && now.boot >= since.plus(pause.times(2)) {
-            self.refuse_callers(local, &CommandRefusal::Unanswered(first));
-            local.manual.stage = Stage::Idle;
+            self.stop_asking(now, ticket, local, &CommandRefusal::Unanswered(first));
             return soonest.boot(now.boot.plus(pause));
         }
         *asked = now.boot;
+        if self.claims(ticket) {
+            self.cx.announce(&Key::Claim(ticket.clone(), self.cx.me()));
+        }
         let body = Body::Settle { ticket: ticket.clone(), id: *id };
         open.iter().for_each(|site| self.cx.send(*site, body.clone()));
         soonest.boot(now.boot.plus(pause));
@@ -178,21 +197,25 @@ impl Site<'_> {
     fn take_if_ready(&mut self, now: Now, ticket: &TicketName, local: &mut Local, soonest: &mut Soonest) {
         let me = self.cx.me();
         let other = self.cx.claimants(ticket).find(|(site, _)| *site != me).map(|(site, _)| site);
-        if let Some(other) =
-            other.filter(|_| matches!(local.manual.stage, Stage::Asking { unasked: false, .. }))
-        {
+        let asks = matches!(local.manual.stage, Stage::Asking { unasked: false, .. });
+        if let Some(other) = other.filter(|_| asks) {
             // It was granted there meanwhile, by somebody who did not ask.
-            self.refuse_callers(local, &CommandRefusal::ClaimedBy(other));
-            local.manual.stage = if self.claims(ticket) { self.asking(now, false) } else { Stage::Idle };
+            self.stop_asking(now, ticket, local, &CommandRefusal::ClaimedBy(other));
+            if self.claims(ticket) {
+                local.manual.stage = self.asking(now, false);
+            }
             return soonest.boot(now.boot.plus(self.cx.asks_again()));
         }
-        if self.is_ready(now, ticket, local, soonest) {
+        if !self.is_ready(now, ticket, local, soonest) {
+            if matches!(local.readiness, Readiness::Failed(_)) && !local.manual.callers.is_empty() {
+                self.stop_asking(now, ticket, local, &CommandRefusal::Unwilling(me, Refusal::CheckFailed));
+            }
+        } else if asks && !self.claims(ticket) && !planted!(ClaimNotAnnounced) {
+            self.announce_claim(now, ticket, local);
+            soonest.boot(now.boot);
+        } else {
             local.readiness = Readiness::Unknown;
             self.take(now, ticket, local);
-        } else if matches!(local.readiness, Readiness::Failed(_)) && !local.manual.callers.is_empty() {
-            let refusal = CommandRefusal::Unwilling(self.cx.me(), Refusal::CheckFailed);
-            self.refuse_callers(local, &refusal);
-            local.manual.stage = Stage::Idle;
         }
     }
 
@@ -225,7 +248,8 @@ impl Site<'_> {
         self.cx.reply(from, nonce, Body::Settled { ticket: ticket.clone(), id, ownership, intent: None });
     }
 
-    /// Another site has said whether it holds the ticket.
+    /// Another site has said whether it holds the ticket. It `is_leased` there if that site answered with an intent.
+    #[expect(clippy::too_many_arguments, reason = "they are the message")]
     pub(in crate::member) fn told_manual(
         &mut self,
         now: Now,
@@ -234,9 +258,10 @@ impl Site<'_> {
         local: &mut Local,
         request: RequestId,
         ownership: &Ownership,
+        is_leased: bool,
     ) -> bool {
         let claim = self.cx.claim(ticket, self.cx.me()).filter(|claim| claim.held).map(|claim| claim.token);
-        let Stage::Asking { id, open, last, .. } = &mut local.manual.stage else { return false };
+        let Stage::Asking { id, open, last, tentative, .. } = &mut local.manual.stage else { return false };
         if *id != request && !planted!(LateAnswerTaken) {
             return false;
         }
@@ -251,11 +276,16 @@ impl Site<'_> {
                 local.manual.stage = Stage::Idle;
                 self.disclaim(now, ticket);
             }
+            // A majority may have revoked the ticket since this site was told to take it.
+            None if is_leased && !planted!(TakenBesideMajority) => {
+                self.stop_asking(now, ticket, local, &CommandRefusal::NotManual);
+                self.disclaim(now, ticket);
+            }
             None => {
                 open.remove(&from);
             }
             // Both have held it at once, and this site later: the other gives it up, or people say which.
-            Some(theirs) if claim > Some(theirs) => return true,
+            Some(theirs) if claim > Some(theirs) && !*tentative => return true,
             Some(_) => {
                 self.refuse_callers(local, &CommandRefusal::ClaimedBy(from));
                 local.manual.stage = Stage::Idle;
