@@ -173,6 +173,33 @@ mutants! {
         RecoversBeside = "recovers-beside": "a member that has recovered is no later than one that was restarted on a disk left behind";
         GivenTooEarly = "given-too-early": "the store that a seat hands over lacks its last commits";
         GrantedUnarmed = "granted-unarmed": "a ticket is granted to a cluster with a node that does not keep its deadline";
+        // Changes of members and configuration.
+        NothingCarriedOver = "nothing-carried-over": "a change of voters counts as settled at once";
+        ChangedWhileUnsettled = "changed-while-unsettled": "the voters change again before the last change is settled";
+        SettledByOne = "settled-by-one": "a change is settled once one voter has carried the registers over";
+        CarriedFromFewer = "carried-from-fewer": "a voter carries the registers over from less than a majority";
+        OnlyLeasesCarried = "only-leases-carried": "free tickets are left out of the carry-over, so that their tokens go back";
+        CarriedLeaseUnguarded = "carried-lease-unguarded": "a lease that is carried over is not guarded";
+        PromisesLeftBehind = "promises-left-behind": "ballots after a change may be below those that were promised before it";
+        OldVotesRecounted = "old-votes-recounted": "the votes of a former minority count as a choice once they are a majority";
+        LearnerCounted = "learner-counted": "a learner counts towards quorums";
+        LearnerAcquires = "learner-acquires": "a site that is leaving acquires tickets";
+        PromotedAtOnce = "promoted-at-once": "a new member becomes a voter before it has caught up";
+        SupportNotChecked = "support-not-checked": "the voters change although a lease would lack a majority of them";
+        QuorumNotChecked = "quorum-not-checked": "a voter is removed although the rest that answer are no majority";
+        HolderRetired = "holder-retired": "a site is retired while it holds a ticket";
+        IdReused = "id-reused": "a new member gets the id of a retired one";
+        WitnessesOfNewVotersOnly = "witnesses-of-new-voters-only": "a member recovers from the new voters alone while a change is unsettled";
+        NextVotersOverlooked = "next-voters-overlooked": "a member recovers in an epoch that it had left";
+        RetirementForgotten = "retirement-forgotten": "a retired member does not write down that it is retired";
+        RetiredHeard = "retired-heard": "frames of a retired member are taken, and it is not told";
+        RetiredKeepsRunning = "retired-keeps-running": "a retired site does not fence its manual tickets";
+        FileOverridesStore = "file-overrides-store": "a member takes its quorums from formation.toml although its store has other members";
+        ApplyOverwrites = "apply-overwrites": "a configuration replaces a version that its author has not seen";
+        RecoversBesideLiving = "recovers-beside-living": "survivors recover although they hear a member that was named dead";
+        RecoversAtOnce = "recovers-at-once": "survivors recover without waiting for the longest lease";
+        TokensStayAfterRecovery = "tokens-stay-after-recovery": "tokens after a recovery may be below those of the lost majority";
+        AcquiresAfterRecovery = "acquires-after-recovery": "a survivor acquires a ticket before it is paused";
         // The deadman.
         DeadmanLate = "deadman-late": "the deadman fences half a second after the deadline";
         CohortOutlivesLeaver = "cohort-outlives-leaver": "the deadline of a cohort is set as if nobody had left it";

@@ -1,14 +1,18 @@
 //! What administrators ask for, and what they are answered.
 
+use alloc::boxed::Box;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
 use crate::attributes::{Attribute, Change, Prerequisite};
 use crate::ids::{Epoch, MemberId, TicketName, Token};
+use crate::membership::{MemberRequest, Membership, Obstacle};
 use crate::ownership::Ownership;
 use crate::refusal::Refusal;
+use crate::revision::Draft;
 use crate::value::{Intent, StandbyMode};
 
 /// Numbers the commands of one process.
@@ -44,6 +48,10 @@ pub enum Command {
     RevokeAt(TicketName, MemberId),
     /// Revokes a ticket, and clears its pause and its attributes: a new ticket of the same name inherits only its tokens.
     Forget(TicketName),
+    /// Changes the members.
+    Members(Box<MemberRequest>),
+    /// Commits a new version of the configuration.
+    Configure(Arc<Draft>),
 }
 
 impl Command {
@@ -62,7 +70,11 @@ impl Command {
             | Self::Inspect(ticket)
             | Self::Attribute(ticket, ..)
             | Self::AttestDead(_, Some(ticket)) => Some(ticket),
-            Self::Standby(..) | Self::AttestDead(_, None) | Self::Readmit(_) => None,
+            Self::Standby(..)
+            | Self::AttestDead(_, None)
+            | Self::Readmit(_)
+            | Self::Members(_)
+            | Self::Configure(_) => None,
         }
     }
 }
@@ -123,6 +135,10 @@ pub enum Done {
     /// A manual ticket is given up wherever a site answered. These sites did not confirm it, and are not known to hold it. Never sent
     /// to another member.
     Unconfirmed(Vec<MemberId>),
+    /// The change is settled, with these members. For a dry run: it would end with these. Never sent to another member.
+    Members(Arc<Membership>),
+    /// The configuration is committed as this version. Never sent to another member.
+    Configured(u64),
 }
 
 /// Why a command was not carried out.
@@ -178,4 +194,6 @@ pub enum CommandRefusal {
     NotManual,
     /// It needs a new register, and this member has reached this limit. Never sent to another member.
     Full(usize),
+    /// The members cannot be changed like this. Never sent to another member.
+    Members(Obstacle),
 }

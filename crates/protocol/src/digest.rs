@@ -58,6 +58,7 @@ pub(crate) fn chosen_hash(key: &Key, ballot: Ballot) -> u128 {
             hasher.write(&[4, site.get()]);
             hasher.write(ticket.as_bytes());
         }
+        Key::Configuration(slot) => hasher.write(&[6, *slot]),
         Key::Claim(ticket, site) => {
             hasher.write(&[5, site.get()]);
             hasher.write(ticket.as_bytes());

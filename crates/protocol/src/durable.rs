@@ -1,11 +1,13 @@
 //! All that survives a crash, in one struct.
 
 use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use sitegate_mutant::planted;
 
 use crate::ids::{Identity, Incarnation, Life, Lsn, MemberId, TicketName};
+use crate::membership::Membership;
 use crate::register::Register;
 use crate::value::{Identities, Key};
 use sitegate_types::Table;
@@ -23,6 +25,8 @@ pub struct Durable {
     pub registers: Table<Key, Register>,
     /// Tickets that this site does not want for now, each with the version of the intent at the time.
     pub resting: BTreeMap<TicketName, u64>,
+    /// The members of its epoch; `None` while they are those of the bootstrap.
+    pub membership: Option<Arc<Membership>>,
 }
 
 /// What a member knows about itself.
@@ -72,14 +76,16 @@ impl Durable {
             lives: BTreeMap::new(),
             registers: Table::new(),
             resting: BTreeMap::new(),
+            membership: None,
         }
     }
 
     /// Whether the formation was bootstrapped with exactly these members, or is not bootstrapped yet. A member must not start with
-    /// any other list: majorities of two lists need not intersect.
+    /// any other list: majorities of two lists need not intersect. Any list will do once the store has a membership, which overrides it.
     #[must_use]
     pub fn has_members(&self, members: impl Iterator<Item = MemberId>) -> bool {
-        let formation = self.own.formation.as_ref().filter(|_| !planted!(MembersEdited));
+        let formation =
+            self.own.formation.as_ref().filter(|_| self.membership.is_none() && !planted!(MembersEdited));
         formation.is_none_or(|formation| formation.of.keys().copied().eq(members))
     }
 
@@ -109,6 +115,7 @@ impl Durable {
                 };
             }
             Record::Touch => {}
+            Record::Membership(membership) => self.membership = Some(Arc::clone(membership)),
         }
     }
 }
@@ -128,6 +135,8 @@ pub enum Record {
     Resting(TicketName, Option<u64>),
     /// Nothing: shows that the disk still works.
     Touch,
+    /// The members of its epoch.
+    Membership(Arc<Membership>),
 }
 
 /// Where a record lies: a later record in the same slot replaces an earlier one.
@@ -145,6 +154,8 @@ pub enum Slot {
     Resting(TicketName),
     /// Of [`Record::Touch`].
     Touch,
+    /// Of [`Record::Membership`].
+    Membership,
 }
 
 impl Record {
@@ -158,6 +169,19 @@ impl Record {
             Self::Register(key, _) => Slot::Register(key.clone()),
             Self::Resting(ticket, _) => Slot::Resting(ticket.clone()),
             Self::Touch => Slot::Touch,
+            Self::Membership(_) => Slot::Membership,
+        }
+    }
+
+    /// Whether only a version that can change members and configuration can read it.
+    #[must_use]
+    pub fn is_of_changing_formation(&self) -> bool {
+        match self {
+            Self::Membership(_) | Self::Register(Key::Configuration(_), _) => true,
+            Self::Register(_, register) => {
+                register.accepted().is_some_and(|a| a.value.membership().is_some())
+            }
+            _ => false,
         }
     }
 }

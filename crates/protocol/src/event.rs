@@ -9,6 +9,7 @@ use crate::attributes::Date;
 use crate::command::{Caller, Command, CommandId, Reply};
 use crate::frame::{Frame, ValidFrame};
 use crate::ids::{MemberId, TicketName, Token};
+use crate::membership::Membership;
 use crate::note::Note;
 use crate::order::{FenceEvent, Order};
 use crate::settings::Settings;
@@ -39,6 +40,8 @@ pub enum Event {
     Departing(bool),
     /// The shell has seen that this machine was put back in time (a resumed snapshot): nothing in memory counts.
     Suspect,
+    /// A member has presented these members when it connected. Frames cannot bring them if it is unknown here, or this member is retired.
+    Membership(Arc<Membership>),
 }
 
 impl Event {

@@ -1,5 +1,6 @@
 //! One [`Frame`] carries everything for one peer of one loop turn. What comes from outside is checked here, once.
 
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 
@@ -8,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{Ballot, Epoch, Identity, Life, Lsn, MemberId, Nonce};
 use crate::message::Body;
 use crate::ownership::Ownership;
+use crate::revision::Revision;
 use crate::settings::Settings;
 use crate::value::{Identities, Key, Value};
 use sitegate_types::Span;
@@ -96,6 +98,8 @@ impl ValidFrame {
         if claimed != authenticated {
             return Err(Misbehaved::WrongSender { authenticated, claimed });
         }
+        // After a change of members, frames name retired members, and new ones that the receiver may not know yet.
+        let settings = Some(settings).filter(|s| s.membership.is_none() && frame.header.epoch == Epoch(0));
         let known = frame.header.known.iter().map(|(member, _)| *member);
         for member in known.chain([claimed]) {
             check_member(member, settings)?;
@@ -121,7 +125,10 @@ impl ValidFrame {
     }
 }
 
-fn check_body(body: &Body, from: MemberId, settings: &Settings) -> Result<(), Misbehaved> {
+/// The settings, if the frame can name no other members than theirs.
+type Fixed<'a> = Option<&'a Settings>;
+
+fn check_body(body: &Body, from: MemberId, settings: Fixed<'_>) -> Result<(), Misbehaved> {
     match body {
         Body::Prepare { key: key @ Key::Claim(..), .. } | Body::Accept { key: key @ Key::Claim(..), .. } => {
             Err(Misbehaved::WrongKind(key.clone()))
@@ -156,12 +163,18 @@ fn check_body(body: &Body, from: MemberId, settings: &Settings) -> Result<(), Mi
             check_round(*ballot)?;
             check_identities(identities, settings)
         }
+        Body::Membership { ballot, membership } => {
+            check_value(&Key::Identities, *ballot, &Value::Membership(Arc::clone(membership)), settings)
+        }
+        Body::Surveyed { report, .. } if report.highest >= Ballot::ROUND_MAX / 4 => {
+            Err(Misbehaved::OutOfRange)
+        }
         Body::Met { born: Some(identities), .. } => check_identities(identities, settings),
         _ => Ok(()),
     }
 }
 
-fn check_value(key: &Key, ballot: Ballot, value: &Value, settings: &Settings) -> Result<(), Misbehaved> {
+fn check_value(key: &Key, ballot: Ballot, value: &Value, settings: Fixed<'_>) -> Result<(), Misbehaved> {
     check_key(key, settings)?;
     check_round(ballot)?;
     if !key.fits(value) {
@@ -169,13 +182,17 @@ fn check_value(key: &Key, ballot: Ballot, value: &Value, settings: &Settings) ->
     }
     match value {
         Value::Ownership(Ownership::Held(tenancy)) => {
-            if !settings.is_site(tenancy.site) {
+            if settings.is_some_and(|settings| !settings.is_site(tenancy.site)) {
                 return Err(Misbehaved::UnknownMember(tenancy.site));
             }
             if tenancy.lease() > LEASE_MAX { Err(Misbehaved::OutOfRange) } else { Ok(()) }
         }
         Value::Identities(identities) => check_identities(identities, settings),
         Value::Attributes(attributes) if !attributes.are_bounded() => Err(Misbehaved::OutOfRange),
+        Value::Membership(membership) if !membership.is_valid() => Err(Misbehaved::OutOfRange),
+        Value::Configuration(revision) if revision.text.len() > Revision::TEXT_BYTES_MAX => {
+            Err(Misbehaved::OutOfRange)
+        }
         // Whoever passes it on: nobody else has a say in it.
         Value::Claim(_) if !matches!(key, Key::Claim(_, site) if ballot.is_of(*site)) => {
             Err(Misbehaved::ForeignBallot(ballot))
@@ -184,26 +201,39 @@ fn check_value(key: &Key, ballot: Ballot, value: &Value, settings: &Settings) ->
         | Value::Intent(_)
         | Value::Standby(_)
         | Value::Attributes(_)
+        | Value::Membership(_)
+        | Value::Configuration(_)
         | Value::Claim(_) => Ok(()),
     }
 }
 
-fn check_identities(identities: &Identities, settings: &Settings) -> Result<(), Misbehaved> {
+fn check_identities(identities: &Identities, settings: Fixed<'_>) -> Result<(), Misbehaved> {
     for &member in identities.of.keys() {
         check_member(member, settings)?;
     }
-    if identities.of.len() == settings.n() { Ok(()) } else { Err(Misbehaved::OutOfRange) }
-}
-
-fn check_key(key: &Key, settings: &Settings) -> Result<(), Misbehaved> {
-    match key {
-        Key::Standby(site) | Key::Attributes(_, site) | Key::Claim(_, site) => check_member(*site, settings),
-        Key::Ownership(_) | Key::Intent(_) | Key::Identities => Ok(()),
+    if settings.is_none_or(|settings| identities.of.len() == settings.n()) {
+        Ok(())
+    } else {
+        Err(Misbehaved::OutOfRange)
     }
 }
 
-fn check_member(member: MemberId, settings: &Settings) -> Result<(), Misbehaved> {
-    if settings.members.contains_key(&member) { Ok(()) } else { Err(Misbehaved::UnknownMember(member)) }
+fn check_key(key: &Key, settings: Fixed<'_>) -> Result<(), Misbehaved> {
+    match key {
+        Key::Standby(site) | Key::Attributes(_, site) | Key::Claim(_, site) => check_member(*site, settings),
+        Key::Ownership(_) | Key::Intent(_) | Key::Identities | Key::Configuration(0..=Revision::KEPT) => {
+            Ok(())
+        }
+        Key::Configuration(_) => Err(Misbehaved::OutOfRange),
+    }
+}
+
+fn check_member(member: MemberId, settings: Fixed<'_>) -> Result<(), Misbehaved> {
+    if settings.is_none_or(|settings| settings.members.contains_key(&member)) {
+        Ok(())
+    } else {
+        Err(Misbehaved::UnknownMember(member))
+    }
 }
 
 fn check_own(ballot: Ballot, from: MemberId) -> Result<(), Misbehaved> {

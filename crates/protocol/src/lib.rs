@@ -28,6 +28,7 @@ mod frame;
 mod ids;
 mod invariant;
 mod member;
+mod membership;
 mod message;
 mod mirror;
 mod note;
@@ -36,6 +37,7 @@ mod ownership;
 mod quorum;
 mod refusal;
 mod register;
+mod revision;
 mod rng;
 mod settings;
 mod step;
@@ -58,13 +60,18 @@ pub use ids::{
 };
 pub use invariant::{Broken, never_regresses};
 pub use member::{ATTRIBUTE_REGISTERS_MAX, Member, REGISTERS_MAX, Start};
-pub use message::{Body, RequestId, Sureness};
+pub use membership::{
+    MEMBERS_MAX, MemberChange, MemberEntry, MemberRequest, MemberStatus, Membership, MembershipPhase,
+    Obstacle, Profile,
+};
+pub use message::{Body, Report, RequestId, Sureness};
 pub use note::{Bar, GiveUp, Note};
 pub use order::{Extension, FenceEvent, FenceReason, FenceReport, Order, Tickets};
 pub use ownership::{Ownership, Proof, Takeover, Takeovers, Tenancy};
 pub use quorum::{majority, readmitters, witnesses};
 pub use refusal::Refusal;
 pub use register::{Accepted, Outbid, Register, Vote};
+pub use revision::{Draft, Revision};
 pub use settings::{LocalTicket, Plans, Role, Settings, TicketSettings, Timing, Twice};
 pub use sitegate_types::{Boot, Deadline, Drift, Guard, Now, Raw, Span, Table, Timeouts, is_foreign};
 pub use step::Step;

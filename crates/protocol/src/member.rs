@@ -2,6 +2,8 @@
 
 mod acceptor;
 mod birth;
+mod carry_over;
+mod changes;
 mod claims;
 mod cohort;
 mod commands;
@@ -20,6 +22,7 @@ mod lease;
 mod listing;
 mod locals;
 mod manual;
+mod membership;
 mod memory;
 mod outbox;
 mod peers;
@@ -34,6 +37,7 @@ mod silence;
 mod site;
 mod speech;
 mod standing;
+mod survey;
 mod sync;
 mod tenure;
 mod ticket;
@@ -50,16 +54,19 @@ use crate::command::{Caller, Command, CommandId, Reply};
 use crate::durable::{Durable, Duty};
 use crate::event::Event;
 use crate::frame::Header;
-use crate::ids::{Incarnation, Life, Lsn, MemberId, Nonce};
+use crate::ids::{Ballot, Incarnation, Life, Lsn, MemberId, Nonce};
 use crate::mirror::Mirror;
 use crate::note::Note;
 use crate::rng::Rng;
 use crate::settings::{SLICE, Settings};
 use crate::step::Step;
 use crate::timer::Timer;
+use crate::value::Value;
 use sitegate_types::{Now, Timeouts, Timers};
 
 use acceptor::Acceptor;
+use carry_over::CarryOver;
+use changes::Changes;
 use cohort::Cohorts;
 use commands::Commands;
 use context::Context;
@@ -98,6 +105,8 @@ pub struct Member {
     silences: Silences,
     commands: Commands,
     errands: Errands,
+    changes: Changes,
+    carry_over: CarryOver,
 }
 
 /// By how many incarnations a life is later that knows its disk to be an older one. The newer disk may be somewhere, and be started again and
@@ -126,7 +135,7 @@ impl Member {
         start: Start,
         now: Now,
     ) -> (Self, Step) {
-        let settings = settings.into();
+        let settings = Settings::of_store(settings.into(), &durable);
         let later = if durable.own.duty == Duty::Recover && !planted!(RecoversBeside) { RECOVERY } else { 1 };
         let incarnation = Incarnation(durable.own.incarnation.0 + later);
         let life = Life { incarnation, nonce: start.nonce };
@@ -155,6 +164,8 @@ impl Member {
             silences: Silences::default(),
             commands: Commands::default(),
             errands: Errands::default(),
+            changes: Changes::default(),
+            carry_over: CarryOver::Idle,
             cx,
         };
         member.begin(start.proven, now);
@@ -177,6 +188,7 @@ impl Member {
         }
         let own = cx.memory.own();
         match (&own.formation, own.duty) {
+            _ if cx.is_retired() => self.retire(),
             (None, _) => cx.begin_birth(now),
             (Some(formation), _) if formation.of.get(&me) != Some(&own.identity) => {
                 cx.standing = Standing::Quarantined;
@@ -202,6 +214,7 @@ impl Member {
             Event::Abandon(id) => {
                 self.commands.abandon(id);
                 self.errands.abandon(id);
+                self.changes.abandon(id);
             }
             Event::Checked(ticket, check, result) => self.on_checked(now, &ticket, check, result),
             Event::Unhealthy(ticket, token) => self.on_unhealthy(now, &ticket, token),
@@ -212,7 +225,9 @@ impl Member {
             }
             Event::Reload(settings) => self.on_reload(now, settings),
             Event::Departing(departing) => self.on_departing(now, departing),
+            Event::Suspect if self.cx.standing == Standing::Retired => {}
             Event::Suspect => self.on_suspicion(),
+            Event::Membership(membership) => self.on_epoch(now, Ballot::ZERO, &Value::Membership(membership)),
         }
         // What timers lead to may rest on a commit that still runs: a prompt event runs none.
         self.settle_down(now, !prompt);
@@ -225,7 +240,7 @@ impl Member {
     fn on_reload(&mut self, now: Now, settings: Arc<Settings>) {
         let before = self.cx.known_tickets();
         self.pulse.reload(&settings);
-        self.cx.settings = settings;
+        self.cx.settings = Settings::of_store(settings, self.cx.memory.durable());
         self.pulse.hasten(&mut self.cx, None);
         for ticket in before.iter().chain(&self.cx.known_tickets()) {
             self.tickets.touched.add(ticket); // what this site can run may be more or less
@@ -276,6 +291,12 @@ impl Member {
             Timer::Standing => self.on_standing_timer(now),
             Timer::Commands => self.commands.drive_all(&mut self.cx, &mut self.proposer, &self.tickets, now),
             Timer::Errands => self.errands.run(&mut self.cx, now),
+            Timer::Changes => self.drive_changes(now),
+            Timer::CarryOver => {
+                self.carry_over.ask(&mut self.cx, now);
+                self.drive_carry_over(now);
+            }
+            Timer::Unfinished => self.complete_unfinished(now),
             Timer::Round(key) => self.repeat_round(now, &key),
             Timer::Ticket(ticket) => self.drive(now, &ticket),
             Timer::Parked(ticket) => self.answer_parked(now, &ticket),
@@ -290,7 +311,7 @@ impl Member {
             Standing::Recovering(_) => self.ask_recovery(now),
             Standing::Settling { since } => self.finish_settling(now, *since),
             Standing::Quarantined => self.cx.knock(now),
-            Standing::Voting | Standing::Over => {}
+            Standing::Voting | Standing::Retired | Standing::Over => {}
         }
     }
 
@@ -301,11 +322,14 @@ impl Member {
         if self.cx.is_site() {
             self.cx.timers.set_boot(Timer::Heartbeat, now.boot);
         }
+        self.resume_changes(now);
         self.drive_all(now);
     }
 
     fn on_command(&mut self, now: Now, id: CommandId, command: Command, caller: Caller) {
-        if !self.on_manual_command(now, id, &command, &caller) {
+        if let Command::Members(request) = command {
+            self.changes.accept(&mut self.cx, now, id, *request, caller);
+        } else if !self.on_manual_command(now, id, &command, &caller) {
             self.on_quorum_command(now, id, command, caller);
         }
     }

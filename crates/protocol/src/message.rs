@@ -1,7 +1,7 @@
 //! What members say to each other.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::command::{Errand, Reply};
 use crate::ids::{Ballot, Identity, Incarnation, Lsn, MemberId, TicketName};
+use crate::membership::Membership;
 use crate::ownership::Ownership;
 use crate::refusal::Refusal;
 use crate::register::{Accepted, Register};
@@ -275,6 +276,44 @@ pub enum Body {
         /// As for a command.
         reply: Reply,
     },
+    /// Replaces `Epoch` once the members have changed.
+    Membership {
+        /// The ballot at which it was chosen, or zero.
+        ballot: Ballot,
+        /// The members today.
+        membership: Arc<Membership>,
+    },
+    /// Asks for what a change of members depends on.
+    Survey {
+        /// The sender's clock, which dates the reply.
+        asked: Boot,
+    },
+    /// Reply to a survey.
+    Surveyed {
+        /// As in the survey.
+        asked: Boot,
+        /// The sender's state.
+        report: Box<Report>,
+    },
+}
+
+/// What one member knows that a change of members depends on.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Report {
+    /// Whether it has all its state, and so promises and votes.
+    pub votes: bool,
+    /// Whether it has finished the carry-over of this epoch.
+    pub carried_over: bool,
+    /// The highest round that it has promised.
+    pub highest: u64,
+    /// The members that it has heard from lately.
+    pub heard: BTreeSet<MemberId>,
+    /// The members that answer it and support all its leases; `None` if it has no lease.
+    pub supporters: Option<BTreeSet<MemberId>>,
+    /// The sites whose leases it guards.
+    pub guarded: BTreeSet<MemberId>,
+    /// For each site that may still run something, one such ticket.
+    pub holding: BTreeMap<MemberId, TicketName>,
 }
 
 /// The number of the first sending of a proposal.
@@ -318,7 +357,22 @@ impl Body {
                 | Self::RolledBack { .. }
                 | Self::Entrusted { .. }
                 | Self::Turn { .. }
+                | Self::Surveyed { .. }
         )
+    }
+
+    /// Whether only a version that can change members and configuration can read it.
+    #[must_use]
+    pub fn is_of_changing_formation(&self) -> bool {
+        let is_new = |key: &Key| matches!(key, Key::Configuration(_));
+        match self {
+            Self::Membership { .. } | Self::Survey { .. } | Self::Surveyed { .. } => true,
+            Self::Prepare { key, .. } => is_new(key),
+            Self::Accept { key, value, .. } | Self::Chosen { key, value, .. } => {
+                is_new(key) || value.membership().is_some()
+            }
+            _ => false,
+        }
     }
 
     /// Whether it belongs to a round: an ask for promises or votes, or an answer to one.

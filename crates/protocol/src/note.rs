@@ -5,6 +5,8 @@ use alloc::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{Ballot, Epoch, Incarnation, MemberId, TicketName, Token};
+use crate::membership::Membership;
+use crate::revision::Revision;
 use crate::value::{Intent, StandbyMode};
 use sitegate_types::{Deadline, Span};
 
@@ -82,6 +84,12 @@ pub enum Note {
     Taken(TicketName, Token),
     /// Two sites hold a manual ticket at once.
     GrantedTwice(TicketName, MemberId, MemberId),
+    /// This member lives in a new epoch with these members, and has stored them.
+    Membership(Arc<Membership>),
+    /// This member was removed from the formation. It fences what it runs and takes no further part.
+    Retired,
+    /// This version of the configuration is in force. A new process reports it again.
+    Configured(Arc<Revision>),
 }
 
 /// Why a holder gives a ticket up.

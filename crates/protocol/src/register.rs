@@ -123,6 +123,17 @@ impl Register {
         }
     }
 
+    /// Takes over a newer value that another member has accepted, without voting for it. True if it was newer.
+    pub(crate) fn adopt(&mut self, theirs: &Accepted) -> bool {
+        self.assert_one_value(theirs.ballot, &theirs.value);
+        let is_newer = self.accepted.as_ref().is_none_or(|ours| ours.ballot < theirs.ballot);
+        if is_newer {
+            self.promised = self.promised.max(theirs.ballot);
+            self.accepted = Some(Accepted { adopted: true, ..theirs.clone() });
+        }
+        is_newer
+    }
+
     /// Marks what this member itself had accepted as adopted: it may have promised otherwise since, and forgotten.
     pub fn doubt(&mut self) {
         if planted!(RecoveryWithoutDoubt) {

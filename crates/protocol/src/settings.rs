@@ -4,10 +4,13 @@ use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use serde::{Deserialize, Serialize};
 use sitegate_mutant::planted;
 
 use crate::attributes::{Conditions, Prerequisite};
+use crate::durable::Durable;
 use crate::ids::{MemberId, TicketName};
+use crate::membership::{MemberStatus, Membership};
 use crate::ownership::{Takeover, Tenancy};
 use crate::quorum::majority;
 use sitegate_types::{Drift, Span, Table};
@@ -23,6 +26,8 @@ pub struct Settings {
     pub me: MemberId,
     /// All members, this one included.
     pub members: BTreeMap<MemberId, Role>,
+    /// The stored membership that `members` comes from, if there is one. A member always replaces both with what its store has.
+    pub membership: Option<Arc<Membership>>,
     /// The pace and the bounds on the network.
     pub timing: Timing,
     /// Whether to trust the own disk after an unproven start when too few answer within `Timing::recovery_wait`.
@@ -34,7 +39,7 @@ pub struct Settings {
 }
 
 /// A member's role.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Role {
     /// Votes and may hold tickets.
     Site,
@@ -150,10 +155,49 @@ pub struct Plans {
 }
 
 impl Settings {
-    /// How many members there are.
+    /// The same settings with these members, whatever the file says.
+    #[must_use]
+    pub fn with_membership(&self, membership: &Arc<Membership>) -> Self {
+        let members = membership.members.iter().map(|(id, entry)| (*id, entry.profile.role)).collect();
+        Self { members, membership: Some(Arc::clone(membership)), ..self.clone() }
+    }
+
+    /// The settings with the members that `durable` has, if it has any.
+    pub(crate) fn of_store(settings: Arc<Self>, durable: &Durable) -> Arc<Self> {
+        match durable.membership.as_ref().filter(|_| !planted!(FileOverridesStore)) {
+            Some(membership) => Arc::new(settings.with_membership(membership)),
+            None if settings.membership.is_some() => {
+                Arc::new(Self { membership: None, ..(*settings).clone() })
+            }
+            None => settings,
+        }
+    }
+
+    /// How many voters there are.
     #[must_use]
     pub fn n(&self) -> usize {
-        self.members.len()
+        if self.membership.is_none() { self.members.len() } else { self.voters().count() }
+    }
+
+    /// The members whose votes count.
+    pub fn voters(&self) -> impl Iterator<Item = MemberId> + '_ {
+        self.members.keys().copied().filter(|member| self.status(*member) == MemberStatus::Voter)
+    }
+
+    /// Whether the promises, votes and acks of `member`, a current one, count towards a quorum.
+    pub(crate) fn counts(&self, member: MemberId) -> bool {
+        self.status(member) == MemberStatus::Voter || planted!(LearnerCounted)
+    }
+
+    pub(crate) fn status(&self, member: MemberId) -> MemberStatus {
+        self.membership
+            .as_ref()
+            .map_or(MemberStatus::Voter, |all| all.status(member).unwrap_or(MemberStatus::Leaving))
+    }
+
+    /// The round that all new ballots are above.
+    pub(crate) fn floor(&self) -> u64 {
+        self.membership.as_ref().map_or(0, |membership| membership.floor)
     }
 
     /// The delay between two ranks of candidates.
@@ -168,10 +212,10 @@ impl Settings {
         if planted!(MajorityIsHalf) { self.n() / 2 } else { majority(self.n()) }
     }
 
-    /// Whether `member` is a site of this formation.
+    /// Whether `member` is a site of this formation. One that is still joining acts like an arbitrator.
     #[must_use]
     pub fn is_site(&self, member: MemberId) -> bool {
-        self.members.get(&member) == Some(&Role::Site)
+        self.members.get(&member) == Some(&Role::Site) && self.status(member) != MemberStatus::Joining
     }
 
     /// All members but this one.
@@ -181,7 +225,7 @@ impl Settings {
 
     /// All sites.
     pub fn sites(&self) -> impl Iterator<Item = MemberId> + '_ {
-        self.members.iter().filter(|(_, role)| **role == Role::Site).map(|(&m, _)| m)
+        self.members.keys().copied().filter(|member| self.is_site(*member))
     }
 
     /// Whether `site` never holds `ticket`.
@@ -216,10 +260,9 @@ impl Settings {
     #[must_use]
     pub fn rank(&self, ticket: &TicketName, preferred: Option<MemberId>, site: MemberId) -> u8 {
         let order = self.tickets.get(ticket).map_or(&[][..], |t| &t.order);
-        let mut ranked: Vec<MemberId> =
-            preferred.into_iter().filter(|&site| !self.excludes(ticket, site)).collect();
-        for candidate in order.iter().copied().chain(self.sites()) {
-            if !ranked.contains(&candidate) && !self.excludes(ticket, candidate) {
+        let mut ranked: Vec<MemberId> = Vec::new();
+        for candidate in preferred.into_iter().chain(order.iter().copied()).chain(self.sites()) {
+            if !ranked.contains(&candidate) && self.is_site(candidate) && !self.excludes(ticket, candidate) {
                 ranked.push(candidate);
             }
         }

@@ -16,6 +16,12 @@ pub(crate) enum Timer {
     Commands,
     /// So do those about manual tickets.
     Errands,
+    /// A change of members takes its next step.
+    Changes,
+    /// A carry-over asks again.
+    CarryOver,
+    /// A membership or configuration whose proposer has gone is completed.
+    Unfinished,
     /// A round sends again what was not answered.
     Round(Key),
     /// The lease of a held ticket, or whatever a site does next about a ticket.

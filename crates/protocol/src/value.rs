@@ -11,7 +11,9 @@ use sitegate_types::Span;
 
 use crate::attributes::Attributes;
 use crate::ids::{Epoch, Identity, Incarnation, MemberId, TicketName, Token};
+use crate::membership::Membership;
 use crate::ownership::{Ownership, Takeover, Takeovers, Tenancy};
+use crate::revision::Revision;
 
 /// Names one register. Ordered, so that all of them can be listed in pages.
 #[derive(Clone, Debug, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -23,12 +25,14 @@ pub enum Key {
     Intent(TicketName),
     /// Whether a site is on standby.
     Standby(MemberId),
-    /// Which identities the members have.
+    /// Who the members are, and which identities they have.
     Identities,
     /// What is said about a ticket at a site.
     Attributes(TicketName, MemberId),
     /// Whether a site holds a manual ticket. That site is its only voter.
     Claim(TicketName, MemberId),
+    /// The formation's configuration: 0 is the version in force, and the others are earlier versions.
+    Configuration(u8),
 }
 
 /// The derived one is a call and a jump table, many times for each message.
@@ -54,7 +58,7 @@ impl Key {
             | Self::Intent(ticket)
             | Self::Attributes(ticket, _)
             | Self::Claim(ticket, _) => Some(ticket),
-            Self::Standby(_) | Self::Identities => None,
+            Self::Standby(_) | Self::Identities | Self::Configuration(_) => None,
         }
     }
 
@@ -71,9 +75,11 @@ impl Key {
                 [Self::Intent(ticket.clone()), Self::Standby(proposer), attributes].map(Some)
             }
             Self::Intent(ticket) => [Some(Self::Ownership(ticket.clone())), None, None],
-            Self::Standby(_) | Self::Identities | Self::Attributes(..) | Self::Claim(..) => {
-                [None, None, None]
-            }
+            Self::Standby(_)
+            | Self::Identities
+            | Self::Attributes(..)
+            | Self::Claim(..)
+            | Self::Configuration(_) => [None, None, None],
         };
         related.into_iter().flatten()
     }
@@ -86,7 +92,8 @@ impl Key {
             (Self::Ownership(_), Value::Ownership(_))
                 | (Self::Intent(_), Value::Intent(_))
                 | (Self::Standby(_), Value::Standby(_))
-                | (Self::Identities, Value::Identities(_))
+                | (Self::Identities, Value::Identities(_) | Value::Membership(_))
+                | (Self::Configuration(0..=Revision::KEPT), Value::Configuration(_))
                 | (Self::Attributes(..), Value::Attributes(_))
                 | (Self::Claim(..), Value::Claim(_))
         )
@@ -108,6 +115,10 @@ pub enum Value {
     Attributes(Arc<Attributes>),
     /// Of [`Key::Claim`].
     Claim(Claim),
+    /// Of [`Key::Identities`], from the first change of members on.
+    Membership(Arc<Membership>),
+    /// Of [`Key::Configuration`].
+    Configuration(Arc<Revision>),
 }
 
 /// What a site says for itself of a manual ticket.
@@ -174,9 +185,28 @@ impl Value {
 
     /// The identities in it.
     #[must_use]
-    pub const fn identities(&self) -> Option<&Identities> {
+    pub fn identities(&self) -> Option<&Identities> {
         match self {
             Self::Identities(identities) => Some(identities),
+            Self::Membership(membership) => Some(&membership.identities),
+            _ => None,
+        }
+    }
+
+    /// The membership in it.
+    #[must_use]
+    pub const fn membership(&self) -> Option<&Arc<Membership>> {
+        match self {
+            Self::Membership(membership) => Some(membership),
+            _ => None,
+        }
+    }
+
+    /// The configuration in it.
+    #[must_use]
+    pub const fn revision(&self) -> Option<&Arc<Revision>> {
+        match self {
+            Self::Configuration(revision) => Some(revision),
             _ => None,
         }
     }
@@ -280,6 +310,11 @@ impl Author {
     /// Bounds what every member stores per ticket.
     pub const LENGTH_MAX: usize = 128;
 
+    /// Cuts a name or reason to the length that is stored.
+    pub(crate) fn shorten(text: &str) -> String {
+        text[..text.floor_char_boundary(Self::LENGTH_MAX)].into()
+    }
+
     /// Nobody.
     #[must_use]
     pub const fn none() -> Self {
@@ -322,8 +357,8 @@ impl Standby {
 /// The identities of all members, at one epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Identities {
-    /// 0 at birth, one more with each readmission.
+    /// 0 at bootstrap, and one more with each readmission or step of a change of members.
     pub epoch: Epoch,
-    /// One for every member of the formation.
+    /// One for every member, except a new one whose host has not been seen.
     pub of: BTreeMap<MemberId, Identity>,
 }

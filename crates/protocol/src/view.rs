@@ -8,9 +8,11 @@ use litemap::LiteMap;
 
 use crate::attributes::Attributes;
 use crate::ids::{Ballot, CohortId, Epoch, Life, Lsn, MemberId, TicketName, Token};
+use crate::membership::{Membership, Obstacle};
 use crate::note::Bar;
 use crate::ownership::Ownership;
 use crate::refusal::Refusal;
+use crate::revision::Revision;
 use crate::value::{Claim, Intent, StandbyMode};
 use sitegate_types::{Boot, Deadline, Guard, Now, Span};
 
@@ -44,6 +46,13 @@ pub struct View {
     pub cohorts: LiteMap<CohortId, Deadline>,
     /// How many registers it keeps.
     pub registers: usize,
+    /// The members; `None` while they are those of the bootstrap.
+    pub membership: Option<Arc<Membership>>,
+    /// What a change of members waits for.
+    pub obstacle: Option<Obstacle>,
+    /// The committed versions of the configuration that this member has, oldest first. The newest is missing while this member
+    /// does not know that it is chosen.
+    pub revisions: Vec<Arc<Revision>>,
 }
 
 impl View {
@@ -67,6 +76,7 @@ impl View {
     pub fn refusal(&self, local: &LocalView) -> Option<Refusal> {
         let online = self.standby.get(&self.me).is_none_or(|mode| *mode == StandbyMode::Online);
         let voting = self.standing == StandingView::Voting;
+        let online = online && self.membership.as_ref().is_none_or(|members| members.lets_acquire(self.me));
         Refusal::of(voting, local.configured, online && !self.departing, local.resting, self.fence_up)
     }
 }
@@ -89,6 +99,8 @@ pub enum StandingView {
     Voting,
     /// The others know another identity for it.
     Quarantined,
+    /// It was removed from the formation.
+    Retired,
 }
 
 /// One peer, as seen here.

@@ -297,6 +297,7 @@ fn settings(me: MemberId, tickets: usize) -> Settings {
             commit_max: Span::from_millis(100),
             recovery_wait: Span::from_secs(10),
         },
+        membership: None,
         trust_disk: true,
         tickets: names(tickets).into_iter().map(|name| (name, ticket.clone())).collect(),
         local: names(tickets).into_iter().map(|name| (name, local.clone())).collect(),

@@ -247,6 +247,7 @@ fn formation(head: [u8; HEAD]) -> Plan {
     plan.settings = Settings {
         tickets: plan.editions[0].clone(),
         timing: sitegate_protocol::Timing { heartbeat, ..timing },
+        membership: None,
         trust_disk: !disks,
         ..plan.settings
     };

@@ -268,6 +268,7 @@ fn draw_settings(
         me: members[0].id,
         members: members.iter().map(|m| (m.id, m.role)).collect(),
         timing,
+        membership: None,
         trust_disk: !disks,
         tickets: draw_terms(tickets, |_| ticket(rng)),
         local: tickets.iter().map(|name| (name.clone(), local(rng))).collect(),

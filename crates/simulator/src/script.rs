@@ -281,6 +281,7 @@ pub(crate) fn plan(tickets: Vec<TicketName>, one_way: Time, commit: Time) -> Pla
         me: member(1),
         members: members.iter().map(|m| (m.id, m.role)).collect(),
         timing,
+        membership: None,
         trust_disk: true,
         tickets: tickets.iter().map(|name| (name.clone(), ticket.clone())).collect(),
         local: tickets.iter().map(|name| (name.clone(), local.clone())).collect(),

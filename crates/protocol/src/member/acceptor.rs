@@ -62,6 +62,15 @@ impl Acceptor {
         }
     }
 
+    /// Guards every lease that this member knows of in full, from now.
+    pub(super) fn guard_all(&mut self, cx: &Context, now: Now) {
+        for (key, register) in &cx.memory.durable().registers {
+            if let Key::Ownership(ticket) = key {
+                self.support.follow(ticket, register, Some(now), cx.out.serial(), &cx.settings);
+            }
+        }
+    }
+
     pub(super) fn begin_event(&mut self) {
         self.touched.begin_event();
         self.support.touched.begin_event();

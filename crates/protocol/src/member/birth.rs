@@ -14,7 +14,7 @@ use crate::ids::{Ballot, Epoch, Identity, MemberId, Nonce, TicketName};
 use crate::message::{Body, RequestId};
 use crate::note::Note;
 use crate::timer::Timer;
-use crate::value::Identities;
+use crate::value::{Identities, Value};
 use sitegate_types::{Now, Span};
 
 /// How long a new site waits for its fence daemon's first report. After that it assumes that none has been started yet.
@@ -100,7 +100,7 @@ impl Member {
         born: Option<Identities>,
     ) {
         if let Some(formation) = born {
-            return self.on_epoch(now, Ballot::ZERO, &formation);
+            return self.on_epoch(now, Ballot::ZERO, &Value::Identities(formation));
         }
         if self.delays_birth(now) {
             return;

@@ -40,6 +40,8 @@ impl Member {
             | Command::AttestDead(_, None)
             | Command::Readmit(_)
             | Command::Forget(_)
+            | Command::Members(_)
+            | Command::Configure(_)
             | Command::Attribute(..) => return false,
         };
         if !self.cx.settings.is_manual(ticket) {
@@ -179,7 +181,9 @@ impl Context {
 
     /// The newest ballot that this member knows of `ticket`: the next one is above all tokens that there were.
     pub(super) fn newest_claim(&self, ticket: &TicketName) -> Ballot {
-        let claims = self.settings.sites().map(|site| Key::Claim(ticket.clone(), site));
+        let retired =
+            self.settings.membership.iter().flat_map(|membership| membership.retired.keys().copied());
+        let claims = self.settings.sites().chain(retired).map(|site| Key::Claim(ticket.clone(), site));
         let keys = claims.chain([Key::Ownership(ticket.clone())]);
         keys.filter_map(|key| Some(self.memory.accepted(&key)?.ballot)).max().unwrap_or(Ballot::ZERO)
     }
@@ -195,7 +199,8 @@ impl Context {
         let (epoch, life) = (self.life.incarnation.0 >> 32, self.life.incarnation.0 & 0xffff_ffff);
         let life = if planted!(ClaimBallotsSaturate) { life.min((1 << (EPOCH - CLAIMS)) - 1) } else { life };
         let last = Some(Ballot::of(last)).filter(|last| last.is_within_reach()).unwrap_or(Ballot::ZERO);
-        let round = self.newest_claim(ticket).max(last).round().max((epoch << EPOCH) + (life << CLAIMS));
+        let least = self.settings.floor() + (epoch << EPOCH) + (life << CLAIMS);
+        let round = self.newest_claim(ticket).max(last).round().max(least);
         Ballot::new(round, 0).next(self.me())
     }
 

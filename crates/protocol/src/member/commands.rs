@@ -1,11 +1,13 @@
 //! Commands: they write wishes and watch them come true (docs/dev/protocol.md, "Desired state").
 
 mod attest;
+mod configure;
 mod confirm;
 mod drive;
 mod wish;
 
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use sitegate_mutant::planted;
@@ -15,6 +17,7 @@ use crate::command::{Caller, Command, CommandId, CommandRefusal, Reply};
 use crate::ids::{Identity, MemberId, Nonce, TicketName, Token};
 use crate::message::RequestId;
 use crate::ownership::Ownership;
+use crate::revision::Revision;
 use crate::timer::Timer;
 use crate::value::{Intent, Key};
 use sitegate_types::{Boot, Now, Span};
@@ -46,6 +49,8 @@ struct Pending {
     /// later.
     vouched: BTreeMap<TicketName, Token>,
     readmission: Option<Readmission>,
+    /// The version of the configuration that it replaces.
+    replaced: Option<Arc<Revision>>,
     /// Whether it completes the revoke of a manual ticket.
     follows_errands: bool,
 }
@@ -108,7 +113,8 @@ impl Commands {
             Command::Move(..) => Stage::Asking { id: request, since: now, asked: None },
             Command::AttestDead(..) => Stage::Vouching { id: request, since: now },
             Command::Standby(site, _) => Stage::Writing(BTreeSet::from([Key::Standby(*site)])),
-            Command::Readmit(_) => Stage::Writing(BTreeSet::from([Key::Identities])),
+            Command::Readmit(_) | Command::Members(_) => Stage::Writing(BTreeSet::from([Key::Identities])),
+            Command::Configure(draft) => Stage::Writing(BTreeSet::from([configure::first_key(cx, draft)?])),
             Command::Attribute(ticket, site, _) => {
                 Stage::Writing(BTreeSet::from([Key::Attributes(ticket.clone(), *site)]))
             }
@@ -128,7 +134,9 @@ impl Commands {
         cx.check_room(&command)?;
         let (seen, wrote) = (Ownership::NEVER, None);
         let follows_errands = matches!(&command, Command::Revoke(ticket) if cx.settings.is_manual(ticket));
+        let replaced = matches!(command, Command::Configure(_)).then(|| cx.revision().cloned()).flatten();
         let pending = Pending {
+            replaced,
             command,
             caller,
             stage,
@@ -169,6 +177,7 @@ impl Commands {
             Command::AttestDead(site, ticket) => (ticket.as_ref(), Some(*site)),
             Command::Standby(site, _) => (None, Some(*site)),
             Command::Readmit(member) => return self.check_readmission(cx, now, *member).map(Some),
+            Command::Members(_) | Command::Configure(_) => (None, None),
             Command::Forget(ticket) if cx.has_site_registers(ticket) => return Ok(None),
             Command::Revoke(t)
             | Command::Forget(t)
@@ -211,6 +220,13 @@ impl Commands {
             self.pending.remove(&id).map(|pending| pending.command)
         {
             self.giving.remove(&(ticket, id));
+        }
+    }
+
+    /// This member is retired, and finishes no command.
+    pub(super) fn refuse_all(&mut self, cx: &mut Context) {
+        for id in core::mem::take(self).pending.into_keys() {
+            cx.out.answer(id, Reply::Refused(CommandRefusal::NotVoting));
         }
     }
 
@@ -265,7 +281,8 @@ impl Context {
             }
             Command::Attribute(ticket, site, _) => Vec::from([Key::Attributes(ticket.clone(), *site)]),
             Command::Standby(site, _) => Vec::from([Key::Standby(*site)]),
-            Command::Readmit(_) => Vec::from([Key::Identities]),
+            Command::Readmit(_) | Command::Members(_) => Vec::from([Key::Identities]),
+            Command::Configure(_) => Vec::from([Revision::CURRENT]),
             Command::GrantUnasked(..) | Command::RevokeAt(..) | Command::AttestDead(..) => Vec::new(),
         };
         let limit = keys.iter().find_map(|key| self.limit_against(key)).filter(|_| !planted!(FullInSilence));

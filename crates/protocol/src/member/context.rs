@@ -8,13 +8,14 @@ use sitegate_mutant::planted;
 use super::cohort::Cohorts;
 use super::memory::Memory;
 use super::outbox::Outbox;
-use super::peers::Peers;
+use super::peers::{Peer, Peers};
 use super::standing::Standing;
 use super::ticket::Local;
 use crate::attributes::Date;
 use crate::ids::{Ballot, Epoch, Life, MemberId, TicketName};
 use crate::ownership::Ownership;
 use crate::refusal::Refusal;
+use crate::revision::Revision;
 use crate::rng::Rng;
 use crate::settings::Settings;
 use crate::timer::Timer;
@@ -75,6 +76,46 @@ impl Context {
 
     pub(super) fn epoch(&self) -> Epoch {
         self.memory.own().formation.as_ref().map_or(Epoch(0), |formation| formation.epoch)
+    }
+
+    /// Whether `value` has the members of a later epoch than this one.
+    pub(super) fn is_next_epoch(&self, value: &Value) -> bool {
+        let ours = self.memory.durable().membership.as_ref();
+        match value {
+            Value::Membership(theirs) => {
+                theirs.rank() > (ours.map_or(0, |ours| ours.recoveries), self.epoch())
+            }
+            _ => ours.is_none() && value.identities().is_some_and(|theirs| theirs.epoch > self.epoch()),
+        }
+    }
+
+    /// The members that count towards a quorum.
+    pub(super) fn voting_peers(&self) -> impl Iterator<Item = (MemberId, &Peer)> {
+        self.peers.iter().filter(|(id, _)| self.settings.counts(*id))
+    }
+
+    /// Whether this member's store says that it was removed.
+    pub(super) fn is_retired(&self) -> bool {
+        self.memory
+            .durable()
+            .membership
+            .as_ref()
+            .is_some_and(|membership| membership.status(self.me()).is_none())
+    }
+
+    /// Whether the membership lets `site` begin a tenure.
+    pub(super) fn lets_acquire(&self, site: MemberId) -> bool {
+        self.settings.membership.as_ref().is_none_or(|membership| membership.lets_acquire(site))
+    }
+
+    /// Whether this site is neither about to go down, nor kept from tickets by the membership.
+    pub(super) fn takes_tickets(&self) -> bool {
+        !self.departing && self.lets_acquire(self.me())
+    }
+
+    /// The configuration in force, if this member knows which that is.
+    pub(super) fn revision(&self) -> Option<&Arc<Revision>> {
+        self.value(&Revision::CURRENT).filter(|_| self.is_chosen(&Revision::CURRENT))?.revision()
     }
 
     /// The value that this member last accepted or learnt.
@@ -138,6 +179,15 @@ impl Context {
         self.settings.sites().flat_map(keys).any(|key| self.memory.register(&key).is_some())
     }
 
+    /// The longest (E+A)(1+ρ) of any ticket, configured or running.
+    pub(super) fn longest_guard(&self) -> Span {
+        let running = self.memory.durable().registers.values().filter_map(|register| {
+            let held = register.accepted().and_then(|a| a.value.ownership()).and_then(Ownership::held)?;
+            Some(self.settings.guard_span(held))
+        });
+        running.max().unwrap_or(Span::ZERO).max(self.settings.longest_guard())
+    }
+
     /// The check before acquiring `ticket`, if there is one, and how long it may take.
     pub(super) fn check(&self, ticket: &TicketName) -> Option<Span> {
         self.settings.local.get(ticket).and_then(|local| local.check)
@@ -157,13 +207,14 @@ impl Context {
 
     /// Why this site would not take the ticket, whatever the wishes for it are.
     pub(super) fn refusal(&self, ticket: &TicketName, local: &Local, fence_up: bool) -> Option<Refusal> {
-        let online = self.standby_mode(self.me()) == StandbyMode::Online && !self.departing;
+        let online = self.standby_mode(self.me()) == StandbyMode::Online && self.takes_tickets();
         Refusal::of(self.votes(), self.is_configured(ticket), online, local.resting.is_some(), fence_up)
     }
 
     /// Whether `ballot` is so far above all that this register has seen that its proposer must have run wild.
     pub(super) fn leaps(&self, key: &Key, ballot: Ballot) -> bool {
-        let highest = self.memory.promised(key).round().saturating_add(Ballot::ROUND_LEAP);
+        let highest =
+            self.memory.promised(key).round().max(self.settings.floor()).saturating_add(Ballot::ROUND_LEAP);
         ballot.round() > highest && !planted!(LeapNotChecked)
     }
 

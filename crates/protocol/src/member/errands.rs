@@ -141,6 +141,13 @@ impl Errands {
         }
     }
 
+    /// This member is retired, and finishes no command.
+    pub(super) fn refuse_all(&mut self, cx: &mut Context) {
+        for id in core::mem::take(&mut self.of).into_keys() {
+            cx.out.answer(id, Reply::Refused(CommandRefusal::NotVoting));
+        }
+    }
+
     /// Asks again: a site carries the same errand out once.
     pub(super) fn run(&mut self, cx: &mut Context, now: Now) {
         let pause = cx.asks_again();

@@ -3,11 +3,14 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
+use sitegate_mutant::planted;
+
 use super::Member;
+use super::standing::Standing;
 use super::tenure::Progress::{self, Running, Starting};
 use crate::ids::{TicketName, Token};
 use crate::note::{Bar, Note};
-use crate::order::{FenceEvent, FenceReport};
+use crate::order::{FenceEvent, FenceReason, FenceReport, Order};
 use crate::timer::Timer;
 use crate::value::Key;
 use sitegate_types::{Deadline, Now};
@@ -15,6 +18,9 @@ use sitegate_types::{Deadline, Now};
 impl Member {
     pub(super) fn on_fence(&mut self, now: Now, event: FenceEvent) {
         self.fence.heard();
+        if self.cx.standing == Standing::Retired {
+            return self.on_fence_when_retired(event);
+        }
         if self.on_manual_fence(now, &event) {
             return;
         }
@@ -57,6 +63,17 @@ impl Member {
         }
     }
 
+    /// A manual ticket has no deadline that would end it.
+    fn on_fence_when_retired(&mut self, event: FenceEvent) {
+        let FenceEvent::Up(reports) = event else { return };
+        self.fence.set_up(true);
+        for FenceReport { ticket, armed, .. } in reports {
+            if let Some((token, _)) = armed.filter(|_| !planted!(RetiredKeepsRunning)) {
+                self.cx.order(Order::Fence(ticket, token, FenceReason::Lost), None);
+            }
+        }
+    }
+
     /// A connection to the fence daemon: what it knows against what this process believes.
     fn on_fence_up(&mut self, now: Now, reports: Vec<FenceReport>) {
         self.fence.set_up(true);
@@ -78,7 +95,7 @@ impl Member {
     }
 
     /// Every tenure counts for itself, by what the fence daemon reports of it, until cohorts form anew.
-    fn dissolve_cohorts(&mut self) {
+    pub(super) fn dissolve_cohorts(&mut self) {
         for (id, cohort) in self.cx.cohorts.take_all() {
             self.cx.timers.cancel(&Timer::Cohort(id));
             for (ticket, _) in cohort.tickets().iter() {

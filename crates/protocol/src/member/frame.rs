@@ -12,7 +12,8 @@ use crate::message::Body;
 use crate::mirror::Mirror;
 use crate::note::Note;
 use crate::support::Page;
-use crate::value::Key;
+use crate::timer::Timer;
+use crate::value::{Key, Value};
 use sitegate_types::Now;
 
 /// How the sender of a frame stands to this member.
@@ -28,7 +29,11 @@ enum Acquaintance {
 impl Member {
     pub(super) fn on_frame(&mut self, now: Now, frame: ValidFrame) {
         let (header, mut bodies) = frame.into_parts();
-        let acquaintance = self.acquaint(now, &header);
+        if self.cx.standing == Standing::Retired {
+            return;
+        }
+        let brings_members = bodies.iter().any(|body| matches!(body, Body::Membership { .. }));
+        let acquaintance = self.acquaint(now, &header, brings_members);
         let addressed = header.to == Some(self.cx.life.nonce) || planted!(ReplyToAnother);
         let (from, nonce) = (header.from, header.life.nonce);
         if !addressed {
@@ -37,7 +42,9 @@ impl Member {
         match acquaintance {
             Acquaintance::Nobody => {}
             Acquaintance::Outsider => {
-                bodies.retain(|body| matches!(body, Body::Epoch { .. } | Body::RolledBack { .. }));
+                bodies.retain(|body| {
+                    matches!(body, Body::Epoch { .. } | Body::Membership { .. } | Body::RolledBack { .. })
+                });
                 for body in bodies {
                     self.on_body(now, from, nonce, body);
                 }
@@ -52,8 +59,18 @@ impl Member {
         }
     }
 
-    fn acquaint(&mut self, now: Now, header: &Header) -> Acquaintance {
+    fn acquaint(&mut self, now: Now, header: &Header, brings_members: bool) -> Acquaintance {
+        let membership = self.cx.settings.membership.as_ref();
+        if membership.is_some_and(|membership| membership.retired.contains_key(&header.from))
+            && !planted!(RetiredHeard)
+        {
+            self.cx.tell_epoch(header.from, header.life.nonce);
+            return Acquaintance::Nobody;
+        }
         if let Some(formation) = &self.cx.memory.own().formation {
+            if header.epoch > formation.epoch && brings_members {
+                return Acquaintance::Outsider;
+            }
             if header.epoch > formation.epoch {
                 // Our header shows that we are behind; the answer brings the news.
                 self.cx.reply(header.from, header.life.nonce, Body::Want { keys: alloc::vec::Vec::new() });
@@ -67,6 +84,8 @@ impl Member {
                 self.cx.tell_epoch(header.from, header.life.nonce);
                 return Acquaintance::Outsider;
             }
+        } else if brings_members {
+            return Acquaintance::Outsider;
         } else {
             self.cx.meet(now, header);
         }
@@ -148,7 +167,15 @@ impl Member {
 
     pub(super) fn on_body(&mut self, now: Now, from: MemberId, nonce: Nonce, body: Body) {
         match body {
-            Body::Epoch { ballot, identities } => self.on_epoch(now, ballot, &identities),
+            Body::Epoch { ballot, identities } => self.on_epoch(now, ballot, &Value::Identities(identities)),
+            Body::Membership { ballot, membership } => {
+                self.on_epoch(now, ballot, &Value::Membership(membership))
+            }
+            Body::Survey { asked } => self.on_survey(now, from, nonce, asked),
+            Body::Surveyed { asked, report } => {
+                self.changes.survey.answered(from, nonce, asked, report);
+                self.cx.timers.set_boot(Timer::Changes, now.boot);
+            }
             Body::RolledBack { incarnation, lsn } => self.on_rolled_back(incarnation, lsn),
             Body::Meet { ask } => self.on_meet(now, from, nonce, ask),
             Body::Met { ask, identities, born } => self.on_met(now, from, ask, &identities, born),
@@ -222,6 +249,9 @@ impl Member {
             }
             Body::Entrusted { id, reply } => self.on_entrusted(now, from, id, reply),
             Body::Epoch { .. }
+            | Body::Membership { .. }
+            | Body::Survey { .. }
+            | Body::Surveyed { .. }
             | Body::RolledBack { .. }
             | Body::Meet { .. }
             | Body::Met { .. }

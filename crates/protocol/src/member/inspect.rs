@@ -4,6 +4,7 @@ use super::Member;
 use super::ticket::{Stage, State};
 use crate::ids::{Life, MemberId, TicketName, Token};
 use crate::invariant::{Broken, supports_whom_it_promised};
+use crate::membership::Membership;
 use crate::order::Tickets;
 use crate::ownership::Tenancy;
 use crate::register::Register;
@@ -34,6 +35,12 @@ impl Member {
     #[must_use]
     pub const fn formation(&self) -> Option<&Identities> {
         self.cx.memory.own().formation.as_ref()
+    }
+
+    /// The members of its epoch, if they have changed since bootstrap.
+    #[must_use]
+    pub fn membership(&self) -> Option<&Membership> {
+        self.cx.memory.durable().membership.as_deref()
     }
 
     /// A register as it stands in memory; what is on the disk may be older.

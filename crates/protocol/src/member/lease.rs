@@ -29,7 +29,7 @@ impl Context {
 
     /// The same with `ack` in place of the bases that acks have made.
     fn end_by(&self, tenure: &Tenure, ack: impl Fn(&Mirror) -> Option<Now>) -> Option<Deadline> {
-        let bases = self.peers.iter().filter_map(|(id, peer)| {
+        let bases = self.voting_peers().filter_map(|(id, peer)| {
             let life = peer.life?;
             let vote = tenure.votes.as_ref().and_then(|votes| votes.by.get(&id));
             let vote = vote.filter(|vote| vote.nonce == life.nonce).map(|vote| vote.base);
@@ -45,11 +45,12 @@ impl Context {
         listed: &BTreeMap<MemberId, Now>,
         expire: Span,
     ) -> Option<Deadline> {
-        let bases = supporters.iter().filter_map(|(id, shown)| {
-            let mirror = self.peers.get(*id)?.current_mirror()?;
-            let acked = mirror.base_since(shown.since);
-            acked.max(listed.get(id).copied()).filter(|_| mirror.nonce() == shown.nonce)
-        });
+        let bases =
+            supporters.iter().filter(|(id, _)| self.settings.counts(**id)).filter_map(|(id, shown)| {
+                let mirror = self.peers.get(*id)?.current_mirror()?;
+                let acked = mirror.base_since(shown.since);
+                acked.max(listed.get(id).copied()).filter(|_| mirror.nonce() == shown.nonce)
+            });
         self.end_after(bases, expire)
     }
 

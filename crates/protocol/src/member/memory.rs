@@ -22,7 +22,7 @@ pub(super) struct Memory {
     unsaved: Table<Key, u64>,
     /// Registers of which the accepted value is not known to be chosen: mostly few.
     open: Table<Key>,
-    /// The register that sorts last.
+    /// The register that sorts last, apart from the configuration.
     last: Option<Key>,
     chosen_digest: Digest,
     pub(super) touched: Touched,
@@ -31,7 +31,7 @@ pub(super) struct Memory {
 impl Memory {
     pub(super) fn new(mut durable: Durable, lsn: Lsn) -> Self {
         durable.registers.tidy();
-        let last = durable.registers.keys().next_back().cloned();
+        let last = durable.registers.keys().rfind(|key| !matches!(key, Key::Configuration(_))).cloned();
         let mut memory = Self {
             open: durable.registers.keys().map(|key| (key.clone(), ())).collect(),
             last,
@@ -42,7 +42,7 @@ impl Memory {
             chosen_digest: Digest(0),
             touched: Touched::default(),
         };
-        let claims = memory.open.keys().rev().take_while(|key| matches!(key, Key::Claim(..)));
+        let claims = memory.open.keys().filter(|key| matches!(key, Key::Claim(..)));
         for claim in claims.cloned().collect::<Vec<_>>() {
             memory.mark_claim(&claim);
         }
@@ -75,7 +75,7 @@ impl Memory {
             if ballot(self.accepted(key)) != ballot(register.accepted()) {
                 self.reopen(key);
             }
-            if self.last.as_ref() < Some(key) {
+            if self.last.as_ref() < Some(key) && !matches!(key, Key::Configuration(_)) {
                 self.last = Some(key.clone());
             }
         }

@@ -61,6 +61,14 @@ impl Peers {
         Self(members.map(|member| (member, Peer::default())).collect())
     }
 
+    /// Keeps what is known of those that are still `members`.
+    pub(super) fn set_members(&mut self, members: impl Iterator<Item = MemberId>) {
+        let mut before = Self(core::mem::take(&mut self.0));
+        self.0 = members
+            .map(|member| (member, before.get_mut(member).map(core::mem::take).unwrap_or_default()))
+            .collect();
+    }
+
     pub(super) fn get(&self, member: MemberId) -> Option<&Peer> {
         self.iter().find(|(id, _)| *id == member).map(|(_, peer)| peer)
     }

@@ -77,7 +77,8 @@ impl Proposer {
             Key::Ownership(ticket) if cx.memory.has_claims() => cx.newest_claim(ticket),
             _ => Ballot::ZERO,
         };
-        let ballot = Ballot::new(promised.max(seen).max(claimed).round(), 0).next(cx.me());
+        let ballot =
+            Ballot::new(promised.max(seen).max(claimed).round().max(cx.settings.floor()), 0).next(cx.me());
         let ballot = if planted!(BallotUsedAgain) && promised.is_of(cx.me()) { promised } else { ballot };
         let round = Round {
             ballot,
@@ -263,7 +264,8 @@ impl Proposer {
         contention.seen = contention.seen.max(promised);
         round.nacks.insert(from);
         let settings = &cx.settings;
-        let bearable = from != settings.me && settings.n() - round.nacks.len() >= settings.majority();
+        let refusing = round.nacks.iter().filter(|id| settings.counts(**id)).count();
+        let bearable = from != settings.me && settings.n().saturating_sub(refusing) >= settings.majority();
         if bearable { Refused::Bearable } else { Refused::Lost }
     }
 
@@ -311,16 +313,17 @@ impl Proposer {
     }
 }
 
-/// Whether `members`, all with their current nonce, make a quorum for `key`: a majority with this member in it. About
+/// Whether `members`, all with their current nonce, make a quorum for `key`: a majority of the voters, and this member. About
 /// identities, `outsiders` have no say.
 fn is_quorum(cx: &Context, key: &Key, members: &[MemberId], outsiders: &[MemberId]) -> bool {
     let me = cx.me();
     if !members.contains(&me) {
         return false;
     }
+    let voters = members.iter().filter(|id| cx.settings.counts(**id));
     if matches!(key, Key::Identities) {
-        let counted = members.iter().filter(|id| !outsiders.contains(id)).count();
+        let counted = voters.filter(|id| !outsiders.contains(id)).count();
         return !outsiders.contains(&me) && counted >= readmitters(cx.settings.n());
     }
-    members.len() >= cx.settings.majority()
+    voters.count() >= cx.settings.majority()
 }

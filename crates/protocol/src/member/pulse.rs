@@ -186,6 +186,6 @@ pub(super) fn is_arming(tickets: &Locals) -> bool {
 
 /// When the newest heartbeat or ping was sent that a majority has answered.
 fn majority_answered(cx: &Context) -> Option<Now> {
-    let mut answered: Vec<Now> = cx.peers.values().filter_map(|peer| peer.answered).collect();
+    let mut answered: Vec<Now> = cx.voting_peers().filter_map(|(_, peer)| peer.answered).collect();
     kth_newest(&mut answered, cx.settings.majority())
 }

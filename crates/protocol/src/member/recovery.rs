@@ -1,24 +1,26 @@
 //! A member that may have forgotten looks for witnesses before it votes (docs/dev/protocol.md, "Recovery").
 
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use sitegate_mutant::planted;
 
 use super::Member;
+use super::carry_over::CarryOver;
 use super::context::Context;
 use super::peers::Peer;
 use super::standing::Standing;
 use super::witnesses::{Progress, Recovery};
 use crate::durable::{Duty, Record};
 use crate::ids::{Incarnation, Lsn, MemberId, Nonce};
+use crate::membership::MembershipPhase;
 use crate::message::{Body, RECOVER_PAGE, Sureness};
 use crate::note::Note;
-use crate::ownership::Ownership;
 use crate::quorum::witnesses;
 use crate::register::Register;
 use crate::timer::{Soonest, Timer};
-use crate::value::Key;
-use sitegate_types::{Guard, Now, Span};
+use crate::value::{Key, Value};
+use sitegate_types::{Guard, Now};
 
 impl Member {
     pub(super) fn begin_recovery(&mut self, now: Now) {
@@ -51,6 +53,9 @@ impl Member {
         }
         // A page on its way is given the time of a few round trips before it is asked for again.
         cx.timers.set_boot(Timer::Standing, now.boot.plus(cx.settings.timing.retry().times(2)));
+        if cx.settings.n() == 1 {
+            self.try_recover(now); // a sole voter has nobody to wait for
+        }
     }
 
     pub(super) fn on_recover_page(
@@ -62,26 +67,23 @@ impl Member {
         registers: Vec<(Key, Register)>,
         end: Option<Sureness>,
     ) {
-        let Standing::Recovering(recovery) = &mut self.cx.standing else { return };
+        let (recovery, recovers) = match (&mut self.cx.standing, &mut self.carry_over) {
+            (Standing::Recovering(recovery), _) => (recovery, true),
+            (_, CarryOver::Copying(copies)) => (&mut **copies, false),
+            _ => return,
+        };
         match recovery.told(from, nonce, after, registers, end) {
             Progress::Nothing => {}
             Progress::More(after) => self.cx.send(from, Body::RecoverAsk { after }),
-            Progress::All => self.try_recover(now),
+            Progress::All if recovers => self.try_recover(now),
+            Progress::All => self.drive_carry_over(now),
         }
     }
 
     fn try_recover(&mut self, now: Now) {
         let Standing::Recovering(recovery) = &self.cx.standing else { return };
         let told = recovery.ended(&self.cx.peers);
-        let n = self.cx.settings.n();
-        let needed = witnesses(n);
-        let needed = if planted!(RecoveryFromFewer) { needed - 1 } else { needed };
-        let sure = told.iter().filter(|end| **end == Sureness::Sure).count();
-        let newest = told.iter().filter(|end| **end != Sureness::Amnesic || planted!(AmnesicCounted)).count();
-        // Everybody has been asked, and whatever majority there was has somebody among those with their newest disks.
-        let all_disks =
-            told.len() == n - 1 && newest + usize::from(self.cx.has_newest_disk()) >= witnesses(n);
-        if sure >= needed || all_disks {
+        if self.cx.voter_sets(recovery).iter().all(|voters| self.cx.has_witnesses(voters, &told)) {
             self.cx.note(Note::Recovered);
             self.cx.is_recovered = true;
             self.finish_recovery(now);
@@ -161,6 +163,35 @@ impl Member {
 }
 
 impl Context {
+    /// Each set of voters in whose majorities this member may have voted last: today's, those before an unsettled change, and
+    /// those of a next epoch that it may have entered and forgotten.
+    fn voter_sets(&self, recovery: &Recovery) -> Vec<BTreeSet<MemberId>> {
+        let mut sets = Vec::from([self.settings.voters().collect()]);
+        if let Some(MembershipPhase::CarryingOver { before }) =
+            self.settings.membership.as_ref().map(|all| &all.phase)
+        {
+            sets.extend((!planted!(WitnessesOfNewVotersOnly)).then(|| before.clone()));
+        }
+        let registers = recovery.register(&Key::Identities).chain(self.memory.register(&Key::Identities));
+        let proposed = registers.filter_map(Register::accepted).map(|accepted| &accepted.value);
+        let next = proposed.filter(|value| self.is_next_epoch(value) && !planted!(NextVotersOverlooked));
+        sets.extend(next.filter_map(Value::membership).map(|membership| membership.voters()));
+        sets
+    }
+
+    /// Whether every majority of `voters` has a member among those that have `told` all, and has its newest disk.
+    fn has_witnesses(&self, voters: &BTreeSet<MemberId>, told: &BTreeMap<MemberId, Sureness>) -> bool {
+        let needed = witnesses(voters.len());
+        let others = || voters.iter().filter(|id| **id != self.me()).map(|id| told.get(id).copied());
+        let sure = others().filter(|end| *end == Some(Sureness::Sure)).count();
+        let newest =
+            others().flatten().filter(|end| *end != Sureness::Amnesic || planted!(AmnesicCounted)).count();
+        let own = voters.contains(&self.me()) && self.has_newest_disk();
+        // Everybody has been asked, and whatever majority there was has somebody among those with their newest disks.
+        let all_disks = others().all(|end| end.is_some()) && newest + usize::from(own) >= needed;
+        all_disks || sure + usize::from(planted!(RecoveryFromFewer)) >= needed
+    }
+
     /// Starts again, above `incarnation`, and with `duty`.
     fn recover_anew(&mut self, incarnation: Incarnation, lsn: Lsn, duty: Duty) {
         self.write_own(|own| {
@@ -188,29 +219,24 @@ impl Context {
         let later = all.first(RECOVER_PAGE + 1, |key, _| Some(key) > after.as_ref());
         let mut registers: Vec<(Key, Register)> =
             later.map(|(key, register)| (key.clone(), register.clone())).collect();
-        let last = registers.len() <= RECOVER_PAGE;
-        registers.truncate(RECOVER_PAGE);
+        // A configuration may fill a packet by itself.
+        let text = registers.iter().position(|(key, _)| matches!(key, Key::Configuration(_)));
+        let length = text.map_or(RECOVER_PAGE, |place| place.clamp(1, RECOVER_PAGE));
+        let last = registers.len() <= length;
+        registers.truncate(length);
         self.reply(from, nonce, Body::RecoverPage { after, registers, last, sureness });
     }
 
     /// Whether everybody else had the opportunity to say that they know more of this member than its disk does.
     fn has_asked_all(&self) -> bool {
         let Standing::Recovering(recovery) = &self.standing else { return false };
-        recovery.ended(&self.peers).len() == self.settings.n() - 1
+        let told = recovery.ended(&self.peers);
+        self.settings.voters().all(|voter| voter == self.me() || told.contains_key(&voter))
     }
 
     /// Whether its disk is its newest, as far as anybody has told it.
     fn has_newest_disk(&self) -> bool {
         matches!(self.memory.own().duty, Duty::None | Duty::Look | Duty::Doubt)
-    }
-
-    /// The longest (E+A)(1+ρ) of any ticket, configured or running.
-    fn longest_guard(&self) -> Span {
-        let running = self.memory.durable().registers.values().filter_map(|register| {
-            let held = register.accepted().and_then(|a| a.value.ownership()).and_then(Ownership::held)?;
-            Some(self.settings.guard_span(held))
-        });
-        running.max().unwrap_or(Span::ZERO).max(self.settings.longest_guard())
     }
 
     /// Looks at the standing again when `guard` may be over.

@@ -1,6 +1,7 @@
 //! What a member says of itself, from what its parts know.
 
 use alloc::boxed::Box;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use litemap::LiteMap;
@@ -13,6 +14,7 @@ use super::tenure::Progress;
 use super::ticket::{Local, Readiness, Stage, State};
 use crate::ids::{MemberId, TicketName, Token};
 use crate::ownership::Ownership;
+use crate::revision::Revision;
 use crate::touched::Touched;
 use crate::value::{Claim, Key};
 use crate::view::{LocalView, PeerView, RoundView, StandingView, TicketView, View};
@@ -34,6 +36,9 @@ impl Member {
             peers: self.peers_view(),
             standby,
             registers: self.cx.memory.durable().registers.len(),
+            membership: self.cx.memory.durable().membership.clone(),
+            obstacle: self.changes.obstacle.clone(),
+            revisions: self.revisions(),
             departing: self.cx.departing,
             heartbeats: self.acceptor.support().heartbeats().collect(),
             cohorts: self
@@ -58,6 +63,18 @@ impl Member {
         parts.into_iter().chain([&self.acceptor.support().touched]).flat_map(Touched::one_by_one)
     }
 
+    fn revisions(&self) -> Vec<Arc<Revision>> {
+        if self.cx.memory.register(&Revision::CURRENT).is_none() {
+            return Vec::new();
+        }
+        let archived = (1..=Revision::KEPT)
+            .filter_map(|slot| self.cx.memory.accepted(&Key::Configuration(slot))?.value.revision());
+        let mut all: Vec<Arc<Revision>> = archived.chain(self.cx.revision()).cloned().collect();
+        all.sort_unstable_by_key(|revision| revision.version);
+        all.dedup_by_key(|revision| revision.version);
+        all
+    }
+
     fn standing_view(&self) -> StandingView {
         match &self.cx.standing {
             Standing::Unborn(_) => StandingView::Unborn {
@@ -68,6 +85,7 @@ impl Member {
             Standing::Settling { .. } => StandingView::Settling,
             Standing::Voting => StandingView::Voting,
             Standing::Quarantined => StandingView::Quarantined,
+            Standing::Retired => StandingView::Retired,
         }
     }
 
@@ -182,7 +200,13 @@ impl Member {
                 Aim::Resume => "resume",
                 Aim::Release(_) => "release",
                 Aim::Settle => "settle",
-                Aim::Command(_) | Aim::Grant(_) | Aim::Complete | Aim::Flap | Aim::Failback(..) => "wish",
+                Aim::Command(_)
+                | Aim::Grant(_)
+                | Aim::Complete
+                | Aim::Flap
+                | Aim::Failback(..)
+                | Aim::Members
+                | Aim::PauseAfterRecovery => "wish",
             },
             agreed,
             accepting,

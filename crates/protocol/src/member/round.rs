@@ -52,6 +52,10 @@ pub(super) enum Aim {
     Flap,
     /// To bring a ticket back to its preferred site.
     Failback(MemberId, Token),
+    /// The next step of a change of members.
+    Members,
+    /// To pause a ticket after the majority was lost.
+    PauseAfterRecovery,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -170,9 +174,16 @@ impl Promises {
             if planted!(LowestValue) { all.min_by_key(|a| a.ballot) } else { all.max_by_key(|a| a.ballot) };
         let ballot = newest.map(|a| a.ballot);
         let is_vote = |a: &&Accepted| Some(a.ballot) == ballot && (!a.adopted || planted!(AdoptedIsVote));
-        let votes = self.0.values().filter_map(&report).filter(is_vote).count();
-        let chosen =
-            ballot.is_none() || votes >= cx.settings.majority() || cx.memory.chosen_at(key) == ballot;
+        let voters = self.0.iter().filter(|(id, _)| cx.settings.counts(**id));
+        let votes = voters.filter_map(|(_, promised)| report(promised)).filter(is_vote).count();
+        // A majority of today's voters may have been a minority when they voted.
+        let same_voters = cx.settings.membership.as_ref().is_none_or(|membership| {
+            (membership.is_settled() && ballot.is_some_and(|ballot| ballot.round() > membership.floor))
+                || planted!(OldVotesRecounted)
+        });
+        let chosen = ballot.is_none()
+            || (same_voters && votes >= cx.settings.majority())
+            || cx.memory.chosen_at(key) == ballot;
         Found { accepted: newest.cloned(), chosen }
     }
 

@@ -71,8 +71,9 @@ impl Member {
             }
             // There are no rounds about what a site says for itself.
             Key::Claim(..) => None,
-            Key::Identities => {
-                self.commands.identities(&mut self.cx, round.aim, &found).map(Value::Identities)
+            Key::Identities => self.next_members(round.aim, &found),
+            Key::Configuration(_) => {
+                self.commands.revision(&mut self.cx, key, round.aim, &found).map(Value::Configuration)
             }
         };
         value.map_or(Decision::Abandon, |value| Decision::Propose(value, wish))

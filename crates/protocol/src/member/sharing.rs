@@ -38,7 +38,9 @@ impl Context {
     pub(super) fn join_cohort(&mut self, ticket: &TicketName, tenure: &mut Tenure) {
         let is_steady = tenure.expire == tenure.terms.expire && tenure.countdown.is_settled();
         let supporters = self.supporters_of(ticket, tenure.ballot);
-        if !is_steady || supporters.len() < self.settings.majority() {
+        if !is_steady
+            || supporters.keys().filter(|id| self.settings.counts(**id)).count() < self.settings.majority()
+        {
             return;
         }
         if let Some(id) = self.cohorts.join(ticket, tenure, &supporters) {

@@ -20,6 +20,8 @@ pub(super) enum Standing {
     Voting,
     /// The others know another identity for it.
     Quarantined,
+    /// It was removed from the formation, and says nothing ever again.
+    Retired,
     /// This process has found out that it must start again: it says nothing more.
     Over,
 }

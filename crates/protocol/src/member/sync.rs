@@ -63,9 +63,12 @@ impl Member {
                 self.cx.note(Note::Standby(*site, standby.mode));
             }
             (Key::Claim(ticket, _), Value::Claim(_)) => self.cx.note_if_twice(ticket),
-            (Key::Identities, Value::Identities(identities)) => {
+            (Key::Configuration(0), Value::Configuration(revision)) => {
+                self.cx.note(Note::Configured(Arc::clone(revision)))
+            }
+            (Key::Identities, _) => {
                 let ballot = self.cx.memory.chosen_at(key).unwrap_or(Ballot::ZERO);
-                self.on_epoch(now, ballot, identities);
+                self.on_epoch(now, ballot, value);
             }
             _ => {}
         }
@@ -83,6 +86,8 @@ impl Member {
             }
         } else if *key == Key::Standby(me) {
             self.cx.drive_all_soon(now);
+        } else if matches!(key, Key::Identities | Key::Configuration(0)) {
+            self.watch_unfinished(now);
         }
     }
 }

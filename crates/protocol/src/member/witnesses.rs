@@ -103,9 +103,14 @@ impl Recovery {
     }
 
     /// What those are worth who have told all and are still the process that did.
-    pub(super) fn ended(&self, peers: &Peers) -> Vec<Sureness> {
+    pub(super) fn ended(&self, peers: &Peers) -> BTreeMap<MemberId, Sureness> {
         let current = self.witnesses.iter().filter(|(id, witness)| peers.is_current(**id, witness.nonce));
-        current.filter_map(|(_, witness)| witness.end).collect()
+        current.filter_map(|(id, witness)| Some((*id, witness.end?))).collect()
+    }
+
+    /// What was told of one register.
+    pub(super) fn register<'a>(&'a self, key: &'a Key) -> impl Iterator<Item = &'a Register> {
+        self.witnesses.values().filter_map(|witness| witness.told.get(key))
     }
 
     /// All that was told.

@@ -36,6 +36,7 @@ impl Lane {
             Event::Fence(_) | Event::Checked(..) | Event::Unhealthy(..) | Event::Reload(_) => Self::Site,
             Event::Command(..)
             | Event::Abandon(_)
+            | Event::Membership(_)
             | Event::Suspect
             | Event::Dated(_)
             | Event::Departing(_)

@@ -192,6 +192,7 @@ impl World {
                 commit_max: Span::ZERO,
                 recovery_wait: Span::from_nanos(UNITS),
             },
+            membership: None,
             trust_disk: false,
             tickets: Table::from([(db(), ticket)]),
             local,

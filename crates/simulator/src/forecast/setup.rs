@@ -61,6 +61,7 @@ impl Setup {
             me: members[0].id,
             members: self.members.clone(),
             timing: self.timing,
+            membership: None,
             trust_disk: self.trust_disk,
             tickets: self.tickets.clone(),
             local: self.tickets.keys().map(|name| (name.clone(), check.clone())).collect(),

@@ -72,7 +72,11 @@ impl World {
             Command::Attribute(ticket, site, change) => {
                 state(ticket, site, Some(if change.value.as_deref() == Some(OFF) { "on" } else { OFF }))
             }
-            Command::AttestDead(..) | Command::Readmit(_) | Command::Inspect(_) => return,
+            Command::AttestDead(..)
+            | Command::Readmit(_)
+            | Command::Inspect(_)
+            | Command::Members(_)
+            | Command::Configure(_) => return,
         };
         let via = self.rng.index(self.nodes.len());
         self.time += 1; // it is the later command

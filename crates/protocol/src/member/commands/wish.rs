@@ -1,20 +1,21 @@
 //! What the rounds about wishes propose: each changes its own fields and no other (docs/dev/protocol.md, "Desired state").
 
 use alloc::collections::BTreeMap;
-use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use sitegate_mutant::planted;
 
-use super::{Commands, Pending, Question, Stage};
+use super::{Commands, Pending, Question, Stage, configure};
 use crate::attributes::{Attributes, Occasion};
 use crate::command::{Command, CommandId, CommandRefusal, Done, Reply};
 use crate::ids::{Epoch, MemberId, TicketName};
 use crate::member::context::Context;
 use crate::member::round::{Aim, Found};
+use crate::membership::Membership;
 use crate::ownership::Ownership;
-use crate::value::{Author, Identities, Intent, Key, Standby, StandbyMode, Wanted};
+use crate::revision::Revision;
+use crate::value::{Author, Intent, Key, Standby, StandbyMode, Value, Wanted};
 use sitegate_types::Now;
 
 impl Commands {
@@ -40,6 +41,12 @@ impl Commands {
             (Aim::Complete, current) => current,
             (Aim::Flap, Some(current)) if !current.paused => {
                 Some(Intent { paused: true, ..by_sitegate(current, "too many takeovers") })
+            }
+            (Aim::PauseAfterRecovery, current) => {
+                let current = current.unwrap_or_else(Intent::initial);
+                let dead = held.held().filter(|tenancy| !cx.settings.members.contains_key(&tenancy.site));
+                let attested = current.attested.max(dead.map(|tenancy| tenancy.token));
+                Some(Intent { paused: true, attested, ..by_sitegate(current, "the majority was lost") })
             }
             (Aim::Failback(site, token), Some(current)) => {
                 let wanted = current.wanted.preferred() == Some(Some(site)) && !current.paused;
@@ -71,8 +78,8 @@ impl Commands {
         } else {
             next_intent(cx, pending, &current, &held).map(|changed| Intent {
                 version: current.version + 1,
-                author: Author { who: shorten(&caller.who), via: Some(cx.me()) },
-                reason: shorten(&caller.reason),
+                author: Author { who: Author::shorten(&caller.who), via: Some(cx.me()) },
+                reason: Author::shorten(&caller.reason),
                 request: caller.request,
                 ..changed
             })
@@ -101,7 +108,7 @@ impl Commands {
         if request != 0 && current.request == request {
             return Some(current);
         }
-        let author = Author { who: shorten(&pending.caller.who), via: Some(cx.me()) };
+        let author = Author { who: Author::shorten(&pending.caller.who), via: Some(cx.me()) };
         Some(Standby { version: current.version + 1, mode, author, request })
     }
 
@@ -138,29 +145,21 @@ impl Commands {
         next.map(Arc::new)
     }
 
-    /// The identities that a round with this aim proposes: those of today but for one member, in the next epoch.
-    pub(in crate::member) fn identities(
-        &mut self,
-        cx: &mut Context,
-        aim: Aim,
-        found: &Found,
-    ) -> Option<Identities> {
-        let Aim::Command(id) = aim else { return None };
-        let formation = cx.memory.own().formation.clone()?;
-        let found = found.accepted.as_ref().and_then(|a| a.value.identities());
-        if let Some(unfinished) = found.filter(|found| found.epoch > formation.epoch) {
-            return Some(unfinished.clone());
-        }
+    /// What command `id` proposes: today's members in the next epoch, one of them with another identity.
+    pub(in crate::member) fn readmission(&mut self, cx: &mut Context, id: CommandId) -> Option<Value> {
+        let mut next = cx.memory.own().formation.clone()?;
         let readmission = self.pending.get(&id).and_then(|pending| pending.readmission)?;
-        if formation.of.get(&readmission.member) != Some(&readmission.replaces) {
-            let done = cx.is_readmitted(&readmission).then_some(Done::Readmitted(formation.epoch));
+        if next.of.get(&readmission.member) != Some(&readmission.replaces) {
+            let done = cx.is_readmitted(&readmission).then_some(Done::Readmitted(next.epoch));
             self.answer(cx, id, done.map_or(Reply::Refused(CommandRefusal::Overruled), Reply::Done));
             return None;
         }
-        let mut next = formation;
         next.epoch = Epoch(next.epoch.0 + 1);
         next.of.insert(readmission.member, readmission.identity);
-        Some(next)
+        let Some(current) = &cx.settings.membership else { return Some(Value::Identities(next)) };
+        let mut next = Membership { identities: next, ..(**current).clone() };
+        next.members.entry(readmission.member).and_modify(|entry| entry.readmitted = true);
+        Some(Value::Membership(Arc::new(next)))
     }
 
     /// A wish of a command is chosen: what remains is to see it come true.
@@ -177,6 +176,14 @@ impl Commands {
             return;
         }
         let tickets = match &pending.command {
+            Command::Configure(draft) if *key == Revision::CURRENT => {
+                let reply = configure::reply(cx, draft);
+                return self.answer(cx, id, reply);
+            }
+            Command::Configure(_) => {
+                open.insert(Revision::CURRENT);
+                return self.soon(cx, now);
+            }
             Command::Revoke(ticket) | Command::Forget(ticket) | Command::Pause(ticket) => {
                 Vec::from([ticket.clone()])
             }
@@ -286,6 +293,8 @@ fn next_intent(
         | Command::Attribute(..)
         | Command::GrantUnasked(..)
         | Command::RevokeAt(..)
+        | Command::Members(_)
+        | Command::Configure(_)
         | Command::Inspect(_) => Ok(current.clone()),
     }
 }
@@ -300,17 +309,11 @@ fn check_site(
     if cx.settings.excludes(ticket, site) {
         return Err(CommandRefusal::Excluded(site));
     }
-    if cx.standby_mode(site) != StandbyMode::Online {
+    if cx.standby_mode(site) != StandbyMode::Online || !cx.lets_acquire(site) {
         return Err(CommandRefusal::OnStandby(site));
     }
     match cx.unmet(pending.given, ticket, site, Occasion::Granted) {
         None => Ok(()),
         Some((unmet, said)) => Err(CommandRefusal::Unmet(site, unmet.clone(), said.cloned())),
     }
-}
-
-/// Bounds what every member stores for ever.
-fn shorten(text: &str) -> String {
-    let end = (0..=text.len().min(Author::LENGTH_MAX)).rev().find(|&i| text.is_char_boundary(i)).unwrap_or(0);
-    text[..end].into()
 }

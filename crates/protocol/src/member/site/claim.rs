@@ -84,7 +84,7 @@ impl Site<'_> {
         found: &Ownership,
         intent: &Intent,
     ) -> Option<Ownership> {
-        if intent.paused || intent.wanted == Wanted::Revoked || !self.fence_up || self.cx.departing {
+        if intent.paused || intent.wanted == Wanted::Revoked || !self.fence_up || !self.cx.takes_tickets() {
             return None;
         }
         let me = self.cx.me();

@@ -12,6 +12,7 @@ use crate::ids::{MemberId, TicketName, Token};
 use crate::member::round::Aim;
 use crate::member::tenure::{Progress, Tenure};
 use crate::member::ticket::{Local, State};
+use crate::membership::MemberStatus;
 use crate::message::Body;
 use crate::note::{GiveUp, Note};
 use crate::order::{FenceReason, Order};
@@ -83,7 +84,7 @@ impl Site<'_> {
                 return Some((GiveUp::Vacate, key));
             }
         }
-        if self.cx.departing {
+        if self.cx.departing || self.cx.settings.status(me) == MemberStatus::Leaving {
             return Some((GiveUp::Standby, None));
         }
         if self.cx.standby_mode(me) == StandbyMode::Vacate {

@@ -206,7 +206,9 @@ impl Site<'_> {
             }
             return soonest.boot(now.boot.plus(self.cx.asks_again()));
         }
-        if !self.is_ready(now, ticket, local, soonest) {
+        if !self.cx.lets_acquire(me) && !self.claims(ticket) {
+            self.stop_asking(now, ticket, local, &CommandRefusal::Unwilling(me, Refusal::Standby));
+        } else if !self.is_ready(now, ticket, local, soonest) {
             if matches!(local.readiness, Readiness::Failed(_)) && !local.manual.callers.is_empty() {
                 self.stop_asking(now, ticket, local, &CommandRefusal::Unwilling(me, Refusal::CheckFailed));
             }

@@ -1,0 +1,48 @@
+//! The formation's configuration, once the quorum commits it (docs/dev/membership.md, "The configuration").
+
+use alloc::string::String;
+
+use serde::{Deserialize, Serialize};
+
+use crate::attributes::Date;
+use crate::value::{Author, Key};
+
+/// One version of formation.toml. The protocol stores the text and never reads it.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Revision {
+    /// Counts from 1.
+    pub version: u64,
+    /// The file, with its comments; at most [`Revision::TEXT_BYTES_MAX`].
+    pub text: String,
+    /// Who applied it.
+    pub author: Author,
+    /// Why.
+    pub reason: String,
+    /// When, by the clock of the member that took the command.
+    pub at: Date,
+}
+
+impl Revision {
+    /// The longest text. It has to fit into one packet.
+    pub const TEXT_BYTES_MAX: usize = 768 * 1024;
+    /// How many earlier versions every member keeps.
+    pub const KEPT: u8 = 16;
+    /// The register with the version in force.
+    pub const CURRENT: Key = Key::Configuration(0);
+
+    /// The register that keeps this version once it has been replaced.
+    pub(crate) const fn archive(&self) -> Key {
+        Key::Configuration(1 + (self.version % Self::KEPT as u64).to_le_bytes()[0])
+    }
+}
+
+/// A command that commits a text.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Draft {
+    /// The version that the text replaces, or 0 for the first. The command is overruled if another version is in force by then.
+    pub replaces: u64,
+    /// The text.
+    pub text: String,
+    /// The time of day.
+    pub at: Date,
+}
