@@ -7,10 +7,12 @@
 
 pub(crate) mod backing;
 pub(crate) mod ballots;
+mod changes;
 mod claims;
 mod holds;
 mod looks;
 mod member;
+mod members;
 mod places;
 mod progress;
 mod renewals;
@@ -21,13 +23,14 @@ mod wishes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sitegate_protocol::{Deadline, LeaseView, Now, TicketName, TicketView, Token, majority};
+use sitegate_protocol::{Deadline, LeaseView, Now, TicketName, TicketView, Token};
 use sitegate_types::Table;
 
 use crate::clock::{Clocks, Time};
 use crate::plan::Plan;
 
 use ballots::{Choices, Proposals};
+use members::Memberships;
 use places::Places;
 use renewals::Renewals;
 use standing::Standings;
@@ -46,6 +49,7 @@ pub(crate) struct Checks {
     renewals: Renewals,
     standings: Standings,
     pub(crate) wishes: Wishes,
+    pub(crate) members: Memberships,
     /// Manual tickets that somebody has granted without asking the other sites: they may run at two.
     pub(crate) unasked: BTreeSet<TicketName>,
     /// What operators have vouched for.
@@ -128,6 +132,7 @@ impl Checks {
             renewals: Renewals::new(n, plan.tickets.len()),
             standings: Standings::new(n),
             wishes: Wishes::default(),
+            members: Memberships::default(),
             unasked: BTreeSet::new(),
             attested: BTreeMap::new(),
             haunted: false,
@@ -189,7 +194,13 @@ impl Checks {
         self.seen[i].holds[self.places.of(ticket)?]
     }
 
-    const fn majority(&self) -> usize {
-        majority(self.n)
+    /// The newest token under which `ticket` was started.
+    pub(crate) fn newest_token(&self, ticket: &TicketName) -> Option<Token> {
+        self.newest.get(ticket).map(|(token, _)| *token)
+    }
+
+    /// Machine `i` has a new member, which owes nothing for the one before.
+    pub(crate) fn installed(&mut self, i: usize) {
+        self.standings.installed(i);
     }
 }

@@ -15,7 +15,9 @@ pub struct Coverage {
 }
 
 /// What a sweep has to meet: every fault, and every branch of the protocol that is taken only when something goes wrong.
-const EXPECTED: [(&str, &[&str]); 7] = [
+const EXPECTED: [(&str, &[&str]); 9] = [
+    ("members", &["Settled", "CarryingOver", "AfterRecovery", "Installed", "Replaced", "Recovered"]),
+    ("obstacle", &["NoQuorum", "Holds", "TooFew"]),
     (
         "fault",
         &[
@@ -62,6 +64,8 @@ const EXPECTED: [(&str, &[&str]); 7] = [
             "Readmit",
             "Attribute",
             "Forget",
+            "Members",
+            "Configure",
         ],
     ),
     ("fence", &["Interrupted", "Hangs", "Leaves", "KillFails"]),

@@ -30,5 +30,5 @@ mod worlds;
 pub use case::{Case, Size};
 pub use planted::planted;
 pub use search::{Outcome, STATES_MAX, Violation};
-pub use world::{Begin, Budget, Fault, Planted, World};
+pub use world::{Begin, Budget, Change, Fault, Planted, World};
 pub use worlds::worlds;

@@ -82,6 +82,10 @@ pub(crate) enum Sequel {
     DeputyHears(usize),
     /// A command times out, and its opposite is given.
     Reverse(sitegate_protocol::CommandId),
+    /// The members or the configuration are changed.
+    Reshape,
+    /// This machine's daemon puts this edition of the configuration into force.
+    Apply(usize, usize),
 }
 
 /// Something takes unusually long, for a while.

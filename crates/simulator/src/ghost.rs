@@ -1,7 +1,7 @@
 //! A disk is cloned: the old machine stands still, another with a copy of its disk takes its name, and then the old one
 //! goes on where it stood. What it says still reaches everybody; what the others say reaches the new one.
 
-use sitegate_protocol::{Event, Frame, ValidFrame};
+use sitegate_protocol::{Event, Frame};
 
 use crate::clock::Time;
 use crate::node::Ghost;
@@ -44,12 +44,12 @@ impl World {
     }
 
     /// A frame may reach the old machine as well: its connections were never closed.
-    pub(crate) fn haunt_with(&mut self, to: usize, from: usize, frame: &Frame) {
+    pub(crate) fn haunt_with(&mut self, to: usize, frame: &Frame) {
         let here = self.ghost.as_ref().is_some_and(|ghost| ghost.node == to);
         if !here || self.rng.percent(50) {
             return;
         }
-        if let Ok(frame) = ValidFrame::check(frame.clone(), self.nodes[from].id, &self.nodes[to].settings) {
+        if let Ok(frame) = self.check_frame(to, frame.clone()) {
             let generation = self.ghost.as_ref().map_or(0, |ghost| ghost.generation);
             self.haunt(Happening::Member { node: to, generation, event: Event::Frame(frame) });
         }

@@ -29,6 +29,7 @@ mod process;
 mod programs;
 #[cfg(test)]
 mod regressions;
+mod reshape;
 mod rng;
 mod run;
 pub mod script;

@@ -40,6 +40,11 @@ pub(crate) struct Node {
     pub(crate) edits: Edits,
 }
 
+/// The name of whichever member runs on machine `i`.
+pub(crate) fn machine_name(i: usize) -> String {
+    char::from(b'a' + u8::try_from(i).unwrap_or(0)).to_string()
+}
+
 /// How a machine differs from the formation's plan, because of administrators.
 #[derive(Default)]
 pub(crate) struct Edits {

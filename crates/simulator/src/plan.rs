@@ -95,6 +95,8 @@ pub(crate) struct FaultPlan {
     pub(crate) commit_max: Time,
     /// Rollbacks and wipes of disks happen too; then nobody trusts a disk.
     pub(crate) disks: bool,
+    /// Members are added and removed, and the configuration is committed by the quorum.
+    pub(crate) reshapes: bool,
     /// What goes wrong more often than other things.
     pub(crate) theme: Theme,
 }
@@ -156,6 +158,7 @@ impl Plan {
             start_max: 3 * SECOND,
             commit_max: rng.range(1, 15) * MS,
             disks,
+            reshapes: options.faults && Rng::new(options.seed.rotate_left(16) ^ 0x7273).percent(30),
             theme,
         };
         let mut editions = draw_editions(&mut rng, &tickets, &settings);

@@ -1,8 +1,8 @@
 //! A member's process: the pumps that the daemons run (`crates/shell`), with a disk, a network and clocks that are simulated.
 
 use sitegate_protocol::{
-    CheckId, CheckResult, Effects, Event, Frame, Lsn, MemberId, Nonce, Now, Start, TicketName, Turn,
-    ValidFrame,
+    CheckId, CheckResult, Effects, Event, Frame, Lsn, MemberId, Misbehaved, Nonce, Note, Now, Start,
+    TicketName, Turn, ValidFrame,
 };
 use sitegate_shell::member::{Deed, Handled, Next};
 use sitegate_shell::site::Line;
@@ -64,10 +64,19 @@ impl World {
             return;
         }
         self.messages += frame.bodies.len() as u64;
-        match ValidFrame::check(frame, self.nodes[from].id, &self.nodes[to].settings) {
+        match self.check_frame(to, frame) {
             Ok(frame) => self.deliver(to, Event::Frame(frame)),
+            // A member that has missed the first change does not know a new one.
+            Err(Misbehaved::UnknownMember(_)) if self.checks.members.newest.is_some() => {}
             Err(misbehaved) => self.checks.violate("frame", self.time, misbehaved.to_string()),
         }
+    }
+
+    /// Checks a frame as the daemon at `to` would. The sender may have left its machine since.
+    pub(crate) fn check_frame(&mut self, to: usize, frame: Frame) -> Result<ValidFrame, Misbehaved> {
+        let (node, sender) = (&mut self.nodes[to], frame.header.from);
+        node.settings.membership.clone_from(&node.disk.durable.membership);
+        ValidFrame::check(frame, sender, &node.settings)
     }
 
     pub(crate) fn deliver(&mut self, i: usize, event: Event) {
@@ -211,6 +220,9 @@ impl World {
             self.trace(i, || format!("* {note:?}"));
             self.checks_note(i, note);
             self.coverage.met("note", note);
+            if let Note::Configured(revision) = note {
+                self.apply_revision(i, revision);
+            }
             if let Some(noted) = &mut self.noted {
                 noted.push((self.time, i, note.clone()));
             }

@@ -3,6 +3,7 @@
 
 mod administrators;
 mod cohorts;
+mod configuration;
 mod departure;
 mod desk;
 mod epochs;
@@ -11,11 +12,13 @@ mod leases;
 mod listings;
 mod lives;
 mod manual;
+mod members;
 mod memory;
 mod publication;
 mod rounds;
 mod seats;
 mod site;
+mod survivors;
 mod wishes;
 
 use std::cell::RefCell;
@@ -190,6 +193,19 @@ impl Stage {
     fn answer(&self, id: CommandId) -> Option<&Reply> {
         let answers = self.world.answers.iter().rev();
         answers.filter(|(of, reply)| *of == id && *reply != Reply::Recorded).map(|(_, reply)| reply).next()
+    }
+
+    /// Gives a command and waits for its final answer.
+    fn finish(&mut self, via: usize, command: Command) -> Reply {
+        let id = self.ask(via, command);
+        self.wait_for(30 * SECOND, "the command ends", |s| s.answer(id).is_some());
+        self.answer(id).cloned().expect("it has ended")
+    }
+
+    /// From now on a frame is lost if `lost` holds for its sender, its receiver and anything in it.
+    fn lose(&mut self, lost: impl Fn(usize, usize, &Body) -> bool + 'static) {
+        self.world.lost =
+            Some(Box::new(move |from, to, frame| frame.bodies.iter().any(|body| lost(from, to, body))));
     }
 
     fn noted(&self, i: usize, is: impl Fn(&sitegate_protocol::Note) -> bool) -> bool {

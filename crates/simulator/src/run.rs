@@ -77,7 +77,16 @@ impl World {
             self.schedule_fault();
         }
         self.schedule_command();
+        if self.plan.faults.reshapes {
+            self.schedule_reshape();
+        }
         self.run_until(storm);
+        if self.plan.faults.reshapes && !self.checks.is_violated() {
+            self.calm = true;
+            self.heal();
+            self.start_all();
+            self.end_reshaping();
+        }
         if !self.checks.is_violated() {
             self.limp();
         }
@@ -171,7 +180,16 @@ impl World {
             self.change_timers();
             self.expect_unchanged(&before, "when timers were reloaded");
         }
+        if self.plan.faults.reshapes && self.rng.percent(50) {
+            self.replace_member();
+            self.expect_unchanged(&before, "when a member was replaced");
+        }
         self.lose_holder();
+        if self.plan.faults.reshapes && self.rng.percent(15) && !self.checks.is_violated() {
+            self.lose_majority();
+            self.command_all();
+            self.expect_all_held(self.aftermath_within());
+        }
         if self.rng.percent(10) && self.plan.tickets.len() <= COMMANDS_AT_ONCE && !self.checks.is_violated() {
             self.set_up_again();
         }

@@ -321,6 +321,7 @@ pub(crate) fn plan(tickets: Vec<TicketName>, one_way: Time, commit: Time) -> Pla
             start_max: MS,
             commit_max: commit + 1,
             disks: false,
+            reshapes: false,
             theme: Theme::Mixed,
         },
     }

@@ -241,6 +241,13 @@ impl World {
         self.queue.push(Reverse((at.max(self.time), self.sequence, place)));
     }
 
+    /// Machine `i` has lost all its connections.
+    pub(crate) fn drop_frames_to(&mut self, i: usize) {
+        for happening in &mut self.happenings {
+            happening.take_if(|happening| matches!(happening, Happening::Frame { to, .. } if *to == i));
+        }
+    }
+
     /// Lets everything happen up to `until`, or until something is violated.
     pub(crate) fn run_until(&mut self, until: Time) {
         while !self.checks.is_violated() && self.events < self.events_max {
@@ -279,7 +286,7 @@ impl World {
     pub(crate) fn happen_here(&mut self, happening: Happening) {
         match happening {
             Happening::Frame { to, from, frame } => {
-                self.haunt_with(to, from, &frame);
+                self.haunt_with(to, &frame);
                 self.arrive(to, from, frame);
             }
             Happening::Member { node, generation, event } => {

@@ -52,7 +52,9 @@ impl Changes {
     }
 
     pub(super) fn abandon(&mut self, id: CommandId) {
-        self.requests.remove(&id);
+        if self.requests.remove(&id).is_some() {
+            self.proposal = None;
+        }
     }
 
     /// Reports and proposals hold for one epoch only.
@@ -87,10 +89,10 @@ impl Changes {
             cx.settings.membership.clone().filter(|membership| cx.votes() && !next::is_final(membership));
         let later_step =
             unfinished.as_ref().and_then(|membership| self.later_step(cx, proposer, now, membership));
-        if let Some(next) = first_step.or(later_step)
-            && proposer.begin(cx, now, &Key::Identities, 0, Aim::Members)
-        {
-            self.proposal = Some(Arc::new(next));
+        // A round that has waited long for its promises proposes what is right by then, if anything.
+        self.proposal = first_step.or(later_step).map(Arc::new);
+        if self.proposal.is_some() {
+            proposer.begin(cx, now, &Key::Identities, 0, Aim::Members);
         }
         if self.requests.is_empty() && unfinished.is_none() {
             self.survey = Survey::default();

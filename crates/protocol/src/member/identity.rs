@@ -229,6 +229,8 @@ impl Member {
         cx.settings = Arc::new(cx.settings.with_membership(membership));
         cx.peers.set_members(membership.members.keys().copied());
         cx.note(Note::Membership(Arc::clone(membership)));
+        // Whose claims and attributes are shown, and whether this is a site, may have changed.
+        cx.known_tickets().iter().for_each(|ticket| self.tickets.touched.add(ticket));
     }
 
     /// This member was removed: it fences whatever it may run, and takes no further part.

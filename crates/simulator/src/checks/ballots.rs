@@ -4,10 +4,13 @@ mod choices;
 mod proposals;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 
-use sitegate_protocol::{Ballot, Durable, Key, Record, Register, Table, Takeover, TicketName, Token, Value};
+use sitegate_protocol::{
+    Ballot, Durable, Epoch, Key, Record, Register, Table, Takeover, TicketName, Token, Value,
+};
 
+use super::members::{Machines, Voters};
 use crate::clock::Time;
 
 /// Everything that was ever proposed.
@@ -37,6 +40,8 @@ impl Proposals {
 pub(super) struct Choices {
     /// What each process has voted for and not committed: what is being committed now, and what comes after.
     voting: BTreeMap<u64, [Vec<Vote>; 2]>,
+    /// The voters of the epoch that each process is in.
+    voters: BTreeMap<u64, Voters>,
     votes: Table<Key, BTreeMap<Ballot, Votes>>,
     /// Tenures that were proposed along with the wish that they rest on, and its ballot.
     wishes: Table<(TicketName, Ballot), Ballot>,
@@ -48,38 +53,19 @@ struct Vote {
     key: Key,
     ballot: Ballot,
     value: Value,
+    voters: Voters,
 }
 
 /// The votes for one proposal.
 struct Votes {
     value: Value,
-    ever: Members,
+    /// Those of the epoch in which it was proposed.
+    voters: Voters,
+    ever: Machines,
     /// Those of `ever` whose disk has not been put back to before the vote.
-    remembered: Members,
+    remembered: Machines,
     /// A majority of `remembered`, when there first was one: chosen for certain and for good.
-    chosen_by: Option<Members>,
-}
-
-/// A set of members, by index.
-#[derive(Clone, Copy, Default)]
-struct Members(u16);
-
-impl Members {
-    const fn insert(&mut self, i: usize) {
-        self.0 |= 1 << i;
-    }
-
-    const fn remove(&mut self, i: usize) {
-        self.0 &= !(1 << i);
-    }
-
-    const fn contains(self, i: usize) -> bool {
-        self.0 & (1 << i) != 0
-    }
-
-    const fn count(self) -> usize {
-        self.0.count_ones() as usize
-    }
+    chosen_by: Option<Machines>,
 }
 
 impl Choices {
@@ -89,19 +75,50 @@ impl Choices {
     }
 
     /// Whether a majority has ever voted for it.
-    fn may_be_chosen(&self, key: &Key, ballot: Ballot, majority: usize) -> bool {
+    fn may_be_chosen(&self, key: &Key, ballot: Ballot) -> bool {
         let votes = self.votes.get(key).and_then(|votes| votes.get(&ballot));
-        votes.is_some_and(|votes| votes.ever.count() >= majority)
+        votes.is_some_and(|votes| votes.voters.has_majority(votes.ever))
+    }
+
+    /// Everything that got a vote in these epochs, and whether it was chosen.
+    pub(super) fn proposed_in(&self, epochs: Range<Epoch>) -> impl Iterator<Item = (&Key, Ballot, bool)> {
+        let all = self
+            .votes
+            .iter()
+            .flat_map(|(key, votes)| votes.iter().map(move |(ballot, votes)| (key, *ballot, votes)));
+        all.filter(move |(key, _, votes)| {
+            epochs.contains(&votes.voters.epoch) && !matches!(key, Key::Claim(..))
+        })
+        .map(|(key, ballot, votes)| (key, ballot, votes.chosen_by.is_some()))
+    }
+
+    /// A process starts in an epoch with these voters.
+    pub(super) fn started(&mut self, process: u64, voters: Voters) {
+        self.voters.insert(process, voters);
     }
 
     /// Votes among the records of one event. What it writes twice it votes for twice: each counts.
-    pub(super) fn voted<'a>(&mut self, i: usize, process: u64, records: impl Iterator<Item = &'a Record>) {
+    pub(super) fn voted<'a>(
+        &mut self,
+        i: usize,
+        process: u64,
+        n: usize,
+        records: impl Iterator<Item = &'a Record>,
+    ) {
         for record in records {
+            if let Record::Membership(membership) = record {
+                self.started(process, Voters::of(Some(membership), n));
+            }
             let Record::Register(key, register) = record else { continue };
             let Some(accepted) = register.accepted().filter(|accepted| !accepted.adopted) else { continue };
             let ballot = accepted.ballot;
             if !self.has_voted(i, key, ballot) {
-                let vote = Vote { key: key.clone(), ballot, value: accepted.value.clone() };
+                let vote = Vote {
+                    key: key.clone(),
+                    ballot,
+                    value: accepted.value.clone(),
+                    voters: self.voters[&process],
+                };
                 self.voting.entry(process).or_default()[1].push(vote);
             }
         }
@@ -154,7 +171,10 @@ pub(crate) fn follows(earlier: &Value, later: &Value, ballot: Ballot) -> bool {
         (Value::Ownership(a), Value::Ownership(b)) => a.token() < b.token() && b.token() <= ballot.token(),
         (Value::Intent(a), Value::Intent(b)) => a.version < b.version || a == b,
         (Value::Standby(a), Value::Standby(b)) => a.version < b.version || a == b,
-        (Value::Identities(a), Value::Identities(b)) => a.epoch < b.epoch || a == b,
+        (Value::Identities(_) | Value::Membership(_), _) => {
+            earlier == later || earlier.identities().map(|a| a.epoch) < later.identities().map(|b| b.epoch)
+        }
+        (Value::Configuration(a), Value::Configuration(b)) => a.version < b.version || a == b,
         (Value::Attributes(a), Value::Attributes(b)) => a.version < b.version || a == b,
         (Value::Claim(a), Value::Claim(b)) => a.token < b.token || (a.token == b.token && a.held >= b.held),
         _ => false,

@@ -2,11 +2,14 @@
 
 use sitegate_protocol::{Ballot, Body, Frame, Key, Note, Now, Record, Step, Value};
 
+use super::members::Voters;
 use crate::world::World;
 
 impl World {
     /// A process of the member has started from its disk.
     pub(crate) fn checks_member_started(&mut self, i: usize) {
+        let voters = Voters::of(self.nodes[i].disk.durable.membership.as_deref(), self.nodes.len());
+        self.checks.choices.started(self.nodes[i].generation, voters);
         if self.checks_memory(i) {
             self.checks.choices.forgotten(i, &self.nodes[i].disk.durable);
         }
@@ -22,7 +25,7 @@ impl World {
 
     /// A member has handled one event at `now`: `step` is what came of it, nothing of it is durable.
     pub(crate) fn checks_handled(&mut self, i: usize, now: Now, step: &Step) {
-        self.checks.choices.voted(i, self.nodes[i].generation, step.records());
+        self.checks.choices.voted(i, self.nodes[i].generation, self.nodes.len(), step.records());
         self.check_quorums(i, step);
         self.check_shown(i);
         step.records().for_each(|record| self.record_changed(i, record));
@@ -52,6 +55,7 @@ impl World {
 
     pub(crate) fn checks_committed(&mut self, i: usize) {
         self.check_votes(i);
+        self.check_members(i);
         if !self.checks.haunted {
             self.checks.standings.committed(i, self.nodes[i].disk.lsn);
         }
@@ -60,7 +64,7 @@ impl World {
     pub(crate) fn checks_note(&mut self, i: usize, note: &Note) {
         match note {
             Note::Lost(..) => self.checks.losses += 1,
-            Note::Voting => self.nodes[i].disk.suspect = false,
+            Note::Voting | Note::Retired => self.nodes[i].disk.suspect = false,
             Note::Relinquishing(ticket, token, why) => self.check_kept(ticket, *token, *why),
             _ => {}
         }
@@ -81,6 +85,14 @@ impl World {
                 Body::Epoch { ballot, identities } if *ballot > Ballot::ZERO => {
                     let value = Value::Identities(identities.clone());
                     self.check_announced(i, &Key::Identities, *ballot, &value);
+                }
+                Body::Membership { ballot, membership } if *ballot > Ballot::ZERO => {
+                    self.check_announced(
+                        i,
+                        &Key::Identities,
+                        *ballot,
+                        &Value::Membership(membership.clone()),
+                    );
                 }
                 Body::Settled { ticket, ownership, .. } if !self.plan.settings.is_manual(ticket) => {
                     self.check_settled(i, ticket, ownership);

@@ -55,6 +55,10 @@ impl Standings {
         Self { memory: vec![Memory::default(); n], rounds: Table::new() }
     }
 
+    pub(super) fn installed(&mut self, i: usize) {
+        self.memory[i] = Memory::default();
+    }
+
     pub(super) fn committing(&mut self, i: usize, time: Time) {
         self.memory[i].committing = time;
     }

@@ -2,7 +2,7 @@
 
 use sitegate_protocol::{Command, Role, StandbyMode, Takeover};
 
-use super::world::{Begin, Budget, Fault, World};
+use super::world::{Begin, Budget, Change, Fault, World};
 use crate::script::{db, member};
 
 /// Where a world is explored.
@@ -50,6 +50,7 @@ pub(super) enum Twist {
     Revoke,
     Move,
     Standby,
+    Changes(&'static [Change]),
 }
 
 /// Clocks at the edges of ±ρ, and a true one.
@@ -78,6 +79,7 @@ impl Row {
             Twist::Revoke => commanded(Command::Revoke(db())),
             Twist::Move => commanded(Command::Move(db(), member(2))),
             Twist::Standby => commanded(Command::Standby(member(1), StandbyMode::Vacate)),
+            Twist::Changes(changes) => World { changes: changes.to_vec(), ..world },
         };
         Case { world, size: self.size, states: self.states, transitions: self.transitions }
     }
@@ -95,6 +97,7 @@ pub(super) fn of(roles: &[Role], begin: Begin, ticks: u16, faults: &[Fault]) -> 
         ticks,
         budget: Budget::of(&once),
         command: None,
+        changes: Vec::new(),
         takeover: Takeover::Timed,
         planted: None,
     }

@@ -67,6 +67,9 @@ impl<'a> Rules<'a> {
                 std::iter::once(Choice::Pass).chain(cuts).collect()
             }
             At::Cut => vec![Choice::Pass],
+            At::Machine(i) if !self.world.is_founder(i) && scene.machines[i].starts == 0 => {
+                vec![Choice::Pass]
+            }
             At::Machine(i) if scene.machines[i].process.is_none() => vec![Choice::Start, Choice::Pass],
             At::Machine(i) => {
                 let mut faults = vec![Fault::Kill, Fault::Power, Fault::Pause];
@@ -93,7 +96,11 @@ impl<'a> Rules<'a> {
         if scene.awake & (1 << i) != 0 {
             self.reactions(scene, i, None, &mut choices);
         }
-        let frames = scene.frames_for(i);
+        let mut frames = scene.frames_for(i);
+        if !self.world.changes.is_empty() {
+            // A change takes dozens of rounds, too many for every order. Faults still reorder them.
+            frames.truncate(usize::from(choices.is_empty()));
+        }
         for &k in &frames {
             self.reactions(scene, i, Some(k), &mut choices);
         }

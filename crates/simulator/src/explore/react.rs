@@ -1,8 +1,8 @@
 //! What a machine does at one input: the pumps that the daemons run, with everything else around them.
 
 use sitegate_protocol::{
-    Caller, CommandId, Effects, Event, Frame, Lsn, MemberId, Nonce, Now, Record, Register, Start, Step, Turn,
-    ValidFrame,
+    Caller, CommandId, Effects, Event, Frame, Lsn, MemberId, Misbehaved, Nonce, Now, Record, Register,
+    Settings, Start, Step, Turn, ValidFrame,
 };
 use sitegate_shell::member::{Deed, Next};
 use sitegate_shell::{MemberPump, SitePump};
@@ -12,7 +12,7 @@ use super::shared::Shared;
 use super::world::{Planted, World, id};
 use crate::checks::backing::is_backed;
 
-/// Events of one member in one tick; more than happen. Each tick ends with as many, so that how many there were does not
+/// Events of one member in one tick; more than happen, and more again while members change. Each tick ends with as many, so that how many there were does not
 /// tell states apart that are the same otherwise.
 const EVENTS_OF_A_TICK: u64 = 64;
 /// Whatever a member says to itself without an end is a bug.
@@ -86,7 +86,9 @@ impl<'a> Reacting<'a> {
         if process.pump.is_committing() || process.member().next_timeout().due(self.now) {
             return;
         }
-        let target = (u64::from(self.tick - process.since) + 1) * EVENTS_OF_A_TICK;
+        let target = (u64::from(self.tick - process.since) + 1)
+            * EVENTS_OF_A_TICK
+            * (1 + 2 * self.world.changes.len() as u64);
         let turns = self.did.turns.len();
         for _ in process.handled..target {
             self.offer(Event::Abandon(CommandId(u64::MAX)));
@@ -139,8 +141,12 @@ impl<'a> Reacting<'a> {
     }
 
     fn arrive(&mut self, frame: &Frame) {
-        match ValidFrame::check(frame.clone(), frame.header.from, &self.world.settings(self.i)) {
+        let membership = self.machine.disk.durable.membership.clone();
+        let settings = Settings { membership, ..self.world.settings(self.i) };
+        match ValidFrame::check(frame.clone(), frame.header.from, &settings) {
             Ok(frame) => self.offer(Event::Frame(frame)),
+            // A new machine calls before it is added.
+            Err(Misbehaved::UnknownMember(_)) if !self.world.changes.is_empty() => {}
             Err(misbehaved) => self.break_rule("frame", misbehaved.to_string()),
         }
     }

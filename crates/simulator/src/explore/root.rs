@@ -7,7 +7,7 @@ use super::judge::Judge;
 use super::machine::{Input, Machine};
 use super::scene::{At, Scene};
 use super::shared::Shared;
-use super::world::{Begin, Budget, Planted, id};
+use super::world::{Begin, Budget, Change, Planted, id};
 use crate::script::db;
 
 /// Ticks in which a formation is born and a ticket granted; many times more than it takes.
@@ -34,12 +34,18 @@ pub(super) fn root(rules: &mut Rules<'_>) -> Scene {
         judge: Shared::new(Judge::default()),
         broken: None,
     };
-    let ready = |scene: &Scene| scene.machines.iter().all(|m| m.is_voting());
+    let ready = |scene: &Scene| (0..world.n()).all(|i| scene.machines[i].is_voting() || !world.is_founder(i));
     let mut scene = play(rules, scene, ready);
     rules.act(&mut scene, 0, &Input::Command(1, Command::Grant(db(), id(0))), None, false);
     if world.begin == Begin::Held {
         let runs = |scene: &Scene| scene.machines[0].site.as_ref().is_some_and(|site| site.running.is_some());
         scene = play(rules, scene, runs);
+    }
+    for (number, change) in (3..).zip(&world.changes) {
+        rules.act(&mut scene, 1, &Input::Command(number, world.command_for(*change)), None, false);
+        if let Change::Add(i) = *change {
+            rules.act(&mut scene, i, &Input::Start, None, false);
+        }
     }
     if world.planted == Some(Planted::OldDisk) {
         for machine in &mut scene.machines {

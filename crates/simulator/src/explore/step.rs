@@ -148,6 +148,14 @@ impl Rules<'_> {
         }
         if scene.tick == scene.end {
             scene.at = At::End;
+            let membership = scene.machines[0].disk.durable.membership.as_ref();
+            let has_ended =
+                self.world.changes.is_empty() || membership.is_some_and(|all| self.world.is_result(all));
+            if !has_ended && scene.left == self.world.budget {
+                scene
+                    .broken
+                    .get_or_insert(("L5", format!("without any fault, the change ends at {membership:?}")));
+            }
             return;
         }
         scene.tick += 1;

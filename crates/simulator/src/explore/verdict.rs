@@ -1,10 +1,10 @@
 //! What the judge of a world says: the invariants of docs/dev/protocol.md that it holds every transition to.
 
 use sitegate_protocol::{
-    Ballot, Body, Done, Key, MemberId, Ownership, Proof, Reply, Takeover, Token, Value, majority,
+    Ballot, Body, Done, Key, MemberId, MemberStatus, Ownership, Proof, Reply, Takeover, Token, Value,
 };
 
-use super::judge::Judge;
+use super::judge::{Judge, Tally};
 use super::machine::Reaction;
 use super::scene::Scene;
 use super::search::Broken;
@@ -47,7 +47,7 @@ impl Judge {
 
     fn consider(&mut self, world: &World, scene: &Scene, i: usize, reaction: &Reaction) -> Verdict {
         for (key, ballot, value) in &reaction.did.votes {
-            self.voted(world, i, key, *ballot, value)?;
+            self.voted(voters(world, scene, i), i, key, *ballot, value)?;
         }
         let bodies = reaction.did.frames.iter().flat_map(|(_, frame)| &frame.bodies);
         for body in bodies {
@@ -61,8 +61,14 @@ impl Judge {
     }
 
     /// I4: one value per ballot.
-    fn spoken_of(&mut self, key: &Key, ballot: Ballot, value: &Value) -> Result<&mut u16, Broken> {
-        let fresh = || (Shared::new(value.clone()), 0);
+    fn spoken_of(
+        &mut self,
+        voters: u16,
+        key: &Key,
+        ballot: Ballot,
+        value: &Value,
+    ) -> Result<&mut Tally, Broken> {
+        let fresh = || (Shared::new(value.clone()), Tally { voters, votes: 0 });
         let (known, votes) = self.proposals.entry((key.clone(), ballot)).or_insert_with(fresh);
         if **known != *value {
             let what = format!("{key:?} has two values under {ballot}: {:?} and {value:?}", **known);
@@ -72,16 +78,14 @@ impl Judge {
     }
 
     /// I4: what is chosen is one chain.
-    fn voted(&mut self, world: &World, i: usize, key: &Key, ballot: Ballot, value: &Value) -> Verdict {
-        let needed = majority(world.n());
-        let is_chosen = |votes: u16| votes.count_ones() as usize >= needed;
-        let votes = self.spoken_of(key, ballot, value)?;
-        let before = is_chosen(*votes);
-        *votes |= 1 << i;
-        if before || !is_chosen(*votes) {
+    fn voted(&mut self, voters: u16, i: usize, key: &Key, ballot: Ballot, value: &Value) -> Verdict {
+        let tally = self.spoken_of(voters, key, ballot, value)?;
+        let before = tally.is_chosen();
+        tally.votes |= 1 << i;
+        if before || !tally.is_chosen() {
             return Ok(());
         }
-        let chosen = self.proposals.iter().filter(|((k, _), (_, votes))| k == key && is_chosen(*votes));
+        let chosen = self.proposals.iter().filter(|((k, _), (_, tally))| k == key && tally.is_chosen());
         let chain: Vec<(Ballot, &Shared<Value>)> = chosen.map(|((_, b), (value, _))| (*b, value)).collect();
         for pair in chain.windows(2) {
             let ((low, a), (high, b)) = (&pair[0], &pair[1]);
@@ -97,12 +101,11 @@ impl Judge {
             Body::Accept { key, ballot, value, .. } => {
                 // What was freed once may be committed again by anybody.
                 let again = self.proposals.values().any(|(known, _)| **known == *value);
-                self.spoken_of(key, *ballot, value)?;
+                self.spoken_of(voters(world, scene, i), key, *ballot, value)?;
                 if again { Ok(()) } else { self.may_propose(world, scene, i, value) }
             }
             Body::Chosen { key, ballot, value } => {
-                let votes = *self.spoken_of(key, *ballot, value)?;
-                if (votes.count_ones() as usize) < majority(world.n()) {
+                if !self.spoken_of(voters(world, scene, i), key, *ballot, value)?.is_chosen() {
                     let what = format!("{:?} announces {key:?} at {ballot}: no majority has voted", id(i));
                     return Err(("I4", what));
                 }
@@ -163,6 +166,15 @@ impl Judge {
         }
         Ok(())
     }
+}
+
+/// The voters by the disk of `i`, a bit for each.
+fn voters(world: &World, scene: &Scene, i: usize) -> u16 {
+    let membership = scene.machines[i].disk.durable.membership.as_ref();
+    let votes = |j: &usize| {
+        membership.map_or(world.is_founder(*j), |all| all.status(id(*j)) == Some(MemberStatus::Voter))
+    };
+    (0..world.n()).filter(votes).fold(0, |set, j| set | 1 << j)
 }
 
 /// I2: the other site has its receipt, or was given all of A to fence.

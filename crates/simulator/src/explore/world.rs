@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use sitegate_deadman::Schedule;
 use sitegate_protocol::{
-    Boot, Command, Deadline, Drift, LocalTicket, MemberId, Now, Raw, Role, Settings, Span, Table, Takeover,
-    TicketName, TicketSettings, Timing,
+    Boot, Command, Deadline, Drift, LocalTicket, MemberChange, MemberId, MemberRequest, MemberStatus,
+    Membership, Now, Profile, Raw, Role, Settings, Span, Table, Takeover, TicketName, TicketSettings, Timing,
 };
 
+use crate::node::machine_name;
 use crate::script::{db, member};
 
 /// What a clock without drift counts in one tick. Times of the protocol are in these units: nothing in it asks for a second.
@@ -94,6 +95,15 @@ pub enum Planted {
     LateFence,
 }
 
+/// A change of the members, by the index of a machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// This machine is no member at first, and starts as the exploration begins.
+    Add(usize),
+    /// This member is removed.
+    Remove(usize),
+}
+
 /// A small world. [`worlds()`](super::worlds()) has those that are explored.
 #[derive(Clone, Debug)]
 pub struct World {
@@ -113,6 +123,8 @@ pub struct World {
     pub budget: Budget,
     /// A command that is given once, at the beginning of any tick, and the member that takes it.
     pub command: Option<(usize, Command)>,
+    /// Changes of the members that site 2 is asked for as the exploration begins. Without faults they must end in time.
+    pub changes: Vec<Change>,
     /// When others may take over.
     pub takeover: Takeover,
     /// What is broken on purpose.
@@ -122,6 +134,29 @@ pub struct World {
 impl World {
     pub(crate) fn n(&self) -> usize {
         self.roles.len()
+    }
+
+    /// Whether machine `i` is a member from the bootstrap on.
+    pub(crate) fn is_founder(&self, i: usize) -> bool {
+        !self.changes.contains(&Change::Add(i))
+    }
+
+    /// The command for one of its changes.
+    pub(crate) fn command_for(&self, change: Change) -> Command {
+        let profile =
+            |i: usize| Profile { name: machine_name(i), role: self.roles[i], addresses: Vec::new() };
+        let change = match change {
+            Change::Add(i) => MemberChange::Add(profile(i), Some(id(i))),
+            Change::Remove(i) => MemberChange::Remove(id(i)),
+        };
+        let listed = (0..self.n()).filter(|i| self.is_founder(*i)).map(|i| (id(i), profile(i))).collect();
+        Command::Members(Box::new(MemberRequest { change, listed, dry_run: false }))
+    }
+
+    /// Whether `membership` is what its changes lead to.
+    pub(crate) fn is_result(&self, membership: &Membership) -> bool {
+        let expected = |i: usize| (!self.changes.contains(&Change::Remove(i))).then_some(MemberStatus::Voter);
+        membership.is_settled() && (0..self.n()).all(|i| membership.status(id(i)) == expected(i))
     }
 
     pub(crate) fn is_site(&self, i: usize) -> bool {
@@ -164,7 +199,8 @@ impl World {
     }
 
     pub(crate) fn settings(&self, i: usize) -> Settings {
-        let members: BTreeMap<MemberId, Role> = (1..).map(member).zip(self.roles.iter().copied()).collect();
+        let listed = (0..self.n()).filter(|j| self.is_founder(*j) || !self.is_founder(i));
+        let members: BTreeMap<MemberId, Role> = listed.map(|j| (id(j), self.roles[j])).collect();
         let ticket = Arc::new(TicketSettings {
             expire: Span::from_nanos(EXPIRE),
             acquire_after: Span::from_nanos(ACQUIRE_AFTER),

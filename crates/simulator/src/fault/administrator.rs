@@ -23,17 +23,23 @@ impl World {
             }
             Sequel::DeputyHears(_) => self.schedule(self.time + SECOND, Happening::Sequel(sequel)),
             Sequel::Reverse(id) => self.reverse(id),
+            Sequel::Reshape => self.reshape(),
+            Sequel::Apply(..) if self.calm => {}
+            Sequel::Apply(i, edition) => {
+                self.reload_with(i, self.plan.settings_of(self.nodes[i].id, edition))
+            }
         }
     }
 
-    fn restart(&mut self, i: usize) {
+    pub(crate) fn restart(&mut self, i: usize) {
         self.kill_member(i);
         self.schedule(self.time, Happening::StartMember { node: i });
     }
 
-    /// The member at `i` reloads its files. What it knows of the fence plans stays.
+    /// The member at `i` reloads its files. Its member list, and what it knows of the fence plans, stay.
     pub(crate) fn reload_with(&mut self, i: usize, mut settings: Settings) {
         settings.local = self.nodes[i].settings.local.clone();
+        settings.members.clone_from(&self.nodes[i].settings.members);
         self.nodes[i].settings = settings;
         self.deliver(i, Event::Reload(self.settings_in_use(i).into()));
     }
@@ -49,7 +55,7 @@ impl World {
     pub(super) fn shrink_member_list(&mut self, span: Time) -> bool {
         let sites = self.plan.settings.sites().count();
         let is_steady = (0..self.nodes.len()).all(|i| self.votes_for_good(i) && self.runs(i));
-        if sites == self.nodes.len() || !is_steady || self.plan.faults.disks {
+        if sites == self.nodes.len() || !is_steady || self.plan.faults.disks || self.plan.faults.reshapes {
             return false;
         }
         let kept = sites + self.rng.index(self.nodes.len() - sites);
@@ -149,6 +155,7 @@ impl World {
         for i in 0..self.nodes.len() {
             self.trace(i, || "init".into());
             let node = &mut self.nodes[i];
+            node.settings.members.clone_from(&self.plan.settings.members);
             (node.disk, node.proof) = (Disk::new(Identity(u128::from(self.rng.next()))), None);
             self.schedule(self.time, Happening::StartMember { node: i });
         }

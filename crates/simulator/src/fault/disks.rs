@@ -17,10 +17,10 @@ impl World {
         true
     }
 
-    /// Whether `j` votes, and would again if its process ended now: that it has recovered is on its disk.
+    /// Whether `j` votes, and would again if its process ended now: that it has recovered is on its disk. Or it is retired.
     pub(super) fn votes_for_good(&self, j: usize) -> bool {
         let node = &self.nodes[j];
-        node.votes() && node.disk.durable.own.duty == Duty::None
+        self.is_retired(j) || (node.votes() && node.disk.durable.own.duty == Duty::None)
     }
 
     /// A disk is put back in time, or lost: one at a time, since no protocol survives a majority that forgets.
@@ -30,11 +30,14 @@ impl World {
         if !self.plan.faults.disks || !others_sound || others_vote + 1 < self.nodes.len() {
             return false;
         }
-        if self.nodes[i].disk.durable.own.formation.is_none() {
+        if self.nodes[i].disk.durable.own.formation.is_none() || self.is_retired(i) {
             return false;
         }
         self.power_off(i);
-        let wiped = self.nodes.len() > 2 && self.rng.percent(40);
+        // Readmitting it takes two other voters, and one may be leaving just now.
+        let voters = (0..self.nodes.len()).filter(|&j| self.is_voter(j)).count();
+        let wiped =
+            voters > 2 + usize::from(self.plan.faults.reshapes) && self.is_voter(i) && self.rng.percent(40);
         let intact = !wiped && self.rng.percent(20);
         let identity = Identity(u128::from(self.rng.next()));
         let disk = &mut self.nodes[i].disk;

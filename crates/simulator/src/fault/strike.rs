@@ -134,7 +134,7 @@ impl World {
 
     /// While one disk is lost, nobody else's memory may be: no protocol survives a majority that forgets.
     pub(crate) fn may_lose_power(&self, i: usize) -> bool {
-        self.nodes.iter().enumerate().all(|(j, node)| j == i || !node.disk.suspect)
+        self.nodes.iter().enumerate().all(|(j, node)| j == i || !node.disk.suspect || self.is_retired(j))
     }
 
     pub(crate) fn power_cycle(&mut self, i: usize) -> bool {

@@ -103,6 +103,7 @@ impl Setup {
                 stop_max: CHECK_MAX,
                 start_max: SECOND,
                 disks: false,
+                reshapes: false,
                 theme: Theme::Mixed,
             },
         }

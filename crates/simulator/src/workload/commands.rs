@@ -1,8 +1,8 @@
 //! What administrators do, and whether what they were told holds.
 
 use sitegate_protocol::{
-    Caller, Change, Command, CommandId, Date, Done, Event, Key, MemberId, Ownership, Register, Reply, Role,
-    StandbyMode, TicketName, Value, Wanted,
+    Caller, Change, Command, CommandId, CommandRefusal, Date, Done, Event, Key, MemberId, Ownership,
+    Register, Reply, Role, StandbyMode, TicketName, Value, Wanted,
 };
 
 use crate::clock::{MS, SECOND};
@@ -214,6 +214,7 @@ impl World {
             Reply::Done(done) => {
                 self.workload.done += 1;
                 self.coverage.met("done", &command);
+                self.check_change_report(&command, done);
                 let mut others = self.workload.open.values().map(|(other, ..)| other.ticket());
                 if before < Some(given) && others.all(|ticket| ticket != command.ticket()) {
                     self.check_report(&command, done);
@@ -230,6 +231,7 @@ impl World {
                     self.checks.wishes.confirmed(&command, given, self.time, open);
                 }
             }
+            Reply::Refused(CommandRefusal::Members(obstacle)) => self.coverage.met("obstacle", obstacle),
             Reply::Refused(refusal) => self.coverage.met("refusal", refusal),
             Reply::Recorded => {}
         }

@@ -4,7 +4,8 @@ use std::ops::Bound;
 
 use sitegate_protocol::{Ballot, Key, MemberId, Ownership, TicketName, Token, Value};
 
-use super::{Members, Vote, Votes, follows};
+use super::{Vote, Votes, follows};
+use crate::checks::members::Machines;
 use crate::world::World;
 
 impl World {
@@ -26,12 +27,12 @@ impl World {
     }
 
     fn check_vote(&mut self, i: usize, vote: Vote) {
-        let majority = self.checks.majority();
-        let Vote { key, ballot, value } = vote;
-        let (ever, remembered) = (Members::default(), Members::default());
+        let Vote { key, ballot, value, voters } = vote;
+        let (ever, remembered) = (Machines::default(), Machines::default());
         let of_key = self.checks.choices.votes.or_default(key.clone());
         let votes = of_key.entry(ballot).or_insert_with(|| Votes {
             value: value.clone(),
+            voters,
             ever,
             remembered,
             chosen_by: None,
@@ -41,7 +42,7 @@ impl World {
         if !self.checks.haunted {
             votes.remembered.insert(i);
         }
-        let newly = votes.chosen_by.is_none() && votes.remembered.count() >= majority;
+        let newly = votes.chosen_by.is_none() && votes.voters.has_majority(votes.remembered);
         if newly {
             votes.chosen_by = Some(votes.remembered);
         }
@@ -145,7 +146,7 @@ impl World {
 
     /// A site goes by a value as chosen.
     pub(crate) fn check_chosen(&mut self, i: usize, key: &Key, ballot: Ballot, does: &str) {
-        if !self.checks.choices.may_be_chosen(key, ballot, self.checks.majority()) {
+        if !self.checks.choices.may_be_chosen(key, ballot) {
             let what =
                 format!("{:?} {does} {key:?} at {ballot}: no majority has voted for it", self.nodes[i].id);
             self.checks.violate("I4", self.time, what);
@@ -154,10 +155,10 @@ impl World {
 
     /// A site says what an ownership round has chosen.
     pub(crate) fn check_settled(&mut self, i: usize, ticket: &TicketName, ownership: &Ownership) {
-        let (key, majority) = (Key::Ownership(ticket.clone()), self.checks.majority());
+        let key = Key::Ownership(ticket.clone());
         let same = |value: &Value| value.ownership() == Some(ownership);
         let mut proposed = self.checks.proposals.newest_first(&key).filter(|(_, value)| same(value));
-        let chosen = proposed.any(|(ballot, _)| self.checks.choices.may_be_chosen(&key, ballot, majority));
+        let chosen = proposed.any(|(ballot, _)| self.checks.choices.may_be_chosen(&key, ballot));
         drop(proposed);
         if !chosen {
             let what = format!(

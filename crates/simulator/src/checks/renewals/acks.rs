@@ -5,7 +5,8 @@
 use std::ops::Range;
 
 use sitegate_protocol::{
-    Ballot, Body, Deadline, Header, LeaseView, Now, Ownership, Record, Register, Span, TicketName,
+    Ballot, Body, Deadline, Header, LeaseView, MemberStatus, Now, Ownership, Record, Register, Span,
+    TicketName, majority,
 };
 
 use super::answers::{Answer, Support};
@@ -150,7 +151,9 @@ impl World {
         }
         self.record_own(i, t);
         let previous = before.map_or(in_force, |b| b.in_force[usize::from(b.in_force[0] == in_force)]);
-        if before.is_none_or(|b| b.in_force[0] != in_force) {
+        // A sole voter chooses and counts its lease in one step, before its vote is durable; it acts only afterwards.
+        let is_alone = self.voters_at(i) == 1;
+        if before.is_none_or(|b| b.in_force[0] != in_force) && !is_alone {
             self.check_chosen(i, &self.checks.places.ownership(t), lease.ballot, "renews");
         }
         let mut latest = before.map_or(lease.ordered, |b| b.latest);
@@ -161,7 +164,7 @@ impl World {
             let before = old.iter().flat_map(|(ordered, until)| until.iter().chain([ordered]));
             let justified =
                 before.chain(under_it.iter().flatten()).any(|known| deadline.no_later_than(*known));
-            if !justified {
+            if !justified && !is_alone {
                 self.check_deadline(i, t, deadline, old.map(|(ordered, _)| ordered), [in_force, previous]);
             }
             latest = latest.later(deadline);
@@ -178,6 +181,12 @@ impl World {
         self.checks.renewals.sites[i].leases[t] = Some(justified);
     }
 
+    /// How many voters there are in the epoch of `i`.
+    fn voters_at(&self, i: usize) -> usize {
+        let membership = self.nodes[i].process.as_ref().and_then(|process| process.member().membership());
+        membership.map_or(self.nodes.len(), |all| all.with_status(MemberStatus::Voter).count())
+    }
+
     /// On each clock, `deadline` is allowed by a majority's answers or is no later than the one that was ordered `before`.
     fn check_deadline(
         &mut self,
@@ -187,7 +196,7 @@ impl World {
         before: Option<Deadline>,
         in_force: [(Ballot, Span); 2],
     ) {
-        let majority = self.checks.majority();
+        let majority = majority(self.voters_at(i));
         let is_over = deadline.has_passed(self.checks.renewals.now(i));
         let is_allowed = |terms| {
             let ends = self.ends(i, t, terms).map(|end| before.map_or(end, |before| end.later(before)));
@@ -216,7 +225,10 @@ impl World {
         self.checks.renewals.sites[i].answers.iter_mut().zip(&self.nodes).filter_map(
             move |(answers, node)| {
                 // An acceptor that is known to have begun another life has no say with its last one's answers.
-                let life = process?.member().life_of(node.id)?;
+                let member = process?.member();
+                let votes =
+                    member.membership().is_none_or(|all| all.status(node.id) == Some(MemberStatus::Voter));
+                let life = member.life_of(node.id).filter(|_| votes)?;
                 Some(Deadline::after(answers.find(t, life.nonce, ballot)?.base, span))
             },
         )

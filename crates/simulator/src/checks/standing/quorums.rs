@@ -1,9 +1,10 @@
 //! I11: who votes has a say, and whoever is counted had one: nobody in quarantine, in recovery, settling, replaced, of
 //! an older epoch, or of a life that is known to be over.
 
-use sitegate_protocol::{Ballot, Body, Duty, Header, Key, Member, Step, readmitters};
+use sitegate_protocol::{Ballot, Body, Duty, Header, Key, Member, Step};
 
 use super::{BALLOTS_MAX, Promised};
+use crate::checks::members::Voters;
 use crate::node::Process;
 use crate::world::World;
 
@@ -73,6 +74,7 @@ impl World {
     fn check_quorum(&mut self, i: usize, key: &Key, ballot: Ballot) {
         let Some(member) = self.nodes[i].process.as_ref().map(Process::member) else { return };
         let epoch = member.formation().map(|formation| formation.epoch);
+        let voters = Voters::of(member.membership(), self.nodes.len());
         let rounds = self.checks.standings.rounds.get(key);
         let promises = rounds.and_then(|of_key| of_key.get(&ballot)).map(|round| &round.promises);
         let mut counted: Vec<usize> = promises
@@ -81,13 +83,11 @@ impl World {
             .filter(|promised| self.may_be_counted(member, promised))
             .map(|promised| promised.by)
             .chain([i])
-            .filter(|&by| !self.is_replaced(member, key, by))
+            .filter(|&by| voters.machines.contains(by) && !self.is_replaced(member, key, by))
             .collect();
         counted.sort_unstable();
         counted.dedup();
-        let needed =
-            if *key == Key::Identities { readmitters(self.checks.n) } else { self.checks.majority() };
-        if counted.len() < needed {
+        if counted.len() < voters.majority() {
             let what = format!(
                 "{:?} proposes {key:?} at {ballot}; only members {counted:?} (by index) have promised it and have a say",
                 self.nodes[i].id
