@@ -66,11 +66,13 @@ impl Context {
         self.reply(to, nonce, body);
     }
 
-    /// Others live in a formation that this member is not in.
-    fn quarantine(&mut self, now: Now) {
+    /// Others live in a formation that this member is not in. That is no news if they `expect` it.
+    fn quarantine(&mut self, now: Now, expect: bool) {
         if self.standing != Standing::Quarantined {
             self.standing = Standing::Quarantined;
-            self.note(Note::Quarantined);
+            if !expect {
+                self.note(Note::Quarantined);
+            }
             self.timers.set_boot(Timer::Standing, now.boot.plus(KNOCK_EVERY));
         }
     }
@@ -142,7 +144,8 @@ impl Member {
         match &before {
             Some(_) if !cx.is_next_epoch(value) => return,
             None if !mine && !membership.is_some_and(|all| all.retired.contains_key(&me)) => {
-                return cx.quarantine(now);
+                let expect = membership.is_some_and(|all| all.status(me) == Some(MemberStatus::Joining));
+                return cx.quarantine(now, expect);
             }
             _ => {}
         }

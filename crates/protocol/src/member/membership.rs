@@ -71,7 +71,7 @@ impl Member {
 
     /// Leaves their proposer, and members with lower ids, the time to finish them.
     pub(super) fn watch_unfinished(&mut self, now: Now) {
-        if !self.unfinished().is_empty() {
+        if self.cx.votes() && !self.unfinished().is_empty() {
             let turn = self.cx.settings.members.keys().filter(|id| **id <= self.cx.me()).count();
             self.cx
                 .timers

@@ -144,6 +144,14 @@ impl Choices {
         }
     }
 
+    /// The majority is gone, and with it whatever none of these disks knows.
+    pub(super) fn keep_only(&mut self, disks: &[&Durable]) {
+        for (key, votes) in self.votes.iter_mut() {
+            let known = disks.iter().map(|disk| accepted(disk, key)).max();
+            votes.retain(|ballot, _| Some(*ballot) <= known);
+        }
+    }
+
     /// What was chosen with a vote that `i` has forgotten, and has not learnt again.
     pub(super) fn not_made_up_for(&self, i: usize, disk: &Durable) -> Option<(&Key, Ballot)> {
         self.votes.iter().find_map(|(key, votes)| {

@@ -20,6 +20,9 @@ impl World {
             [before.as_deref(), Some(&next)].map(|members| Voters::of(members, self.nodes.len()));
         let broken = if next.recoveries > before.as_ref().map_or(0, |before| before.recoveries) {
             self.checks.members.recovered_in = next.epoch();
+            let survivors =
+                self.nodes.iter().filter(|node| next.status(node.id) == Some(MemberStatus::Voter));
+            self.checks.choices.keep_only(&survivors.map(|node| &node.disk.durable).collect::<Vec<_>>());
             None
         } else if old.distance(new) > 0 {
             self.lost_by_change(old, &next)

@@ -40,7 +40,8 @@ impl World {
 
     /// Whether the newest values on any disk have no pause and no attributes of `ticket`.
     fn is_cleared(&self, ticket: &TicketName) -> bool {
-        let attributes = self.plan.settings.sites().map(|site| Key::Attributes(ticket.clone(), site));
+        let sites = (0..self.nodes.len()).filter(|&i| self.nodes[i].is_site() && self.is_voter(i));
+        let attributes = sites.map(|i| Key::Attributes(ticket.clone(), self.nodes[i].id));
         attributes.chain([Key::Intent(ticket.clone())]).all(|key| {
             let registers = self.nodes.iter().filter_map(|node| node.disk.durable.registers.get(&key));
             match registers.filter_map(Register::accepted).max_by_key(|a| a.ballot).map(|a| &a.value) {

@@ -12,7 +12,7 @@ use super::shared::Shared;
 use super::world::{Planted, World, id};
 use crate::checks::backing::is_backed;
 
-/// Events of one member in one tick; more than happen, and more again while members change. Each tick ends with as many, so that how many there were does not
+/// Events of one member in one tick; more than happen, unless members change. Each tick ends with as many, so that how many there were does not
 /// tell states apart that are the same otherwise.
 const EVENTS_OF_A_TICK: u64 = 64;
 /// Whatever a member says to itself without an end is a bug.
@@ -86,16 +86,15 @@ impl<'a> Reacting<'a> {
         if process.pump.is_committing() || process.member().next_timeout().due(self.now) {
             return;
         }
-        let target = (u64::from(self.tick - process.since) + 1)
-            * EVENTS_OF_A_TICK
-            * (1 + 2 * self.world.changes.len() as u64);
+        let usual = (u64::from(self.tick - process.since) + 1) * EVENTS_OF_A_TICK;
+        let target = usual.max(process.handled.next_multiple_of(EVENTS_OF_A_TICK));
         let turns = self.did.turns.len();
         for _ in process.handled..target {
             self.offer(Event::Abandon(CommandId(u64::MAX)));
             self.work();
         }
         let handled = self.machine.process.as_ref().map(|process| process.handled);
-        assert!(handled == Some(target), "nothing is given up, and a tick is short");
+        assert!(handled == Some(target), "nothing is given up");
         assert_eq!(self.did.turns.len(), turns, "nothing is given up");
     }
 

@@ -1,6 +1,6 @@
 //! One configuration, committed by the quorum.
 
-use sitegate_protocol::{CommandRefusal, Done, Note, Revision};
+use sitegate_protocol::{CommandRefusal, Done, MemberChange, Note, Revision, StandingView};
 
 use super::*;
 
@@ -51,4 +51,17 @@ fn a_text_whose_proposer_has_died_is_completed() {
     s.world.lost = None;
     s.run(3 * SECOND);
     assert_eq!((versions(&s, PARIS), versions(&s, LYON)), (vec![1], vec![1]));
+}
+
+#[test]
+fn a_member_that_retires_with_an_unfinished_text_comes_to_rest() {
+    let mut s = Stage::born();
+    s.lose(|_, _, body| matches!(body, Body::Accepted { key: Key::Configuration(_), .. }));
+    let command = s.world.configure(TIEBREAK);
+    s.ask(TIEBREAK, command);
+    s.run(30 * MS);
+    s.finish(LYON, s.world.change(MemberChange::Remove(id_of(PARIS))));
+    s.restart_member(PARIS);
+    s.run(3 * SECOND);
+    assert_eq!(s.standing(PARIS), StandingView::Retired);
 }
