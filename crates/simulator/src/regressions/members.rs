@@ -55,7 +55,7 @@ impl Stage {
     }
 
     /// No change of voters is settled from now on.
-    fn stall_settling(&mut self) {
+    pub(super) fn stall_settling(&mut self) {
         self.lose(|_, _, body| matches!(body, Body::Surveyed { report, .. } if report.carried_over));
     }
 }

@@ -46,7 +46,7 @@ fn survivors_acquire_nothing_before_they_have_merged_and_paused() {
     let mut s = Stage::held_with(five());
     let dead = [LYON, 3, 4];
     destroy(&mut s, &dead);
-    s.lose(|_, _, body| matches!(body, Body::RecoverPage { .. }));
+    s.stall_settling();
     let recovered = s.ask(TIEBREAK, recovery(&s, &dead));
     s.run(15 * SECOND);
     assert_eq!((s.holder(), s.answer(recovered)), (None, None));
