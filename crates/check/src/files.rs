@@ -4,18 +4,22 @@ use std::path::Path;
 
 use sitegate_fence::config::Config as FenceConfig;
 use sitegate_host::diagnostic::{ConfigError, Problems, Source};
+use sitegate_member::config::{Committed, Effective, Outdated, committed_of};
 use sitegate_member::config::{FENCED_FILE, FORMATION_FILE, Formation, Local, MEMBER_FILE, directory_of};
 
 /// The configuration of one host.
 pub(crate) struct Files {
     pub(crate) formation: Formation,
     pub(crate) local: Option<Local>,
+    /// What overrides formation.toml on this host.
+    pub(crate) committed: Committed,
+    pub(crate) outdated: Option<Outdated>,
     pub(crate) fence: Option<(FenceConfig, Source)>,
 }
 
 impl Files {
     /// Loads a directory. Given a file, it loads the directory around it, with that file in place of the one of its kind: a draft
-    /// such as `formation.toml.new` is checked against the other two.
+    /// such as `formation.toml.new` is checked against the other two. Only such a draft is taken as written, whatever the quorum has committed.
     pub(crate) fn load(path: &Path) -> Result<Self, ConfigError> {
         let is_draft = directory_of(path) == path && path.exists() && !path.is_dir();
         let draft = is_draft.then(|| Source::read(path)).transpose()?;
@@ -29,12 +33,33 @@ impl Files {
             None => read_if_there(&directory.join(name)),
         };
         let mut found = Problems::new();
-        let [formation, local, fence] =
-            [FORMATION_FILE, MEMBER_FILE, FENCED_FILE].map(|name| found.take(read(name)).flatten());
-        let formation = formation.and_then(|file| found.take(Formation::parse(&file)));
-        let local = local.and_then(|file| found.take(Local::parse(&file, formation.as_ref())));
+        let [local, fence] = [MEMBER_FILE, FENCED_FILE].map(read);
+        let member_file = local.as_ref().ok().and_then(Option::as_ref);
+        let committed = member_file.and_then(|file| found.take(committed_of(file))).unwrap_or_default();
+        let written = read(FORMATION_FILE).map(|file| file.expect("this file is required"));
+        let is_candidate =
+            committed.is_changed() && draft.as_ref().is_some_and(|it| kind_of(it) == FORMATION_FILE);
+        let effective = found.take(if is_candidate {
+            written.and_then(|file| {
+                Ok(Effective {
+                    formation: Formation::parse_candidate(&file)?,
+                    text: file.text().into(),
+                    outdated: None,
+                })
+            })
+        } else {
+            Effective::of(written, &committed)
+        });
+        let local = found.take(local).flatten().and_then(|file| {
+            found.take(match &effective {
+                Some(effective) if !is_candidate => effective.local(&file, &committed),
+                _ => Local::parse(&file, effective.as_ref().map(|effective| &effective.formation)),
+            })
+        });
+        let fence = found.take(fence).flatten();
         let fence = fence.and_then(|file| Some((found.take(FenceConfig::from_source(&file))?, file)));
-        found.finish(formation.map(|formation| Self { formation, local, fence }))
+        let Effective { formation, outdated, .. } = found.finish(effective)?;
+        Ok(Self { formation, local, committed, outdated, fence })
     }
 }
 

@@ -37,11 +37,14 @@ pub fn check(path: &Path) -> Result<Checked, ConfigError> {
     Files::load(path).map(|files| check_files(&files))
 }
 
-fn check_files(Files { formation, local, fence }: &Files) -> Checked {
+fn check_files(Files { formation, local, committed, outdated, fence }: &Files) -> Checked {
     let mut checked = Host::new(formation, local.as_ref(), fence.as_ref().map(|(fence, _)| fence)).check();
-    if let Some(Err(error)) = local.as_ref().map(|local| member_list::check(&local.state_dir, formation)) {
+    if let Some(Err(error)) =
+        local.as_ref().map(|local| member_list::check(&local.state_dir, formation, committed))
+    {
         checked.problems.push(format!("{error}; {}", member_list::ADVICE));
     }
+    checked.warnings.extend(outdated.map(|outdated| outdated.to_string()));
     checked
 }
 
@@ -237,7 +240,12 @@ impl<'a> Host<'a> {
                     .to_owned(),
             );
         }
-        if members == 2 {
+        if members == 1 {
+            warnings.push(
+                "the formation has a single member, and survives no loss; run `sitegate member add`"
+                    .to_owned(),
+            );
+        } else if members == 2 {
             warnings.push(
                 "2 members are a majority only together: when either fails, the other loses its tickets; \
                  add an arbitrator"

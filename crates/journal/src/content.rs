@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
 
 mod detail;
+mod formation;
 mod vote;
 
 pub use detail::{
@@ -15,6 +16,7 @@ pub use detail::{
     Leap, Life, Mode, Nothing, Offset, Parked, Process, Receipt, Silence, TokenDetail, Until, Wanted,
     Witnesses,
 };
+pub use formation::{Configured, ListedMember, MemberList, MemberState};
 pub use vote::{Proposal, Register, Renewal, Value as ChosenValue, Vote};
 
 /// Why an entry cannot be read.
@@ -185,4 +187,12 @@ contents! {
     "barred" Barred(Silence),
     /// Sends heartbeats again.
     "unbarred" Unbarred(Nothing),
+
+    // The formation.
+    /// The members of a new epoch. A process that starts with a membership repeats it.
+    "membership" Membership(MemberList),
+    /// This member was removed from the formation.
+    "retired" Retired(Nothing),
+    /// A version of the configuration is committed. Each process repeats the newest.
+    "configured" Configured(Configured),
 }

@@ -3,35 +3,44 @@
 //! Both become types that hold only what makes sense together; everything that is wrong is reported at once, with file,
 //! line and fix. `docs/configuration.md` lists every key. What starts, stops and fences
 //! resources stands in the fence daemon's own file, not here.
+//!
+//! Once the formation has changed its members or committed a text, that overrides the file: see [`Effective`].
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use sitegate_host::diagnostic::{ConfigError, Problems, Source};
 
 mod address;
 mod changes;
+mod committed;
 mod conditions;
 mod digest;
 mod drift;
+mod effective;
 mod formation;
 mod local;
 mod member;
 mod names;
+mod rewrite;
 mod terms;
 pub mod timing;
 
 pub use address::{Address, Host, PORT_DEFAULT};
 pub use changes::{compare_formations, compare_hooks, compare_tls};
+pub use committed::Committed;
 pub use conditions::{check_assignment, check_value};
 pub use digest::FormationDigest;
 pub(crate) use digest::id_map;
 pub use drift::ClockDrift;
-pub use formation::{Formation, TICKETS_MAX};
+pub use effective::{Effective, Outdated};
+pub use formation::{Formation, TICKETS_MAX, profiles};
 pub use local::{
     Check, FENCE_SOCKET_DEFAULT, GroupError, Hook, Listen, Local, LocalTicket, SocketGroup, TlsFiles,
 };
 pub use member::{MEMBERS_MAX, MEMBERS_MIN, Member, Role};
 pub use names::{FormationName, MemberName, NAME_LENGTH_MAX, PersonName, parse_attribute, parse_ticket};
+pub use rewrite::with_members;
 pub use sitegate_host::log::{Log, LogFormat};
 pub use terms::{GrantedTwice, Takeover, Terms};
 
@@ -58,7 +67,25 @@ pub fn formation_file(path: &Path) -> PathBuf {
     if path.is_dir() { path.join(FORMATION_FILE) } else { path.to_owned() }
 }
 
-/// Both files of a member, checked against each other.
+/// What the quorum has committed, as far as the host with this member file has a copy. Mistakes in the file are left for its parser.
+pub fn committed_of(member_file: &Source) -> Result<Committed, ConfigError> {
+    Local::parse(member_file, None)
+        .map_or_else(|_| Ok(Committed::default()), |local| Committed::read(&local.state_dir))
+}
+
+/// Whether a mistake with which the daemon can still run is an error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Strictness {
+    /// At a start it is a warning: the formation needs this member's vote.
+    Lenient,
+    /// For the daemon's `check` and a reload it is an error, as it is for `sitegate check`.
+    Strict,
+}
+
+/// Checks what else a configuration from this directory has to agree with. Returns warnings.
+pub type HostCheck = fn(&Path, &Configuration, Strictness) -> Result<Vec<String>, ConfigError>;
+
+/// The formation in force and this host's own file, checked against each other.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Configuration {
     /// What all members share.
@@ -66,24 +93,83 @@ pub struct Configuration {
     /// What is this host's own.
     pub local: Local,
     digest: FormationDigest,
+    me: Member,
+    committed: Committed,
+    text: Arc<str>,
+    /// formation.toml as it was read last, if it could be read.
+    file: Option<Arc<str>>,
+    outdated: Option<Outdated>,
 }
 
 impl Configuration {
-    /// Loads `formation.toml` and `member.toml` of `directory`; the error holds everything that is wrong with either.
+    /// Loads `formation.toml` and `member.toml` of `directory`, and what the state directory has of later changes. The error holds
+    /// everything that is wrong with either file.
     pub fn load(directory: &Path) -> Result<Self, ConfigError> {
-        let directory = directory_of(directory);
-        let mut problems = Problems::new();
-        let formation =
-            Source::read(&directory.join(FORMATION_FILE)).and_then(|file| Formation::parse(&file));
-        let formation = problems.take(formation);
-        let local = Source::read(&directory.join(MEMBER_FILE));
-        let local = problems.take(local.and_then(|file| Local::parse(&file, formation.as_ref())));
-        problems.finish(formation.zip(local).map(|(formation, local)| Self::new(formation, local)))
+        let local = Source::read(&directory_of(directory).join(MEMBER_FILE));
+        Self::load_with(directory, local.as_ref().map_or_else(|_| Ok(Committed::default()), committed_of)?)
     }
 
-    /// Both, as they are.
+    /// Loads the two files for a daemon that knows what is committed.
+    pub(crate) fn load_with(directory: &Path, committed: Committed) -> Result<Self, ConfigError> {
+        let directory = directory_of(directory);
+        let mut problems = Problems::new();
+        let source = Source::read(&directory.join(FORMATION_FILE));
+        let file = source.as_ref().ok().map(|source| source.text().into());
+        let effective = problems.take(Effective::of(source, &committed));
+        let local = Source::read(&directory.join(MEMBER_FILE)).and_then(|source| match &effective {
+            Some(effective) => effective.local(&source, &committed),
+            None => Local::parse(&source, None),
+        });
+        let local = problems.take(local);
+        let (effective, local) = problems.finish(effective.zip(local))?;
+        Ok(Self::assemble(effective, local, committed, file))
+    }
+
+    /// A formation that has never changed, and the file of one of its members. It has no text.
     pub fn new(formation: Formation, local: Local) -> Self {
-        Self { digest: FormationDigest::of(&formation), formation, local }
+        Self::assemble(
+            Effective { formation, text: "".into(), outdated: None },
+            local,
+            Committed::default(),
+            None,
+        )
+    }
+
+    fn assemble(
+        effective: Effective,
+        local: Local,
+        mut committed: Committed,
+        file: Option<Arc<str>>,
+    ) -> Self {
+        let me = effective.me(&committed).or_else(|| effective.formation.member(&local.name).cloned());
+        let me = me.expect("loading checked that the formation has this member");
+        committed.me = committed.is_changed().then(|| (me.member_id(), me.profile()));
+        let Effective { formation, text, outdated } = effective;
+        // Mostly they are the same, and may be large.
+        let file = file.map(|file| if file == text { Arc::clone(&text) } else { file });
+        Self {
+            digest: FormationDigest::of(&formation),
+            formation,
+            local,
+            me,
+            committed,
+            text,
+            file,
+            outdated,
+        }
+    }
+
+    /// The same host after another commit. Edits of its files in `directory` take no effect.
+    pub fn following(&self, mut committed: Committed, directory: &Path) -> Result<Self, ConfigError> {
+        committed.me.get_or_insert_with(|| (self.me.member_id(), self.me.profile()));
+        let path = directory.join(FORMATION_FILE);
+        let source = match &self.file {
+            Some(text) if committed.revision.is_none() => Ok(Source::new(path, &**text)),
+            // The file is only compared.
+            _ => Source::read(&path),
+        };
+        let file = source.as_ref().ok().map(|source| source.text().into());
+        Ok(Self::assemble(Effective::of(source, &committed)?, self.local.clone(), committed, file))
     }
 
     /// The digest of the formation. That of ten thousand tickets takes some milliseconds, so it is kept.
@@ -91,8 +177,47 @@ impl Configuration {
         self.digest
     }
 
-    /// This host's entry in the formation.
-    pub fn me(&self) -> &Member {
-        self.formation.member(&self.local.name).expect("loading checked that the formation has this member")
+    /// This host's entry in the formation, or its last one if it is retired.
+    pub const fn me(&self) -> &Member {
+        &self.me
+    }
+
+    /// Whether this member has been removed from the formation.
+    pub fn is_retired(&self) -> bool {
+        !self.formation.members.contains(&self.me)
+    }
+
+    /// What overrides formation.toml.
+    pub const fn committed(&self) -> &Committed {
+        &self.committed
+    }
+
+    /// The version of the committed text; 0 if none was ever applied.
+    pub fn version(&self) -> u64 {
+        self.committed.version()
+    }
+
+    /// The formation in force as a formation.toml, with its comments.
+    pub fn text(&self) -> &str {
+        &self.text
+    }
+
+    /// Set if this host's formation.toml meant something else when it was read last.
+    pub const fn outdated(&self) -> Option<Outdated> {
+        self.outdated
+    }
+
+    /// Whether somebody has changed formation.toml since `earlier`, although a committed text overrides the change.
+    pub(crate) fn is_edited_in_vain(&self, earlier: &Self) -> bool {
+        matches!(self.outdated, Some(Outdated::Text(_))) && self.file.is_some() && self.file != earlier.file
+    }
+
+    /// What an operator should know about the files.
+    pub fn warnings(&self) -> Vec<String> {
+        let unused = self.local.tickets.keys().filter(|name| !self.formation.tickets.contains_key(*name));
+        let unused = unused.map(|name| {
+            format!("{MEMBER_FILE} has hooks for `{name}`, but the formation has no such ticket")
+        });
+        self.outdated.iter().map(ToString::to_string).chain(unused).collect()
     }
 }

@@ -12,6 +12,7 @@ use crate::tls::MemberTls;
 
 mod exit;
 mod failure;
+mod follow;
 mod goodbye;
 mod load;
 mod program;
@@ -20,7 +21,9 @@ mod run;
 mod signals;
 
 pub use exit::Exit;
-pub use program::{Program, Strictness, nothing_to_check};
+pub use program::{Program, nothing_to_check};
+
+pub use crate::config::Strictness;
 
 use failure::Failure;
 use load::load;
@@ -60,15 +63,19 @@ fn act(program: &Program, arguments: &Arguments) -> Result<Exit, Failure> {
         Action::Help => outln!("{}", usage(program.name, program.what)),
         Action::Version => outln!("{} {}", program.name, env!("CARGO_PKG_VERSION")),
         Action::Check => {
-            let (configuration, warnings) = load(program, arguments, Strictness::Strict)?;
+            let (configuration, warnings) = load(program, arguments, Strictness::Strict, None)?;
             MemberTls::load(&configuration.local.tls, &configuration.formation, &configuration.local.name)?;
-            crate::member_list::check(&configuration.local.state_dir, &configuration.formation)
-                .map_err(|error| Failure::new(Exit::Configuration, &error, crate::member_list::ADVICE))?;
-            warnings.iter().for_each(|warning| outln!("warning: {warning}"));
+            crate::member_list::check(
+                &configuration.local.state_dir,
+                &configuration.formation,
+                configuration.committed(),
+            )
+            .map_err(|error| Failure::new(Exit::Configuration, &error, crate::member_list::ADVICE))?;
+            configuration.warnings().iter().chain(&warnings).for_each(|warning| outln!("warning: {warning}"));
             outln!("{}: the configuration is valid", arguments.directory.display());
         }
         Action::Init => {
-            let (configuration, _) = load(program, arguments, Strictness::Lenient)?;
+            let (configuration, _) = load(program, arguments, Strictness::Lenient, None)?;
             let done = crate::init::init_once(&configuration).map_err(|error| {
                 Failure::new(
                     Exit::Store,
@@ -79,7 +86,7 @@ fn act(program: &Program, arguments: &Arguments) -> Result<Exit, Failure> {
             outln!("{done}");
         }
         Action::Run => {
-            let (configuration, warnings) = load(program, arguments, Strictness::Lenient)?;
+            let (configuration, warnings) = load(program, arguments, Strictness::Lenient, None)?;
             return run::run(program, arguments, configuration, &warnings);
         }
     }

@@ -108,9 +108,13 @@ impl Driver {
     /// # Errors
     /// If the machine gives no timer or thread.
     pub fn start(parts: Parts) -> std::io::Result<(Self, Handle)> {
-        let (mut pump, first) =
-            MemberPump::start(parts.shared.settings.get(), parts.durable, parts.start, now());
+        let (settings, stored) = (parts.shared.settings.get(), parts.durable.membership.clone());
+        let (mut pump, first) = MemberPump::start(Arc::clone(&settings), parts.durable, parts.start, now());
         pump.add(first, now());
+        // The store is older than the copy of the membership beside it. The queues are empty, so there is room.
+        if let Some(newer) = settings.membership.clone().filter(|known| Some(known) != stored.as_ref()) {
+            let _ = pump.offer(Event::Membership(newer));
+        }
         let (publisher, published) = Publisher::new(pump.member(), now());
         let (handle, requests) = Handle::new(published);
         let mut look = interval(parts.service.look_every(LOOK_EVERY));
@@ -178,6 +182,10 @@ impl Driver {
             Some(event) = next_event(&mut self.site), if room(Lane::Site) => self.offer(event),
             Some(request) = self.requests.recv(), if room_for_requests => self.request(request),
             Some(frame) = self.frames.other.recv(), if room(Lane::Other) => self.offer(Event::Frame(frame)),
+            Some(membership) = self.frames.memberships.recv() => {
+                // If there is no room for it now, the next handshake brings it again.
+                let _ = self.pump.offer(Event::Membership(membership));
+            }
             rang = self.alarm.ring(), if !self.pump.is_committing() => rang?,
             () = sleep_until(wakes.unwrap_or_else(Instant::now)), if wakes.is_some() => {}
         }

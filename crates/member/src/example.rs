@@ -42,15 +42,8 @@ pub(crate) fn member_status(name: &str) -> MemberStatus {
         id: 1,
         role: "site".into(),
         reachable: true,
-        heard_ago_ms: None,
-        quarantined: false,
-        clock_off: false,
-        config_digest: None,
-        certificate_days_left: None,
         standby: Some("online".into()),
-        problem: None,
-        version: None,
-        protocol_version: None,
+        ..MemberStatus::default()
     }
 }
 
@@ -114,6 +107,9 @@ pub(crate) fn view() -> View {
         cohorts: Default::default(),
         registers: 0,
         departing: false,
+        membership: None,
+        obstacle: None,
+        revisions: Vec::new(),
     }
 }
 

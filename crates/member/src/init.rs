@@ -5,7 +5,7 @@ use sitegate_host::durable::DurableError;
 use sitegate_host::modes::{PRIVATE_DIRECTORY, prepare_directory};
 use sitegate_protocol::{Identity, Incarnation};
 
-use crate::config::Configuration;
+use crate::config::{Committed, Configuration};
 use crate::older::mark_older;
 use crate::store::{CreateError, Owner, create, identity_in, is_there};
 
@@ -53,6 +53,7 @@ pub fn join(configuration: &Configuration, seat: &SiteIdentity) -> Result<String
     prepare_directory(state_dir, PRIVATE_DIRECTORY)
         .map_err(DurableError::on("create the directory", state_dir))?;
     mark_older(state_dir, Incarnation(seat.incarnation))?;
+    Committed::clear(state_dir)?;
     create(state_dir, &owner, Identity(identity))?;
     Ok(format!("{owner} can run here too, with its store in {}", state_dir.display()))
 }
@@ -83,6 +84,7 @@ pub fn init(configuration: &Configuration) -> Result<String, InitError> {
     let owner = Owner::of(configuration);
     create(&configuration.local.state_dir, &owner, Identity(u128::from_le_bytes(identity)))?;
     crate::member_list::clear(&configuration.local.state_dir)?;
+    Committed::clear(&configuration.local.state_dir)?;
     Ok(format!("{owner} has its identity and its store in {}", configuration.local.state_dir.display()))
 }
 

@@ -1,6 +1,7 @@
 //! What the protocol did, as sentences for the journal. The journal itself is `sitegate-journal`.
 
 mod commands;
+pub(crate) mod formation;
 pub(crate) mod notes;
 mod votes;
 

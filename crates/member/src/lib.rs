@@ -5,6 +5,7 @@
 
 pub mod api;
 pub mod arguments;
+pub mod candidate;
 pub mod complaints;
 pub mod config;
 pub mod daemon;
@@ -12,6 +13,7 @@ pub mod departure;
 pub mod driver;
 #[cfg(test)]
 mod example;
+pub mod following;
 pub mod hand_over;
 pub mod init;
 pub mod journal;

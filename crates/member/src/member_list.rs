@@ -1,4 +1,5 @@
-//! The member list that a formation was bootstrapped with. Majorities of two lists need not intersect, so a member runs with no other.
+//! The member list that a formation was bootstrapped with. Majorities of two lists need not intersect, so a member runs with no other
+//! until the formation has stored a membership.
 //!
 //! The list is a text file beside the database, so that `sitegate check` can read it while a daemon has the store open.
 
@@ -11,7 +12,7 @@ use sitegate_host::modes::{self, PRIVATE_FILE};
 use sitegate_journal::{Content, Entry, read_all};
 use sitegate_protocol::{Durable, StandingView};
 
-use crate::config::{Formation, id_map};
+use crate::config::{Committed, Configuration, Formation, id_map};
 use crate::driver::Handle;
 use crate::settings::roles;
 use crate::shared::Shared;
@@ -20,7 +21,7 @@ use crate::shared::Shared;
 const FILE: &str = "members";
 /// What to do about another list.
 pub const ADVICE: &str = "restore the [[member]] entries in formation.toml; addresses may change, but ids, names and roles may not. \
-                          For other members, revoke all tickets and set the formation up again";
+                          To change the members, run `sitegate member add|remove|replace`";
 
 /// formation.toml has other members than the formation.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -49,11 +50,14 @@ impl OtherMembers {
     }
 }
 
-/// Compares `formation` with the list in `state_dir`, if there is one that the caller may read.
+/// Compares `formation` with the list in `state_dir`, if there is one that the caller may read and no membership overrides it.
 ///
 /// # Errors
 /// If they differ.
-pub fn check(state_dir: &Path, formation: &Formation) -> Result<(), OtherMembers> {
+pub fn check(state_dir: &Path, formation: &Formation, committed: &Committed) -> Result<(), OtherMembers> {
+    if committed.membership.is_some() {
+        return Ok(());
+    }
     let recorded = recorded(state_dir).ok().flatten().filter(|_| crate::store::is_there(state_dir));
     let recorded = recorded.filter(|recorded| check_format(recorded).is_ok());
     recorded.map_or(Ok(()), |recorded| OtherMembers::against(&recorded, formation))
@@ -78,13 +82,16 @@ pub(crate) enum AdmitError {
     File(#[from] DurableError),
 }
 
-/// Whether the member may start with `formation`. A store from before lists were recorded gets its list now.
+/// Whether the member may start with `configuration`. A store from before lists were recorded gets its list now.
 pub(crate) fn admit(
-    state_dir: &Path,
+    configuration: &Configuration,
     journal: &Path,
     durable: &Durable,
-    formation: &Formation,
 ) -> Result<(), AdmitError> {
+    if configuration.committed().membership.is_some() {
+        return Ok(());
+    }
+    let (state_dir, formation) = (&configuration.local.state_dir, &configuration.formation);
     modes::correct(&state_dir.join(FILE), PRIVATE_FILE);
     if let Some(recorded) = recorded(state_dir)? {
         check_format(&recorded)?;
@@ -122,7 +129,8 @@ pub(crate) async fn record_once_bootstrapped(mut handle: Handle, shared: Arc<Sha
         snapshot = handle.next().await;
     }
     let configuration = shared.configuration.get();
-    if snapshot.is_err() || configuration.local.state_dir.join(FILE).exists() {
+    let is_changed = snapshot.map(|snapshot| snapshot.view.membership.is_some());
+    if is_changed != Ok(false) || configuration.local.state_dir.join(FILE).exists() {
         return;
     }
     tokio::task::spawn_blocking(move || {

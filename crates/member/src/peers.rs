@@ -11,6 +11,7 @@
 mod call;
 mod connection;
 mod dial;
+mod handshake;
 mod heartbeats;
 mod inbox;
 mod link;

@@ -171,8 +171,18 @@ impl Port {
     ) {
         match service {
             Service::Peer => serve(&self.peers, stream, address, &peer).await,
+            Service::Api if self.is_outsider(&peer.principal) => {
+                self.turn_away(address, &format!("{} does not belong to the formation", peer.principal));
+            }
             Service::Api => self.serve_api(stream, address, peer).await,
         }
+    }
+
+    /// Whether `principal` has the certificate of a member that the formation does not have. The other nodes of a retired site still
+    /// have to learn what to fence.
+    fn is_outsider(&self, principal: &Principal) -> bool {
+        let ours = self.shared.configuration.get();
+        matches!(principal, Principal::Member(name) if *name != ours.local.name && ours.formation.member(name).is_none())
     }
 
     async fn serve_api(&self, stream: TlsStream<TcpStream>, address: SocketAddr, peer: Peer) {

@@ -5,33 +5,58 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sitegate_protocol::{
-    Conditions, Drift, LocalTicket, MemberId, Plans, Role, Settings, Span, Table, Takeover, TicketName,
+    Conditions, Drift, LocalTicket, MemberId, Membership, Plans, Role, Settings, Span, Table, Takeover,
+    TicketName,
 };
 use sitegate_protocol::{TicketSettings, Timing, Twice};
 
 use crate::config::{self, Configuration, Formation, MemberName, Terms, timing};
+use crate::live::Live;
 
 /// How long a site stays unwilling after its health check failed, where member.toml says nothing of the ticket.
 const CHECK_HOLD_DEFAULT: Duration = Duration::from_secs(600);
 
-/// Who is behind a number. Fixed for the life of a process: another table means another formation.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Who is behind a number. It follows the membership as soon as the protocol reports one.
+#[derive(Debug)]
 pub struct Names {
     me: MemberId,
-    by_id: BTreeMap<MemberId, MemberName>,
-    roles: BTreeMap<MemberId, Role>,
+    by_id: Live<BTreeMap<MemberId, Named>>,
+}
+
+#[derive(Clone, Debug)]
+struct Named {
+    name: MemberName,
+    role: Role,
+    is_current: bool,
 }
 
 impl Names {
     /// The members of `configuration`.
     #[must_use]
     pub fn of(configuration: &Configuration) -> Self {
-        let members = &configuration.formation.members;
-        Self {
-            me: id(configuration.me()),
-            by_id: members.iter().map(|member| (id(member), member.name.clone())).collect(),
-            roles: roles(&configuration.formation),
-        }
+        let named = |member: &config::Member| {
+            (
+                member.member_id(),
+                Named { name: member.name.clone(), role: member.role.into(), is_current: true },
+            )
+        };
+        let members = configuration.formation.members.iter().chain([configuration.me()]);
+        let names =
+            Self { me: configuration.me().member_id(), by_id: Live::new(members.map(named).collect()) };
+        configuration.committed().membership.iter().for_each(|membership| names.follow(membership));
+        names
+    }
+
+    /// From now on the members are those of `membership`.
+    pub(crate) fn follow(&self, membership: &Membership) {
+        let mut by_id = BTreeMap::clone(&self.by_id.get());
+        by_id.values_mut().for_each(|named| named.is_current = false);
+        let current = membership.members.iter().map(|(id, entry)| (id, &entry.profile));
+        by_id.extend(current.chain(&membership.retired).filter_map(|(id, profile)| {
+            let is_current = membership.members.contains_key(id);
+            Some((*id, Named { name: profile.name.parse().ok()?, role: profile.role, is_current }))
+        }));
+        self.by_id.swap(by_id);
     }
 
     /// This member's number.
@@ -40,31 +65,32 @@ impl Names {
         self.me
     }
 
-    /// The name of member `id`, or `member 7` for a number that the formation does not have.
+    /// The name of member `id`, also of a retired one; or `member 7` for a number that the formation never had.
     #[must_use]
     pub fn name(&self, id: MemberId) -> String {
-        self.by_id.get(&id).map_or_else(|| format!("member {id}"), ToString::to_string)
+        self.by_id.get().get(&id).map_or_else(|| format!("member {id}"), |named| named.name.to_string())
     }
 
-    /// The number of the member of that name.
+    /// The number of the current member of that name.
     #[must_use]
     pub fn id(&self, name: &str) -> Option<MemberId> {
-        self.by_id.iter().find(|(_, known)| known.as_str() == name).map(|(id, _)| *id)
+        self.all().find(|(_, known)| known.as_str() == name).map(|(id, _)| id)
     }
 
-    /// What member `id` does.
+    /// What member `id` does, or did.
     #[must_use]
     pub fn role(&self, id: MemberId) -> Option<Role> {
-        self.roles.get(&id).copied()
+        self.by_id.get().get(&id).map(|named| named.role)
     }
 
-    /// All members, by number.
-    pub fn all(&self) -> impl Iterator<Item = (MemberId, &MemberName)> {
-        self.by_id.iter().map(|(id, name)| (*id, name))
+    /// The current members, by number.
+    pub fn all(&self) -> impl Iterator<Item = (MemberId, MemberName)> + use<> {
+        let by_id = BTreeMap::clone(&self.by_id.get());
+        by_id.into_iter().filter(|(_, named)| named.is_current).map(|(id, named)| (id, named.name))
     }
 
-    /// All members but this one.
-    pub fn others(&self) -> impl Iterator<Item = (MemberId, &MemberName)> {
+    /// The current members but this one.
+    pub fn others(&self) -> impl Iterator<Item = (MemberId, MemberName)> {
         self.all().filter(|(id, _)| *id != self.me)
     }
 
@@ -92,14 +118,39 @@ impl Fencing {
     }
 }
 
+/// The tickets that the fence daemon, with the plans `in_force`, might still be fencing here when another site takes them over, each with
+/// a sentence about it.
+#[must_use]
+pub fn late_plans(
+    formation: &Formation,
+    in_force: &BTreeMap<TicketName, Fencing>,
+) -> BTreeMap<TicketName, String> {
+    let late = formation.tickets.iter().filter_map(
+        |(name, terms)| {
+            let budget = in_force.get(name)?.budget(terms, formation)?;
+            let text = || format!(
+                "ticket {name}: sitegate-fenced works with a plan that takes up to {} ms with its margin, and acquire-after \
+                 leaves {} ms: this site does not acquire it, and a lease that it holds keeps a longer acquire-after; reload \
+                 sitegate-fenced with a shorter plan on every node, or raise acquire-after to {} ms or more on every member",
+                budget.needed.as_millis(),
+                budget.available.as_millis(),
+                budget.acquire_after_min.as_millis()
+            );
+            (!budget.holds()).then(|| (name.clone(), text()))
+        },
+    );
+    late.collect()
+}
+
 /// What the protocol is told. `runnable` are the tickets that this site's fence daemon knows, if that has said so: only
 /// those can be armed here.
 #[must_use]
 pub fn settings(configuration: &Configuration, runnable: Option<&BTreeMap<TicketName, Fencing>>) -> Settings {
     let formation = &configuration.formation;
     Settings {
-        me: id(configuration.me()),
+        me: configuration.me().member_id(),
         members: roles(formation),
+        membership: configuration.committed().membership.clone(),
         timing: timing(formation),
         trust_disk: formation.trust_disk,
         tickets: tickets(formation),
@@ -110,7 +161,7 @@ pub fn settings(configuration: &Configuration, runnable: Option<&BTreeMap<Ticket
 /// The members, by number.
 #[must_use]
 pub fn roles(formation: &Formation) -> BTreeMap<MemberId, Role> {
-    formation.members.iter().map(|member| (id(member), role(member.role))).collect()
+    formation.members.iter().map(|member| (member.member_id(), member.role.into())).collect()
 }
 
 /// What all members must have alike.
@@ -153,17 +204,6 @@ pub fn span(duration: Duration) -> Span {
     Span::from_nanos(sitegate_host::clock::duration_ns(duration))
 }
 
-fn id(member: &config::Member) -> MemberId {
-    MemberId::new(member.id.get()).expect("an id in the configuration is not 0")
-}
-
-const fn role(role: config::Role) -> Role {
-    match role {
-        config::Role::Site => Role::Site,
-        config::Role::Arbitrator => Role::Arbitrator,
-    }
-}
-
 fn ticket_settings(terms: &Terms, formation: &Formation) -> TicketSettings {
     TicketSettings {
         expire: span(terms.expire),
@@ -172,7 +212,12 @@ fn ticket_settings(terms: &Terms, formation: &Formation) -> TicketSettings {
             config::Takeover::Timed => Takeover::Timed,
             config::Takeover::Confirmed => Takeover::Confirmed,
         },
-        order: terms.order.iter().filter_map(|site| formation.member(site)).map(id).collect(),
+        order: terms
+            .order
+            .iter()
+            .filter_map(|site| formation.member(site))
+            .map(config::Member::member_id)
+            .collect(),
         failback: terms.failback,
         takeover_limit: terms.takeover_limit.get(),
         conditions: conditions(terms, formation),
@@ -184,7 +229,8 @@ fn ticket_settings(terms: &Terms, formation: &Formation) -> TicketSettings {
 }
 
 fn conditions(terms: &Terms, formation: &Formation) -> Option<Arc<Conditions>> {
-    let never = terms.never.iter().filter_map(|site| formation.member(site)).map(id).collect();
+    let never =
+        terms.never.iter().filter_map(|site| formation.member(site)).map(config::Member::member_id).collect();
     let conditions = Conditions { never, prerequisites: terms.prerequisites.clone() };
     (conditions != Conditions::default()).then(|| Arc::new(conditions))
 }

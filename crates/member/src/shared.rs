@@ -1,12 +1,14 @@
 //! What all parts of one process share.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, OnceLock};
 
 use sitegate_protocol::{Settings, TicketName};
 
 use crate::complaints::Complaints;
-use crate::config::Configuration;
+use crate::config::{Configuration, HostCheck};
+use crate::following::Following;
 use crate::live::Live;
 use crate::metrics::Metrics;
 use crate::settings::{Names, settings};
@@ -21,8 +23,12 @@ use crate::tls::{LiveTls, MemberTls};
 pub struct Shared {
     /// Who is who.
     pub names: Names,
-    /// Both files, as of the last reload.
+    /// The configuration in force: the files as of the last reload, overridden by what the quorum has committed.
     pub configuration: Live<Configuration>,
+    /// What the quorum has committed and `configuration` does not reflect yet.
+    pub following: Following,
+    /// Set by a daemon as it starts.
+    pub(crate) files: OnceLock<HostFiles>,
     /// What the protocol was told.
     pub settings: Live<Settings>,
     /// Certificates, as of the last reload.
@@ -46,6 +52,13 @@ pub struct Shared {
     site: Live<SiteFacts>,
 }
 
+/// Where this host's configuration lies, and how its daemon checks it.
+#[derive(Clone, Debug)]
+pub(crate) struct HostFiles {
+    pub(crate) directory: PathBuf,
+    pub(crate) check: HostCheck,
+}
+
 impl Shared {
     /// At the start of a process, in the boot that `boot` tells from others.
     #[must_use]
@@ -55,6 +68,8 @@ impl Shared {
             settings: Live::new(settings(&configuration, None)),
             suspicion: Suspicion::new(configuration.formation.rtt_max),
             configuration: Live::new(configuration),
+            following: Following::default(),
+            files: OnceLock::new(),
             tls: LiveTls::new(tls),
             metrics: Metrics::default(),
             complaints: Complaints::default(),

@@ -9,7 +9,7 @@ mod contents;
 mod copy;
 mod error;
 mod file;
-mod layout;
+pub(crate) mod layout;
 mod open;
 mod owner;
 mod proof;

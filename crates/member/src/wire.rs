@@ -1,7 +1,8 @@
 //! What goes over a peer connection, as bytes: a length of four bytes, big endian, then that many bytes of postcard.
 //!
 //! The caller sends a [`Hello`], the other side answers with an [`Answer`], then the caller sends [`Packet`]s for as long
-//! as the connection lasts and the other side only answers a [`probe()`]. `tests/golden` holds the bytes of every version.
+//! as the connection lasts and the other side only answers a [`probe()`]. If the ranks of their [`Sender`]s differ,
+//! the side with the newer membership sends it right after the answer. `tests/golden` holds the bytes of every version.
 
 use serde::{Deserialize, Serialize};
 use sitegate_protocol::{Body, Boot, Frame, Header};
@@ -10,7 +11,9 @@ mod hello;
 mod message;
 mod probe;
 
-pub use hello::{Answer, Extras, Hello, Lane, Refused, VERSION_NEWEST, VERSION_OLDEST};
+pub use hello::{
+    Answer, Extras, Hello, Lane, Refused, Sender, VERSION_CHANGES, VERSION_NEWEST, VERSION_OLDEST,
+};
 pub use message::{WireError, decode, encode, read_length, read_message, read_rest, write_message};
 pub use probe::{ECHO, PADDING_BYTES_MAX, VERSION_PROBES, padding_of, probe};
 
@@ -21,6 +24,8 @@ use message::with_length;
 pub const PACKET_BYTES_MAX: usize = 1024 * 1024;
 /// The longest hello or answer, in bytes: names, two digests and room for what later versions add.
 pub const HELLO_BYTES_MAX: usize = 1024;
+/// The longest membership in a handshake, in bytes: it has also travelled in a packet.
+pub const MEMBERSHIP_BYTES_MAX: usize = PACKET_BYTES_MAX;
 
 /// A frame on its way.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

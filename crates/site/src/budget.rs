@@ -1,14 +1,11 @@
 //! What the configuration of a site has to agree with: the fence daemon's file, where this daemon may read it.
 
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::Path;
 
 use sitegate_host::diagnostic::{ConfigError, Diagnostic, Problems};
-use sitegate_member::config::{Configuration, FENCED_FILE, FORMATION_FILE, Formation};
+use sitegate_member::config::{Configuration, FENCED_FILE, FORMATION_FILE};
 use sitegate_member::daemon::Strictness;
-use sitegate_member::settings::Fencing;
-use sitegate_protocol::TicketName;
 
 use sitegate_check::Checked;
 
@@ -45,6 +42,9 @@ pub fn check(
         // Earlier releases start with such files, and an upgrade must not cost their tickets.
         if fencing.only_watchdog_is_late && strictness == Strictness::Lenient {
             warnings.push(format!("{cause} and the watchdog's timeout; {hint}"));
+        } else if configuration.version() > 0 && strictness == Strictness::Lenient {
+            // The text may have been committed while this site was down. The site votes, and does not acquire the ticket.
+            warnings.push(format!("{cause}; {hint}"));
         } else {
             problems.add(Diagnostic::of_file(directory.join(FORMATION_FILE), cause).hint(hint));
         }
@@ -60,29 +60,6 @@ pub fn check(
     }
     warnings.extend(checked.warnings);
     problems.finish(Some(warnings))
-}
-
-/// The same with the plans that the fence daemon works with, whatever its file says by now: the tickets that it might still be
-/// fencing here when another site takes them over, each with a sentence about it.
-pub(super) fn late_plans(
-    formation: &Formation,
-    in_force: &BTreeMap<TicketName, Fencing>,
-) -> BTreeMap<TicketName, String> {
-    let late = formation.tickets.iter().filter_map(
-        |(name, terms)| {
-            let budget = in_force.get(name)?.budget(terms, formation)?;
-            let text = || format!(
-                "ticket {name}: sitegate-fenced works with a plan that takes up to {} ms with its margin, and acquire-after \
-                 leaves {} ms: this site does not acquire it, and a lease that it holds keeps a longer acquire-after; reload \
-                 sitegate-fenced with a shorter plan on every node, or raise acquire-after to {} ms or more on every member",
-                budget.needed.as_millis(),
-                budget.available.as_millis(),
-                budget.acquire_after_min.as_millis()
-            );
-            (!budget.holds()).then(|| (name.clone(), text()))
-        },
-    );
-    late.collect()
 }
 
 /// Tickets that are taken over after E + A although this site may still be fencing then.

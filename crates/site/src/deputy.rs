@@ -31,6 +31,7 @@ use tracing::{error, info, warn};
 
 #[cfg(test)]
 mod fixture;
+mod follow;
 mod line;
 mod orders;
 mod reload;
@@ -115,8 +116,9 @@ pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
 struct Lasting {
     resolver: Resolver,
     line: Line,
-    /// The task that waits for the seat's store, on a line of its own.
+    /// The tasks that wait for the seat's store and for its configuration, each on a line of its own.
     successor: JoinSet<()>,
+    current: watch::Sender<Configuration>,
     stores: Arc<Mutex<()>>,
 }
 
@@ -129,9 +131,10 @@ async fn serve(
     let resolver = Resolver::for_daemon(configuration.local.state_dir.join(ADDRESSES_FILE));
     let line = Line::new(directory, &configuration, &resolver)?;
     let (sender, mut current) = watch::channel(configuration);
-    let reloader = reload::Reloader::new(directory, sender, filter, resolver.clone());
+    let reloader = reload::Reloader::new(directory, sender.clone(), filter, resolver.clone());
     tokio::spawn(reloader.map_err(|error| format!("cannot handle SIGHUP: {error}"))?.serve());
-    let mut lasting = Lasting { resolver, line, successor: JoinSet::new(), stores: Arc::default() };
+    let mut lasting =
+        Lasting { resolver, line, successor: JoinSet::new(), current: sender, stores: Arc::default() };
     loop {
         let configuration = current.borrow_and_update().clone();
         lasting.resolver.track(configuration.me().addresses.iter());
@@ -147,7 +150,7 @@ async fn keep(
     directory: &Path,
     configuration: &Configuration,
     reloads: &mut watch::Receiver<Configuration>,
-    Lasting { resolver, line, successor, stores }: &mut Lasting,
+    Lasting { resolver, line, successor, current, stores }: &mut Lasting,
 ) -> Result<(), String> {
     let drift = Drift::from_ppm(configuration.formation.max_clock_drift.ppm())
         .ok_or("max-clock-drift is out of range")?;
@@ -187,6 +190,8 @@ async fn keep(
                 let line = Line::new(directory, configuration, resolver)?;
                 let stores = Arc::clone(stores);
                 successor.spawn(succeed(directory.to_path_buf(), node.to_owned(), line, stores));
+                let line = Line::new(directory, configuration, resolver)?;
+                successor.spawn(follow::follow(directory.to_path_buf(), line, current.clone()));
             }
             let deadlines = line.deadlines(node, in_step.is_so).await?;
             let seat = there.renew(&deadlines, async || line.status().await).await?;

@@ -12,6 +12,7 @@ use sitegate_fence_client::status::{Deadlines, HistoryEntry, Status};
 use sitegate_fence_client::wire::Name;
 use sitegate_fence_client::{Client, ClientError};
 use sitegate_member::api::{ApiError, Asked, Who};
+use sitegate_member::config::Committed;
 use sitegate_member::init::SiteIdentity;
 use sitegate_member::shared::Shared;
 use tokio::sync::Semaphore;
@@ -80,7 +81,12 @@ pub(super) fn router(shared: Arc<Shared>, identity: SiteIdentity) -> Router {
         .with_state(Way { shared: Arc::clone(&shared), for_readers: places(), for_nodes: places() })
         // For another node that is to run this member, too (`sitegate site join`).
         .route("/v1/site/identity", get(async |who| only_for_nodes(who).map(|()| Json(identity))))
-        .merge(Router::new().route("/v1/site/store", get(store)).with_state(shared))
+        .merge(
+            Router::new()
+                .route("/v1/site/store", get(store))
+                .route("/v1/site/committed", get(committed))
+                .with_state(shared),
+        )
 }
 
 fn only_for_nodes(Extension(who): Extension<Who>) -> Result<(), ApiError> {
@@ -107,6 +113,24 @@ async fn store(
 #[serde(deny_unknown_fields)]
 struct Successor {
     node: String,
+}
+
+/// The stored members and the committed text, for the site's other nodes; `null` if the caller has them.
+async fn committed(
+    State(shared): State<Arc<Shared>>,
+    who: Extension<Who>,
+    Asked(Known { tag }): Asked<Known>,
+) -> Result<Json<Option<Committed>>, ApiError> {
+    only_for_nodes(who)?;
+    let configuration = shared.configuration.get();
+    Ok(Json(Some(configuration.committed()).filter(|committed| committed.tag() != tag).cloned()))
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Known {
+    /// [`Committed::tag`] of the last answer.
+    tag: String,
 }
 
 /// What a deputy says with its question.

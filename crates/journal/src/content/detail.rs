@@ -18,6 +18,9 @@ pub struct Process {
     pub clock: Option<String>,
     /// The formation's name.
     pub formation: Option<String>,
+    /// The member's number, which tells it from a successor with the same name; none in journals of old versions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub id: Option<u8>,
     /// The configured bound on how far apart the rates of two clocks are, parts per million.
     pub max_clock_drift_ppm: Option<u64>,
     /// Whose journal it is.

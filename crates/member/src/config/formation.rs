@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use sitegate_host::diagnostic::{ConfigError, Diagnostic, Period, Problems, Source, Spanned};
-use sitegate_protocol::TicketName;
+use sitegate_protocol::{MemberId, Profile, TicketName};
 
 use super::drift::ClockDrift;
-use super::member::{Member, MemberEntry, Role, resolve_members};
+use super::member::{Member, MemberEntry, Origin, Role, resolve_members};
 use super::names::{FormationName, MemberName, WrittenTicket};
 use super::terms::{Setting, Terms, TermsEntry};
 use super::timing;
@@ -41,7 +41,7 @@ pub struct Formation {
     pub recovery_wait: Duration,
     /// Whether it ever trusts its disk.
     pub trust_disk: bool,
-    /// The voters, 2 to 15, at least one of them a site, by ascending id.
+    /// The members, at most 15, by ascending id. A file has at least two, and at least one site.
     pub members: Vec<Member>,
     /// The tickets. Most have the same terms as the one before, and share them.
     pub tickets: BTreeMap<TicketName, Arc<Terms>>,
@@ -50,7 +50,16 @@ pub struct Formation {
 impl Formation {
     /// Reads and checks a formation file, of which the error says everything that is wrong.
     pub fn parse(source: &Source) -> Result<Self, ConfigError> {
-        source.parse::<FormationFile>()?.resolve(source)
+        Self::parse_from(source, Origin::File)
+    }
+
+    /// Reads and checks a text for a running formation, which may have a single member after a recovery.
+    pub fn parse_candidate(source: &Source) -> Result<Self, ConfigError> {
+        Self::parse_from(source, Origin::Candidate)
+    }
+
+    pub(super) fn parse_from(source: &Source, origin: Origin) -> Result<Self, ConfigError> {
+        source.parse::<FormationFile>()?.resolve(source, origin)
     }
 
     /// The member of that name.
@@ -67,6 +76,11 @@ impl Formation {
     pub fn majority(&self) -> usize {
         self.members.len() / 2 + 1
     }
+}
+
+/// The members of `formation`, as the protocol stores them.
+pub fn profiles(formation: &Formation) -> BTreeMap<MemberId, Profile> {
+    formation.members.iter().map(|member| (member.member_id(), member.profile())).collect()
 }
 
 /// The file as written.
@@ -88,12 +102,13 @@ struct FormationFile {
 }
 
 impl FormationFile {
-    fn resolve(self, source: &Source) -> Result<Formation, ConfigError> {
+    fn resolve(self, source: &Source, origin: Origin) -> Result<Formation, ConfigError> {
         let mut problems = Problems::new();
-        let members = resolve_members(&self.member, source, &mut problems);
+        let members = resolve_members(&self.member, origin, source, &mut problems);
         let setting = Setting {
             source,
             members: &members,
+            origin,
             heartbeat: in_range(self.heartbeat, HEARTBEAT_DEFAULT, HEARTBEAT_RANGE, source, &mut problems),
             rtt_max: in_range(self.rtt_max, RTT_MAX_DEFAULT, RTT_MAX_RANGE, source, &mut problems),
             drift: self.max_clock_drift.unwrap_or(ClockDrift::DEFAULT),

@@ -86,7 +86,24 @@ pub struct TlsFiles {
 impl Local {
     /// Reads and checks a member file, also against `formation` if there is one that could be read.
     pub fn parse(source: &Source, formation: Option<&Formation>) -> Result<Self, ConfigError> {
-        source.parse::<LocalFile>()?.resolve(source, formation)
+        let (file, mut problems) = (source.parse::<LocalFile>()?, Problems::new());
+        let me = formation.and_then(|formation| file.find_me(formation, source, &mut problems));
+        file.resolve(source, me, formation, problems)
+    }
+
+    /// Reads and checks the file of a member that knows who it is. Its hooks are checked against the tickets of `formation`.
+    pub(super) fn parse_as(
+        source: &Source,
+        me: &Member,
+        formation: Option<&Formation>,
+    ) -> Result<Self, ConfigError> {
+        let (file, mut problems) = (source.parse::<LocalFile>()?, Problems::new());
+        if *file.name.get_ref() != me.name {
+            let cause = format!("the store in state-dir belongs to member `{}`", me.name);
+            problems
+                .add(Diagnostic::at(source, file.name.span(), cause).hint("correct `name` or `state-dir`"));
+        }
+        file.resolve(source, Some(me), formation, problems)
     }
 }
 
@@ -127,9 +144,13 @@ struct LogSection {
 }
 
 impl LocalFile {
-    fn resolve(self, source: &Source, formation: Option<&Formation>) -> Result<Local, ConfigError> {
-        let mut problems = Problems::new();
-        let me = formation.and_then(|formation| self.find_me(formation, source, &mut problems));
+    fn resolve(
+        self,
+        source: &Source,
+        me: Option<&Member>,
+        formation: Option<&Formation>,
+        mut problems: Problems,
+    ) -> Result<Local, ConfigError> {
         if me.is_some_and(|me| me.role == Role::Arbitrator) {
             self.check_arbitrator(source, &mut problems);
         }

@@ -6,6 +6,7 @@ use std::num::NonZeroU8;
 
 use serde::Deserialize;
 use sitegate_host::diagnostic::{Diagnostic, List, Problems, Source, Spanned};
+use sitegate_protocol::{MemberId, Profile};
 
 use super::address::Address;
 use super::names::MemberName;
@@ -14,6 +15,18 @@ use super::names::MemberName;
 pub const MEMBERS_MIN: usize = 2;
 /// The most members: with more, every commit waits for a larger majority and gains nothing.
 pub const MEMBERS_MAX: usize = 15;
+
+/// Where a text comes from, which decides what its member list has to satisfy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// A file that a formation may be bootstrapped from.
+    File,
+    /// A text for a running formation, which may have a single member after a recovery.
+    Candidate,
+    /// The quorum has chosen its members: whatever is unwise about them, the daemon has to follow.
+    Stored,
+}
+
 /// One voter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
@@ -27,6 +40,29 @@ pub struct Member {
     pub addresses: Vec<Address>,
 }
 
+impl Member {
+    /// The member that a membership describes; `None` if its name or an address is invalid.
+    pub(super) fn of(id: MemberId, profile: &Profile) -> Option<Self> {
+        Some(Self {
+            id: NonZeroU8::new(id.get())?,
+            name: profile.name.parse().ok()?,
+            role: profile.role.into(),
+            addresses: profile.addresses.iter().map(|address| address.parse().ok()).collect::<Option<_>>()?,
+        })
+    }
+
+    /// Its number, as the protocol takes it.
+    pub fn member_id(&self) -> MemberId {
+        MemberId::new(self.id.get()).expect("an id in the configuration is not 0")
+    }
+
+    /// The rest, as the protocol stores it.
+    pub fn profile(&self) -> Profile {
+        let addresses = self.addresses.iter().map(ToString::to_string).collect();
+        Profile { name: self.name.to_string(), role: self.role.into(), addresses }
+    }
+}
+
 /// What a member does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -35,6 +71,24 @@ pub enum Role {
     Site,
     /// Votes, and never holds.
     Arbitrator,
+}
+
+impl From<Role> for sitegate_protocol::Role {
+    fn from(role: Role) -> Self {
+        match role {
+            Role::Site => Self::Site,
+            Role::Arbitrator => Self::Arbitrator,
+        }
+    }
+}
+
+impl From<sitegate_protocol::Role> for Role {
+    fn from(role: sitegate_protocol::Role) -> Self {
+        match role {
+            sitegate_protocol::Role::Site => Self::Site,
+            sitegate_protocol::Role::Arbitrator => Self::Arbitrator,
+        }
+    }
 }
 
 impl fmt::Display for Role {
@@ -59,11 +113,12 @@ pub(super) struct MemberEntry {
 /// The members by ascending id, checked against each other.
 pub(super) fn resolve_members(
     entries: &[MemberEntry],
+    origin: Origin,
     source: &Source,
     problems: &mut Problems,
 ) -> Vec<Member> {
     let file = |cause: String| Diagnostic::of_file(source.file(), cause);
-    if entries.len() < MEMBERS_MIN {
+    if entries.is_empty() || (origin == Origin::File && entries.len() < MEMBERS_MIN) {
         let cause =
             format!("{} [[member]]: no majority is possible without at least {MEMBERS_MIN}", entries.len());
         problems
@@ -73,15 +128,18 @@ pub(super) fn resolve_members(
         let cause = format!("{} [[member]], but at most {MEMBERS_MAX} are possible", entries.len());
         problems.add(file(cause).hint("remove some; five members already survive the loss of two"));
     }
-    if !entries.is_empty() && !entries.iter().any(|entry| entry.role == Role::Site) {
+    if origin != Origin::Stored
+        && !entries.is_empty()
+        && !entries.iter().any(|entry| entry.role == Role::Site)
+    {
         let cause = "no member is a site, so nobody could ever hold a ticket".to_owned();
         problems.add(file(cause).hint("give the members that run resources `role = \"site\"`"));
     }
     let mut members: Vec<Member> = Vec::new();
     let mut owners = BTreeMap::new();
     for entry in entries.iter().take(MEMBERS_MAX) {
-        for problem in entry.clashes(&members, &mut owners, source) {
-            problems.add(problem);
+        if origin != Origin::Stored {
+            entry.clashes(&members, &mut owners, source).into_iter().for_each(|clash| problems.add(clash));
         }
         members.push(entry.resolve(source, problems));
     }

@@ -11,7 +11,7 @@ use sitegate_protocol::{Prerequisite, TicketName};
 
 use super::conditions::WrittenPrerequisite;
 use super::drift::ClockDrift;
-use super::member::{MEMBERS_MAX, Member, Role};
+use super::member::{MEMBERS_MAX, Member, Origin, Role};
 use super::names::MemberName;
 use super::timing::{LOST_HEARTBEATS_MIN, RenewalBudget, WAKE_LATENESS_MAX};
 
@@ -101,6 +101,7 @@ pub(super) struct TermsEntry {
 pub(super) struct Setting<'f> {
     pub(super) source: &'f Source,
     pub(super) members: &'f [Member],
+    pub(super) origin: Origin,
     pub(super) heartbeat: Duration,
     pub(super) rtt_max: Duration,
     pub(super) drift: ClockDrift,
@@ -255,7 +256,7 @@ impl Setting<'_> {
     /// Sites that are excluded: each once, and one has to be left.
     fn never(&self, written: &List<MemberName>, problems: &mut Problems) -> Vec<MemberName> {
         let never = self.sites_once(written.get_ref(), "never", problems);
-        if self.sites().iter().all(|site| never.contains(site)) {
+        if self.origin != Origin::Stored && self.sites().iter().all(|site| never.contains(site)) {
             problems.add(
                 Diagnostic::at(self.source, written.span(), "no site is left that could hold the ticket")
                     .hint("leave out one site at least"),

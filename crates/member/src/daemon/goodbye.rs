@@ -60,6 +60,7 @@ fn describe(snapshot: &Snapshot, shared: &Shared) -> String {
         StandingView::Settling => "waits before it votes",
         StandingView::Voting => "votes",
         StandingView::Quarantined => "IN QUARANTINE",
+        StandingView::Retired => return "retired: this member was removed from the formation".to_owned(),
     };
     let heard = snapshot.view.peers.values().filter(|peer| peer.heard.is_some()).count();
     let held = few(armed(snapshot, now()).map(|(ticket, _)| ticket));

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use super::exit::Exit;
 use super::failure::Failure;
-use super::program::{Program, Strictness};
+use super::program::Program;
 use crate::arguments::Arguments;
-use crate::config::{Configuration, Role};
+use crate::config::{Committed, Configuration, Role, Strictness};
 
 /// What a reload needs to know of the daemon.
 #[derive(Clone, Debug)]
@@ -15,13 +15,17 @@ pub(super) struct Setup {
     pub(super) arguments: Arc<Arguments>,
 }
 
-/// Loads the configuration, checks it, and whether this is the program for it.
+/// Loads the configuration, checks it, and whether this is the program for it. A running daemon knows what is `committed`.
 pub(super) fn load(
     program: &Program,
     arguments: &Arguments,
     strictness: Strictness,
+    committed: Option<Committed>,
 ) -> Result<(Configuration, Vec<String>), Failure> {
-    let configuration = Configuration::load(&arguments.directory)?;
+    let configuration = match committed {
+        Some(committed) => Configuration::load_with(&arguments.directory, committed)?,
+        None => Configuration::load(&arguments.directory)?,
+    };
     let me = configuration.me();
     if me.role != program.role {
         let text = format!(

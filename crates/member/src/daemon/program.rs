@@ -5,7 +5,7 @@ use std::path::Path;
 use axum::Router;
 use sitegate_host::diagnostic::ConfigError;
 
-use crate::config::{Configuration, Role};
+use crate::config::{Configuration, HostCheck, Role, Strictness};
 use crate::site::SitePort;
 
 /// What makes a daemon the one it is.
@@ -18,18 +18,9 @@ pub struct Program {
     /// The role of the members that it is for.
     pub role: Role,
     /// Checks what else its configuration, from this directory, has to agree with; gives what an operator should know.
-    pub check: fn(&Path, &Configuration, Strictness) -> Result<Vec<String>, ConfigError>,
+    pub check: HostCheck,
     /// Begins to do the work of a site; gives the routes that only a site has. None on an arbitrator.
     pub attach: Option<fn(SitePort) -> Router>,
-}
-
-/// Whether a mistake with which the daemon can still run is an error.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Strictness {
-    /// At a start it is a warning: the formation needs this member's vote.
-    Lenient,
-    /// For the daemon's `check` and a reload it is an error, as it is for `sitegate check`.
-    Strict,
 }
 
 /// What an arbitrator checks beyond its two files: nothing.

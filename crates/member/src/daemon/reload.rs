@@ -1,17 +1,18 @@
-//! Reload: all of the new configuration, or none of it.
+//! Puts a new configuration in force, all of it or none: after a reload, and after the quorum has committed a change.
 
 use std::sync::Arc;
 
 use tokio::sync::mpsc;
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
+use super::follow;
 use super::load::{Setup, load};
-use super::program::Strictness;
 use crate::api::Reload;
 use crate::api::types::Reloaded;
-use crate::config::{Configuration, Formation, FormationDigest};
+use crate::config::{Configuration, Formation, FormationDigest, Strictness};
 use crate::config::{compare_formations, compare_hooks, compare_tls};
-use crate::driver::{self, Handle, Request};
+use crate::driver::{self, Gone, Handle, Request};
+use crate::following::Reported;
 use crate::journal::content;
 use crate::journal::{Content, Draft, Journal, Moment};
 use crate::member_list::{ADVICE, OtherMembers};
@@ -37,56 +38,104 @@ pub(super) struct Reloader {
 }
 
 impl Reloader {
-    /// Reloads whenever somebody asks, one after the other.
+    /// Reloads whenever somebody asks, and follows whatever the protocol reports, one after the other.
     pub(super) async fn serve(self, mut queue: mpsc::Receiver<Reload>) {
-        while let Some(reply) = queue.recv().await {
-            self.service.reloading();
-            let done = self.reload().await;
-            self.service.ready();
-            match &done {
-                Ok(done) if done.changed.is_empty() && done.changes.is_empty() => {
-                    info!("reloaded; nothing has changed");
-                }
-                Ok(done) => info!(changed = list(&done.changes), "reloaded"),
-                Err(why) => error!("not reloaded, all stays as it was:\n{why}"),
+        loop {
+            tokio::select! {
+                biased;
+                reported = self.shared.following.next() => self.follow(reported).await,
+                reply = queue.recv() => match reply {
+                    Some(reply) => self.answer(reply).await,
+                    None => return,
+                },
             }
-            // A signal waits for no reply.
-            let _ = reply.send(done);
         }
+    }
+
+    async fn answer(&self, reply: Reload) {
+        self.service.reloading();
+        let done = self.reload().await;
+        self.service.ready();
+        match &done {
+            Ok(done) if done.changed.is_empty() && done.changes.is_empty() => {
+                info!("reloaded; nothing has changed");
+            }
+            Ok(done) => info!(changed = list(&done.changes), "reloaded"),
+            Err(why) => error!("not reloaded, all stays as it was:\n{why}"),
+        }
+        // A signal waits for no reply.
+        let _ = reply.send(done);
     }
 
     async fn reload(&self) -> Result<Reloaded, String> {
         let _alone = self.shared.reloading.lock().await;
-        let setup = self.setup.clone();
+        let (setup, old) = (self.setup.clone(), self.shared.configuration.get());
+        let committed = Some(old.committed().clone());
         let read = tokio::task::spawn_blocking(move || {
-            let (configuration, warnings) =
-                load(&setup.program, &setup.arguments, Strictness::Strict).map_err(|failure| failure.text)?;
+            let loaded = load(&setup.program, &setup.arguments, Strictness::Strict, committed);
+            let (configuration, warnings) = loaded.map_err(|failure| failure.text)?;
             let local = &configuration.local;
             let tls = MemberTls::load(&local.tls, &configuration.formation, &local.name);
             Ok::<_, String>((configuration, tls.map_err(|error| error.to_string())?, warnings))
         });
         let (new, tls, warnings) = read.await.map_err(|error| error.to_string())??;
-        let old = self.shared.configuration.get();
+        if new.is_edited_in_vain(&old) {
+            return Err(format!(
+                "error: formation.toml has been edited, but the quorum has committed the configuration (version {})\n\
+                 hint: commit the file with `sitegate config apply`, or replace it with the output of `sitegate config show`",
+                old.version()
+            ));
+        }
         needs_restart(&old, &new)?;
         let changed = self.changes(&old, &new, &tls);
         let changes = self.values(&old, &new, &tls);
-        warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+        new.warnings().iter().chain(&warnings).for_each(|warning| warn!("{warning}"));
         self.filter.change(&new.local.log);
-        self.shared.configuration.swap(new);
         self.shared.tls.swap(tls);
+        self.put_in_force(new).await.map_err(|gone| gone.to_string())?;
+        if !changed.is_empty() {
+            self.write_down(&changed);
+        }
+        Ok(Reloaded { changed, changes })
+    }
+
+    async fn follow(&self, reported: Reported) {
+        let _alone = self.shared.reloading.lock().await;
+        let (old, committed) = (self.shared.configuration.get(), reported.committed.clone());
+        let (before, arguments) = (Arc::clone(&old), Arc::clone(&self.setup.arguments));
+        let next =
+            tokio::task::spawn_blocking(move || follow::next(&before, &committed, &arguments.directory));
+        if let Ok(Some(new)) = next.await {
+            if let Some(outdated) = new.outdated().filter(|_| old.outdated().is_none()) {
+                warn!("{outdated}");
+            }
+            let port = |it: &Configuration| it.me().addresses.first().map(|address| address.port);
+            if port(&old) != port(&new) {
+                warn!(
+                    "this member's port has changed: restart the daemon, unless `listen` in member.toml is still right"
+                );
+            }
+            if self.put_in_force(new).await.is_ok()
+                && old.version() != self.shared.configuration.get().version()
+            {
+                self.shared.site().warnings.iter().for_each(|warning| warn!("{warning}"));
+            }
+        }
+        self.shared.following.followed(&reported);
+    }
+
+    async fn put_in_force(&self, new: Configuration) -> Result<(), Gone> {
+        self.shared.configuration.swap(new);
+        self.peers.reloaded();
         // What a site can run rests on its fence daemon, too: it tells the protocol itself.
         let told = match &self.site {
             Some(site) => site.tell().await,
             None => false,
         };
         if !told && self.shared.renew_settings() {
-            self.handle.ask(Request::Reload).await.map_err(|gone| gone.to_string())?;
+            self.handle.ask(Request::Reload).await?;
         }
-        self.peers.reloaded();
-        if !changed.is_empty() {
-            self.write_down(&changed);
-        }
-        Ok(Reloaded { changed, changes })
+        Ok(())
     }
 
     fn values(&self, old: &Configuration, new: &Configuration, tls: &MemberTls) -> Vec<Change> {

@@ -18,6 +18,7 @@ use tracing::{error, info, warn};
 
 use super::exit::Exit;
 use super::failure::Failure;
+use super::follow;
 use super::goodbye::{say_goodbye, status_line};
 use super::load::Setup;
 use super::program::Program;
@@ -29,13 +30,14 @@ use crate::config::Configuration;
 use crate::driver::{self, Driver, Ended, Handle, Parts, Request};
 use crate::hand_over::{hand_over, open_once_free, successor};
 use crate::journal::content::{Nothing, Process};
+use crate::journal::formation::{RETIRED, describe_membership};
 use crate::journal::{Content, Draft, Journal, Moment};
 use crate::member_list::{self, AdmitError};
 use crate::older::{heed_mark, mark_copy};
 use crate::peers::{Inbox, Peers};
 use crate::port::{Port, listen};
 use crate::service::Service;
-use crate::shared::Shared;
+use crate::shared::{HostFiles, Shared};
 use crate::site::{SitePort, SiteWires};
 use crate::store::{Loaded, OpenError, Proof};
 use crate::tls::MemberTls;
@@ -81,10 +83,13 @@ fn begin(
     filter: LogFilter,
 ) -> Result<Exit, Failure> {
     let failed = |error: &dyn std::error::Error, hint: &str| Failure::new(Exit::Failed, error, hint);
-    let found = find(&configuration)?;
+    let (configuration, found) = find(configuration, &arguments.directory)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|e| failed(&e, ""))?;
-    warnings.iter().for_each(|warning| warn!("{warning}"));
+    configuration.warnings().iter().chain(warnings).for_each(|warning| warn!("{warning}"));
+    if configuration.is_retired() {
+        warn!("{RETIRED}");
+    }
     let setup = Setup { program: *program, arguments: Arc::new(arguments.clone()) };
     let ended = runtime.block_on(live(&setup, configuration, filter, found));
     // What is left in other threads can only be reading: it need not be waited for.
@@ -102,10 +107,11 @@ struct Found {
     journal: Journal,
 }
 
-fn find(configuration: &Configuration) -> Result<Found, Failure> {
+/// Opens the store, and returns the configuration that goes with it.
+fn find(configuration: Configuration, directory: &Path) -> Result<(Configuration, Found), Failure> {
     let local = &configuration.local;
     let tls = MemberTls::load(&local.tls, &configuration.formation, &local.name)?;
-    let mut loaded = open_once_free(configuration, FREE_WITHIN).map_err(|error| {
+    let mut loaded = open_once_free(&configuration, FREE_WITHIN).map_err(|error| {
         let exit = match error {
             OpenError::Locked(_) | OpenError::Failed { .. } => Exit::Failed,
             _ => Exit::Store,
@@ -113,18 +119,16 @@ fn find(configuration: &Configuration) -> Result<Found, Failure> {
         Failure::new(exit, &error, error.advice())
     })?;
     let machine = |error: &dyn std::error::Error, hint: &str| Failure::new(Exit::Failed, error, hint);
-    member_list::admit(
-        &local.state_dir,
-        &local.state_dir.join(JOURNAL),
-        &loaded.durable,
-        &configuration.formation,
-    )
-    .map_err(|error| match error {
-        AdmitError::Other(_) => Failure::new(Exit::Configuration, &error, member_list::ADVICE),
-        AdmitError::Later(_) => {
-            Failure::new(Exit::Store, &error, "run the version of sitegate that wrote it")
+    let configuration = follow::at_start(configuration, &loaded.durable, directory)?;
+    let local = &configuration.local;
+    member_list::admit(&configuration, &local.state_dir.join(JOURNAL), &loaded.durable).map_err(|error| {
+        match error {
+            AdmitError::Other(_) => Failure::new(Exit::Configuration, &error, member_list::ADVICE),
+            AdmitError::Later(_) => {
+                Failure::new(Exit::Store, &error, "run the version of sitegate that wrote it")
+            }
+            AdmitError::File(_) => machine(&error, "the state directory must be writable"),
         }
-        AdmitError::File(_) => machine(&error, "the state directory must be writable"),
     })?;
     make_runtime_dir(&local.runtime_dir)
         .map_err(|e| machine(&e, "correct `runtime-dir` in member.toml, or its owner and mode"))?;
@@ -140,7 +144,7 @@ fn find(configuration: &Configuration) -> Result<Found, Failure> {
         .map_err(|e| machine(&e, "correct the owner and mode of `state-dir`"))?;
     let proven = proof.proves(loaded.lsn);
     let boot = u128::from_str_radix(&boot_id.replace('-', ""), 16).unwrap_or_default();
-    Ok(Found { tls, loaded, proof, proven, boot, journal })
+    Ok((configuration, Found { tls, loaded, proof, proven, boot, journal }))
 }
 
 fn make_runtime_dir(directory: &Path) -> Result<(), DurableError> {
@@ -214,6 +218,10 @@ fn assemble(
     let machine = |error: &dyn std::error::Error| Failure::new(Exit::Failed, error, "");
     let Found { tls, loaded, proof, proven, boot, journal } = found;
     let shared = Arc::new(Shared::new(configuration, tls, boot));
+    shared.files.get_or_init(|| HostFiles {
+        directory: setup.arguments.directory.clone(),
+        check: setup.program.check,
+    });
     let (inbox, frames) = Inbox::new();
     let peers = Arc::new(Peers::new(Arc::clone(&shared), inbox));
     let wires = setup.program.attach.map(|attach| (attach, SiteWires::new()));
@@ -318,8 +326,10 @@ impl Alive {
     /// The first entry of a process, with what a verifier needs to know about all that follow.
     fn note_start(&self, setup: &Setup) {
         let text = format!("{} {} has started", setup.program.name, env!("CARGO_PKG_VERSION"));
-        let formation = &self.shared.configuration.get().formation;
+        let configuration = self.shared.configuration.get();
+        let formation = &configuration.formation;
         let process = Process {
+            id: Some(configuration.me().id.get()),
             member: Some(self.shared.names.name(self.shared.names.me())),
             formation: Some(formation.name.to_string()),
             members: formation.members.iter().map(|m| (m.name.to_string(), m.id.get())).collect(),
@@ -328,6 +338,10 @@ impl Alive {
             max_clock_drift_ppm: Some(formation.max_clock_drift.ppm().into()),
         };
         self.note(text, Content::Started(process));
+        if let Some(membership) = &configuration.committed().membership {
+            let (text, detail) = describe_membership(membership);
+            self.note(text, Content::Membership(detail));
+        }
     }
 
     fn note(&self, text: String, content: Content) {

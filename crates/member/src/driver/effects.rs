@@ -17,6 +17,8 @@ impl Driver {
     pub(super) fn carry_out(&mut self, effects: Effects) -> Result<(), Ended> {
         let now = now();
         let Effects { frames, orders, checks, replies, notes, fatal } = effects;
+        // First, so that whoever gets a reply can wait for the configuration to catch up.
+        notes.iter().for_each(|note| self.follow(note));
         self.send(frames);
         if let Some(site) = &self.site {
             site.give(orders.into_iter().map(Work::Order));
@@ -30,6 +32,16 @@ impl Driver {
             Some(Fatal::StartAgain) => Err(Ended::StartAgain),
             None => Ok(()),
         }
+    }
+
+    fn follow(&self, note: &Note) {
+        // An older store passes through memberships that the configuration has left behind.
+        if let Note::Membership(membership) = note
+            && Some(membership.rank()) >= self.shared.configuration.get().committed().rank()
+        {
+            self.shared.names.follow(membership);
+        }
+        self.shared.following.report(note);
     }
 
     fn reply(&mut self, replies: Vec<(CommandId, Reply)>) {
@@ -113,9 +125,11 @@ impl Driver {
         self.shared.metrics.journal_lost.add(self.journal.write(drafts, Moment::new(now)));
     }
 
-    /// Questions are not worth an entry.
+    /// Questions and dry runs are not worth an entry.
     pub(super) fn note_command(&mut self, command: &Command, caller: &Caller) {
-        if matches!(command, Command::Inspect(_)) {
+        if matches!(command, Command::Inspect(_))
+            || matches!(command, Command::Members(request) if request.dry_run)
+        {
             return;
         }
         self.commanded.push(describe_command(command, caller, &self.shared.names));

@@ -71,6 +71,7 @@ fn say(draft: &Draft, text: &str) {
         | Content::GrantedTwice(_)
         | Content::FenceFailing(_) => error!(ticket, kind, "{}", text),
         Content::Lost(_)
+        | Content::Retired(_)
         | Content::Stranger(_)
         | Content::PeerRolledBack(_)
         | Content::ClockOff(_)

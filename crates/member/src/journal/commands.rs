@@ -3,7 +3,7 @@
 use sitegate_host::text::one_line;
 use sitegate_journal::content::Command as CommandDetail;
 use sitegate_journal::{Content, Draft};
-use sitegate_protocol::{Caller, Change, Command, StandbyMode};
+use sitegate_protocol::{Caller, Change, Command, MemberChange, StandbyMode};
 
 use crate::settings::Names;
 
@@ -86,6 +86,37 @@ fn parts(command: &Command, names: &Names) -> (&'static str, Option<String>, Opt
                 ),
             }
         }
+        Command::Members(request) => {
+            let (name, member, what) = member_change(&request.change, names);
+            (name, None, member, what)
+        }
+        Command::Configure(draft) => (
+            "config-apply",
+            None,
+            None,
+            format!("version {} of the configuration", draft.replaces.saturating_add(1)),
+        ),
         Command::Inspect(t) => ("inspect", ticket(t), None, format!("to know what a majority knows of {t}")),
+    }
+}
+
+/// Its name, its member, and what it asks for.
+fn member_change(change: &MemberChange, names: &Names) -> (&'static str, Option<String>, String) {
+    match change {
+        MemberChange::Add(profile, _) => {
+            let what = format!("{} to join, at {}", profile.name, profile.addresses.join(", "));
+            ("member-add", Some(profile.name.clone()), what)
+        }
+        MemberChange::Remove(id) => {
+            ("member-remove", Some(names.name(*id)), format!("{} removed", names.name(*id)))
+        }
+        MemberChange::Readdress(id, addresses) => {
+            let what = format!("{} to be reached at {}", names.name(*id), addresses.join(", "));
+            ("member-readdress", Some(names.name(*id)), what)
+        }
+        MemberChange::Recover(dead) => {
+            let dead = names.list(dead).join(", ");
+            ("recover", None, format!("to continue without {dead}, and vouches that they are gone for good"))
+        }
     }
 }

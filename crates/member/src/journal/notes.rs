@@ -1,6 +1,5 @@
 //! What the protocol noted: for programs, and in words.
 
-use sitegate_host::text::one_line;
 use sitegate_journal::content::{
     Acquiring, Armed, Ballot, EpochDetail, GivingUp, Holders, Intent as IntentDetail, Life, Mode, Nothing,
     Offset, Parked, Silence, TokenDetail, Until, Wanted as WantedDetail, Witnesses,
@@ -8,6 +7,7 @@ use sitegate_journal::content::{
 use sitegate_journal::{Content, Draft};
 use sitegate_protocol::{Bar, GiveUp, Intent, MemberId, Note, Now, Span, StandbyMode, TicketName};
 
+use super::formation::{RETIRED, by, describe_membership, describe_revision};
 use crate::settings::Names;
 
 const YEAR: Span = Span::from_secs(365 * 86_400);
@@ -106,6 +106,9 @@ fn content(note: &Note, names: &Names, now: Now) -> Content {
         Note::RestartsHere(_, token) => Content::RestartsHere(TokenDetail { token: *token }),
         Note::Barred(bar) => Content::Barred(Silence { bar: *bar }),
         Note::Unbarred => Content::Unbarred(nothing),
+        Note::Membership(membership) => Content::Membership(describe_membership(membership).1),
+        Note::Retired => Content::Retired(nothing),
+        Note::Configured(revision) => Content::Configured(describe_revision(revision).1),
         Note::Parked(_, _, remaining) => Content::Parked(Parked { remaining_ms: remaining.as_millis() }),
     }
 }
@@ -209,8 +212,8 @@ fn of_member(note: &Note, names: &Names) -> Option<String> {
             format!("TRUSTS ITS DISK: only {answered} of {needed} witnesses answered within recovery-wait")
         }
         Note::Voting => "votes".into(),
-        Note::Quarantined => "QUARANTINED: the others know another identity for this member; \
-             run `sitegate member readmit` on another member"
+        Note::Quarantined => "QUARANTINED: the others know another identity for this member, or none yet; \
+             unless it is just joining, run `sitegate member readmit` on another member"
             .into(),
         Note::EpochChanged(epoch) => {
             format!("the identities of the formation have changed: epoch {}", epoch.0)
@@ -227,6 +230,9 @@ fn of_member(note: &Note, names: &Names) -> Option<String> {
         Note::Standby(id, mode) => other(id, standby(*mode)),
         Note::Barred(bar) => format!("stops its heartbeats: {}", barred(*bar)),
         Note::Unbarred => "sends heartbeats again".into(),
+        Note::Membership(membership) => describe_membership(membership).0,
+        Note::Retired => RETIRED.into(),
+        Note::Configured(revision) => describe_revision(revision).0,
         _ => return None,
     })
 }
@@ -265,13 +271,5 @@ fn intent(ticket: &TicketName, intent: &Intent, names: &Names) -> String {
     if let Some(token) = intent.attested {
         text.push_str(&format!("; attested dead up to token {token}"));
     }
-    let who = one_line(&intent.author.who);
-    if !who.is_empty() {
-        text.push_str(&format!(" (by {who}"));
-        if !intent.reason.is_empty() {
-            text.push_str(&format!(": {}", one_line(&intent.reason)));
-        }
-        text.push(')');
-    }
-    text
+    text + &by(&intent.author.who, &intent.reason)
 }

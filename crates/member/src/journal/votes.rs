@@ -42,7 +42,7 @@ impl Voted {
             }
             Key::Identities => ("the identities".to_owned(), Register::Identities),
             // They change often, and no proof rests on them: the commands are written down.
-            Key::Attributes(..) | Key::Claim(..) => return None,
+            Key::Attributes(..) | Key::Claim(..) | Key::Configuration(_) => return None,
         };
         let accepted = register.accepted();
         let promised = register.promised();
@@ -122,6 +122,13 @@ fn describe_value(value: &Value, names: &Names) -> (String, ChosenValue) {
         Value::Claim(claim) => {
             let version = claim.token.0;
             (format!("token {version}"), ChosenValue::Version { version })
+        }
+        Value::Configuration(revision) => {
+            (format!("version {}", revision.version), ChosenValue::Version { version: revision.version })
+        }
+        Value::Membership(membership) => {
+            let epoch = membership.epoch().0;
+            (format!("the members of epoch {epoch}"), ChosenValue::Identities { epoch })
         }
         Value::Identities(identities) => {
             let epoch = identities.epoch.0;

@@ -10,6 +10,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
+use super::handshake::{exchange, sender, version_oldest};
 use super::link::{Link, Version};
 use super::mesh::Peers;
 use super::tcp::{Pace, repeat_soon, set_up};
@@ -18,8 +19,8 @@ use crate::net::{Packets, connect, first_success, hedged};
 use crate::shared::Shared;
 use crate::tls::{Fingerprint, explain, is_tls, principal_of, server_name};
 use crate::wire::{
-    Answer, Extras, HELLO_BYTES_MAX, Hello, Lane, Refused, VERSION_NEWEST, VERSION_OLDEST, WireError,
-    read_message, write_message,
+    Answer, Extras, HELLO_BYTES_MAX, Hello, Lane, Refused, Sender, VERSION_CHANGES, VERSION_NEWEST,
+    VERSION_OLDEST, WireError, read_message, write_message,
 };
 
 /// Why a member could not be called.
@@ -157,24 +158,45 @@ impl Call {
     /// Runs TLS and the hello over `stream`, and records what they tell about the member.
     pub(super) async fn shake_hands(&self, stream: TcpStream, extras: &Extras) -> Result<Called, CallError> {
         let (shared, link) = (&self.peers.shared, &self.link);
-        let tls = shared.tls.get().client(&link.name).ok_or_else(unknown)?;
+        let tls = shared.tls.get().client(&link.name);
         let mut stream = TlsConnector::from(tls).connect(server_name(), stream).await?;
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
         if let Ok(peer) = principal_of(chain) {
             link.with_state(|state| state.certificate = Some(peer.validity));
         }
         let ours = shared.configuration.get();
-        let hello = Hello::with_digest(&ours.formation, ours.digest(), self.lane, shared.boot);
-        write_message(&mut stream, &extras.after(hello.encode())).await?;
-        let answer = read_message(&mut stream, HELLO_BYTES_MAX).await?;
-        let answer = answer.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?;
-        match Answer::decode(&answer)? {
-            Answer::Refused(why) => Err(CallError::Refused(why)),
-            Answer::Welcome { version, .. } if !(VERSION_OLDEST..=VERSION_NEWEST).contains(&version) => {
+        let oldest = version_oldest(&ours);
+        let hello =
+            Hello { oldest, ..Hello::with_digest(&ours.formation, ours.digest(), self.lane, shared.boot) };
+        write_message(&mut stream, &sender(&ours).after(extras.after(hello.encode()))).await?;
+        let message = read_message(&mut stream, HELLO_BYTES_MAX).await?;
+        let message = message.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?;
+        let (answer, theirs) = (Answer::decode(&message)?, Sender::of::<Answer>(&message));
+        if let Some(theirs) = theirs
+            && let Some(why) = exchange(&mut stream, &ours, (&link.name, theirs), &self.peers.inbox).await?
+        {
+            return Err(CallError::Mismatch(why));
+        }
+        match (answer, theirs) {
+            // An earlier release compares the members before the versions.
+            (Answer::Refused(Refused::IdMap), None) if oldest == VERSION_CHANGES => {
+                Err(CallError::Refused(Refused::Version {
+                    oldest: VERSION_OLDEST,
+                    newest: VERSION_CHANGES - 1,
+                }))
+            }
+            (Answer::Refused(why), _) => Err(CallError::Refused(why)),
+            (Answer::Welcome { version, .. }, _) if !(oldest..=VERSION_NEWEST).contains(&version) => {
                 Err(CallError::Refused(Refused::Version { oldest: version, newest: version }))
             }
-            Answer::Welcome { version, configuration } => {
-                link.welcomed(configuration, Version::new(version, Extras::of::<Answer>(&answer)));
+            (Answer::Welcome { .. }, Some(theirs)) if theirs.id != link.member => {
+                Err(CallError::Mismatch(format!(
+                    "the host there has id {}, not {}: it is a former member with the same name, or has an old formation.toml",
+                    theirs.id, link.member
+                )))
+            }
+            (Answer::Welcome { version, configuration }, _) => {
+                link.welcomed(configuration, Version::new(version, Extras::of::<Answer>(&message)));
                 Ok(Called { stream, version, introduction: self.introduction, pace: self.pace })
             }
         }
@@ -182,5 +204,5 @@ impl Call {
 }
 
 fn unknown() -> CallError {
-    CallError::Mismatch("it is not in formation.toml any more".into())
+    CallError::Mismatch("it is no longer a member".into())
 }

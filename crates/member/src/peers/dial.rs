@@ -32,11 +32,25 @@ impl Peers {
     /// Begins to call everybody, and does not stop.
     pub fn call(self: &Arc<Self>) {
         tokio::spawn(keep_looking_up(Arc::clone(self)));
-        for link in self.links.values() {
-            tokio::spawn(keep_checking(Arc::clone(self), Arc::clone(link)));
-            for lane in Lane::ALL {
-                tokio::spawn(keep_connected(Arc::clone(self), Arc::clone(link), lane));
-            }
+        self.links.get().values().for_each(|link| self.keep_up(link));
+    }
+
+    /// Call after the configuration has changed. New members are called, and connections with former ones are closed. If the
+    /// formation or our certificate has changed, each other connection is replaced once a new one is open.
+    pub fn reloaded(self: &Arc<Self>) {
+        self.renew_links().iter().for_each(|link| self.keep_up(link));
+        self.reloads.send_replace(());
+    }
+
+    /// Keeps the connections of `link` open until it is closed.
+    fn keep_up(self: &Arc<Self>, link: &Arc<Link>) {
+        let (peers, checked) = (Arc::clone(self), Arc::clone(link));
+        tokio::spawn(async move { checked.while_open(keep_checking(peers, Arc::clone(&checked))).await });
+        for lane in Lane::ALL {
+            let (peers, link) = (Arc::clone(self), Arc::clone(link));
+            tokio::spawn(
+                async move { link.while_open(keep_connected(peers, Arc::clone(&link), lane)).await },
+            );
         }
     }
 }

@@ -13,7 +13,7 @@ use super::outbox::Outbox;
 use crate::config::MemberName;
 use crate::net::PACKET_BYTES_SMALL;
 use crate::repeats::Repeats;
-use crate::wire::{Extras, Lane};
+use crate::wire::{Extras, Lane, VERSION_CHANGES};
 
 /// What may take the pulse lane while the bulk lane is down, in bytes: votes and commands, no lists.
 const DETOUR_BYTES_MAX: usize = 4096;
@@ -38,6 +38,7 @@ pub(super) struct Link {
     pub(super) path: watch::Sender<Option<SocketAddr>>,
     /// How often we have refused it.
     pub(super) refusals: Mutex<Repeats>,
+    is_closed: watch::Sender<bool>,
 }
 
 /// What is known about the connections with one member.
@@ -162,7 +163,28 @@ impl Link {
             called: Lane::ALL.map(|lane| (lane, watch::Sender::default())).into(),
             path: watch::Sender::default(),
             refusals: Mutex::default(),
+            is_closed: watch::Sender::default(),
         }
+    }
+
+    /// Ends its connections and tasks.
+    pub(super) fn close(&self) {
+        self.is_closed.send_replace(true);
+    }
+
+    /// Runs `work` until it ends or the link is closed.
+    pub(super) async fn while_open(&self, work: impl Future<Output = ()>) {
+        let mut is_closed = self.is_closed.subscribe();
+        tokio::select! {
+            biased;
+            _ = is_closed.wait_for(|is_closed| *is_closed) => {}
+            () = work => {}
+        }
+    }
+
+    /// The version of the wire as of the last handshake that succeeded.
+    pub(super) fn wire(&self) -> Option<u16> {
+        self.with_state(|state| state.version.as_ref().map(|version| version.wire))
     }
 
     pub(super) fn set_calling(&self, lane: Lane, calling: Calling) {
@@ -177,6 +199,10 @@ impl Link {
     /// Records a handshake that has succeeded, in either direction.
     pub(super) fn welcomed(&self, configuration: [u8; 32], version: Version) {
         self.refusals.lock().unwrap_or_else(PoisonError::into_inner).succeeded();
+        if version.wire < VERSION_CHANGES && self.wire() >= Some(VERSION_CHANGES) {
+            // The member was downgraded, and may be unable to read what waits.
+            self.outboxes.values().for_each(Outbox::clear);
+        }
         self.with_state(|state| {
             (state.configuration, state.version, state.refused) = (Some(configuration), Some(version), None);
         });

@@ -6,13 +6,14 @@ use std::sync::Arc;
 use sitegate_protocol::{Boot, Frame, MemberId};
 use tokio::sync::watch;
 
+use super::handshake::version_oldest;
 use super::inbox::Inbox;
 use super::link::{Link, LinkState};
 use super::tcp::Pace;
-use crate::config::MemberName;
+use crate::live::Live;
 use crate::net::Resolver;
 use crate::shared::Shared;
-use crate::wire::{self, Lane};
+use crate::wire::{self, Lane, VERSION_CHANGES};
 
 /// The file in the state directory with the last known addresses of the other members.
 const ADDRESSES_FILE: &str = "addresses.json";
@@ -21,7 +22,7 @@ const ADDRESSES_FILE: &str = "addresses.json";
 #[derive(Debug)]
 pub struct Peers {
     pub(super) shared: Arc<Shared>,
-    pub(super) links: BTreeMap<MemberId, Arc<Link>>,
+    pub(super) links: Live<BTreeMap<MemberId, Arc<Link>>>,
     pub(super) inbox: Inbox,
     pub(super) resolver: Resolver,
     /// Changes with each reload.
@@ -32,17 +33,51 @@ impl Peers {
     /// Knows all other members and calls none yet.
     #[must_use]
     pub fn new(shared: Arc<Shared>, inbox: Inbox) -> Self {
-        let link =
-            |(member, name): (MemberId, &MemberName)| (member, Arc::new(Link::new(member, name.clone())));
-        let links = shared.names.others().map(link).collect();
         let resolver = Resolver::for_daemon(shared.configuration.get().local.state_dir.join(ADDRESSES_FILE));
-        Self { links, inbox, resolver, reloads: watch::Sender::new(()), shared }
+        let peers = Self {
+            links: Live::new(BTreeMap::new()),
+            inbox,
+            resolver,
+            reloads: watch::Sender::new(()),
+            shared,
+        };
+        peers.renew_links();
+        peers
+    }
+
+    /// Makes the links match the configuration, and returns the new ones. A retired member has none.
+    pub(super) fn renew_links(&self) -> Vec<Arc<Link>> {
+        let (ours, mut before) = (self.shared.configuration.get(), BTreeMap::clone(&self.links.get()));
+        let (mut links, mut new) = (BTreeMap::new(), Vec::new());
+        for member in
+            ours.formation.members.iter().filter(|member| *member != ours.me() && !ours.is_retired())
+        {
+            let id = member.member_id();
+            let still_fits = |link: &Arc<Link>| {
+                link.name == member.name && link.wire().is_none_or(|wire| wire >= version_oldest(&ours))
+            };
+            let kept = if before.get(&id).is_some_and(still_fits) { before.remove(&id) } else { None };
+            let link = kept.unwrap_or_else(|| {
+                let link = Arc::new(Link::new(id, member.name.clone()));
+                new.push(Arc::clone(&link));
+                link
+            });
+            links.insert(id, link);
+        }
+        self.links.swap(links);
+        before.values().for_each(|link| link.close());
+        new
+    }
+
+    pub(super) fn link(&self, member: MemberId) -> Option<Arc<Link>> {
+        self.links.get().get(&member).cloned()
     }
 
     /// Sends a frame, as far as there is a way. Bodies that must not wait go before the rest.
     pub fn send(&self, to: MemberId, sent: Boot, frame: Frame) {
-        let Some(link) = self.links.get(&to) else { return };
+        let Some(link) = self.link(to) else { return };
         let Frame { header, mut bodies } = frame;
+        bodies.retain(|body| !body.is_of_changing_formation() || link.wire() >= Some(VERSION_CHANGES));
         let prompt = bodies.extract_if(.., |body| body.is_prompt()).collect();
         for (lane, bodies) in [(Lane::Pulse, prompt), (Lane::Bulk, bodies)] {
             if bodies.is_empty() {
@@ -60,15 +95,16 @@ impl Peers {
         }
     }
 
-    /// Call after a reload. If the formation file or our certificate has changed, each connection is replaced once a new one is open.
-    pub fn reloaded(&self) {
-        self.reloads.send_replace(());
-    }
-
     /// How it stands with each of the others.
     #[must_use]
     pub fn states(&self) -> BTreeMap<MemberId, LinkState> {
-        self.links.iter().map(|(id, link)| (*id, link.state())).collect()
+        self.links.get().iter().map(|(id, link)| (*id, link.state())).collect()
+    }
+
+    /// Looks up the addresses of members, and remembers the last known ones.
+    #[must_use]
+    pub const fn resolver(&self) -> &Resolver {
+        &self.resolver
     }
 
     pub(super) fn pace(&self) -> Pace {

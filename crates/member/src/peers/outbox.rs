@@ -57,6 +57,11 @@ impl Outbox {
         dropped
     }
 
+    /// Drops all that waits.
+    pub(super) fn clear(&self) {
+        *self.waiting.lock().unwrap_or_else(PoisonError::into_inner) = Waiting::default();
+    }
+
     /// Waits for messages and takes some, in order. Safe to cancel.
     pub(super) async fn take(&self) -> Vec<u8> {
         loop {

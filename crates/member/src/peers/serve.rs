@@ -14,15 +14,18 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::server::TlsStream;
 use tracing::{error, info, warn};
 
+use super::handshake::{answer, exchange, sender};
 use super::link::{Link, Version};
 use super::mesh::Peers;
 use super::silence::SILENT_MAX;
 use super::tcp::{MESSAGE_WITHIN, set_up};
+use crate::config::MemberName;
 use crate::repeats::Tally;
 use crate::tls::{Peer, Principal, Standing, explain};
 use crate::wire::{
     Answer, ECHO, Extras, HELLO_BYTES_MAX, Hello, Lane, PACKET_BYTES_MAX, PADDING_BYTES_MAX, Packet, Refused,
-    VERSION_PROBES, WireError, decode, padding_of, read_length, read_message, read_rest, write_message,
+    Sender, VERSION_PROBES, WireError, decode, padding_of, read_length, read_message, read_rest,
+    write_message,
 };
 
 /// How often the caller gets an echo while the driver has no room for its frames, so that it does not replace the connection.
@@ -32,14 +35,9 @@ const BUSY_ECHO_EVERY: Duration = Duration::from_millis(250);
 /// said in the log, and nobody else is any worse for it.
 pub async fn serve(peers: &Arc<Peers>, mut stream: TlsStream<TcpStream>, address: SocketAddr, caller: &Peer) {
     let Principal::Member(name) = &caller.principal else { return };
-    let Some(link) = peers.shared.names.id(name.as_str()).and_then(|id| peers.links.get(&id)) else {
-        let complaints = &peers.shared.complaints;
-        complaints.about(address.ip(), || {
-            format!("a connection used this member's own certificate: are there two members named {name}?")
-        });
-        return;
-    };
-    link.with_state(|state| state.certificate = Some(caller.validity));
+    if let Some(link) = link_named(peers, name) {
+        link.with_state(|state| state.certificate = Some(caller.validity));
+    }
     let (complaints, now) = (&peers.shared.complaints, SystemTime::now());
     match caller.standing(now) {
         Standing::Valid => {}
@@ -54,9 +52,9 @@ pub async fn serve(peers: &Arc<Peers>, mut stream: TlsStream<TcpStream>, address
         }),
     }
     if let Err(error) = set_up(stream.get_ref().0, peers.pace()) {
-        warn!(member = %link.name, %error, "cannot set up a connection");
+        warn!(member = %name, %error, "cannot set up a connection");
     }
-    listen_to(peers, link, &mut stream, address.ip()).await;
+    listen_to(peers, name, &mut stream, address.ip()).await;
 }
 
 /// Takes what `caller` says over `stream`, which is known to be it, until that ends.
@@ -66,28 +64,35 @@ pub async fn serve_stream(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     address: IpAddr,
 ) {
-    if let Some(link) = peers.links.get(&caller) {
-        listen_to(peers, link, stream, address).await;
+    if let Some(link) = peers.link(caller) {
+        listen_to(peers, &link.name, stream, address).await;
     }
+}
+
+fn link_named(peers: &Peers, name: &MemberName) -> Option<Arc<Link>> {
+    peers.links.get().values().find(|link| link.name == *name).cloned()
 }
 
 async fn listen_to(
     peers: &Peers,
-    link: &Link,
+    name: &MemberName,
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     address: IpAddr,
 ) {
-    let (complaints, name) = (&peers.shared.complaints, &link.name);
-    match timeout(MESSAGE_WITHIN, greet(peers, link, stream)).await {
+    let complaints = &peers.shared.complaints;
+    match timeout(MESSAGE_WITHIN, greet(peers, name, stream, address)).await {
         // The caller judges a check by whether the echo arrives.
-        Ok(Ok(Some(greeted))) if greeted.is_path_check => {
+        Ok(Ok(Some((_, greeted)))) if greeted.is_path_check => {
             drop(timeout(SILENT_MAX, answer_check(stream)).await);
         }
-        Ok(Ok(Some(greeted))) => {
+        Ok(Ok(Some((link, greeted)))) => {
             // It runs and we accept it: no need to wait before calling back.
             link.shown.values().for_each(tokio::sync::Notify::notify_one);
-            let why = Served::begin(peers, link, greeted).run(stream).await;
-            complaints.note_end(address, name, greeted.lane, why);
+            let served = async {
+                let why = Served::begin(peers, &link, greeted).run(stream).await;
+                complaints.note_end(address, name, greeted.lane, why);
+            };
+            link.while_open(served).await;
         }
         Ok(Ok(None)) => {}
         Ok(Err(error)) => complaints
@@ -107,43 +112,74 @@ struct Greeted {
 
 async fn greet(
     peers: &Peers,
-    link: &Link,
+    name: &MemberName,
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
-) -> Result<Option<Greeted>, WireError> {
+    address: IpAddr,
+) -> Result<Option<(Arc<Link>, Greeted)>, WireError> {
     let Some(message) = read_message(stream, HELLO_BYTES_MAX).await? else { return Ok(None) };
-    let hello = Hello::decode(&message)?;
-    let ours = peers.shared.configuration.get();
-    let answer = hello.answer(&ours.formation, ours.digest());
-    write_message(stream, &Extras::ours().after(answer.encode())).await?;
-    match answer {
-        Answer::Welcome { version, .. } => {
+    let (hello, theirs) = (Hello::decode(&message)?, Sender::of::<Hello>(&message));
+    let (ours, link) = (peers.shared.configuration.get(), link_named(peers, name));
+    let complain =
+        |why: &str| peers.shared.complaints.about(address, || format!("refused member {name}: {why}"));
+    let answer = answer(&ours, name, &hello, theirs);
+    if link.is_none() && matches!(answer, Answer::Welcome { .. }) {
+        peers.shared.complaints.about(address, || {
+            format!("a connection used this member's own certificate: are there two members named {name}?")
+        });
+        return Ok(None);
+    }
+    write_message(stream, &sender(&ours).after(Extras::ours().after(answer.encode()))).await?;
+    if let Some(theirs) = theirs
+        && let Some(why) = exchange(stream, &ours, (name, theirs), &peers.inbox).await?
+    {
+        complain(&why);
+        return Ok(None);
+    }
+    // A former member with the same name says nothing about the link to its successor.
+    match (
+        answer,
+        link.filter(|link| {
+            theirs.is_none_or(|it| it.id == link.member) || answer == Answer::Refused(Refused::IdMap)
+        }),
+    ) {
+        (Answer::Welcome { version, .. }, link) => {
+            let Some(link) = link else { return Ok(None) };
             let extras = Extras::of::<Hello>(&message);
             let is_path_check = extras.as_ref().is_some_and(|extras| extras.is_path_check);
             link.welcomed(hello.configuration, Version::new(version, extras));
             let has_probes = version >= VERSION_PROBES;
-            Ok(Some(Greeted { lane: hello.lane, boot: hello.boot, has_probes, is_path_check }))
+            return Ok(Some((
+                link,
+                Greeted { lane: hello.lane, boot: hello.boot, has_probes, is_path_check },
+            )));
         }
-        Answer::Refused(why) => {
-            let why = match why {
-                Refused::IdMap => {
-                    "its formation.toml has other members, numbers or roles than ours".to_owned()
-                }
-                Refused::Version { .. } => {
-                    format!(
-                        "it speaks versions {} to {} of the members' protocol",
-                        hello.oldest, hello.newest
-                    )
-                }
-            };
-            let tally =
-                link.refusals.lock().unwrap_or_else(PoisonError::into_inner).failed(&why, Instant::now());
-            if let Some(Tally { failures, for_s }) = tally {
-                error!(member = %link.name, why, failures, for_s, "refused a member");
-            }
-            link.with_state(|state| state.refused = state.refused.take().or(Some(why)));
-            Ok(None)
-        }
+        (Answer::Refused(why), Some(link)) => note_refusal(&link, in_our_words(why, &hello)),
+        (Answer::Refused(why), None) => complain(&in_our_words(why, &hello)),
     }
+    Ok(None)
+}
+
+/// Why this member has refused a caller.
+fn in_our_words(refused: Refused, hello: &Hello) -> String {
+    match refused {
+        Refused::IdMap => "its formation.toml has other members, numbers or roles than ours".into(),
+        Refused::Version { oldest, .. } => {
+            let hint =
+                if hello.newest < oldest { ", and this formation needs a later one: upgrade it" } else { "" };
+            format!("it speaks versions {} to {} of the members' protocol{hint}", hello.oldest, hello.newest)
+        }
+        Refused::NotListed => "the formation has no such member, as far as this member knows".into(),
+        Refused::CallerRetired => "it was removed from the formation".into(),
+        Refused::Retired => "this member was removed from the formation".into(),
+    }
+}
+
+fn note_refusal(link: &Link, why: String) {
+    let tally = link.refusals.lock().unwrap_or_else(PoisonError::into_inner).failed(&why, Instant::now());
+    if let Some(Tally { failures, for_s }) = tally {
+        error!(member = %link.name, why, failures, for_s, "refused a member");
+    }
+    link.with_state(|state| state.refused = state.refused.take().or(Some(why)));
 }
 
 /// Echoes the one probe of a connection that checks the path.

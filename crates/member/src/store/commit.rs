@@ -114,7 +114,9 @@ impl sitegate_protocol::Store for Store {
         let lsn = Lsn(self.lsn.0 + 1);
         let records: Vec<&Record> = records.collect();
         self.write(|store| {
-            let is_logged = store.wal.append(lsn, store.tally.sum, &records)?;
+            // The format changes in the database, where an earlier release looks before it reads the log.
+            let is_logged =
+                !store.tally.is_outgrown_by(&records) && store.wal.append(lsn, store.tally.sum, &records)?;
             if is_logged { Ok(()) } else { store.transact(lsn, &records) }
         })?;
         self.lsn = lsn;

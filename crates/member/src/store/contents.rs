@@ -3,7 +3,9 @@
 use redb::{Database, ReadTransaction, ReadableDatabase, ReadableTable, TableError};
 use sitegate_protocol::{Durable, Lsn, Record, Slot};
 
-use super::layout::{BACKLOG, META, META_FORMAT, META_LSN, META_OWNER, META_SUM, RECORDS, is_known};
+use super::layout::{
+    BACKLOG, FORMAT_VERSION, META, META_FORMAT, META_LSN, META_OWNER, META_SUM, RECORDS, is_known,
+};
 use super::owner::{Owner, OwnerRecord};
 use super::records::{Tally, decode_commit};
 use super::sum::Sum;
@@ -62,7 +64,8 @@ pub(super) fn read_all(database: &Database) -> Result<Contents, NotRead> {
         }
     }
     let lsn = Lsn(u64::from_le_bytes(number(META_LSN, &lsn)?));
-    let tally = read_backlog(&transaction, &mut durable, Tally { lsn, sum, backlog: 0 })?;
+    let tally = Tally { lsn, sum, backlog: 0, has_newest_format: format == FORMAT_VERSION };
+    let tally = read_backlog(&transaction, &mut durable, tally)?;
     let written = Sum::from_bytes(number(META_SUM, &word(META_SUM)?)?);
     let rest = if tally.sum == written {
         Ok((durable, tally))

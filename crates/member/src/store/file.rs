@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use redb::{BackendError, StorageBackend};
 
-use super::layout::{BLOCK_BYTES, DATABASE_OFFSET, FORMAT_VERSION, MAGIC, WAL_BLOCKS};
+use super::layout::{BLOCK_BYTES, DATABASE_OFFSET, FORMAT_FILE, MAGIC, WAL_BLOCKS};
 
 /// One block of the file.
 pub(super) type Block = [u8; BLOCK_BYTES];
@@ -38,7 +38,7 @@ impl<E: Into<redb::DatabaseError>> From<E> for NotOpened {
 impl StoreFile {
     /// Lays out an empty one. The log's blocks are written, not only reserved: then a commit changes nothing else on the disk.
     pub(super) fn create(whole: impl StorageBackend) -> io::Result<Self> {
-        let mut front = [&MAGIC[..], &FORMAT_VERSION.to_le_bytes()[..1]].concat();
+        let mut front = [&MAGIC[..], &[FORMAT_FILE]].concat();
         front.resize(DATABASE_OFFSET, 0);
         whole.set_len(DATABASE_OFFSET as u64)?;
         whole.write(0, &front)?;
@@ -53,10 +53,10 @@ impl StoreFile {
             return Err(too_short());
         }
         whole.read(0, &mut first)?;
-        let offset = match first.strip_prefix(MAGIC).map(|format| u32::from(format[0])) {
+        let offset = match first.strip_prefix(MAGIC).map(|format| format[0]) {
             None => 0,
-            Some(FORMAT_VERSION) => DATABASE_OFFSET as u64,
-            Some(other) => return Err(NotOpened::OtherFormat(other)),
+            Some(FORMAT_FILE) => DATABASE_OFFSET as u64,
+            Some(other) => return Err(NotOpened::OtherFormat(other.into())),
         };
         if length <= offset {
             return Err(too_short());

@@ -2,8 +2,12 @@
 
 use redb::TableDefinition;
 
-/// The newest format of a store; a daemon opens no later one. Its file begins by saying so, and has a write-ahead log.
-pub const FORMAT_VERSION: u32 = 3;
+/// The newest format of a store; a daemon opens no later one. A database says so of itself from the commit on that first has a
+/// membership or a committed text, with or without a backlog.
+pub const FORMAT_VERSION: u32 = 4;
+
+/// What a file with a write-ahead log says of itself at its beginning.
+pub(super) const FORMAT_FILE: u8 = 3;
 
 /// What a database says of itself while it has no backlog. Where it is all of the file, builds that know of none can open it.
 pub(super) const FORMAT_PLAIN: u32 = 1;
@@ -12,7 +16,7 @@ pub(super) const FORMAT_BACKLOG: u32 = 2;
 
 /// Whether a database that says so can be read.
 pub(super) const fn is_known(format: u32) -> bool {
-    matches!(format, FORMAT_PLAIN | FORMAT_BACKLOG)
+    matches!(format, FORMAT_PLAIN | FORMAT_BACKLOG | FORMAT_VERSION)
 }
 
 /// How files begin from format 3 on. The next byte is the format.
@@ -25,7 +29,7 @@ pub(super) const WAL_BLOCKS: usize = 32;
 pub const DATABASE_OFFSET: usize = (1 + WAL_BLOCKS) * BLOCK_BYTES;
 
 /// The file's name in the state directory.
-pub(super) const FILE: &str = "store.redb";
+pub(crate) const FILE: &str = "store.redb";
 /// Where it is made, so that a half-made one is never taken for one.
 pub(super) const FILE_NEW: &str = "store.redb.new";
 /// The lock's name in the state directory.
@@ -38,7 +42,7 @@ pub(super) const BACKLOG: TableDefinition<&[u8], &[u8]> = TableDefinition::new("
 
 /// What is told about the whole, by the names below.
 pub(super) const META: TableDefinition<&str, &[u8]> = TableDefinition::new("meta");
-/// [`FORMAT_BACKLOG`] or [`FORMAT_PLAIN`], little endian.
+/// [`FORMAT_VERSION`], [`FORMAT_BACKLOG`] or [`FORMAT_PLAIN`], little endian.
 pub(super) const META_FORMAT: &str = "format";
 /// Postcard of [`OwnerRecord`](super::owner::OwnerRecord).
 pub(super) const META_OWNER: &str = "owner";

@@ -9,7 +9,9 @@ use std::borrow::Cow;
 use redb::WriteTransaction;
 use sitegate_protocol::{Lsn, Record};
 
-use super::layout::{BACKLOG, FORMAT_BACKLOG, FORMAT_PLAIN, META, META_FORMAT, META_LSN, META_SUM, RECORDS};
+use super::layout::{
+    BACKLOG, FORMAT_BACKLOG, FORMAT_PLAIN, FORMAT_VERSION, META, META_FORMAT, META_LSN, META_SUM, RECORDS,
+};
 use super::sum::Sum;
 
 /// Records that make a commit a large one.
@@ -29,9 +31,16 @@ pub(super) struct Tally {
     pub(super) sum: Sum,
     /// Commits in the backlog.
     pub(super) backlog: usize,
+    /// Whether it has ever had a record that earlier releases cannot read.
+    pub(super) has_newest_format: bool,
 }
 
 impl Tally {
+    /// Whether `records` need a later format than the database says it has.
+    pub(super) fn is_outgrown_by(&self, records: &[&Record]) -> bool {
+        !self.has_newest_format && records.iter().any(|record| record.is_of_changing_formation())
+    }
+
     /// Writes `records`, with `lsn` as the count of commits. Without any it only works off some of the backlog.
     pub(super) fn write(
         &mut self,
@@ -43,7 +52,12 @@ impl Tally {
         self.sum.remove((META_LSN.as_bytes(), &self.lsn.0.to_le_bytes()));
         self.sum.add((META_LSN.as_bytes(), &lsn.0.to_le_bytes()));
         self.lsn = lsn;
-        let format = if self.backlog > 0 { FORMAT_BACKLOG } else { FORMAT_PLAIN };
+        self.has_newest_format |= self.is_outgrown_by(records);
+        let format = match self.backlog {
+            _ if self.has_newest_format => FORMAT_VERSION,
+            0 => FORMAT_PLAIN,
+            _ => FORMAT_BACKLOG,
+        };
         let mut meta = transaction.open_table(META)?;
         meta.insert(META_LSN, lsn.0.to_le_bytes().as_slice())?;
         meta.insert(META_FORMAT, format.to_le_bytes().as_slice())?;

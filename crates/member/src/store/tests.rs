@@ -4,7 +4,8 @@ use std::path::Path;
 use redb::Database;
 use redb::backends::FileBackend;
 use sitegate_protocol::{
-    Ballot, Durable, Identity, Key, Lsn, MemberId, Record, Register, Slot, Store as _, TicketName,
+    Author, Ballot, Date, Durable, Identity, Key, Lsn, MemberId, Record, Register, Revision, Slot,
+    Store as _, TicketName, Value,
 };
 
 use super::contents::read_all;
@@ -237,8 +238,39 @@ fn another_format_is_told() {
     drop(database);
     let error = open(directory.path(), &paris()).unwrap_err();
     assert!(matches!(error, OpenError::OtherFormat { found: 9, .. }), "{error}");
-    let error = as_if_killed(directory.path(), |bytes| bytes[MAGIC.len()] = 4).unwrap_err();
-    assert!(matches!(error, OpenError::OtherFormat { found: 4, .. }), "{error}");
+    let error = as_if_killed(directory.path(), |bytes| bytes[MAGIC.len()] = 5).unwrap_err();
+    assert!(matches!(error, OpenError::OtherFormat { found: 5, .. }), "{error}");
+}
+
+#[test]
+fn the_format_changes_in_the_commit_that_earlier_releases_cannot_read() {
+    let directory = tempfile::tempdir().unwrap();
+    made(directory.path());
+    let format = |store: &Store| read_all(&store.database).ok().unwrap().format;
+    let mut store = open(directory.path(), &paris()).unwrap().store;
+    fill(&mut store, 3);
+    assert_eq!(format(&store), FORMAT_PLAIN);
+    let author = Author::none();
+    let revision = Revision {
+        version: 1,
+        text: "#".repeat(Revision::TEXT_BYTES_MAX),
+        author,
+        reason: String::new(),
+        at: Date(0),
+    };
+    let mut register = Register::default();
+    // A promise alone is small enough for the log.
+    register.promise(Ballot::new(1, 1)).unwrap();
+    store.commit([Record::Register(Revision::CURRENT, register.clone())].iter()).unwrap();
+    assert_eq!(format(&store), FORMAT_VERSION);
+    let value = Value::Configuration(revision.into());
+    register.accept(Ballot::new(1, 1), &value).unwrap();
+    store.commit([Record::Register(Revision::CURRENT, register.clone())].iter()).unwrap();
+    drop(store);
+    let Loaded { mut store, durable, .. } = open(directory.path(), &paris()).unwrap();
+    assert_eq!(durable.registers.get(&Revision::CURRENT), Some(&register));
+    store.commit([Record::Touch].iter()).unwrap();
+    assert_eq!(format(&store), FORMAT_VERSION, "it never goes back");
 }
 
 #[test]

@@ -1,6 +1,5 @@
 //! What a process shows of itself and whom it trusts, from the files of `[tls]`.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use rustls::client::Resumption;
@@ -124,8 +123,8 @@ impl Credentials {
     }
 
     /// For the port that `members`, operators and viewers of the formation connect to.
-    pub fn server(&self, members: BTreeSet<MemberName>) -> Arc<ServerConfig> {
-        let verifier = ClientVerifier { trust: self.trust.clone(), members };
+    pub fn server(&self) -> Arc<ServerConfig> {
+        let verifier = ClientVerifier { trust: self.trust.clone() };
         let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_protocol_versions(&[&rustls::version::TLS13])
             .expect("the ring provider speaks TLS 1.3")

@@ -1,6 +1,5 @@
 //! A member's TLS configurations, as of one loading of its files.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use rustls::{ClientConfig, ServerConfig};
@@ -17,7 +16,6 @@ pub struct MemberTls {
     pub credentials: Credentials,
     /// For the port that the others connect to.
     pub server: Arc<ServerConfig>,
-    clients: BTreeMap<MemberName, Arc<ClientConfig>>,
 }
 
 impl MemberTls {
@@ -25,18 +23,11 @@ impl MemberTls {
     pub fn load(files: &TlsFiles, formation: &Formation, me: &MemberName) -> Result<Self, ConfigError> {
         let credentials = Credentials::load(files)?;
         credentials.expect_member(files, &formation.name, me)?;
-        let names = || formation.members.iter().map(|member| member.name.clone());
-        Ok(Self {
-            server: credentials.server(names().collect()),
-            clients: names()
-                .map(|name| (name.clone(), credentials.client_to(&name, Service::Peer)))
-                .collect(),
-            credentials,
-        })
+        Ok(Self { server: credentials.server(), credentials })
     }
 
-    /// For calling `member` as a peer: the handshake fails if anybody else answers. None if the formation has no such member.
-    pub fn client(&self, member: &MemberName) -> Option<Arc<ClientConfig>> {
-        self.clients.get(member).cloned()
+    /// For calling `member` as a peer: the handshake fails if anybody else answers.
+    pub fn client(&self, member: &MemberName) -> Arc<ClientConfig> {
+        self.credentials.client_to(member, Service::Peer)
     }
 }

@@ -64,8 +64,8 @@ pub enum Refusal {
     /// Of another formation, although our CA signed it.
     #[error("it is {0}, but this is formation {1}")]
     OtherFormation(Subject, FormationName),
-    /// Of this formation, but not in its file.
-    #[error("{0} is not in this member's formation.toml")]
+    /// A person's certificate where a member's was expected.
+    #[error("{0} answered, and is not a member")]
     NotAMember(Principal),
     /// Not whom we meant to call.
     #[error("{found} answered where {expected} was expected")]

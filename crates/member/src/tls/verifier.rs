@@ -1,6 +1,5 @@
 //! [`Trust`] in the form that rustls asks for.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -99,12 +98,10 @@ impl ServerCertVerifier for ServerVerifier {
     signatures_of_tls13!();
 }
 
-/// Checks the clients of a server.
+/// Checks the clients of a server. Whether a member still belongs to the formation, or already does, turns out after the handshake.
 #[derive(Debug)]
 pub(super) struct ClientVerifier {
     pub(super) trust: Arc<Trust>,
-    /// Members that stand in the formation file.
-    pub(super) members: BTreeSet<MemberName>,
 }
 
 impl ClientVerifier {
@@ -114,13 +111,7 @@ impl ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Refusal> {
-        let peer = self.trust.check(certificate, intermediates, KeyUsage::client_auth(), now)?;
-        match &peer.principal {
-            Principal::Member(name) if !self.members.contains(name) => {
-                Err(Refusal::NotAMember(peer.principal))
-            }
-            Principal::Member(_) | Principal::Operator(_) | Principal::Viewer(_) => Ok(()),
-        }
+        self.trust.check(certificate, intermediates, KeyUsage::client_auth(), now).map(drop)
     }
 }
 

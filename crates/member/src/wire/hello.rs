@@ -2,6 +2,7 @@
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use sitegate_protocol::{Epoch, MemberId};
 
 use super::message::{WireError, encode};
 use crate::config::{Formation, FormationDigest};
@@ -9,7 +10,9 @@ use crate::config::{Formation, FormationDigest};
 /// The oldest version of frames that this one understands.
 pub const VERSION_OLDEST: u16 = 1;
 /// The newest version of frames that this one understands.
-pub const VERSION_NEWEST: u16 = 2;
+pub const VERSION_NEWEST: u16 = 3;
+/// The first version in which members and configuration can change. Once they have, no earlier one is spoken.
+pub const VERSION_CHANGES: u16 = 3;
 /// The longest release that is shown, in characters.
 const RELEASE_CHARS_MAX: usize = 32;
 
@@ -54,7 +57,7 @@ pub struct Hello {
     pub oldest: u16,
     /// The newest.
     pub newest: u16,
-    /// Of the formation's name and its members' numbers, names and roles: who differs in it is refused.
+    /// Of the formation's name and its members' numbers, names and roles: who differs in it is refused, unless either side has a membership.
     pub id_map: [u8; 32],
     /// Of the whole formation file: who differs in it is warned of.
     pub configuration: [u8; 32],
@@ -65,7 +68,7 @@ pub struct Hello {
 }
 
 /// The other side's only message.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Answer {
     /// Go on.
     Welcome {
@@ -111,6 +114,30 @@ impl Extras {
     }
 }
 
+/// What follows the [`Extras`], since version 3. A name does not identify a member: its successor may have the same.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sender {
+    /// The sender's number.
+    pub id: MemberId,
+    /// The rank of its membership; `None` while it has only its formation.toml.
+    pub rank: Option<(u32, Epoch)>,
+}
+
+impl Sender {
+    /// `message`, followed by this.
+    #[must_use]
+    pub fn after(&self, mut message: Vec<u8>) -> Vec<u8> {
+        message.extend(encode(self));
+        message
+    }
+
+    /// Reads it from behind the `T` and the [`Extras`] that `message` begins with, if it is there.
+    #[must_use]
+    pub fn of<T: DeserializeOwned>(message: &[u8]) -> Option<Self> {
+        postcard::take_from_bytes::<(T, Extras, Self)>(message).ok().map(|((_, _, sender), _later)| sender)
+    }
+}
+
 /// Why a caller was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refused {
@@ -125,6 +152,15 @@ pub enum Refused {
     /// The formation files differ in who is who.
     #[error("its formation.toml has other members, numbers or roles: make the files the same")]
     IdMap,
+    /// The called member knows no member with the caller's id and name. Since version 3.
+    #[error("it does not know this member yet")]
+    NotListed,
+    /// The caller was removed from the formation. Since version 3.
+    #[error("this member was removed from the formation")]
+    CallerRetired,
+    /// The called member was removed from the formation. Since version 3.
+    #[error("it was removed from the formation")]
+    Retired,
 }
 
 impl Hello {
@@ -145,19 +181,6 @@ impl Hello {
             lane,
             boot,
         }
-    }
-
-    /// What a member with `formation`, which has this digest, answers.
-    #[must_use]
-    pub fn answer(&self, formation: &Formation, digest: FormationDigest) -> Answer {
-        if self.id_map != *FormationDigest::of_id_map(formation).as_bytes() {
-            return Answer::Refused(Refused::IdMap);
-        }
-        let version = self.newest.min(VERSION_NEWEST);
-        if version < self.oldest || version < VERSION_OLDEST {
-            return Answer::Refused(Refused::Version { oldest: VERSION_OLDEST, newest: VERSION_NEWEST });
-        }
-        Answer::Welcome { version, configuration: *digest.as_bytes() }
     }
 
     /// Its bytes.
@@ -196,43 +219,9 @@ mod tests {
     use super::*;
     use crate::example;
 
-    /// acme with another heartbeat and another name for lyon.
-    fn formation(heartbeat: &str, second: &str) -> Formation {
-        let members = example::MEMBERS.replace("\"lyon\"", &format!("\"{second}\""));
-        example::formation(&format!("heartbeat = \"{heartbeat}\"\n{members}"))
-    }
-
-    #[test]
-    fn other_members_are_refused_and_other_times_are_not() {
-        let ours = formation("1s", "lyon");
-        let digest = FormationDigest::of(&ours);
-        let hello = |of: &Formation| Hello::new(of, Lane::Bulk, 1);
-        assert!(matches!(hello(&ours).answer(&ours, digest), Answer::Welcome { version: 2, .. }));
-        let slower = formation("2s", "lyon");
-        let Answer::Welcome { configuration, .. } = hello(&slower).answer(&ours, digest) else {
-            panic!("another heartbeat is no other formation")
-        };
-        assert_ne!(configuration, hello(&slower).configuration);
-        let other = formation("1s", "nice");
-        assert_eq!(hello(&other).answer(&ours, digest), Answer::Refused(Refused::IdMap));
-    }
-
-    #[test]
-    fn versions_are_agreed() {
-        let ours = formation("1s", "lyon");
-        let digest = FormationDigest::of(&ours);
-        let of = |oldest, newest| {
-            Hello { oldest, newest, ..Hello::new(&ours, Lane::Pulse, 1) }.answer(&ours, digest)
-        };
-        assert!(matches!(of(1, 1), Answer::Welcome { version: 1, .. }));
-        assert!(matches!(of(1, 9), Answer::Welcome { version: 2, .. }));
-        assert!(matches!(of(3, 9), Answer::Refused(Refused::Version { oldest: 1, newest: 2 })));
-        assert!(matches!(of(0, 0), Answer::Refused(Refused::Version { .. })));
-    }
-
     #[test]
     fn later_fields_are_ignored() {
-        let hello = Hello::new(&formation("1s", "lyon"), Lane::Pulse, 1);
+        let hello = Hello::new(&example::formation(example::MEMBERS), Lane::Pulse, 1);
         let mut bytes = hello.encode();
         bytes.extend([1, 2, 3]);
         assert_eq!(Hello::decode(&bytes).unwrap(), hello);

@@ -12,7 +12,7 @@ use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
 use sitegate_fence_client::status::{Deadlines, Status};
 use sitegate_fence_client::wire::Incarnation;
-use sitegate_member::config::Configuration;
+use sitegate_member::config::{Committed, Configuration};
 use sitegate_member::init::SiteIdentity;
 use sitegate_member::net::Resolver;
 use sitegate_member::peers::Pace;
@@ -78,6 +78,11 @@ impl Line {
     /// How much time the leases leave for fencing.
     pub(super) async fn allowances(&mut self) -> Result<Vec<sitegate_host::reload::Allowance>, String> {
         self.ask("/v1/fence/allowances").await
+    }
+
+    /// What the quorum has committed, unless that still has this `tag`.
+    pub(super) async fn committed(&mut self, tag: &str) -> Result<Option<Committed>, String> {
+        self.ask(&format!("/v1/site/committed?tag={tag}")).await
     }
 
     async fn ask<T: DeserializeOwned>(&mut self, path: &str) -> Result<T, String> {

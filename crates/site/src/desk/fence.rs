@@ -4,12 +4,12 @@ use sitegate_fence_client::status::Status;
 use sitegate_fence_client::wire::{Notice, Receipt};
 use sitegate_member::journal::Content;
 use sitegate_member::journal::content::{FenceLevel, Nothing, Receipt as ReceiptDetail, TokenDetail};
+use sitegate_member::settings::late_plans;
 use sitegate_member::site::SiteFacts;
 use sitegate_protocol::TicketName;
 use sitegate_shell::site::{Line, Notice as Said};
 use tracing::warn;
 
-use super::super::budget::late_plans;
 use super::super::convert::reports;
 use super::super::link::{Linked, connect};
 use super::super::plans::in_force;

@@ -1,0 +1,101 @@
+//! The formation in force: the committed text or else the file, with the stored members.
+
+use std::fmt;
+use std::sync::Arc;
+
+use sitegate_host::diagnostic::{ConfigError, Source};
+
+use super::committed::Committed;
+use super::formation::Formation;
+use super::local::Local;
+use super::member::{Member, Origin};
+use super::rewrite::with_members;
+
+/// A formation, with the text that it was read from.
+#[derive(Clone, Debug)]
+pub struct Effective {
+    /// What the text means.
+    pub formation: Formation,
+    /// A formation.toml for any member.
+    pub text: Arc<str>,
+    /// Set if this host's file means something else.
+    pub outdated: Option<Outdated>,
+}
+
+/// How this host's formation.toml differs from the formation in force. It displays as a warning with its remedy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outdated {
+    /// It lists other members or addresses. The rest of it is in force.
+    Members,
+    /// It differs from this committed version, or cannot be read.
+    Text(u64),
+}
+
+impl fmt::Display for Outdated {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("formation.toml is out of date: ")?;
+        match self {
+            Self::Members => f.write_str("the stored member list is in force, not the one in the file")?,
+            Self::Text(version) => {
+                write!(f, "version {version} of the configuration is in force, not the file")?
+            }
+        }
+        f.write_str("; replace the file with the output of `sitegate config show`, and run `sitegate reload`")
+    }
+}
+
+impl Effective {
+    /// The formation of a host that has this formation `file`. Once a text is committed, the file may be missing or invalid.
+    ///
+    /// # Errors
+    /// Everything that is wrong with the text in force.
+    pub fn of(file: Result<Source, ConfigError>, committed: &Committed) -> Result<Self, ConfigError> {
+        let Some(revision) = &committed.revision else { return Self::with_stored_members(&file?, committed) };
+        let name = format!("version {} of the configuration", revision.version);
+        let effective = Self::with_stored_members(&Source::new(name, revision.text.as_str()), committed)?;
+        let is_current = file.is_ok_and(|file| {
+            file.text() == &*effective.text
+                || Formation::parse_from(&file, Origin::Stored).is_ok_and(|file| file == effective.formation)
+        });
+        Ok(Self { outdated: (!is_current).then_some(Outdated::Text(revision.version)), ..effective })
+    }
+
+    fn with_stored_members(source: &Source, committed: &Committed) -> Result<Self, ConfigError> {
+        let Some(membership) = &committed.membership else {
+            return Ok(Self {
+                formation: Formation::parse(source)?,
+                text: source.text().into(),
+                outdated: None,
+            });
+        };
+        let text = with_members(source.text(), membership);
+        let outdated = (text != source.text()).then_some(Outdated::Members);
+        // Line numbers in diagnostics are those of the edited text.
+        let note = if outdated.is_some() { " (with the stored members)" } else { "" };
+        let edited = Source::new(format!("{}{note}", source.file().display()), text);
+        Ok(Self {
+            formation: Formation::parse_from(&edited, Origin::Stored)?,
+            text: edited.text().into(),
+            outdated,
+        })
+    }
+
+    /// Reads a member file against this formation.
+    ///
+    /// # Errors
+    /// Everything that is wrong with it. Hooks of tickets that a committed text lacks are not: this host may have been down when they
+    /// were removed.
+    pub fn local(&self, source: &Source, committed: &Committed) -> Result<Local, ConfigError> {
+        match self.me(committed) {
+            Some(me) => Local::parse_as(source, &me, committed.revision.is_none().then_some(&self.formation)),
+            None => Local::parse(source, Some(&self.formation)),
+        }
+    }
+
+    /// This member, if `committed` says who that is. A retired member is no longer in the formation.
+    pub(super) fn me(&self, committed: &Committed) -> Option<Member> {
+        let (id, profile) = committed.me.as_ref()?;
+        let last = Member::of(*id, profile)?;
+        Some(self.formation.member(&last.name).filter(|now| now.id == last.id).cloned().unwrap_or(last))
+    }
+}

@@ -1,0 +1,141 @@
+//! Who may connect, and the exchange of memberships that lets a member that is behind catch up.
+
+use std::cmp::Ordering;
+use std::io;
+use std::sync::Arc;
+
+use sitegate_protocol::Membership;
+use tokio::io::{AsyncRead, AsyncWrite};
+
+use super::inbox::Inbox;
+use crate::config::{Configuration, FormationDigest, MemberName};
+use crate::wire::{
+    Answer, Hello, MEMBERSHIP_BYTES_MAX, Refused, Sender, VERSION_CHANGES, VERSION_NEWEST, VERSION_OLDEST,
+    WireError, decode, encode, read_message, write_message,
+};
+
+/// The oldest version of the wire that this member still speaks.
+pub(super) const fn version_oldest(ours: &Configuration) -> u16 {
+    if ours.committed().is_changed() { VERSION_CHANGES } else { VERSION_OLDEST }
+}
+
+/// What this member says about itself.
+pub(super) fn sender(ours: &Configuration) -> Sender {
+    Sender { id: ours.me().member_id(), rank: ours.committed().rank() }
+}
+
+/// The answer to a caller whose certificate has `name`.
+pub(super) fn answer(
+    ours: &Configuration,
+    name: &MemberName,
+    hello: &Hello,
+    theirs: Option<Sender>,
+) -> Answer {
+    let oldest = version_oldest(ours);
+    let version = hello.newest.min(if theirs.is_some() { VERSION_NEWEST } else { VERSION_CHANGES - 1 });
+    if version < hello.oldest.max(oldest) {
+        return Answer::Refused(Refused::Version { oldest, newest: VERSION_NEWEST });
+    }
+    let (listed, membership) = (ours.formation.member(name), ours.committed().membership.as_ref());
+    let refused = match theirs.filter(|theirs| theirs.rank.is_some() || membership.is_some()) {
+        Some(theirs) if membership.is_some_and(|it| it.retired.contains_key(&theirs.id)) => {
+            Some(Refused::CallerRetired)
+        }
+        Some(_) if ours.is_retired() => Some(Refused::Retired),
+        Some(theirs) => listed.is_none_or(|it| it.member_id() != theirs.id).then_some(Refused::NotListed),
+        None => {
+            let is_same = hello.id_map == *FormationDigest::of_id_map(&ours.formation).as_bytes();
+            (!is_same || listed.is_none()).then_some(Refused::IdMap)
+        }
+    };
+    refused.map_or(Answer::Welcome { version, configuration: *ours.digest().as_bytes() }, Answer::Refused)
+}
+
+/// After the answer, whatever that was: the side with the newer membership sends it. Returns why a received one was not taken, if that
+/// is a mistake for an operator to correct.
+pub(super) async fn exchange(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    ours: &Configuration,
+    (name, theirs): (&MemberName, Sender),
+    inbox: &Inbox,
+) -> Result<Option<String>, WireError> {
+    let known = ours.committed().membership.as_ref();
+    match (ours.committed().rank().cmp(&theirs.rank), known) {
+        (Ordering::Greater, Some(membership)) => write_message(stream, &encode(membership)).await?,
+        (Ordering::Less, _) => {
+            let message = read_message(stream, MEMBERSHIP_BYTES_MAX).await?;
+            let membership: Membership =
+                decode(&message.ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))?)?;
+            if known.is_some_and(|known| known.retired.contains_key(&theirs.id)) {
+                return Ok(None);
+            }
+            match check(&membership, ours, name, theirs) {
+                Ok(()) => inbox.present(Arc::new(membership)),
+                Err(why) => return Ok(Some(why)),
+            }
+        }
+        _ => {}
+    }
+    Ok(None)
+}
+
+fn check(
+    membership: &Membership,
+    ours: &Configuration,
+    name: &MemberName,
+    theirs: Sender,
+) -> Result<(), String> {
+    let knows = |id, name: &MemberName| {
+        let current = membership.members.get(&id).map(|entry| &entry.profile);
+        current.or(membership.retired.get(&id)).is_some_and(|profile| profile.name == name.as_str())
+    };
+    if !membership.is_valid() || Some(membership.rank()) != theirs.rank || !knows(theirs.id, name) {
+        return Err("it sent an invalid member list".into());
+    }
+    // A member that has had a membership can be missing from a later one: survivors may have recovered without having heard of it.
+    let me = ours.me();
+    if ours.committed().membership.is_some() || knows(me.member_id(), &me.name) {
+        return Ok(());
+    }
+    Err(match membership.named(me.name.as_str()) {
+        Some(id) => format!(
+            "the formation's member {} has id {id}, but formation.toml here says {}: replace the file with the output of \
+             `sitegate config show` on another member, and restart",
+            me.name, me.id
+        ),
+        None => {
+            format!("the formation has no member {}: run `sitegate member add` on another member", me.name)
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::example;
+    use crate::wire::Lane;
+
+    /// What paris answers to lyon, whose file has this heartbeat and this name for the arbitrator.
+    fn answer_to(heartbeat: &str, third: &str, versions: (u16, u16)) -> Answer {
+        let members = example::MEMBERS.replace("\"tiebreak\"", &format!("\"{third}\""));
+        let formation = example::formation(&format!("heartbeat = \"{heartbeat}\"\n{members}"));
+        let hello = Hello { oldest: versions.0, newest: versions.1, ..Hello::new(&formation, Lane::Bulk, 1) };
+        let lyon = example::configuration("lyon", "");
+        answer(&example::configuration("paris", ""), &lyon.local.name, &hello, Some(sender(&lyon)))
+    }
+
+    #[test]
+    fn other_members_are_refused_and_other_times_are_not() {
+        assert!(matches!(answer_to("2s", "tiebreak", (1, 3)), Answer::Welcome { version: 3, .. }));
+        assert_eq!(answer_to("1s", "nice", (1, 3)), Answer::Refused(Refused::IdMap));
+    }
+
+    #[test]
+    fn versions_are_agreed() {
+        let of = |oldest, newest| answer_to("1s", "tiebreak", (oldest, newest));
+        assert!(matches!(of(1, 1), Answer::Welcome { version: 1, .. }));
+        assert!(matches!(of(1, 9), Answer::Welcome { version: 3, .. }));
+        assert!(matches!(of(4, 9), Answer::Refused(Refused::Version { oldest: 1, newest: 3 })));
+        assert!(matches!(of(0, 0), Answer::Refused(Refused::Version { .. })));
+    }
+}

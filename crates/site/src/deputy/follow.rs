@@ -1,0 +1,59 @@
+//! Keeps this node's copy of the stored members and the committed text current, so that the deputy works with the formation in force
+//! and `sitegated` can start here with it.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use sitegate_member::config::{Committed, Configuration};
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
+use tracing::{info, warn};
+
+use super::line::Line;
+
+/// How often the active node is asked.
+const POLL_EVERY: Duration = Duration::from_secs(1);
+/// How long its answer may take. The text may be large.
+const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+
+/// Polls the active node, for ever. A failure is not logged: the task that keeps the deadlines reports an active node that is out of reach.
+pub(super) async fn follow(directory: PathBuf, mut line: Line, current: watch::Sender<Configuration>) {
+    let mut tag = Committed::default().tag();
+    loop {
+        match timeout(ANSWER_WITHIN, line.committed(&tag)).await {
+            Ok(Ok(Some(committed))) => {
+                tag = committed.tag();
+                let (directory, current) = (directory.clone(), current.clone());
+                let taken = spawn_blocking(move || take(&committed, &directory, &current)).await;
+                if let Err(why) = taken.unwrap_or_else(|error| Err(error.to_string())) {
+                    warn!("this node cannot follow the committed configuration: {why}");
+                }
+            }
+            Ok(Ok(None) | Err(_)) => {}
+            Err(_elapsed) => line.hang_up(),
+        }
+        sleep(POLL_EVERY).await;
+    }
+}
+
+fn take(theirs: &Committed, directory: &Path, current: &watch::Sender<Configuration>) -> Result<(), String> {
+    let old = current.borrow().clone();
+    // On the active node the daemon has written it already.
+    let copy = Committed::read(&old.local.state_dir).unwrap_or_default();
+    let committed = copy.updated(theirs);
+    let new = old.following(committed, directory).map_err(|error| error.to_string())?;
+    if new.committed().tag() != copy.tag() {
+        new.committed().write(&old.local.state_dir).map_err(|error| error.to_string())?;
+        info!(version = new.version(), "this node has the formation's members and configuration now");
+    }
+    current.send_if_modified(|current| {
+        // The deputy starts over only for what it uses.
+        let matters = new.version() != current.version() || new.me() != current.me();
+        let local = current.local.clone(); // a reload may have come between
+        *current = new;
+        current.local = local;
+        matters
+    });
+    Ok(())
+}
