@@ -13,9 +13,11 @@ use axum::routing::{get, post};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
+mod apply;
 mod asked;
 mod commands;
 mod conditions;
+mod configuration;
 mod connections;
 mod departure;
 mod error;
@@ -24,10 +26,12 @@ mod history;
 mod http;
 mod limits;
 mod majority;
+mod members;
 mod metrics;
 mod places;
 mod refusal;
 mod selection;
+mod series;
 mod serve;
 mod state;
 mod status;
@@ -61,6 +65,10 @@ impl Api {
         Router::new()
             .route("/v1/status", get(status::status))
             .route("/v1/members", get(status::members))
+            .route("/v1/members/change", post(members::change))
+            .route("/v1/config", get(configuration::show).post(apply::apply))
+            .route(configuration::HISTORY_PATH, get(configuration::history))
+            .route(configuration::CHECK_PATH, post(configuration::check))
             .route("/v1/watch", get(watch::watch))
             .route("/v1/explain/{ticket}", get(explain::explain))
             .route("/v1/history", get(history::history))
@@ -82,9 +90,10 @@ impl Api {
 /// Counts a request, and turns away who may only look, or looks too often.
 async fn admit(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
     api.shared.metrics.requests.add(1);
-    let looks = matches!(*request.method(), Method::GET | Method::HEAD);
-    let who = request.extensions().get::<Who>().filter(|who| looks || who.may_command());
-    let Some(who) = who else {
+    let who = request.extensions().get::<Who>();
+    let checks = request.uri().path() == configuration::CHECK_PATH && who.is_some_and(Who::is_member);
+    let looks = checks || matches!(*request.method(), Method::GET | Method::HEAD);
+    let Some(who) = who.filter(|who| looks || who.may_command()) else {
         return ApiError::forbidden("this certificate is read-only", "use an operator's certificate")
             .into_response();
     };
@@ -97,12 +106,15 @@ async fn admit(State(api): State<Arc<Api>>, request: Request, next: Next) -> Res
     }
 }
 
-async fn reload(State(api): State<Arc<Api>>) -> Result<axum::Json<types::Reloaded>, ApiError> {
+async fn reload(State(api): State<Arc<Api>>) -> Result<axum::Json<types::ReloadAnswer>, ApiError> {
     let (reply, answer) = oneshot::channel();
     let gone = || ApiError::unavailable("this member is ending".into(), "ask again in a moment");
     api.reloads.send(reply).await.map_err(|_| gone())?;
     match timeout(RELOAD_WITHIN, answer).await {
-        Ok(Ok(Ok(reloaded))) => Ok(axum::Json(reloaded)),
+        Ok(Ok(Ok(reloaded))) => {
+            let outdated = api.shared.configuration.get().outdated().map(|outdated| outdated.to_string());
+            Ok(axum::Json(types::ReloadAnswer { reloaded, outdated }))
+        }
         Ok(Ok(Err(why))) => {
             Err(ApiError::unprocessable(why, "nothing was changed; correct it and reload again"))
         }

@@ -35,7 +35,7 @@ mod words;
 
 use many::Many;
 use repeated::already_holds;
-use words::LOOK_EVERY;
+pub(super) use words::LOOK_EVERY;
 
 /// How long a question to a majority may take.
 const ASK_WITHIN: Duration = Duration::from_secs(5);
@@ -70,15 +70,8 @@ pub(super) async fn give(
         let one = asked.ticket.as_deref().map(TicketName::new).into_iter().flatten();
         api.may_forget(one.chain(many.iter().map(|(ticket, _)| ticket.clone()))).await?;
     }
-    let reason = asked.reason.unwrap_or_default().trim().to_owned();
-    if reason.len() > REASON_BYTES_MAX {
-        let error = format!("the reason is longer than {REASON_BYTES_MAX} bytes");
-        return Err(ApiError::bad_request(error, "shorten it"));
-    }
-    let request = asked.request.filter(|request| *request != 0).map_or_else(random, Ok)?;
-    let caller = Caller { who: who.recorded(&headers), reason, request };
-    let patience = asked.timeout_ms.map_or(FOR_EVER, Duration::from_millis).min(FOR_EVER);
-    let until = Instant::now() + patience;
+    let caller = caller(&who, &headers, asked.reason.as_deref(), asked.request)?;
+    let (request, until) = (caller.request, deadline(asked.timeout_ms));
     let (lines, response) = lines();
     lines.keep_alive_if_asked(&headers);
     if many.len() > 1 {
@@ -88,6 +81,27 @@ pub(super) async fn give(
         tokio::spawn(Watched { api, lines, id, command, request, until }.follow(replies));
     }
     Ok(response)
+}
+
+/// Who gives a command, as it is recorded.
+pub(super) fn caller(
+    who: &Who,
+    headers: &HeaderMap,
+    reason: Option<&str>,
+    request: Option<u64>,
+) -> Result<Caller, ApiError> {
+    let reason = reason.unwrap_or_default().trim().to_owned();
+    if reason.len() > REASON_BYTES_MAX {
+        let error = format!("the reason is longer than {REASON_BYTES_MAX} bytes");
+        return Err(ApiError::bad_request(error, "shorten it"));
+    }
+    let request = request.filter(|request| *request != 0).map_or_else(random, Ok)?;
+    Ok(Caller { who: who.recorded(headers), reason, request })
+}
+
+/// When the caller stops waiting.
+pub(super) fn deadline(timeout_ms: Option<u64>) -> Instant {
+    Instant::now() + timeout_ms.map_or(FOR_EVER, Duration::from_millis).min(FOR_EVER)
 }
 
 /// Revokes a ticket that no file has any more: then nothing is left of it but its tokens.
@@ -192,7 +206,7 @@ impl Api {
                 Some(tenancy) => format!("{} holds {name}", self.shared.names.name(tenancy.site)),
                 None => continue,
             };
-            let hint = "take it out of formation.toml on every member and reload them first";
+            let hint = "remove it from formation.toml first, with `sitegate config apply`";
             return Err(ApiError::unprocessable(error, hint));
         }
         Ok(())
@@ -219,14 +233,16 @@ fn site(name: &str, names: &Names) -> Result<MemberId, ApiError> {
 }
 
 fn find(name: &str, names: &Names) -> Result<MemberId, ApiError> {
-    names.id(name).ok_or_else(|| {
-        let known: Vec<String> = names.all().map(|(_, name)| name.to_string()).collect();
-        let hint = match sitegate_host::diagnostic::nearest(name, known.iter().map(String::as_str)) {
-            Some(near) => format!("did you mean {near}?"),
-            None => format!("the members are {}", known.join(", ")),
-        };
-        ApiError::bad_request(format!("no member is named `{}`", name.escape_debug()), hint)
-    })
+    let known = || names.all().map(|(_, name)| name.to_string()).collect::<Vec<_>>();
+    names.id(name).ok_or_else(|| no_such_member(name, &known()))
+}
+
+pub(super) fn no_such_member(name: &str, known: &[String]) -> ApiError {
+    let hint = match sitegate_host::diagnostic::nearest(name, known.iter().map(String::as_str)) {
+        Some(near) => format!("did you mean {near}?"),
+        None => format!("the members are {}", known.join(", ")),
+    };
+    ApiError::bad_request(format!("no member is named `{}`", name.escape_debug()), hint)
 }
 
 impl Api {
@@ -256,7 +272,7 @@ impl Api {
         Ok(chosen)
     }
 
-    async fn begin(
+    pub(super) async fn begin(
         &self,
         command: Command,
         caller: Caller,
@@ -279,7 +295,7 @@ impl Api {
         Ok(reply)
     }
 
-    async fn abandon(&self, id: CommandId) {
+    pub(super) async fn abandon(&self, id: CommandId) {
         // A member that is ending has forgotten it anyway.
         let _ = self.handle.ask(Request::Abandon(id)).await;
     }
@@ -309,7 +325,7 @@ impl Watched {
                     Some(Reply::Done(done)) => return self.end(accepted, self.done(&done).await).await,
                     Some(Reply::Refused(why)) => {
                         let last = match already_holds(&self.api, &self.command, &why).await {
-                            Some(text) => Progress::Done { text, holder: None, token: None },
+                            Some(text) => Progress::Done { text, holder: None, token: None, formation: None },
                             None => refused(&self.command, &why, &self.api.shared.names),
                         };
                         return self.end(accepted, last).await;

@@ -26,7 +26,7 @@ pub(super) fn attributes(view: &TicketView, names: &Names) -> Vec<AttributeStatu
     view.attributes.iter().flat_map(of_site).collect()
 }
 
-fn moment(Date(ms): Date) -> String {
+pub(super) fn moment(Date(ms): Date) -> String {
     let moment = i64::try_from(ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
     moment.unwrap_or(jiff::Timestamp::MAX).to_string()
 }

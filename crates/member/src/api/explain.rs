@@ -9,7 +9,7 @@ use sitegate_protocol::{StandingView, TicketName};
 use super::conditions::kept_away;
 use super::error::ApiError;
 use super::state::{Api, Observed};
-use super::types::{Explanation, MemberStatus, TicketStatus};
+use super::types::{Explanation, MemberStatus, TicketStatus, Vote};
 use crate::journal::barred;
 
 mod manual;
@@ -62,7 +62,11 @@ impl Scene {
         Some(Self {
             status: api.ticket(ticket, known, observed),
             me: api.shared.names.name(api.shared.names.me()),
-            members: api.members(observed),
+            members: api
+                .members(observed)
+                .into_iter()
+                .filter(|member| member.membership != Vote::Joining)
+                .collect(),
             majority: settings.majority(),
             takeover_limit: settings.tickets.get(ticket).map(|ticket| ticket.takeover_limit),
             not_voting: (!votes).then(|| api.standing_detail(observed)),

@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
 use axum::extract::Request;
+use axum::http::Method;
 use axum::{Extension, Router};
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use sitegate_protocol::Revision;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
 use tracing::debug;
@@ -23,6 +25,8 @@ const BUFFER_BYTES_MAX: usize = 16 * 1024;
 const HEADERS_MAX: usize = 32;
 /// The longest body of a request, in bytes: a command with a long reason is far shorter.
 const BODY_BYTES_MAX: usize = 64 * 1024;
+/// The same for a request with a formation.toml, whose quotes and line feeds take two bytes each in JSON.
+const TEXT_BODY_BYTES_MAX: usize = 2 * Revision::TEXT_BYTES_MAX + BODY_BYTES_MAX;
 /// How long a client may take to send a request's body.
 const BODY_WITHIN: Duration = Duration::from_secs(10);
 
@@ -48,13 +52,15 @@ pub async fn serve_connection(
 /// Reads the whole body of a request.
 pub(super) async fn read_body(request: Request) -> Result<Request, ApiError> {
     let (head, body) = request.into_parts();
-    let cause = match timeout(BODY_WITHIN, to_bytes(body, BODY_BYTES_MAX)).await {
+    let has_text = head.method == Method::POST && head.uri.path().starts_with("/v1/config");
+    let bytes_max = if has_text { TEXT_BODY_BYTES_MAX } else { BODY_BYTES_MAX };
+    let cause = match timeout(BODY_WITHIN, to_bytes(body, bytes_max)).await {
         Ok(Ok(bytes)) => return Ok(Request::from_parts(head, Body::from(bytes))),
         Ok(Err(error)) => error.to_string(),
         Err(_elapsed) => "timed out".to_owned(),
     };
     Err(ApiError::bad_request(
         format!("cannot read the request body: {cause}"),
-        format!("send at most {} KiB, within {BODY_WITHIN:?}", BODY_BYTES_MAX / 1024),
+        format!("send at most {} KiB, within {BODY_WITHIN:?}", bytes_max / 1024),
     ))
 }

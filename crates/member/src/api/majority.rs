@@ -1,7 +1,7 @@
 //! Whether a majority can be reached, and who is missing.
 
 use super::state::{Api, Observed};
-use super::types::MemberStatus;
+use super::types::{MemberStatus, Vote};
 
 impl Api {
     /// Who is missing, if it is too many to agree on anything.
@@ -12,7 +12,12 @@ impl Api {
 
 fn lacks_majority(members: &[MemberStatus], majority: usize) -> Option<String> {
     let names = |which: fn(&&MemberStatus) -> bool| {
-        members.iter().filter(which).map(|member| member.name.as_str()).collect::<Vec<_>>()
+        members
+            .iter()
+            .filter(|member| member.membership == Vote::Voter)
+            .filter(which)
+            .map(|member| member.name.as_str())
+            .collect::<Vec<_>>()
     };
     if names(|member| member.reachable && !member.quarantined).len() >= majority {
         return None;

@@ -13,7 +13,7 @@ use super::asked::Asked;
 use super::error::ApiError;
 use super::selection::Selection;
 use super::state::{Api, Observed};
-use super::types::{Status, Summary, TicketStatus};
+use super::types::{Status, Summary, TicketStatus, Vote};
 use crate::metrics::{BUCKETS_US, Metrics, Times, Traffic};
 use crate::wire::Lane;
 
@@ -114,8 +114,44 @@ impl Page {
         if status.fence != "none" {
             self.gauge("fence_up", "Whether the fence daemon answers.", u8::from(status.fence == "up"));
         }
+        self.formation(status);
         self.members(status);
         self.summary(&status.summary);
+    }
+
+    fn formation(&mut self, status: &Status) {
+        self.gauge("voters", "Members whose votes count.", status.voters);
+        self.gauge(
+            "fault_tolerance",
+            "Voters that may be lost without losing the quorum, when all are up.",
+            status.survives,
+        );
+        self.gauge(
+            "retired",
+            "Whether this member was removed from the formation.",
+            u8::from(status.standing == "retired"),
+        );
+        let changing = u8::from(status.change_waits_for.is_some());
+        self.gauge("membership_changing", "Whether a change of the members is under way.", changing);
+        self.gauge(
+            "config_version",
+            "Version of the configuration in force; 0 if none was applied.",
+            status.config_version,
+        );
+        let outdated = u8::from(status.config_file_outdated);
+        self.gauge(
+            "config_file_outdated",
+            "Whether formation.toml differs from the configuration in force.",
+            outdated,
+        );
+        self.family("member_voter", "gauge", "1 for a voter, 0 for a learner.");
+        for member in &status.members {
+            self.sample(
+                "member_voter",
+                &format!("peer=\"{}\"", member.name),
+                u8::from(member.membership == Vote::Voter),
+            );
+        }
     }
 
     fn summary(&mut self, summary: &Summary) {

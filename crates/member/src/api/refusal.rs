@@ -42,6 +42,7 @@ const fn code(refusal: &CommandRefusal) -> &'static str {
         CommandRefusal::Manual => "manual",
         CommandRefusal::NotManual => "not-manual",
         CommandRefusal::Full(_) => "register-limit",
+        CommandRefusal::Members(_) => "busy",
     }
 }
 
@@ -96,6 +97,7 @@ impl RefusedCommand<'_> {
             CommandRefusal::NotQuarantined(id) => {
                 format!("{} is not in quarantine, or was not heard with its new identity", name(id))
             }
+            CommandRefusal::Members(_) => "a change of the members is in the way".into(),
             CommandRefusal::TooFewMembers => "with two members, one cannot be readmitted".into(),
             CommandRefusal::Excluded(id) => format!("{} never holds {ticket}", name(id)),
             CommandRefusal::Unmet(id, unmet, said) => {
@@ -123,18 +125,23 @@ impl RefusedCommand<'_> {
         let (ticket, site) = (self.ticket(), self.site());
         match refusal {
             CommandRefusal::NotVoting => "`sitegate status` says why; ask another member, or wait".into(),
+            CommandRefusal::Members(_) => "`sitegate status` shows its progress".into(),
             CommandRefusal::Busy => "ask again in a moment, or another member".into(),
             CommandRefusal::NoSuchTicket => format!(
-                "`sitegate status` lists them; a new one needs [ticket.{ticket}] in formation.toml and a reload"
+                "`sitegate status` lists them; a new one needs [ticket.{ticket}] in formation.toml and `sitegate config apply`"
             ),
             CommandRefusal::NotASite(_) => "name a site: arbitrators never hold tickets".into(),
             CommandRefusal::ClaimedBy(_) if matches!(self.command, Command::RevokeAt(..)) => {
                 format!("{site} does not hold it; `sitegate revoke {ticket}` revokes it at every site")
             }
-            CommandRefusal::ClaimedBy(holder) if matches!(self.command, Command::Revoke(_) | Command::Forget(_)) => format!(
-                "{} has it as a manual ticket: revoke it there, and see that all members have the same formation.toml",
-                self.names.name(*holder)
-            ),
+            CommandRefusal::ClaimedBy(holder)
+                if matches!(self.command, Command::Revoke(_) | Command::Forget(_)) =>
+            {
+                format!(
+                    "{} has it as a manual ticket: revoke it there; `sitegate config apply` gives all members the same formation.toml",
+                    self.names.name(*holder)
+                )
+            }
             CommandRefusal::ClaimedBy(holder) => format!(
                 "revoke it first: `sitegate revoke {ticket}`; if {} is dead, `--force` takes the ticket without asking",
                 self.names.name(*holder)
@@ -147,7 +154,9 @@ impl RefusedCommand<'_> {
             CommandRefusal::NotManual if self.needs_manual() => {
                 "leave out `--force` and, of a revoke, `--site`: a majority decides who holds it".into()
             }
-            CommandRefusal::NotManual => "copy formation.toml to every member, and reload each".into(),
+            CommandRefusal::NotManual => {
+                "`sitegate config apply` gives all members the same formation.toml".into()
+            }
             CommandRefusal::HeldElsewhere(_) => {
                 format!("move it instead: `sitegate move {ticket} --to {site}`")
             }
@@ -163,7 +172,9 @@ impl RefusedCommand<'_> {
                 "the sites that answered have given {ticket} up; revoke it again once {} is back",
                 self.names.name(*id)
             ),
-            CommandRefusal::Full(_) => "registers are never deleted: reuse the name of a forgotten ticket, or set the formation up again".into(),
+            CommandRefusal::Full(_) => {
+                "`sitegate ticket forget` frees the registers of tickets that are no longer configured".into()
+            }
             CommandRefusal::Unreachable(_) => {
                 "nothing was changed; `sitegate status` says whether it is up, or in quarantine".into()
             }
@@ -184,7 +195,7 @@ impl RefusedCommand<'_> {
             ),
             CommandRefusal::NoSuchAttribute => format!("`sitegate attr list {ticket}` shows what is set"),
             CommandRefusal::TooFewMembers => {
-                "set the formation up again: read \"Lost disks\" in docs/operations.md".into()
+                "continue without it and add it again: read \"Lost disks\" in docs/operations.md".into()
             }
         }
     }

@@ -1,15 +1,17 @@
 //! What requests are answered from.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use sitegate_protocol::{CommandId, Now, Span};
+use sitegate_protocol::{CommandId, Identities, Membership, Now, Span};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 use super::error::ApiError;
 use super::limits::Limits;
+use crate::config::profiles;
 use crate::driver::{Handle, now};
 use crate::journal::Journal;
 use crate::peers::Peers;
@@ -72,6 +74,27 @@ impl Api {
                 "check the disk under state-dir",
             )),
         }
+    }
+
+    /// The members. Until their first change they are those of formation.toml, and have no identities here.
+    pub(super) fn membership(&self, observed: &Observed) -> Arc<Membership> {
+        let view = &observed.snapshot.view;
+        view.membership.clone().unwrap_or_else(|| {
+            let listed = profiles(&self.shared.configuration.get().formation);
+            Arc::new(Membership::original(Identities { epoch: view.epoch, of: BTreeMap::new() }, &listed))
+        })
+    }
+
+    /// Whether status and configuration show `membership` or a newer one.
+    pub(super) fn follows(&self, observed: &Observed, membership: &Membership) -> bool {
+        let configuration = self.shared.configuration.get();
+        let shown = [&observed.snapshot.view.membership, &configuration.committed().membership];
+        shown.iter().all(|shown| shown.as_ref().is_some_and(|shown| shown.rank() >= membership.rank()))
+    }
+
+    /// The version of the configuration that this member runs with.
+    pub(super) fn config_version(&self) -> u64 {
+        self.shared.configuration.get().version()
     }
 
     pub(super) fn next_command(&self) -> CommandId {

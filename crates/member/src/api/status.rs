@@ -13,10 +13,11 @@ use sitegate_protocol::{
 
 use super::asked::Asked;
 use super::error::ApiError;
+use super::members::obstacles::survives;
 use super::selection::Selection;
 use super::state::{Api, Observed};
 use super::ticket::{Context, ticket_status};
-use super::types::{MemberStatus, Members, Status, Summary, TicketStatus};
+use super::types::{MemberStatus, Members, RetiredMember, Status, Summary, TicketStatus, Vote};
 use crate::config::parse_ticket;
 use crate::peers::{LinkState, Version};
 use crate::settings::Names;
@@ -61,7 +62,14 @@ pub(super) async fn status(
 }
 
 pub(super) async fn members(State(api): State<Arc<Api>>) -> Result<Json<Members>, ApiError> {
-    Ok(Json(Members { members: api.members(&api.look().await?) }))
+    let observed = api.look().await?;
+    let retired = observed.snapshot.view.membership.iter().flat_map(|membership| &membership.retired);
+    let retired = retired.map(|(id, profile)| RetiredMember {
+        name: profile.name.clone(),
+        id: id.get(),
+        role: role_name(Some(profile.role)),
+    });
+    Ok(Json(Members { members: api.members(&observed), retired: retired.collect() }))
 }
 
 /// Whether this member does its part: for load balancers and monitoring.
@@ -118,6 +126,7 @@ impl Api {
         let nodes = self.shared.deputies.of(&site.nodes, &site.node);
         let mut warnings = self.warnings(observed, &members, &links);
         warnings.extend(nodes::warnings(&nodes));
+        let voters = members.iter().filter(|member| member.membership == Vote::Voter).count();
         Status {
             member: names.name(names.me()),
             role: role_name(names.role(names.me())),
@@ -128,6 +137,11 @@ impl Api {
             epoch: view.epoch.0,
             incarnation: view.life.incarnation.0,
             config_digest: digest.short(),
+            config_version: configuration.version(),
+            config_file_outdated: configuration.outdated().is_some(),
+            voters,
+            survives: survives(voters),
+            change_waits_for: self.change_waits_for(observed),
             config_differs: names.list(links.iter().filter(|(_, link)| differs(link)).map(|(id, _)| id)),
             fence: fence.into(),
             bar: view.bar.map(|bar| bar_name(bar).into()),
@@ -166,6 +180,11 @@ impl Api {
             name: names.name(id),
             id: id.get(),
             role: role_name(names.role(id)),
+            membership: match observed.snapshot.view.membership.as_ref().and_then(|all| all.status(id)) {
+                Some(sitegate_protocol::MemberStatus::Joining) => Vote::Joining,
+                Some(sitegate_protocol::MemberStatus::Leaving) => Vote::Leaving,
+                Some(sitegate_protocol::MemberStatus::Voter) | None => Vote::Voter,
+            },
             reachable: own || if silent { connected } else { lately },
             heard_ago_ms,
             quarantined: if own {
@@ -259,6 +278,7 @@ const fn standing_name(standing: &StandingView) -> &'static str {
         StandingView::Settling => "settling",
         StandingView::Voting => "voting",
         StandingView::Quarantined => "quarantined",
+        StandingView::Retired => "retired",
     }
 }
 

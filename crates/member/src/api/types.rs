@@ -5,8 +5,12 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 mod commands;
+mod formation;
 
 pub use commands::{CommandRequest, Progress};
+pub use formation::{
+    ApplyRequest, CheckRequest, ConfigHistory, ConfigText, ConfigVersion, MembersRequest, Outcome, Verdict,
+};
 
 pub use sitegate_journal::History;
 
@@ -21,16 +25,31 @@ pub struct Status {
     pub formation: String,
     /// The version of sitegate that answers.
     pub version: String,
-    /// `voting`, `unborn`, `recovering`, `settling` or `quarantined`.
+    /// `voting`, `unborn`, `recovering`, `settling`, `quarantined` or `retired`.
     pub standing: String,
     /// The same in a sentence.
     pub standing_detail: String,
-    /// The epoch of identities: 0, and one more with each readmission.
+    /// The epoch of identities: 0, and one more with each readmission or step of a change of members.
     pub epoch: u64,
     /// How often this member has started.
     pub incarnation: u64,
     /// The first digits of the digest of its formation.toml.
     pub config_digest: String,
+    /// The version of the configuration in force; 0 if none was ever applied.
+    #[serde(default)]
+    pub config_version: u64,
+    /// Whether this member's formation.toml differs from the configuration in force.
+    #[serde(default)]
+    pub config_file_outdated: bool,
+    /// How many members vote. 0 from an older member.
+    #[serde(default)]
+    pub voters: usize,
+    /// How many voters may be lost without losing the quorum, when all are up.
+    #[serde(default)]
+    pub survives: usize,
+    /// What a change of the members waits for; null if none is under way.
+    #[serde(default)]
+    pub change_waits_for: Option<String>,
     /// Members whose formation.toml differs.
     pub config_differs: Vec<String>,
     /// Whether the fence daemon answers: `up` or `down`; `none` on an arbitrator.
@@ -85,7 +104,7 @@ pub struct Changes {
 }
 
 /// One member, as the one that answers sees it.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct MemberStatus {
     /// Its name.
     pub name: String,
@@ -93,6 +112,9 @@ pub struct MemberStatus {
     pub id: u8,
     /// `site` or `arbitrator`.
     pub role: String,
+    /// Whether its votes count.
+    #[serde(default)]
+    pub membership: Vote,
     /// Whether it can be reached, as far as that is known here.
     pub reachable: bool,
     /// How long ago it was last heard; null if not since this process began, and for the one that answers.
@@ -115,6 +137,19 @@ pub struct MemberStatus {
     /// The version of the members' protocol that it speaks with the one that answers; null if not known.
     #[serde(default)]
     pub protocol_version: Option<u16>,
+}
+
+/// Whether a member's votes count.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Vote {
+    /// They do.
+    #[default]
+    Voter,
+    /// It is a learner, and votes once it has caught up.
+    Joining,
+    /// It is a learner, and is being removed.
+    Leaving,
 }
 
 /// One node of a site's cluster.
@@ -279,9 +314,34 @@ pub struct NextStep {
 pub struct Members {
     /// All members, by number.
     pub members: Vec<MemberStatus>,
+    /// The removed members, by number.
+    #[serde(default)]
+    pub retired: Vec<RetiredMember>,
+}
+
+/// A member that was removed. Its id is never used again.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RetiredMember {
+    /// Its name, which a current member may have by now.
+    pub name: String,
+    /// Its number.
+    pub id: u8,
+    /// `site` or `arbitrator`.
+    pub role: String,
 }
 
 /// `POST /v1/reload`, if it went well.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReloadAnswer {
+    /// What has changed.
+    #[serde(flatten)]
+    pub reloaded: Reloaded,
+    /// The warning that formation.toml differs from the configuration in force.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outdated: Option<String>,
+}
+
+/// What a reload has changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reloaded {
     /// What has changed, a phrase each; empty if nothing.

@@ -10,6 +10,7 @@ use super::state::{Api, Observed};
 use super::types::MemberStatus;
 use crate::peers::LinkState;
 
+mod formation;
 mod tickets;
 
 impl Api {
@@ -44,7 +45,15 @@ impl Api {
             StandingView::Settling => {
                 "it was readmitted, and waits until every lease that it may have supported is over".into()
             }
+            StandingView::Voting if self.is_learner(observed) => {
+                "it is a learner: its votes do not count".into()
+            }
             StandingView::Voting => "it votes".into(),
+            StandingView::Retired => {
+                "it was removed from the formation; stop its daemons. To use this host again, run \
+                `sitegate member add` on a current member, and `init` with an empty state directory here"
+                    .into()
+            }
             StandingView::Quarantined => format!(
                 "the others know another identity for this member; if it has lost its disk, run `sitegate member readmit {}` \
                  on another member",
@@ -64,6 +73,10 @@ impl Api {
         if observed.snapshot.view.standing != StandingView::Voting {
             warnings.push(format!("this member does not vote: {}", self.standing_detail(observed)));
         }
+        if observed.snapshot.view.standing == StandingView::Retired {
+            return warnings;
+        }
+        warnings.extend(self.formation_warnings(observed));
         if observed.snapshot.view.departing {
             warnings.push(
                 "this site has handed its tickets over and takes none, because it is shutting down, its Pacemaker was stopped, or \
@@ -137,7 +150,7 @@ fn register_warning(registers: usize) -> Option<String> {
     (registers >= ATTRIBUTE_REGISTERS_MAX / 5 * 4).then(|| {
         format!(
             "this member stores {registers} registers: new attributes are refused from {ATTRIBUTE_REGISTERS_MAX} on, and new tickets \
-             from {REGISTERS_MAX}; reuse the names of forgotten tickets"
+             from {REGISTERS_MAX}; `sitegate ticket forget` frees the registers of tickets that are no longer configured"
         )
     })
 }

@@ -33,6 +33,12 @@ impl Who {
         matches!(self, Self::Local { .. } | Self::Node(_) | Self::Certificate(Principal::Operator(_)))
     }
 
+    /// Whether it is another member of the formation.
+    #[must_use]
+    pub const fn is_member(&self) -> bool {
+        matches!(self, Self::Certificate(Principal::Member(_)))
+    }
+
     /// As it is recorded, with the claim in `headers`.
     #[must_use]
     pub fn recorded(&self, headers: &HeaderMap) -> String {

@@ -15,7 +15,7 @@ use crate::settings::Names;
 use crate::snapshot::{Ticket, Tickets};
 
 /// How often to look whether a command waits for something else by now.
-pub(super) const LOOK_EVERY: Duration = Duration::from_millis(250);
+pub(in crate::api) const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 /// What `command` waits for; `recorded` once its wish is chosen.
 pub(super) fn waits_for(api: &Api, command: &Command, recorded: bool, observed: &Observed) -> String {
@@ -55,7 +55,11 @@ pub(super) fn waits_for(api: &Api, command: &Command, recorded: bool, observed: 
         Command::GrantUnasked(..) | Command::RevokeAt(..) => Some("waits for the fence daemon".into()),
         Command::Standby(site, StandbyMode::Vacate) => gives_up(*site, &observed.snapshot.tickets, names),
         Command::AttestDead(..) => Some("asks the other members whether they still hear it".into()),
-        Command::Standby(..) | Command::Readmit(_) | Command::Attribute(..) => None,
+        Command::Standby(..)
+        | Command::Readmit(_)
+        | Command::Attribute(..)
+        | Command::Members(_)
+        | Command::Configure(_) => None,
     });
     obstacle.unwrap_or_else(|| "waits until a majority agrees".into())
 }
@@ -123,7 +127,7 @@ pub(super) fn many(
         _ => format!("the command is done for {tickets}"),
     };
     if refused == 0 {
-        return Progress::Done { text: holds, holder, token: None };
+        return Progress::Done { text: holds, holder, token: None, formation: None };
     }
     let all = done + refused;
     let text = match done {
@@ -172,7 +176,9 @@ pub(super) fn done(
             };
             (text, None, Some(ownership.token().0))
         }
-        Done::Wish => (wish(command, request, tickets, names), None, None),
+        Done::Wish | Done::Members(_) | Done::Configured(_) => {
+            (wish(command, request, tickets, names), None, None)
+        }
         Done::Readmitted(epoch) => {
             let text = match command {
                 Command::Readmit(member) => format!("{} is a member again", names.name(*member)),
@@ -185,7 +191,7 @@ pub(super) fn done(
             ("a majority has answered".into(), holder, Some(ownership.token().0))
         }
     };
-    Progress::Done { text, holder, token }
+    Progress::Done { text, holder, token, formation: None }
 }
 
 fn wish(command: &Command, request: u64, tickets: Option<&Tickets>, names: &Names) -> String {
@@ -225,6 +231,8 @@ fn wish(command: &Command, request: u64, tickets: Option<&Tickets>, names: &Name
         | Command::Forget(_)
         | Command::Move(..)
         | Command::Readmit(_)
+        | Command::Members(_)
+        | Command::Configure(_)
         | Command::Inspect(_) => "the wish holds".into(),
     }
 }

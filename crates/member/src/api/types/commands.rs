@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::formation::Outcome;
+
 /// The body of `POST /v1/commands`. Unset fields are not sent, because an older member refuses the fields that it does not know.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -51,7 +53,7 @@ impl CommandRequest {
     }
 }
 
-/// One line of the answer to `POST /v1/commands`.
+/// One line of the answer to `POST /v1/commands`, `POST /v1/members/change` or `POST /v1/config`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "kebab-case")]
 pub enum Progress {
@@ -78,6 +80,24 @@ pub enum Progress {
         /// What to do instead; may be empty.
         hint: String,
     },
+    /// Advice, or a finished step. Only for changes of the members or the configuration.
+    Note {
+        /// In a sentence.
+        text: String,
+    },
+    /// What the survivors of a recovery know of one ticket.
+    Ticket {
+        /// Its name.
+        ticket: String,
+        /// The last site known to have held it.
+        last_holder: Option<String>,
+        /// The token of that site; 0 if there is none.
+        token: u64,
+        /// Whether it is paused.
+        paused: bool,
+        /// The same in a line.
+        text: String,
+    },
     /// What was asked for holds. The last line.
     Done {
         /// In a sentence.
@@ -86,6 +106,9 @@ pub enum Progress {
         holder: Option<String>,
         /// With which token.
         token: Option<u64>,
+        /// Only for changes of the members or the configuration.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        formation: Option<Box<Outcome>>,
     },
     /// It was not carried out. The last line.
     Refused {

@@ -1,0 +1,263 @@
+//! `POST /v1/config`: checks a text on every reachable member, changes the members to those that it lists, and commits it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::rejection::JsonRejection;
+use axum::extract::{Extension, State};
+use axum::http::HeaderMap;
+use axum::response::Response;
+use sitegate_host::clock::unix_ms;
+use sitegate_host::diagnostic::Source;
+use sitegate_protocol::{
+    Caller, Command, CommandRefusal, Date, Done, Draft, MemberChange, MemberId, Obstacle, Reply, Revision,
+};
+use tokio::time::sleep;
+
+use super::commands::{LOOK_EVERY, caller};
+use super::configuration::text_of;
+use super::error::ApiError;
+use super::members::steps::{Step, done, voters};
+use super::series::{Series, Stop};
+use super::state::{Api, Observed};
+use super::types::{ApplyRequest, Progress};
+use super::who::Who;
+use crate::config::{FORMATION_FILE, Formation, profiles};
+
+mod others;
+mod plan;
+
+use plan::Plan;
+
+/// The reason of the version that the first apply makes of the file.
+const FILE_BEFORE: &str = "formation.toml before the first apply";
+
+/// A valid text, and what to do with it.
+struct Candidate {
+    text: String,
+    formation: Formation,
+    /// A rollback never changes members.
+    is_rollback: bool,
+    replaces: u64,
+    dry_run: bool,
+}
+
+pub(super) async fn apply(
+    State(api): State<Arc<Api>>,
+    Extension(who): Extension<Who>,
+    headers: HeaderMap,
+    body: Result<Json<ApplyRequest>, JsonRejection>,
+) -> Result<Response, ApiError> {
+    let Json(asked) = body.map_err(|error| ApiError::bad_request(error.body_text(), "see docs/api.md"))?;
+    let text = match (asked.text, asked.rollback) {
+        (Some(text), None) => text,
+        (None, Some(version)) => text_of(version, &api.look().await?)?,
+        _ => return Err(ApiError::bad_request("give either `text` or `rollback`", "see docs/api.md")),
+    };
+    if text.len() > Revision::TEXT_BYTES_MAX {
+        let error = format!("the text is longer than {} KiB", Revision::TEXT_BYTES_MAX / 1024);
+        return Err(ApiError::unprocessable(error, "move repeated keys into [ticket-defaults]"));
+    }
+    let formation = Formation::parse_candidate(&Source::new(FORMATION_FILE, text.as_str()))
+        .map_err(|error| ApiError::unprocessable(error.to_string(), "nothing was changed"))?;
+    let reason = match (asked.rollback, asked.reason) {
+        (Some(version), Some(reason)) => Some(format!("rollback to version {version}: {reason}")),
+        (Some(version), None) => Some(format!("rollback to version {version}")),
+        (None, reason) => reason,
+    };
+    let caller = caller(&who, &headers, reason.as_deref(), asked.request)?;
+    let replaces = asked.replaces.unwrap_or_else(|| api.config_version());
+    let candidate = Candidate {
+        text,
+        formation,
+        is_rollback: asked.rollback.is_some(),
+        replaces,
+        dry_run: asked.dry_run,
+    };
+    Ok(Series::start(api, &headers, caller, asked.timeout_ms, |series| async move {
+        candidate.apply(&series).await
+    }))
+}
+
+impl Candidate {
+    async fn apply(&self, series: &Series) -> Result<Progress, Stop> {
+        let api = &series.api;
+        let observed = with_quorum(series).await?;
+        let plan = if self.is_rollback {
+            Plan::default()
+        } else {
+            Plan::new(&api.membership(&observed), &profiles(&self.formation))?
+        };
+        if plan.changes.is_empty() && self.is_in_force(api) {
+            let version = api.config_version();
+            let result = format!("version {version} already has this text");
+            return Ok(done(&result, voters(&api.membership(&observed)), version, self.dry_run));
+        }
+        series.may_change(&plan.leaving()).await?;
+        self.base(series)?;
+        check_plan(series, &plan).await?;
+        let unchecked = others::check_everywhere(series, &self.text, &self.formation).await?;
+        if !unchecked.is_empty() {
+            let text = format!(
+                "not checked on {}: an unreachable member checks the text when it returns",
+                unchecked.join(", ")
+            );
+            series.note(text).await;
+        }
+        if self.dry_run {
+            return self.rehearse(series, &plan).await;
+        }
+        let files_agree = api.status(&observed).config_differs.is_empty();
+        for (change, words) in &plan.changes {
+            self.base(series)?;
+            series.note(format!("{words}…")).await;
+            series.change(change.clone(), Step::Earlier).await?;
+        }
+        if !plan.changes.is_empty() {
+            // New members have not seen the text yet.
+            others::check_everywhere(series, &self.text, &self.formation)
+                .await
+                .map_err(after_member_changes)?;
+        }
+        let version = self.commit(series, files_agree).await?;
+        let behind = others::await_version(series, version).await?;
+        if !behind.is_empty() {
+            series
+                .note(format!(
+                    "version {version} is not in force on {} yet; see `sitegate status` there",
+                    behind.join(", ")
+                ))
+                .await;
+        }
+        let voters = voters(&api.membership(&api.look().await?));
+        Ok(done(&format!("version {version} is in force"), voters, version, false))
+    }
+
+    async fn rehearse(&self, series: &Series, plan: &Plan) -> Result<Progress, Stop> {
+        for (_, words) in &plan.changes {
+            series.note(format!("would {words}")).await;
+        }
+        let voters = if self.is_rollback {
+            voters(&series.api.membership(&series.api.look().await?))
+        } else {
+            self.formation.members.iter().map(|member| member.name.to_string()).collect()
+        };
+        Ok(done("every reachable member accepts the text", voters, series.api.config_version(), true))
+    }
+
+    fn is_in_force(&self, api: &Api) -> bool {
+        let configuration = api.shared.configuration.get();
+        let revision = configuration.committed().revision.as_ref();
+        revision.is_some_and(|revision| revision.text == self.text || configuration.text() == self.text)
+    }
+
+    /// The version to replace. Refuses if somebody else has applied a text since the client looked.
+    fn base(&self, series: &Series) -> Result<u64, Stop> {
+        let configuration = series.api.shared.configuration.get();
+        let revision = configuration.committed().revision.as_ref();
+        // An interrupted first apply has only committed the text that the client saw.
+        let is_file =
+            revision.is_some_and(|revision| revision.version == 1 && revision.reason == FILE_BEFORE);
+        if configuration.version() == self.replaces
+            || (self.replaces == 0 && is_file)
+            || self.is_in_force(&series.api)
+        {
+            return Ok(configuration.version());
+        }
+        Err(overruled(self.replaces))
+    }
+
+    /// Commits the text. The first apply commits the file before it, to roll back to, unless the members' files differ: then one
+    /// member's file would be in force everywhere for a moment.
+    async fn commit(&self, series: &Series, files_agree: bool) -> Result<u64, Stop> {
+        let mut replaces = self.base(series)?;
+        if self.is_in_force(&series.api) {
+            return Ok(replaces);
+        }
+        let file = series.api.shared.configuration.get().text().to_owned();
+        if replaces == 0 && file != self.text {
+            if files_agree && file.len() <= Revision::TEXT_BYTES_MAX {
+                let caller = Caller { reason: FILE_BEFORE.to_owned(), ..series.caller.clone() };
+                replaces = configure(series, replaces, file, caller).await?;
+                series.note(format!("the previous formation.toml is kept as version {replaces}")).await;
+            } else {
+                let why = if files_agree { "it is too long" } else { "the members' files differ" };
+                series.note(format!("the previous formation.toml is not kept as a version: {why}")).await;
+            }
+        }
+        let version = configure(series, replaces, self.text.clone(), series.caller.clone()).await?;
+        series.until_applied(|_| series.api.config_version() >= version).await?;
+        series.recorded().await;
+        Ok(version)
+    }
+}
+
+/// Waits until this member has quorum. Without it, the version that it has may be outdated.
+async fn with_quorum(series: &Series) -> Result<Observed, Stop> {
+    loop {
+        let observed = series.voting().await?;
+        let Some(who) = series.api.lacks_majority(&observed) else { return Ok(observed) };
+        series.waits_for(format!("waiting for the quorum: {who}")).await;
+        sleep(LOOK_EVERY).await;
+    }
+}
+
+/// Finds the refusals that can be known before anything is changed.
+async fn check_plan(series: &Series, plan: &Plan) -> Result<(), Stop> {
+    let leaving: BTreeSet<MemberId> = plan.leaving();
+    leaving.iter().try_for_each(|member| series.is_not_this_member(*member))?;
+    for profile in &plan.arriving {
+        series.has_own_addresses(profile).await?;
+    }
+    for (index, (change, _)) in plan.changes.iter().enumerate() {
+        let Err(obstacle) = series.try_change(change, Step::DryRun).await? else { continue };
+        // Earlier steps may clear any other obstacle.
+        if index == 0 || matches!((change, &obstacle), (MemberChange::Remove(_), Obstacle::Holds(..))) {
+            return Err(series.blocked(change, &obstacle).await?);
+        }
+    }
+    Ok(())
+}
+
+async fn configure(series: &Series, replaces: u64, text: String, caller: Caller) -> Result<u64, Stop> {
+    let command = Command::Configure(Arc::new(Draft { replaces, text, at: Date(unix_ms()) }));
+    let obstacle = |observed: &Observed| match series.api.lacks_majority(observed) {
+        Some(who) => format!("waiting for the quorum: {who}"),
+        None => format!("committing version {}", replaces + 1),
+    };
+    loop {
+        let mut given = series.give(command.clone(), caller.clone()).await?;
+        let mut reply = Reply::Recorded;
+        while reply == Reply::Recorded {
+            reply = series.reply(&mut given, obstacle).await?;
+        }
+        match reply {
+            Reply::Done(Done::Configured(version)) => return Ok(version),
+            Reply::Refused(CommandRefusal::Busy) => sleep(LOOK_EVERY / 5).await,
+            Reply::Refused(CommandRefusal::NotVoting) => {
+                return Err(series.not_voting(&series.api.look().await?));
+            }
+            Reply::Recorded | Reply::Done(_) | Reply::Refused(_) => return Err(overruled(replaces)),
+        }
+    }
+}
+
+fn overruled(replaces: u64) -> Stop {
+    Stop::refused(
+        "overruled",
+        format!("the configuration is no longer at version {replaces}, so this text was not applied"),
+        "`sitegate config history` shows who changed it; merge your change into the output of `sitegate config show`",
+    )
+}
+
+fn after_member_changes(stop: Stop) -> Stop {
+    match stop {
+        Stop::Refused { code, text, .. } => Stop::refused(
+            code,
+            text,
+            "the members are changed, but the text is not committed; fix the cause and repeat the command",
+        ),
+        Stop::Unavailable => stop,
+    }
+}

@@ -1,0 +1,198 @@
+//! What an apply asks of the other members, over their API port and with this member's certificate.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::{Body, Bytes, to_bytes};
+use axum::http::header::{CONTENT_TYPE, HOST};
+use axum::http::{Method, Request};
+use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
+use rustls::ClientConfig;
+use serde::de::DeserializeOwned;
+use sitegate_host::few::few;
+use sitegate_host::text::{printable, shortened};
+use tokio::time::{sleep, timeout};
+
+use crate::api::configuration::{CHECK_PATH, HISTORY_PATH, verdict};
+use crate::api::series::{APPLIED_POLL, Series, Stop};
+use crate::api::types::{CheckRequest, ConfigHistory, Failure, Verdict};
+use crate::config::{Address, Formation};
+use crate::net::{Resolver, first_success};
+use crate::tls::{MEMBER_DNS_NAME, Service, call, explain};
+
+/// How long a member may take to accept a connection.
+const ACCEPT_WITHIN: Duration = Duration::from_secs(5);
+/// How long one address is tried alone.
+const STAGGER: Duration = Duration::from_millis(300);
+/// How long a check may take, the transfer of the text included.
+const CHECK_WITHIN: Duration = Duration::from_secs(30);
+/// How long an apply waits until a reachable member runs with the new version.
+const IN_FORCE_WITHIN: Duration = Duration::from_secs(5);
+/// The longest answer, in bytes: a warning for each of 10 000 tickets fits.
+const ANSWER_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// How much of a member's problem or warning is passed on.
+const SHOWN_CHARS_MAX: usize = 4000;
+/// How many warnings of one member are passed on.
+const WARNINGS_SHOWN_MAX: usize = 5;
+
+/// Has every reachable member that the text lists check it, and refuses if one cannot run with it. Returns the unreachable ones.
+pub(super) async fn check_everywhere(
+    series: &Series,
+    text: &str,
+    formation: &Formation,
+) -> Result<Vec<String>, Stop> {
+    let (reachable, unreachable) = Other::all(series, Some(formation)).await?;
+    let body = Bytes::from(
+        serde_json::to_vec(&CheckRequest { text: text.to_owned() }).expect("a string is valid JSON"),
+    );
+    let names = &series.api.shared.names;
+    let me = names.name(names.me());
+    series
+        .waits_for(format!(
+            "checking the text on {}",
+            few([&me].into_iter().chain(reachable.iter().map(|other| &other.name)))
+        ))
+        .await;
+    let ask = |other: Other| {
+        let (name, body) = (other.name.clone(), body.clone());
+        (
+            name,
+            tokio::spawn(async move {
+                timeout(CHECK_WITHIN, other.ask::<Verdict>(Method::POST, CHECK_PATH, body)).await
+            }),
+        )
+    };
+    let asked: Vec<_> = reachable.into_iter().map(ask).collect();
+    accept(series, &me, verdict(&series.api, text.to_owned()).await).await?;
+    for (name, answer) in asked {
+        let why = match answer.await.map_err(|_| Stop::Unavailable)? {
+            Ok(Ok(verdict)) => {
+                accept(series, &name, verdict).await?;
+                continue;
+            }
+            Ok(Err(why)) => why,
+            Err(_elapsed) => format!("no answer within {CHECK_WITHIN:?}"),
+        };
+        let text = format!("{name} could not be asked to check the text: {}", shown(&why));
+        return Err(Stop::refused(
+            "unreachable",
+            text,
+            "nothing was changed; check `sitegate status`, and try again",
+        ));
+    }
+    Ok(unreachable)
+}
+
+async fn accept(series: &Series, member: &str, verdict: Verdict) -> Result<(), Stop> {
+    if let Some(problem) = verdict.problem {
+        let text = format!(
+            "{member} cannot run with this text, so it was not committed:\n{}",
+            shown(problem.trim_end())
+        );
+        return Err(Stop::refused("check-failed", text, ""));
+    }
+    for warning in verdict.warnings.iter().take(WARNINGS_SHOWN_MAX) {
+        series.note(format!("{member} warns: {}", shown(warning))).await;
+    }
+    if let Some(more @ 1..) = verdict.warnings.len().checked_sub(WARNINGS_SHOWN_MAX) {
+        series.note(format!("{member} has {more} more warnings")).await;
+    }
+    Ok(())
+}
+
+fn shown(text: &str) -> String {
+    shortened(&printable(text), SHOWN_CHARS_MAX).into_owned()
+}
+
+/// Waits until every reachable member runs with `version`, so that the next command can rely on it. Returns those that do not.
+pub(super) async fn await_version(series: &Series, version: u64) -> Result<Vec<String>, Stop> {
+    let poll = |other: Other| {
+        let name = other.name.clone();
+        let polling = async move {
+            let mut pause = APPLIED_POLL;
+            while other
+                .ask::<ConfigHistory>(Method::GET, HISTORY_PATH, Bytes::new())
+                .await
+                .ok()
+                .is_none_or(|has| has.version < version)
+            {
+                sleep(pause).await;
+                pause += APPLIED_POLL;
+            }
+        };
+        (name, tokio::spawn(timeout(IN_FORCE_WITHIN, polling)))
+    };
+    series.waits_for(format!("waiting until version {version} is in force on every reachable member")).await;
+    let polled: Vec<_> = Other::all(series, None).await?.0.into_iter().map(poll).collect();
+    let names = &series.api.shared.names;
+    let mut behind = Vec::from_iter((series.api.config_version() < version).then(|| names.name(names.me())));
+    for (name, polling) in polled {
+        if !matches!(polling.await, Ok(Ok(()))) {
+            behind.push(name);
+        }
+    }
+    Ok(behind)
+}
+
+/// Another member's API.
+struct Other {
+    name: String,
+    addresses: Vec<Address>,
+    tls: Arc<ClientConfig>,
+    resolver: Resolver,
+}
+
+impl Other {
+    /// The reachable members, and the names of the rest. With a `candidate`, only those that it lists, also at its addresses.
+    async fn all(series: &Series, candidate: Option<&Formation>) -> Result<(Vec<Self>, Vec<String>), Stop> {
+        let api = &series.api;
+        let (configuration, statuses) = (api.shared.configuration.get(), api.members(&api.look().await?));
+        let (mut reachable, mut unreachable) = (Vec::new(), Vec::new());
+        for member in
+            configuration.formation.members.iter().filter(|member| member.id != configuration.me().id)
+        {
+            let listed = candidate.map_or(Some(member), |formation| {
+                formation.members.iter().find(|listed| listed.id == member.id)
+            });
+            let Some(listed) = listed else { continue };
+            if !statuses.iter().any(|status| status.id == member.id.get() && status.reachable) {
+                unreachable.push(member.name.to_string());
+                continue;
+            }
+            let new = listed.addresses.iter().filter(|address| !member.addresses.contains(address));
+            reachable.push(Self {
+                name: member.name.to_string(),
+                addresses: member.addresses.iter().chain(new).cloned().collect(),
+                tls: api.shared.tls.get().credentials.client_to(&member.name, Service::Api),
+                resolver: api.peers.resolver().clone(),
+            });
+        }
+        Ok((reachable, unreachable))
+    }
+
+    async fn ask<T: DeserializeOwned>(&self, method: Method, path: &str, body: Bytes) -> Result<T, String> {
+        let connect = |address: &Address| {
+            let (resolver, address, tls) = (self.resolver.clone(), address.clone(), Arc::clone(&self.tls));
+            async move {
+                let called = call(&resolver, &address, tls, ACCEPT_WITHIN).await;
+                called.map_err(|error| format!("{address}: {}", explain(&error)))
+            }
+        };
+        let stream = first_success(STAGGER, self.addresses.iter().map(connect).collect()).await;
+        let stream = TokioIo::new(stream.map_err(|errors| errors.join("; "))?);
+        let (mut sender, connection) = http1::handshake(stream).await.map_err(|error| error.to_string())?;
+        // Its errors reach the request as well.
+        tokio::spawn(async move { connection.await.ok() });
+        let request = Request::builder().method(method).uri(path).header(HOST, MEMBER_DNS_NAME);
+        let request = request.header(CONTENT_TYPE, "application/json").body(Body::from(body));
+        let response = sender.send_request(request.expect("path and headers are constants")).await;
+        let (head, body) = response.map_err(|error| error.to_string())?.into_parts();
+        let body = to_bytes(Body::new(body), ANSWER_BYTES_MAX).await.map_err(|error| error.to_string())?;
+        if !head.status.is_success() {
+            return Err(serde_json::from_slice::<Failure>(&body)
+                .map_or_else(|_| head.status.to_string(), |failure| failure.error));
+        }
+        serde_json::from_slice(&body).map_err(|error| error.to_string())
+    }
+}

@@ -1,0 +1,210 @@
+//! Why a change of the members is refused or waits, and what to do first.
+
+use std::sync::Arc;
+
+use sitegate_host::clock::length;
+use sitegate_protocol::{
+    MEMBERS_MAX, MemberChange, MemberId, MemberStatus, Membership, MembershipPhase, Obstacle, TicketName,
+    majority,
+};
+
+use crate::api::state::{Api, Observed};
+
+/// How many of so many voters may be lost without losing the quorum.
+pub(in crate::api) const fn survives(voters: usize) -> usize {
+    voters.saturating_sub(majority(voters))
+}
+
+/// As in "4 voters: survives the loss of 1".
+pub(in crate::api) fn tolerance(voters: usize) -> String {
+    match (voters, survives(voters)) {
+        (1, _) => "1 voter: survives no loss".to_owned(),
+        (_, 0) => format!("{voters} voters: survives no loss"),
+        (_, lost) => format!("{voters} voters: survives the loss of {lost}"),
+    }
+}
+
+/// The name of a current or retired member.
+pub(in crate::api) fn name(member: MemberId, membership: &Membership) -> String {
+    let current = membership.members.get(&member).map(|entry| &entry.profile);
+    let profile = current.or_else(|| membership.retired.get(&member));
+    profile.map_or_else(|| format!("member {member}"), |profile| profile.name.clone())
+}
+
+/// An obstacle, with what is needed to explain it.
+pub(in crate::api) struct Blocked<'a> {
+    api: &'a Api,
+    observed: &'a Observed,
+    membership: Arc<Membership>,
+    obstacle: &'a Obstacle,
+}
+
+impl<'a> Blocked<'a> {
+    pub(in crate::api) fn new(api: &'a Api, observed: &'a Observed, obstacle: &'a Obstacle) -> Self {
+        Self { api, observed, membership: api.membership(observed), obstacle }
+    }
+
+    pub(super) const fn code(&self) -> &'static str {
+        match self.obstacle {
+            Obstacle::NoSuchMember(_) => "no-such-member",
+            Obstacle::NameTaken(_) => "name-taken",
+            Obstacle::IdTaken(_) => "id-taken",
+            Obstacle::TooMany => "too-many-members",
+            Obstacle::TooFew => "too-few-members",
+            Obstacle::LastSite => "last-site",
+            Obstacle::NoQuorum(_) | Obstacle::Unsupported(_) => "no-quorum",
+            Obstacle::Holds(..) => "holds-tickets",
+            Obstacle::Silent(_) => "unreachable",
+            Obstacle::Alive(_) => "heard",
+            Obstacle::HasMajority => "has-quorum",
+            Obstacle::NotSeen(_) | Obstacle::CatchingUp(_) | Obstacle::Unsettled | Obstacle::LeasesRun => {
+                "busy"
+            }
+        }
+    }
+
+    pub(in crate::api) fn text(&self) -> String {
+        let name = |id: &MemberId| name(*id, &self.membership);
+        match self.obstacle {
+            Obstacle::NoSuchMember(id) => format!("{} is not in the formation", name(id)),
+            Obstacle::NameTaken(id) if self.membership.status(*id) == Some(MemberStatus::Leaving) => {
+                format!("{} is still being removed", name(id))
+            }
+            Obstacle::NameTaken(id) => {
+                format!("{} is already a member, with another role, id or address", name(id))
+            }
+            Obstacle::IdTaken(id) if self.membership.retired.contains_key(id) => {
+                format!("id {id} belonged to {}, which was removed; ids are never reused", name(id))
+            }
+            Obstacle::IdTaken(id) => format!("id {id} belongs to {}", name(id)),
+            Obstacle::TooMany => format!("the formation has {MEMBERS_MAX} members, or has used all 255 ids"),
+            Obstacle::TooFew => "fewer than two voters would be left".to_owned(),
+            Obstacle::LastSite => "no site would be left".to_owned(),
+            Obstacle::NoQuorum(silent) => {
+                let silent: Vec<String> = silent.iter().map(name).collect();
+                format!(
+                    "no answer from {}, and the other voters are too few for this change",
+                    silent.join(", ")
+                )
+            }
+            Obstacle::Holds(site, ticket) => {
+                let held =
+                    self.observed.snapshot.counts.holders.get(&Some(*site)).copied().unwrap_or_default();
+                let more = if held > 1 { format!(" and {} more", held - 1) } else { String::new() };
+                format!("{} holds {ticket}{more}", name(site))
+            }
+            Obstacle::Unsupported(site) => {
+                format!(
+                    "{} does not reach a majority of the new voters, and would lose its tickets",
+                    name(site)
+                )
+            }
+            Obstacle::Silent(id) => format!("{} does not answer", name(id)),
+            Obstacle::NotSeen(id) => {
+                let problem = self.status(*id).and_then(|status| status.problem);
+                let problem = problem.map(|problem| format!(" ({problem})")).unwrap_or_default();
+                format!("{} has not connected yet{problem}", name(id))
+            }
+            Obstacle::CatchingUp(id) => format!("{} is catching up", name(id)),
+            Obstacle::Unsettled if self.membership.phase == MembershipPhase::AfterRecovery => {
+                "the survivors are merging their state and pausing the tickets".to_owned()
+            }
+            Obstacle::Unsettled => {
+                "the voters are carrying their state over to the new membership".to_owned()
+            }
+            Obstacle::Alive(id) if *id == self.api.shared.names.me() => {
+                format!("{} is the member that you are asking", name(id))
+            }
+            Obstacle::Alive(id) => format!("{} is reachable, so it is not dead", name(id)),
+            Obstacle::HasMajority => "the survivors are a majority, so no recovery is needed".to_owned(),
+            Obstacle::LeasesRun => {
+                let longest = self.api.shared.configuration.get().formation.recovery_wait;
+                let longest = length(u64::try_from(longest.as_millis()).unwrap_or(u64::MAX));
+                format!("leases of the lost members may still be running (for up to {longest})")
+            }
+        }
+    }
+
+    pub(super) fn hint(&self, change: &MemberChange) -> String {
+        let name = |id: &MemberId| name(*id, &self.membership);
+        match self.obstacle {
+            Obstacle::NoSuchMember(_) => "`sitegate member list` shows the members".to_owned(),
+            Obstacle::NameTaken(id) if self.membership.status(*id) == Some(MemberStatus::Leaving) => {
+                format!("`sitegate member remove {}` waits until it is gone", name(id))
+            }
+            Obstacle::NameTaken(id) => format!(
+                "for a new host, run `sitegate member replace {}`; for a new address of the same host, `sitegate config apply`",
+                name(id)
+            ),
+            Obstacle::IdTaken(_) => {
+                "start from the output of `sitegate config show`, and give a new member a new id".to_owned()
+            }
+            Obstacle::TooMany => "remove a member first".to_owned(),
+            Obstacle::TooFew => "add a member first, under another name: `sitegate member add`".to_owned(),
+            Obstacle::LastSite => "add a site first, under another name: `sitegate member add`".to_owned(),
+            Obstacle::NoQuorum(_) if self.api.lacks_majority(self.observed).is_some() => {
+                "bring the missing members back; if they are gone for good, see `sitegate recover --help`"
+                    .to_owned()
+            }
+            Obstacle::NoQuorum(_) => "bring the missing members back, or remove them first".to_owned(),
+            Obstacle::Holds(site, ticket) => self.vacate(*site, ticket),
+            Obstacle::Unsupported(site) => {
+                format!("run `sitegate status` at {}, and fix its connections first", name(site))
+            }
+            Obstacle::Silent(id) if matches!(change, MemberChange::Recover(_)) => {
+                format!("every survivor must take part: start {}, or name it in --dead", name(id))
+            }
+            Obstacle::Silent(id) => format!("bring {} back, or remove it first", name(id)),
+            Obstacle::Alive(_) => {
+                "name only members that are gone for good, and run the command on a survivor".to_owned()
+            }
+            Obstacle::HasMajority => "remove each dead member with `sitegate member remove`".to_owned(),
+            Obstacle::NotSeen(_) | Obstacle::CatchingUp(_) | Obstacle::Unsettled | Obstacle::LeasesRun => {
+                "wait for the running change; `sitegate status` shows its progress".to_owned()
+            }
+        }
+    }
+
+    /// How to get `ticket` away from `site`.
+    fn vacate(&self, site: MemberId, ticket: &TicketName) -> String {
+        let name = name(site, &self.membership);
+        let is_reachable = self.status(site).is_some_and(|status| status.reachable);
+        match (is_reachable, self.api.shared.settings.get().is_manual(ticket)) {
+            (true, false) => {
+                format!("run `sitegate standby {name}` or `sitegate move {ticket} --to SITE` first")
+            }
+            (true, true) => {
+                format!("run `sitegate move {ticket} --to SITE` or `sitegate revoke {ticket}` first")
+            }
+            (false, false) => format!(
+                "wait for the failover, or run `sitegate attest-dead {name}` if you know that it is dead"
+            ),
+            (false, true) => format!(
+                "if you know that {name} is dead, run `sitegate grant {ticket} --site SITE --force` first"
+            ),
+        }
+    }
+
+    fn status(&self, member: MemberId) -> Option<crate::api::types::MemberStatus> {
+        self.api.members(self.observed).into_iter().find(|status| status.id == member.get())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_even_voter_adds_no_fault_tolerance() {
+        assert_eq!(
+            [1, 2, 3, 4, 5].map(tolerance),
+            [
+                "1 voter: survives no loss",
+                "2 voters: survives no loss",
+                "3 voters: survives the loss of 1",
+                "4 voters: survives the loss of 1",
+                "5 voters: survives the loss of 2"
+            ]
+        );
+    }
+}

@@ -1,0 +1,200 @@
+//! A request that takes several commands of the protocol, reported as one stream of progress.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use axum::http::HeaderMap;
+use axum::response::Response;
+use sitegate_protocol::{Caller, Command, CommandId, Reply, StandingView};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::commands::{LOOK_EVERY, deadline};
+use super::error::ApiError;
+use super::state::{Api, Observed};
+use super::stream::{Lines, lines};
+use super::types::Progress;
+
+/// How long this member may take to act on what it has just committed.
+const APPLIED_WITHIN: Duration = Duration::from_secs(5);
+/// How often to check whether it has.
+pub(super) const APPLIED_POLL: Duration = Duration::from_millis(20);
+
+/// Why a series ends early.
+#[derive(Debug)]
+pub(super) enum Stop {
+    /// A step was refused.
+    Refused { code: &'static str, text: String, hint: String },
+    /// This member is shutting down, or its disk hangs.
+    Unavailable,
+}
+
+impl Stop {
+    pub(super) fn refused(code: &'static str, text: impl Into<String>, hint: impl Into<String>) -> Self {
+        Self::Refused { code, text: text.into(), hint: hint.into() }
+    }
+}
+
+impl From<ApiError> for Stop {
+    fn from(_: ApiError) -> Self {
+        Self::Unavailable
+    }
+}
+
+/// One request under way.
+pub(super) struct Series {
+    pub(super) api: Arc<Api>,
+    pub(super) caller: Caller,
+    lines: Lines,
+    reported: Mutex<Reported>,
+}
+
+/// What the client has been told.
+#[derive(Default)]
+struct Reported {
+    recorded: bool,
+    waiting: String,
+}
+
+impl Series {
+    /// Runs `work` until it ends, the time is up, or the client disconnects. Steps that are recorded by then still finish.
+    pub(super) fn start<F>(
+        api: Arc<Api>,
+        headers: &HeaderMap,
+        caller: Caller,
+        timeout_ms: Option<u64>,
+        work: impl FnOnce(Arc<Self>) -> F,
+    ) -> Response
+    where
+        F: Future<Output = Result<Progress, Stop>> + Send + 'static,
+    {
+        let (lines, response) = lines();
+        lines.keep_alive_if_asked(headers);
+        let series = Arc::new(Self { api, caller, lines, reported: Mutex::default() });
+        let (work, until) = (work(Arc::clone(&series)), deadline(timeout_ms));
+        tokio::spawn(async move {
+            series.report(&Progress::Accepted { request: series.caller.request }).await;
+            let last = tokio::select! {
+                ended = work => match ended {
+                    Ok(last) => last,
+                    Err(Stop::Refused { code, text, hint }) => Progress::Refused { code: code.into(), text, hint },
+                    Err(Stop::Unavailable) => series.cut_off("this member is unavailable"),
+                },
+                () = series.lines.closed() => return,
+                () = sleep_until(until) => {
+                    let waiting = series.reported().waiting.clone();
+                    series.cut_off(if waiting.is_empty() { "waiting for the quorum" } else { &waiting })
+                }
+            };
+            series.report(&last).await;
+        });
+        response
+    }
+
+    /// Writes a line. A client that has gone ends the series by itself.
+    pub(super) async fn report(&self, progress: &Progress) {
+        self.lines.write(progress).await;
+    }
+
+    /// Tells the operator something that stays true.
+    pub(super) async fn note(&self, text: impl Into<String>) {
+        self.report(&Progress::Note { text: text.into() }).await;
+    }
+
+    /// Reports what the series waits for, if that has changed.
+    pub(super) async fn waits_for(&self, text: String) {
+        let before = std::mem::replace(&mut self.reported().waiting, text.clone());
+        if before != text {
+            self.report(&Progress::Waiting { text }).await;
+        }
+    }
+
+    /// Reports that the formation finishes the rest by itself.
+    pub(super) async fn recorded(&self) {
+        if !std::mem::replace(&mut self.reported().recorded, true) {
+            // The client shows something else now, so the next wait is news.
+            self.reported().waiting.clear();
+            self.report(&Progress::Recorded).await;
+        }
+    }
+
+    /// The state of this member, if it votes.
+    pub(super) async fn voting(&self) -> Result<Observed, Stop> {
+        let observed = self.api.look().await?;
+        if observed.snapshot.view.standing == StandingView::Voting {
+            return Ok(observed);
+        }
+        Err(self.not_voting(&observed))
+    }
+
+    pub(super) fn not_voting(&self, observed: &Observed) -> Stop {
+        let names = &self.api.shared.names;
+        let text =
+            format!("{} does not vote: {}", names.name(names.me()), self.api.standing_detail(observed));
+        let code =
+            if observed.snapshot.view.standing == StandingView::Retired { "retired" } else { "not-voting" };
+        Stop::refused(code, text, "run the command on another member")
+    }
+
+    /// Waits briefly until this member shows a change that it has committed, so that the client's next request sees it.
+    pub(super) async fn until_applied(
+        &self,
+        is_applied: impl Fn(&Observed) -> bool,
+    ) -> Result<Observed, Stop> {
+        let until = Instant::now() + APPLIED_WITHIN;
+        loop {
+            let observed = self.api.look().await?;
+            if is_applied(&observed) || Instant::now() >= until {
+                return Ok(observed);
+            }
+            sleep(APPLIED_POLL).await;
+        }
+    }
+
+    /// Gives one command to the protocol.
+    pub(super) async fn give(&self, command: Command, caller: Caller) -> Result<Given, Stop> {
+        let (id, replies) = self.api.begin(command, caller).await?;
+        Ok(Given { api: Arc::clone(&self.api), id, replies })
+    }
+
+    /// The next reply to a command. Meanwhile it reports what `obstacle` finds.
+    pub(super) async fn reply(
+        &self,
+        given: &mut Given,
+        obstacle: impl Fn(&Observed) -> String,
+    ) -> Result<Reply, Stop> {
+        loop {
+            match timeout(LOOK_EVERY, given.replies.recv()).await {
+                Ok(reply) => return reply.ok_or(Stop::Unavailable),
+                Err(_elapsed) => self.waits_for(obstacle(&self.api.look().await?)).await,
+            }
+        }
+    }
+
+    fn cut_off(&self, why: &str) -> Progress {
+        let outlook = if self.reported().recorded {
+            "the change is recorded, and the formation finishes it by itself"
+        } else {
+            "the change is incomplete; repeat the command to continue it"
+        };
+        Progress::Timeout { text: format!("{why}; {outlook}") }
+    }
+
+    fn reported(&self) -> MutexGuard<'_, Reported> {
+        self.reported.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A command that the protocol works on. Dropping it abandons the command.
+pub(super) struct Given {
+    api: Arc<Api>,
+    id: CommandId,
+    replies: mpsc::Receiver<Reply>,
+}
+
+impl Drop for Given {
+    fn drop(&mut self) {
+        let (api, id) = (Arc::clone(&self.api), self.id);
+        tokio::spawn(async move { api.abandon(id).await });
+    }
+}

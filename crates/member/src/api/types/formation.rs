@@ -1,0 +1,108 @@
+//! Requests and answers about the formation itself: its members and its configuration.
+
+use serde::{Deserialize, Serialize};
+
+/// The body of `POST /v1/members/change`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct MembersRequest {
+    /// `add`, `remove`, `replace` or `recover`.
+    pub change: String,
+    /// The member to add, remove or replace.
+    pub member: Option<String>,
+    /// For `add`: `site` or `arbitrator`.
+    pub role: Option<String>,
+    /// For `add` and `replace`: the addresses of the new host.
+    pub addresses: Vec<String>,
+    /// For `recover`: the members that are gone for good.
+    pub dead: Vec<String>,
+    /// Check the change, and change nothing.
+    pub dry_run: bool,
+    /// Why; required for `recover`.
+    pub reason: Option<String>,
+    /// As in [`CommandRequest`](super::CommandRequest).
+    pub request: Option<u64>,
+    /// How long to wait for the end; null: as long as the connection lasts.
+    pub timeout_ms: Option<u64>,
+}
+
+/// The body of `POST /v1/config`. It has either `text` or `rollback`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct ApplyRequest {
+    /// The new formation.toml.
+    pub text: Option<String>,
+    /// The version whose text is committed again, with the current members.
+    pub rollback: Option<u64>,
+    /// Refuse unless this version is in force; null: whichever is in force when the request arrives.
+    pub replaces: Option<u64>,
+    /// Check the text, and change nothing.
+    pub dry_run: bool,
+    /// Why.
+    pub reason: Option<String>,
+    /// As in [`CommandRequest`](super::CommandRequest).
+    pub request: Option<u64>,
+    /// How long to wait for the end; null: as long as the connection lasts.
+    pub timeout_ms: Option<u64>,
+}
+
+/// The formation after a change of its members or its configuration; for a dry run, as it would be.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Outcome {
+    /// The members whose votes count.
+    pub voters: Vec<String>,
+    /// How many of them may be lost without losing the quorum.
+    pub survives: usize,
+    /// The version of the configuration; 0 if none was ever applied.
+    pub config_version: u64,
+}
+
+/// `GET /v1/config`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConfigText {
+    /// Its version; 0 if none was ever applied, and the text is this member's file.
+    pub version: u64,
+    /// formation.toml with its comments, and with the current members.
+    pub text: String,
+}
+
+/// `GET /v1/config/history`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConfigHistory {
+    /// The version that this member runs with; 0 if none was ever applied.
+    pub version: u64,
+    /// The versions that are kept, oldest first.
+    pub versions: Vec<ConfigVersion>,
+}
+
+/// One committed version of the configuration.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConfigVersion {
+    /// Counts from 1.
+    pub version: u64,
+    /// When it was applied, by the clock of `via`.
+    pub at: String,
+    /// Who applied it.
+    pub by: String,
+    /// The member that took the command.
+    pub via: Option<String>,
+    /// Why; may be empty.
+    pub reason: String,
+}
+
+/// The body of `POST /v1/config/check`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct CheckRequest {
+    /// The formation.toml to check against the host of the member that is asked.
+    pub text: String,
+}
+
+/// The answer to `POST /v1/config/check`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Verdict {
+    /// Why the member cannot run with the text; null if it can.
+    pub problem: Option<String>,
+    /// What the member would warn of.
+    pub warnings: Vec<String>,
+}
