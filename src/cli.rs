@@ -18,11 +18,14 @@ mod attr;
 mod booth;
 pub(crate) mod command;
 pub(crate) mod commit;
+mod config;
 mod fence;
 mod host;
 mod init;
 mod look;
+mod member;
 mod pattern;
+mod recover;
 mod reload;
 mod run;
 mod site;
@@ -76,6 +79,11 @@ async fn carry_out(command: &Command) -> Result<(), Failure> {
         }
         Command::Member(MemberCommand::List(args)) => look::members(args).await,
         Command::Member(MemberCommand::Readmit(args)) => give(readmit_wish(args), &args.how.wait).await,
+        Command::Member(MemberCommand::Add(args)) => member::add(args).await,
+        Command::Member(MemberCommand::Remove(args)) => member::remove(args).await,
+        Command::Member(MemberCommand::Replace(args)) => member::replace(args).await,
+        Command::Config(command) => config::run(command).await,
+        Command::Recover(args) => recover::run(args).await,
         Command::Attr(command) => attr::run(command).await,
         Command::Fence(command) => fence::run(command).await,
         Command::Check(args) => host::check(args),

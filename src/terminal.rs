@@ -1,6 +1,7 @@
 //! What every command says, and how it ends: data goes to standard output, everything else to standard error. `exit.rs` lists how
 //! the program ends.
 
+pub(crate) mod ask;
 pub(crate) mod exit;
 pub(crate) mod failure;
 pub(crate) mod output;

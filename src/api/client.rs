@@ -35,6 +35,9 @@ const RELOAD_MAX: Duration = Duration::from_secs(40);
 /// The largest answer, in bytes: the status of 10 000 tickets is a tenth of this.
 const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 
+/// The code of a failure that the member answered with 404.
+pub(crate) const NOT_FOUND: &str = "not-found";
+
 /// What to do when either side does not accept the other's certificate.
 const OTHER_PKI: &str = "look at our certificate and CA with `sitegate pki show`: are they of this formation, and of the same \
                          `sitegate pki init` as the members'?";
@@ -250,6 +253,9 @@ impl Client {
             Ok(types::Failure { error, hint }) if error.starts_with("error: ") => {
                 let hint = hint.map(|hint| format!("\n\nhint: {hint}")).unwrap_or_default();
                 Failure::rendered(exit, format!("{}{hint}", error.trim_end()))
+            }
+            Ok(types::Failure { error, hint }) if status == StatusCode::NOT_FOUND => {
+                Failure::new(exit, error).maybe_hint(hint).with_code(NOT_FOUND.to_owned())
             }
             Ok(types::Failure { error, hint }) => Failure::new(exit, error).maybe_hint(hint),
             Err(_) => Failure::new(exit, format!("{} answered {status}", self.name())),

@@ -10,11 +10,14 @@ use sitegate_protocol::TicketName;
 use super::attr::AttrCommand;
 use super::booth::{ExportCommand, ImportCommand};
 use super::command::{HowArgs, WaitArgs};
+use super::config::ConfigCommand;
 use super::fence::FenceCommand;
 use super::host::CheckArgs;
 use super::init::InitArgs;
 use super::look::{ExplainArgs, HistoryArgs, MemberListArgs};
+use super::member::{AddArgs, HostArgs, MemberArgs};
 use super::pattern::parse_pattern;
+use super::recover::RecoverArgs;
 use super::reload::ReloadArgs;
 use super::run::{RunArgs, RunJoinedArgs};
 use super::site::SiteCommand;
@@ -66,9 +69,15 @@ pub(crate) enum Command {
     /// Say something about a ticket at a site, as its conditions ask
     #[command(subcommand)]
     Attr(AttrCommand),
-    /// Show who votes, or take back a member that lost its disk
+    /// List, add, remove, replace and readmit members
     #[command(subcommand)]
     Member(MemberCommand),
+    /// Show and change the configuration of the whole formation
+    #[command(subcommand)]
+    Config(ConfigCommand),
+    /// Continue without a majority that is gone for good
+    #[command(long_about = text::RECOVER_ABOUT, after_long_help = text::RECOVER)]
+    Recover(RecoverArgs),
     /// Look after the nodes of a site that is a cluster
     #[command(subcommand)]
     Site(SiteCommand),
@@ -253,6 +262,15 @@ pub(crate) enum TicketCommand {
 pub(crate) enum MemberCommand {
     /// Show all members with their identities
     List(MemberListArgs),
+    /// Add a site or an arbitrator to the running formation
+    #[command(long_about = text::ADD_ABOUT, after_long_help = text::ADD)]
+    Add(AddArgs),
+    /// Remove a member, dead or alive, from the running formation
+    #[command(long_about = text::REMOVE_ABOUT, after_long_help = text::REMOVE)]
+    Remove(MemberArgs),
+    /// Replace a member by a new host with the same name and role
+    #[command(long_about = text::REPLACE_ABOUT, after_long_help = text::REPLACE)]
+    Replace(HostArgs),
     /// Take back a member that lost its disk
     #[command(long_about = text::READMIT_ABOUT, after_long_help = text::READMIT)]
     Readmit(ReadmitArgs),

@@ -1,12 +1,8 @@
 //! `sitegate attest-dead`: says what the operator vouches for, and asks twice.
 
-use std::io::{self, BufRead, IsTerminal, Write};
-
+use crate::terminal::ask::{Questions, is_interactive};
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
-
-/// More than any site name.
-const ANSWER_BYTES_MAX: u64 = 1024;
 
 /// What is asserted, in full.
 fn assertion(site: &str, ticket: Option<&str>) -> String {
@@ -32,34 +28,19 @@ pub(crate) fn confirm(site: &str, ticket: Option<&str>, already: bool) -> Result
     if already {
         return Ok(());
     }
-    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+    if !is_interactive() {
         return Err(Failure::new(Exit::Usage, "attest-dead asks twice, and there is no terminal to ask on")
             .hint("see `sitegate attest-dead --help` for what you vouch for, then add --yes-i-have-seen-it-dead"));
     }
-    ask(&mut io::stdin().lock(), &mut io::stderr().lock(), site, ticket)
+    questions(site, ticket).ask()
 }
 
-fn ask(
-    from: &mut impl BufRead,
-    to: &mut impl Write,
-    site: &str,
-    ticket: Option<&str>,
-) -> Result<(), Failure> {
-    let lost = |error: io::Error| Failure::machine("ask", &error);
-    writeln!(to, "{}", assertion(site, ticket)).map_err(lost)?;
-    let questions = [
-        ("Have you checked that yourself? Type `yes`: ", "yes"),
-        ("Type the name of the dead site to go on: ", site),
+fn questions(site: &str, ticket: Option<&str>) -> Questions {
+    let questions = vec![
+        ("Have you checked that yourself? Type `yes`: ".to_owned(), "yes".to_owned()),
+        ("Type the name of the dead site to go on: ".to_owned(), site.to_owned()),
     ];
-    for (question, expected) in questions {
-        write!(to, "{question}").and_then(|()| to.flush()).map_err(lost)?;
-        let mut answer = String::new();
-        io::Read::take(&mut *from, ANSWER_BYTES_MAX).read_line(&mut answer).map_err(lost)?;
-        if answer.trim() != expected {
-            return Err(Failure::new(Exit::Refused, "not confirmed; nothing was changed"));
-        }
-    }
-    Ok(())
+    Questions { statement: assertion(site, ticket), questions }
 }
 
 #[cfg(test)]
@@ -68,7 +49,7 @@ mod tests {
 
     fn asked(answers: &str) -> (Result<(), Failure>, String) {
         let mut said = Vec::new();
-        let result = ask(&mut answers.as_bytes(), &mut said, "lyon", Some("db"));
+        let result = questions("lyon", Some("db")).ask_on(&mut answers.as_bytes(), &mut said);
         (result, String::from_utf8(said).unwrap())
     }
 

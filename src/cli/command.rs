@@ -7,16 +7,16 @@ use clap::Args;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use ring::rand::{SecureRandom, SystemRandom};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sitegate_host::diagnostic::Period;
 use sitegate_host::errln;
 use sitegate_host::few::few;
-use sitegate_host::text::one_line;
+use sitegate_host::text::{one_line, printable};
 use sitegate_member::api::types::{CommandRequest, Progress, Status};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout_at};
 
-use crate::api::client::Client;
+use crate::api::client::{Client, NOT_FOUND};
 use crate::api::place::PlaceArgs;
 use crate::api::view::read;
 use crate::terminal::exit::Exit;
@@ -41,15 +41,15 @@ const LINE_BYTES_MAX: usize = 64 * 1024;
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Waiting")]
 pub(crate) struct WaitArgs {
-    /// How long to wait, as in 30s or 10m; the wish may still take effect after that
+    /// How long to wait, as in 30s or 10m; the command may still take effect after that
     #[arg(long, value_name = "TIME", default_value = "5m")]
     pub(crate) timeout: Period,
-    /// Return as soon as the wish is recorded; it takes effect even if nobody waits
+    /// Return as soon as the request is recorded; it takes effect even if nobody waits
     #[arg(long)]
     no_wait: bool,
     /// Print every event of the command as one JSON object a line
     #[arg(long)]
-    json: bool,
+    pub(crate) json: bool,
     #[command(flatten)]
     pub(crate) place: PlaceArgs,
 }
@@ -69,6 +69,11 @@ impl WaitArgs {
     pub(crate) const fn for_long(place: PlaceArgs, timeout: Period) -> Self {
         Self { timeout, no_wait: false, json: false, place }
     }
+
+    /// Prints the last line of a command, unless it is printed as JSON already.
+    fn print(&self, result: &str) -> Result<(), Failure> {
+        if self.json { Ok(()) } else { print(&format!("{}\n", one_line(result))) }
+    }
 }
 
 /// Gives a command, waits as `args` say, and prints what holds.
@@ -76,8 +81,7 @@ impl WaitArgs {
 /// # Errors
 /// It was refused, nobody answers, or it does not hold in time.
 pub(crate) async fn give(wish: CommandRequest, args: &WaitArgs) -> Result<(), Failure> {
-    let holds = obtain(wish, args).await?;
-    if args.json { Ok(()) } else { print(&format!("{}\n", one_line(&holds))) }
+    args.print(&obtain(wish, args).await?)
 }
 
 /// Gives a command, waits as `args` say, and tells what holds in a sentence.
@@ -85,40 +89,87 @@ pub(crate) async fn give(wish: CommandRequest, args: &WaitArgs) -> Result<(), Fa
 /// # Errors
 /// As [`give`].
 pub(crate) async fn obtain(wish: CommandRequest, args: &WaitArgs) -> Result<String, Failure> {
-    let client = Client::new(args.place.resolve()?);
-    let mut wish = if wish.is_about_tickets() { with_ticket(wish, &client).await? } else { wish };
+    let mut wish = if wish.is_about_tickets() { with_ticket(wish, &args.place).await? } else { wish };
     if wish.command == "revoke" && wish.site.is_some() {
         // Members ignore `site` when they revoke a single leased `ticket`. With `tickets`, they refuse a misplaced `--site`.
         wish.tickets.extend(wish.ticket.take());
     }
-    let timeout = args.timeout.get();
-    let timeout_ms = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
-    let body = CommandRequest { request: Some(random()?), timeout_ms: Some(timeout_ms), ..wish };
-    let mut giving = Giving {
-        body: serde_json::to_value(body).map_err(|error| Failure::new(Exit::Failed, error.to_string()))?,
-        json: args.json,
-        no_wait: args.no_wait,
-        until: Instant::now() + timeout + GRACE,
-        votes_by: Instant::now() + timeout.min(VOTES_WITHIN),
-        recorded: false,
-        refused: 0,
-        asked: false,
-        shown: Waiting::new(),
-        holds: String::new(),
-    };
-    let outcome = tokio::select! {
-        outcome = giving.run(&client) => Some(outcome),
-        _ = tokio::signal::ctrl_c() => None,
-    };
-    outcome.unwrap_or_else(|| Err(giving.interrupted())).map(|()| giving.holds)
+    let change = Change { noun: "wish", ..Change::new("/v1/commands", &wish, summary(&wish))? };
+    change.obtain(args).await
+}
+
+/// A request whose answer is a stream of [`Progress`].
+pub(crate) struct Change {
+    path: &'static str,
+    body: Value,
+    /// In a few words, as in `move db to lyon`.
+    summary: String,
+    /// What the messages call it.
+    noun: &'static str,
+}
+
+impl Change {
+    /// Of `request` to the route `path`. Its number and timeout are set when it is given.
+    pub(crate) fn new(
+        path: &'static str,
+        request: &impl Serialize,
+        summary: String,
+    ) -> Result<Self, Failure> {
+        let body =
+            serde_json::to_value(request).map_err(|error| Failure::new(Exit::Failed, error.to_string()))?;
+        Ok(Self { path, body, summary, noun: "change" })
+    }
+
+    /// Like [`give`].
+    pub(crate) async fn give(self, args: &WaitArgs) -> Result<(), Failure> {
+        args.print(&self.obtain(args).await.map_err(too_old)?)
+    }
+
+    /// Gives a dry run, and prints nothing on standard output.
+    pub(crate) async fn rehearse(self, args: &WaitArgs) -> Result<(), Failure> {
+        self.obtain(&WaitArgs::for_long(args.place.clone(), args.timeout)).await.map(drop).map_err(too_old)
+    }
+
+    async fn obtain(mut self, args: &WaitArgs) -> Result<String, Failure> {
+        let client = Client::new(args.place.resolve()?);
+        let timeout = args.timeout.get();
+        self.body["request"] = random()?.into();
+        self.body["timeout_ms"] = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX).into();
+        let mut giving = Giving {
+            change: self,
+            json: args.json,
+            no_wait: args.no_wait,
+            until: Instant::now() + timeout + GRACE,
+            votes_by: Instant::now() + timeout.min(VOTES_WITHIN),
+            recorded: false,
+            refused: 0,
+            asked: false,
+            shown: Waiting::new(),
+            holds: String::new(),
+        };
+        let outcome = tokio::select! {
+            outcome = giving.run(&client) => Some(outcome),
+            _ = tokio::signal::ctrl_c() => None,
+        };
+        outcome.unwrap_or_else(|| Err(giving.interrupted())).map(|()| giving.holds)
+    }
+}
+
+/// Explains the 404 of a member that does not know a route yet.
+pub(crate) fn too_old(failure: Failure) -> Failure {
+    if failure.code.as_deref() != Some(NOT_FOUND) {
+        return failure;
+    }
+    Failure::new(Exit::Refused, "the member runs an older release of sitegate, which lacks this command")
+        .hint("upgrade every member first; `sitegate member list` shows their versions")
 }
 
 /// The same about the only ticket there is, if it names none.
-async fn with_ticket(wish: CommandRequest, client: &Client) -> Result<CommandRequest, Failure> {
+async fn with_ticket(wish: CommandRequest, place: &PlaceArgs) -> Result<CommandRequest, Failure> {
     if wish.ticket.is_some() || !wish.tickets.is_empty() {
         return Ok(wish);
     }
-    let status: Status = read(&client.get("/v1/status?limit=2").await?)?;
+    let status: Status = read(&Client::new(place.resolve()?).get("/v1/status?limit=2").await?)?;
     match &status.tickets[..] {
         [only] => Ok(CommandRequest { ticket: Some(only.ticket.clone()), ..wish }),
         _ => Err(Failure::new(Exit::Usage, format!("say which ticket to {}", wish.command))
@@ -137,7 +188,7 @@ fn random() -> Result<u64, Failure> {
 /// A command under way.
 struct Giving {
     /// The same for every attempt: its number makes them one command.
-    body: Value,
+    change: Change,
     json: bool,
     no_wait: bool,
     until: Instant,
@@ -175,7 +226,7 @@ impl Giving {
 
     /// Asks once and reads to the end of the answer.
     async fn attempt(&mut self, client: &Client) -> Result<(), Failure> {
-        let asking = client.post_streaming("/v1/commands", &self.body);
+        let asking = client.post_streaming(self.change.path, &self.change.body);
         let Ok(body) = timeout_at(self.until, asking).await else {
             return Err(self.late("the member has not answered"));
         };
@@ -216,11 +267,12 @@ impl Giving {
             print_json_line(&value)?;
         }
         match progress {
-            Progress::Accepted { .. } => self.shown.waits_for("waiting until the wish is recorded"),
+            Progress::Accepted { .. } => {
+                self.shown.waits_for(&format!("waiting until the {} is recorded", self.change.noun))
+            }
             Progress::Recorded if self.no_wait => {
-                let asked = CommandRequest::deserialize(&self.body).map_err(nonsense)?;
                 let text =
-                    format!("recorded: {}; check its progress with `sitegate status`", summary(&asked));
+                    format!("recorded: {}; check its progress with `sitegate status`", self.change.summary);
                 return Ok(self.end(&text));
             }
             Progress::Recorded => {
@@ -229,6 +281,15 @@ impl Giving {
             }
             Progress::Waiting { text } => self.shown.waits_for(&text),
             Progress::TicketRefused { text, hint, .. } => self.ticket_refused(&text, &hint),
+            Progress::Note { .. } | Progress::Ticket { .. } if self.json => {}
+            Progress::Note { text } => {
+                self.shown.clear();
+                errln!("{}", printable(&text));
+            }
+            Progress::Ticket { text, .. } => {
+                self.shown.clear();
+                print(&format!("{}\n", one_line(&text)))?;
+            }
             Progress::Done { text, .. } => return Ok(self.end(&text)),
             Progress::Refused { code, text, hint } => {
                 return Err(Failure::new(Exit::Refused, text).maybe_hint(Some(hint)).with_code(code));
@@ -273,11 +334,14 @@ impl Giving {
         unfinished(Exit::Interrupted, format!("interrupted; {}", self.outlook()))
     }
 
-    fn outlook(&self) -> &'static str {
+    fn outlook(&self) -> String {
+        let noun = self.change.noun;
         match (self.recorded, self.asked) {
-            (true, _) => "the wish is recorded and takes effect as soon as it can, even if nobody waits",
-            (false, true) => "the wish may or may not be recorded, and may still take effect",
-            (false, false) => "no member has accepted the command",
+            (true, _) => {
+                format!("the {noun} is recorded and takes effect as soon as it can, even if nobody waits")
+            }
+            (false, true) => format!("the {noun} may or may not be recorded, and may still take effect"),
+            (false, false) => "no member has accepted the command".to_owned(),
         }
     }
 }
@@ -296,7 +360,7 @@ fn summary(asked: &CommandRequest) -> String {
 
 fn unfinished(exit: Exit, text: String) -> Failure {
     Failure::new(exit, text)
-        .hint("look with `sitegate status` or `sitegate explain`; the same command again waits on")
+        .hint("check with `sitegate status` or `sitegate explain`; repeat the command to continue")
 }
 
 /// The lines of a body as they come.

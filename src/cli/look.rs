@@ -10,7 +10,7 @@ use sitegate_member::api::types::{Explanation, History, Members, NextStep};
 use sitegate_member::config::parse_ticket;
 use sitegate_protocol::TicketName;
 
-use super::status::{escaped, version};
+use super::status::{escaped, learner, version};
 use crate::api::client::Client;
 use crate::api::place::PlaceArgs;
 use crate::api::view::read;
@@ -124,11 +124,12 @@ pub(crate) struct MemberListArgs {
 pub(crate) async fn members(args: &MemberListArgs) -> Result<(), Failure> {
     let client = Client::new(args.place.resolve()?);
     let answer = client.get("/v1/members").await?;
-    let Members { members } = read(&answer)?;
+    let Members { members, retired } = read(&answer)?;
     if args.json {
         return print_json(&answer["members"]);
     }
-    let mut table = Table::new(&["MEMBER", "ID", "ROLE", "REACHABLE", "CERTIFICATE", "VERSION", "NOTES"]);
+    let mut table =
+        Table::new(&["MEMBER", "ID", "ROLE", "VOTES", "REACHABLE", "CERTIFICATE", "VERSION", "NOTES"]);
     for member in &members {
         let certificate = member.certificate_days_left.map(|days| format!("{days} days left"));
         let quarantined = member.quarantined.then(|| "QUARANTINED".to_owned());
@@ -136,13 +137,21 @@ pub(crate) async fn members(args: &MemberListArgs) -> Result<(), Failure> {
             member.name.clone(),
             member.id.to_string(),
             member.role.clone(),
+            learner(member).map_or_else(|| "yes".to_owned(), |state| format!("no, {state}")),
             (if member.reachable { "yes" } else { "NO" }).to_owned(),
             certificate.unwrap_or_else(|| "-".to_owned()),
             version(member),
             quarantined.into_iter().chain(member.problem.clone()).collect::<Vec<_>>().join(", "),
         ]);
     }
-    print(&table.to_string())
+    let retired: Vec<String> =
+        retired.iter().map(|member| format!("{} (id {})", member.name, member.id)).collect();
+    let retired = if retired.is_empty() {
+        String::new()
+    } else {
+        format!("\nremoved: {}\n", one_line(&retired.join(", ")))
+    };
+    print(&format!("{table}{retired}"))
 }
 
 #[cfg(test)]

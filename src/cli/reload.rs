@@ -11,8 +11,10 @@ use hyper::Method;
 use sitegate_fence_client::Client as Fenced;
 use sitegate_fence_client::status::{ResourceState, Status};
 use sitegate_host::diagnostic::Period;
+use sitegate_host::errln;
 use sitegate_host::reload::{DEPUTY_SOCKET, Outcome, Report, Request, ask};
-use sitegate_member::api::types::Reloaded;
+use sitegate_host::text::one_line;
+use sitegate_member::api::types::ReloadAnswer;
 use sitegate_member::config::timing::FencingBudget;
 use sitegate_member::config::{Configuration, Takeover};
 use tokio::time::{Instant, sleep, timeout};
@@ -146,7 +148,13 @@ async fn without_member(failure: Failure, args: &ReloadArgs, summary: &mut Summa
 /// Whether the member accepted its files.
 async fn reload_member(member: &Client, name: &'static str, summary: &mut Summary) -> bool {
     let answer = member.ask_if_known(Method::POST, "/v1/reload").await;
-    let answer = answer.and_then(|answer| read::<Reloaded>(&answer.unwrap_or_default()));
+    let answer = answer.and_then(|answer| read::<ReloadAnswer>(&answer.unwrap_or_default()));
+    let answer = answer.map(|ReloadAnswer { reloaded, outdated }| {
+        if let Some(warning) = outdated {
+            errln!("warning: {}", one_line(&warning));
+        }
+        reloaded
+    });
     let accepted = answer.is_ok();
     summary.add_member(name, answer);
     accepted

@@ -12,7 +12,7 @@ use sitegate_member::config::parse_ticket;
 mod render;
 
 use render::render;
-pub(crate) use render::{nodes, version};
+pub(crate) use render::{learner, nodes, version};
 
 use super::pattern::{is_pattern, parse_pattern};
 use crate::api::client::Client;

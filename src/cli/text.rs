@@ -146,9 +146,9 @@ Exit codes: 0 nobody holds it, 1 refused, 3 nobody answers, 4 not yet: it may st
 pub(crate) const FORGET_ABOUT: &str = "\
 Let nothing be left of a ticket that no configuration has any more
 
-Take it out of formation.toml on every member and reload them first: whoever holds it fences it then, and gives it up. No member \
-lists it any more. This also revokes it and clears its pause and its attributes, so that a new ticket of the same name starts clean. Its tokens are never \
-used again.";
+Remove it from formation.toml first, with `sitegate config apply` or a reload of every member: whoever holds it fences it then, and gives it up. No member \
+lists it any more. This also revokes it and clears its pause and its attributes, so that a new ticket of the same name starts clean. Its registers \
+are freed, and its tokens are never used again.";
 
 pub(crate) const FORGET: &str = "\
 Examples:
@@ -268,6 +268,8 @@ with its old and new value. A daemon that finds a mistake keeps its old configur
 You can change a fence plan and acquire-after together, in either direction. A shorter plan takes effect before acquire-after \
 changes. A longer plan takes effect once the running leases carry an acquire-after that covers it.
 
+After the first `sitegate config apply`, an edited formation.toml is refused: apply it instead.
+
 With --member, the daemons of that member's host are reloaded. Other members, and other nodes of its site, are not.
 
 Exit codes: 0 all changes are in force, 3 no member answers, 4 a change is not in force yet, 5 a daemon refused its files, \
@@ -313,3 +315,97 @@ Examples:
   sitegate completions bash > /etc/bash_completion.d/sitegate
   sitegate completions zsh > ~/.zfunc/_sitegate
   sitegate completions fish > ~/.config/fish/completions/sitegate.fish";
+
+pub(crate) const ADD_ABOUT: &str = "\
+Add a site or an arbitrator to the running formation
+
+The new member is a learner until its host has connected and caught up, so a wrong address costs nothing: repeat the command with the \
+right one, or run `sitegate member remove`. The command prints how to set up the new host, and waits until the member votes. No ticket moves.";
+
+pub(crate) const ADD: &str = "\
+Examples:
+  sitegate member add rome --role site --address rome.example.net
+  sitegate member add oslo --role arbitrator --address 192.0.2.7 --no-wait
+
+Exit codes: 0 the member votes, 1 refused, 3 no member answers, 4 not yet: repeat the command to wait again.";
+
+pub(crate) const REMOVE_ABOUT: &str = "\
+Remove a member, dead or alive, from the running formation
+
+Refused if a site still holds tickets, or if the remaining voters would lack a quorum. The member's id is never used again. If the \
+member returns, it learns that it was removed and stays out.";
+
+pub(crate) const REMOVE: &str = "\
+Examples:
+  sitegate standby lyon && sitegate member remove lyon
+  sitegate member remove tiebreak --dry-run
+
+Exit codes: 0 the member is removed, 1 refused, 3 no member answers, 4 not yet: repeat the command to wait again.";
+
+pub(crate) const REPLACE_ABOUT: &str = "\
+Replace a member by a new host with the same name and role
+
+Removes the member, then adds the new host under a new id. Until the new host votes, the formation has one voter less. That costs \
+nothing if the old host is dead. If it still runs, keep the redundancy by adding the new host under another name and then removing \
+the old one.";
+
+pub(crate) const REPLACE: &str = "\
+Example:
+  sitegate member replace tiebreak --address new.example.net
+
+Run it on any other member. For a new disk at the same address, use `sitegate member readmit`.
+
+Exit codes: 0 the new host votes, 1 refused, 3 no member answers, 4 not yet: repeat the command to continue.";
+
+pub(crate) const APPLY_ABOUT: &str = "\
+Check a formation.toml on every member, and commit it
+
+Shows a diff, has every reachable member check the text against its own hooks and fence plans, and commits it as a new version. If a \
+member finds a problem, nothing is changed. Members that are down catch up when they return. If the text lists other members, they are \
+added and removed one by one before the text is committed.";
+
+pub(crate) const APPLY: &str = "\
+Examples:
+  sitegate config show > formation.toml && $EDITOR formation.toml
+  sitegate config apply formation.toml --dry-run
+  sitegate config apply formation.toml --reason \"new ticket for mail\"
+
+After the first apply, the formation no longer follows the members' own formation.toml. member.toml and fenced.toml always stay on their \
+host. The text may have up to 768 KiB.
+
+Exit codes: 0 the text is in force, 1 refused, 3 no member answers, 4 not yet: repeat the command to continue, 5 the text is invalid.";
+
+pub(crate) const CONFIG_SHOW: &str = "\
+Examples:
+  sitegate config show > formation.toml
+  sitegate config show 3
+
+The text keeps its comments, and always lists the current members.";
+
+pub(crate) const ROLLBACK: &str = "\
+Examples:
+  sitegate config rollback
+  sitegate config rollback 3 --reason \"expire was too short\"
+
+Works like `sitegate config apply`, and makes a new version. It never changes the members. Without VERSION, a second rollback undoes the \
+first, so scripts should name the version.";
+
+pub(crate) const RECOVER_ABOUT: &str = "\
+Continue without a majority that is gone for good
+
+You vouch that nothing a ticket gates runs at the dead members, and that their daemons will never start again with their old state. \
+sitegate cannot tell this from a network partition. Lost members that come back and reach only each other are a majority of the old \
+formation: they grant tickets too, two sites run the same thing at once (split brain), and data may be lost.
+
+The survivors wait out the longest lease, then continue alone with much higher tokens. Their state may be stale, so every ticket with a \
+lease is paused, and the command prints what is known of each. This cannot be undone.";
+
+pub(crate) const RECOVER: &str = "\
+Examples:
+  sitegate recover --dead lyon,tiebreak --reason \"flooded\" --dry-run
+  sitegate recover --dead lyon,tiebreak --reason \"flooded, seen by Ann\"
+
+Asks twice on a terminal. Refused while a member named dead is reachable, while a survivor is not, or if the survivors are a majority: \
+then use `sitegate member remove`. Afterwards `sitegate resume` each ticket, and rebuild the formation with `sitegate member add`.
+
+Exit codes: 0 the survivors continue, 1 refused or not confirmed, 3 no member answers, 4 not yet.";

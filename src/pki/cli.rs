@@ -51,7 +51,7 @@ const ISSUE_ABOUT: &str = "\
 Make a certificate for one more member, operator or viewer
 
 Operators may give commands remotely, viewers may only look; neither is needed on a member's own host. The pack goes \
-beside the others. A member must also be in formation.toml to be admitted.";
+beside the others. A new member must also be added with `sitegate member add`.";
 
 const ISSUE_EXAMPLES: &str = "\
 Examples:

@@ -5,7 +5,7 @@ use std::path::Path;
 use sitegate_booth::{Conf, HostFiles, follow};
 use sitegate_host::diagnostic::Source;
 use sitegate_host::durable;
-use sitegate_member::config::{FORMATION_FILE, MEMBER_FILE};
+use sitegate_member::config::{Configuration, FORMATION_FILE, MEMBER_FILE};
 
 use super::own::Own;
 use super::settings::Settings;
@@ -52,6 +52,15 @@ fn changes(own: &Own, directory: &Path) -> Result<Vec<String>, Failure> {
     let source = sitegate_booth::read(&own.file)?;
     let changes = follow(&source, &Conf::parse(&source)?, &own.peer, settings.stop_within, &mut files)?;
     if !changes.is_empty() {
+        if Configuration::load(directory).is_ok_and(|configuration| configuration.version() > 0) {
+            let text = format!(
+                "{} is not followed: the formation runs with a committed configuration",
+                own.file.display()
+            );
+            return Err(Failure::new(Exit::Configuration, text).hint(
+                "change tickets with `sitegate config apply`, and set `follow = false` in booth.toml",
+            ));
+        }
         // What is fenced comes first: a ticket without a plan would not be held.
         for file in files.fenced.iter().chain([&files.member, &files.formation]) {
             durable::rewrite(file.file(), file.text().as_bytes())

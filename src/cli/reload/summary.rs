@@ -122,8 +122,8 @@ impl Summary {
                 Some(reason) if reason.starts_with("error: ") => reason.trim_end().to_owned(),
                 Some(reason) => format!("error: {daemon}: {reason}"),
                 None if *result == "pending" => format!(
-                    "error: some changes of {daemon} are not in force yet\nhint: for a longer fence plan, raise acquire-after on \
-                     every member and reload there, then run `sitegate reload` here again"
+                    "error: some changes of {daemon} are not in force yet\nhint: for a longer fence plan, raise acquire-after for \
+                     the whole formation with `sitegate config apply`, then run `sitegate reload` here again"
                 ),
                 None => format!("error: {daemon} is not running"),
             };

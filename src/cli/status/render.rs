@@ -1,6 +1,6 @@
 //! A status as text.
 
-use sitegate_member::api::types::{MemberStatus, NodeStatus, Status, Summary, TicketStatus};
+use sitegate_member::api::types::{MemberStatus, NodeStatus, Status, Summary, TicketStatus, Vote};
 
 use crate::terminal::style::Style;
 use crate::terminal::table::Table;
@@ -9,7 +9,10 @@ use sitegate_host::text::one_line;
 
 /// For people; each line with a newline.
 pub(crate) fn render(status: &Status, style: Style) -> String {
+    let is_learner =
+        status.members.iter().any(|member| member.name == status.member && learner(member).is_some());
     let standing = match status.standing.as_str() {
+        "voting" if is_learner => "learner".to_owned(),
         "voting" => style.good("voting"),
         other => style.bad(other),
     };
@@ -19,6 +22,9 @@ pub(crate) fn render(status: &Status, style: Style) -> String {
         style.bold(&status.member),
         status.role
     );
+    if status.config_version > 0 {
+        text.push_str(&format!("configuration version {}\n", status.config_version));
+    }
     text.push_str(&format!("\n{}\n", members(status)));
     if !status.nodes.is_empty() {
         text.push_str(&format!("{}\n", nodes(&status.nodes)));
@@ -82,8 +88,17 @@ pub(crate) fn version(member: &MemberStatus) -> String {
     }
 }
 
+/// Why a member's votes do not count.
+pub(crate) const fn learner(member: &MemberStatus) -> Option<&'static str> {
+    match member.membership {
+        Vote::Voter => None,
+        Vote::Joining => Some("joining"),
+        Vote::Leaving => Some("leaving"),
+    }
+}
+
 fn member_notes(member: &MemberStatus) -> Vec<String> {
-    let mut notes = Vec::new();
+    let mut notes = Vec::from_iter(learner(member).map(|state| format!("learner, {state}")));
     match member.standby.as_deref() {
         Some("keep") => notes.push("standby, keeps what it has".to_owned()),
         Some("vacate") => notes.push("standby".to_owned()),

@@ -1,0 +1,99 @@
+//! `sitegate recover`: states what the operator vouches for, asks twice, and lets the survivors continue.
+
+use clap::Args;
+use sitegate_member::api::types::MembersRequest;
+use sitegate_member::config::MemberName;
+
+use super::command::{Change, WaitArgs};
+use super::member::PATH;
+use crate::terminal::ask::{Questions, is_interactive};
+use crate::terminal::exit::Exit;
+use crate::terminal::failure::Failure;
+
+/// `sitegate recover`.
+#[derive(Debug, Args)]
+// The wait for the leases may be longer than the usual timeout, and begins again with each attempt.
+#[command(mut_arg("timeout", |timeout| timeout.default_value("48h")))]
+pub(crate) struct RecoverArgs {
+    /// The members that are gone for good, separated by commas
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', required = true)]
+    dead: Vec<MemberName>,
+    /// How you know, for the history
+    #[arg(long, value_name = "TEXT")]
+    reason: String,
+    /// Do not ask: for scripts that have checked it themselves
+    #[arg(long)]
+    yes_they_are_gone_for_good: bool,
+    /// Check whether the survivors could continue, but change nothing
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    wait: WaitArgs,
+}
+
+pub(super) async fn run(args: &RecoverArgs) -> Result<(), Failure> {
+    let dead: Vec<String> = args.dead.iter().map(ToString::to_string).collect();
+    let change = |dry_run| {
+        let reason = Some(args.reason.clone());
+        let request = MembersRequest {
+            change: "recover".to_owned(),
+            dead: dead.clone(),
+            dry_run,
+            reason,
+            ..MembersRequest::default()
+        };
+        Change::new(PATH, &request, format!("recover without {}", dead.join(", ")))
+    };
+    if !args.dry_run && !args.yes_they_are_gone_for_good {
+        if !is_interactive() {
+            return Err(Failure::new(Exit::Usage, "recover asks twice, and there is no terminal to ask on")
+                .hint("see `sitegate recover --help` for what you vouch for, then add --yes-they-are-gone-for-good"));
+        }
+        // Nobody should vouch for what is refused anyway.
+        change(true)?.rehearse(&args.wait).await?;
+        questions(&dead).ask()?;
+    }
+    change(args.dry_run)?.give(&args.wait).await
+}
+
+fn questions(dead: &[String]) -> Questions {
+    let statement = format!(
+        "You are about to vouch that {} are gone for good:\n\
+         \x20 - nothing that a ticket gates runs there, and nothing will start there by itself;\n\
+         \x20 - their daemons will never start again with their old state.\n\
+         \n\
+         sitegate cannot tell this from a network partition. Lost members that come back and reach only\n\
+         each other are a majority of the old formation: they grant tickets too, two sites run the same\n\
+         thing at once (split brain), and data may be lost.\n\
+         \n\
+         The survivors wait out the longest lease and continue alone. Their state may be stale, so every\n\
+         ticket with a lease is paused. This cannot be undone. Your name and your reason are recorded.\n",
+        dead.join(", ")
+    );
+    let statement = if dead.len() == 1 { statement.replacen(" are gone", " is gone", 1) } else { statement };
+    let names = dead.join(",");
+    let questions = vec![
+        ("Have you checked that yourself? Type `yes`: ".to_owned(), "yes".to_owned()),
+        (format!("Type `{names}` to continue: "), names),
+    ];
+    Questions { statement, questions }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn it_takes_both_answers_and_names_the_risk() {
+        let questions = questions(&["lyon".to_owned(), "tiebreak".to_owned()]);
+        assert!(
+            questions.statement.contains("lyon, tiebreak are gone")
+                && questions.statement.contains("split brain")
+        );
+        let asked = |answers: &str| questions.ask_on(&mut answers.as_bytes(), &mut Vec::new());
+        assert_eq!(asked("yes\nlyon,tiebreak\n"), Ok(()));
+        for answers in ["", "yes\n", "yes\nlyon\n", "no\nlyon,tiebreak\n"] {
+            assert_eq!(asked(answers).unwrap_err().exit, Exit::Refused, "{answers:?}");
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! Questions that the operator must answer before something dangerous is done.
+
+use std::io::{self, BufRead, IsTerminal, Write};
+
+use super::exit::Exit;
+use super::failure::Failure;
+
+/// More than the names of all members.
+const ANSWER_BYTES_MAX: u64 = 1024;
+
+/// A statement, and questions with the one answer that confirms each.
+#[derive(Debug)]
+pub(crate) struct Questions {
+    pub(crate) statement: String,
+    pub(crate) questions: Vec<(String, String)>,
+}
+
+/// Whether there is a terminal to ask on.
+pub(crate) fn is_interactive() -> bool {
+    io::stdin().is_terminal() && io::stderr().is_terminal()
+}
+
+impl Questions {
+    /// Asks on the terminal.
+    ///
+    /// # Errors
+    /// An answer is not the expected one.
+    pub(crate) fn ask(&self) -> Result<(), Failure> {
+        self.ask_on(&mut io::stdin().lock(), &mut io::stderr().lock())
+    }
+
+    pub(crate) fn ask_on(&self, from: &mut impl BufRead, to: &mut impl Write) -> Result<(), Failure> {
+        let lost = |error: io::Error| Failure::machine("ask", &error);
+        writeln!(to, "{}", self.statement).map_err(lost)?;
+        for (question, expected) in &self.questions {
+            write!(to, "{question}").and_then(|()| to.flush()).map_err(lost)?;
+            let mut answer = String::new();
+            io::Read::take(&mut *from, ANSWER_BYTES_MAX).read_line(&mut answer).map_err(lost)?;
+            if answer.trim() != expected {
+                return Err(Failure::new(Exit::Refused, "not confirmed; nothing was changed"));
+            }
+        }
+        Ok(())
+    }
+}
