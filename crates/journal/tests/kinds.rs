@@ -7,9 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use sitegate_journal::content::{
-    Acquiring, Armed, Ballot, Changes, ChosenValue, Command, Count, EpochDetail, FenceLevel, GivingUp,
-    Holders, Intent, Leap, Life, Mode, Nothing, Offset, Parked, Process, Proposal, Receipt, Register,
-    Renewal, Silence, TokenDetail, Until, Vote, Wanted, Witnesses,
+    Acquiring, Armed, Ballot, Changes, ChosenValue, Command, Configured, Count, EpochDetail, FenceLevel,
+    GivingUp, Holders, Intent, Leap, Life, ListedMember, MemberList, MemberState, Mode, Nothing, Offset,
+    Parked, Process, Proposal, Receipt, Register, Renewal, Silence, TokenDetail, Until, Vote, Wanted,
+    Witnesses,
 };
 use sitegate_journal::{Content, Draft, Entry, Journal, Moment, Unread, read_all, read_newest, verify};
 use sitegate_protocol::{Bar, Boot, Incarnation, Now, Proof, Raw, StandbyMode, Token};
@@ -34,8 +35,14 @@ fn votes() -> Vec<Content> {
     let free = ChosenValue::Free { holder: (), token: TOKEN, proof: Proof::Receipt };
     let intent =
         ChosenValue::Intent { version: 5, wanted: Wanted::Managed, paused: true, attested: Some(TOKEN) };
-    let promise =
-        |register| Vote { register, promised: ballot(3), accepted: None, learnt: None, renewed: None };
+    let promise = |register| Vote {
+        register,
+        promised: ballot(3),
+        accepted: None,
+        freed: None,
+        learnt: None,
+        renewed: None,
+    };
     let renewed = Some(Renewal { token: TOKEN, boot_ns: 1, raw_ns: 8 });
     let proposal = |value| Some(Proposal { ballot: ballot(3), value });
     let db = || "db".to_owned();
@@ -77,6 +84,7 @@ fn all() -> Vec<Content> {
     let reading = |boot_ns| Some(Now { boot: Boot(boot_ns), raw: Raw(boot_ns + 7) });
     let mut all = vec![
         Content::Started(Process {
+            id: None,
             member: Some("paris".into()),
             formation: Some("acme".into()),
             members: BTreeMap::from([("paris".into(), 1), ("lyon".into(), 2), ("tiebreak".into(), 3)]),
@@ -147,7 +155,38 @@ fn all() -> Vec<Content> {
     all.extend(votes());
     all.extend(intents());
     all.push(Content::GrantedTwice(Holders { holders: vec!["paris".into(), "lyon".into()] }));
+    all.extend(changes());
     all
+}
+
+fn changes() -> [Content; 4] {
+    let (by, reason) = ("alice".to_owned(), "drill".to_owned());
+    let states = [MemberState::Voter, MemberState::Leaving, MemberState::Retired, MemberState::Joining];
+    let member = |(id, state)| ListedMember { id, name: format!("site{id}"), state };
+    let list = MemberList {
+        by: by.clone(),
+        epoch: 7,
+        floor: 12,
+        members: (1..).zip(states).map(member).collect(),
+        reason: reason.clone(),
+        recoveries: 1,
+        settled: false,
+        voters_before: Some(BTreeSet::from([1, 2])),
+    };
+    let members = BTreeMap::new();
+    [
+        Content::Started(Process {
+            id: Some(4),
+            member: None,
+            formation: None,
+            members,
+            clock: None,
+            max_clock_drift_ppm: None,
+        }),
+        Content::Membership(list),
+        Content::Retired(Nothing {}),
+        Content::Configured(Configured { by, reason, version: 3 }),
+    ]
 }
 
 /// The lines that a member writes of these.

@@ -1,13 +1,14 @@
 //! One ticket's facts of all members, and what of them bears on one tenure following another.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
 
-use sitegate_protocol::{Ballot, Token, majority};
+use sitegate_protocol::{Ballot, Token};
 
 use crate::fact::{Chosen, Fact, Vote, What};
 use crate::index::Index;
 use crate::order::{Enough, Node, Order};
+use crate::quorum::{Epoch, Voters};
 
 /// How many facts before and after those of the two tenures are looked at too: rounds that tell how clocks lie.
 const AROUND: usize = 32;
@@ -25,6 +26,8 @@ pub(crate) struct Witness<'a> {
     /// Starts of this member and of its fence daemon.
     pub(crate) starts: &'a [Fact],
     pub(crate) reboots: &'a [crate::fact::Stamp],
+    /// The epochs that it has lived in.
+    pub(crate) epochs: &'a [Epoch],
     /// Whether every entry is there, but for the oldest.
     pub(crate) whole: bool,
 }
@@ -45,7 +48,8 @@ impl Witness<'_> {
 /// A ticket's tenures and all that is known of them.
 #[derive(Clone, Debug)]
 pub(crate) struct Case<'a> {
-    pub(crate) members: usize,
+    /// The voters of all epochs. More than one entry only if the members have changed.
+    pub(crate) voters: &'a BTreeSet<Voters>,
     pub(crate) drift_ppm: u64,
     pub(crate) witnesses: Vec<Witness<'a>>,
 }
@@ -56,8 +60,43 @@ pub(crate) const fn site_of(token: Token) -> u8 {
 }
 
 impl<'a> Case<'a> {
-    pub(crate) fn majority(&self) -> usize {
-        majority(self.members)
+    /// The epochs in which a ballot may have been used; none if no journal says.
+    fn epochs_of(&self, ownership: bool, ballot: Ballot) -> impl Iterator<Item = &'a Epoch> {
+        self.witnesses.iter().flat_map(move |witness| {
+            let places = witness.index.epochs.get(&(ownership, ballot)).cloned().unwrap_or_default();
+            let epochs = witness.epochs[places].iter().enumerate();
+            epochs
+                .filter(move |(later, epoch)| *later == 0 || epoch.floor < ballot.round())
+                .map(|(_, epoch)| epoch)
+        })
+    }
+
+    /// `found`, or all voters that there ever were if that tells nothing.
+    fn or_any(&self, found: impl Iterator<Item = &'a Voters>) -> BTreeSet<&'a Voters> {
+        let found: BTreeSet<&Voters> = if self.voters.len() > 1 { found.collect() } else { BTreeSet::new() };
+        if found.is_empty() { self.voters.iter().collect() } else { found }
+    }
+
+    /// Whose majority a ballot needed: one of these.
+    fn voters_of(&self, ownership: bool, ballot: Ballot) -> BTreeSet<&'a Voters> {
+        self.or_any(self.epochs_of(ownership, ballot).map(|epoch| &epoch.voters))
+    }
+
+    /// All whose majority a lease may have rested on when tenure `next` began: the voters of its epoch, those before if the change
+    /// was not settled, and those of the epoch after, which the holder may have reached first (docs/dev/membership.md).
+    pub(crate) fn supporters_before(&self, next: Token) -> BTreeSet<&'a Voters> {
+        let all = || self.witnesses.iter().flat_map(|witness| witness.epochs);
+        let epochs = self.epochs_of(true, Ballot::of(next));
+        let near = epochs.flat_map(|epoch| all().filter(|it| it.follows(epoch)).chain([epoch]));
+        self.or_any(near.flat_map(|epoch| epoch.before.iter().chain([&epoch.voters])))
+    }
+
+    /// Whether survivors continued without a majority between the beginnings of two tenures.
+    pub(crate) fn is_recovered_between(&self, from: Token, to: Token) -> bool {
+        let mut all = self.witnesses.iter().flat_map(|witness| witness.epochs);
+        let earlier = self.epochs_of(true, Ballot::of(from)).map(Epoch::recoveries).min().unwrap_or(0);
+        let rounds = Ballot::of(from).round()..Ballot::of(to).round();
+        all.any(|epoch| epoch.recoveries() > earlier && rounds.contains(&epoch.floor))
     }
 
     pub(crate) fn witness_of(&self, token: Token) -> Option<&Witness<'a>> {
@@ -66,7 +105,7 @@ impl<'a> Case<'a> {
 
     /// The tokens of all tenures that began as far as anybody knows, in their order.
     pub(crate) fn tenures(&self) -> Vec<Token> {
-        let mut votes: BTreeMap<Token, BTreeMap<Ballot, usize>> = BTreeMap::new();
+        let mut votes: BTreeMap<Token, BTreeMap<Ballot, Vec<Option<u8>>>> = BTreeMap::new();
         let mut tenures: Vec<Token> = Vec::new();
         for witness in &self.witnesses {
             let mut voted: Vec<Ballot> = Vec::new();
@@ -79,7 +118,7 @@ impl<'a> Case<'a> {
                         ..
                     }) if !voted.contains(ballot) => {
                         voted.push(*ballot);
-                        *votes.entry(*token).or_default().entry(*ballot).or_default() += 1;
+                        votes.entry(*token).or_default().entry(*ballot).or_default().push(witness.id);
                     }
                     _ => {}
                 }
@@ -89,11 +128,18 @@ impl<'a> Case<'a> {
                 }
             }
         }
-        let missing = self.members.saturating_sub(self.witnesses.len());
         for (token, ballots) in votes {
             // A tenure that its own site does not know never took effect, unless a majority voted for it.
-            let unseen = if self.witness_of(token).is_some() { 0 } else { missing };
-            if ballots.values().any(|votes| votes + unseen >= self.majority()) {
+            let is_majority = |voters: &Voters, votes: &[Option<u8>]| {
+                let given = self.witnesses.iter().filter(|witness| voters.has(witness.id)).count();
+                let unseen =
+                    if self.witness_of(token).is_some() { 0 } else { voters.len().saturating_sub(given) };
+                votes.iter().filter(|id| voters.has(**id)).count() + unseen >= voters.majority()
+            };
+            let may_be_chosen = |(ballot, votes): (&Ballot, &Vec<_>)| {
+                self.voters_of(true, *ballot).iter().any(|voters| is_majority(voters, votes))
+            };
+            if ballots.iter().any(may_be_chosen) {
                 tenures.push(token);
             }
         }
@@ -141,7 +187,7 @@ impl<'a> Case<'a> {
     /// Members of which it is known if they did nothing about the ballot of `token`: a set of bits.
     fn silent(&self, token: Token) -> u64 {
         let covering = self.witnesses.iter().enumerate().filter(|(_, witness)| witness.covers(token));
-        covering.map(|(index, _)| 1 << index).sum()
+        covering.map(|(index, _)| bit(index)).sum()
     }
 
     fn index_of(&self, id: u8) -> Option<usize> {
@@ -185,22 +231,29 @@ impl<'a> Case<'a> {
             // Of other rounds only what happens to be near is looked at.
             let token = ballot.token();
             let known = *ownership && tokens.contains(&token);
-            self.order_round(scene, *ballot, round, if known { silent(token) } else { 0 });
+            self.order_round(scene, (*ownership, *ballot), round, if known { silent(token) } else { 0 });
         }
     }
 
-    fn order_round(&self, scene: &mut Scene<'a>, ballot: Ballot, round: &Round, silent: u64) {
+    fn order_round(
+        &self,
+        scene: &mut Scene<'a>,
+        (ownership, ballot): (bool, Ballot),
+        round: &Round,
+        silent: u64,
+    ) {
         let proposer = self.index_of(ballot.member());
         let own = proposer.and_then(|index| *round.promised.get(&index)?);
         let mut promised = round.overtaken.clone();
-        promised.retain(|index, _| silent & 1 << index != 0);
+        promised.retain(|index, _| silent & bit(*index) != 0);
         promised.extend(round.promised.clone());
+        let enough = self.enough(&promised, (ownership, ballot), silent);
         let told = round.accepted.iter().map(|(index, node)| (*index, *node));
         for (index, node) in told.chain(round.learnt.iter().copied()) {
             if let Some(own) = own.filter(|_| Some(index) != proposer) {
                 scene.order.led(own, node);
             }
-            scene.order.enough(self.enough(&promised, proposer, silent, node));
+            scene.order.enough(enough.clone(), node);
         }
         // A receipt is known before it is reported: by the site that the token names, to everybody else.
         if let Some(token) = round.receipt
@@ -216,22 +269,26 @@ impl<'a> Case<'a> {
         }
     }
 
-    /// Enough of all but the proposer: with its own, which always counts, a majority. Those in `silent` that did nothing
+    /// Enough of all voters but the proposer: with its own, which counts if it is a voter, a majority. Those in `silent` that did nothing
     /// were not among them. `did` has no moment for a member that took part at an unknown time.
     fn enough(
         &self,
         did: &BTreeMap<usize, Option<Node>>,
-        proposer: Option<usize>,
+        (ownership, ballot): (bool, Ballot),
         silent: u64,
-        then: Node,
-    ) -> Enough {
-        let others = |index: &usize| Some(*index) != proposer;
-        let known: Vec<Node> =
-            did.iter().filter(|(index, _)| others(index)).filter_map(|(_, node)| *node).collect();
-        let did_nothing = |index: &usize| silent & 1 << index != 0 && !did.contains_key(index);
-        let excluded = (0..self.witnesses.len()).filter(others).filter(did_nothing).count();
-        let unknown = (self.members - 1).saturating_sub(known.len() + excluded);
-        Enough { known, unknown, least: self.majority() - 1, then }
+    ) -> Vec<Enough> {
+        let proposer = self.index_of(ballot.member());
+        let among = |voters: &Voters| {
+            let others = |index: &usize| Some(*index) != proposer && voters.has(self.witnesses[*index].id);
+            let known: Vec<Node> =
+                did.iter().filter(|(index, _)| others(index)).filter_map(|(_, node)| *node).collect();
+            let did_nothing = |index: &usize| silent & bit(*index) != 0 && !did.contains_key(index);
+            let excluded = (0..self.witnesses.len()).filter(others).filter(did_nothing).count();
+            let own = usize::from(voters.has(Some(ballot.member())));
+            let unknown = voters.len().saturating_sub(own + known.len() + excluded);
+            Enough { known, unknown, least: voters.majority() - own }
+        };
+        self.voters_of(ownership, ballot).into_iter().map(among).collect()
     }
 
     /// The moment at which tenure `token` began: its site's entry, or what must have come before it.
@@ -255,9 +312,14 @@ impl<'a> Case<'a> {
         if let Some(vote) = index.and_then(|index| *votes.get(&index)?) {
             scene.order.led(vote, begin);
         }
-        scene.order.enough(self.enough(&votes, index, silent, begin));
+        scene.order.enough(self.enough(&votes, (true, Ballot::of(token)), silent), begin);
         Some(begin)
     }
+}
+
+/// A witness in a set of bits. Those beyond the 64th are in no set, so less is known of them.
+const fn bit(index: usize) -> u64 {
+    if index < u64::BITS as usize { 1 << index } else { 0 }
 }
 
 /// Whether this is a vote in the very ballot that began tenure `token`.

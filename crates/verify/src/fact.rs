@@ -1,10 +1,13 @@
 //! What the entries of a journal say that a proof can use.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use sitegate_journal::content::{self, ChosenValue, Register, Until, Wanted};
 use sitegate_journal::{Content, Entry};
 use sitegate_protocol::{Ballot, Now, Proof, Token};
+
+use crate::quorum::Epoch;
 
 /// A point in time as one journal has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,6 +74,10 @@ pub(crate) struct Vote {
     pub(crate) learnt: Option<Ballot>,
     /// With a promise: the tenure that is guarded, and when it was last renewed by the two clocks.
     pub(crate) renewed: Option<(Token, i128, i128)>,
+    /// With a promise: the tenure whose receipt the register has.
+    pub(crate) freed: Option<Token>,
+    /// The member's epochs that it may have been given in, as places in [`Read::epochs`]. Empty if the journal does not say.
+    pub(crate) epochs: Range<usize>,
 }
 
 /// A value.
@@ -113,6 +120,14 @@ pub(crate) struct Read {
     pub(crate) reboots: Vec<Stamp>,
     /// All members with their numbers, as the newest start says.
     pub(crate) members: BTreeMap<String, u8>,
+    /// The member's own number, if a start says it.
+    pub(crate) id: Option<u8>,
+    /// The names in its memberships, by number.
+    pub(crate) listed: BTreeMap<u8, String>,
+    /// The epochs that the member has lived in, in order.
+    pub(crate) epochs: Vec<Epoch>,
+    /// The entries at which a commit with votes begins, each with the time that all its entries share.
+    commits: Vec<(u64, i128)>,
     pub(crate) max_clock_drift_ppm: Option<u64>,
     /// How many entries were never written.
     pub(crate) lost: u64,
@@ -156,6 +171,7 @@ pub(crate) fn read(member: &str, entries: &[Entry], clocks: &mut Clocks) -> Read
         }
     }
     read.facts.values_mut().for_each(|facts| mark_promises(facts, &gaps));
+    read.mark_epochs();
     read
 }
 
@@ -180,23 +196,62 @@ impl Read {
         self.lost == 0 && self.unread.is_empty()
     }
 
+    /// Its epochs, if it has ever voted or had a membership. A host that never joined knows only what its file said.
+    pub(crate) fn lived_in(&self) -> &[Epoch] {
+        if self.commits.is_empty() && self.listed.is_empty() { &[] } else { &self.epochs }
+    }
+
+    /// Sets [`Vote::epochs`]. A membership is written down after the votes of the commit that brought it, so it may hold for any vote
+    /// of the last commit before its entry.
+    fn mark_epochs(&mut self) {
+        for fact in self.facts.values_mut().flatten() {
+            let What::Vote(vote) = &mut fact.what else { continue };
+            let next = self.commits.get(self.commits.partition_point(|(seq, _)| *seq <= fact.seq));
+            let known = |until: u64| self.epochs.partition_point(|epoch| epoch.seq < until);
+            if let Some(current) = known(fact.seq).checked_sub(1) {
+                vote.epochs = current..known(next.map_or(u64::MAX, |(seq, _)| *seq));
+            }
+        }
+    }
+
+    fn started(&mut self, seq: u64, start: content::Process) {
+        self.id = crate::source::id_of(&start).or(self.id);
+        self.max_clock_drift_ppm = start.max_clock_drift_ppm.max(self.max_clock_drift_ppm);
+        if !start.members.is_empty() {
+            // With a membership, the list of a start has learners too, and the membership follows in the next entry.
+            if self.listed.is_empty() {
+                self.epochs.push(Epoch::original(seq, start.members.values().copied()));
+            }
+            self.members = start.members;
+        }
+    }
+
+    fn changed(&mut self, seq: u64, list: content::MemberList) {
+        // A member that has not voted by then was not bootstrapped with the members of its file, or has that behind it.
+        let last_vote = self.commits.last().map(|(seq, _)| *seq);
+        self.epochs.retain(|epoch| epoch.rank.is_some() || Some(epoch.seq) < last_vote);
+        self.epochs.push(Epoch::of(seq, &list));
+        self.listed.extend(list.members.into_iter().map(|member| (member.id, member.name)));
+    }
+
     /// Every kind of entry stands here, so that a new one cannot be forgotten.
     fn take(&mut self, entry: &Entry, content: Content, at: Stamp) {
         let fact = |what| Fact { seq: entry.seq, at, what };
         let (at, what) = match content {
             Content::Started(start) => {
-                if !start.members.is_empty() {
-                    self.members = start.members;
-                }
-                self.max_clock_drift_ppm = start.max_clock_drift_ppm.max(self.max_clock_drift_ppm);
+                self.started(entry.seq, start);
                 return self.starts.push(fact(What::Began));
             }
+            Content::Membership(list) => return self.changed(entry.seq, list),
             Content::FenceUp(_) => return self.starts.push(fact(What::FenceBegan)),
             Content::EntriesLost(lost) => return self.lost += lost.count,
-            Content::Vote(vote) => match self::vote(vote) {
-                Some(vote) => (at, What::Vote(vote)),
-                None => return,
-            },
+            Content::Vote(vote) => {
+                if self.commits.last().is_none_or(|(_, boot_ns)| *boot_ns != at.boot_ns) {
+                    self.commits.push((entry.seq, at.boot_ns));
+                }
+                let Some(vote) = self::vote(vote) else { return };
+                (at, What::Vote(vote))
+            }
             Content::Intent(intent) => (at, What::Intent(Wish::of(&intent))),
             Content::Acquired(of) => (at, What::Acquired(of.token)),
             Content::Held(armed) => holds(at, armed.token, armed.until),
@@ -239,6 +294,8 @@ impl Read {
             | Content::ClockOff(_)
             | Content::Standby(_)
             | Content::Barred(_)
+            | Content::Retired(_)
+            | Content::Configured(_)
             | Content::Unbarred(_) => return,
         };
         if let Some(ticket) = &entry.ticket {
@@ -288,6 +345,8 @@ fn vote(vote: content::Vote) -> Option<Vote> {
         accepted: vote.accepted.map(|accepted| (accepted.ballot.0, Chosen::of(&accepted.value))),
         learnt: vote.learnt.map(|learnt| learnt.ballot.0),
         renewed: vote.renewed.map(|at| (at.token, at.boot_ns.into(), at.raw_ns.into())),
+        freed: vote.freed,
+        epochs: 0..0,
     })
 }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
 
-use sitegate_protocol::Token;
+use sitegate_protocol::{Ballot, Token};
 
 use crate::fact::{Chosen, Fact, Vote, What};
 
@@ -17,6 +17,8 @@ pub(crate) struct Index {
     pub(crate) terms: BTreeMap<Token, (i128, i128)>,
     /// The latest tenure whose end an operator attested.
     pub(crate) attested: Option<Token>,
+    /// For each ballot, of ownership or of the intent: the epochs in which the member may have promised it or voted in it.
+    pub(crate) epochs: BTreeMap<(bool, Ballot), Range<usize>>,
 }
 
 /// Positions among the facts.
@@ -53,6 +55,13 @@ impl Index {
     }
 
     fn take(&mut self, what: &What) {
+        if let What::Vote(vote) = what
+            && vote.learnt.is_none()
+            && !vote.epochs.is_empty()
+        {
+            self.epochs.entry((vote.ownership, vote.promised)).or_insert(vote.epochs.clone()).end =
+                vote.epochs.end;
+        }
         match what {
             What::Acquired(token) => drop(self.acquired.insert(*token)),
             What::Vote(Vote {

@@ -1,7 +1,8 @@
 //! Proves from the members' journals that no two tenures of a ticket overlapped, or shows where they did. `sitegate verify` is the
 //! command line of it.
 //!
-//! [`source`] reads journals and checks their chains, `fact` takes from their entries what a proof can use, `order` says what
+//! [`source`] reads journals and checks their chains, `fact` takes from their entries what a proof can use, `quorum` says whose votes
+//! counted, `order` what
 //! follows from that about when things happened, `case` is one ticket, `succession` one tenure after another, [`judge`] the
 //! verdict. All but the reading is pure.
 
@@ -9,13 +10,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::Serialize;
-use sitegate_protocol::majority;
 
 mod case;
 mod fact;
 mod index;
 pub mod judge;
 mod order;
+mod quorum;
 pub mod source;
 mod succession;
 #[cfg(test)]
@@ -27,6 +28,7 @@ pub use source::{Condition, Journal, SourceError, read};
 use case::{Case, Witness};
 use fact::Clocks;
 use index::Index;
+use quorum::Voters;
 
 /// The bound on rates of clocks where no journal says which was configured: the default of `max-clock-drift`.
 const DRIFT_PPM_DEFAULT: u64 = 1000;
@@ -79,6 +81,7 @@ pub fn verify(journals: &[Journal], uncertainty: Duration, only: Option<&str>) -
     let read: Vec<fact::Read> =
         journals.iter().map(|journal| fact::read(&journal.member, &journal.entries, &mut clocks)).collect();
     let numbers = numbers(journals, &read);
+    let voters = voters(&read, numbers.len().max(journals.len()).max(2));
     let drift = read.iter().filter_map(|read| read.max_clock_drift_ppm).max();
     let wall_within_ns = (!uncertainty.is_zero()).then(|| i128::from(uncertainty_ns));
     let name = |id: u8| {
@@ -97,11 +100,12 @@ pub fn verify(journals: &[Journal], uncertainty: Duration, only: Option<&str>) -
                 index: Index::of(facts),
                 starts: &read.starts,
                 reboots: &read.reboots,
+                epochs: &read.epochs,
                 whole: journal.is_whole() && read.is_whole(),
             }
         });
         let case = Case {
-            members: numbers.len().max(journals.len()).max(2),
+            voters: &voters,
             drift_ppm: drift.unwrap_or(DRIFT_PPM_DEFAULT),
             witnesses: witnesses.collect(),
         };
@@ -110,14 +114,22 @@ pub fn verify(journals: &[Journal], uncertainty: Duration, only: Option<&str>) -
     for finding in judged.iter_mut().flat_map(|judged| &mut judged.findings) {
         finding.lines = lines_around(finding, journals);
     }
-    let members = numbers.len().max(journals.len());
     let whole = journals.iter().zip(&read).filter(|(journal, read)| journal.is_whole() && read.is_whole());
-    let enough = members - majority(members) + 1;
-    let mut missing = missing(journals, &read, &numbers);
+    let whole: Vec<Option<u8>> = whole.map(|(journal, _)| numbers.get(&journal.member).copied()).collect();
+    let mut missing = missing(journals, &read, &numbers, &voters);
     let mut worst = judged.iter().map(|judged| judged.verdict).max().unwrap_or(Verdict::Consistent);
-    if whole.count() < enough {
-        // A tenure that only the others have voted for would not show at all.
-        missing.push(format!("whole journals of {enough} members, so that each tenure is in one of them"));
+    // A tenure that only the others have voted for would not show at all.
+    for voters in voters.iter().filter(|it| whole.iter().filter(|id| it.has(**id)).count() < it.blocking()) {
+        let whose = match voters {
+            Voters::All(_) => "members".to_owned(),
+            Voters::Listed(ids) => {
+                format!("of {}", ids.iter().map(|id| name(*id)).collect::<Vec<_>>().join(", "))
+            }
+        };
+        missing.push(format!(
+            "whole journals of {} {whose}, so that each tenure is in one of them",
+            voters.blocking()
+        ));
         worst = worst.max(Verdict::Consistent);
     }
     Verification {
@@ -129,11 +141,32 @@ pub fn verify(journals: &[Journal], uncertainty: Duration, only: Option<&str>) -
     }
 }
 
-/// The members with their numbers: as they say themselves, else by the tokens and ballots of their own.
+/// The voters of all epochs. If no journal has a membership, all `members` vote.
+fn voters(read: &[fact::Read], members: usize) -> BTreeSet<Voters> {
+    if read.iter().all(|read| read.listed.is_empty()) {
+        return BTreeSet::from([Voters::All(members)]);
+    }
+    let epochs = read.iter().flat_map(fact::Read::lived_in);
+    epochs.flat_map(|epoch| epoch.before.iter().chain([&epoch.voters])).cloned().collect()
+}
+
+/// The members with their numbers: as they say themselves, else by the tokens and ballots of their own. Members that share a name
+/// are told apart by their numbers.
 fn numbers(journals: &[Journal], read: &[fact::Read]) -> BTreeMap<String, u8> {
+    let mut names: BTreeMap<u8, &String> =
+        read.iter().flat_map(|it| &it.listed).map(|(id, name)| (*id, name)).collect();
     let mut numbers: BTreeMap<String, u8> = BTreeMap::new();
-    for said in read {
-        numbers.extend(said.members.iter().map(|(name, id)| (name.clone(), *id)));
+    if names.is_empty() {
+        numbers.extend(read.iter().flat_map(|said| said.members.clone()));
+    }
+    let all: Vec<&String> = names.values().copied().collect();
+    for (journal, id) in journals.iter().zip(read).filter_map(|(journal, read)| Some((journal, read.id?))) {
+        names.remove(&id);
+        numbers.insert(journal.member.clone(), id);
+    }
+    for (id, name) in names {
+        let is_shared = all.iter().filter(|other| **other == name).count() > 1;
+        numbers.insert(if is_shared { source::numbered(name, id) } else { name.clone() }, id);
     }
     for (journal, read) in journals.iter().zip(read) {
         let own = || {
@@ -172,9 +205,17 @@ impl About {
 }
 
 /// What was not given, or is not in what was given.
-fn missing(journals: &[Journal], read: &[fact::Read], numbers: &BTreeMap<String, u8>) -> Vec<String> {
+fn missing(
+    journals: &[Journal],
+    read: &[fact::Read],
+    numbers: &BTreeMap<String, u8>,
+    voters: &BTreeSet<Voters>,
+) -> Vec<String> {
     let mut missing = Vec::new();
-    for name in numbers.keys().filter(|name| journals.iter().all(|journal| journal.member != **name)) {
+    let voted = numbers.iter().filter(|(_, id)| voters.iter().any(|voters| voters.has(Some(**id))));
+    for name in
+        voted.map(|(name, _)| name).filter(|name| journals.iter().all(|journal| journal.member != **name))
+    {
         missing.push(format!("the journal of {name} was not given"));
     }
     for (journal, read) in journals.iter().zip(read) {

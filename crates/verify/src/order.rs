@@ -26,16 +26,16 @@ pub(crate) struct Order {
     stamps: Vec<Option<Stamp>>,
     /// The first led to the second.
     led: Vec<(Node, Node)>,
-    enough: Vec<Enough>,
+    /// Moments, each with rules of which at least one holds for it.
+    enough: Vec<(Vec<Enough>, Node)>,
 }
 
-/// At least `least` of all members' moments came before `then`; those of `known` are known, of `unknown` more they are not.
+/// At least `least` of all members' moments came before another moment; those of `known` are known, of `unknown` more they are not.
 #[derive(Clone, Debug)]
 pub(crate) struct Enough {
     pub(crate) known: Vec<Node>,
     pub(crate) unknown: usize,
     pub(crate) least: usize,
-    pub(crate) then: Node,
 }
 
 /// For a moment: by how much it is later than each other one, at most, in ns.
@@ -68,8 +68,9 @@ impl Order {
         self.led.push((first, second));
     }
 
-    pub(crate) fn enough(&mut self, enough: Enough) {
-        self.enough.push(enough);
+    /// One of `rules` holds for `then`; which, depends on who the voters were.
+    pub(crate) fn enough(&mut self, rules: Vec<Enough>, then: Node) {
+        self.enough.push((rules, then));
     }
 
     /// What follows about `from`. With `wall_within_ns`, each time of day is believed to be right to within that.
@@ -88,9 +89,9 @@ impl Order {
                 let bound = later[first];
                 changed |= tighten(&mut later, second, bound);
             }
-            for enough in &self.enough {
-                let bound = enough.bound(&later);
-                changed |= tighten(&mut later, enough.then, bound);
+            for (rules, then) in &self.enough {
+                let weakest = rules.iter().map(|rule| rule.bound(&later)).reduce(|a, b| Some(a?.max(b?)));
+                changed |= tighten(&mut later, *then, weakest.flatten());
             }
             if let Some(within) = wall_within_ns {
                 changed |= self.by_wall(within, &mut later_than_epoch, &mut later);
@@ -231,10 +232,10 @@ mod tests {
         let from = order.moment(at(0, 0));
         let known: Vec<Node> = [10, 20, 30].iter().map(|&ms| order.moment(at(0, ms))).collect();
         let then = order.moment(None);
-        order.enough(Enough { known: known.clone(), unknown: 0, least: 2, then });
+        order.enough(vec![Enough { known: known.clone(), unknown: 0, least: 2 }], then);
         assert_eq!(order.bounds(from, None).later_than(then), Some(-20 * MS));
         let more = order.moment(None);
-        order.enough(Enough { known, unknown: 2, least: 2, then: more });
+        order.enough(vec![Enough { known, unknown: 2, least: 2 }], more);
         assert_eq!(order.bounds(from, None).later_than(more), None);
     }
 

@@ -5,6 +5,7 @@ use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
+use sitegate_journal::content::Process;
 use sitegate_journal::{Chain, Content, Entry, History};
 
 /// The largest file that is read, in bytes: a daemon keeps 32 MiB, exports may have been kept for years.
@@ -17,7 +18,7 @@ const SUFFIX: &str = "jsonl";
 /// One member's journal.
 #[derive(Clone, Debug)]
 pub struct Journal {
-    /// Whose.
+    /// Whose. If several members have had the name, it is followed by the number: `lyon#2`.
     pub member: String,
     /// Where it came from.
     pub source: String,
@@ -86,6 +87,8 @@ impl Journal {
 #[derive(Debug)]
 struct Piece {
     member: String,
+    /// The member's number, by the first start in the file, or in its directory.
+    id: Option<u8>,
     source: String,
     lines: Vec<Line>,
 }
@@ -103,13 +106,50 @@ enum Line {
 /// # Errors
 /// It cannot be read, or is no journal.
 pub fn read(arguments: &[String]) -> Result<Vec<Journal>, SourceError> {
-    let mut members: BTreeMap<String, Vec<Piece>> = BTreeMap::new();
+    let mut named: BTreeMap<String, Vec<Piece>> = BTreeMap::new();
     for argument in arguments {
         for piece in pieces(argument)? {
-            members.entry(piece.member.clone()).or_default().push(piece);
+            named.entry(piece.member.clone()).or_default().push(piece);
         }
     }
-    Ok(members.into_iter().map(|(member, pieces)| put_together(member, pieces)).collect())
+    Ok(named.into_iter().flat_map(|(name, pieces)| namesakes(&name, pieces)).collect())
+}
+
+/// The journals of all members that have had one name. A successor may have a host of its own, or go on in the same files.
+fn namesakes(name: &str, pieces: Vec<Piece>) -> Vec<Journal> {
+    let first = pieces.iter().find_map(|piece| piece.id);
+    let mut hosts: BTreeMap<Option<u8>, Vec<Piece>> = BTreeMap::new();
+    pieces.into_iter().for_each(|piece| hosts.entry(piece.id.or(first)).or_default().push(piece));
+    let mut members: BTreeMap<Option<u8>, Journal> = BTreeMap::new();
+    for (mut id, pieces) in hosts {
+        let mut whole = put_together(name.to_owned(), pieces);
+        let entries = std::mem::take(&mut whole.entries);
+        members.entry(id).or_insert_with(|| whole.clone());
+        for entry in entries {
+            id = start_of(&entry).and_then(|start| id_of(&start)).or(id);
+            let journal = members.entry(id).or_insert_with(|| whole.clone());
+            if journal.entries.last().is_none_or(|last| last.seq < entry.seq) {
+                journal.entries.push(entry);
+            } else {
+                journal.condition =
+                    Condition::Broken(format!("at entry {}: two hosts have this member's number", entry.seq));
+            }
+        }
+    }
+    let is_shared = members.len() > 1;
+    let label =
+        |id: Option<u8>| id.filter(|_| is_shared).map_or_else(|| name.to_owned(), |id| numbered(name, id));
+    members.into_iter().map(|(id, journal)| Journal { member: label(id), ..journal }).collect()
+}
+
+/// What a member is called where another has had the same name.
+pub(crate) fn numbered(name: &str, id: u8) -> String {
+    format!("{name}#{id}")
+}
+
+/// The number of the member that has started.
+pub(crate) fn id_of(start: &Process) -> Option<u8> {
+    start.id.or_else(|| start.members.get(start.member.as_ref()?).copied())
 }
 
 fn pieces(argument: &str) -> Result<Vec<Piece>, SourceError> {
@@ -123,14 +163,17 @@ fn pieces(argument: &str) -> Result<Vec<Piece>, SourceError> {
     let mut pieces: Vec<Piece> = Vec::new();
     for file in &files {
         let lines = lines_of(file)?;
-        let found = name.map(str::to_owned).or_else(|| lines.iter().find_map(named_by));
+        let starts = || lines.iter().filter_map(|line| start_of(&entry_of(line)?));
+        let found = name.map(str::to_owned).or_else(|| starts().find_map(|start| start.member));
+        let id = starts().find_map(|start| id_of(&start));
         let member = found.or_else(|| pieces.last().map(|piece| piece.member.clone()));
         let member = member.unwrap_or_else(|| name_of(file));
-        pieces.push(Piece { member, source: argument.to_owned(), lines });
+        pieces.push(Piece { member, id, source: argument.to_owned(), lines });
     }
     // The oldest file of a directory may be from before the first start that says whose it is.
     if let Some(member) = pieces.last().map(|piece| piece.member.clone()).filter(|_| path.is_dir()) {
-        pieces.iter_mut().for_each(|piece| piece.member.clone_from(&member));
+        let id = pieces.iter().find_map(|piece| piece.id);
+        pieces.iter_mut().for_each(|piece| (piece.member, piece.id) = (member.clone(), id));
     }
     Ok(pieces)
 }
@@ -203,20 +246,21 @@ fn entry_of(line: &Line) -> Option<Entry> {
     }
 }
 
-fn named_by(line: &Line) -> Option<String> {
-    match entry_of(line)?.content() {
-        Ok(Content::Started(start)) => start.member,
+fn start_of(entry: &Entry) -> Option<Process> {
+    // Reading the details of all entries would take long.
+    match (entry.kind == "started").then(|| entry.content())? {
+        Ok(Content::Started(start)) => Some(start),
         _ => None,
     }
 }
 
 /// For journals that do not say whose they are: the file's name, or that of the directory around `journal`.
 fn name_of(file: &Path) -> String {
-    let numbered = |name: &str| name.bytes().all(|byte| byte.is_ascii_digit());
+    let is_number = |name: &str| name.bytes().all(|byte| byte.is_ascii_digit());
     let stem = file.file_stem().and_then(|stem| stem.to_str()).unwrap_or("unnamed");
     let above = file.ancestors().skip(1).filter_map(|path| path.file_name()?.to_str());
     let mut names = std::iter::once(stem).chain(above);
-    names.find(|name| *name != "journal" && !numbered(name)).unwrap_or(stem).to_owned()
+    names.find(|name| *name != "journal" && !is_number(name)).unwrap_or(stem).to_owned()
 }
 
 fn put_together(member: String, mut pieces: Vec<Piece>) -> Journal {

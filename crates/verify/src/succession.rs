@@ -5,6 +5,7 @@ use sitegate_protocol::Token;
 use crate::case::{Case, Scene, site_of};
 use crate::fact::{Chosen, Fact, Vote, What};
 use crate::order::{Bounds, Node};
+use crate::quorum::Voters;
 
 /// The result of comparing two tenures, one after the other.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -171,7 +172,7 @@ impl Succession<'_, '_> {
         self.guarded(expire + acquire_after, basis).map(|gap| (End::Guards, gap))
     }
 
-    /// Moments at which there was a receipt: its own, that the site knew of it, that a member voted for what tells of it.
+    /// Moments at which there was a receipt: its own, that the site knew of it, that a member voted for what tells of it, or had.
     fn receipts(&self) -> impl Iterator<Item = Node> {
         let known = self.of_holder().iter().find(|(_, fact)| match fact.what {
             What::Receipt(token) | What::Fenced(token) => token >= self.from,
@@ -182,6 +183,7 @@ impl Succession<'_, '_> {
                 What::Vote(Vote { accepted: Some((_, Chosen::Free { token, receipt: true })), .. }) => {
                     *token >= self.from
                 }
+                What::Vote(vote) => vote.freed >= Some(self.from),
                 _ => false,
             })
         });
@@ -212,8 +214,12 @@ impl Succession<'_, '_> {
     /// deadline rested on, acquire-after had passed since that.
     fn guarded(&self, lease_ns: i128, basis: Basis) -> Option<i128> {
         let order = &self.scene.order;
-        let mut gaps: Vec<i128> = Vec::new();
-        for facts in &self.scene.facts {
+        if self.case.is_recovered_between(self.from, self.to) {
+            // The survivors are too few to tell what the lost majority did.
+            return None;
+        }
+        let mut gaps: Vec<(i128, Option<u8>)> = Vec::new();
+        for (facts, witness) in self.scene.facts.iter().zip(&self.case.witnesses) {
             let promises = || {
                 facts.iter().filter_map(|(node, fact)| {
                     let What::Vote(vote) = &fact.what else { return None };
@@ -229,13 +235,16 @@ impl Succession<'_, '_> {
             };
             let waited = order.passed_at_least((at.boot_ns - boot_ns).min(at.raw_ns - raw_ns)) - lease_ns;
             if let Some(gap) = self.gap_after(node, basis).filter(|_| waited >= 0) {
-                gaps.push(gap + waited);
+                gaps.push((gap + waited, witness.id));
             }
         }
         gaps.sort_unstable();
-        let enough = self.case.members - self.case.majority() + 1;
         // The best that are enough; of those the worst counts.
-        gaps.len().checked_sub(enough).map(|index| gaps[index])
+        let among = |voters: &Voters| {
+            let mut best = gaps.iter().rev().filter(|(_, id)| voters.has(*id));
+            best.nth(voters.blocking().checked_sub(1)?).map(|(gap, _)| *gap)
+        };
+        self.case.supporters_before(self.to).into_iter().map(among).min().flatten()
     }
 
     /// What a proof lacks, in a sentence.
@@ -245,6 +254,12 @@ impl Succession<'_, '_> {
         }
         if self.case.is_attested(self.from) {
             return format!("an operator attested that the site of token {} was dead", self.from);
+        }
+        if self.case.is_recovered_between(self.from, self.to) {
+            return format!(
+                "an operator attested with `sitegate recover` that nothing ran under token {} any more",
+                self.from
+            );
         }
         let ended = |fact: &&(Node, &Fact)| match fact.1.what {
             What::Receipt(token) | What::Fenced(token) => token >= self.from,

@@ -136,6 +136,21 @@ impl Deployment {
         self.write(member, ms, "intent", Some("db"), detail);
     }
 
+    /// `member` votes on the members, and then lives in a settled epoch with these voters. Of the first three, all others are retired.
+    fn change(&mut self, member: usize, ms: u64, (recoveries, epoch): (u32, u64), voters: &[u8]) {
+        self.write(member, ms, "vote", None, json!({ "register": "identities", "promised": "1.1" }));
+        let listed = |id: u8| {
+            let name =
+                NAMES.get(usize::from(id) - 1).map_or_else(|| format!("site{id}"), ToString::to_string);
+            json!({ "id": id, "name": name, "state": if voters.contains(&id) { "voter" } else { "retired" } })
+        };
+        let members: Vec<Value> = (1..=5).filter(|id| *id <= 3 || voters.contains(id)).map(listed).collect();
+        let detail = json!({
+            "by": "", "reason": "", "epoch": epoch, "recoveries": recoveries, "floor": 1, "members": members, "settled": true,
+        });
+        self.write(member, ms, "membership", None, detail);
+    }
+
     fn verify(&self, members: &[usize], uncertainty_ms: u64) -> Verification {
         let journals: Vec<Journal> = members
             .iter()
@@ -176,8 +191,13 @@ fn moved() -> Deployment {
 
 /// Paris falls silent at 1000; the others let its guard end, and lyon takes over.
 fn failed_over(promised_at_ms: u64) -> Deployment {
+    failed_over_after(promised_at_ms, |_| {})
+}
+
+fn failed_over_after(promised_at_ms: u64, meanwhile: impl FnOnce(&mut Deployment)) -> Deployment {
     let mut d = Deployment::new();
     d.acquire(PARIS, 100, "1.1", FIRST, &ALL);
+    meanwhile(&mut d);
     d.promise(LYON, promised_at_ms, "2.2", Some((FIRST, 1000)));
     d.promise(TIEBREAK, promised_at_ms + 2, "2.2", Some((FIRST, 1000)));
     d.accept(LYON, promised_at_ms + 4, "2.2", &held(LYON, SECOND));
@@ -450,4 +470,60 @@ fn what_cannot_be_read_proves_nothing() {
         assert_eq!(found.verdict, Verdict::Consistent, "{found:?}");
         assert!(found.missing.iter().any(|missing| missing.contains(kind)), "{:?}", found.missing);
     }
+}
+
+#[test]
+fn guards_count_among_the_voters_of_their_epoch() {
+    let with = |voters: &'static [u8]| {
+        let changed =
+            failed_over_after(7000, |d| ALL.iter().for_each(|member| d.change(*member, 500, (0, 5), voters)));
+        changed.verify(&ALL, 0)
+    };
+    for voters in [&[1, 2, 3][..], &[1, 2, 3, 4]] {
+        let found = with(voters);
+        assert_eq!((found.verdict, by(&found).0), (Verdict::Proven, Some("guards")), "{found:?}");
+    }
+    // Two of five are not in every majority, and neither is one of three.
+    for voters in [&[1, 2, 3, 4, 5][..], &[1, 2, 4]] {
+        assert_eq!(with(voters).verdict, Verdict::Consistent, "{voters:?}");
+    }
+}
+
+#[test]
+fn a_later_change_leaves_a_proof_as_it_was() {
+    let mut d = failed_over(7000);
+    d.change(LYON, 9000, (0, 5), &[1, 2, 3, 4, 5]);
+    let found = d.verify(&ALL, 0);
+    assert_eq!((found.verdict, by(&found).0), (Verdict::Proven, Some("guards")), "{found:?}");
+    assert!(found.missing.contains(&"the journal of site4 was not given".to_owned()), "{found:?}");
+}
+
+#[test]
+fn a_recovery_is_proven_only_by_the_journal_of_the_lost_holder() {
+    let mut d = Deployment::new();
+    d.acquire(PARIS, 100, "1.1", FIRST, &ALL);
+    d.change(LYON, 20_000, (1, 2), &[2]);
+    d.promise(LYON, 21_000, "2.2", Some((FIRST, 1000)));
+    d.acquire(LYON, 21_001, "2.2", SECOND, &[LYON]);
+    let found = d.verify(&ALL, 1000);
+    assert_eq!(found.verdict, Verdict::Consistent);
+    assert!(found.tickets[0].successions[0].why.as_ref().unwrap().contains("sitegate recover"), "{found:?}");
+    d.receipt(PARIS, 5000, FIRST);
+    assert_eq!(d.verify(&ALL, 1000).verdict, Verdict::Proven);
+}
+
+#[test]
+fn a_receipt_shows_in_a_promise_that_overtook_the_vote_for_it() {
+    let mut d = Deployment::new();
+    d.acquire(PARIS, 100, "1.1", FIRST, &ALL);
+    d.receipt(PARIS, 1100, FIRST);
+    d.write(
+        LYON,
+        1110,
+        "vote",
+        Some("db"),
+        json!({ "register": "ownership/db", "promised": "2.2", "freed": FIRST }),
+    );
+    d.acquire(LYON, 1111, "2.2", SECOND, &[LYON, TIEBREAK]);
+    assert_eq!(by(&d.verify(&ALL, 0)), (Some("receipt"), Some("order")));
 }

@@ -13,6 +13,9 @@ pub struct Vote {
     /// A vote at that ballot.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub accepted: Option<Proposal>,
+    /// With a promise: the register has a receipt for this tenure. A vote that a promise follows in the same commit has no entry of its own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub freed: Option<Token>,
     /// A value that was taken over from others.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub learnt: Option<Proposal>,

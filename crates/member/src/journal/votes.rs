@@ -4,7 +4,9 @@ use sitegate_journal::content::{
     Ballot, ChosenValue, Proposal, Register, Renewal, Vote, Wanted as WantedDetail,
 };
 use sitegate_journal::{Content, Draft};
-use sitegate_protocol::{Accepted, Intent, Key, Now, Ownership, Record, TicketName, Token, Value, Wanted};
+use sitegate_protocol::{
+    Accepted, Intent, Key, Now, Ownership, Proof, Record, TicketName, Token, Value, Wanted,
+};
 
 use crate::settings::Names;
 
@@ -50,6 +52,7 @@ impl Voted {
             register: register_name,
             promised: Ballot(promised),
             accepted: None,
+            freed: None,
             learnt: None,
             renewed: None,
         };
@@ -67,6 +70,12 @@ impl Voted {
             _ => {
                 vote.renewed =
                     renewed.map(|(token, at)| Renewal { token, boot_ns: at.boot.0, raw_ns: at.raw.0 });
+                vote.freed = accepted.and_then(|accepted| match accepted.value {
+                    Value::Ownership(Ownership::Free { last_token, proof: Proof::Receipt, .. }) => {
+                        Some(last_token)
+                    }
+                    _ => None,
+                });
                 format!("promised on {subject} to take no ballot before {promised}")
             }
         };
