@@ -25,6 +25,13 @@ pub(super) fn next(old: &Configuration, reported: &Committed, directory: &Path) 
     if new.version() != old.version() {
         add_hooks(old, &mut new, directory);
     }
+    if let Some(outdated) = new.outdated().filter(|_| old.outdated().is_none()) {
+        warn!("{outdated}");
+    }
+    let port = |it: &Configuration| it.me().addresses.first().map(|address| address.port);
+    if port(old) != port(&new) {
+        warn!("this member's port has changed: restart the daemon, unless it listens there already");
+    }
     keep_copy(&new);
     Some(new)
 }

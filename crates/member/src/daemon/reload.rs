@@ -92,7 +92,7 @@ impl Reloader {
         new.warnings().iter().chain(&warnings).for_each(|warning| warn!("{warning}"));
         self.filter.change(&new.local.log);
         self.shared.tls.swap(tls);
-        self.put_in_force(new).await.map_err(|gone| gone.to_string())?;
+        self.put_in_force(new, self.site.as_ref()).await.map_err(|gone| gone.to_string())?;
         if !changed.is_empty() {
             self.write_down(&changed);
         }
@@ -106,29 +106,21 @@ impl Reloader {
         let next =
             tokio::task::spawn_blocking(move || follow::next(&before, &committed, &arguments.directory));
         if let Ok(Some(new)) = next.await {
-            if let Some(outdated) = new.outdated().filter(|_| old.outdated().is_none()) {
-                warn!("{outdated}");
-            }
-            let port = |it: &Configuration| it.me().addresses.first().map(|address| address.port);
-            if port(&old) != port(&new) {
-                warn!(
-                    "this member's port has changed: restart the daemon, unless `listen` in member.toml is still right"
-                );
-            }
-            if self.put_in_force(new).await.is_ok()
-                && old.version() != self.shared.configuration.get().version()
-            {
+            // Most steps of a change of members only change who votes. They need not restart a site's health checks.
+            let site = self.site.as_ref().filter(|_| old.digest() != new.digest());
+            let is_new_text = old.version() != new.version();
+            if self.put_in_force(new, site).await.is_ok() && is_new_text {
                 self.shared.site().warnings.iter().for_each(|warning| warn!("{warning}"));
             }
         }
         self.shared.following.followed(&reported);
     }
 
-    async fn put_in_force(&self, new: Configuration) -> Result<(), Gone> {
+    async fn put_in_force(&self, new: Configuration, site: Option<&SiteReload>) -> Result<(), Gone> {
         self.shared.configuration.swap(new);
         self.peers.reloaded();
         // What a site can run rests on its fence daemon, too: it tells the protocol itself.
-        let told = match &self.site {
+        let told = match site {
             Some(site) => site.tell().await,
             None => false,
         };
