@@ -8,16 +8,22 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-use sitegate_member::wire::{Answer, ECHO, Extras, Hello, Lane, Packet, Refused, decode, encode, probe};
+use sitegate_member::wire::{
+    Answer, ECHO, Extras, Hello, Lane, Packet, Refused, Sender, decode, encode, probe,
+};
 use sitegate_protocol::{
     Accepted, Author, Ballot, Body, Boot, Claim, Done, Epoch, Errand, Frame, Header, Identities, Identity,
     Incarnation, Intent, Key, Life, Lsn, MemberId, Nonce, Ownership, Proof, Refusal, Register, Reply,
     RequestId, Span, Standby, StandbyMode, Sureness, Takeover, Takeovers, Tenancy, TicketName, Token, Value,
     Wanted,
 };
+use sitegate_protocol::{
+    Date, MemberEntry, MemberStatus, Membership, MembershipPhase, Profile, Report, Revision, Role,
+};
 
 const VERSION_1: &str = include_str!("golden/version-1.txt");
 const VERSION_2: &str = include_str!("golden/version-2.txt");
+const VERSION_3: &str = include_str!("golden/version-3.txt");
 
 fn member(id: u8) -> MemberId {
     MemberId::new(id).unwrap()
@@ -262,7 +268,7 @@ fn version_1_is_written_as_ever() {
     written
         .extend(bodies().into_iter().map(|(name, body)| (format!("packet/{name}"), encode(&packet(body)))));
     if std::env::var_os("SITEGATE_WRITE_GOLDEN").is_some() {
-        return write_anew(&written);
+        return write_anew("version-1.txt", VERSION_1, &written);
     }
     for (name, bytes) in &written {
         assert_eq!(golden.get(name.as_str()).map(|bytes| hex(bytes)), Some(hex(bytes)), "{name}");
@@ -270,11 +276,11 @@ fn version_1_is_written_as_ever() {
     assert_eq!(golden.len(), written.len(), "something is in the file that nobody writes");
 }
 
-fn write_anew(written: &[(String, Vec<u8>)]) {
-    let comments = VERSION_1.lines().filter(|line| line.starts_with('#')).map(str::to_owned);
+fn write_anew(name: &str, before: &str, written: &[(String, Vec<u8>)]) {
+    let comments = before.lines().filter(|line| line.starts_with('#')).map(str::to_owned);
     let messages = written.iter().map(|(name, bytes)| format!("{name}: {}", hex(bytes)));
     let text = comments.chain(messages).collect::<Vec<_>>().join("\n") + "\n";
-    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/version-1.txt");
+    let file = format!("{}/tests/golden/{name}", env!("CARGO_MANIFEST_DIR"));
     std::fs::write(file, text).unwrap();
 }
 
@@ -311,4 +317,92 @@ fn version_2_is_written_and_read_as_ever() {
     assert_eq!(Answer::decode(&golden["welcome"]).unwrap(), welcome);
     assert_eq!(Extras::of::<Answer>(&golden["welcome"]), Some(extras(false)));
     assert_eq!(Extras::of::<Hello>(&lines(VERSION_1)["hello"]), None);
+}
+
+fn membership(phase: MembershipPhase) -> Arc<Membership> {
+    let profile =
+        |name: &str, role| Profile { name: name.into(), role, addresses: vec![format!("{name}.test:9929")] };
+    let entry = |name, role, status| MemberEntry {
+        profile: profile(name, role),
+        status,
+        readmitted: name == "paris",
+    };
+    Arc::new(Membership {
+        identities: Identities {
+            epoch: Epoch(6),
+            of: BTreeMap::from([(member(1), Identity(11)), (member(3), Identity(33))]),
+        },
+        members: BTreeMap::from([
+            (member(1), entry("paris", Role::Site, MemberStatus::Voter)),
+            (member(3), entry("tiebreak", Role::Arbitrator, MemberStatus::Leaving)),
+            (member(4), entry("rome", Role::Site, MemberStatus::Joining)),
+        ]),
+        retired: BTreeMap::from([(member(2), profile("lyon", Role::Site))]),
+        phase,
+        floor: 300,
+        recoveries: 1,
+        author: Author::none(),
+        reason: "drill".into(),
+    })
+}
+
+fn bodies_of_version_3() -> [(&'static str, Body); 5] {
+    let (text, reason) = ("formation = \"acme\"\n".into(), "drill".into());
+    let revision = Revision { version: 2, text, author: Author::none(), reason, at: Date(1_800_000_000_000) };
+    let report = Report {
+        votes: true,
+        carried_over: false,
+        highest: 299,
+        heard: [member(1), member(3)].into(),
+        supporters: Some([member(1)].into()),
+        guarded: [member(2)].into(),
+        holding: [(member(2), ticket("db"))].into(),
+    };
+    let carrying_over = membership(MembershipPhase::CarryingOver { before: [member(1), member(3)].into() });
+    let chosen = |key, value| Body::Chosen { key, ballot: ballot(7, 1), value };
+    [
+        ("membership", Body::Membership { ballot: ballot(7, 1), membership: carrying_over }),
+        (
+            "chosen-membership",
+            chosen(Key::Identities, Value::Membership(membership(MembershipPhase::AfterRecovery))),
+        ),
+        ("chosen-configuration", chosen(Revision::CURRENT, Value::Configuration(Arc::new(revision)))),
+        ("survey", Body::Survey { asked: Boot(5) }),
+        ("surveyed", Body::Surveyed { asked: Boot(5), report: Box::new(report) }),
+    ]
+}
+
+#[test]
+fn version_3_is_written_and_read_as_ever() {
+    let extras = Extras { release: "0.1.0".into(), is_path_check: false };
+    let (new, old) =
+        (Sender { id: member(4), rank: None }, Sender { id: member(1), rank: Some((1, Epoch(6))) });
+    let answer = |answer: Answer| old.after(extras.after(answer.encode()));
+    let handshake = [
+        ("hello", new.after(extras.after(Hello { newest: 3, ..hello() }.encode()))),
+        ("welcome", answer(Answer::Welcome { version: 3, configuration: [0x33; 32] })),
+        ("refused-not-listed", answer(Answer::Refused(Refused::NotListed))),
+        ("refused-caller-retired", answer(Answer::Refused(Refused::CallerRetired))),
+        ("refused-retired", answer(Answer::Refused(Refused::Retired))),
+        ("membership", encode(&membership(MembershipPhase::Settled))),
+    ];
+    let mut written: Vec<_> = handshake.into_iter().map(|(name, bytes)| (name.to_owned(), bytes)).collect();
+    written
+        .extend(bodies_of_version_3().map(|(name, body)| (format!("packet/{name}"), encode(&packet(body)))));
+    if std::env::var_os("SITEGATE_WRITE_GOLDEN").is_some() {
+        return write_anew("version-3.txt", VERSION_3, &written);
+    }
+    let golden = lines(VERSION_3);
+    assert_eq!(golden, written.iter().map(|(name, bytes)| (name.as_str(), bytes.clone())).collect());
+    assert_eq!(Sender::of::<Hello>(&golden["hello"]), Some(new));
+    assert_eq!(Sender::of::<Answer>(&golden["welcome"]), Some(old));
+    assert_eq!(Sender::of::<Hello>(&lines(VERSION_2)["hello"]), None);
+    for (name, body) in bodies_of_version_3() {
+        assert!(body.is_of_changing_formation(), "{name}");
+        assert_eq!(
+            decode::<Packet>(&golden[format!("packet/{name}").as_str()]).unwrap(),
+            packet(body),
+            "{name}"
+        );
+    }
 }

@@ -1,5 +1,7 @@
 //! Three members as processes: they form, grant, remember, stop and reload.
 
+#[path = "members/changes.rs"]
+mod changes;
 mod support;
 
 use std::io::{Read, Write};

@@ -261,7 +261,7 @@ fn versions_and_id_maps_that_do_not_fit_are_refused() {
     let mut held = Held::new();
     let (mut stream, formation) = as_lyon(&mut held);
     let newer = Hello { oldest: 7, newest: 9, ..Hello::new(&formation, Lane::Bulk, 1) };
-    assert_eq!(greet(&mut stream, &newer), Answer::Refused(Refused::Version { oldest: 1, newest: 2 }));
+    assert_eq!(greet(&mut stream, &newer), Answer::Refused(Refused::Version { oldest: 1, newest: 3 }));
     let (mut stream, formation) = as_lyon(&mut held);
     let other = Hello { id_map: [7; 32], ..Hello::new(&formation, Lane::Bulk, 1) };
     assert_eq!(greet(&mut stream, &other), Answer::Refused(Refused::IdMap));
@@ -418,4 +418,16 @@ fn an_expired_operator_is_out_and_an_expired_member_is_not() {
         let warned = status["warnings"].to_string().contains("the certificate of lyon has ended");
         (warned && member["reachable"] == true).then_some(())
     });
+}
+
+#[test]
+fn earlier_versions_are_refused_once_the_formation_has_changed() {
+    let mut held = Held::new();
+    let (mut before, formation) = as_lyon(&mut held);
+    let earlier = Hello { newest: 2, ..Hello::new(&formation, Lane::Bulk, 1) };
+    let paris = &held.daemons[0];
+    let text = format!("{}[ticket.web]\n", paris.get("/v1/config").json()["text"].as_str().unwrap());
+    paris.change("/v1/config", &json!({ "text": text }));
+    assert_eq!(greet(&mut before, &earlier), Answer::Refused(Refused::Version { oldest: 3, newest: 3 }));
+    paris.files.wait_for_log(&["refused a member", "needs a later one: upgrade it"]);
 }

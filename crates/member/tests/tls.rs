@@ -86,7 +86,7 @@ fn members_and_operators_meet() {
     let mut ca = Authority::alone();
     let paris = load(&ca.member("paris"), "paris");
     let lyon = load(&ca.member("lyon"), "lyon");
-    let met = handshake(paris.client(&name("lyon")).unwrap(), &lyon);
+    let met = handshake(paris.client(&name("lyon")), &lyon);
     assert_eq!(met.client, Ok(()));
     let (peer, service) = met.server.unwrap();
     assert_eq!((peer.principal, service), (Principal::Member(name("paris")), Service::Peer));
@@ -105,7 +105,7 @@ fn another_ca_is_refused_by_both_sides() {
     let (mut ours, mut theirs) = (Authority::alone(), Authority::alone());
     let paris = load(&theirs.member("paris"), "paris");
     let lyon = load(&ours.member("lyon"), "lyon");
-    let met = handshake(paris.client(&name("lyon")).unwrap(), &lyon);
+    let met = handshake(paris.client(&name("lyon")), &lyon);
     assert_eq!(
         explain_tls(&met.client.unwrap_err()),
         "its certificate was not signed by the CA of formation acme"
@@ -131,8 +131,7 @@ fn strangers_are_refused_and_told_why() {
     let not_ours = CertificateError::ApplicationVerificationFailure;
     for (uri, days, refused, alert) in [
         // The server's alert reaches the client after its own handshake is done, as TLS 1.3 has it.
-        ("sitegate://acme/member/rome", -1..9, not_ours.clone(), AlertDescription::AccessDenied),
-        ("sitegate://other/member/paris", -1..9, not_ours.clone(), AlertDescription::AccessDenied),
+        ("sitegate://other/member/paris", -1..9, not_ours, AlertDescription::AccessDenied),
         (
             "sitegate://acme/robot/paris",
             -1..9,
@@ -174,18 +173,18 @@ fn expired_members_stay_in_unless_strict() {
     assert_eq!(paris.credentials.reports()[0].validity.standing(SystemTime::now()), Standing::Expired);
     let lyon_files = ca.member("lyon");
     let lyon = load(&lyon_files, "lyon");
-    let met = handshake(paris.client(&name("lyon")).unwrap(), &lyon);
+    let met = handshake(paris.client(&name("lyon")), &lyon);
     assert_eq!(met.client, Ok(()));
     let (peer, _) = met.server.unwrap();
     assert_eq!(peer.standing(SystemTime::now()), Standing::Expired);
     assert_eq!(peer.validity.days_left(SystemTime::now()), -4);
     // And the other way round.
-    assert_eq!(handshake(lyon.client(&name("paris")).unwrap(), &paris).client, Ok(()));
+    assert_eq!(handshake(lyon.client(&name("paris")), &paris).client, Ok(()));
 
     let strict = load(&TlsFiles { strict_expiry: true, ..lyon_files }, "lyon");
-    let refused = handshake(paris.client(&name("lyon")).unwrap(), &strict);
+    let refused = handshake(paris.client(&name("lyon")), &strict);
     assert_eq!(refused.server.unwrap_err(), Error::InvalidCertificate(CertificateError::Expired));
-    let refused = handshake(strict.client(&name("paris")).unwrap(), &paris);
+    let refused = handshake(strict.client(&name("paris")), &paris);
     assert_eq!(
         explain_tls(&refused.client.unwrap_err()),
         "the certificate of member paris expired 4 days ago; renew it with `sitegate pki renew`"
@@ -199,7 +198,7 @@ fn members_of_the_future_stay_in() {
     let mut ca = Authority::alone();
     let paris = load(&ca.issue("sitegate://acme/member/paris", 3..9), "paris");
     let lyon = load(&ca.member("lyon"), "lyon");
-    let (peer, _) = handshake(paris.client(&name("lyon")).unwrap(), &lyon).server.unwrap();
+    let (peer, _) = handshake(paris.client(&name("lyon")), &lyon).server.unwrap();
     assert_eq!(peer.standing(SystemTime::now()), Standing::NotYetValid);
 }
 
@@ -211,10 +210,10 @@ fn revoked_members_are_refused() {
     let lyon_files = ca.member("lyon");
     let crl = Some(ca.revoke(&[1]));
     let lyon = load(&TlsFiles { crl: crl.clone(), ..lyon_files }, "lyon");
-    let refused = handshake(paris.client(&name("lyon")).unwrap(), &lyon);
+    let refused = handshake(paris.client(&name("lyon")), &lyon);
     assert_eq!(refused.server.unwrap_err(), Error::InvalidCertificate(CertificateError::Revoked));
     assert_eq!(refused.client.unwrap_err(), Error::AlertReceived(AlertDescription::CertificateRevoked));
-    assert!(handshake(lyon.client(&name("paris")).unwrap(), &paris).client.is_err());
+    assert!(handshake(lyon.client(&name("paris")), &paris).client.is_err());
 
     let error = load_error(&TlsFiles { crl, ..paris_files }, ca.directory());
     assert_eq!(
@@ -232,9 +231,9 @@ fn the_list_of_an_intermediate_ca_revokes() {
     let (paris, tiebreak) = (load(&ca.member("paris"), "paris"), load(&ca.member("tiebreak"), "tiebreak"));
     let crl = Some(ca.revoke(&[2]));
     let lyon = load(&TlsFiles { crl: crl.clone(), ..ca.member("lyon") }, "lyon");
-    let refused = handshake(paris.client(&name("lyon")).unwrap(), &lyon);
+    let refused = handshake(paris.client(&name("lyon")), &lyon);
     assert_eq!(refused.server.unwrap_err(), Error::InvalidCertificate(CertificateError::Revoked));
-    assert!(handshake(tiebreak.client(&name("lyon")).unwrap(), &lyon).server.is_ok());
+    assert!(handshake(tiebreak.client(&name("lyon")), &lyon).server.is_ok());
 
     let error = load_error(&TlsFiles { crl, ..of_root }, ca.directory());
     assert!(error.contains("\"CN=issuing CA\" is in neither") && error.contains("append"), "{error}");
@@ -279,17 +278,14 @@ fn faults_of_another_ca_are_named_in_words() {
 fn somebody_else_at_the_address_is_not_spoken_to() {
     let mut ca = Authority::alone();
     let paris = load(&ca.member("paris"), "paris");
-    let met = handshake(paris.client(&name("lyon")).unwrap(), &paris);
+    let met = handshake(paris.client(&name("lyon")), &paris);
     assert_eq!(explain_tls(&met.client.unwrap_err()), "member paris answered where member lyon was expected");
     // An operator's certificate does not make a server.
     let alice = Credentials::load(&ca.issue("sitegate://acme/operator/alice", -1..9)).unwrap();
     let mut impostor = load(&ca.member("lyon"), "lyon");
-    impostor.server = alice.server([name("paris")].into());
-    let met = handshake(paris.client(&name("lyon")).unwrap(), &impostor);
-    assert_eq!(
-        explain_tls(&met.client.unwrap_err()),
-        "operator alice is not in this member's formation.toml"
-    );
+    impostor.server = alice.server();
+    let met = handshake(paris.client(&name("lyon")), &impostor);
+    assert_eq!(explain_tls(&met.client.unwrap_err()), "operator alice answered, and is not a member");
 }
 
 #[test]
@@ -325,8 +321,8 @@ fn reload_swaps_for_new_connections() {
     let paris = load(&ca.member("paris"), "paris");
     let before = live.get();
     live.swap(load(&TlsFiles { crl: Some(ca.revoke(&[2])), ..lyon_files }, "lyon"));
-    assert!(handshake(paris.client(&name("lyon")).unwrap(), &before).server.is_ok());
-    assert!(handshake(paris.client(&name("lyon")).unwrap(), &live.get()).server.is_err());
+    assert!(handshake(paris.client(&name("lyon")), &before).server.is_ok());
+    assert!(handshake(paris.client(&name("lyon")), &live.get()).server.is_err());
 }
 
 #[test]

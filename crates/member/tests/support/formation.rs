@@ -243,6 +243,17 @@ impl Daemon {
         answer.lines()
     }
 
+    /// Asks for a change of the formation at `path` until it is done. It is refused while members are still connecting.
+    pub fn change(&self, path: &str, request: &serde_json::Value) {
+        let mut last = String::new();
+        let is_done = comes_true(|| {
+            let answer = self.files.api().post(path, request);
+            last.clone_from(&answer.body);
+            (answer.lines().last()?["event"] == "done").then_some(())
+        });
+        assert!(is_done, "{request}: {last}\n{}", self.files.log());
+    }
+
     /// The ticket's status as this member has it.
     pub fn ticket(&self, name: &str) -> serde_json::Value {
         let status = self.get("/v1/status").json();
