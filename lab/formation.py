@@ -61,14 +61,22 @@ class Formation:
             (self.ground / name / "formation.toml").write_text(self.formation_toml())
         run([self.program("sitegate"), "pki", "init", "--formation", str(self.ground / "paris/formation.toml"),
              "--out", str(self.ground / "pki")])
-        for name, machine in self.machines.items():
-            (machine.directory / "member.toml").write_text(self.member_toml(name))
-            if name in self.sites:
-                (machine.directory / "fenced.toml").write_text(self.fenced_toml(machine))
-                (machine.directory / "hook.json").write_text(json.dumps({
-                    "writer": str(HERE / "writer.py"), "writes": str(self.writes), "site": name,
-                    "clock": str(self.clock), "init": str(machine.control), "writers": str(machine.writers),
-                    "delegated": self.tickets if self.pretend else DELEGATED}))
+        for name in self.machines:
+            self.lay_out(name)
+
+    def lay_out(self, name):
+        machine = self.machines[name]
+        (machine.directory / "member.toml").write_text(self.member_toml(name))
+        if name in self.sites:
+            (machine.directory / "fenced.toml").write_text(self.fenced_toml(machine))
+            (machine.directory / "hook.json").write_text(json.dumps({
+                "writer": str(HERE / "writer.py"), "writes": str(self.writes), "site": name,
+                "clock": str(self.clock), "init": str(machine.control), "writers": str(machine.writers),
+                "delegated": self.tickets if self.pretend else DELEGATED}))
+
+    def member_of(self, host):
+        """The name of the member that runs on a machine."""
+        return host
 
     def program(self, name):
         return str(Path(self.programs) / name)
@@ -88,6 +96,7 @@ class Formation:
 
     def member_toml(self, name):
         fence = 'fence-socket = "fenced-run/fenced.sock"\n' if name in self.sites else ""
+        name = self.member_of(name)
         return (f'name = "{name}"\nstate-dir = "disk/state"\nruntime-dir = "run"\nsocket = "run/member.sock"\n{fence}'
                 f'\n[tls]\nca = "../pki/{name}/ca.pem"\ncert = "../pki/{name}/{name}.pem"\n'
                 f'key = "../pki/{name}/{name}.key"\n')
@@ -101,7 +110,7 @@ class Formation:
         def hook(verb):
             return json.dumps(["/bin/sh", str(HERE / "hook.sh"), verb, str(machine.writers)])
 
-        text = (f'site = "{machine.name}"\nstate-dir = "disk/fenced-state"\nruntime-dir = "fenced-run"\n'
+        text = (f'site = "{self.member_of(machine.name)}"\nstate-dir = "disk/fenced-state"\nruntime-dir = "fenced-run"\n'
                 f'kill-within = "{"1s" if self.many else "200ms"}"\ncontainment = "{"auto" if self.many else "tree"}"\n')
         text += f"concurrency = {MANY_AT_ONCE}\n" if self.many else ""
         # All at once: A leaves no room for one after the other.
@@ -126,19 +135,23 @@ class Formation:
     # Life.
 
     def start(self, offsets):
-        for name, machine in self.machines.items():
-            machine.boot(offsets())
-            directory = machine.directory
-            program = "sitegate" if name in self.sites else "sitegate-arbitrator"
-            made = machine.run(self.program(program), "init", "--config", directory)
-            if made.returncode != 0:
-                raise RuntimeError(f"init of {name}: {made.stderr}")
-            if name in self.sites:
-                self.order(machine, "sitegate-fenced", directory / "fenced.toml", self.times.watchdog_s)
-                self.order(machine, "sitegated", directory)
-            else:
-                self.order(machine, "sitegate-arbitrator", directory)
+        for name in self.machines:
+            self.start_one(name, offsets())
         until("all members vote", lambda: all(map(self.is_well, self.machines)), COMMAND_S_MAX)
+
+    def start_one(self, name, offsets):
+        machine = self.machines[name]
+        machine.boot(offsets)
+        directory = machine.directory
+        program = "sitegate" if name in self.sites else "sitegate-arbitrator"
+        made = machine.run(self.program(program), "init", "--config", directory)
+        if made.returncode != 0:
+            raise RuntimeError(f"init of {name}: {made.stderr}")
+        if name in self.sites:
+            self.order(machine, "sitegate-fenced", directory / "fenced.toml", self.times.watchdog_s)
+            self.order(machine, "sitegated", directory)
+        else:
+            self.order(machine, "sitegate-arbitrator", directory)
 
     def order(self, machine, program, configuration, watchdog_s=None):
         machine.order(program, [self.program(program), "--config", configuration], NICE[program], watchdog_s)

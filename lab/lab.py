@@ -36,7 +36,10 @@ SYSTEMS = {"sitegate": Formation, "booth": BoothFormation, "etcd": EtcdFormation
 class Lab:
     """`ground` is in memory and vanishes with the lab; `directory` is what is kept."""
 
-    def __init__(self, options, ground, directory, say):
+    # Places on the network beside those of the first members.
+    spare_nodes = 1
+
+    def __init__(self, options, ground, directory, say, system=None):
         self.options, self.directory, self.say = options, directory, say
         self.chance = random.Random(f"{options.seed} {options.members}")
         self.writes = directory / "writes"
@@ -46,9 +49,9 @@ class Lab:
         clock = ground / "clock"
         clock.touch()
         run(["mount", "--bind", "/proc/self/ns/time", str(clock)])
-        self.network = Network("lab", options.members + 1)
+        self.network = Network("lab", options.members + self.spare_nodes)
         self.network.make()
-        self.formation = SYSTEMS[options.sut](options, self.network, ground, directory / "logs", self.writes, clock)
+        self.formation = (system or SYSTEMS[options.sut])(options, self.network, ground, directory / "logs", self.writes, clock)
         self.machines, self.sites = self.formation.machines, self.formation.sites
         self.tickets = self.formation.tickets
         self.idle = Idle(self, getattr(self.formation, "idle", frozenset()))

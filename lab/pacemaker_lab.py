@@ -174,8 +174,10 @@ class PacemakerLab:
                      f'fence = [{{ {level}"{ticket}" }}]\n')
         return text
 
-    def start_arbitrator(self, name):
+    def start_arbitrator(self, name, formation=None):
         directory = self.member_directory(name, "run")
+        if formation:
+            (directory / "formation.toml").write_text(formation)
         enter, program = self.network.enter(self.arbitrators[name]), self.program("sitegate-arbitrator")
         must([*enter, program, "init", "--config", str(directory)])
         with open(self.directory / f"{name}.log", "wb") as log:

@@ -29,6 +29,7 @@ import from_booth
 import from_crm
 import lifecycle
 import manual
+import membership
 import pacemaker
 import systemd_suite
 import vm_suite
@@ -53,23 +54,25 @@ CLUSTERS["lifecycle"] = lifecycle
 def arguments():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--programs", default=HERE.parent / "target/release", type=Path, help="where the daemons are")
-    parser.add_argument("--suite", default="chaos", choices=["chaos", "compare", "latency", "fencing", "pacemaker", "manual", "from-booth", "from-crm", "booth", "systemd", "lifecycle", "vm"])
+    parser.add_argument("--suite", default="chaos", choices=["chaos", "compare", "latency", "fencing", "pacemaker", "manual", "from-booth", "from-crm", "booth", "systemd", "lifecycle", "membership", "vm"])
     parser.add_argument("--faults", type=int, default=60, help="how many, over all sizes of formations")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--members", default="3,4,5", help="sizes of the formations, all at work at once")
     parser.add_argument("--beside", type=int, default=0, metavar="N",
-                        help="N more tickets in `chaos` or `pacemaker`, with nothing to run under them")
+                        help="N more tickets in `chaos`, `pacemaker` or `membership`, with nothing to run under them")
     parser.add_argument("--kinds", help="only these kinds of faults of `chaos`, or networks of `booth`, with commas")
     parser.add_argument("--sut", default="sitegate,booth", help="what `compare` and `booth` compare")
-    parser.add_argument("--runs", type=int, default=4, help="of each scenario of `compare`, `booth` or `pacemaker`")
-    parser.add_argument("--parallel", type=int, default=4, help="formations at once in `compare` and `booth`")
+    parser.add_argument("--runs", type=int, default=4, help="of each scenario of `compare`, `booth` or `pacemaker`, and of `disturbed` of `membership`")
+    parser.add_argument("--parallel", type=int, default=4, help="formations at once in `compare`, `booth` and `membership`")
     parser.add_argument("--booth", type=Path, help="where boothd and booth are: see lab/get_booth.sh")
     parser.add_argument("--cluster-stack", type=lambda path: Path(path).resolve(), metavar="DIRECTORY",
                         help="clusters run the Pacemaker and pcs in there: see lab/get_pacemaker.sh")
     parser.add_argument("--package", type=Path, help="the .deb that `lifecycle` and the stops of `pacemaker` install, if not one built from --programs")
     parser.add_argument("--previous", type=Path, help="the older .deb for `upgraded` and `rolled-back` of `lifecycle`, if not the same")
+    parser.add_argument("--release", type=lambda path: Path(path).resolve(), metavar="DIRECTORY",
+                        help="the programs of the last release, for `upgraded` of `membership`: see tests/release --build-only")
     parser.add_argument("--no-key", action="store_true", help="booth without its authfile")
-    parser.add_argument("--scenarios", help="only these of `compare`, `booth`, `fencing`, `pacemaker`, `systemd` or `vm`, with commas")
+    parser.add_argument("--scenarios", help="only these of `compare`, `booth`, `fencing`, `pacemaker`, `membership`, `systemd` or `vm`, with commas")
     parser.add_argument("--loss-for", type=float,
                         help="seconds for which `loss-30` and `loss-50` of `compare` lose packets, under the short lease of `chaos`")
     parser.add_argument("--rounds", type=int, default=8, help="of each scenario of `fencing`: four losses each")
@@ -120,11 +123,12 @@ def outside(options):
     directory = options.directory or Path(tempfile.mkdtemp(prefix="sitegate-lab-", dir="/tmp"))
     directory.mkdir(parents=True, exist_ok=True)
     directory.chmod(0o755)
-    if options.beside and options.suite not in ("chaos", "pacemaker"):
-        say(f"error: --beside is for the suites `chaos` and `pacemaker`, not for `{options.suite}`")
+    if options.beside and options.suite not in ("chaos", "pacemaker", "membership"):
+        say(f"error: --beside is for the suites `chaos`, `pacemaker` and `membership`, not for `{options.suite}`")
         return 2
     suites = {"compare": compare.run, "latency": compare.latency, "fencing": fencing.run, **{name: suite.run for name, suite in CLUSTERS.items()}}
     suites["systemd"] = systemd_suite.run
+    suites["membership"] = membership.run
     suites["vm"] = vm_suite.run
     if suite := suites.get(options.suite):
         return suite(options, directory, spawn, wait, say)
@@ -213,13 +217,13 @@ def inside(options):
     subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={GROUND_MIB}m", "tmpfs", str(ground)], check=True)
     os.makedirs("/run/netns", exist_ok=True)
     subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/run/netns"], check=True)
-    if clusters := CLUSTERS.get(options.suite):
+    if suite := {**CLUSTERS, "membership": membership}.get(options.suite):
         if options.cluster_stack:
             cluster_stack.use(options.cluster_stack, ground)
         options.times = PACEMAKER_MANY if options.beside else PACEMAKER
         options.directory.mkdir(parents=True)
         threading.Thread(target=end_with_input, daemon=True).start()
-        verdict = clusters.inside(options, ground, say)
+        verdict = suite.inside(options, ground, say)
         (options.directory / "verdict.json").write_text(json.dumps(verdict, indent=1) + "\n")
         return 0 if verdict["ok"] else 1
     options.members = options.inside
