@@ -70,6 +70,9 @@ pub(crate) struct RollbackArgs {
 
 #[derive(Debug, Args)]
 struct CommitArgs {
+    /// Commit the text even if it stops held tickets, by dropping them or changing `manual`
+    #[arg(long)]
+    force: bool,
     /// Show the diff and check the text on every member, but change nothing
     #[arg(long)]
     dry_run: bool,
@@ -166,7 +169,12 @@ async fn rollback(args: &RollbackArgs) -> Result<(), Failure> {
 
 impl CommitArgs {
     fn request(&self) -> ApplyRequest {
-        ApplyRequest { dry_run: self.dry_run, reason: self.how.reason.clone(), ..ApplyRequest::default() }
+        ApplyRequest {
+            force: self.force,
+            dry_run: self.dry_run,
+            reason: self.how.reason.clone(),
+            ..ApplyRequest::default()
+        }
     }
 
     fn show_diff(&self, current: &ConfigText, name: &str, text: &str) -> Result<(), Failure> {

@@ -25,11 +25,14 @@ pub(crate) fn render(status: &Status, style: Style) -> String {
     if status.config_version > 0 {
         text.push_str(&format!("configuration version {}\n", status.config_version));
     }
-    text.push_str(&format!("\n{}\n", members(status)));
-    if !status.nodes.is_empty() {
-        text.push_str(&format!("{}\n", nodes(&status.nodes)));
+    // What a retired member knows is no longer kept up to date.
+    if status.standing != "retired" {
+        text.push_str(&format!("\n{}\n", members(status)));
+        if !status.nodes.is_empty() {
+            text.push_str(&format!("{}\n", nodes(&status.nodes)));
+        }
+        text.push_str(&tickets(status));
     }
-    text.push_str(&tickets(status));
     let warnings = warnings(status);
     if !warnings.is_empty() {
         text.push('\n');
@@ -125,11 +128,15 @@ fn tickets(status: &Status) -> String {
         let here = ticket.holder.as_ref() == Some(&status.member);
         // Who does not vote may have forgotten all of it.
         let unknown = ticket.wanted == "unset" && status.standing != "voting";
+        let is_member = |name: &String| status.members.iter().any(|member| member.name == *name);
+        let lost = ticket.holder.as_ref().filter(|holder| !is_member(holder));
         table.row([
             ticket.ticket.clone(),
-            ticket.holder.clone().unwrap_or_else(|| "-".to_owned()),
+            lost.map(|holder| format!("{holder} (LOST)"))
+                .or_else(|| ticket.holder.clone())
+                .unwrap_or_else(|| "-".to_owned()),
             if ticket.token == 0 { "-".to_owned() } else { ticket.token.to_string() },
-            until(ticket, here),
+            if lost.is_some() { "-".to_owned() } else { until(ticket, here) },
             if unknown { "not known".to_owned() } else { wanted(ticket) },
             ticket_notes(ticket, unknown).join(", "),
         ]);

@@ -10,6 +10,7 @@ use axum::http::HeaderMap;
 use axum::response::Response;
 use sitegate_host::clock::unix_ms;
 use sitegate_host::diagnostic::Source;
+use sitegate_host::few::few;
 use sitegate_protocol::{
     Caller, Command, CommandRefusal, Date, Done, Draft, MemberChange, MemberId, Obstacle, Reply, Revision,
 };
@@ -21,7 +22,7 @@ use super::error::ApiError;
 use super::members::steps::{Step, done, voters};
 use super::series::{Series, Stop};
 use super::state::{Api, Observed};
-use super::types::{ApplyRequest, Progress};
+use super::types::{ApplyRequest, Progress, Status};
 use super::who::Who;
 use crate::config::{FORMATION_FILE, Formation, profiles};
 
@@ -40,6 +41,7 @@ struct Candidate {
     /// A rollback never changes members.
     is_rollback: bool,
     replaces: u64,
+    force: bool,
     dry_run: bool,
 }
 
@@ -73,6 +75,7 @@ pub(super) async fn apply(
         formation,
         is_rollback: asked.rollback.is_some(),
         replaces,
+        force: asked.force,
         dry_run: asked.dry_run,
     };
     Ok(Series::start(api, &headers, caller, asked.timeout_ms, |series| async move {
@@ -97,41 +100,49 @@ impl Candidate {
         series.may_change(&plan.leaving()).await?;
         self.base(series)?;
         check_plan(series, &plan).await?;
-        let unchecked = others::check_everywhere(series, &self.text, &self.formation).await?;
-        if !unchecked.is_empty() {
-            let text = format!(
-                "not checked on {}: an unreachable member checks the text when it returns",
-                unchecked.join(", ")
-            );
-            series.note(text).await;
+        self.spares_held_tickets(series, &observed).await?;
+        for note in others::check(series, &self.text, &self.formation.members).await? {
+            series.note(note).await;
         }
         if self.dry_run {
             return self.rehearse(series, &plan).await;
         }
-        let files_agree = api.status(&observed).config_differs.is_empty();
-        for (change, words) in &plan.changes {
-            self.base(series)?;
-            series.note(format!("{words}…")).await;
-            series.change(change.clone(), Step::Earlier).await?;
-        }
-        if !plan.changes.is_empty() {
-            // New members have not seen the text yet.
-            others::check_everywhere(series, &self.text, &self.formation)
-                .await
-                .map_err(after_member_changes)?;
-        }
-        let version = self.commit(series, files_agree).await?;
+        self.change_members(series, &plan).await?;
+        let version = self.commit(series).await?;
         let behind = others::await_version(series, version).await?;
         if !behind.is_empty() {
             series
                 .note(format!(
-                    "version {version} is not in force on {} yet; see `sitegate status` there",
+                    "{} did not confirm version {version} yet; see `sitegate status` there",
                     behind.join(", ")
                 ))
                 .await;
         }
         let voters = voters(&api.membership(&api.look().await?));
         Ok(done(&format!("version {version} is in force"), voters, version, false))
+    }
+
+    async fn change_members(&self, series: &Series, plan: &Plan) -> Result<(), Stop> {
+        let mut added = Vec::new();
+        for (step, (change, words)) in (1..).zip(&plan.changes) {
+            self.base(series)?;
+            series.note(format!("step {step} of {}: {words}", plan.changes.len())).await;
+            series.change(change.clone(), Step::Earlier).await?;
+            if let MemberChange::Add(profile, _) = change {
+                added.extend(
+                    self.formation
+                        .members
+                        .iter()
+                        .find(|member| member.name.as_str() == profile.name)
+                        .cloned(),
+                );
+            }
+        }
+        if !added.is_empty() {
+            // They have not seen the text yet.
+            others::check(series, &self.text, &added).await.map_err(after_member_changes)?;
+        }
+        Ok(())
     }
 
     async fn rehearse(&self, series: &Series, plan: &Plan) -> Result<Progress, Stop> {
@@ -144,6 +155,29 @@ impl Candidate {
             self.formation.members.iter().map(|member| member.name.to_string()).collect()
         };
         Ok(done("every reachable member accepts the text", voters, series.api.config_version(), true))
+    }
+
+    /// A site stops a ticket that the configuration drops, or whose `manual` it changes. That must not happen by accident, as in a
+    /// rollback.
+    async fn spares_held_tickets(&self, series: &Series, observed: &Observed) -> Result<(), Stop> {
+        let configuration = series.api.shared.configuration.get();
+        let is_held =
+            |name| observed.snapshot.ticket(name).is_some_and(|view| view.ownership.held().is_some());
+        let stopped = configuration.formation.tickets.iter().filter(|(name, old)| {
+            self.formation.tickets.get(*name).is_none_or(|new| new.manual.is_some() != old.manual.is_some())
+                && is_held(*name)
+        });
+        let stopped = few(stopped.map(|(name, _)| name));
+        if stopped.is_empty() {
+            return Ok(());
+        }
+        let text =
+            format!("the text stops tickets that are held, by dropping them or changing `manual`: {stopped}");
+        if !self.force {
+            return Err(Stop::refused("holds-tickets", text, "revoke them first, or add --force"));
+        }
+        series.note(text).await;
+        Ok(())
     }
 
     fn is_in_force(&self, api: &Api) -> bool {
@@ -168,21 +202,27 @@ impl Candidate {
         Err(overruled(self.replaces))
     }
 
-    /// Commits the text. The first apply commits the file before it, to roll back to, unless the members' files differ: then one
-    /// member's file would be in force everywhere for a moment.
-    async fn commit(&self, series: &Series, files_agree: bool) -> Result<u64, Stop> {
+    /// Commits the text. The first apply commits the file before it, to roll back to, unless a holder has another file:
+    /// this member's file is in force everywhere for a moment, and could cost that holder its tickets.
+    async fn commit(&self, series: &Series) -> Result<u64, Stop> {
         let mut replaces = self.base(series)?;
-        if self.is_in_force(&series.api) {
+        let configuration = series.api.shared.configuration.get();
+        if configuration.committed().revision.as_ref().is_some_and(|revision| revision.text == self.text) {
             return Ok(replaces);
         }
-        let file = series.api.shared.configuration.get().text().to_owned();
+        let file = configuration.text().to_owned();
         if replaces == 0 && file != self.text {
-            if files_agree && file.len() <= Revision::TEXT_BYTES_MAX {
+            let Status { config_differs, summary, .. } = series.api.status(&series.api.look().await?);
+            let differing = config_differs.iter().find(|site| summary.held.contains_key(*site));
+            if differing.is_none() && file.len() <= Revision::TEXT_BYTES_MAX {
                 let caller = Caller { reason: FILE_BEFORE.to_owned(), ..series.caller.clone() };
                 replaces = configure(series, replaces, file, caller).await?;
                 series.note(format!("the previous formation.toml is kept as version {replaces}")).await;
             } else {
-                let why = if files_agree { "it is too long" } else { "the members' files differ" };
+                let why = differing.map_or_else(
+                    || "it is too long".to_owned(),
+                    |site| format!("{site} runs with another one"),
+                );
                 series.note(format!("the previous formation.toml is not kept as a version: {why}")).await;
             }
         }
@@ -197,8 +237,8 @@ impl Candidate {
 async fn with_quorum(series: &Series) -> Result<Observed, Stop> {
     loop {
         let observed = series.voting().await?;
-        let Some(who) = series.api.lacks_majority(&observed) else { return Ok(observed) };
-        series.waits_for(format!("waiting for the quorum: {who}")).await;
+        let Some(why) = series.lacks_quorum(&observed) else { return Ok(observed) };
+        series.waits_for(why).await;
         sleep(LOOK_EVERY).await;
     }
 }
@@ -222,9 +262,8 @@ async fn check_plan(series: &Series, plan: &Plan) -> Result<(), Stop> {
 
 async fn configure(series: &Series, replaces: u64, text: String, caller: Caller) -> Result<u64, Stop> {
     let command = Command::Configure(Arc::new(Draft { replaces, text, at: Date(unix_ms()) }));
-    let obstacle = |observed: &Observed| match series.api.lacks_majority(observed) {
-        Some(who) => format!("waiting for the quorum: {who}"),
-        None => format!("committing version {}", replaces + 1),
+    let obstacle = |observed: &Observed| {
+        series.lacks_quorum(observed).or_else(|| Some(format!("committing version {}", replaces + 1)))
     };
     loop {
         let mut given = series.give(command.clone(), caller.clone()).await?;

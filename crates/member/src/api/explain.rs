@@ -9,7 +9,7 @@ use sitegate_protocol::{StandingView, TicketName};
 use super::conditions::kept_away;
 use super::error::ApiError;
 use super::state::{Api, Observed};
-use super::types::{Explanation, MemberStatus, TicketStatus, Vote};
+use super::types::{Explanation, MemberStatus, NextStep, TicketStatus, Vote};
 use crate::journal::barred;
 
 mod manual;
@@ -27,7 +27,30 @@ pub(super) async fn explain(
     let ticket = TicketName::new(&name).map_err(|_| unknown())?;
     let observed = api.look().await?;
     let scene = Scene::of(&api, &ticket, &observed).ok_or_else(unknown)?;
-    Ok(Json(scene.explanation()))
+    let holder =
+        observed.snapshot.ticket(&ticket).and_then(|view| view.ownership.held()).map(|tenancy| tenancy.site);
+    let is_retired = holder.is_some_and(|holder| api.membership(&observed).retired.contains_key(&holder));
+    Ok(Json(if is_retired { of_retired_holder(scene.status) } else { scene.explanation() }))
+}
+
+/// After a recovery, a lost site stays the holder until another site takes the ticket.
+fn of_retired_holder(status: TicketStatus) -> Explanation {
+    let TicketStatus { ticket, holder, token, paused, .. } = &status;
+    let holder = holder.as_deref().unwrap_or_default();
+    let what = if *paused {
+        format!("After `sitegate resume {ticket}`, another site can take it.")
+    } else {
+        format!("Another site can take {ticket}.")
+    };
+    Explanation {
+        ticket: ticket.clone(),
+        headline: format!(
+            "{ticket} is not running: its last known holder, {holder} (token {token}), is no longer a member."
+        ),
+        reasons: paused.then(|| format!("{ticket} is paused.")).into_iter().collect(),
+        next: vec![NextStep { what, in_ms: None }],
+        status,
+    }
 }
 
 /// What a command about `ticket` waits for, in one sentence; `None` if nobody has heard of the ticket.

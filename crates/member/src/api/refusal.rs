@@ -173,7 +173,7 @@ impl RefusedCommand<'_> {
                 self.names.name(*id)
             ),
             CommandRefusal::Full(_) => {
-                "`sitegate ticket forget` frees the registers of tickets that are no longer configured".into()
+                "registers are never deleted: reuse the name of a forgotten ticket".into()
             }
             CommandRefusal::Unreachable(_) => {
                 "nothing was changed; `sitegate status` says whether it is up, or in quarantine".into()

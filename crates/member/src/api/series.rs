@@ -20,6 +20,9 @@ const APPLIED_WITHIN: Duration = Duration::from_secs(5);
 /// How often to check whether it has.
 pub(super) const APPLIED_POLL: Duration = Duration::from_millis(20);
 
+/// What a series waits for if nothing more is known.
+const WAITING: &str = "waiting for the other members";
+
 /// Why a series ends early.
 #[derive(Debug)]
 pub(super) enum Stop {
@@ -52,6 +55,7 @@ pub(super) struct Series {
 /// What the client has been told.
 #[derive(Default)]
 struct Reported {
+    accepted: bool,
     recorded: bool,
     waiting: String,
 }
@@ -73,7 +77,6 @@ impl Series {
         let series = Arc::new(Self { api, caller, lines, reported: Mutex::default() });
         let (work, until) = (work(Arc::clone(&series)), deadline(timeout_ms));
         tokio::spawn(async move {
-            series.report(&Progress::Accepted { request: series.caller.request }).await;
             let last = tokio::select! {
                 ended = work => match ended {
                     Ok(last) => last,
@@ -83,7 +86,7 @@ impl Series {
                 () = series.lines.closed() => return,
                 () = sleep_until(until) => {
                     let waiting = series.reported().waiting.clone();
-                    series.cut_off(if waiting.is_empty() { "waiting for the quorum" } else { &waiting })
+                    series.cut_off(if waiting.is_empty() { WAITING } else { &waiting })
                 }
             };
             series.report(&last).await;
@@ -93,6 +96,10 @@ impl Series {
 
     /// Writes a line. A client that has gone ends the series by itself.
     pub(super) async fn report(&self, progress: &Progress) {
+        let is_first = !std::mem::replace(&mut self.reported().accepted, true);
+        if is_first && !matches!(progress, Progress::Refused { .. }) {
+            self.lines.write(&Progress::Accepted { request: self.caller.request }).await;
+        }
         self.lines.write(progress).await;
     }
 
@@ -127,13 +134,18 @@ impl Series {
         Err(self.not_voting(&observed))
     }
 
+    /// What to report while this member has no quorum.
+    pub(super) fn lacks_quorum(&self, observed: &Observed) -> Option<String> {
+        self.api.lacks_majority(observed).map(|who| format!("waiting for the quorum: {who}"))
+    }
+
     pub(super) fn not_voting(&self, observed: &Observed) -> Stop {
         let names = &self.api.shared.names;
         let text =
             format!("{} does not vote: {}", names.name(names.me()), self.api.standing_detail(observed));
         let code =
             if observed.snapshot.view.standing == StandingView::Retired { "retired" } else { "not-voting" };
-        Stop::refused(code, text, "run the command on another member")
+        Stop::refused(code, text, "run the command on a member that votes")
     }
 
     /// Waits briefly until this member shows a change that it has committed, so that the client's next request sees it.
@@ -153,20 +165,26 @@ impl Series {
 
     /// Gives one command to the protocol.
     pub(super) async fn give(&self, command: Command, caller: Caller) -> Result<Given, Stop> {
+        self.reported().waiting.clear();
         let (id, replies) = self.api.begin(command, caller).await?;
         Ok(Given { api: Arc::clone(&self.api), id, replies })
     }
 
-    /// The next reply to a command. Meanwhile it reports what `obstacle` finds.
+    /// The next reply to a command. Meanwhile it reports what `obstacle` finds; between two obstacles the last one stays.
     pub(super) async fn reply(
         &self,
         given: &mut Given,
-        obstacle: impl Fn(&Observed) -> String,
+        obstacle: impl Fn(&Observed) -> Option<String>,
     ) -> Result<Reply, Stop> {
         loop {
             match timeout(LOOK_EVERY, given.replies.recv()).await {
                 Ok(reply) => return reply.ok_or(Stop::Unavailable),
-                Err(_elapsed) => self.waits_for(obstacle(&self.api.look().await?)).await,
+                Err(_elapsed) => {
+                    let first = self.reported().waiting.is_empty().then(|| WAITING.to_owned());
+                    if let Some(text) = obstacle(&self.api.look().await?).or(first) {
+                        self.waits_for(text).await;
+                    }
+                }
             }
         }
     }
@@ -175,7 +193,7 @@ impl Series {
         let outlook = if self.reported().recorded {
             "the change is recorded, and the formation finishes it by itself"
         } else {
-            "the change is incomplete; repeat the command to continue it"
+            "the change is incomplete"
         };
         Progress::Timeout { text: format!("{why}; {outlook}") }
     }

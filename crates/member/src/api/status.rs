@@ -1,7 +1,7 @@
 //! The status of this member and all that it knows.
 
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use axum::Json;
 use axum::extract::State;
@@ -159,13 +159,18 @@ impl Api {
         self.shared.names.all().map(|(id, _)| self.member(id, links.get(&id), observed)).collect()
     }
 
+    /// How long a member counts as reachable after its last message.
+    pub(super) fn reachable_for(&self) -> Duration {
+        let heartbeat_ms = self.shared.settings.get().timing.heartbeat.as_millis();
+        Duration::from_millis(HEARD_LATELY_MS.max(MISSED_MAX * heartbeat_ms))
+    }
+
     fn member(&self, id: MemberId, link: Option<&LinkState>, observed: &Observed) -> MemberStatus {
         let names = &self.shared.names;
         let peer = observed.snapshot.view.peers.get(&id);
         let heard = peer.and_then(|peer| peer.heard);
         let heard_ago_ms = heard.map(|at| observed.now.boot.since(at).as_millis());
-        let heartbeat_ms = self.shared.settings.get().timing.heartbeat.as_millis();
-        let lately = heard_ago_ms.is_some_and(|ago| ago <= HEARD_LATELY_MS.max(MISSED_MAX * heartbeat_ms));
+        let lately = heard_ago_ms.is_some_and(|ago| Duration::from_millis(ago) <= self.reachable_for());
         // Two arbitrators have nothing to say to each other for hours: their connections have to tell.
         let silent = [id, names.me()].iter().all(|id| names.role(*id) == Some(Role::Arbitrator));
         let connected = link.is_some_and(LinkState::is_connected);

@@ -12,12 +12,13 @@ use rustls::ClientConfig;
 use serde::de::DeserializeOwned;
 use sitegate_host::few::few;
 use sitegate_host::text::{printable, shortened};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
+use crate::api::commands::LOOK_EVERY;
 use crate::api::configuration::{CHECK_PATH, HISTORY_PATH, verdict};
 use crate::api::series::{APPLIED_POLL, Series, Stop};
 use crate::api::types::{CheckRequest, ConfigHistory, Failure, Verdict};
-use crate::config::{Address, Formation};
+use crate::config::{Address, Member};
 use crate::net::{Resolver, first_success};
 use crate::tls::{MEMBER_DNS_NAME, Service, call, explain};
 
@@ -36,69 +37,70 @@ const SHOWN_CHARS_MAX: usize = 4000;
 /// How many warnings of one member are passed on.
 const WARNINGS_SHOWN_MAX: usize = 5;
 
-/// Has every reachable member that the text lists check it, and refuses if one cannot run with it. Returns the unreachable ones.
-pub(super) async fn check_everywhere(
-    series: &Series,
-    text: &str,
-    formation: &Formation,
-) -> Result<Vec<String>, Stop> {
-    let (reachable, unreachable) = Other::all(series, Some(formation)).await?;
-    let body = Bytes::from(
-        serde_json::to_vec(&CheckRequest { text: text.to_owned() }).expect("a string is valid JSON"),
-    );
-    let names = &series.api.shared.names;
+/// Has this member and the reachable ones of `members` check the text, and refuses if one cannot run with it. Returns what the operator should
+/// know all the same.
+pub(super) async fn check(series: &Series, text: &str, members: &[Member]) -> Result<Vec<String>, Stop> {
+    let (reachable, mut unreachable) = Other::all(series, Some(members)).await?;
+    let body = serde_json::to_vec(&CheckRequest { text: text.to_owned() }).expect("a string is valid JSON");
+    let (body, names) = (Bytes::from(body), &series.api.shared.names);
     let me = names.name(names.me());
-    series
-        .waits_for(format!(
-            "checking the text on {}",
-            few([&me].into_iter().chain(reachable.iter().map(|other| &other.name)))
-        ))
-        .await;
+    let checking = [&me].into_iter().chain(reachable.iter().map(|other| &other.name));
+    series.waits_for(format!("checking the text on {}", few(checking))).await;
     let ask = |other: Other| {
         let (name, body) = (other.name.clone(), body.clone());
-        (
-            name,
-            tokio::spawn(async move {
-                timeout(CHECK_WITHIN, other.ask::<Verdict>(Method::POST, CHECK_PATH, body)).await
-            }),
-        )
+        let asking = async move { other.ask::<Verdict>(Method::POST, CHECK_PATH, body).await };
+        (name, tokio::spawn(timeout(CHECK_WITHIN, asking)))
     };
     let asked: Vec<_> = reachable.into_iter().map(ask).collect();
-    accept(series, &me, verdict(&series.api, text.to_owned()).await).await?;
+    let mut notes = warnings(&me, verdict(&series.api, text.to_owned()).await)?;
     for (name, answer) in asked {
-        let why = match answer.await.map_err(|_| Stop::Unavailable)? {
-            Ok(Ok(verdict)) => {
-                accept(series, &name, verdict).await?;
-                continue;
+        let answer = answer.await.map_err(|_| Stop::Unavailable)?;
+        match answer.unwrap_or_else(|_elapsed| Err(format!("no answer within {CHECK_WITHIN:?}"))) {
+            Ok(verdict) => notes.extend(warnings(&name, verdict)?),
+            Err(_) if has_just_failed(series, &name).await? => unreachable.push(name),
+            Err(why) => {
+                let text = format!("{name} could not be asked to check the text: {}", shown(&why));
+                return Err(Stop::refused(
+                    "unreachable",
+                    text,
+                    "nothing was changed; check `sitegate status`, and try again",
+                ));
             }
-            Ok(Err(why)) => why,
-            Err(_elapsed) => format!("no answer within {CHECK_WITHIN:?}"),
-        };
-        let text = format!("{name} could not be asked to check the text: {}", shown(&why));
-        return Err(Stop::refused(
-            "unreachable",
-            text,
-            "nothing was changed; check `sitegate status`, and try again",
+        }
+    }
+    if !unreachable.is_empty() {
+        notes.push(format!(
+            "not checked on {}: an unreachable member checks the text when it returns",
+            unreachable.join(", ")
         ));
     }
-    Ok(unreachable)
+    Ok(notes)
 }
 
-async fn accept(series: &Series, member: &str, verdict: Verdict) -> Result<(), Stop> {
-    if let Some(problem) = verdict.problem {
-        let text = format!(
-            "{member} cannot run with this text, so it was not committed:\n{}",
-            shown(problem.trim_end())
-        );
+/// Whether `member` turns out to be down. A member counts as reachable for a while after its last message.
+async fn has_just_failed(series: &Series, member: &str) -> Result<bool, Stop> {
+    let api = &series.api;
+    let until = Instant::now() + api.reachable_for() + LOOK_EVERY;
+    while api.members(&api.look().await?).iter().any(|status| status.name == member && status.reachable) {
+        if Instant::now() >= until {
+            return Ok(false);
+        }
+        sleep(LOOK_EVERY).await;
+    }
+    Ok(true)
+}
+
+/// The warnings of a member that accepts the text.
+fn warnings(member: &str, Verdict { problem, warnings }: Verdict) -> Result<Vec<String>, Stop> {
+    if let Some(problem) = problem {
+        let problem = shown(problem.trim_start_matches("error: ").trim_end());
+        let text = format!("{member} cannot run with this text, so it was not committed:\n{problem}");
         return Err(Stop::refused("check-failed", text, ""));
     }
-    for warning in verdict.warnings.iter().take(WARNINGS_SHOWN_MAX) {
-        series.note(format!("{member} warns: {}", shown(warning))).await;
-    }
-    if let Some(more @ 1..) = verdict.warnings.len().checked_sub(WARNINGS_SHOWN_MAX) {
-        series.note(format!("{member} has {more} more warnings")).await;
-    }
-    Ok(())
+    let first =
+        warnings.iter().take(WARNINGS_SHOWN_MAX).map(|warning| format!("{member} warns: {}", shown(warning)));
+    let more = warnings.len().saturating_sub(WARNINGS_SHOWN_MAX);
+    Ok(first.chain((more > 0).then(|| format!("{member} has {more} more warnings"))).collect())
 }
 
 fn shown(text: &str) -> String {
@@ -144,17 +146,15 @@ struct Other {
 }
 
 impl Other {
-    /// The reachable members, and the names of the rest. With a `candidate`, only those that it lists, also at its addresses.
-    async fn all(series: &Series, candidate: Option<&Formation>) -> Result<(Vec<Self>, Vec<String>), Stop> {
+    /// The reachable members, and the names of the rest. With `only`, just those members, also at the addresses there.
+    async fn all(series: &Series, only: Option<&[Member]>) -> Result<(Vec<Self>, Vec<String>), Stop> {
         let api = &series.api;
         let (configuration, statuses) = (api.shared.configuration.get(), api.members(&api.look().await?));
         let (mut reachable, mut unreachable) = (Vec::new(), Vec::new());
         for member in
             configuration.formation.members.iter().filter(|member| member.id != configuration.me().id)
         {
-            let listed = candidate.map_or(Some(member), |formation| {
-                formation.members.iter().find(|listed| listed.id == member.id)
-            });
+            let listed = only.map_or(Some(member), |only| only.iter().find(|listed| listed.id == member.id));
             let Some(listed) = listed else { continue };
             if !statuses.iter().any(|status| status.id == member.id.get() && status.reachable) {
                 unreachable.push(member.name.to_string());

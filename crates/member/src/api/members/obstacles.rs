@@ -63,7 +63,22 @@ impl<'a> Blocked<'a> {
         }
     }
 
-    pub(in crate::api) fn text(&self) -> String {
+    /// The obstacle of a change that has begun. Most last for a moment, and must not read like a failure.
+    pub(in crate::api) fn waiting(&self) -> String {
+        let name = |id: &MemberId| name(*id, &self.membership);
+        match self.obstacle {
+            Obstacle::NoQuorum(silent) => {
+                format!("no answer yet from {}", silent.iter().map(name).collect::<Vec<_>>().join(", "))
+            }
+            Obstacle::Silent(member) => format!("no answer yet from {}", name(member)),
+            Obstacle::Unsupported(site) => {
+                format!("{} has yet to renew its leases with the new voters", name(site))
+            }
+            _ => self.text(),
+        }
+    }
+
+    pub(super) fn text(&self) -> String {
         let name = |id: &MemberId| name(*id, &self.membership);
         match self.obstacle {
             Obstacle::NoSuchMember(id) => format!("{} is not in the formation", name(id)),
@@ -80,6 +95,9 @@ impl<'a> Blocked<'a> {
             Obstacle::TooMany => format!("the formation has {MEMBERS_MAX} members, or has used all 255 ids"),
             Obstacle::TooFew => "fewer than two voters would be left".to_owned(),
             Obstacle::LastSite => "no site would be left".to_owned(),
+            Obstacle::NoQuorum(_) if let Some(who) = self.api.lacks_majority(self.observed) => {
+                format!("the formation has lost its quorum: {who}")
+            }
             Obstacle::NoQuorum(silent) => {
                 let silent: Vec<String> = silent.iter().map(name).collect();
                 format!(
@@ -116,7 +134,9 @@ impl<'a> Blocked<'a> {
                 format!("{} is the member that you are asking", name(id))
             }
             Obstacle::Alive(id) => format!("{} is reachable, so it is not dead", name(id)),
-            Obstacle::HasMajority => "the survivors are a majority, so no recovery is needed".to_owned(),
+            Obstacle::HasMajority => {
+                "the members that are not named dead are a majority, so no recovery is needed".to_owned()
+            }
             Obstacle::LeasesRun => {
                 let longest = self.api.shared.configuration.get().formation.recovery_wait;
                 let longest = length(u64::try_from(longest.as_millis()).unwrap_or(u64::MAX));
@@ -157,6 +177,9 @@ impl<'a> Blocked<'a> {
             Obstacle::Silent(id) => format!("bring {} back, or remove it first", name(id)),
             Obstacle::Alive(_) => {
                 "name only members that are gone for good, and run the command on a survivor".to_owned()
+            }
+            Obstacle::HasMajority if self.api.lacks_majority(self.observed).is_some() => {
+                "some of them do not answer: bring those back, or name them in --dead too".to_owned()
             }
             Obstacle::HasMajority => "remove each dead member with `sitegate member remove`".to_owned(),
             Obstacle::NotSeen(_) | Obstacle::CatchingUp(_) | Obstacle::Unsettled | Obstacle::LeasesRun => {

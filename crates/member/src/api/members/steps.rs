@@ -2,19 +2,25 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use sitegate_host::few::few;
 use sitegate_protocol::{
     Command, CommandRefusal, Done, MemberChange, MemberId, MemberRequest, Membership, Obstacle, Profile,
     Reply, Role,
 };
+use tokio::time::{Instant, sleep};
 
 use super::obstacles::{self, Blocked, survives, tolerance};
+use crate::api::commands::LOOK_EVERY;
 use crate::api::series::{Series, Stop};
 use crate::api::state::Observed;
 use crate::api::types::{Outcome, Progress};
 use crate::config::Terms;
 use crate::wire::VERSION_CHANGES;
+
+/// How long a change is tried again while it lacks the answer of a member that is reachable.
+const SLOW_ANSWER_MAX: Duration = Duration::from_secs(10);
 
 /// The place of a change in its series.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -121,13 +127,37 @@ impl Series {
         change: &MemberChange,
         step: Step,
     ) -> Result<Result<Arc<Membership>, Obstacle>, Stop> {
+        let until = Instant::now() + SLOW_ANSWER_MAX;
+        loop {
+            let result = self.attempt(change, step).await?;
+            let silent = match &result {
+                Err(Obstacle::NoQuorum(silent)) => &silent[..],
+                Err(Obstacle::Silent(member)) => std::slice::from_ref(member),
+                _ => return Ok(result),
+            };
+            let members = self.api.members(&self.api.look().await?);
+            let is_slow = members
+                .iter()
+                .any(|member| member.reachable && silent.iter().any(|id| id.get() == member.id));
+            if !is_slow || Instant::now() >= until {
+                return Ok(result);
+            }
+            sleep(LOOK_EVERY).await;
+        }
+    }
+
+    async fn attempt(
+        &self,
+        change: &MemberChange,
+        step: Step,
+    ) -> Result<Result<Arc<Membership>, Obstacle>, Stop> {
         let current = self.api.membership(&self.api.look().await?);
         let listed: BTreeMap<_, _> =
             current.members.iter().map(|(id, entry)| (*id, entry.profile.clone())).collect();
         let request = MemberRequest { change: change.clone(), listed, dry_run: step == Step::DryRun };
         let mut given = self.give(Command::Members(Box::new(request)), self.caller.clone()).await?;
         loop {
-            match self.reply(&mut given, |observed| self.obstacle(observed)).await? {
+            match self.reply(&mut given, |observed| self.obstacle(observed, step)).await? {
                 Reply::Recorded => self.has_begun(change, step).await?,
                 Reply::Done(Done::Members(after)) => {
                     if step != Step::DryRun && after.rank() > current.rank() {
@@ -172,8 +202,14 @@ impl Series {
                 membership.members.values().any(|entry| entry.profile == *profile)
                     && self.api.follows(observed, &membership)
             };
-            let membership = self.api.membership(&self.until_applied(is_listed).await?);
-            if membership.named(&profile.name).is_some_and(|id| !membership.identities.of.contains_key(&id)) {
+            let observed = self.until_applied(is_listed).await?;
+            let members = self.api.members(&observed);
+            let has_connected = |id: MemberId| {
+                members.iter().any(|member| member.id == id.get() && member.protocol_version.is_some())
+            };
+            let membership = self.api.membership(&observed);
+            let is_new = |id| !membership.identities.of.contains_key(&id) && !has_connected(id);
+            if membership.named(&profile.name).is_some_and(is_new) {
                 for line in set_up(profile) {
                     self.note(line).await;
                 }
@@ -185,12 +221,14 @@ impl Series {
         Ok(())
     }
 
-    fn obstacle(&self, observed: &Observed) -> String {
-        match (&observed.snapshot.view.obstacle, self.api.lacks_majority(observed)) {
-            (Some(obstacle), _) => format!("waiting: {}", Blocked::new(&self.api, observed, obstacle).text()),
-            (None, Some(who)) => format!("waiting for the quorum: {who}"),
-            (None, None) => "waiting for the other members".to_owned(),
+    fn obstacle(&self, observed: &Observed, step: Step) -> Option<String> {
+        if step == Step::DryRun {
+            return Some("checking the change with the other members".to_owned());
         }
+        let obstacle = observed.snapshot.view.obstacle.as_ref();
+        obstacle
+            .map(|obstacle| Blocked::new(&self.api, observed, obstacle).waiting())
+            .or_else(|| self.lacks_quorum(observed))
     }
 
     /// The last line of a change that leaves the configuration as it is.

@@ -36,6 +36,8 @@ pub struct ApplyRequest {
     pub rollback: Option<u64>,
     /// Refuse unless this version is in force; null: whichever is in force when the request arrives.
     pub replaces: Option<u64>,
+    /// Commit the text even if it stops tickets that are held.
+    pub force: bool,
     /// Check the text, and change nothing.
     pub dry_run: bool,
     /// Why.

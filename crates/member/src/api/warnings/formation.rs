@@ -32,7 +32,7 @@ impl Api {
     /// What a change of the members waits for, if one is under way. Only the member that drives it may know the exact obstacle.
     pub(in crate::api) fn change_waits_for(&self, observed: &Observed) -> Option<String> {
         let view = &observed.snapshot.view;
-        let text = |obstacle: &Obstacle| Blocked::new(self, observed, obstacle).text();
+        let text = |obstacle: &Obstacle| Blocked::new(self, observed, obstacle).waiting();
         view.obstacle.as_ref().map(text).or_else(|| {
             let membership = view.membership.as_ref()?;
             let joining = membership.with_status(MemberStatus::Joining).next().map(|member| {
