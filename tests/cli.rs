@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
+mod changes;
+
 fn sitegate(arguments: &[&str]) -> Output {
     in_home(Path::new("/nonexistent"), arguments)
 }

@@ -1,0 +1,124 @@
+//! `sitegate config`.
+
+use super::formation::{Formation, free_address, member};
+
+const APPLY: &str = "config apply new.toml";
+
+#[test]
+fn a_text_is_checked_everywhere_committed_and_rolled_back() {
+    let mut formation = Formation::start();
+    let held = formation.db("paris");
+    let first = formation.ok("paris", "config show");
+    formation.fails("paris", "config rollback", 1, &["no earlier version"]);
+    formation.write("new.toml", &format!("{first}[ticket.web\n"));
+    formation.fails("paris", APPLY, 5, &["new.toml:"]);
+    formation.write("new.toml", &format!("{first}{}", "# padding\n".repeat(80_000)));
+    formation.fails("paris", APPLY, 5, &["768 KiB"]);
+    formation.write("new.toml", &format!("{first}[ticket.mail]\nnever = \"paris\"\n"));
+    formation.fails("tiebreak", APPLY, 1, &["lyon cannot run with this text", "resource.mail"]);
+
+    // Edited in place, and longer than any other request.
+    let second = format!("{first}\n# the shop\n[ticket.web]\n{}", "# \"padding\"\n".repeat(10_000));
+    formation.write("paris/formation.toml", &second);
+    assert!(
+        formation.ok("paris", "config apply paris/formation.toml --dry-run").contains("\n+[ticket.web]\n")
+    );
+    assert_eq!(formation.status("paris")["config_version"], 0);
+    formation.kill("tiebreak");
+    let applied = formation.run("paris", "config apply paris/formation.toml --reason shop");
+    assert!(
+        applied.out.contains("version 2 is in force") && applied.err.contains("not checked on tiebreak"),
+        "{}",
+        applied.err
+    );
+    formation.ok("lyon", "grant web --site lyon");
+    assert!(
+        formation
+            .ok("lyon", "config apply paris/formation.toml")
+            .starts_with("version 2 already has this text")
+    );
+    formation.boot("tiebreak");
+    formation.wait_until("tiebreak", "the new version", |status| status["config_version"] == 2);
+    assert!(formation.ok("tiebreak", "config show") == second);
+    assert!(
+        formation
+            .ok("lyon", "config history")
+            .lines()
+            .any(|line| line.starts_with("2 (in force)") && line.ends_with("shop"))
+    );
+
+    formation.write("lyon/formation.toml", &first.replace("\"8s\"", "\"9s\""));
+    formation.fails("lyon", "reload", 5, &["sitegate config apply"]);
+    formation.fails("lyon", "config apply lyon/formation.toml --replaces 1", 1, &["no longer at version 1"]);
+    formation.fails("lyon", "config rollback 1", 1, &["stops tickets that are held", "web", "--force"]);
+    for _ in 0..2 {
+        formation.ok("lyon", "config rollback 1 --force");
+        assert_eq!(formation.status("paris")["config_version"], 3);
+    }
+    assert_eq!(formation.ok("paris", "config show"), first);
+    assert_eq!(formation.db("paris"), held);
+}
+
+#[test]
+fn of_two_applies_to_one_version_only_one_is_committed() {
+    let formation = Formation::start();
+    let first = formation.ok("paris", "config show");
+    let apply = |host: &'static str| {
+        formation.write(&format!("{host}.toml"), &format!("{first}# by {host}\n"));
+        (host, formation.run(host, &format!("config apply {host}.toml --replaces 0")).code)
+    };
+    let ended = std::thread::scope(|scope| {
+        ["paris", "lyon"].map(|host| scope.spawn(move || apply(host))).map(|thread| thread.join().unwrap())
+    });
+    let ([(winner, Some(0)), (_, Some(1))] | [(_, Some(1)), (winner, Some(0))]) = ended else {
+        panic!("{ended:?}")
+    };
+    assert_eq!(formation.ok("tiebreak", "config show"), format!("{first}# by {winner}\n"));
+}
+
+#[test]
+fn a_text_with_other_members_resumes_and_a_rollback_keeps_them() {
+    let mut formation = Formation::start();
+    let held = formation.db("paris");
+    let (first, address) = (formation.ok("paris", "config show"), free_address());
+    let (from, to) = (first.find("id = 3").unwrap(), first.find("\n[ticket-defaults]").unwrap());
+    let oslo = format!("id = 7\nname = \"oslo\"\nrole = \"arbitrator\"\naddress = [\"{address}\"]\n");
+    let second = format!("{}{oslo}{}[ticket.web]\n", &first[..from], &first[to..]);
+    formation.write("new.toml", &second);
+    let dry = formation.run("paris", &format!("{APPLY} --dry-run"));
+    assert!(dry.err.contains("would add oslo (id 7)\nwould remove tiebreak (id 3)\n"), "{dry:?}");
+    formation.fails("tiebreak", APPLY, 1, &["another member"]);
+    formation.fails("paris", &format!("{APPLY} --timeout 2s"), 4, &["repeat the command"]);
+    formation.set_up("oslo", "oslo", "arbitrator", &address, &second);
+    assert!(
+        formation.ok("lyon", APPLY).ends_with("version 2 is in force; 3 voters: survives the loss of 1\n")
+    );
+    assert_eq!(formation.ok("oslo", "config show"), second);
+
+    formation.write("new.toml", &first);
+    formation.fails("paris", APPLY, 1, &["ids are never reused", "such as 8"]);
+    formation.ok("oslo", "config rollback");
+    let status = formation.status("paris");
+    assert!(member(&status, "tiebreak").is_null() && member(&status, "oslo")["membership"] == "voter");
+    assert!(!formation.ok("paris", "config show").contains("ticket.web"));
+    assert_eq!(formation.db("paris"), held);
+}
+
+#[test]
+fn only_operators_change_the_formation() {
+    let formation = Formation::start();
+    let text = formation.ok("paris", "config show");
+    let paris = text.split('"').find(|part| part.starts_with("127.")).unwrap();
+    formation.write("new.toml", &text);
+    formation.ok("", "pki issue --viewer grafana");
+    for certificate in ["pki/viewer-grafana/grafana.pem", "pki/tiebreak/tiebreak.pem"] {
+        let place = format!("--member {paris} --cert {certificate}");
+        assert_eq!(formation.ok("", &format!("config show {place}")), text);
+        for line in [APPLY, "member remove lyon", "recover --dead lyon --reason x --dry-run"] {
+            formation.fails("", &format!("{line} {place}"), 6, &["read-only"]);
+        }
+    }
+    let applied = formation.ok("", &format!("{APPLY} --member {paris} --cert pki/operator-admin/admin.pem"));
+    assert!(applied.starts_with("version 1 is in force"), "{applied}");
+    assert!(formation.ok("lyon", "config history").contains("operator admin"));
+}
