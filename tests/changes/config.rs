@@ -122,3 +122,40 @@ fn only_operators_change_the_formation() {
     assert!(applied.starts_with("version 1 is in force"), "{applied}");
     assert!(formation.ok("lyon", "config history").contains("operator admin"));
 }
+
+#[test]
+fn forgetting_a_ticket_frees_its_registers_and_its_tokens_go_on() {
+    let mut formation = Formation::start();
+    let first = formation.ok("paris", "config show");
+    let apply = |formation: &Formation, text: &str| {
+        formation.write("new.toml", text);
+        formation.ok("paris", APPLY);
+    };
+    let token = |formation: &Formation| {
+        let status = formation.status("lyon");
+        let web =
+            status["tickets"].as_array().unwrap().iter().find(|ticket| ticket["name"] == "web").cloned();
+        web.and_then(|web| web["token"].as_u64()).unwrap()
+    };
+    let with_web = format!("{first}[ticket.web]\n");
+    apply(&formation, &with_web);
+    formation.ok("lyon", "grant web --site lyon");
+    let before = token(&formation);
+    formation.ok("lyon", "revoke web");
+    apply(&formation, &first);
+
+    formation.kill("tiebreak");
+    assert!(formation.ok("paris", "ticket forget web").contains("while tiebreak does not answer"));
+    formation.boot("tiebreak");
+    formation.wait_until("tiebreak", "it votes", |status| status["standing"] == "voting");
+    let freed = || !formation.ok("paris", "ticket forget web").contains("not freed");
+    assert!((0..10).any(|_| freed()));
+    formation.kill("paris");
+    formation.boot("paris");
+    formation.wait_until("paris", "it votes", |status| status["standing"] == "voting");
+    assert_eq!(formation.ok("paris", "ticket forget web").trim(), "nothing is left of web");
+
+    apply(&formation, &with_web);
+    formation.ok("lyon", "grant web --site lyon");
+    assert!(token(&formation) > before);
+}

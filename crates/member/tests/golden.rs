@@ -340,6 +340,7 @@ fn membership(phase: MembershipPhase) -> Arc<Membership> {
         retired: BTreeMap::from([(member(2), profile("lyon", Role::Site))]),
         phase,
         floor: 300,
+        purged: vec![(Key::Intent(ticket("old")), ballot(4, 2))],
         recoveries: 1,
         author: Author::none(),
         reason: "drill".into(),
@@ -353,6 +354,7 @@ fn bodies_of_version_3() -> [(&'static str, Body); 5] {
         votes: true,
         carried_over: false,
         highest: 299,
+        finals: 7,
         heard: [member(1), member(3)].into(),
         supporters: Some([member(1)].into()),
         guarded: [member(2)].into(),
@@ -367,7 +369,7 @@ fn bodies_of_version_3() -> [(&'static str, Body); 5] {
             chosen(Key::Identities, Value::Membership(membership(MembershipPhase::AfterRecovery))),
         ),
         ("chosen-configuration", chosen(Revision::CURRENT, Value::Configuration(Arc::new(revision)))),
-        ("survey", Body::Survey { asked: Boot(5) }),
+        ("survey", Body::Survey { asked: Boot(5), purged: vec![(Key::Intent(ticket("old")), ballot(4, 2))] }),
         ("surveyed", Body::Surveyed { asked: Boot(5), report: Box::new(report) }),
     ]
 }

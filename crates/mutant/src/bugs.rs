@@ -131,6 +131,7 @@ mutants! {
         ClaimKeptBack = "claim-kept-back": "a site confirms a revoke by majority without reporting the claim that it knows of";
         TakenBesideMajority = "taken-beside-majority": "a site takes a manual ticket that another site has revoked by majority since";
         RoundOutlivesReload = "round-outlives-reload": "a site begins a lease after it has called the ticket a free, manual one";
+        UnusedProposalKept = "unused-proposal-kept": "a site on standby gives no receipt for a lease that it proposed and never began";
         GrantUsedUp = "grant-used-up": "a proposal that was outbid counts as the tenure that a grant was for";
         GiftNotAwaited = "gift-not-awaited": "a site takes a ticket that was just granted to another, because that is slow";
         AwaitsLastHolder = "awaits-last-holder": "a site waits for the check of the site that has just given the ticket up";
@@ -195,6 +196,9 @@ mutants! {
         RetiredHeard = "retired-heard": "frames of a retired member are taken, and it is not told";
         RetiredKeepsRunning = "retired-keeps-running": "a retired site does not fence its manual tickets";
         FileOverridesStore = "file-overrides-store": "a member takes its quorums from formation.toml although its store has other members";
+        PurgedTokensReused = "purged-tokens-reused": "tokens begin again after a ticket's registers are purged";
+        PurgedWithoutAll = "purged-without-all": "registers are purged while a member has not seen their final values";
+        PurgedValueRevived = "purged-value-revived": "a restored disk brings back a value from before a purge";
         ApplyOverwrites = "apply-overwrites": "a configuration replaces a version that its author has not seen";
         RecoversBesideLiving = "recovers-beside-living": "survivors recover although they hear a member that was named dead";
         RecoversAtOnce = "recovers-at-once": "survivors recover without waiting for the longest lease";

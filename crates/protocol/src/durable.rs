@@ -21,7 +21,7 @@ pub struct Durable {
     pub met: BTreeMap<MemberId, Identity>,
     /// The newest life of every other member that it has heard from itself.
     pub lives: BTreeMap<MemberId, Life>,
-    /// All registers. Emptied, never deleted.
+    /// All registers. Only a purge deletes any.
     pub registers: Table<Key, Register>,
     /// Tickets that this site does not want for now, each with the version of the intent at the time.
     pub resting: BTreeMap<TicketName, u64>,
@@ -114,6 +114,7 @@ impl Durable {
                     None => self.resting.remove(ticket),
                 };
             }
+            Record::Purge(key) => drop(self.registers.remove(key)),
             Record::Touch => {}
             Record::Membership(membership) => self.membership = Some(Arc::clone(membership)),
         }
@@ -137,6 +138,8 @@ pub enum Record {
     Touch,
     /// The members of its epoch.
     Membership(Arc<Membership>),
+    /// A register is deleted. A store keeps nothing in its slot.
+    Purge(Key),
 }
 
 /// Where a record lies: a later record in the same slot replaces an earlier one.
@@ -166,7 +169,7 @@ impl Record {
             Self::Own(_) => Slot::Own,
             Self::Met(member, _) => Slot::Met(*member),
             Self::Life(member, _) => Slot::Life(*member),
-            Self::Register(key, _) => Slot::Register(key.clone()),
+            Self::Register(key, _) | Self::Purge(key) => Slot::Register(key.clone()),
             Self::Resting(ticket, _) => Slot::Resting(ticket.clone()),
             Self::Touch => Slot::Touch,
             Self::Membership(_) => Slot::Membership,
@@ -177,7 +180,7 @@ impl Record {
     #[must_use]
     pub fn is_of_changing_formation(&self) -> bool {
         match self {
-            Self::Membership(_) | Self::Register(Key::Configuration(_), _) => true,
+            Self::Membership(_) | Self::Purge(_) | Self::Register(Key::Configuration(_), _) => true,
             Self::Register(_, register) => {
                 register.accepted().is_some_and(|a| a.value.membership().is_some())
             }

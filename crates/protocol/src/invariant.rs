@@ -30,6 +30,8 @@ impl core::fmt::Display for Broken {
 pub fn never_regresses(before: &Durable, key: &Key, new: &Register) -> Result<(), Broken> {
     let accepted = |register: &Register| register.accepted().map(|accepted| accepted.ballot);
     match before.registers.get(key) {
+        // It was purged and opened again in one commit.
+        Some(old) if old.accepted().is_some() && new.accepted().is_none() => Ok(()),
         Some(old) if new.promised() < old.promised() || accepted(new) < accepted(old) => {
             Err(Broken { number: "I5", what: alloc::format!("{key:?} went from {old:?} to {new:?}") })
         }

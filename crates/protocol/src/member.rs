@@ -28,6 +28,7 @@ mod outbox;
 mod peers;
 mod proposer;
 mod pulse;
+mod purge;
 mod recovery;
 mod report;
 mod round;

@@ -7,12 +7,14 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use sitegate_mutant::planted;
 
-use crate::ids::{Epoch, MemberId, TicketName};
+use crate::ids::{Ballot, Epoch, MemberId, TicketName};
 use crate::settings::Role;
-use crate::value::{Author, Identities};
+use crate::value::{Author, Identities, Key};
 
 /// The most members that a formation has at a time, learners included.
 pub const MEMBERS_MAX: usize = 15;
+/// Registers that one epoch deletes. A ticket has two, and two more for each site that there ever was.
+pub(crate) const PURGED_MAX: usize = 1024;
 
 /// The members of one epoch. From the first change on, quorums come from this value and never from a file.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -27,6 +29,8 @@ pub struct Membership {
     pub phase: MembershipPhase,
     /// New ballots have rounds above this one. It covers every promise from before the last settled change.
     pub floor: u64,
+    /// The registers of the last purge, each with the ballot of its final value. Every member deletes them on entering that epoch.
+    pub purged: Vec<(Key, Ballot)>,
     /// How often survivors have continued without a majority. A higher count beats any epoch.
     pub recoveries: u32,
     /// Who gave the last command that changed the members.
@@ -104,6 +108,8 @@ pub enum MemberChange {
     Readdress(MemberId, Vec<String>),
     /// The operator vouches that these members are gone for good; the others continue without a majority.
     Recover(BTreeSet<MemberId>),
+    /// Deletes the registers of those of these tickets that are revoked and free, and have no pause or attributes. Needs every member.
+    Purge(Vec<TicketName>),
 }
 
 /// Why a change of the members is refused, or what its next step waits for.
@@ -162,6 +168,7 @@ impl Membership {
             retired: BTreeMap::new(),
             phase: MembershipPhase::Settled,
             floor: 0,
+            purged: Vec::new(),
             recoveries: 0,
             author: Author::none(),
             reason: String::new(),
@@ -262,6 +269,14 @@ impl Membership {
         Self { phase: MembershipPhase::Settled, floor, ..self.next() }
     }
 
+    /// The next epoch, without these registers. No member has promised a round above `highest`.
+    pub(crate) fn purging(&self, purged: Vec<(Key, Ballot)>, highest: u64) -> Self {
+        // The floor keeps tokens growing, those of manual tickets too.
+        let highest = purged.iter().map(|(_, ballot)| ballot.round()).fold(highest, u64::max);
+        let floor = if planted!(PurgedTokensReused) { self.floor } else { self.floor.max(highest) };
+        Self { purged, floor, ..self.next() }
+    }
+
     /// The next epoch, without these members.
     pub(crate) fn retiring(&self, members: impl IntoIterator<Item = MemberId>) -> Self {
         let mut next = self.next();
@@ -298,6 +313,8 @@ impl Membership {
             && !voters.is_empty()
             && voters.iter().all(has_identity)
             && self.identities.of.keys().all(|id| self.members.contains_key(id))
-            && self.floor < crate::ids::Ballot::ROUND_MAX / 2
+            && self.floor < Ballot::ROUND_MAX / 2
+            && self.purged.len() <= PURGED_MAX
+            && self.purged.iter().all(|(key, _)| key.ticket().is_some())
     }
 }

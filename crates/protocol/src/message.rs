@@ -287,6 +287,8 @@ pub enum Body {
     Survey {
         /// The sender's clock, which dates the reply.
         asked: Boot,
+        /// Final values of registers that are to be purged.
+        purged: Vec<(Key, Ballot)>,
     },
     /// Reply to a survey.
     Surveyed {
@@ -306,6 +308,8 @@ pub struct Report {
     pub carried_over: bool,
     /// The highest round that it has promised.
     pub highest: u64,
+    /// A digest of those of the survey's final values that it has, or has later ones of.
+    pub finals: u128,
     /// The members that it has heard from lately.
     pub heard: BTreeSet<MemberId>,
     /// The members that answer it and support all its leases; `None` if it has no lease.

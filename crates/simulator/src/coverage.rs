@@ -16,7 +16,10 @@ pub struct Coverage {
 
 /// What a sweep has to meet: every fault, and every branch of the protocol that is taken only when something goes wrong.
 const EXPECTED: [(&str, &[&str]); 9] = [
-    ("members", &["Settled", "CarryingOver", "AfterRecovery", "Installed", "Replaced", "Recovered"]),
+    (
+        "members",
+        &["Settled", "CarryingOver", "AfterRecovery", "Installed", "Replaced", "Recovered", "Purged"],
+    ),
     ("obstacle", &["NoQuorum", "Holds", "TooFew"]),
     (
         "fault",

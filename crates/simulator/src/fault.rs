@@ -84,6 +84,8 @@ pub(crate) enum Sequel {
     Reverse(sitegate_protocol::CommandId),
     /// The members or the configuration are changed.
     Reshape,
+    /// A ticket is forgotten, or purged through the member that was asked to forget it.
+    Purge(Option<usize>),
     /// This machine's daemon puts this edition of the configuration into force.
     Apply(usize, usize),
 }

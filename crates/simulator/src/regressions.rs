@@ -15,6 +15,7 @@ mod manual;
 mod members;
 mod memory;
 mod publication;
+mod purge;
 mod rounds;
 mod seats;
 mod site;

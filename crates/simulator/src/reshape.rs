@@ -47,6 +47,22 @@ impl World {
         self.command(via, command);
     }
 
+    /// Forgets a ticket, and purges it a little later, whatever happens to it in between.
+    pub(crate) fn forget_and_purge(&mut self, forgotten: Option<usize>) {
+        if self.calm {
+            return;
+        }
+        let via = forgotten.unwrap_or_else(|| self.rng.index(self.nodes.len()));
+        if forgotten.is_some() {
+            self.command(via, self.change(MemberChange::Purge(self.plan.resources().cloned().collect())));
+        } else {
+            let ticket = self.rng.pick(&self.plan.tickets).clone();
+            self.command(via, Command::Forget(ticket));
+        }
+        let at = self.time + self.rng.range(100 * MS, 4 * SECOND);
+        self.schedule(at, Happening::Sequel(Sequel::Purge(forgotten.is_none().then_some(via))));
+    }
+
     /// The command for `change`, with the members that the formation was bootstrapped with.
     pub(crate) fn change(&self, change: MemberChange) -> Command {
         let listed: BTreeMap<MemberId, Profile> =

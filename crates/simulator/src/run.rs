@@ -7,7 +7,7 @@ use sitegate_protocol::{Command, MemberId, StandbyMode, Takeover, TicketName, To
 use crate::checks::Violation;
 use crate::clock::{SECOND, Time};
 use crate::coverage::Coverage;
-use crate::fault::Slow;
+use crate::fault::{Sequel, Slow};
 use crate::node::Process;
 use crate::plan::{Options, Plan};
 use crate::world::{Happening, World};
@@ -79,6 +79,9 @@ impl World {
         self.schedule_command();
         if self.plan.faults.reshapes {
             self.schedule_reshape();
+            if self.plan.options.seed.is_multiple_of(5) {
+                self.schedule(5 * SECOND, Happening::Sequel(Sequel::Purge(None)));
+            }
         }
         self.run_until(storm);
         if self.plan.faults.reshapes && !self.checks.is_violated() {

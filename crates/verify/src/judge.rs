@@ -153,7 +153,7 @@ pub(crate) fn judge(
     for witness in &case.witnesses {
         findings.extend(tokens(witness.name, witness.id, witness.facts));
         findings.extend(releases(witness.name, witness.facts, witness.starts));
-        findings.extend(wishes(witness.name, witness.facts));
+        findings.extend(wishes(witness.name, witness.facts, witness.starts));
     }
     findings.extend(shared_tokens(case));
     let count = |basis: Basis| successions.iter().filter(|s| s.basis == Some(basis.name())).count();
@@ -307,11 +307,16 @@ fn releases(name: &str, facts: &[Fact], starts: &[Fact]) -> Vec<Finding> {
 
 /// No vote for the beginning of a tenure against a wish that the member knew
 /// (docs/dev/protocol.md, "Confirming a command"). Votes of one turn are written down together: what came with the vote was not known before it.
-fn wishes(name: &str, facts: &[Fact]) -> Vec<Finding> {
+fn wishes(name: &str, facts: &[Fact], starts: &[Fact]) -> Vec<Finding> {
+    let mut epochs = starts.iter().filter(|fact| fact.what == What::NewMembers).peekable();
     let mut known: Option<(Wish, i128)> = None;
     let mut begun: BTreeSet<Token> = BTreeSet::new();
     let mut found = Vec::new();
     for (place, fact) in facts.iter().enumerate() {
+        // A new epoch may have purged the ticket, and then its versions begin again.
+        while epochs.next_if(|epoch| epoch.seq < fact.seq).is_some() {
+            known = None;
+        }
         let wish = match &fact.what {
             What::Intent(wish) => Some(*wish),
             What::Vote(Vote { accepted: Some((_, Chosen::Intent(wish))), ownership: false, .. }) => {

@@ -30,6 +30,7 @@ use crate::settings::Names;
 use crate::snapshot::Ticket;
 
 mod many;
+mod purge;
 mod repeated;
 mod words;
 
@@ -365,7 +366,8 @@ impl Watched {
     async fn done(&self, done: &Done) -> Progress {
         let observed = self.api.look().await.ok();
         let tickets = observed.as_ref().map(|observed| &observed.snapshot.tickets);
-        words::done(&self.command, self.request, done, tickets, &self.api.shared.names)
+        let last = words::done(&self.command, self.request, done, tickets, &self.api.shared.names);
+        purge::after(&self.api, std::iter::once(&self.command), last).await
     }
 
     /// This member has given up on it: it is ending.

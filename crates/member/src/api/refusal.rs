@@ -173,7 +173,7 @@ impl RefusedCommand<'_> {
                 self.names.name(*id)
             ),
             CommandRefusal::Full(_) => {
-                "registers are never deleted: reuse the name of a forgotten ticket".into()
+                "free the registers of removed tickets with `sitegate ticket forget`".into()
             }
             CommandRefusal::Unreachable(_) => {
                 "nothing was changed; `sitegate status` says whether it is up, or in quarantine".into()

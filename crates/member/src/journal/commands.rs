@@ -1,5 +1,6 @@
 //! Commands, in words.
 
+use sitegate_host::few::few;
 use sitegate_host::text::one_line;
 use sitegate_journal::content::Command as CommandDetail;
 use sitegate_journal::{Content, Draft};
@@ -114,6 +115,7 @@ fn member_change(change: &MemberChange, names: &Names) -> (&'static str, Option<
             let what = format!("{} to be reached at {}", names.name(*id), addresses.join(", "));
             ("member-readdress", Some(names.name(*id)), what)
         }
+        MemberChange::Purge(tickets) => ("purge", None, format!("the registers of {} deleted", few(tickets))),
         MemberChange::Recover(dead) => {
             let dead = names.list(dead).join(", ");
             ("recover", None, format!("to continue without {dead}, and vouches that they are gone for good"))

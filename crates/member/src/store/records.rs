@@ -107,10 +107,15 @@ impl Tally {
         let [key, value] = &mut [[0; 512]; 2];
         for record in records {
             let (key, value) = (encode_in(key, &record.slot()), encode_in(value, record));
-            if let Some(before) = table.insert(&*key, &*value)? {
+            let is_purge = matches!(record, Record::Purge(_));
+            if let Some(before) =
+                if is_purge { table.remove(&*key)? } else { table.insert(&*key, &*value)? }
+            {
                 self.sum.remove((&key, before.value()));
             }
-            self.sum.add((&key, &value));
+            if !is_purge {
+                self.sum.add((&key, &value));
+            }
         }
         Ok(())
     }

@@ -71,6 +71,13 @@ impl Acceptor {
         }
     }
 
+    /// A register that may have held a lease is deleted.
+    pub(super) fn forget(&mut self, cx: &Context, key: &Key) {
+        if let Key::Ownership(ticket) = key {
+            self.support.follow(ticket, &Register::default(), None, cx.out.serial(), &cx.settings);
+        }
+    }
+
     pub(super) fn begin_event(&mut self) {
         self.touched.begin_event();
         self.support.touched.begin_event();

@@ -102,7 +102,8 @@ impl Changes {
         if !self.requests.values().all(Request::is_recorded)
             || !matches!(self.obstacle, Some(Obstacle::NotSeen(_)))
         {
-            self.survey.ask(cx, now);
+            let purged = self.requests.values().map(Request::purged).find(|purged| !purged.is_empty());
+            self.survey.ask(cx, now, purged.unwrap_or_default());
         } else {
             self.survey = Survey::default();
         }

@@ -223,6 +223,17 @@ impl Commands {
         }
     }
 
+    /// The registers of `ticket` are purged. Its commands would wait for versions that never come.
+    pub(super) fn overrule(&mut self, cx: &mut Context, ticket: &TicketName) {
+        let about = self
+            .pending
+            .iter()
+            .filter(|(_, pending)| pending.command.ticket() == Some(ticket) && pending.wrote.is_some());
+        for id in about.map(|(id, _)| *id).collect::<Vec<_>>() {
+            self.answer(cx, id, Reply::Refused(CommandRefusal::Overruled));
+        }
+    }
+
     /// This member is retired, and finishes no command.
     pub(super) fn refuse_all(&mut self, cx: &mut Context) {
         for id in core::mem::take(self).pending.into_keys() {

@@ -22,7 +22,7 @@ use crate::timer::Timer;
 use crate::value::{Intent, Key, StandbyMode, Value};
 use sitegate_types::{Now, Span, Timers};
 
-/// Registers that one member keeps: bounds memory and disk against a peer run wild. They are never deleted.
+/// Registers that one member keeps: bounds memory and disk against a peer run wild.
 pub const REGISTERS_MAX: usize = 200_000;
 /// With this many registers no new one is opened for attributes, which leaves room for tickets.
 pub const ATTRIBUTE_REGISTERS_MAX: usize = REGISTERS_MAX / 2;

@@ -171,7 +171,7 @@ impl Member {
             Body::Membership { ballot, membership } => {
                 self.on_epoch(now, ballot, &Value::Membership(membership))
             }
-            Body::Survey { asked } => self.on_survey(now, from, nonce, asked),
+            Body::Survey { asked, purged } => self.on_survey(now, from, nonce, asked, &purged),
             Body::Surveyed { asked, report } => {
                 self.changes.survey.answered(from, nonce, asked, report);
                 self.cx.timers.set_boot(Timer::Changes, now.boot);

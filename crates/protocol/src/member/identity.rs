@@ -230,6 +230,9 @@ impl Member {
             cx.write_own(|own| own.duty = Duty::Recover);
         }
         cx.settings = Arc::new(cx.settings.with_membership(membership));
+        for ticket in cx.purge(&membership.purged) {
+            self.commands.overrule(cx, &ticket);
+        }
         cx.peers.set_members(membership.members.keys().copied());
         cx.note(Note::Membership(Arc::clone(membership)));
         // Whose claims and attributes are shown, and whether this is a site, may have changed.

@@ -26,8 +26,16 @@ impl Member {
         self.on_epoch(now, Ballot::ZERO, &Value::Membership(Arc::new(survivors)));
     }
 
-    pub(super) fn on_survey(&mut self, now: Now, from: MemberId, nonce: Nonce, asked: Boot) {
-        let report = report(&self.cx, &self.acceptor, &self.tickets, now, self.carry_over == CarryOver::Done);
+    pub(super) fn on_survey(
+        &mut self,
+        now: Now,
+        from: MemberId,
+        nonce: Nonce,
+        asked: Boot,
+        purged: &[(Key, Ballot)],
+    ) {
+        let carried_over = self.carry_over == CarryOver::Done;
+        let report = report(&self.cx, &self.acceptor, &self.tickets, now, carried_over, purged);
         self.cx.reply(from, nonce, Body::Surveyed { asked, report: Box::new(report) });
     }
 

@@ -79,6 +79,11 @@ impl Memory {
                 self.last = Some(key.clone());
             }
         }
+        if let Record::Purge(key) = record {
+            self.reopen(key);
+            self.open.remove(key);
+            self.touched.add_key(key);
+        }
         self.durable.apply(record);
         if let Record::Register(key @ Key::Claim(..), _) = record {
             self.mark_claim(key);

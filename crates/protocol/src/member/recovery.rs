@@ -83,7 +83,19 @@ impl Member {
     fn try_recover(&mut self, now: Now) {
         let Standing::Recovering(recovery) = &self.cx.standing else { return };
         let told = recovery.ended(&self.cx.peers);
-        if self.cx.voter_sets(recovery).iter().all(|voters| self.cx.has_witnesses(voters, &told)) {
+        let sets = self.cx.voter_sets(recovery);
+        if sets.iter().all(|voters| self.cx.has_witnesses(voters, &told)) {
+            let sure = |voters: &BTreeSet<MemberId>| {
+                voters.iter().filter(|id| told.get(id) == Some(&Sureness::Sure)).count()
+            };
+            if sets.iter().all(|voters| sure(voters) >= witnesses(voters.len()))
+                && !planted!(PurgedValueRevived)
+            {
+                for key in self.cx.purged_since(recovery) {
+                    self.cx.write(Record::Purge(key.clone()));
+                    self.acceptor.forget(&self.cx, &key);
+                }
+            }
             self.cx.note(Note::Recovered);
             self.cx.is_recovered = true;
             self.finish_recovery(now);
@@ -177,6 +189,20 @@ impl Context {
         let next = proposed.filter(|value| self.is_next_epoch(value) && !planted!(NextVotersOverlooked));
         sets.extend(next.filter_map(Value::membership).map(|membership| membership.voters()));
         sets
+    }
+
+    /// The registers of which this member's disk has an old value, and no witness any: they were purged, or nothing was ever chosen.
+    fn purged_since(&self, recovery: &Recovery) -> Vec<Key> {
+        let Some(membership) = self.settings.membership.as_ref().filter(|all| !all.purged.is_empty()) else {
+            return Vec::new();
+        };
+        let is_gone = |(key, register): &(&Key, &Register)| {
+            // Only its site votes on a claim.
+            matches!(key, Key::Ownership(_) | Key::Intent(_) | Key::Attributes(..))
+                && register.accepted().is_some_and(|ours| ours.ballot.round() <= membership.floor)
+                && recovery.register(key).all(|theirs| theirs.accepted().is_none())
+        };
+        self.memory.durable().registers.iter().filter(is_gone).map(|(key, _)| key.clone()).collect()
     }
 
     /// Whether every majority of `voters` has a member among those that have `told` all, and has its newest disk.

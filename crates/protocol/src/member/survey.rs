@@ -10,7 +10,8 @@ use super::acceptor::Acceptor;
 use super::context::Context;
 use super::locals::Locals;
 use super::peers::Peer;
-use crate::ids::{MemberId, Nonce, TicketName};
+use crate::digest::chosen_hash;
+use crate::ids::{Ballot, MemberId, Nonce, TicketName};
 use crate::membership::Obstacle;
 use crate::message::{Body, Report};
 use crate::ownership::Takeover;
@@ -41,11 +42,12 @@ pub(super) struct Reports<'a> {
 }
 
 impl Survey {
-    /// Asks every member, unless that was just done.
-    pub(super) fn ask(&mut self, cx: &mut Context, now: Now) {
+    /// Asks every member, unless that was just done. Those that have missed a value that is to be `purged` learn it first.
+    pub(super) fn ask(&mut self, cx: &mut Context, now: Now, purged: &[(Key, Ballot)]) {
         if self.asked.is_none_or(|(_, last)| now.boot.since(last) >= cx.settings.timing.retry()) {
             self.asked = Some((self.asked.map_or(now.boot, |(first, _)| first), now.boot));
-            cx.send_to_all(&Body::Survey { asked: now.boot });
+            purged.iter().for_each(|(key, _)| cx.announce(key));
+            cx.send_to_all(&Body::Survey { asked: now.boot, purged: purged.to_vec() });
         }
     }
 
@@ -58,7 +60,8 @@ impl Survey {
 
     pub(super) fn reports(&self, cx: &Context, now: Now) -> Reports<'_> {
         let counts = |id: MemberId, answer: &Answer| {
-            now.boot.since(answer.asked) < cx.asks_again() && cx.peers.is_current(id, answer.nonce)
+            now.boot.since(answer.asked) < cx.asks_again().plus(cx.settings.timing.heartbeat)
+                && cx.peers.is_current(id, answer.nonce)
         };
         let current = self.answers.iter().filter(|(id, answer)| counts(**id, answer));
         let of: BTreeMap<_, _> = current.map(|(id, answer)| (*id, &*answer.report)).collect();
@@ -107,6 +110,19 @@ impl Reports<'_> {
         site.map_or(Ok(()), |(site, _)| Err(Obstacle::Unsupported(*site)))
     }
 
+    /// Whether each of `members` has these final values, and so could bring back no earlier one.
+    pub(super) fn check_finals(
+        &self,
+        mut members: impl Iterator<Item = MemberId>,
+        purged: &[(Key, Ballot)],
+    ) -> Result<(), Obstacle> {
+        let all = digest_of(purged.iter());
+        let lacks = |id: &MemberId| self.get(*id).is_none_or(|report| !report.votes || report.finals != all);
+        members
+            .find(|id| lacks(id) && !planted!(PurgedWithoutAll))
+            .map_or(Ok(()), |id| Err(Obstacle::Silent(id)))
+    }
+
     /// Whether nothing can run at `site`. A majority knows of every lease, and each site of every claim.
     pub(super) fn check_idle(&self, cx: &Context, site: MemberId) -> Result<(), Obstacle> {
         if !cx.settings.is_site(site) || planted!(HolderRetired) {
@@ -122,6 +138,10 @@ impl Reports<'_> {
     }
 }
 
+fn digest_of<'a>(values: impl Iterator<Item = &'a (Key, Ballot)>) -> u128 {
+    values.map(|(key, ballot)| chosen_hash(key, *ballot)).fold(0, u128::wrapping_add)
+}
+
 /// This member's answer to a survey.
 pub(super) fn report(
     cx: &Context,
@@ -129,11 +149,15 @@ pub(super) fn report(
     tickets: &Locals,
     now: Now,
     carried_over: bool,
+    purged: &[(Key, Ballot)],
 ) -> Report {
     let lately = |at: Option<Now>| at.is_some_and(|at| now.boot.since(at.boot) < cx.support_within());
     let members =
         |is: &dyn Fn(&Peer) -> bool| cx.peers.iter().filter(|(_, peer)| is(peer)).map(|(id, _)| id).collect();
+    let has =
+        |(key, ballot): &&(Key, Ballot)| cx.memory.accepted(key).is_some_and(|ours| ours.ballot >= *ballot);
     let mut report = Report {
+        finals: digest_of(purged.iter().filter(has)),
         votes: cx.votes(),
         carried_over,
         highest: 0,

@@ -19,6 +19,8 @@ impl World {
 /// Whether what `me` says is on its disk.
 pub(crate) fn is_backed(disk: &Durable, me: MemberId, header: &Header, body: &Body) -> bool {
     let backed = match body {
+        // The same turn may have purged what it speaks of.
+        Body::Chosen { key, .. } if is_purged(disk, key) => true,
         Body::Promise { key, ballot, accepted, context } => {
             promised(disk, key) >= *ballot
                 && accepted.as_ref().is_none_or(|accepted| has_accepted(disk, key, accepted))
@@ -59,6 +61,11 @@ impl World {
     }
 }
 
+fn is_purged(disk: &Durable, key: &Key) -> bool {
+    on_disk(disk, key).is_none()
+        && disk.membership.iter().flat_map(|all| &all.purged).any(|(purged, _)| purged == key)
+}
+
 fn promised(disk: &Durable, key: &Key) -> Ballot {
     disk.registers.get(key).map_or(Ballot::ZERO, Register::promised)
 }
@@ -78,5 +85,6 @@ fn has_accepted(disk: &Durable, key: &Key, said: &Accepted) -> bool {
 /// Whoever is told adopts it; whether it was a vote, the witness itself may have come to doubt in this very turn.
 fn has_register(disk: &Durable, key: &Key, said: &Register) -> bool {
     let told = said.accepted().map(|accepted| Accepted { adopted: true, ..accepted.clone() });
-    promised(disk, key) >= said.promised() && told.is_none_or(|told| has_accepted(disk, key, &told))
+    is_purged(disk, key)
+        || (promised(disk, key) >= said.promised() && told.is_none_or(|told| has_accepted(disk, key, &told)))
 }

@@ -42,6 +42,8 @@ pub(super) struct Choices {
     voting: BTreeMap<u64, [Vec<Vote>; 2]>,
     /// The voters of the epoch that each process is in.
     voters: BTreeMap<u64, Voters>,
+    /// The ballots of the final values of purged registers.
+    purged: Table<Key, Ballot>,
     votes: Table<Key, BTreeMap<Ballot, Votes>>,
     /// Tenures that were proposed along with the wish that they rest on, and its ballot.
     wishes: Table<(TicketName, Ballot), Ballot>,
@@ -89,7 +91,16 @@ impl Choices {
         all.filter(move |(key, _, votes)| {
             epochs.contains(&votes.voters.epoch) && !matches!(key, Key::Claim(..))
         })
-        .map(|(key, ballot, votes)| (key, ballot, votes.chosen_by.is_some()))
+        .map(|(key, ballot, votes)| (key, ballot, votes.chosen_by.is_some() && !self.is_purged(key, ballot)))
+    }
+
+    /// Members may delete these values and all before them, or keep them.
+    pub(super) fn purged(&mut self, finals: &[(Key, Ballot)]) {
+        finals.iter().for_each(|(key, ballot)| _ = self.purged.insert(key.clone(), *ballot));
+    }
+
+    pub(super) fn is_purged(&self, key: &Key, ballot: Ballot) -> bool {
+        self.purged.get(key).is_some_and(|last| ballot <= *last)
     }
 
     /// A process starts in an epoch with these voters.
@@ -157,7 +168,9 @@ impl Choices {
         self.votes.iter().find_map(|(key, votes)| {
             let mut unknown = votes.range((Bound::Excluded(accepted(disk, key)), Bound::Unbounded));
             let had_a_say = |votes: &Votes| votes.chosen_by.is_some_and(|by| by.contains(i));
-            unknown.find(|(_, votes)| had_a_say(votes)).map(|(ballot, _)| (key, *ballot))
+            unknown
+                .find(|(ballot, votes)| had_a_say(votes) && !self.is_purged(key, **ballot))
+                .map(|(ballot, _)| (key, *ballot))
         })
     }
 }

@@ -37,6 +37,10 @@ impl World {
             self.checks.violate("I14", self.time, format!("in epoch {}, {what}", next.epoch().0));
         }
         self.coverage.met("members", &next.phase);
+        if before.map_or(0, |before| before.purged.len()) < next.purged.len() {
+            self.coverage.met("members", &"Purged");
+        }
+        self.checks.choices.purged(&next.purged);
         self.checks.members.newest = Some(next);
     }
 
@@ -99,7 +103,7 @@ impl World {
                 MemberChange::Remove(id) => {
                     self.checks.members.newest.as_ref().is_some_and(|all| all.status(*id).is_none())
                 }
-                MemberChange::Readdress(..) | MemberChange::Recover(_) => true,
+                MemberChange::Readdress(..) | MemberChange::Recover(_) | MemberChange::Purge(_) => true,
             },
             _ => true,
         };

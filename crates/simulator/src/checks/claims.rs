@@ -11,7 +11,9 @@ impl World {
     pub(super) fn check_claimed(&mut self, i: usize, key: &Key, ballot: Ballot) {
         let node = &self.nodes[i];
         let written = node.disk.durable.registers.get(key).and_then(Register::accepted);
-        if written.is_none_or(|accepted| accepted.ballot < ballot) {
+        if written.is_none_or(|accepted| accepted.ballot < ballot)
+            && !self.checks.choices.is_purged(key, ballot)
+        {
             let what = format!("{:?} announces {key:?} at {ballot}, and has not written it down", node.id);
             self.checks.violate("I5", self.time, what);
         }

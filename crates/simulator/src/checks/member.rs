@@ -44,7 +44,7 @@ impl World {
     /// `records` are about to be durable.
     pub(crate) fn checks_commit<'a>(&mut self, i: usize, records: impl Iterator<Item = &'a Record>) {
         for record in records {
-            if let Record::Register(key, _) = record
+            if let Record::Register(key, _) | Record::Purge(key) = record
                 && let Some(t) = self.checks.places.of_ownership(key)
             {
                 self.record_own(i, t);

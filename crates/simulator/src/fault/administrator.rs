@@ -23,6 +23,7 @@ impl World {
             }
             Sequel::DeputyHears(_) => self.schedule(self.time + SECOND, Happening::Sequel(sequel)),
             Sequel::Reverse(id) => self.reverse(id),
+            Sequel::Purge(forgotten) => self.forget_and_purge(forgotten),
             Sequel::Reshape => self.reshape(),
             Sequel::Apply(..) if self.calm => {}
             Sequel::Apply(i, edition) => {

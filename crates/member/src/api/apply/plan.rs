@@ -51,7 +51,10 @@ impl Plan {
     pub(super) fn leaving(&self) -> BTreeSet<MemberId> {
         let removed = |(change, _): &(MemberChange, String)| match change {
             MemberChange::Remove(member) => Some(*member),
-            MemberChange::Add(..) | MemberChange::Readdress(..) | MemberChange::Recover(_) => None,
+            MemberChange::Add(..)
+            | MemberChange::Readdress(..)
+            | MemberChange::Recover(_)
+            | MemberChange::Purge(_) => None,
         };
         self.changes.iter().filter_map(removed).collect()
     }

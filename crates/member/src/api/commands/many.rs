@@ -93,7 +93,7 @@ impl Many {
             }
             tokio::select! {
                 ended = tasks.join_next() => {
-                    let Some(Ok((ticket, reply))) = ended else { break self.last() };
+                    let Some(Ok((ticket, reply))) = ended else { break self.last().await };
                     wave.remove(&ticket);
                     let command = under_way.remove(&ticket);
                     match reply {
@@ -158,8 +158,10 @@ impl Many {
             && self.refused < self.commands.len()
     }
 
-    fn last(&self) -> Progress {
-        words::many(&self.commands[0].1, self.done, self.refused, &self.silent, &self.api.shared.names)
+    async fn last(&self) -> Progress {
+        let last =
+            words::many(&self.commands[0].1, self.done, self.refused, &self.silent, &self.api.shared.names);
+        super::purge::after(&self.api, self.commands.iter().map(|(_, command)| command), last).await
     }
 
     fn ended(&self) -> usize {

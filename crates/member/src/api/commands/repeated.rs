@@ -26,6 +26,11 @@ pub(super) async fn already_holds(api: &Api, command: &Command, refusal: &Comman
             let text = format!("{} was already attested dead, and no longer holds {held}", name(site));
             was_attested(api, *site, ticket.as_ref()).await.then_some(text)
         }
+        // Nothing is left that would tell a purged ticket from one that never existed.
+        (Command::Forget(ticket), CommandRefusal::NoSuchTicket) => {
+            let purges = api.shared.configuration.get().committed().is_changed();
+            purges.then(|| format!("nothing is left of {ticket}"))
+        }
         (Command::Readmit(member), CommandRefusal::NotQuarantined(_)) => {
             is_readmitted(api, *member).await.then(|| format!("{} was already readmitted", name(member)))
         }

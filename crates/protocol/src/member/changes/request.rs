@@ -3,20 +3,21 @@
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use sitegate_mutant::planted;
 
 use crate::command::{Caller, CommandRefusal, Done, Reply};
-use crate::ids::MemberId;
+use crate::ids::{Ballot, MemberId};
 use crate::member::context::Context;
 use crate::member::standing::Standing;
 use crate::member::survey::Reports;
 use crate::membership::{
-    MemberChange, MemberRequest, MemberStatus, Membership, MembershipPhase, Obstacle, Profile,
+    MemberChange, MemberRequest, MemberStatus, Membership, MembershipPhase, Obstacle, PURGED_MAX, Profile,
 };
 use crate::quorum::majority;
 use crate::settings::Role;
-use crate::value::Author;
+use crate::value::{Author, Key};
 use sitegate_types::Now;
 
 /// A command that is under way.
@@ -27,6 +28,8 @@ pub(super) struct Request {
     given: Now,
     /// Whether its first step has been seen in force.
     recorded: bool,
+    /// The registers that a purge deletes next, and how many of its tickets they complete.
+    batch: (Vec<(Key, Ballot)>, usize),
 }
 
 /// What to do about a command now.
@@ -54,11 +57,45 @@ enum Progress {
 
 impl Request {
     pub(super) const fn new(asked: MemberRequest, caller: Caller, given: Now) -> Self {
-        Self { asked, caller, given, recorded: false }
+        Self { asked, caller, given, recorded: false, batch: (Vec::new(), 0) }
     }
 
     pub(super) const fn is_recorded(&self) -> bool {
         self.recorded
+    }
+
+    pub(super) fn purged(&self) -> &[(Key, Ballot)] {
+        &self.batch.0
+    }
+
+    /// Strikes the tickets of a batch that is done off a purge, and picks the next batch.
+    fn next_batch(&mut self, cx: &Context, now: Now, current: &Membership) {
+        let MemberChange::Purge(tickets) = &mut self.asked.change else { return };
+        let (batch, count) = &mut self.batch;
+        if !batch.is_empty() && current.purged == *batch {
+            tickets.drain(..*count);
+            self.given = now;
+        }
+        (*batch, *count) = (Vec::new(), 0);
+        for values in tickets.iter().map(|ticket| cx.final_values(ticket).unwrap_or_default()) {
+            if batch.len() + values.len() > PURGED_MAX {
+                break;
+            }
+            batch.extend(values);
+            *count += 1;
+        }
+    }
+
+    fn purge(&self, current: &Membership, reports: &Reports<'_>) -> Result<Progress, Obstacle> {
+        if self.purged().is_empty() {
+            return Ok(Progress::Finished);
+        }
+        if !current.is_settled() {
+            return Ok(Progress::Blocked(Obstacle::Unsettled));
+        }
+        reports.check_finals(current.identities.of.keys().copied(), self.purged())?;
+        let highest = reports.all().map(|report| report.highest).max().unwrap_or(0);
+        Ok(Progress::Before(current.purging(self.purged().to_vec(), highest)))
     }
 
     pub(super) fn outcome(&mut self, cx: &Context, now: Now, reports: &Reports<'_>) -> Outcome {
@@ -68,6 +105,7 @@ impl Request {
         let Some(current) = cx.settings.membership.clone().or_else(original) else {
             return refuse(CommandRefusal::NotVoting);
         };
+        self.next_batch(cx, now, &current);
         let is_recovery = matches!(self.asked.change, MemberChange::Recover(_));
         let may_act = cx.votes() || (is_recovery && matches!(cx.standing, Standing::Recovering(_)));
         match self.progress(cx, now, &current, reports) {
@@ -111,6 +149,7 @@ impl Request {
             MemberChange::Add(profile, id) => add(current, profile, *id)?,
             MemberChange::Remove(member) => remove(cx, current, reports, *member)?,
             MemberChange::Readdress(member, addresses) => readdress(current, *member, addresses)?,
+            MemberChange::Purge(_) => self.purge(current, reports)?,
             MemberChange::Recover(dead) => return self.recover(cx, now, current, reports, dead),
         };
         if matches!(progress, Progress::Before(_) | Progress::Blocked(_)) {
@@ -176,7 +215,9 @@ impl Request {
                 None => begun.clone(),
             },
             MemberChange::Remove(member) => begun.retiring([*member]).settling(0),
-            MemberChange::Readdress(..) | MemberChange::Recover(_) => begun.settling(0),
+            MemberChange::Readdress(..) | MemberChange::Recover(_) | MemberChange::Purge(_) => {
+                begun.settling(0)
+            }
         })
     }
 }

@@ -187,7 +187,10 @@ impl Site<'_> {
         let pause = self.cx.support_within();
         let ballot = tenure.ballot;
         let lacks = self.cx.lacks_support(now, |_, mirror| mirror.lists(ticket, ballot));
-        if lacks || tenure.cohort.is_none() {
+        // Heartbeats only notice that a cohort begins to lack support, not that it lacks somebody else's now.
+        let is_watched =
+            tenure.cohort.and_then(|id| self.cx.cohorts.get(id)).is_some_and(|cohort| !cohort.lacks_support);
+        if lacks || !is_watched {
             soonest.boot(now.boot.plus(pause)); // heartbeats watch over a cohort that lacks nobody
         }
         tenure.should_widen(now, lacks, pause)

@@ -14,7 +14,7 @@ use crate::order::{FenceReason, Order};
 use crate::ownership::{Ownership, Proof, Takeover};
 use crate::refusal::Refusal;
 use crate::timer::Soonest;
-use crate::value::Intent;
+use crate::value::{Intent, StandbyMode};
 use sitegate_types::{Boot, Guard, Now, Span};
 
 /// How long a failed check before acquiring is left alone.
@@ -63,7 +63,7 @@ impl Site<'_> {
     }
 
     /// A tenure of this site that the register knows and the fence daemon has given no receipt for. A token that this
-    /// process proposed and never armed needs none.
+    /// process proposed and never armed needs none, unless other sites wait for a receipt and this one will not try again.
     fn unfenced_tenure(&self, ticket: &TicketName, local: &Local) -> Option<Token> {
         if planted!(TakesOwnUnfenced) {
             return None;
@@ -71,7 +71,15 @@ impl Site<'_> {
         if planted!(WritesOffOwn) {
             return None;
         }
-        let settled = |token| local.receipt >= Some(token) || local.never_armed == Some(token);
+        let steps_back =
+            || self.cx.standby_mode(self.cx.me()) != StandbyMode::Online || !self.cx.takes_tickets();
+        let is_awaited = || {
+            let is_confirmed =
+                self.cx.ownership(ticket).held().is_some_and(|t| t.takeover == Takeover::Confirmed);
+            is_confirmed && steps_back() && !planted!(UnusedProposalKept)
+        };
+        let settled =
+            |token| local.receipt >= Some(token) || (local.never_armed == Some(token) && !is_awaited());
         self.own_tenure(ticket).max(local.hearsay).filter(|&token| !settled(token))
     }
 

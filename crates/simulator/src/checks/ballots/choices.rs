@@ -127,7 +127,10 @@ impl World {
         let here = of_key.get_key_value(&ballot);
         let broken = [(before, here), (here, after)].into_iter().find_map(|pair| {
             let (Some((low, a)), Some((high, b))) = pair else { return None };
-            (!follows(&a.value, &b.value, *high))
+            // Versions begin again after a purge. I3 and I9 look after tokens and revokes.
+            let begins_again =
+                self.checks.choices.is_purged(key, *low) && !self.checks.choices.is_purged(key, *high);
+            (!begins_again && !follows(&a.value, &b.value, *high))
                 .then(|| format!("{key:?}: {:?} is chosen at {high} after {:?} at {low}", b.value, a.value))
         });
         if let Some(what) = broken {

@@ -82,7 +82,7 @@ impl World {
 
     /// Acceptor `i` has written this, in its memory so far.
     pub(crate) fn record_changed(&mut self, i: usize, record: &Record) {
-        if let Record::Register(key, _) = record
+        if let Record::Register(key, _) | Record::Purge(key) = record
             && let Some(t) = self.checks.places.of_ownership(key)
         {
             self.checks.renewals.changed(i, t);

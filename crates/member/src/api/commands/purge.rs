@@ -1,0 +1,59 @@
+//! The last step of `ticket forget`: every member deletes the tickets' registers.
+
+use std::time::Duration;
+
+use sitegate_protocol::{
+    Caller, Command, CommandRefusal, MemberChange, MemberRequest, Obstacle, Reply, TicketName,
+};
+use tokio::time::timeout;
+
+use crate::api::state::Api;
+use crate::api::types::Progress;
+use crate::config::profiles;
+
+/// How long the purge of all tickets of one command may take.
+const PURGED_WITHIN: Duration = Duration::from_secs(60);
+
+/// Purges the tickets if `commands` have forgotten them, and adds to the final line if their registers are kept.
+pub(super) async fn after<'a>(
+    api: &Api,
+    commands: impl Iterator<Item = &'a Command>,
+    mut last: Progress,
+) -> Progress {
+    let forgotten =
+        commands.filter(|command| matches!(command, Command::Forget(_))).filter_map(Command::ticket);
+    let tickets: Vec<TicketName> = forgotten.cloned().collect();
+    if let Progress::Done { text, .. } = &mut last
+        && !tickets.is_empty()
+        && let Err(why) = purge(api, tickets).await
+    {
+        text.push_str(&format!("; registers are not freed {why}"));
+    }
+    last
+}
+
+async fn purge(api: &Api, tickets: Vec<TicketName>) -> Result<(), String> {
+    let configuration = api.shared.configuration.get();
+    // A purge stores the member list, and formation.toml must stay in force for those who manage it by hand.
+    if !configuration.committed().is_changed() {
+        return Err("before the first `sitegate config apply`".into());
+    }
+    let again = || "yet: repeat the command".to_owned();
+    let request = MemberRequest {
+        change: MemberChange::Purge(tickets),
+        listed: profiles(&configuration.formation),
+        dry_run: false,
+    };
+    let caller = Caller { who: "sitegate".into(), reason: "tickets were forgotten".into(), request: 0 };
+    let (id, mut replies) =
+        api.begin(Command::Members(Box::new(request)), caller).await.map_err(|_| again())?;
+    let reply = timeout(PURGED_WITHIN, replies.recv()).await;
+    api.abandon(id).await;
+    match reply {
+        Ok(Some(Reply::Done(_))) => Ok(()),
+        Ok(Some(Reply::Refused(CommandRefusal::Members(Obstacle::Silent(member))))) => {
+            Err(format!("while {} does not answer: repeat the command later", api.shared.names.name(member)))
+        }
+        _ => Err(again()),
+    }
+}
