@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 use sitegate_mutant::planted;
 
 use crate::ids::{Identity, Incarnation, Life, Lsn, MemberId, TicketName};
-use crate::membership::Membership;
+use crate::membership::{Membership, Identities};
 use crate::register::Register;
-use crate::value::{Identities, Key};
+use crate::key::{Key};
 use sitegate_types::Table;
 
 /// What a member must not forget.

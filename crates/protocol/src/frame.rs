@@ -11,7 +11,9 @@ use crate::message::Body;
 use crate::ownership::Ownership;
 use crate::revision::Revision;
 use crate::settings::Settings;
-use crate::value::{Identities, Key, Value};
+use crate::membership::{Identities};
+use crate::key::{Key};
+use crate::value::{Value};
 use sitegate_types::Span;
 
 /// One message to one peer.

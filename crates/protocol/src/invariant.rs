@@ -6,7 +6,7 @@ use crate::ids::TicketName;
 use crate::ownership::Ownership;
 use crate::register::Register;
 use crate::support::Support;
-use crate::value::Key;
+use crate::key::{Key};
 
 /// A broken invariant: a bug, or a disk that cannot be trusted.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -20,6 +20,7 @@
 extern crate alloc;
 
 mod attributes;
+mod author;
 mod command;
 mod digest;
 mod durable;
@@ -27,6 +28,7 @@ mod event;
 mod frame;
 mod ids;
 mod invariant;
+mod key;
 mod member;
 mod membership;
 mod message;
@@ -60,10 +62,7 @@ pub use ids::{
 };
 pub use invariant::{Broken, never_regresses};
 pub use member::{ATTRIBUTE_REGISTERS_MAX, Member, REGISTERS_MAX, Start};
-pub use membership::{
-    MEMBERS_MAX, MemberChange, MemberEntry, MemberRequest, MemberStatus, Membership, MembershipPhase,
-    Obstacle, Profile,
-};
+pub use membership::{MEMBERS_MAX, MemberChange, MemberEntry, MemberRequest, MemberStatus, Membership, MembershipPhase, Obstacle, Profile, Role, Identities};
 pub use message::{Body, Report, RequestId, Sureness};
 pub use note::{Bar, GiveUp, Note};
 pub use order::{Extension, FenceEvent, FenceReason, FenceReport, Order, Tickets};
@@ -72,9 +71,11 @@ pub use quorum::{majority, readmitters, witnesses};
 pub use refusal::Refusal;
 pub use register::{Accepted, Outbid, Register, Vote};
 pub use revision::{Draft, Revision};
-pub use settings::{LocalTicket, Plans, Role, Settings, TicketSettings, Timing, Twice};
+pub use settings::{LocalTicket, Plans, Settings, TicketSettings, Timing, Twice};
 pub use sitegate_types::{Boot, Deadline, Drift, Guard, Now, Raw, Span, Table, Timeouts, is_foreign};
 pub use step::Step;
 pub use turn::{Committing, Turn};
-pub use value::{Author, Claim, Identities, Intent, Key, Standby, StandbyMode, Value, Wanted};
+pub use author::{Author};
+pub use value::{Claim, Intent, Standby, StandbyMode, Value, Wanted};
+pub use key::{Key};
 pub use view::{GuardView, LeaseView, LocalView, PeerView, RoundView, StandingView, TicketView, View};

@@ -7,9 +7,27 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use sitegate_mutant::planted;
 
-use crate::ids::{Ballot, Epoch, MemberId, TicketName};
-use crate::settings::Role;
-use crate::value::{Author, Identities, Key};
+use crate::ids::{Ballot, Epoch, Identity, MemberId, TicketName};
+use crate::author::{Author};
+use crate::key::{Key};
+
+/// A member's role.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Role {
+    /// Votes and may hold tickets.
+    Site,
+    /// Votes, never holds.
+    Arbitrator,
+}
+
+/// The identities of all members, at one epoch.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Identities {
+    /// 0 at bootstrap, and one more with each readmission or step of a change of members.
+    pub epoch: Epoch,
+    /// One for every member, except a new one whose host has not been seen.
+    pub of: BTreeMap<MemberId, Identity>,
+}
 
 /// The most members that a formation has at a time, learners included.
 pub const MEMBERS_MAX: usize = 15;

@@ -10,7 +10,7 @@ use sitegate_mutant::planted;
 use crate::attributes::{Conditions, Prerequisite};
 use crate::durable::Durable;
 use crate::ids::{MemberId, TicketName};
-use crate::membership::{MemberStatus, Membership};
+use crate::membership::{MemberStatus, Membership, Role};
 use crate::ownership::{Takeover, Tenancy};
 use crate::quorum::majority;
 use sitegate_types::{Drift, Span, Table};
@@ -36,15 +36,6 @@ pub struct Settings {
     pub tickets: Table<TicketName, Arc<TicketSettings>>,
     /// What this site can run; nothing on an arbitrator.
     pub local: Table<TicketName, LocalTicket>,
-}
-
-/// A member's role.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Role {
-    /// Votes and may hold tickets.
-    Site,
-    /// Votes, never holds.
-    Arbitrator,
 }
 
 /// The pace, and the bounds on the network and on disks.

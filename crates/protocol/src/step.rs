@@ -11,7 +11,7 @@ use crate::ids::{Ballot, MemberId, Nonce, TicketName};
 use crate::message::{Body, FIRST_ATTEMPT};
 use crate::note::Note;
 use crate::order::{Extension, Order};
-use crate::value::Key;
+use crate::key::{Key};
 use sitegate_types::Deadline;
 
 /// What one event led to. Nothing in it may be done before it is committed.

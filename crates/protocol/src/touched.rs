@@ -5,7 +5,7 @@ use core::hash::{Hash, Hasher};
 
 use crate::ids::TicketName;
 use crate::order::Tickets;
-use crate::value::Key;
+use crate::key::{Key};
 
 /// Names that there is room for without another allocation. One event can touch all tickets there are.
 const KEPT_MAX: usize = 64;

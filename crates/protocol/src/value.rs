@@ -1,89 +1,21 @@
 //! What the replicated registers hold.
 
-use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
-use core::mem::discriminant;
 
 use serde::{Deserialize, Serialize};
 use sitegate_mutant::planted;
 use sitegate_types::Span;
 
 use crate::attributes::Attributes;
-use crate::ids::{Epoch, Identity, Incarnation, MemberId, TicketName, Token};
-use crate::membership::Membership;
+use crate::ids::{Incarnation, MemberId, Token};
+use crate::author::Author;
+use crate::key::Key;
+use crate::membership::{Identities, Membership};
 use crate::ownership::{Ownership, Takeover, Takeovers, Tenancy};
 use crate::revision::Revision;
 
-/// Names one register. Ordered, so that all of them can be listed in pages.
-#[derive(Clone, Debug, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[expect(clippy::derived_hash_with_manual_eq, reason = "it means what the derived one would")]
-pub enum Key {
-    /// Who holds a ticket.
-    Ownership(TicketName),
-    /// What the administrators want for a ticket.
-    Intent(TicketName),
-    /// Whether a site is on standby.
-    Standby(MemberId),
-    /// Who the members are, and which identities they have.
-    Identities,
-    /// What is said about a ticket at a site.
-    Attributes(TicketName, MemberId),
-    /// Whether a site holds a manual ticket. That site is its only voter.
-    Claim(TicketName, MemberId),
-    /// The formation's configuration: 0 is the version in force, and the others are earlier versions.
-    Configuration(u8),
-}
-
-/// The derived one is a call and a jump table, many times for each message.
-impl PartialEq for Key {
-    #[inline]
-    fn eq(&self, other: &Self) -> bool {
-        discriminant(self) == discriminant(other)
-            && match (self, other) {
-                (Self::Ownership(one) | Self::Intent(one), Self::Ownership(other) | Self::Intent(other)) => {
-                    one == other
-                }
-                _ => self.cmp(other).is_eq(),
-            }
-    }
-}
-
 impl Key {
-    /// The ticket that the register is about, if any.
-    #[must_use]
-    pub fn ticket(&self) -> Option<&TicketName> {
-        match self {
-            Self::Ownership(ticket)
-            | Self::Intent(ticket)
-            | Self::Attributes(ticket, _)
-            | Self::Claim(ticket, _) => Some(ticket),
-            Self::Standby(_) | Self::Identities | Self::Configuration(_) => None,
-        }
-    }
-
-    /// Whether it holds what administrators want.
-    pub(crate) const fn is_wish(&self) -> bool {
-        matches!(self, Self::Intent(_) | Self::Standby(_) | Self::Attributes(..))
-    }
-
-    /// The registers that a proposer has to look at too: an acceptor reports them to `proposer` with its promise.
-    pub(crate) fn related(&self, proposer: MemberId) -> impl Iterator<Item = Self> {
-        let related = match self {
-            Self::Ownership(ticket) => {
-                let attributes = Self::Attributes(ticket.clone(), proposer);
-                [Self::Intent(ticket.clone()), Self::Standby(proposer), attributes].map(Some)
-            }
-            Self::Intent(ticket) => [Some(Self::Ownership(ticket.clone())), None, None],
-            Self::Standby(_)
-            | Self::Identities
-            | Self::Attributes(..)
-            | Self::Claim(..)
-            | Self::Configuration(_) => [None, None, None],
-        };
-        related.into_iter().flatten()
-    }
-
     /// Whether `value` is of the kind that this register holds.
     #[must_use]
     pub fn fits(&self, value: &Value) -> bool {
@@ -297,31 +229,6 @@ impl Wanted {
     }
 }
 
-/// Who gave a command, for the record.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Author {
-    /// The user or certificate, at most [`Author::LENGTH_MAX`] bytes.
-    pub who: String,
-    /// The member that took the command; `None` before the first.
-    pub via: Option<MemberId>,
-}
-
-impl Author {
-    /// Bounds what every member stores per ticket.
-    pub const LENGTH_MAX: usize = 128;
-
-    /// Cuts a name or reason to the length that is stored.
-    pub(crate) fn shorten(text: &str) -> String {
-        text[..text.floor_char_boundary(Self::LENGTH_MAX)].into()
-    }
-
-    /// Nobody.
-    #[must_use]
-    pub const fn none() -> Self {
-        Self { who: String::new(), via: None }
-    }
-}
-
 /// Whether a site is on standby.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Standby {
@@ -354,11 +261,3 @@ impl Standby {
     }
 }
 
-/// The identities of all members, at one epoch.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Identities {
-    /// 0 at bootstrap, and one more with each readmission or step of a change of members.
-    pub epoch: Epoch,
-    /// One for every member, except a new one whose host has not been seen.
-    pub of: BTreeMap<MemberId, Identity>,
-}

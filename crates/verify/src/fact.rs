@@ -58,8 +58,6 @@ pub(crate) enum What {
     Began,
     /// A fence daemon answers: receipts that it gave before are not written down here.
     FenceBegan,
-    /// The member has stored a membership.
-    NewMembers,
 }
 
 /// A register as it was committed.
@@ -244,10 +242,7 @@ impl Read {
                 self.started(entry.seq, start);
                 return self.starts.push(fact(What::Began));
             }
-            Content::Membership(list) => {
-                self.changed(entry.seq, list);
-                return self.starts.push(fact(What::NewMembers));
-            }
+            Content::Membership(list) => return self.changed(entry.seq, list),
             Content::FenceUp(_) => return self.starts.push(fact(What::FenceBegan)),
             Content::EntriesLost(lost) => return self.lost += lost.count,
             Content::Vote(vote) => {

@@ -7,6 +7,7 @@ use sitegate_protocol::Token;
 
 use crate::case::{Case, is_vote_for, site_of};
 use crate::fact::{Chosen, Fact, Vote, What, Wish, is_lifted};
+use crate::quorum::Epoch;
 use crate::succession::{Basis, Relation, relate};
 
 /// What is shown of a ticket, worst last.
@@ -153,7 +154,7 @@ pub(crate) fn judge(
     for witness in &case.witnesses {
         findings.extend(tokens(witness.name, witness.id, witness.facts));
         findings.extend(releases(witness.name, witness.facts, witness.starts));
-        findings.extend(wishes(witness.name, witness.facts, witness.starts));
+        findings.extend(wishes(witness.name, witness.facts, witness.epochs));
     }
     findings.extend(shared_tokens(case));
     let count = |basis: Basis| successions.iter().filter(|s| s.basis == Some(basis.name())).count();
@@ -307,8 +308,8 @@ fn releases(name: &str, facts: &[Fact], starts: &[Fact]) -> Vec<Finding> {
 
 /// No vote for the beginning of a tenure against a wish that the member knew
 /// (docs/dev/protocol.md, "Confirming a command"). Votes of one turn are written down together: what came with the vote was not known before it.
-fn wishes(name: &str, facts: &[Fact], starts: &[Fact]) -> Vec<Finding> {
-    let mut epochs = starts.iter().filter(|fact| fact.what == What::NewMembers).peekable();
+fn wishes(name: &str, facts: &[Fact], epochs: &[Epoch]) -> Vec<Finding> {
+    let mut epochs = epochs.iter().filter(|epoch| epoch.rank.is_some()).peekable();
     let mut known: Option<(Wish, i128)> = None;
     let mut begun: BTreeSet<Token> = BTreeSet::new();
     let mut found = Vec::new();

@@ -18,7 +18,8 @@ use crate::ownership::Ownership;
 use crate::register::{Accepted, Register, Vote};
 use crate::support::Support;
 use crate::touched::Touched;
-use crate::value::{Intent, Key, StandbyMode, Value, Wanted};
+use crate::value::{Intent, StandbyMode, Value, Wanted};
+use crate::key::{Key};
 use sitegate_types::{Now, Table};
 
 /// What a member has promised, and whose leases it keeps others from breaking.

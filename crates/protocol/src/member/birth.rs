@@ -14,7 +14,8 @@ use crate::ids::{Ballot, Epoch, Identity, MemberId, Nonce, TicketName};
 use crate::message::{Body, RequestId};
 use crate::note::Note;
 use crate::timer::Timer;
-use crate::value::{Identities, Value};
+use crate::membership::{Identities};
+use crate::value::{Value};
 use sitegate_types::{Now, Span};
 
 /// How long a new site waits for its fence daemon's first report. After that it assumes that none has been started yet.

@@ -10,7 +10,7 @@ use super::witnesses::Recovery;
 use crate::membership::{MemberStatus, MembershipPhase};
 use crate::message::{Body, Sureness};
 use crate::timer::Timer;
-use crate::value::Key;
+use crate::key::{Key};
 use sitegate_types::Now;
 
 /// How far this process has come in this epoch.

@@ -15,7 +15,7 @@ use crate::command::{Caller, CommandId, CommandRefusal, Reply};
 use crate::membership::{MemberRequest, MemberStatus, Membership, MembershipPhase, Obstacle};
 use crate::settings::SLICE;
 use crate::timer::Timer;
-use crate::value::Key;
+use crate::key::{Key};
 use request::{Outcome, Request};
 use sitegate_types::{Boot, Now};
 

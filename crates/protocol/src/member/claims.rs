@@ -14,7 +14,8 @@ use crate::message::{Body, RequestId};
 use crate::note::Note;
 use crate::order::FenceEvent;
 use crate::ownership::Ownership;
-use crate::value::{Claim, Key, Value};
+use crate::value::{Claim, Value};
+use crate::key::{Key};
 use sitegate_types::Now;
 
 impl Member {

@@ -19,7 +19,8 @@ use crate::message::RequestId;
 use crate::ownership::Ownership;
 use crate::revision::Revision;
 use crate::timer::Timer;
-use crate::value::{Intent, Key};
+use crate::value::{Intent};
+use crate::key::{Key};
 use sitegate_types::{Boot, Now, Span};
 
 /// Commands that one member looks after at a time.
@@ -114,7 +115,7 @@ impl Commands {
             Command::AttestDead(..) => Stage::Vouching { id: request, since: now },
             Command::Standby(site, _) => Stage::Writing(BTreeSet::from([Key::Standby(*site)])),
             Command::Readmit(_) | Command::Members(_) => Stage::Writing(BTreeSet::from([Key::Identities])),
-            Command::Configure(draft) => Stage::Writing(BTreeSet::from([configure::first_key(cx, draft)?])),
+            Command::Configure(draft) => Stage::Writing(BTreeSet::from([Self::first_register(cx, draft)?])),
             Command::Attribute(ticket, site, _) => {
                 Stage::Writing(BTreeSet::from([Key::Attributes(ticket.clone(), *site)]))
             }

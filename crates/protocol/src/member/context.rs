@@ -19,7 +19,8 @@ use crate::revision::Revision;
 use crate::rng::Rng;
 use crate::settings::Settings;
 use crate::timer::Timer;
-use crate::value::{Intent, Key, StandbyMode, Value};
+use crate::value::{Intent, StandbyMode, Value};
+use crate::key::{Key};
 use sitegate_types::{Now, Span, Timers};
 
 /// Registers that one member keeps: bounds memory and disk against a peer run wild.

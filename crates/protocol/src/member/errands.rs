@@ -12,7 +12,8 @@ use crate::ids::{MemberId, TicketName, Token};
 use crate::message::{Body, RequestId};
 use crate::ownership::Ownership;
 use crate::timer::Timer;
-use crate::value::{Key, Wanted};
+use crate::key::{Key};
+use crate::value::{Wanted};
 use sitegate_types::{Boot, Now};
 
 /// How often a site is asked that does not answer.

@@ -12,7 +12,7 @@ use crate::ids::{TicketName, Token};
 use crate::note::{Bar, Note};
 use crate::order::{FenceEvent, FenceReason, FenceReport, Order};
 use crate::timer::Timer;
-use crate::value::Key;
+use crate::key::{Key};
 use sitegate_types::{Deadline, Now};
 
 impl Member {

@@ -13,7 +13,8 @@ use crate::mirror::Mirror;
 use crate::note::Note;
 use crate::support::Page;
 use crate::timer::Timer;
-use crate::value::{Key, Value};
+use crate::key::{Key};
+use crate::value::{Value};
 use sitegate_types::Now;
 
 /// How the sender of a frame stands to this member.

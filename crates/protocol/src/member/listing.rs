@@ -13,7 +13,8 @@ use crate::ids::{Ballot, MemberId, TicketName};
 use crate::message::{Body, LIST_PAGE};
 use crate::mirror::Listed;
 use crate::support::Page;
-use crate::value::{Key, Value};
+use crate::key::{Key};
+use crate::value::{Value};
 use sitegate_types::Now;
 
 impl Member {

@@ -13,7 +13,8 @@ use crate::ids::{Ballot, MemberId, Nonce};
 use crate::message::Body;
 use crate::revision::Revision;
 use crate::timer::Timer;
-use crate::value::{Key, Value};
+use crate::key::{Key};
+use crate::value::{Value};
 use sitegate_types::{Boot, Now};
 
 impl Member {

@@ -8,7 +8,7 @@ use crate::durable::{Durable, Own, Record};
 use crate::ids::{Ballot, Lsn};
 use crate::register::{Accepted, Register};
 use crate::touched::Touched;
-use crate::value::Key;
+use crate::key::{Key};
 use sitegate_types::Table;
 
 /// The durable state as this process has it, ahead of the disk by what is being committed.

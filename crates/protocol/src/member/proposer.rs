@@ -18,7 +18,8 @@ use crate::quorum::readmitters;
 use crate::register::Accepted;
 use crate::timer::Timer;
 use crate::touched::Touched;
-use crate::value::{Key, Value};
+use crate::key::{Key};
+use crate::value::{Value};
 use sitegate_types::{Boot, Now, Span, Table};
 
 /// The longest pause after lost rounds, as a power of two of `Timing::retry`.

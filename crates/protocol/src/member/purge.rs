@@ -5,7 +5,8 @@ use alloc::vec::Vec;
 use super::context::Context;
 use crate::durable::Record;
 use crate::ids::{Ballot, TicketName};
-use crate::value::{Key, Value, Wanted};
+use crate::key::{Key};
+use crate::value::{Value, Wanted};
 
 impl Context {
     /// The registers of `ticket` with the ballots of their values, if all of these are chosen and mean the same as no value.

@@ -19,7 +19,8 @@ use crate::note::Note;
 use crate::quorum::witnesses;
 use crate::register::Register;
 use crate::timer::{Soonest, Timer};
-use crate::value::{Key, Value};
+use crate::key::{Key};
+use crate::value::{Value};
 use sitegate_types::{Guard, Now};
 
 impl Member {

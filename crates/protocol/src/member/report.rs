@@ -16,7 +16,8 @@ use crate::ids::{MemberId, TicketName, Token};
 use crate::ownership::Ownership;
 use crate::revision::Revision;
 use crate::touched::Touched;
-use crate::value::{Claim, Key};
+use crate::value::{Claim};
+use crate::key::{Key};
 use crate::view::{LocalView, PeerView, RoundView, StandingView, TicketView, View};
 use sitegate_types::Now;
 

@@ -12,7 +12,8 @@ use super::votes::Votes;
 use crate::command::CommandId;
 use crate::ids::{Ballot, MemberId, Nonce, TicketName, Token};
 use crate::register::Accepted;
-use crate::value::{Key, Value};
+use crate::key::{Key};
+use crate::value::{Value};
 use sitegate_types::{Boot, Now};
 
 /// One round about one register, from Prepare to chosen.

@@ -10,7 +10,8 @@ use crate::ids::{Ballot, MemberId, Nonce, TicketName};
 use crate::ownership::Ownership;
 use crate::register::Accepted;
 use crate::timer::Timer;
-use crate::value::{Key, Value};
+use crate::key::{Key};
+use crate::value::{Value};
 use sitegate_types::{Now, Span};
 
 impl Member {

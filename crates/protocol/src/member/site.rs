@@ -23,7 +23,7 @@ use crate::message::Body;
 use crate::note::{GiveUp, Note};
 use crate::order::{FenceReason, Order};
 use crate::timer::Soonest;
-use crate::value::Key;
+use crate::key::{Key};
 use sitegate_types::{Deadline, Now};
 
 /// This site while it looks at one ticket. What it keeps about that ticket is handed along, and it reaches no other.

@@ -12,7 +12,7 @@ use crate::message::{Body, RequestId};
 use crate::note::Note;
 use crate::order::Order;
 use crate::step::{Address, Send, Urgency};
-use crate::value::Key;
+use crate::key::{Key};
 use sitegate_types::Deadline;
 
 impl Context {

@@ -16,7 +16,8 @@ use crate::membership::Obstacle;
 use crate::message::{Body, Report};
 use crate::ownership::Takeover;
 use crate::quorum::majority;
-use crate::value::{Key, Value};
+use crate::key::{Key};
+use crate::value::{Value};
 use sitegate_types::{Boot, Now};
 
 /// The latest reports of this epoch.

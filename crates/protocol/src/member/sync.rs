@@ -13,7 +13,8 @@ use super::round::Aim;
 use crate::ids::{Ballot, MemberId};
 use crate::message::{Body, COMPARE_PAGE};
 use crate::note::Note;
-use crate::value::{Key, Value};
+use crate::key::{Key};
+use crate::value::{Value};
 use sitegate_types::Now;
 
 impl Member {

@@ -16,7 +16,7 @@ use crate::ownership::Ownership;
 use crate::refusal::Refusal;
 use crate::settings::SLICE;
 use crate::timer::Timer;
-use crate::value::Key;
+use crate::key::{Key};
 use sitegate_types::{Boot, Now, Span};
 
 /// Requests of one ticket that wait here; one a member and command is enough.

@@ -7,7 +7,7 @@ use super::peers::Peers;
 use crate::ids::{MemberId, Nonce};
 use crate::message::Sureness;
 use crate::register::Register;
-use crate::value::Key;
+use crate::key::{Key};
 use sitegate_types::Now;
 
 /// A look for witnesses (docs/dev/protocol.md, "Recovery").

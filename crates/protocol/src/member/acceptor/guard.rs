@@ -12,7 +12,7 @@ use crate::message::Body;
 use crate::note::Note;
 use crate::support::Support;
 use crate::timer::{Soonest, Timer};
-use crate::value::Key;
+use crate::key::{Key};
 use sitegate_types::{Guard, Now, Span};
 
 impl Acceptor {

@@ -12,12 +12,10 @@ use crate::ids::{Ballot, MemberId};
 use crate::member::context::Context;
 use crate::member::standing::Standing;
 use crate::member::survey::Reports;
-use crate::membership::{
-    MemberChange, MemberRequest, MemberStatus, Membership, MembershipPhase, Obstacle, PURGED_MAX, Profile,
-};
+use crate::membership::{MemberChange, MemberRequest, MemberStatus, Membership, MembershipPhase, Obstacle, PURGED_MAX, Profile, Role};
 use crate::quorum::majority;
-use crate::settings::Role;
-use crate::value::{Author, Key};
+use crate::author::{Author};
+use crate::key::{Key};
 use sitegate_types::Now;
 
 /// A command that is under way.

@@ -11,7 +11,7 @@ use crate::ids::{MemberId, Nonce};
 use crate::member::context::Context;
 use crate::message::{Body, RequestId};
 use crate::ownership::Tenancy;
-use crate::value::Key;
+use crate::key::{Key};
 use sitegate_types::{Now, Span};
 
 /// Questions of others that are kept; the oldest give way.

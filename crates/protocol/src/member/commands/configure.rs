@@ -9,10 +9,12 @@ use crate::command::{Command, CommandRefusal, Done, Reply};
 use crate::member::context::Context;
 use crate::member::round::{Aim, Found};
 use crate::revision::{Draft, Revision};
-use crate::value::{Author, Key};
+use crate::author::{Author};
+use crate::key::{Key};
 
+impl Commands {
 /// The register that a command with `draft` writes first.
-pub(super) fn first_key(cx: &Context, draft: &Draft) -> Result<Key, CommandRefusal> {
+pub(super) fn first_register(cx: &Context, draft: &Draft) -> Result<Key, CommandRefusal> {
     if draft.text.len() > Revision::TEXT_BYTES_MAX {
         return Err(CommandRefusal::Full(Revision::TEXT_BYTES_MAX));
     }
@@ -25,7 +27,7 @@ pub(super) fn first_key(cx: &Context, draft: &Draft) -> Result<Key, CommandRefus
 }
 
 /// The answer to a command with `draft`, whose round about the version in force has just ended.
-pub(super) fn reply(cx: &Context, draft: &Draft) -> Reply {
+pub(super) fn reply_to_draft(cx: &Context, draft: &Draft) -> Reply {
     let ours =
         cx.revision().filter(|current| current.version == draft.replaces + 1 && current.text == draft.text);
     ours.map_or(Reply::Refused(CommandRefusal::Overruled), |current| {
@@ -33,7 +35,6 @@ pub(super) fn reply(cx: &Context, draft: &Draft) -> Reply {
     })
 }
 
-impl Commands {
     /// The version that a round with this aim proposes for `key`.
     pub(in crate::member) fn revision(
         &mut self,

@@ -15,7 +15,8 @@ use crate::member::ticket::State;
 use crate::message::{Body, RequestId};
 use crate::refusal::Refusal;
 use crate::timer::Timer;
-use crate::value::{Intent, Key, Wanted};
+use crate::value::{Intent, Wanted};
+use crate::key::{Key};
 use sitegate_types::Now;
 
 /// How long a site may take to say whether it would take a ticket, on top of its check, in round trips.

@@ -15,7 +15,9 @@ use crate::member::round::{Aim, Found};
 use crate::membership::Membership;
 use crate::ownership::Ownership;
 use crate::revision::Revision;
-use crate::value::{Author, Intent, Key, Standby, StandbyMode, Value, Wanted};
+use crate::author::{Author};
+use crate::value::{Intent, Standby, StandbyMode, Value, Wanted};
+use crate::key::{Key};
 use sitegate_types::Now;
 
 impl Commands {
@@ -177,7 +179,7 @@ impl Commands {
         }
         let tickets = match &pending.command {
             Command::Configure(draft) if *key == Revision::CURRENT => {
-                let reply = configure::reply(cx, draft);
+                let reply = Self::reply_to_draft(cx, draft);
                 return self.answer(cx, id, reply);
             }
             Command::Configure(_) => {

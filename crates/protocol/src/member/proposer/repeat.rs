@@ -11,7 +11,8 @@ use crate::member::round::{Phase, Round};
 use crate::message::Body;
 use crate::ownership::Ownership;
 use crate::timer::Timer;
-use crate::value::{Key, Value};
+use crate::key::{Key};
+use crate::value::{Value};
 use sitegate_types::{Now, Span};
 
 /// Repetitions of an outbid Prepare before a higher ballot is tried: a quorum may agree all the same.

@@ -9,7 +9,8 @@ use crate::member::tenure::FORGIVEN_AFTER;
 use crate::member::ticket::{Local, State};
 use crate::note::Note;
 use crate::ownership::{Ownership, Proof, Takeover, Takeovers, Tenancy};
-use crate::value::{Intent, Key, Standby, StandbyMode, Wanted};
+use crate::value::{Intent, Standby, StandbyMode, Wanted};
+use crate::key::{Key};
 use sitegate_types::Now;
 
 impl Site<'_> {

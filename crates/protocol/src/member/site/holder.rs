@@ -17,7 +17,8 @@ use crate::message::Body;
 use crate::note::{GiveUp, Note};
 use crate::order::{FenceReason, Order};
 use crate::timer::Soonest;
-use crate::value::{Key, StandbyMode, Wanted};
+use crate::key::{Key};
+use crate::value::{StandbyMode, Wanted};
 use sitegate_types::Now;
 
 impl Site<'_> {

@@ -12,7 +12,8 @@ use crate::member::ticket::{Local, Waiter};
 use crate::message::Body;
 use crate::ownership::{Ownership, Proof, Takeover, Tenancy};
 use crate::timer::Soonest;
-use crate::value::{Intent, Key, Wanted};
+use crate::value::{Intent, Wanted};
+use crate::key::{Key};
 use sitegate_types::Now;
 
 impl Site<'_> {

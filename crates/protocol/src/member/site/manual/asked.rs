@@ -13,7 +13,8 @@ use crate::note::GiveUp;
 use crate::ownership::Ownership;
 use crate::refusal::Refusal;
 use crate::timer::Soonest;
-use crate::value::{Claim, Key};
+use crate::value::{Claim};
+use crate::key::{Key};
 use sitegate_types::{Boot, Now};
 
 impl Site<'_> {

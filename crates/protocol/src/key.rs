@@ -1,0 +1,77 @@
+//! The names of the replicated registers.
+
+use core::mem::discriminant;
+
+use serde::{Deserialize, Serialize};
+
+use crate::ids::{MemberId, TicketName};
+
+/// Names one register. Ordered, so that all of them can be listed in pages.
+#[derive(Clone, Debug, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(clippy::derived_hash_with_manual_eq, reason = "it means what the derived one would")]
+pub enum Key {
+    /// Who holds a ticket.
+    Ownership(TicketName),
+    /// What the administrators want for a ticket.
+    Intent(TicketName),
+    /// Whether a site is on standby.
+    Standby(MemberId),
+    /// Who the members are, and which identities they have.
+    Identities,
+    /// What is said about a ticket at a site.
+    Attributes(TicketName, MemberId),
+    /// Whether a site holds a manual ticket. That site is its only voter.
+    Claim(TicketName, MemberId),
+    /// The formation's configuration: 0 is the version in force, and the others are earlier versions.
+    Configuration(u8),
+}
+
+/// The derived one is a call and a jump table, many times for each message.
+impl PartialEq for Key {
+    #[inline]
+    fn eq(&self, other: &Self) -> bool {
+        discriminant(self) == discriminant(other)
+            && match (self, other) {
+                (Self::Ownership(one) | Self::Intent(one), Self::Ownership(other) | Self::Intent(other)) => {
+                    one == other
+                }
+                _ => self.cmp(other).is_eq(),
+            }
+    }
+}
+
+impl Key {
+    /// The ticket that the register is about, if any.
+    #[must_use]
+    pub fn ticket(&self) -> Option<&TicketName> {
+        match self {
+            Self::Ownership(ticket)
+            | Self::Intent(ticket)
+            | Self::Attributes(ticket, _)
+            | Self::Claim(ticket, _) => Some(ticket),
+            Self::Standby(_) | Self::Identities | Self::Configuration(_) => None,
+        }
+    }
+
+    /// Whether it holds what administrators want.
+    pub(crate) const fn is_wish(&self) -> bool {
+        matches!(self, Self::Intent(_) | Self::Standby(_) | Self::Attributes(..))
+    }
+
+    /// The registers that a proposer has to look at too: an acceptor reports them to `proposer` with its promise.
+    pub(crate) fn related(&self, proposer: MemberId) -> impl Iterator<Item = Self> {
+        let related = match self {
+            Self::Ownership(ticket) => {
+                let attributes = Self::Attributes(ticket.clone(), proposer);
+                [Self::Intent(ticket.clone()), Self::Standby(proposer), attributes].map(Some)
+            }
+            Self::Intent(ticket) => [Some(Self::Ownership(ticket.clone())), None, None],
+            Self::Standby(_)
+            | Self::Identities
+            | Self::Attributes(..)
+            | Self::Claim(..)
+            | Self::Configuration(_) => [None, None, None],
+        };
+        related.into_iter().flatten()
+    }
+}
