@@ -268,7 +268,7 @@ impl Giving {
         }
         match progress {
             Progress::Accepted { .. } => {
-                self.shown.waits_for(&format!("waiting until the {} is recorded", self.change.noun))
+                self.shown.waits_for(&format!("waiting until the {} is recorded", self.change.noun));
             }
             Progress::Recorded if self.no_wait => {
                 let text =
