@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 
 use crate::fact::Stamp;
 
-/// How often all rules are applied at most. Each round carries a bound across at least one more message; between two
-/// tenures there are few.
-const ROUNDS_MAX: usize = 200;
+/// How often all rules are applied at most. Mostly a few rounds suffice. But a message that came too late to have been one of
+/// enough lowers a bound only by its lateness in each round, until another message takes over.
+const ROUNDS_MAX: usize = 10_000;
 const MILLION: i128 = 1_000_000;
 
 /// A moment.
