@@ -212,8 +212,8 @@ fn of_member(note: &Note, names: &Names) -> Option<String> {
             format!("TRUSTS ITS DISK: only {answered} of {needed} witnesses answered within recovery-wait")
         }
         Note::Voting => "votes".into(),
-        Note::Quarantined => "QUARANTINED: the others know another identity for this member, or none yet; \
-             unless it is just joining, run `sitegate member readmit` on another member"
+        Note::Quarantined => "QUARANTINED: the others know another identity for this member; \
+             run `sitegate member readmit` on another member"
             .into(),
         Note::EpochChanged(epoch) => {
             format!("the identities of the formation have changed: epoch {}", epoch.0)

@@ -66,7 +66,7 @@ pub(super) async fn exchange(
             let message = read_message(stream, MEMBERSHIP_BYTES_MAX).await?;
             let membership: Membership =
                 decode(&message.ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))?)?;
-            if known.is_some_and(|known| known.retired.contains_key(&theirs.id)) {
+            if known.is_some_and(|known| is_retired(known, name, theirs)) {
                 return Ok(None);
             }
             match check(&membership, ours, name, theirs) {
@@ -77,6 +77,13 @@ pub(super) async fn exchange(
         _ => {}
     }
     Ok(None)
+}
+
+/// The id is the sender's own word, and only the name is certified. A successor with a retired name has to wait until another member
+/// has told of it.
+fn is_retired(known: &Membership, name: &MemberName, theirs: Sender) -> bool {
+    let had_name = known.retired.values().any(|profile| profile.name == name.as_str());
+    known.retired.contains_key(&theirs.id) || (had_name && known.named(name.as_str()).is_none())
 }
 
 fn check(
