@@ -14,7 +14,7 @@ use sitegate_protocol::{Ballot, MemberChange, MemberId, MemberStatus, Membership
 use super::commands::{caller, no_such_member};
 use super::error::ApiError;
 use super::series::{Series, Stop};
-use super::state::Api;
+use super::state::{Api, Observed};
 use super::types::{MembersRequest, Progress};
 use super::who::Who;
 use crate::config::{Address, MemberName};
@@ -189,6 +189,7 @@ async fn replace(series: &Series, old: MemberId, profile: Profile, dry_run: bool
 
 async fn recover(series: &Series, dead: BTreeSet<MemberId>, dry_run: bool) -> Result<Progress, Stop> {
     series.may_change(&dead).await?;
+    let before = series.api.look().await?;
     let after = series.change(MemberChange::Recover(dead.clone()), Step::only(dry_run)).await?;
     let dead = dead.iter().map(|member| obstacles::name(*member, &after)).collect::<Vec<_>>().join(", ");
     if dry_run {
@@ -198,28 +199,30 @@ async fn recover(series: &Series, dead: BTreeSet<MemberId>, dry_run: bool) -> Re
             true,
         ));
     }
-    report_tickets(series, &after).await?;
+    report_tickets(series, &before, &after).await?;
     let advice = "the survivors' state may be stale: check each ticket's data, then run `sitegate resume TICKET`. \
                   `sitegate member add` rebuilds the formation";
     series.note(advice).await;
     Ok(series.done(&format!("the formation continues without {dead}"), voters(&after), false))
 }
 
-/// What the survivors know of each ticket.
-async fn report_tickets(series: &Series, membership: &Membership) -> Result<(), Stop> {
+/// What the survivors know of each ticket. Only the state from `before` the recovery has the lost sites' manual tickets.
+async fn report_tickets(series: &Series, before: &Observed, membership: &Membership) -> Result<(), Stop> {
     let observed = series.api.look().await?;
     for (name, ticket) in observed.snapshot.tickets.into_iter().filter(|(_, ticket)| !ticket.is_forgotten()) {
         let status = series.api.ticket(name, ticket, &observed);
+        let known = before.snapshot.ticket(name).map(|view| view.ownership.token());
+        let token = known.into_iter().fold(ticket.view.ownership.token(), Ord::max);
         // A token is the ballot with which its holder acquired the ticket.
-        let last = MemberId::new(Ballot::of(ticket.view.ownership.token()).member());
+        let last = MemberId::new(Ballot::of(token).member());
         let last_holder = last.map(|site| obstacles::name(site, membership));
         let holder = match &last_holder {
             Some(site)
                 if status.holder.is_some() && last.is_some_and(|id| membership.status(id).is_some()) =>
             {
-                format!("held by {site} with token {}", status.token)
+                format!("held by {site} with token {token}")
             }
-            Some(site) => format!("last known holder {site}, token {}", status.token),
+            Some(site) => format!("last known holder {site}, token {token}"),
             None => "no known holder".to_owned(),
         };
         let desired = match (status.wanted.as_str(), &status.preferred) {
@@ -229,7 +232,7 @@ async fn report_tickets(series: &Series, membership: &Membership) -> Result<(), 
             (other, _) => other.to_owned(),
         };
         let text = format!("{name}: {holder}; {desired}{}", if status.paused { "; paused" } else { "" });
-        let (ticket, token, paused) = (status.ticket, status.token, status.paused);
+        let (ticket, token, paused) = (status.ticket, token.0, status.paused);
         series.report(&Progress::Ticket { ticket, last_holder, token, paused, text }).await;
     }
     Ok(())
