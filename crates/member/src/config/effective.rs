@@ -37,7 +37,7 @@ impl fmt::Display for Outdated {
         match self {
             Self::Members => f.write_str("the stored member list is in force, not the one in the file")?,
             Self::Text(version) => {
-                write!(f, "version {version} of the configuration is in force, not the file")?
+                write!(f, "version {version} of the configuration is in force, not the file")?;
             }
         }
         f.write_str("; replace the file with the output of `sitegate config show`, and run `sitegate reload`")
