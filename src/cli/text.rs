@@ -147,8 +147,8 @@ pub(crate) const FORGET_ABOUT: &str = "\
 Let nothing be left of a ticket that no configuration has any more
 
 Remove it from formation.toml first, with `sitegate config apply` or a reload of every member: whoever holds it fences it then, and gives it up. No member \
-lists it any more. This also revokes it and clears its pause and its attributes, so that a new ticket of the same name starts clean. Its tokens are never \
-used again.";
+lists it any more. This also revokes it and clears its pause and its attributes, so that a new ticket of the same name starts clean. Its registers \
+are freed, and its tokens are never used again.";
 
 pub(crate) const FORGET: &str = "\
 Examples:

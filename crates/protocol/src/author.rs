@@ -30,4 +30,3 @@ impl Author {
         Self { who: String::new(), via: None }
     }
 }
-

@@ -6,7 +6,7 @@ use siphasher::sip128::{Hasher128, SipHasher24};
 use sitegate_mutant::planted;
 
 use crate::ids::{Ballot, Nonce, TicketName};
-use crate::key::{Key};
+use crate::key::Key;
 
 /// The digest of a set: the sum of its entries' hashes, so that it follows every change at the cost of one hash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]

@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 use sitegate_mutant::planted;
 
 use crate::ids::{Identity, Incarnation, Life, Lsn, MemberId, TicketName};
-use crate::membership::{Membership, Identities};
+use crate::key::Key;
+use crate::membership::{Identities, Membership};
 use crate::register::Register;
-use crate::key::{Key};
 use sitegate_types::Table;
 
 /// What a member must not forget.

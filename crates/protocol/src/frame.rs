@@ -7,13 +7,13 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{Ballot, Epoch, Identity, Life, Lsn, MemberId, Nonce};
+use crate::key::Key;
+use crate::membership::Identities;
 use crate::message::Body;
 use crate::ownership::Ownership;
 use crate::revision::Revision;
 use crate::settings::Settings;
-use crate::membership::{Identities};
-use crate::key::{Key};
-use crate::value::{Value};
+use crate::value::Value;
 use sitegate_types::Span;
 
 /// One message to one peer.

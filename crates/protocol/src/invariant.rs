@@ -3,10 +3,10 @@
 
 use crate::durable::Durable;
 use crate::ids::TicketName;
+use crate::key::Key;
 use crate::ownership::Ownership;
 use crate::register::Register;
 use crate::support::Support;
-use crate::key::{Key};
 
 /// A broken invariant: a bug, or a disk that cannot be trusted.
 #[derive(Clone, Debug, PartialEq, Eq)]

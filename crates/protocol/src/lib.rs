@@ -53,6 +53,7 @@ mod view;
 pub use attributes::{
     Asked, Attribute, Attributes, Change, Comparison, Conditions, Date, Occasion, Prerequisite,
 };
+pub use author::Author;
 pub use command::{Caller, Command, CommandId, CommandRefusal, Done, Errand, Reply};
 pub use durable::{Durable, Duty, Own, Record, Slot, Store};
 pub use event::{CheckId, CheckResult, Effects, Event, Fatal};
@@ -61,8 +62,12 @@ pub use ids::{
     Ballot, CohortId, Epoch, Identity, Incarnation, Life, Lsn, MemberId, Nonce, TicketName, Token,
 };
 pub use invariant::{Broken, never_regresses};
+pub use key::Key;
 pub use member::{ATTRIBUTE_REGISTERS_MAX, Member, REGISTERS_MAX, Start};
-pub use membership::{MEMBERS_MAX, MemberChange, MemberEntry, MemberRequest, MemberStatus, Membership, MembershipPhase, Obstacle, Profile, Role, Identities};
+pub use membership::{
+    Identities, MEMBERS_MAX, MemberChange, MemberEntry, MemberRequest, MemberStatus, Membership,
+    MembershipPhase, Obstacle, Profile, Role,
+};
 pub use message::{Body, Report, RequestId, Sureness};
 pub use note::{Bar, GiveUp, Note};
 pub use order::{Extension, FenceEvent, FenceReason, FenceReport, Order, Tickets};
@@ -75,7 +80,5 @@ pub use settings::{LocalTicket, Plans, Settings, TicketSettings, Timing, Twice};
 pub use sitegate_types::{Boot, Deadline, Drift, Guard, Now, Raw, Span, Table, Timeouts, is_foreign};
 pub use step::Step;
 pub use turn::{Committing, Turn};
-pub use author::{Author};
 pub use value::{Claim, Intent, Standby, StandbyMode, Value, Wanted};
-pub use key::{Key};
 pub use view::{GuardView, LeaseView, LocalView, PeerView, RoundView, StandingView, TicketView, View};

@@ -7,9 +7,9 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use sitegate_mutant::planted;
 
+use crate::author::Author;
 use crate::ids::{Ballot, Epoch, Identity, MemberId, TicketName};
-use crate::author::{Author};
-use crate::key::{Key};
+use crate::key::Key;
 
 /// A member's role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

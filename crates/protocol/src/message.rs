@@ -9,12 +9,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::command::{Errand, Reply};
 use crate::ids::{Ballot, Identity, Incarnation, Lsn, MemberId, TicketName};
-use crate::membership::{Membership, Identities};
+use crate::key::Key;
+use crate::membership::{Identities, Membership};
 use crate::ownership::Ownership;
 use crate::refusal::Refusal;
 use crate::register::{Accepted, Register};
 use crate::value::{Intent, Value};
-use crate::key::{Key};
 use sitegate_types::{Boot, Span};
 
 /// Ties a request of this process to its reply.

@@ -5,8 +5,8 @@ use alloc::string::String;
 use serde::{Deserialize, Serialize};
 
 use crate::attributes::Date;
-use crate::author::{Author};
-use crate::key::{Key};
+use crate::author::Author;
+use crate::key::Key;
 
 /// One version of formation.toml. The protocol stores the text and never reads it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

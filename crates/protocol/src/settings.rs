@@ -4,7 +4,6 @@ use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use serde::{Deserialize, Serialize};
 use sitegate_mutant::planted;
 
 use crate::attributes::{Conditions, Prerequisite};

@@ -8,10 +8,10 @@ use crate::command::{CommandId, Reply};
 use crate::durable::Record;
 use crate::event::{CheckId, Fatal};
 use crate::ids::{Ballot, MemberId, Nonce, TicketName};
+use crate::key::Key;
 use crate::message::{Body, FIRST_ATTEMPT};
 use crate::note::Note;
 use crate::order::{Extension, Order};
-use crate::key::{Key};
 use sitegate_types::Deadline;
 
 /// What one event led to. Nothing in it may be done before it is committed.

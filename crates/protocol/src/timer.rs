@@ -2,7 +2,7 @@
 //! again.
 
 use crate::ids::{CohortId, MemberId, TicketName};
-use crate::key::{Key};
+use crate::key::Key;
 use sitegate_types::{Boot, Deadline, Guard, Now, Raw, Span, Timeouts};
 
 /// What may be due. Of more than a slice, those that stand first here run first: the heartbeat never waits.

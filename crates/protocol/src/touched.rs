@@ -4,8 +4,8 @@ use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};
 
 use crate::ids::TicketName;
+use crate::key::Key;
 use crate::order::Tickets;
-use crate::key::{Key};
 
 /// Names that there is room for without another allocation. One event can touch all tickets there are.
 const KEPT_MAX: usize = 64;

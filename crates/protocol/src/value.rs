@@ -8,8 +8,8 @@ use sitegate_mutant::planted;
 use sitegate_types::Span;
 
 use crate::attributes::Attributes;
-use crate::ids::{Incarnation, MemberId, Token};
 use crate::author::Author;
+use crate::ids::{Incarnation, MemberId, Token};
 use crate::key::Key;
 use crate::membership::{Identities, Membership};
 use crate::ownership::{Ownership, Takeover, Takeovers, Tenancy};
@@ -260,4 +260,3 @@ impl Standby {
         Self { version: 0, mode: StandbyMode::Online, author: Author::none(), request: 0 }
     }
 }
-

@@ -150,7 +150,7 @@ fn register_warning(registers: usize) -> Option<String> {
     (registers >= ATTRIBUTE_REGISTERS_MAX / 5 * 4).then(|| {
         format!(
             "this member stores {registers} registers: new attributes are refused from {ATTRIBUTE_REGISTERS_MAX} on, and new tickets \
-             from {REGISTERS_MAX}; reuse the names of forgotten tickets"
+             from {REGISTERS_MAX}; `sitegate ticket forget` frees the registers of tickets that are no longer configured"
         )
     })
 }

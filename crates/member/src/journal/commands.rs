@@ -115,7 +115,9 @@ fn member_change(change: &MemberChange, names: &Names) -> (&'static str, Option<
             let what = format!("{} to be reached at {}", names.name(*id), addresses.join(", "));
             ("member-readdress", Some(names.name(*id)), what)
         }
-        MemberChange::Purge(tickets) => ("purge", None, format!("the registers of {} deleted", few(tickets))),
+        MemberChange::Purge(tickets) => {
+            ("purge", None, format!("the registers of {} deleted", few(tickets.iter())))
+        }
         MemberChange::Recover(dead) => {
             let dead = names.list(dead).join(", ");
             ("recover", None, format!("to continue without {dead}, and vouches that they are gone for good"))

@@ -13,13 +13,13 @@ use super::context::Context;
 use crate::durable::Record;
 use crate::ids::{Ballot, MemberId, Nonce, TicketName};
 use crate::invariant::assert_no_double_support;
+use crate::key::Key;
 use crate::message::Body;
 use crate::ownership::Ownership;
 use crate::register::{Accepted, Register, Vote};
 use crate::support::Support;
 use crate::touched::Touched;
 use crate::value::{Intent, StandbyMode, Value, Wanted};
-use crate::key::{Key};
 use sitegate_types::{Now, Table};
 
 /// What a member has promised, and whose leases it keeps others from breaking.

@@ -11,11 +11,11 @@ use super::standing::{Birth, Standing};
 use crate::durable::{Duty, Record};
 use crate::frame::Header;
 use crate::ids::{Ballot, Epoch, Identity, MemberId, Nonce, TicketName};
+use crate::membership::Identities;
 use crate::message::{Body, RequestId};
 use crate::note::Note;
 use crate::timer::Timer;
-use crate::membership::{Identities};
-use crate::value::{Value};
+use crate::value::Value;
 use sitegate_types::{Now, Span};
 
 /// How long a new site waits for its fence daemon's first report. After that it assumes that none has been started yet.

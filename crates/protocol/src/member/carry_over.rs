@@ -7,10 +7,10 @@ use sitegate_mutant::planted;
 use super::acceptor::Acceptor;
 use super::context::Context;
 use super::witnesses::Recovery;
+use crate::key::Key;
 use crate::membership::{MemberStatus, MembershipPhase};
 use crate::message::{Body, Sureness};
 use crate::timer::Timer;
-use crate::key::{Key};
 use sitegate_types::Now;
 
 /// How far this process has come in this epoch.

@@ -12,10 +12,10 @@ use super::proposer::Proposer;
 use super::round::Aim;
 use super::survey::Survey;
 use crate::command::{Caller, CommandId, CommandRefusal, Reply};
+use crate::key::Key;
 use crate::membership::{MemberRequest, MemberStatus, Membership, MembershipPhase, Obstacle};
 use crate::settings::SLICE;
 use crate::timer::Timer;
-use crate::key::{Key};
 use request::{Outcome, Request};
 use sitegate_types::{Boot, Now};
 

@@ -10,12 +10,12 @@ use super::ticket::Local;
 use crate::command::{self, Command, CommandId, CommandRefusal, Errand, Reply};
 use crate::durable::Record;
 use crate::ids::{Ballot, MemberId, Nonce, TicketName, Token};
+use crate::key::Key;
 use crate::message::{Body, RequestId};
 use crate::note::Note;
 use crate::order::FenceEvent;
 use crate::ownership::Ownership;
 use crate::value::{Claim, Value};
-use crate::key::{Key};
 use sitegate_types::Now;
 
 impl Member {

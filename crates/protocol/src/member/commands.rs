@@ -15,12 +15,12 @@ use sitegate_mutant::planted;
 use super::context::Context;
 use crate::command::{Caller, Command, CommandId, CommandRefusal, Reply};
 use crate::ids::{Identity, MemberId, Nonce, TicketName, Token};
+use crate::key::Key;
 use crate::message::RequestId;
 use crate::ownership::Ownership;
 use crate::revision::Revision;
 use crate::timer::Timer;
-use crate::value::{Intent};
-use crate::key::{Key};
+use crate::value::Intent;
 use sitegate_types::{Boot, Now, Span};
 
 /// Commands that one member looks after at a time.

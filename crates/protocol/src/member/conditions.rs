@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use super::context::Context;
 use crate::attributes::{Attribute, Attributes, Date, Occasion, Prerequisite};
 use crate::ids::{MemberId, TicketName};
-use crate::key::{Key};
+use crate::key::Key;
 use sitegate_types::{Boot, Now, Span};
 
 /// A prerequisite, and the attribute that it asks for, if that is set.

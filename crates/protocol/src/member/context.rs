@@ -13,6 +13,7 @@ use super::standing::Standing;
 use super::ticket::Local;
 use crate::attributes::Date;
 use crate::ids::{Ballot, Epoch, Life, MemberId, TicketName};
+use crate::key::Key;
 use crate::ownership::Ownership;
 use crate::refusal::Refusal;
 use crate::revision::Revision;
@@ -20,7 +21,6 @@ use crate::rng::Rng;
 use crate::settings::Settings;
 use crate::timer::Timer;
 use crate::value::{Intent, StandbyMode, Value};
-use crate::key::{Key};
 use sitegate_types::{Now, Span, Timers};
 
 /// Registers that one member keeps: bounds memory and disk against a peer run wild.

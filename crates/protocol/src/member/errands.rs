@@ -9,11 +9,11 @@ use sitegate_mutant::planted;
 use super::context::Context;
 use crate::command::{Caller, Command, CommandId, CommandRefusal, Done, Errand, Reply};
 use crate::ids::{MemberId, TicketName, Token};
+use crate::key::Key;
 use crate::message::{Body, RequestId};
 use crate::ownership::Ownership;
 use crate::timer::Timer;
-use crate::key::{Key};
-use crate::value::{Wanted};
+use crate::value::Wanted;
 use sitegate_types::{Boot, Now};
 
 /// How often a site is asked that does not answer.

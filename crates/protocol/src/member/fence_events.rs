@@ -9,10 +9,10 @@ use super::Member;
 use super::standing::Standing;
 use super::tenure::Progress::{self, Running, Starting};
 use crate::ids::{TicketName, Token};
+use crate::key::Key;
 use crate::note::{Bar, Note};
 use crate::order::{FenceEvent, FenceReason, FenceReport, Order};
 use crate::timer::Timer;
-use crate::key::{Key};
 use sitegate_types::{Deadline, Now};
 
 impl Member {

@@ -8,13 +8,13 @@ use crate::digest::Digest;
 use crate::durable::Record;
 use crate::frame::{Header, ValidFrame};
 use crate::ids::{Life, Lsn, MemberId, Nonce};
+use crate::key::Key;
 use crate::message::Body;
 use crate::mirror::Mirror;
 use crate::note::Note;
 use crate::support::Page;
 use crate::timer::Timer;
-use crate::key::{Key};
-use crate::value::{Value};
+use crate::value::Value;
 use sitegate_types::Now;
 
 /// How the sender of a frame stands to this member.
@@ -170,7 +170,7 @@ impl Member {
         match body {
             Body::Epoch { ballot, identities } => self.on_epoch(now, ballot, &Value::Identities(identities)),
             Body::Membership { ballot, membership } => {
-                self.on_epoch(now, ballot, &Value::Membership(membership))
+                self.on_epoch(now, ballot, &Value::Membership(membership));
             }
             Body::Survey { asked, purged } => self.on_survey(now, from, nonce, asked, &purged),
             Body::Surveyed { asked, report } => {

@@ -15,13 +15,13 @@ use crate::command::CommandRefusal;
 use crate::durable::{Duty, Record};
 use crate::frame::Header;
 use crate::ids::{Ballot, Epoch, Identity, Incarnation, MemberId, Nonce};
-use crate::membership::{MemberStatus, Membership, Identities};
+use crate::key::Key;
+use crate::membership::{Identities, MemberStatus, Membership};
 use crate::message::Body;
 use crate::note::Note;
 use crate::order::{FenceReason, Order};
 use crate::timer::Timer;
-use crate::key::{Key};
-use crate::value::{Value};
+use crate::value::Value;
 use sitegate_types::{Now, Span, Timers};
 
 /// How often a quarantined member shows itself.

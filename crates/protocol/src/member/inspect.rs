@@ -4,11 +4,11 @@ use super::Member;
 use super::ticket::{Stage, State};
 use crate::ids::{Life, MemberId, TicketName, Token};
 use crate::invariant::{Broken, supports_whom_it_promised};
-use crate::membership::{Membership, Identities};
+use crate::key::Key;
+use crate::membership::{Identities, Membership};
 use crate::order::Tickets;
 use crate::ownership::Tenancy;
 use crate::register::Register;
-use crate::key::{Key};
 use crate::view::LeaseView;
 use sitegate_types::{Deadline, Now};
 

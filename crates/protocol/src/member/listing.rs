@@ -10,11 +10,11 @@ use super::Member;
 use super::peers::Peer;
 use super::round::Round;
 use crate::ids::{Ballot, MemberId, TicketName};
+use crate::key::Key;
 use crate::message::{Body, LIST_PAGE};
 use crate::mirror::Listed;
 use crate::support::Page;
-use crate::key::{Key};
-use crate::value::{Value};
+use crate::value::Value;
 use sitegate_types::Now;
 
 impl Member {

@@ -10,11 +10,11 @@ use super::round::{Aim, Found};
 use super::survey::report;
 use crate::durable::Duty;
 use crate::ids::{Ballot, MemberId, Nonce};
+use crate::key::Key;
 use crate::message::Body;
 use crate::revision::Revision;
 use crate::timer::Timer;
-use crate::key::{Key};
-use crate::value::{Value};
+use crate::value::Value;
 use sitegate_types::{Boot, Now};
 
 impl Member {

@@ -13,13 +13,13 @@ use super::context::Context;
 use super::round::{Aim, Phase, Promised, Promises, Round};
 use super::votes::Votes;
 use crate::ids::{Ballot, MemberId, Nonce, TicketName};
+use crate::key::Key;
 use crate::message::Body;
 use crate::quorum::readmitters;
 use crate::register::Accepted;
 use crate::timer::Timer;
 use crate::touched::Touched;
-use crate::key::{Key};
-use crate::value::{Value};
+use crate::value::Value;
 use sitegate_types::{Boot, Now, Span, Table};
 
 /// The longest pause after lost rounds, as a power of two of `Timing::retry`.

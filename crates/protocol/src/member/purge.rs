@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use super::context::Context;
 use crate::durable::Record;
 use crate::ids::{Ballot, TicketName};
-use crate::key::{Key};
+use crate::key::Key;
 use crate::value::{Value, Wanted};
 
 impl Context {

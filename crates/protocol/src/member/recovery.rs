@@ -13,14 +13,14 @@ use super::standing::Standing;
 use super::witnesses::{Progress, Recovery};
 use crate::durable::{Duty, Record};
 use crate::ids::{Incarnation, Lsn, MemberId, Nonce};
+use crate::key::Key;
 use crate::membership::MembershipPhase;
 use crate::message::{Body, RECOVER_PAGE, Sureness};
 use crate::note::Note;
 use crate::quorum::witnesses;
 use crate::register::Register;
 use crate::timer::{Soonest, Timer};
-use crate::key::{Key};
-use crate::value::{Value};
+use crate::value::Value;
 use sitegate_types::{Guard, Now};
 
 impl Member {

@@ -13,11 +13,11 @@ use super::standing::Standing;
 use super::tenure::Progress;
 use super::ticket::{Local, Readiness, Stage, State};
 use crate::ids::{MemberId, TicketName, Token};
+use crate::key::Key;
 use crate::ownership::Ownership;
 use crate::revision::Revision;
 use crate::touched::Touched;
-use crate::value::{Claim};
-use crate::key::{Key};
+use crate::value::Claim;
 use crate::view::{LocalView, PeerView, RoundView, StandingView, TicketView, View};
 use sitegate_types::Now;
 

@@ -11,9 +11,9 @@ use super::context::Context;
 use super::votes::Votes;
 use crate::command::CommandId;
 use crate::ids::{Ballot, MemberId, Nonce, TicketName, Token};
+use crate::key::Key;
 use crate::register::Accepted;
-use crate::key::{Key};
-use crate::value::{Value};
+use crate::value::Value;
 use sitegate_types::{Boot, Now};
 
 /// One round about one register, from Prepare to chosen.

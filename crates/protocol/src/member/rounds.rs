@@ -7,11 +7,11 @@ use super::Member;
 use super::proposer::{Choice, Refused};
 use super::round::{Aim, Decision, Found, Knowledge, Promised, Promises, Round};
 use crate::ids::{Ballot, MemberId, Nonce, TicketName};
+use crate::key::Key;
 use crate::ownership::Ownership;
 use crate::register::Accepted;
 use crate::timer::Timer;
-use crate::key::{Key};
-use crate::value::{Value};
+use crate::value::Value;
 use sitegate_types::{Now, Span};
 
 impl Member {

@@ -19,11 +19,11 @@ use super::round::Aim;
 use super::tenure::Tenure;
 use super::ticket::{Local, Stage, State};
 use crate::ids::{TicketName, Token};
+use crate::key::Key;
 use crate::message::Body;
 use crate::note::{GiveUp, Note};
 use crate::order::{FenceReason, Order};
 use crate::timer::Soonest;
-use crate::key::{Key};
 use sitegate_types::{Deadline, Now};
 
 /// This site while it looks at one ticket. What it keeps about that ticket is handed along, and it reaches no other.

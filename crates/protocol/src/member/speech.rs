@@ -8,11 +8,11 @@ use super::context::Context;
 use crate::durable::{Own, Record};
 use crate::frame::Header;
 use crate::ids::{Lsn, MemberId, Nonce};
+use crate::key::Key;
 use crate::message::{Body, RequestId};
 use crate::note::Note;
 use crate::order::Order;
 use crate::step::{Address, Send, Urgency};
-use crate::key::{Key};
 use sitegate_types::Deadline;
 
 impl Context {

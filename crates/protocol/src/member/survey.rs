@@ -12,12 +12,12 @@ use super::locals::Locals;
 use super::peers::Peer;
 use crate::digest::chosen_hash;
 use crate::ids::{Ballot, MemberId, Nonce, TicketName};
+use crate::key::Key;
 use crate::membership::Obstacle;
 use crate::message::{Body, Report};
 use crate::ownership::Takeover;
 use crate::quorum::majority;
-use crate::key::{Key};
-use crate::value::{Value};
+use crate::value::Value;
 use sitegate_types::{Boot, Now};
 
 /// The latest reports of this epoch.

@@ -11,10 +11,10 @@ use super::Member;
 use super::context::Context;
 use super::round::Aim;
 use crate::ids::{Ballot, MemberId};
+use crate::key::Key;
 use crate::message::{Body, COMPARE_PAGE};
 use crate::note::Note;
-use crate::key::{Key};
-use crate::value::{Value};
+use crate::value::Value;
 use sitegate_types::Now;
 
 impl Member {
@@ -65,7 +65,7 @@ impl Member {
             }
             (Key::Claim(ticket, _), Value::Claim(_)) => self.cx.note_if_twice(ticket),
             (Key::Configuration(0), Value::Configuration(revision)) => {
-                self.cx.note(Note::Configured(Arc::clone(revision)))
+                self.cx.note(Note::Configured(Arc::clone(revision)));
             }
             (Key::Identities, _) => {
                 let ballot = self.cx.memory.chosen_at(key).unwrap_or(Ballot::ZERO);

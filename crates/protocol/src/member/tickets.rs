@@ -10,13 +10,13 @@ use super::ticket::{Readiness, State, Waiter};
 use super::votes::Votes;
 use crate::event::{CheckId, CheckResult};
 use crate::ids::{Ballot, MemberId, Nonce, TicketName, Token};
+use crate::key::Key;
 use crate::message::{Body, RequestId};
 use crate::note::Note;
 use crate::ownership::Ownership;
 use crate::refusal::Refusal;
 use crate::settings::SLICE;
 use crate::timer::Timer;
-use crate::key::{Key};
 use sitegate_types::{Boot, Now, Span};
 
 /// Requests of one ticket that wait here; one a member and command is enough.

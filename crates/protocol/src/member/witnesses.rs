@@ -5,9 +5,9 @@ use alloc::vec::Vec;
 
 use super::peers::Peers;
 use crate::ids::{MemberId, Nonce};
+use crate::key::Key;
 use crate::message::Sureness;
 use crate::register::Register;
-use crate::key::{Key};
 use sitegate_types::Now;
 
 /// A look for witnesses (docs/dev/protocol.md, "Recovery").

@@ -7,12 +7,12 @@ use sitegate_mutant::planted;
 
 use super::{Acceptor, Parked};
 use crate::ids::{Ballot, Life, MemberId, TicketName, Token};
+use crate::key::Key;
 use crate::member::context::Context;
 use crate::message::Body;
 use crate::note::Note;
 use crate::support::Support;
 use crate::timer::{Soonest, Timer};
-use crate::key::{Key};
 use sitegate_types::{Guard, Now, Span};
 
 impl Acceptor {

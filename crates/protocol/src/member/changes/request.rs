@@ -7,15 +7,18 @@ use alloc::vec::Vec;
 
 use sitegate_mutant::planted;
 
+use crate::author::Author;
 use crate::command::{Caller, CommandRefusal, Done, Reply};
 use crate::ids::{Ballot, MemberId};
+use crate::key::Key;
 use crate::member::context::Context;
 use crate::member::standing::Standing;
 use crate::member::survey::Reports;
-use crate::membership::{MemberChange, MemberRequest, MemberStatus, Membership, MembershipPhase, Obstacle, PURGED_MAX, Profile, Role};
+use crate::membership::{
+    MemberChange, MemberRequest, MemberStatus, Membership, MembershipPhase, Obstacle, PURGED_MAX, Profile,
+    Role,
+};
 use crate::quorum::majority;
-use crate::author::{Author};
-use crate::key::{Key};
 use sitegate_types::Now;
 
 /// A command that is under way.

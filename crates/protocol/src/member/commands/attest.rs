@@ -8,10 +8,10 @@ use sitegate_mutant::planted;
 use super::{Commands, Pending, Stage, Vouched};
 use crate::command::{Command, CommandId, CommandRefusal, Reply};
 use crate::ids::{MemberId, Nonce};
+use crate::key::Key;
 use crate::member::context::Context;
 use crate::message::{Body, RequestId};
 use crate::ownership::Tenancy;
-use crate::key::{Key};
 use sitegate_types::{Now, Span};
 
 /// Questions of others that are kept; the oldest give way.

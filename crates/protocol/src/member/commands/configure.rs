@@ -5,35 +5,36 @@ use alloc::sync::Arc;
 use sitegate_mutant::planted;
 
 use super::Commands;
+use crate::author::Author;
 use crate::command::{Command, CommandRefusal, Done, Reply};
+use crate::key::Key;
 use crate::member::context::Context;
 use crate::member::round::{Aim, Found};
 use crate::revision::{Draft, Revision};
-use crate::author::{Author};
-use crate::key::{Key};
 
 impl Commands {
-/// The register that a command with `draft` writes first.
-pub(super) fn first_register(cx: &Context, draft: &Draft) -> Result<Key, CommandRefusal> {
-    if draft.text.len() > Revision::TEXT_BYTES_MAX {
-        return Err(CommandRefusal::Full(Revision::TEXT_BYTES_MAX));
+    /// The register that a command with `draft` writes first.
+    pub(super) fn first_register(cx: &Context, draft: &Draft) -> Result<Key, CommandRefusal> {
+        if draft.text.len() > Revision::TEXT_BYTES_MAX {
+            return Err(CommandRefusal::Full(Revision::TEXT_BYTES_MAX));
+        }
+        match cx.revision() {
+            _ if draft.replaces == 0 => Ok(Revision::CURRENT),
+            Some(current) if current.version == draft.replaces => Ok(current.archive()),
+            Some(current) if current.version > draft.replaces => Ok(Revision::CURRENT),
+            _ => Err(CommandRefusal::Busy),
+        }
     }
-    match cx.revision() {
-        _ if draft.replaces == 0 => Ok(Revision::CURRENT),
-        Some(current) if current.version == draft.replaces => Ok(current.archive()),
-        Some(current) if current.version > draft.replaces => Ok(Revision::CURRENT),
-        _ => Err(CommandRefusal::Busy),
-    }
-}
 
-/// The answer to a command with `draft`, whose round about the version in force has just ended.
-pub(super) fn reply_to_draft(cx: &Context, draft: &Draft) -> Reply {
-    let ours =
-        cx.revision().filter(|current| current.version == draft.replaces + 1 && current.text == draft.text);
-    ours.map_or(Reply::Refused(CommandRefusal::Overruled), |current| {
-        Reply::Done(Done::Configured(current.version))
-    })
-}
+    /// The answer to a command with `draft`, whose round about the version in force has just ended.
+    pub(super) fn reply_to_draft(cx: &Context, draft: &Draft) -> Reply {
+        let ours = cx
+            .revision()
+            .filter(|current| current.version == draft.replaces + 1 && current.text == draft.text);
+        ours.map_or(Reply::Refused(CommandRefusal::Overruled), |current| {
+            Reply::Done(Done::Configured(current.version))
+        })
+    }
 
     /// The version that a round with this aim proposes for `key`.
     pub(in crate::member) fn revision(

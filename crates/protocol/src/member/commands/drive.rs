@@ -7,6 +7,7 @@ use sitegate_mutant::planted;
 use super::{Commands, Pending, Stage};
 use crate::command::{Command, CommandId, CommandRefusal, Done, Reply};
 use crate::ids::{MemberId, TicketName, Token};
+use crate::key::Key;
 use crate::member::context::Context;
 use crate::member::locals::Locals;
 use crate::member::proposer::Proposer;
@@ -16,7 +17,6 @@ use crate::message::{Body, RequestId};
 use crate::refusal::Refusal;
 use crate::timer::Timer;
 use crate::value::{Intent, Wanted};
-use crate::key::{Key};
 use sitegate_types::Now;
 
 /// How long a site may take to say whether it would take a ticket, on top of its check, in round trips.

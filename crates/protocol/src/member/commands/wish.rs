@@ -6,18 +6,18 @@ use alloc::vec::Vec;
 
 use sitegate_mutant::planted;
 
-use super::{Commands, Pending, Question, Stage, configure};
+use super::{Commands, Pending, Question, Stage};
 use crate::attributes::{Attributes, Occasion};
+use crate::author::Author;
 use crate::command::{Command, CommandId, CommandRefusal, Done, Reply};
 use crate::ids::{Epoch, MemberId, TicketName};
+use crate::key::Key;
 use crate::member::context::Context;
 use crate::member::round::{Aim, Found};
 use crate::membership::Membership;
 use crate::ownership::Ownership;
 use crate::revision::Revision;
-use crate::author::{Author};
 use crate::value::{Intent, Standby, StandbyMode, Value, Wanted};
-use crate::key::{Key};
 use sitegate_types::Now;
 
 impl Commands {

@@ -6,13 +6,13 @@ use sitegate_mutant::planted;
 
 use super::Proposer;
 use crate::ids::Ballot;
+use crate::key::Key;
 use crate::member::context::Context;
 use crate::member::round::{Phase, Round};
 use crate::message::Body;
 use crate::ownership::Ownership;
 use crate::timer::Timer;
-use crate::key::{Key};
-use crate::value::{Value};
+use crate::value::Value;
 use sitegate_types::{Now, Span};
 
 /// Repetitions of an outbid Prepare before a higher ballot is tried: a quorum may agree all the same.

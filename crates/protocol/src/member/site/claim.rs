@@ -4,13 +4,13 @@ use sitegate_mutant::planted;
 
 use super::Site;
 use crate::ids::{Ballot, TicketName, Token};
+use crate::key::Key;
 use crate::member::round::{Aim, Found, Knowledge, Round};
 use crate::member::tenure::FORGIVEN_AFTER;
 use crate::member::ticket::{Local, State};
 use crate::note::Note;
 use crate::ownership::{Ownership, Proof, Takeover, Takeovers, Tenancy};
 use crate::value::{Intent, Standby, StandbyMode, Wanted};
-use crate::key::{Key};
 use sitegate_types::Now;
 
 impl Site<'_> {

@@ -9,6 +9,7 @@ use super::Site;
 use crate::attributes::Occasion;
 use crate::durable::Record;
 use crate::ids::{MemberId, TicketName, Token};
+use crate::key::Key;
 use crate::member::round::Aim;
 use crate::member::tenure::{Progress, Tenure};
 use crate::member::ticket::{Local, State};
@@ -17,7 +18,6 @@ use crate::message::Body;
 use crate::note::{GiveUp, Note};
 use crate::order::{FenceReason, Order};
 use crate::timer::Soonest;
-use crate::key::{Key};
 use crate::value::{StandbyMode, Wanted};
 use sitegate_types::Now;
 

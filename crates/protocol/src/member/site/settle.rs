@@ -7,13 +7,13 @@ use sitegate_mutant::planted;
 
 use super::Site;
 use crate::ids::{Ballot, TicketName};
+use crate::key::Key;
 use crate::member::round::Aim;
 use crate::member::ticket::{Local, Waiter};
 use crate::message::Body;
 use crate::ownership::{Ownership, Proof, Takeover, Tenancy};
 use crate::timer::Soonest;
 use crate::value::{Intent, Wanted};
-use crate::key::{Key};
 use sitegate_types::Now;
 
 impl Site<'_> {

@@ -6,6 +6,7 @@ use super::Site;
 use crate::attributes::Occasion;
 use crate::command::{CommandRefusal, Done, Errand, Reply};
 use crate::ids::{MemberId, Nonce, TicketName, Token};
+use crate::key::Key;
 use crate::member::manual::{Caller, Stage};
 use crate::member::ticket::{Local, Readiness, State};
 use crate::message::{Body, RequestId};
@@ -13,8 +14,7 @@ use crate::note::GiveUp;
 use crate::ownership::Ownership;
 use crate::refusal::Refusal;
 use crate::timer::Soonest;
-use crate::value::{Claim};
-use crate::key::{Key};
+use crate::value::Claim;
 use sitegate_types::{Boot, Now};
 
 impl Site<'_> {
