@@ -128,6 +128,8 @@ mutants! {
         SilenceOfFormerHolder = "silence-of-former-holder": "a candidate waits for the silence of a site that has given the ticket up";
         ClaimRevoked = "claim-revoked": "a revoke by majority is done while a site holds the ticket as a manual one";
         ClaimNotAnnounced = "claim-not-announced": "a site starts a manual ticket before the other sites know of its claim";
+        LostClaimRevived = "lost-claim-revived": "a readmitted site takes a manual ticket because others remember its old claim";
+        WideningForgotten = "widening-forgotten": "a holder that was barred no longer tries to win a member that does not support it";
         ClaimKeptBack = "claim-kept-back": "a site confirms a revoke by majority without reporting the claim that it knows of";
         TakenBesideMajority = "taken-beside-majority": "a site takes a manual ticket that another site has revoked by majority since";
         RoundOutlivesReload = "round-outlives-reload": "a site begins a lease after it has called the ticket a free, manual one";

@@ -18,6 +18,10 @@ use crate::ownership::Ownership;
 use crate::value::{Claim, Value};
 use sitegate_types::Now;
 
+/// How far the rounds of claims advance from one identity to the next, in bits. A readmitted member's incarnations begin at 2³²
+/// times the epoch, which others would take for a leap; so the epoch counts for less here.
+const EPOCH: u32 = 28;
+
 impl Member {
     /// Whether `command` was about a manual ticket. The site that it is about is asked, be it this one.
     pub(super) fn on_manual_command(
@@ -170,6 +174,11 @@ impl Context {
             .map_or(Ballot::ZERO, |claim| claim.ballot)
     }
 
+    /// Whether this site made its claim since it was last readmitted.
+    pub(super) fn is_claim_of_this_store(&self, ticket: &TicketName) -> bool {
+        self.own_claim_ballot(ticket).round() >= (self.life.incarnation.0 >> 32) << EPOCH
+    }
+
     /// The sites that say that they hold `ticket`.
     pub(super) fn claimants<'c>(
         &'c self,
@@ -194,9 +203,6 @@ impl Context {
     pub(super) fn next_claim(&self, ticket: &TicketName, last: Token) -> Ballot {
         /// Of one life, in bits.
         const CLAIMS: u32 = 8;
-        /// From one identity to the next, in bits. A readmitted member's incarnations begin at 2³² times the epoch, which others
-        /// would take for a leap; so the epoch counts for less here.
-        const EPOCH: u32 = 28;
         let (epoch, life) = (self.life.incarnation.0 >> 32, self.life.incarnation.0 & 0xffff_ffff);
         let life = if planted!(ClaimBallotsSaturate) { life.min((1 << (EPOCH - CLAIMS)) - 1) } else { life };
         let last = Some(Ballot::of(last)).filter(|last| last.is_within_reach()).unwrap_or(Ballot::ZERO);

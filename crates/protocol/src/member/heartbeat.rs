@@ -36,7 +36,7 @@ impl Member {
             self.cx.write(Record::Touch);
         }
         self.settle_loose();
-        self.cx.watch_cohorts(now);
+        self.cx.watch_cohorts(now, bar.is_some() && !planted!(WideningForgotten));
         let seq = self.pulse.next_seq(now);
         let barred = bar.is_some() && !planted!(HeartbeatWhileBarred);
         self.cx.send_to_all(&if barred { Body::Ping { seq } } else { Body::Heartbeat { seq } });

@@ -86,12 +86,14 @@ impl Context {
         }
     }
 
-    /// Has tenures look for wider support whose cohort lacks that of somebody who answers.
-    pub(super) fn watch_cohorts(&mut self, now: Now) {
+    /// Has tenures look for wider support whose cohort lacks that of somebody who answers. Tenures stop looking while the
+    /// site is barred, so a lack is news again afterwards.
+    pub(super) fn watch_cohorts(&mut self, now: Now, is_barred: bool) {
         let lacks = |cohort: &Cohort| {
-            self.lacks_support(now, |id, mirror| {
-                cohort.supporters.get(&id).is_some_and(|shown| shown.nonce == mirror.nonce())
-            })
+            !is_barred
+                && self.lacks_support(now, |id, mirror| {
+                    cohort.supporters.get(&id).is_some_and(|shown| shown.nonce == mirror.nonce())
+                })
         };
         let news = self.cohorts.iter().filter(|(_, cohort)| lacks(cohort) != cohort.lacks_support);
         for id in news.map(|(id, _)| id).collect::<Vec<_>>() {

@@ -27,7 +27,7 @@ impl World {
             Sequel::Reshape => self.reshape(),
             Sequel::Apply(..) if self.calm => {}
             Sequel::Apply(i, edition) => {
-                self.reload_with(i, self.plan.settings_of(self.nodes[i].id, edition))
+                self.reload_with(i, self.plan.settings_of(self.nodes[i].id, edition));
             }
         }
     }

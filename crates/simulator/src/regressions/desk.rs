@@ -139,3 +139,18 @@ fn a_site_whose_fence_daemon_is_gone_acquires_nothing() {
     s.run(3 * SECOND);
     assert!(!s.noted(PARIS, |note| matches!(note, Note::Acquired(..))));
 }
+
+/// Seed 29406: a new member waited for that support for ever.
+#[test]
+fn a_holder_that_was_barred_still_wins_a_member_that_does_not_support_it() {
+    let mut s = Stage::born_with(frequent(vec![db()]));
+    s.lose(|_, to, body| to == TIEBREAK && matches!(body, Body::Accept { .. } | Body::Chosen { .. }));
+    s.finish(PARIS, Command::Grant(db(), id_of(PARIS)));
+    s.run(2 * SECOND);
+    freeze_fenced(&mut s, 3 * SECOND);
+    s.run(3 * SECOND);
+    assert!(is_barred(&s) && s.ownership(TIEBREAK).held().is_none());
+    s.lose(|_, to, body| to == TIEBREAK && matches!(body, Body::Chosen { .. }));
+    s.wait_for(8 * SECOND, "tiebreak accepts the lease", |s| s.ownership(TIEBREAK).held().is_some());
+    assert!(!is_lost(&s));
+}

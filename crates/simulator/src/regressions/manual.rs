@@ -162,6 +162,26 @@ fn a_readmitted_site_is_believed_that_it_holds_a_manual_ticket() {
     }
 }
 
+/// Seed 22043.
+#[test]
+fn a_readmitted_site_does_not_take_a_manual_ticket_whose_release_was_lost() {
+    let mut s = Stage::born_with(manual());
+    s.finish(PARIS, takes(PARIS));
+    s.run(2 * SECOND);
+    s.isolate(PARIS, 6 * SECOND);
+    let revoked = s.ask(PARIS, Command::RevokeAt(db(), id_of(PARIS)));
+    s.run(5 * SECOND);
+    assert!(is_done(&s, revoked) && shown(&s, LYON) == [id_of(PARIS)]);
+    s.world.power_off(PARIS);
+    s.world.nodes[PARIS].disk = Disk::new(Identity(99));
+    s.run(8 * SECOND);
+    s.world.boot(PARIS);
+    s.run(3 * SECOND);
+    s.ask(TIEBREAK, Command::Readmit(id_of(PARIS)));
+    s.run(15 * SECOND);
+    assert!(s.votes(PARIS) && !s.runs_at(PARIS) && shown(&s, LYON).is_empty());
+}
+
 /// Seed 11122: `manual` was taken out of lyon's file, and not yet out of that of paris.
 #[test]
 fn a_revoke_by_majority_does_not_call_free_what_a_site_claims() {

@@ -133,10 +133,12 @@ impl Site<'_> {
             let open = |token: &Token| local.receipt < Some(*token);
             (armed.map(|(token, _)| token).filter(open), fencing.filter(open))
         });
-        let again = claim.is_some() && self.may_hold_manual(ticket);
+        let may_hold = claim.is_some() && self.may_hold_manual(ticket);
+        // The release of a claim may have been lost with the store, before any other member saw it.
+        let again = may_hold && (self.cx.is_claim_of_this_store(ticket) || planted!(LostClaimRevived));
         if let Some(token) = fencing {
             self.fence_manual(ticket, local, token, FenceReason::Lost, again);
-        } else if armed.is_some() && armed == claim && again {
+        } else if armed.is_some() && armed == claim && may_hold {
             let token = claim.unwrap_or_default();
             self.cx.note(Note::Resumed(ticket.clone(), token));
             self.arm_manual(now, ticket, local, token);
