@@ -23,8 +23,8 @@ from network import address, run
 ATTEMPT_S, CHANGE_S_MAX = 20, 150
 # Done, refused, no member answered, unfinished.
 CLEAN_EXITS = (0, 1, 3, 4)
-# A fault begins at most so long after the step that it disturbs.
-FAULT_AFTER_S_MAX = 1.5
+# A fault begins at most so long after the step that it disturbs: a removal takes a moment, and a promotion most of a lease.
+FAULT_AFTER_LEASES_MAX = (0.3, 1.0)
 
 
 class ChangingFormation(Formation):
@@ -156,8 +156,9 @@ class MembershipLab(Lab):
     @contextlib.contextmanager
     def disturbed(self) -> Iterator[None]:
         """At some moment of a step, one member is killed or cut off: for a moment, or for longer than a lease."""
-        after_s, host = self.chance.uniform(0, FAULT_AFTER_S_MAX), self.chance.choice(self.hosts)
-        for_s = self.chance.choice([0.2, 2.0, self.options.times.lease_s + 1])
+        lease_s, host = self.options.times.lease_s, self.chance.choice(self.hosts)
+        after_s = self.chance.uniform(0, lease_s * self.chance.choice(FAULT_AFTER_LEASES_MAX))
+        for_s = self.chance.choice([0.2, 2.0, lease_s + 1])
         kind = self.chance.choice(["daemon-killed", "partition"])
         fault = threading.Timer(after_s, self.hurt, [kind, host, for_s])
         fault.start()
