@@ -20,9 +20,19 @@ fn has_registers(s: &Stage, i: usize) -> bool {
 fn a_purged_ticket_leaves_no_register_and_its_tokens_go_on() {
     let mut s = Stage::held();
     let token = s.token(PARIS);
+    let configured = [PARIS, LYON, TIEBREAK].map(|i| (i, s.world.nodes[i].settings.clone()));
+    for (i, mut settings) in configured.clone() {
+        settings.tickets.remove(&db());
+        s.world.reload_with(i, settings);
+    }
     assert!(matches!(forget_and_purge(&mut s), Reply::Done(Done::Members(_))));
     s.run(10 * SECOND);
-    assert!(![PARIS, LYON, TIEBREAK].into_iter().any(|i| has_registers(&s, i)));
+    for i in [PARIS, LYON, TIEBREAK] {
+        assert!(!has_registers(&s, i), "{:?}", s.world.nodes[i].disk.durable.registers);
+    }
+    for (i, settings) in configured {
+        s.world.reload_with(i, settings);
+    }
     s.world.power_off(PARIS);
     s.finish(LYON, Command::Grant(db(), id_of(LYON)));
     assert!(s.ownership(LYON).token().0 >> 8 > token.map_or(0, |token| token.0 >> 8) + 1);
