@@ -47,7 +47,15 @@ async fn purge(api: &Api, tickets: Vec<TicketName>) -> Result<(), String> {
     let caller = Caller { who: "sitegate".into(), reason: "tickets were forgotten".into(), request: 0 };
     let (id, mut replies) =
         api.begin(Command::Members(Box::new(request)), caller).await.map_err(|_| again())?;
-    let reply = timeout(PURGED_WITHIN, replies.recv()).await;
+    let last_reply = async {
+        loop {
+            match replies.recv().await {
+                Some(Reply::Recorded) => {}
+                reply => break reply,
+            }
+        }
+    };
+    let reply = timeout(PURGED_WITHIN, last_reply).await;
     api.abandon(id).await;
     match reply {
         Ok(Some(Reply::Done(_))) => Ok(()),
