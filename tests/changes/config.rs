@@ -131,16 +131,13 @@ fn forgetting_a_ticket_frees_its_registers_and_its_tokens_go_on() {
         formation.write("new.toml", text);
         formation.ok("paris", APPLY);
     };
-    let token = |formation: &Formation| {
-        let status = formation.status("lyon");
-        let web =
-            status["tickets"].as_array().unwrap().iter().find(|ticket| ticket["name"] == "web").cloned();
-        web.and_then(|web| web["token"].as_u64()).unwrap()
+    let grant = |formation: &Formation| {
+        let said = formation.ok("lyon", "grant web --site lyon");
+        said.split_whitespace().last().unwrap().parse::<u64>().unwrap()
     };
     let with_web = format!("{first}[ticket.web]\n");
     apply(&formation, &with_web);
-    formation.ok("lyon", "grant web --site lyon");
-    let before = token(&formation);
+    let before = grant(&formation);
     formation.ok("lyon", "revoke web");
     apply(&formation, &first);
 
@@ -156,6 +153,5 @@ fn forgetting_a_ticket_frees_its_registers_and_its_tokens_go_on() {
     assert_eq!(formation.ok("paris", "ticket forget web").trim(), "nothing is left of web");
 
     apply(&formation, &with_web);
-    formation.ok("lyon", "grant web --site lyon");
-    assert!(token(&formation) > before);
+    assert!(grant(&formation) > before);
 }
