@@ -191,8 +191,9 @@ async fn a_flood_of_short_lines_is_no_flood_of_log() {
     site.configure_db("exit 0", "exit 0", "yes | head -n 50000");
     let (client, _events) = site.up().await;
     client.fence(db(), Token(1), revoked()).await.unwrap();
+    eventually("the log says what was dropped", || site.text("log").contains("dropped_bytes")).await;
     let log = site.text("log");
-    assert!(log.contains("dropped_bytes") && log.len() < 200_000, "{} bytes of log", log.len());
+    assert!(log.len() < 200_000, "{} bytes of log", log.len());
 }
 
 #[tokio::test]
