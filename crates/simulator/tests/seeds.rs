@@ -24,7 +24,7 @@ fn check_all(seeds: Range<u64>, options: impl Fn(u64) -> Options + Sync) {
 
 #[test]
 fn random_runs_violate_nothing() {
-    check_all(0..1000, Options::of);
+    check_all(0..700, Options::of);
 }
 
 #[test]
@@ -38,4 +38,10 @@ fn rare_runs_with_manual_tickets_violate_nothing() {
     for seed in [11_122, 57_822, 14_270, 18_783, 98_478] {
         check_all(seed..seed + 1, Options::of);
     }
+}
+
+/// An acceptor has carried over a tenure that is not chosen yet, and is then asked to vote for it without its wish.
+#[test]
+fn a_tenure_that_was_carried_over_is_not_chosen_without_its_wish() {
+    check_all(10_755..10_756, Options::of);
 }

@@ -222,7 +222,9 @@ fn is_forbidden(cx: &Context, key: &Key, ballot: Ballot, value: &Value, wish: Op
         return false;
     };
     let unwanted = |intent: &Intent| intent.paused || intent.wanted == Wanted::Revoked;
-    let voted = cx.memory.accepted(key).is_some_and(|a| a.ballot == ballot) || planted!(ForbiddenAccepted);
+    // A value that was only copied from another member has not been checked here.
+    let is_vote = |accepted: &Accepted| accepted.ballot == ballot && !accepted.adopted;
+    let voted = cx.memory.accepted(key).is_some_and(is_vote) || planted!(ForbiddenAccepted);
     tenancy.token == ballot.token()
         && !voted
         && (cx.intent(ticket).is_some_and(unwanted)
