@@ -118,6 +118,16 @@ def empty_constraint(lab: PacemakerLab) -> None:
         expect("unused stands for no resource" in warnings(lab), "--check does not warn of the constraint")
 
 
+def no_constraint(lab: PacemakerLab) -> None:
+    """The constraint misspells the ticket, so the ticket gates nothing."""
+    lab.seat("lyon").must("crm_ticket", "--ticket", "trail", "--grant", "--force")
+    with running(lab, '<rsc_ticket id="t" ticket="trail" rsc="w"/>') as node:
+        expect_no_proof(lab, lambda: writes(node, "w"))
+        expect(prove(lab, PROOF_S, "--allow-empty")["proven"], "no proof although an empty set is allowed")
+        expect(f"ticket-{SPARE} gates nothing" in warnings(lab), "--check does not warn of a ticket without a constraint")
+    node.run("crm_ticket", "--ticket", "trail", "--cleanup", "--force")
+
+
 def high_epoch(lab: PacemakerLab) -> None:
     """Each revoke raises the epoch, at 1 000 000 and above."""
     for site in lab.clusters:
@@ -261,6 +271,7 @@ SCENARIOS = {
         agent_validates,
         set_by_reference,
         empty_constraint,
+        no_constraint,
         high_epoch,
         comments,
         node_in_maintenance,

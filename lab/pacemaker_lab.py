@@ -171,7 +171,7 @@ class PacemakerLab:
             ticket = f"ticket-{SPARE}" if name == SPARE else name
             by = f'pacemaker = "{ticket}", within = "20s"'
             text += (f'\n[resource.{name}]\nlast-level-may-fail = true\nstart = {{ {by} }}\nstop = {{ {by} }}\n'
-                     f'fence = [{{ {level}"{ticket}" }}]\n')
+                     f'fence = [{{ {level}"{ticket}", allow-empty = true }}]\n')
         return text
 
     def start_arbitrator(self, name, formation=None):

@@ -112,7 +112,8 @@ pub(crate) fn fenced(tickets: &[&TicketName], stop_within: Period) -> Result<Str
     const AT_ONCE: usize = 32;
     let mut text = String::from(
         "# How this site makes sure that nothing runs any more: the ticket is revoked in Pacemaker, and should that not prove in time that\n\
-         # all is stopped, this machine is restarted. docs/pacemaker.md, docs/fencing.md.\n",
+         # all is stopped, this machine is restarted. docs/pacemaker.md, docs/fencing.md.\n\
+         # Booth allows tickets that no constraint names. Remove `allow-empty` to make that an error.\n",
     );
     if tickets.len() > AT_ONCE {
         writeln!(text, "concurrency = {}", tickets.len())?;
@@ -123,7 +124,7 @@ pub(crate) fn fenced(tickets: &[&TicketName], stop_within: Period) -> Result<Str
         write!(
             text,
             "\n[resource.{key}]\nstart = {{ pacemaker = {name}, within = \"60s\" }}\nstop = {{ pacemaker = {name}, within = \"5m\" }}\n\
-             status = {{ pacemaker = {name}, within = \"5s\" }}\nfence = [\n  {{ driver = \"pacemaker\", ticket = {name}, within = \"{stop_within}\" }},\n  \
+             status = {{ pacemaker = {name}, within = \"5s\" }}\nfence = [\n  {{ driver = \"pacemaker\", ticket = {name}, within = \"{stop_within}\", allow-empty = true }},\n  \
              {{ driver = \"reboot\" }},\n]\n"
         )?;
     }

@@ -132,7 +132,7 @@ pub struct Joined {
 pub struct PlanStatus {
     /// The drivers of its levels, in order.
     pub levels: Vec<String>,
-    /// The longest that the plan takes by itself until its last level is over, in ms, kills included.
+    /// The longest that the plan takes by itself until its last level is over, in ms, including kills and a reset by the watchdog.
     pub within_ms: u64,
     /// The longest that it takes if all resources are fenced at once, in ms.
     pub within_all_ms: u64,

@@ -51,7 +51,7 @@ pub(crate) use cfg_name::cfg_name;
 use change::{Change, What};
 use gates::Gates;
 use probe::probe_all;
-use proof::{Scope, is_proven, is_unwatched, runs, shown};
+use proof::{Scope, gates_something, is_proven, is_unwatched, runs, shown};
 use proven::{Proven, listed, policies};
 use said::Sayer;
 use started::{Started, started};
@@ -92,10 +92,18 @@ pub(crate) struct Errand {
     /// To whom it is granted, for people.
     pub(crate) site: Option<Name>,
     pub(crate) within: Duration,
-    /// Whether a fence asks the resources' agents on this node too.
-    pub(crate) probe: bool,
+    pub(crate) rules: ProofRules,
     /// What runs is not armed here: whatever is granted is taken away, and not only up to the token.
     pub(crate) stray: bool,
+}
+
+/// The keys of a level that decide what counts as proof.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ProofRules {
+    /// Whether a fence asks the resources' agents on this node too.
+    pub(crate) probe: bool,
+    /// Whether a ticket that gates no resource counts as fenced.
+    pub(crate) allow_empty: bool,
 }
 
 /// A ticket, under a token of sitegate's.
@@ -147,7 +155,7 @@ impl Cluster {
         errand: Errand,
         cancel: oneshot::Receiver<()>,
     ) -> Result<Exited, String> {
-        let Errand { verb, resource, ticket, token, site, within, probe, stray } = errand;
+        let Errand { verb, resource, ticket, token, site, within, mut rules, stray } = errand;
         let (mut tenure, until) = (Tenure { ticket, token }, time_to_tell(within));
         let work = async {
             match verb {
@@ -159,12 +167,14 @@ impl Cluster {
                 Verb::Fence => {
                     if stray {
                         tenure.token = self.newest(&tenure, until).await?;
+                        // Sitegate did not grant it, so taking it back is all there is to do.
+                        rules.allow_empty = true;
                     }
                     let scope = if self.is_deputy { Scope::Here } else { Scope::Cluster };
-                    let proven = self.fence(&tenure, scope, probe, until).await;
+                    let proven = self.fence(&tenure, scope, rules, until).await;
                     proven.map(|proven| proven.sentence(&tenure.ticket, tenure.token, scope))
                 }
-                Verb::Test => self.test(&tenure.ticket, until).await,
+                Verb::Test => self.test(&tenure.ticket, rules, until).await,
                 Verb::Status => {
                     let running = self.running(&tenure.ticket, until).await?;
                     return Ok(
@@ -226,13 +236,12 @@ impl Cluster {
         .await
     }
 
-    /// Takes the ticket away, and proves that nothing that it gates runs any more in `scope`; with `probe` also by asking the agents of
-    /// the resources on this node.
+    /// Takes the ticket away, and proves that nothing that it gates runs any more in `scope`.
     async fn fence(
         &self,
         tenure: &Tenure,
         scope: Scope,
-        probe: bool,
+        rules: ProofRules,
         until: Instant,
     ) -> Result<Proven, String> {
         within(until, async |why| {
@@ -251,8 +260,9 @@ impl Cluster {
                     self.write(tenure, What::Revoke, None, why).await?;
                     continue;
                 }
-                let quiet = is_proven(&view, &tenure.ticket, &gates, scope);
-                let probe = probe || is_unwatched(&view, &gates);
+                let quiet = is_proven(&view, &tenure.ticket, &gates, scope)
+                    .and_then(|()| gates_something(&tenure.ticket, &gates, rules.allow_empty));
+                let probe = rules.probe || is_unwatched(&view, &gates);
                 // What was probed counts if the next look finds nothing new.
                 if quiet.is_ok() && (!probe || probed == Some(view.cib.epoch)) {
                     return Ok(Proven { gates, policies: policies(&view, &tenure.ticket) });
@@ -289,11 +299,12 @@ impl Cluster {
     }
 
     /// What a fence would do.
-    async fn test(&self, ticket: &Name, until: Instant) -> Result<String, String> {
+    async fn test(&self, ticket: &Name, rules: ProofRules, until: Instant) -> Result<String, String> {
         within(until, async |_| {
             let view = self.viewer.look().await?;
             view.understands(ticket)?;
             let gates = view.gates_of(ticket);
+            gates_something(ticket, &gates, rules.allow_empty)?;
             let running: Vec<String> =
                 view.resources.iter().filter(|resource| runs(resource, &gates)).map(shown).collect();
             let running = if running.is_empty() { "none of it runs".to_owned() } else { running.join("; ") };

@@ -90,8 +90,13 @@ impl Config {
     /// The longest that fencing `resource` takes if nothing else is fenced meanwhile; `None` if there is none of that name.
     #[must_use]
     pub fn fenced_within(&self, resource: &Name) -> Option<Duration> {
-        let plan = &self.resources.get(resource)?.plan;
-        Some(plan.within(self.kill_within) + self.net(std::iter::once(plan)))
+        Some(self.plan_within(&self.resources.get(resource)?.plan))
+    }
+
+    /// The longest that `plan` takes if nothing else is fenced meanwhile, including a reset by the watchdog.
+    #[must_use]
+    pub fn plan_within(&self, plan: &Plan) -> Duration {
+        plan.within(self.kill_within) + self.net(std::iter::once(plan))
     }
 
     /// What the watchdog takes to end the machine once a plan should have been over and is not. Nothing where each of `plans` has

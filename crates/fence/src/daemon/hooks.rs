@@ -7,7 +7,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::core::Core;
 use crate::config::{Hook, Work};
-use crate::pacemaker::{Cluster, Errand};
+use crate::pacemaker::{Cluster, Errand, ProofRules};
 use crate::programs::{Environment, Exited, Input, Programs, Role, Run};
 use crate::systemd::Call;
 use crate::verb::Verb;
@@ -46,7 +46,7 @@ impl Core {
                     token,
                     site,
                     within,
-                    probe: false,
+                    rules: ProofRules::default(),
                     stray: false,
                 };
                 return HookRun::Pacemaker(self.cluster.clone(), errand);

@@ -10,7 +10,7 @@ use sitegate_fence_client::status::{Deadlines, PlanStatus, ResourceStatus, Statu
 use sitegate_fence_client::wire::{Boot, Deadline, Name, Raw};
 
 use super::core::Core;
-use crate::config::Resource;
+use crate::config::Config;
 use crate::leases;
 use sitegate_deadman::{State, View};
 
@@ -71,15 +71,16 @@ impl Core {
             cohort: self.pump.deadman().cohort_of(name),
             state: view.state,
             receipt: view.receipt.cloned(),
-            plan: plan(&self.plans.config.resources[name], self.plans.config.kill_within, all),
+            plan: plan(&self.plans.config, name, all),
         }
     }
 }
 
-fn plan(resource: &Resource, kill_within: Duration, all: Duration) -> PlanStatus {
+fn plan(config: &Config, name: &Name, all: Duration) -> PlanStatus {
+    let resource = &config.resources[name];
     PlanStatus {
         levels: resource.plan.levels.iter().map(|level| level.driver.name().to_owned()).collect(),
-        within_ms: milliseconds(resource.plan.within(kill_within)),
+        within_ms: milliseconds(config.plan_within(&resource.plan)),
         within_all_ms: milliseconds(all),
         certain: resource.plan.certain(),
         starts: resource.start.is_some(),

@@ -59,21 +59,29 @@ impl Core {
             armed: !self.is_idle(),
             room: Arc::new(Semaphore::new(AT_ONCE)),
         };
-        let plans: Vec<(Name, Plan)> = self
+        let plans: Vec<(Name, Plan, u64)> = self
             .plans
             .config
             .resources
             .iter()
             .filter(|(name, _)| resource.is_none_or(|wanted| wanted == *name))
-            .map(|(name, resource)| (name.clone(), resource.plan.clone()))
+            .map(|(name, resource)| {
+                (
+                    name.clone(),
+                    resource.plan.clone(),
+                    milliseconds(self.plans.config.plan_within(&resource.plan)),
+                )
+            })
             .collect();
-        let (kill_within, all) = (self.plans.config.kill_within, self.plans.config.all_fenced_within(None));
+        let all = self.plans.config.all_fenced_within(None);
         let done = self.runs.done.clone();
         tokio::spawn(async move {
-            let begun: Vec<_> = plans.into_iter().map(|(name, plan)| trial.begin(name, plan)).collect();
+            let begun: Vec<_> = plans
+                .into_iter()
+                .map(|(name, plan, within_ms)| (trial.begin(&name, &plan), name, within_ms))
+                .collect();
             let mut resources = Vec::new();
-            for (name, plan, tests) in begun {
-                let within_ms = milliseconds(plan.within(kill_within));
+            for (tests, name, within_ms) in begun {
                 let mut tested =
                     TestedResource { name, within_ms, within_all_ms: milliseconds(all), levels: vec![] };
                 for test in tests {
@@ -95,17 +103,14 @@ impl Core {
     }
 }
 
-/// The tests of a plan's levels, under way.
-type Begun = (Name, Plan, Vec<tokio::task::JoinHandle<TestedLevel>>);
-
 impl Trial {
-    fn begin(&self, name: Name, plan: Plan) -> Begun {
+    /// Starts the tests of a plan's levels.
+    fn begin(&self, name: &Name, plan: &Plan) -> Vec<tokio::task::JoinHandle<TestedLevel>> {
         let test = |(number, level): (usize, &Level)| {
             let (trial, name, level) = (self.clone(), name.clone(), level.clone());
             tokio::spawn(async move { trial.test(name, number, level).await })
         };
-        let tests = plan.levels.iter().enumerate().map(test).collect();
-        (name, plan, tests)
+        plan.levels.iter().enumerate().map(test).collect()
     }
 
     async fn test(&self, resource: Name, number: usize, level: Level) -> TestedLevel {

@@ -11,7 +11,7 @@ use super::driver::{Attempt, BoxFuture, Driver, Host, found};
 use super::keys::keys;
 use crate::config::check::Check;
 use crate::config::spans::LevelSpans;
-use crate::pacemaker::Errand;
+use crate::pacemaker::{Errand, ProofRules};
 use crate::verb::Verb;
 
 /// Which ticket.
@@ -21,11 +21,14 @@ pub struct Pacemaker {
     pub ticket: Name,
     /// Whether the resources' agents on this node are asked too.
     pub probe: bool,
+    /// Whether the ticket counts as fenced if it gates no resource.
+    pub allow_empty: bool,
 }
 
 keys! {
     "ticket" => ticket: Name,
     "probe" => probe: bool,
+    "allow-empty" => allow_empty: bool,
 }
 
 impl Configured for Pacemaker {
@@ -43,7 +46,8 @@ impl Configured for Pacemaker {
             return None;
         };
         let probe = keys.probe.is_some_and(|probe| *probe.get_ref());
-        Some((Self { ticket: ticket.into_inner(), probe }, within))
+        let allow_empty = keys.allow_empty.is_some_and(|allow| *allow.get_ref());
+        Some((Self { ticket: ticket.into_inner(), probe, allow_empty }, within))
     }
 }
 
@@ -73,7 +77,7 @@ impl Pacemaker {
             token,
             site: environment.site,
             within,
-            probe: self.probe,
+            rules: ProofRules { probe: self.probe, allow_empty: self.allow_empty },
             stray,
         };
         Ok(cluster.carry_out(errand, cancel).await?.said().to_owned())

@@ -115,7 +115,8 @@ pub(super) fn of_ticket(cib: &Cib, ticket: &Name) -> Vec<String> {
     let Some(Gated { gates, constraints }) = cib.gated.get(ticket.as_str()) else {
         return vec![format!(
             "ticket {ticket} gates nothing: no constraint in the cluster names it: `pcs constraint ticket add {ticket} RESOURCE loss-policy=stop` \
-             or `crm configure rsc_ticket {ticket}-req {ticket}: RESOURCE loss-policy=stop`"
+             or `crm configure rsc_ticket {ticket}-req {ticket}: RESOURCE loss-policy=stop`. Until then the level `pacemaker` fails, \
+             unless it has `allow-empty = true`"
         )];
     };
     let mut warnings = Vec::new();

@@ -25,6 +25,16 @@ pub(super) fn is_proven(view: &View, ticket: &Name, gates: &Gates, scope: Scope)
     nothing_runs(view, gates, scope)
 }
 
+/// An empty set proves nothing: a constraint may be missing or misspelt, and its resource runs without the ticket.
+pub(super) fn gates_something(ticket: &Name, gates: &Gates, allow_empty: bool) -> Result<(), String> {
+    if gates.is_empty() && !allow_empty {
+        return Err(format!(
+            "ticket {ticket} gates nothing, so revoking it proves nothing: add a ticket constraint, or set `allow-empty = true` in the level"
+        ));
+    }
+    Ok(())
+}
+
 /// Whether nothing of `gates` runs in `scope`, or is about to.
 ///
 /// # Errors
@@ -272,6 +282,14 @@ mod tests {
             view.members[1].unclean = true;
         });
         assert!(unlisted.contains("paris2 is unclean"));
+    }
+
+    #[test]
+    fn an_empty_set_is_proof_only_if_the_level_allows_it() {
+        let (ticket, empty) = (Name::new("T").unwrap(), Gates::default());
+        assert!(gates_something(&ticket, &empty, false).unwrap_err().contains("gates nothing"));
+        assert_eq!(gates_something(&ticket, &empty, true), Ok(()));
+        assert_eq!(gates_something(&ticket, &stopped().1, false), Ok(()));
     }
 
     #[test]

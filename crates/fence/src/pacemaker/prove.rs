@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::gates::Gate;
 use super::proof::Scope;
 use super::proven::Proven;
-use super::{Cluster, Tenure};
+use super::{Cluster, ProofRules, Tenure};
 use crate::roster::Roster;
 
 /// The subcommand.
@@ -22,13 +22,14 @@ pub const SUBCOMMAND: &str = "prove";
 const HELP: &str = "\
 Takes a ticket away in Pacemaker's CIB, and proves that nothing that it gates runs any more
 
-Usage: sitegate-fenced prove [--node-only] [--probe] TICKET TOKEN SECONDS
+Usage: sitegate-fenced prove [--node-only] [--probe] [--allow-empty] TICKET TOKEN SECONDS
 
-  TICKET       the ticket's name in Pacemaker
-  TOKEN        up to which token: a later tenure is left alone
-  SECONDS      how long to try
-  --node-only  only what runs on this node counts
-  --probe      ask the resources' agents on this node too: finds what was started by hand
+  TICKET         the ticket's name in Pacemaker
+  TOKEN          up to which token: a later tenure is left alone
+  SECONDS        how long to try
+  --node-only    only what runs on this node counts
+  --probe        ask the resources' agents on this node too: finds what was started by hand
+  --allow-empty  succeed even if the ticket gates no resource
 
 It prints one line of JSON: whether that is proven, or why not. Exit codes: 0 proven; 1 not; 2 wrong command line.
 ";
@@ -37,7 +38,7 @@ struct Arguments {
     tenure: Tenure,
     within: Duration,
     node_only: bool,
-    probe: bool,
+    rules: ProofRules,
 }
 
 /// Does what the arguments (those after the subcommand) say.
@@ -86,17 +87,18 @@ fn shown(gate: Gate) -> &'static str {
 }
 
 async fn prove(arguments: &Arguments) -> Result<Proven, String> {
-    let Arguments { tenure, within, node_only, probe } = arguments;
+    let Arguments { tenure, within, node_only, rules } = arguments;
     let until = Instant::now() + *within;
     // No lease is asked for: nothing is granted.
     let cluster = Cluster::start(PathBuf::new(), Roster::default(), "", true, Box::new(|_| {}));
     let scope = if *node_only { Scope::Here } else { Scope::Cluster };
-    cluster.fence(tenure, scope, *probe, until).await
+    cluster.fence(tenure, scope, *rules, until).await
 }
 
 fn parse(words: &[String]) -> Result<Arguments, String> {
     let (options, values): (Vec<_>, Vec<_>) = words.iter().partition(|word| word.starts_with("--"));
-    if let Some(unknown) = options.iter().find(|option| !matches!(option.as_str(), "--node-only" | "--probe"))
+    if let Some(unknown) =
+        options.iter().find(|option| !matches!(option.as_str(), "--node-only" | "--probe" | "--allow-empty"))
     {
         return Err(format!("unknown option {unknown}"));
     }
@@ -111,7 +113,10 @@ fn parse(words: &[String]) -> Result<Arguments, String> {
         },
         within: Duration::try_from_secs_f64(seconds).map_err(|_| format!("{seconds} is not a time"))?,
         node_only: options.iter().any(|option| *option == "--node-only"),
-        probe: options.iter().any(|option| *option == "--probe"),
+        rules: ProofRules {
+            probe: options.iter().any(|option| *option == "--probe"),
+            allow_empty: options.iter().any(|option| *option == "--allow-empty"),
+        },
     })
 }
 
@@ -127,7 +132,7 @@ mod tests {
     fn reads_the_command_line() {
         let arguments = parsed("T 300 4 --probe").unwrap();
         assert_eq!((arguments.tenure.token, arguments.within), (Token(300), Duration::from_secs(4)));
-        assert!(arguments.probe && !arguments.node_only);
+        assert!(arguments.rules.probe && !arguments.node_only);
         for (line, why) in [
             ("T 300", "needs a ticket"),
             ("T x 4", "x is not a token"),

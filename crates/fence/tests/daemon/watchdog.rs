@@ -46,6 +46,17 @@ fn configure(site: &Site, fence: &str) {
 }
 
 #[tokio::test]
+async fn the_worst_case_includes_the_reset() {
+    let mut site = Site::new();
+    configure(&site, r#"{ driver = "command", command = ["/bin/true"], within = "1s" }"#);
+    let _device = Device::at(&site);
+    let (client, _events) = site.up().await;
+    let status = client.status().await.unwrap();
+    // The level, the timeout and its margin.
+    assert!(status.worst_case(&status.resources[0]).as_millis() > 1000 + 2000 + 1000);
+}
+
+#[tokio::test]
 async fn it_counts_as_long_as_something_is_armed() {
     let mut site = Site::new();
     let level = site.script("level", "exit 0");

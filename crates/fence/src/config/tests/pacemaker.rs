@@ -13,7 +13,7 @@ fn reads_tickets_of_pacemaker() {
     let config = with(&format!("{START}\nfence = [{LEVEL}]")).unwrap();
     let (resource, ticket) = (&config.resources[&db()], Name::new("ticket-A").unwrap());
     assert_eq!(resource.start.as_ref().unwrap().work, Work::Ticket(ticket.clone()));
-    let driver = AnyDriver::Pacemaker(Pacemaker { ticket: ticket.clone(), probe: false });
+    let driver = AnyDriver::Pacemaker(Pacemaker { ticket: ticket.clone(), probe: false, allow_empty: false });
     assert_eq!(resource.plan.levels, [Level { driver, within: Duration::from_secs(20) }]);
     assert_eq!(config.pacemaker_tickets(), [(db(), ticket)].into());
 }
