@@ -14,7 +14,7 @@ from typing import Any
 
 import membership_pacemaker
 from machine import until
-from membership_lab import MembershipLab, verified
+from membership_lab import MembershipLab, with_verify
 from times import CHAOS, COMPARE, PACEMAKER
 
 
@@ -129,11 +129,8 @@ def inside(options: Any, ground: Path, say: Any) -> dict[str, Any]:
     # The verdict has the error.
     with contextlib.suppress(RuntimeError, TimeoutError, subprocess.SubprocessError):
         lab.judged(work)
-    verify = verified(str(options.programs / "sitegate"), lab.keep_journals())
-    is_verified = verify["verdict"] == "proven" or (verify["verdict"] == "consistent" and name in UNPROVABLE)
-    why = lab.verdict["why"] + ([] if is_verified else [f"sitegate verify: {verify}"])
-    return {**lab.verdict, "ok": not why, "why": why, "verify": verify, "refusals": lab.refusals, "joined_s": lab.took_s,
-            "seconds": round(time.monotonic() - began)}
+    verdict = with_verify(lab.verdict, str(options.programs / "sitegate"), lab.keep_journals(), must_prove=name not in UNPROVABLE)
+    return {**verdict, "refusals": lab.refusals, "joined_s": lab.took_s, "seconds": round(time.monotonic() - began)}
 
 
 def run(options: Any, directory: Path, spawn: Any, wait: Any, say: Any) -> int:
@@ -157,6 +154,8 @@ def run(options: Any, directory: Path, spawn: Any, wait: Any, say: Any) -> int:
 def summary(part: str, verdict: dict[str, Any]) -> str:
     line = f"{part}: {'ok' if verdict['ok'] else 'NOT OK'}: {verdict.get('overlaps')} overlaps in {verdict.get('tenures')} tenures"
     if "verify" in verdict:
-        line += (f", {verdict['faults']} faults, {verdict['refusals']} commands repeated, verify: {verdict['verify']['verdict']}, "
-                 f"{verdict['seconds']} s; from a host's start until it votes, s: {verdict['joined_s']}")
+        line += f", verify: {verdict['verify']['verdict']}"
+    if "joined_s" in verdict:
+        line += (f", {verdict['faults']} faults, {verdict['refusals']} commands repeated, {verdict['seconds']} s; "
+                 f"from a host's start until it votes, s: {verdict['joined_s']}")
     return "\n  ".join([line, *verdict["why"][:5]])

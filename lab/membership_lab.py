@@ -203,6 +203,14 @@ class MembershipLab(Lab):
         return kept
 
 
+def with_verify(verdict: dict[str, Any], program: str, journals: list[str], must_prove: bool) -> dict[str, Any]:
+    """`sitegate verify` has to agree with the lab's verdict: with "proven", or else at least with "consistent"."""
+    verify = verified(program, journals)
+    agrees = verify["verdict"] == "proven" or (verify["verdict"] == "consistent" and not must_prove)
+    why = verdict["why"] + ([] if agrees else [f"sitegate verify: {verify}"])
+    return {**verdict, "ok": not why, "why": why, "verify": verify}
+
+
 def verified(program: str, journals: list[str]) -> dict[str, Any]:
     """What `sitegate verify` says of these journals, without using the time of day."""
     done = subprocess.run([program, "verify", "--json", "--clock-uncertainty", "0s", *journals], capture_output=True, text=True)

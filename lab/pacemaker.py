@@ -6,14 +6,12 @@ overlaps are judged, and never from what a daemon or a CIB says. Each scenario b
 
 import json
 import re
-import subprocess
 from datetime import datetime
 
-import checker
 import pacemaker_cib
 import pacemaker_stops
-from history import read_events, read_writes
-from pacemaker_lab import TICKET, PacemakerLab
+from history import read_events
+from pacemaker_lab import PacemakerLab
 from pacemaker_scenarios import SCENARIOS, fits
 
 SCENARIOS |= pacemaker_cib.SCENARIOS
@@ -43,22 +41,17 @@ def inside(options, ground, say):
     if not options.pacemaker:
         return pacemaker_stops.inside(options, ground, say)
     lab = PacemakerLab(options, ground, options.directory, say)
-    why = []
-    try:
-        lab.bring_up()
+
+    def work():
         for number in range(1, options.runs + 1):
             for name in options.pacemaker.split(","):
                 began = lab.log("begin", kind=name, id=name, member="paris")
                 SCENARIOS[name](lab)
                 say(f"run {number}: {name} {lab.log('heal', kind=name, id=name) - began:.1f} s")
-        lab.log("revoking")
-        lab.wish("paris", "revoke", TICKET)
-        lab.expect_nothing_runs()
-    except (RuntimeError, TimeoutError, subprocess.SubprocessError) as error:
-        why = [repr(error)]
-    verdict = checker.judge(read_writes(lab.writes), read_events(options.directory / "history.jsonl"), [f"ticket-{TICKET}"], lab.bound_s)
+        return "paris"
+    verdict = lab.judged(work)
     moves = [event["voting_s"] for event in read_events(options.directory / "history.jsonl") if event["event"] == "seat moved"]
-    verdict.update(ok=verdict["ok"] and not why, why=why + verdict["why"], fenced_ms=fences_of(options.directory), seat_voting_s=sorted(moves))
+    verdict.update(fenced_ms=fences_of(options.directory), seat_voting_s=sorted(moves))
     return verdict
 
 

@@ -9,7 +9,7 @@ import time
 from types import SimpleNamespace
 
 import checker
-from history import Log, Tail, writers_of
+from history import Log, Tail, read_events, read_writes, writers_of
 from machine import HERE, until
 from network import Network, address, run as must
 from pacemaker_node import PacemakerNode
@@ -20,6 +20,8 @@ TICKET, RESOURCE, SEAT = "db", "r_db", "r_seat"
 SPARE = "spare"
 SITES = {"paris": ("paris1", "paris2"), "lyon": ("lyon1", "lyon2")}
 ARBITRATORS = ("tiebreak", "referee")
+# In the network. The last ones are for members that are added later.
+PLACES = 7
 LEVEL_S = 6.0
 # The cluster that Debian's package has made.
 POSTGRESQL = """<primitive id="r_pg" class="ocf" provider="heartbeat" type="pgsql"><instance_attributes id="g">
@@ -36,7 +38,7 @@ class PacemakerLab:
         self.writes = directory / "writes"
         self.writes.touch()
         self.log = Log(directory / "history.jsonl")
-        self.network = Network("lab", 6)
+        self.network = Network("lab", PLACES)
         self.network.make()
         places = iter(range(1, 7))
         self.clusters = {site: [PacemakerNode(name, site, next(places), self.network, directory / "nodes") for name in names[:None if site == "paris" or options.both else 1]]
@@ -111,24 +113,24 @@ class PacemakerLab:
                        f'takeover-limit = 1000000\n\n[ticket.{TICKET}]\norder = ["paris", "lyon"]\n\n[ticket.{SPARE}]\n'
                        + "".join(f"\n[ticket.{ticket}]\n" for ticket in self.idle))
 
-    def member_directory(self, name, runtime, place=None):
+    def member_directory(self, name, runtime, place=None, formation=None):
         """For what runs at `place`, if that is not the member's own."""
         directory = self.ground / (place or name)
         directory.mkdir(parents=True)
-        (directory / "formation.toml").write_text(self.formation_toml())
-        fence = 'fence-socket = "/run/sitegate-fenced/fenced.sock"\n' if name in SITES else ""
+        (directory / "formation.toml").write_text(formation or self.formation_toml())
+        fence = 'fence-socket = "/run/sitegate-fenced/fenced.sock"\n' if name in self.clusters else ""
         (directory / "member.toml").write_text(
             f'name = "{name}"\nstate-dir = "state"\nruntime-dir = "{runtime}"\nsocket = "{runtime}/member.sock"\n{fence}'
             f'\n[tls]\nca = "../pki/{name}/ca.pem"\ncert = "../pki/{name}/{name}.pem"\nkey = "../pki/{name}/{name}.key"\n'
             + (f'\n[ticket.{TICKET}]\nbefore-acquire = {{ command = ["{self.program("sitegate-runnable")}", "{RESOURCE}"] }}\n'
-               if name in SITES else ""))
+               if name in self.clusters else ""))
         return directory
 
-    def start_site(self, site):
+    def start_site(self, site, formation=None):
         """All nodes have the identity that `init` has made on the first, and each its own store from then on."""
         first = None
         for node in self.clusters[site]:
-            directory = self.member_directory(site, "/run/sitegate", node.name)
+            directory = self.member_directory(site, "/run/sitegate", node.name, formation)
             (directory / "fenced.toml").write_text(self.fenced_toml(site))
             if first:
                 shutil.copytree(first / "state", directory / "state")
@@ -175,9 +177,7 @@ class PacemakerLab:
         return text
 
     def start_arbitrator(self, name, formation=None):
-        directory = self.member_directory(name, "run")
-        if formation:
-            (directory / "formation.toml").write_text(formation)
+        directory = self.member_directory(name, "run", formation=formation)
         enter, program = self.network.enter(self.arbitrators[name]), self.program("sitegate-arbitrator")
         must([*enter, program, "init", "--config", str(directory)])
         with open(self.directory / f"{name}.log", "wb") as log:
@@ -242,13 +242,27 @@ class PacemakerLab:
         until(f"{verb} {' '.join(arguments)}", lambda: self.try_to(through, verb, *arguments), COMMAND_S_MAX)
 
     def try_to(self, through, verb, *arguments, within_s=COMMAND_S_MAX - 5):
-        to = "lyon" if "lyon" in arguments else "paris"
+        to = next((site for site in self.clusters if site in arguments), "paris")
         began = self.log(verb, arguments=arguments)
         answer = self.ask(through, verb, *arguments, "--timeout", f"{within_s}s")
         self.log("moved", ticket=f"ticket-{TICKET}", to=to, began=began, done=answer.returncode == 0)
         if answer.returncode != 0:
             self.log("refused", verb=verb, arguments=arguments, said=(answer.stdout + answer.stderr).strip()[-400:])
         return answer.returncode == 0
+
+    def judged(self, work):
+        """Brings the formation up, does `work`, and revokes the ticket at the site that `work` returns."""
+        why = []
+        try:
+            self.bring_up()
+            site = work()
+            self.log("revoking")
+            self.wish(site, "revoke", TICKET)
+            self.expect_nothing_runs()
+        except (RuntimeError, TimeoutError, subprocess.SubprocessError) as error:
+            why = [repr(error)]
+        verdict = checker.judge(read_writes(self.writes), read_events(self.directory / "history.jsonl"), [f"ticket-{TICKET}"], self.bound_s)
+        return {**verdict, "ok": verdict["ok"] and not why, "why": why + verdict["why"]}
 
     def last(self):
         self.tail.read_on()
