@@ -4,7 +4,8 @@
 For each number of tickets a formation of real daemons on loopback: one is granted again and again, also with a member that hangs, and
 beside etcd; all are granted by one command and by 16 clients, then nothing happens for a while, all daemons are ended and started
 again, the holder is killed, then the arbitrator. A second formation with short times is read by 64 clients in loops, and then its fence daemon by 24.
-It fails only if a ticket is lost, or not taken over and fenced exactly once. With 1 and 10 000 tickets it says which goals are met.
+A third one commits a configuration and gains an arbitrator.
+It fails only if a ticket is lost, or not taken over and fenced exactly once. With 10 000 tickets it says which goals are met.
 
 usage: bench.py [--programs DIRECTORY] [--simulator PROGRAM] [--booth DIRECTORY] [--tickets N …] [--prefix TEXT] [--idle S]
                 [--readers-for S] [--json] [--write FILE]
@@ -25,6 +26,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from bench_changes import changes
 from beside_booth import lacking, with_booth
 from crowd import ANSWER_S_MAX, MEMBERS, Crowd, resident_mib, ticket_names
 from goals import MANY, goals
@@ -84,6 +86,8 @@ ROWS = {
     "late_ms": f"{READERS} readers: latest heartbeat, ms late",
     "answers": f"{READERS} readers: answers/s",
     "published_ms": f"{FENCE_READERS} readers of sitegate-fenced: latest deadline, ms after its heartbeat left",
+    "apply_s": "`config apply` that changes every ticket: s",
+    "add_s": "`member add` of an arbitrator, until it votes: s",
     "simulator": "simulator, three members, seed 1: events/s",
     "simulator_messages": "the same run: messages/s, of which one event has up to 1024",
 }
@@ -101,6 +105,8 @@ def measure(programs, tickets, options, say):
     with tempfile.TemporaryDirectory(prefix="sitegate-bench.") as ground:
         crowd = Crowd(programs, ground, ticket_names(tickets, options.prefix), **SHORT)
         read_by_many(crowd, options, found, say)
+    with tempfile.TemporaryDirectory(prefix="sitegate-bench.") as ground:
+        found.update(changed(Crowd(programs, ground, ticket_names(tickets, options.prefix), **LONG), say))
     return found | simulate(options.simulator, tickets, say)
 
 
@@ -143,6 +149,21 @@ def with_tickets(crowd, options, found, say):
         say("killing the arbitrator, too")
         found["fenced_s"] = lose_all(crowd)
         found["lost_fenced"] = resident_mib(crowd.daemons["lyon", "sitegate-fenced"].pid)
+    finally:
+        crowd.remove()
+
+
+def changed(crowd, say):
+    crowd.prepare()
+    try:
+        crowd.start()
+        crowd.wish("grant", "*", "--site", "paris")
+        granted = held(crowd, "paris")
+        time.sleep(SETTLED_S)
+        say("changing the configuration and the members")
+        found = changes(crowd)
+        same(granted, held(crowd, "paris"))
+        return found
     finally:
         crowd.remove()
 
@@ -357,10 +378,10 @@ def table(all_found):
     for row, text in ROWS.items():
         figures = " | ".join(figure(all_found[number][row]) for number in numbers)
         lines.append(f"| {text} | {figures} |")
-    if 1 in all_found and MANY in all_found:
+    if MANY in all_found:
         lines += ["", "| goal with 10 000 tickets | | measured | |", "|---|---|---|---|"]
-        lines += [f"| {goal.what} | {goal.side} {goal.bound} | {figure(goal.found)} | {goal.verdict()} |"
-                  for goal in goals(all_found[1], all_found[MANY])]
+        lines += [f"| {goal.what} | at most {goal.bound} | {figure(goal.found)} | {goal.verdict()} |"
+                  for goal in goals(all_found, LONG["expire_s"] + LONG["acquire_after_s"])]
     return "\n".join(lines)
 
 
