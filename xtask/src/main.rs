@@ -144,7 +144,7 @@ fn keep_out(package: &str, tree: &BTreeSet<String>, unwanted: &[&str]) -> Result
 }
 
 /// The packages without I/O, clocks, threads and randomness.
-const PURE: [&str; 4] = ["sitegate-types", "sitegate-protocol", "sitegate-deadman", "sitegate-shell"];
+const PURE: [&str; 4] = ["sitegate-types", "sitegate-protocol", "sitegate-deadman", "sitegate-sans-io"];
 
 /// All that they may depend on beside each other, with what these bring along themselves.
 const IN_PURE: [&str; 18] = [

@@ -230,7 +230,7 @@ mod tests {
     use sitegate_fence_client::wire::{Name, Token};
 
     use sitegate_deadman::State;
-    use sitegate_shell::fence::ClientId;
+    use sitegate_sans_io::fence::ClientId;
 
     use super::*;
     use crate::journal::Journal;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
 use sitegate_member::settings::settings;
-use sitegate_member::wire::{Answer, Hello, Packet, decode, encode};
+use sitegate_member::wire::{Hello, HelloReply, Packet, decode, encode};
 use sitegate_protocol::{
     Accepted, Ballot, Body, Boot, Caller, Command, CommandId, Durable, Epoch, Event, Frame, Header,
     Identities, Identity, Incarnation, Key, Life, Lsn, Member, Nonce, Now, Raw, Record, Register, Settings,
@@ -19,7 +19,7 @@ const TICK_NS: u64 = 20_000_000;
 /// Steps: two bytes say what, the first one's low bits which kind and how much of the length; a frame follows.
 pub fn run(input: &[u8]) {
     let _ = decode::<Hello>(input);
-    let _ = decode::<Answer>(input);
+    let _ = decode::<HelloReply>(input);
     let Some((kind, mut rest)) = input.split_first() else { return };
     let mut paris = paris()[usize::from(*kind) % Standing::ALL.len()].clone();
     while let [what, how, after @ ..] = rest {

@@ -33,14 +33,14 @@ const RUSH: Duration = Duration::from_millis(500);
 pub struct Journal {
     directory: Arc<Path>,
     /// Unlike the standard library's, this queue takes memory only for what waits.
-    work: Sender<Work>,
+    work: Sender<WriterJob>,
     /// Entries that found no room here, and are not reported yet.
     lost: Arc<AtomicU64>,
     /// The same of those that the disk did not take.
     refused: Arc<AtomicU64>,
 }
 
-enum Work {
+enum WriterJob {
     /// Not before that instant.
     Write(Box<dyn Iterator<Item = Draft> + Send>, Moment, Instant),
     Sync(SyncSender<()>),
@@ -82,8 +82,8 @@ impl Journal {
         let refused = self.refused.swap(0, Ordering::Relaxed);
         let lost = self.lost.swap(0, Ordering::Relaxed) + refused;
         let gap = (lost > 0).then(|| entries_lost(lost));
-        let sent = self.work.try_send(Work::Write(Box::new(gap.into_iter().chain(drafts)), moment, due));
-        let Err(Work::Write(unsent, ..)) = sent.map_err(TrySendError::into_inner) else {
+        let sent = self.work.try_send(WriterJob::Write(Box::new(gap.into_iter().chain(drafts)), moment, due));
+        let Err(WriterJob::Write(unsent, ..)) = sent.map_err(TrySendError::into_inner) else {
             return refused;
         };
         let count = unsent.count() as u64 - u64::from(lost > 0);
@@ -94,7 +94,7 @@ impl Journal {
     /// Waits until everything is written and on the disk, for at most `within`. For the end of a daemon.
     pub fn sync(&self, within: Duration) {
         let (done, wait) = sync_channel(1);
-        if self.work.try_send(Work::Sync(done)).is_ok() {
+        if self.work.try_send(WriterJob::Sync(done)).is_ok() {
             // Late or never: the daemon ends anyway.
             let _ = wait.recv_timeout(within);
         }
@@ -103,7 +103,7 @@ impl Journal {
     /// Waits until what was handed over can be read, for a second at most; not at all if the disk is far behind.
     pub fn catch_up(&self) {
         let (mark, wait) = sync_channel(1);
-        if self.work.capacity() > WAITING_MAX / 2 && self.work.try_send(Work::Mark(mark)).is_ok() {
+        if self.work.capacity() > WAITING_MAX / 2 && self.work.try_send(WriterJob::Mark(mark)).is_ok() {
             let _ = wait.recv_timeout(Duration::from_secs(1));
         }
     }
@@ -129,13 +129,13 @@ const fn weight(draft: &Draft) -> u64 {
     }
 }
 
-fn write_all(mut files: Files, mut queue: Receiver<Work>, refused: &AtomicU64) {
+fn write_all(mut files: Files, mut queue: Receiver<WriterJob>, refused: &AtomicU64) {
     // To Linux a thread is a process here. If it fails, the journal is written all the same.
     let _ = rustix::process::getpriority_process(None)
         .and_then(|nice| rustix::process::setpriority_process(None, nice + NICER_BY));
     while let Some(work) = queue.blocking_recv() {
         match work {
-            Work::Write(drafts, moment, due) => {
+            WriterJob::Write(drafts, moment, due) => {
                 while Instant::now() < due && queue.len() < RUSH_MIN {
                     std::thread::sleep(RUSH / 50);
                 }
@@ -149,8 +149,8 @@ fn write_all(mut files: Files, mut queue: Receiver<Work>, refused: &AtomicU64) {
                     error!(%error, source = %error.source, "the journal cannot be written");
                 }
             }
-            Work::Mark(mark) => drop(mark),
-            Work::Sync(done) => {
+            WriterJob::Mark(mark) => drop(mark),
+            WriterJob::Sync(done) => {
                 if let Err(error) = files.sync() {
                     error!(%error, source = %error.source, "the journal cannot be synced");
                 }
@@ -182,7 +182,7 @@ mod tests {
             journal.write(vec![draft; count], Moment::new(Now::default()))
         };
         let mut kinds = || match queue.try_recv() {
-            Ok(Work::Write(drafts, ..)) => drafts.map(|draft| draft.content.kind()).collect::<Vec<_>>(),
+            Ok(WriterJob::Write(drafts, ..)) => drafts.map(|draft| draft.content.kind()).collect::<Vec<_>>(),
             _ => Vec::new(),
         };
         assert_eq!((write(1), write(2), write(1)), (0, 2, 1));

@@ -13,7 +13,7 @@ use sitegate_journal::content::{
     Witnesses,
 };
 use sitegate_journal::{Content, Draft, Entry, Journal, Moment, Unread, read_all, read_newest, verify};
-use sitegate_protocol::{Bar, Boot, Incarnation, Now, Proof, Raw, StandbyMode, Token};
+use sitegate_protocol::{Bar, Boot, FreeReason, Incarnation, Now, Raw, StandbyMode, Token};
 
 const GOLDEN: &str = include_str!("kinds.jsonl");
 const TOKEN: Token = Token(257);
@@ -32,7 +32,7 @@ fn votes() -> Vec<Content> {
         acquire_after_ms: 45_000,
         takeovers: 2,
     };
-    let free = ChosenValue::Free { holder: (), token: TOKEN, proof: Proof::Receipt };
+    let free = ChosenValue::Free { holder: (), token: TOKEN, proof: FreeReason::Receipt };
     let intent =
         ChosenValue::Intent { version: 5, wanted: Wanted::Managed, paused: true, attested: Some(TOKEN) };
     let promise = |register| Vote {

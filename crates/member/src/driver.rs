@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use sitegate_host::clock::{Alarm, boot_ns, raw_ns};
 use sitegate_protocol::{Boot, Command, CommandId, Durable, Event, Life, Now, Raw, Reply, Start, Timeouts};
-use sitegate_shell::MemberPump;
-use sitegate_shell::member::Lane;
+use sitegate_sans_io::MemberPump;
+use sitegate_sans_io::member::Lane;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep_until};
 
@@ -19,7 +19,7 @@ use crate::peers::{Frames, Peers};
 use crate::service::Service;
 use crate::shared::Shared;
 use crate::site::SiteEnd;
-use crate::store::{Proof, Store};
+use crate::store::{RunRecord, Store};
 
 mod batch;
 mod burst;
@@ -50,7 +50,7 @@ pub struct Parts {
     /// The store.
     pub store: Store,
     /// Its proof.
-    pub proof: Proof,
+    pub proof: RunRecord,
     /// How this process begins.
     pub start: Start,
     /// What connections share.

@@ -19,7 +19,7 @@ use tracing::{info, warn};
 use crate::config::{Configuration, Local};
 use crate::older::{mark_older, marked, unmark};
 use crate::shared::Shared;
-use crate::store::{self, CommitError, Loaded, OpenError, Owner, Proof, ProofError, withdraw_proof};
+use crate::store::{self, CommitError, Loaded, OpenError, Owner, ProofError, RunRecord, withdraw_proof};
 
 /// In the runtime directory: the node that goes on. Whoever stops the daemon in order to start it there has written it before (`conf/pacemaker/site`).
 const FILE: &str = "successor";
@@ -50,7 +50,7 @@ pub enum HandOverError {
     TooLate,
     /// The proof cannot be written.
     #[error(transparent)]
-    Proof(#[from] ProofError),
+    RunRecord(#[from] ProofError),
     /// The system does not tell one boot from another.
     #[error("cannot read the id of this boot")]
     Boot(#[from] io::Error),
@@ -94,7 +94,7 @@ fn give(configuration: &Configuration, within: Duration) -> Result<Vec<u8>, Hand
     let Loaded { store, durable, lsn } = open_once_free(configuration, within)?;
     let own = &durable.own;
     // What would let the member vote at once if it was started again here.
-    let proven = Proof::open(&local.runtime_dir, &boot_id()?, own.identity)?.proves(lsn);
+    let proven = RunRecord::open(&local.runtime_dir, &boot_id()?, own.identity)?.proves(lsn);
     if !proven || own.duty != Duty::None || own.formation.is_none() || marked(&local.state_dir)?.is_some() {
         return Err(HandOverError::NotNewest);
     }
@@ -143,7 +143,7 @@ pub fn take(configuration: &Configuration, store: &[u8]) -> Result<(), HandOverE
     store.adopt_file()?;
     let _lock = store.take_place()?;
     unmark(&local.state_dir)?;
-    Ok(Proof::open(&local.runtime_dir, &boot_id()?, own.identity)?.write(lsn)?)
+    Ok(RunRecord::open(&local.runtime_dir, &boot_id()?, own.identity)?.write(lsn)?)
 }
 
 #[cfg(test)]
@@ -179,7 +179,10 @@ mod tests {
             matches!(give(&one, WITHIN), Err(HandOverError::NotNewest)),
             "nothing proves that this is all"
         );
-        Proof::open(&one.local.runtime_dir, &boot_id().unwrap(), own.identity).unwrap().write(lsn).unwrap();
+        RunRecord::open(&one.local.runtime_dir, &boot_id().unwrap(), own.identity)
+            .unwrap()
+            .write(lsn)
+            .unwrap();
         let identity = SiteIdentity { identity: format!("{:x}", own.identity.0), incarnation: 4 };
         join(&two, &identity).unwrap();
         (dir, one, two)
@@ -192,7 +195,9 @@ mod tests {
     fn is_proven(configuration: &Configuration) -> bool {
         let loaded = opened(configuration);
         let runtime_dir = &configuration.local.runtime_dir;
-        Proof::open(runtime_dir, &boot_id().unwrap(), loaded.durable.own.identity).unwrap().proves(loaded.lsn)
+        RunRecord::open(runtime_dir, &boot_id().unwrap(), loaded.durable.own.identity)
+            .unwrap()
+            .proves(loaded.lsn)
     }
 
     fn duty(configuration: &Configuration) -> Duty {

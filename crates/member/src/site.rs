@@ -28,7 +28,7 @@ const RELOAD_WITHIN: Duration = Duration::from_secs(5);
 
 /// Something for the site to do.
 #[derive(Debug)]
-pub enum Work {
+pub enum SiteTask {
     /// For the fence daemon.
     Order(Order),
     /// Run the check before acquiring.
@@ -47,14 +47,14 @@ pub struct SiteEnd {
     pub events: mpsc::Receiver<Event>,
     /// Unbounded, as nothing may be lost and the loop may not wait; the other end empties it at once into tables with an
     /// entry for each ticket.
-    work: mpsc::UnboundedSender<Work>,
+    work: mpsc::UnboundedSender<SiteTask>,
 }
 
 /// The site's end.
 #[derive(Debug)]
 pub struct SitePort {
     /// What to do, in this order.
-    pub work: mpsc::UnboundedReceiver<Work>,
+    pub work: mpsc::UnboundedReceiver<SiteTask>,
     /// The result.
     pub events: mpsc::Sender<Event>,
     /// What the whole process shares.
@@ -75,13 +75,13 @@ pub struct SitePort {
 
 /// The way to tell a site that the configuration has changed.
 #[derive(Clone, Debug)]
-pub struct SiteReload(mpsc::UnboundedSender<Work>);
+pub struct SiteReload(mpsc::UnboundedSender<SiteTask>);
 
 impl SiteReload {
     /// Tells it, and waits until the protocol has the new settings, unless the fence daemon hangs. False if the site has ended.
     pub async fn tell(&self) -> bool {
         let (done, is_done) = oneshot::channel();
-        let told = self.0.send(Work::Reload(done)).is_ok();
+        let told = self.0.send(SiteTask::Reload(done)).is_ok();
         // Without an answer, the settings are renewed when the fence daemon is connected again.
         let _ = tokio::time::timeout(RELOAD_WITHIN, is_done).await;
         told
@@ -94,7 +94,7 @@ pub struct SiteWires {
     /// For the loop.
     pub end: SiteEnd,
     /// For [`SitePort::work`].
-    pub work: mpsc::UnboundedReceiver<Work>,
+    pub work: mpsc::UnboundedReceiver<SiteTask>,
     /// For [`SitePort::events`].
     pub events: mpsc::Sender<Event>,
     /// For reloads.
@@ -119,7 +119,7 @@ impl Default for SiteWires {
 }
 
 impl SiteEnd {
-    pub(crate) fn give(&self, work: impl Iterator<Item = Work>) {
+    pub(crate) fn give(&self, work: impl Iterator<Item = SiteTask>) {
         for one in work {
             // A site that has ended can do nothing more; the fence daemon knows its deadlines.
             let _ = self.work.send(one);

@@ -25,4 +25,4 @@ pub use layout::{DATABASE_OFFSET, FORMAT_VERSION};
 pub use open::{create, open};
 pub(crate) use open::{identity_in, is_there, receive};
 pub use owner::Owner;
-pub use proof::{Proof, ProofError, withdraw_proof};
+pub use proof::{ProofError, RunRecord, withdraw_proof};

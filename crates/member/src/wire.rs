@@ -1,6 +1,6 @@
 //! What goes over a peer connection, as bytes: a length of four bytes, big endian, then that many bytes of postcard.
 //!
-//! The caller sends a [`Hello`], the other side answers with an [`Answer`], then the caller sends [`Packet`]s for as long
+//! The caller sends a [`Hello`], the other side answers with an [`HelloReply`], then the caller sends [`Packet`]s for as long
 //! as the connection lasts and the other side only answers a [`probe()`]. If the ranks of their [`Sender`]s differ,
 //! the side with the newer membership sends it right after the answer. `tests/golden` holds the bytes of every version.
 
@@ -12,7 +12,7 @@ mod message;
 mod probe;
 
 pub use hello::{
-    Answer, Extras, Hello, Lane, Refused, Sender, VERSION_CHANGES, VERSION_NEWEST, VERSION_OLDEST,
+    Extras, Hello, HelloReply, Lane, Refused, Sender, VERSION_CHANGES, VERSION_NEWEST, VERSION_OLDEST,
 };
 pub use message::{WireError, decode, encode, read_length, read_message, read_rest, write_message};
 pub use probe::{ECHO, PADDING_BYTES_MAX, VERSION_PROBES, padding_of, probe};

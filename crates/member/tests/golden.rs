@@ -9,11 +9,11 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 use sitegate_member::wire::{
-    Answer, ECHO, Extras, Hello, Lane, Packet, Refused, Sender, decode, encode, probe,
+    ECHO, Extras, Hello, HelloReply, Lane, Packet, Refused, Sender, decode, encode, probe,
 };
 use sitegate_protocol::{
-    Accepted, Author, Ballot, Body, Boot, Claim, Done, Epoch, Errand, Frame, Header, Identities, Identity,
-    Incarnation, Intent, Key, Life, Lsn, MemberId, Nonce, Ownership, Proof, Refusal, Register, Reply,
+    Accepted, Author, Ballot, Body, Boot, Claim, Done, Epoch, Errand, Frame, FreeReason, Header, Identities,
+    Identity, Incarnation, Intent, Key, Life, Lsn, MemberId, Nonce, Ownership, Refusal, Register, Reply,
     RequestId, Span, Standby, StandbyMode, Sureness, Takeover, Takeovers, Tenancy, TicketName, Token, Value,
     Wanted,
 };
@@ -54,7 +54,7 @@ fn held() -> Value {
 }
 
 fn free() -> Ownership {
-    Ownership::Free { last_token: Token(1793), proof: Proof::Receipt, takeovers: Takeovers::NONE }
+    Ownership::Free { last_token: Token(1793), proof: FreeReason::Receipt, takeovers: Takeovers::NONE }
 }
 
 fn intent() -> Value {
@@ -235,11 +235,11 @@ fn hello() -> Hello {
     }
 }
 
-fn answers() -> [(&'static str, Answer); 3] {
+fn answers() -> [(&'static str, HelloReply); 3] {
     [
-        ("welcome", Answer::Welcome { version: 1, configuration: [0x33; 32] }),
-        ("refused-version", Answer::Refused(Refused::Version { oldest: 1, newest: 1 })),
-        ("refused-id-map", Answer::Refused(Refused::IdMap)),
+        ("welcome", HelloReply::Welcome { version: 1, configuration: [0x33; 32] }),
+        ("refused-version", HelloReply::Refused(Refused::Version { oldest: 1, newest: 1 })),
+        ("refused-id-map", HelloReply::Refused(Refused::IdMap)),
     ]
 }
 
@@ -289,7 +289,7 @@ fn version_1_is_read_as_ever() {
     let golden = lines(VERSION_1);
     assert_eq!(Hello::decode(&golden["hello"]).unwrap(), hello());
     for (name, answer) in answers() {
-        assert_eq!(Answer::decode(&golden[name]).unwrap(), answer);
+        assert_eq!(HelloReply::decode(&golden[name]).unwrap(), answer);
     }
     for (name, body) in bodies() {
         let read: Packet = decode(&golden[format!("packet/{name}").as_str()]).unwrap();
@@ -302,7 +302,7 @@ fn version_2_is_written_and_read_as_ever() {
     let golden = lines(VERSION_2);
     let extras = |is_path_check| Extras { release: "0.1.0".into(), is_path_check };
     let hello = Hello { newest: 2, ..hello() };
-    let welcome = Answer::Welcome { version: 2, configuration: [0x33; 32] };
+    let welcome = HelloReply::Welcome { version: 2, configuration: [0x33; 32] };
     let written = BTreeMap::from([
         ("hello", extras(false).after(hello.encode())),
         ("hello-path-check", extras(true).after(hello.encode())),
@@ -314,8 +314,8 @@ fn version_2_is_written_and_read_as_ever() {
     assert_eq!(golden, written);
     assert_eq!(Hello::decode(&golden["hello"]).unwrap(), hello);
     assert_eq!(Extras::of::<Hello>(&golden["hello-path-check"]), Some(extras(true)));
-    assert_eq!(Answer::decode(&golden["welcome"]).unwrap(), welcome);
-    assert_eq!(Extras::of::<Answer>(&golden["welcome"]), Some(extras(false)));
+    assert_eq!(HelloReply::decode(&golden["welcome"]).unwrap(), welcome);
+    assert_eq!(Extras::of::<HelloReply>(&golden["welcome"]), Some(extras(false)));
     assert_eq!(Extras::of::<Hello>(&lines(VERSION_1)["hello"]), None);
 }
 
@@ -379,13 +379,13 @@ fn version_3_is_written_and_read_as_ever() {
     let extras = Extras { release: "0.1.0".into(), is_path_check: false };
     let (new, old) =
         (Sender { id: member(4), rank: None }, Sender { id: member(1), rank: Some((1, Epoch(6))) });
-    let answer = |answer: Answer| old.after(extras.after(answer.encode()));
+    let answer = |answer: HelloReply| old.after(extras.after(answer.encode()));
     let handshake = [
         ("hello", new.after(extras.after(Hello { newest: 3, ..hello() }.encode()))),
-        ("welcome", answer(Answer::Welcome { version: 3, configuration: [0x33; 32] })),
-        ("refused-not-listed", answer(Answer::Refused(Refused::NotListed))),
-        ("refused-caller-retired", answer(Answer::Refused(Refused::CallerRetired))),
-        ("refused-retired", answer(Answer::Refused(Refused::Retired))),
+        ("welcome", answer(HelloReply::Welcome { version: 3, configuration: [0x33; 32] })),
+        ("refused-not-listed", answer(HelloReply::Refused(Refused::NotListed))),
+        ("refused-caller-retired", answer(HelloReply::Refused(Refused::CallerRetired))),
+        ("refused-retired", answer(HelloReply::Refused(Refused::Retired))),
         ("membership", encode(&membership(MembershipPhase::Settled))),
     ];
     let mut written: Vec<_> = handshake.into_iter().map(|(name, bytes)| (name.to_owned(), bytes)).collect();
@@ -397,7 +397,7 @@ fn version_3_is_written_and_read_as_ever() {
     let golden = lines(VERSION_3);
     assert_eq!(golden, written.iter().map(|(name, bytes)| (name.as_str(), bytes.clone())).collect());
     assert_eq!(Sender::of::<Hello>(&golden["hello"]), Some(new));
-    assert_eq!(Sender::of::<Answer>(&golden["welcome"]), Some(old));
+    assert_eq!(Sender::of::<HelloReply>(&golden["welcome"]), Some(old));
     assert_eq!(Sender::of::<Hello>(&lines(VERSION_2)["hello"]), None);
     for (name, body) in bodies_of_version_3() {
         assert!(body.is_of_changing_formation(), "{name}");

@@ -12,8 +12,8 @@ use sitegate_member::config::{Configuration, Formation, Local};
 use sitegate_member::journal::{Draft, Voted, describe, describe_command};
 use sitegate_member::settings::Names;
 use sitegate_protocol::{
-    Author, Ballot, Bar, Boot, Caller, Command, Deadline, Epoch, GiveUp, Identities, Incarnation, Intent,
-    Key, MemberId, Note, Now, Ownership, Proof, Raw, Record, Register, Span, Standby, StandbyMode, Takeover,
+    Author, Ballot, Bar, Boot, Caller, Command, Deadline, Epoch, FreeReason, GiveUp, Identities, Incarnation,
+    Intent, Key, MemberId, Note, Now, Ownership, Raw, Record, Register, Span, Standby, StandbyMode, Takeover,
     Takeovers, Tenancy, TicketName, Token, Value, Wanted,
 };
 
@@ -121,10 +121,10 @@ fn records() -> Vec<Record> {
     let identities = Identities { epoch: Epoch(4), of: BTreeMap::new() };
     let values = [
         (Key::Ownership(db()), Value::Ownership(held())),
-        (Key::Ownership(db()), free(Proof::Never)),
-        (Key::Ownership(db()), free(Proof::Receipt)),
-        (Key::Ownership(db()), free(Proof::Waited)),
-        (Key::Ownership(db()), free(Proof::Attested)),
+        (Key::Ownership(db()), free(FreeReason::Never)),
+        (Key::Ownership(db()), free(FreeReason::Receipt)),
+        (Key::Ownership(db()), free(FreeReason::Waited)),
+        (Key::Ownership(db()), free(FreeReason::Attested)),
         (Key::Intent(db()), Value::Intent(Arc::new(intent(Wanted::Managed { preferred: Some(member(2)) })))),
         (Key::Intent(db()), Value::Intent(Arc::new(Intent::initial()))),
         (Key::Standby(member(2)), Value::Standby(standby)),

@@ -12,7 +12,7 @@ use serde_json::json;
 use sitegate_member::config::{Formation as FormationFile, MemberName, TlsFiles};
 use sitegate_member::tls::{Credentials, Service, server_name};
 use sitegate_member::wire::{
-    Answer, ECHO, Hello, Lane, PACKET_BYTES_MAX, PADDING_BYTES_MAX, Packet, Refused, encode, probe,
+    ECHO, Hello, HelloReply, Lane, PACKET_BYTES_MAX, PADDING_BYTES_MAX, Packet, Refused, encode, probe,
 };
 use sitegate_protocol::{
     Body, Boot, Epoch, Frame, Header, Identity, Incarnation, Life, Lsn, MemberId, Nonce,
@@ -183,13 +183,13 @@ fn write_message(stream: &mut Tls, message: &[u8]) {
     stream.flush().unwrap();
 }
 
-fn greet(stream: &mut Tls, hello: &Hello) -> Answer {
+fn greet(stream: &mut Tls, hello: &Hello) -> HelloReply {
     write_message(stream, &hello.encode());
     let mut length = [0; 4];
     stream.read_exact(&mut length).unwrap();
     let mut answer = vec![0; u32::from_be_bytes(length) as usize];
     stream.read_exact(&mut answer).unwrap();
-    Answer::decode(&answer).unwrap()
+    HelloReply::decode(&answer).unwrap()
 }
 
 #[test]
@@ -199,7 +199,10 @@ fn a_member_that_talks_nonsense_is_cut_off_or_passed_over() {
     let garbage = [&8_u32.to_be_bytes()[..], &[0xff; 8]].concat();
     for bytes in [oversized, garbage, probe(PADDING_BYTES_MAX + 1)] {
         let (mut stream, formation) = as_lyon(&mut held);
-        assert!(matches!(greet(&mut stream, &Hello::new(&formation, Lane::Bulk, 1)), Answer::Welcome { .. }));
+        assert!(matches!(
+            greet(&mut stream, &Hello::new(&formation, Lane::Bulk, 1)),
+            HelloReply::Welcome { .. }
+        ));
         stream.write_all(&bytes).unwrap();
         assert!(is_closed(&mut stream));
     }
@@ -226,7 +229,7 @@ fn probes_are_echoed_in_version_2_and_version_1_is_still_spoken() {
     let mut held = Held::new();
     let (mut stream, formation) = as_lyon(&mut held);
     let hello = Hello::new(&formation, Lane::Bulk, 1);
-    assert!(matches!(greet(&mut stream, &hello), Answer::Welcome { version: 2, .. }));
+    assert!(matches!(greet(&mut stream, &hello), HelloReply::Welcome { version: 2, .. }));
     for padding in [0, PADDING_BYTES_MAX] {
         stream.write_all(&probe(padding)).unwrap();
         let mut echo = [1];
@@ -236,7 +239,10 @@ fn probes_are_echoed_in_version_2_and_version_1_is_still_spoken() {
 
     assert!(held.daemons.remove(1).stop().success());
     let (mut stream, _) = as_lyon(&mut held);
-    assert!(matches!(greet(&mut stream, &Hello { newest: 1, ..hello }), Answer::Welcome { version: 1, .. }));
+    assert!(matches!(
+        greet(&mut stream, &Hello { newest: 1, ..hello }),
+        HelloReply::Welcome { version: 1, .. }
+    ));
     wait_for("lyon to be shown as an older member", || {
         let lyon = held.daemons[0].get("/v1/status").json()["members"][1].clone();
         (lyon["protocol_version"] == 1 && lyon["version"].is_null()).then_some(())
@@ -261,10 +267,10 @@ fn versions_and_id_maps_that_do_not_fit_are_refused() {
     let mut held = Held::new();
     let (mut stream, formation) = as_lyon(&mut held);
     let newer = Hello { oldest: 7, newest: 9, ..Hello::new(&formation, Lane::Bulk, 1) };
-    assert_eq!(greet(&mut stream, &newer), Answer::Refused(Refused::Version { oldest: 1, newest: 3 }));
+    assert_eq!(greet(&mut stream, &newer), HelloReply::Refused(Refused::Version { oldest: 1, newest: 3 }));
     let (mut stream, formation) = as_lyon(&mut held);
     let other = Hello { id_map: [7; 32], ..Hello::new(&formation, Lane::Bulk, 1) };
-    assert_eq!(greet(&mut stream, &other), Answer::Refused(Refused::IdMap));
+    assert_eq!(greet(&mut stream, &other), HelloReply::Refused(Refused::IdMap));
     held.formation.members[0].wait_for_log(&["ERROR", "refused a member", "member=lyon"]);
     held.is_unharmed();
 }
@@ -428,6 +434,6 @@ fn earlier_versions_are_refused_once_the_formation_has_changed() {
     let paris = &held.daemons[0];
     let text = format!("{}[ticket.web]\n", paris.get("/v1/config").json()["text"].as_str().unwrap());
     paris.change("/v1/config", &json!({ "text": text }));
-    assert_eq!(greet(&mut before, &earlier), Answer::Refused(Refused::Version { oldest: 3, newest: 3 }));
+    assert_eq!(greet(&mut before, &earlier), HelloReply::Refused(Refused::Version { oldest: 3, newest: 3 }));
     paris.files.wait_for_log(&["refused a member", "needs a later one: upgrade it"]);
 }

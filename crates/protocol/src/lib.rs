@@ -71,7 +71,7 @@ pub use membership::{
 pub use message::{Body, Report, RequestId, Sureness};
 pub use note::{Bar, GiveUp, Note};
 pub use order::{Extension, FenceEvent, FenceReason, FenceReport, Order, Tickets};
-pub use ownership::{Ownership, Proof, Takeover, Takeovers, Tenancy};
+pub use ownership::{FreeReason, Ownership, Takeover, Takeovers, Tenancy};
 pub use quorum::{majority, readmitters, witnesses};
 pub use refusal::Refusal;
 pub use register::{Accepted, Outbid, Register, Vote};

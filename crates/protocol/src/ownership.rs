@@ -13,7 +13,7 @@ pub enum Ownership {
         /// The token of the last tenure.
         last_token: Token,
         /// Why it is certain that nobody runs its resources.
-        proof: Proof,
+        proof: FreeReason,
         /// Carried on from the last tenure.
         takeovers: Takeovers,
     },
@@ -24,11 +24,11 @@ pub enum Ownership {
 impl Ownership {
     /// Before the first grant.
     pub const NEVER: Self =
-        Self::Free { last_token: Token(0), proof: Proof::Never, takeovers: Takeovers::NONE };
+        Self::Free { last_token: Token(0), proof: FreeReason::Never, takeovers: Takeovers::NONE };
 
     /// What a site reports once it has given up a manual ticket, or has never held it.
     pub(crate) const fn released(last_token: Token) -> Self {
-        Self::Free { last_token, proof: Proof::Receipt, takeovers: Takeovers::NONE }
+        Self::Free { last_token, proof: FreeReason::Receipt, takeovers: Takeovers::NONE }
     }
 
     /// The tenancy, if held.
@@ -98,7 +98,7 @@ pub enum Takeover {
 
 /// Why it is certain that a free ticket's resources do not run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Proof {
+pub enum FreeReason {
     /// There never was a tenure.
     Never,
     /// The holder's fence daemon wrote a receipt.

@@ -1,9 +1,9 @@
 //! What a member's desk asks of the fence daemon and what it is told, in the words of each.
 
 use sitegate_protocol::{CheckId, CheckResult, FenceReport, Order, TicketName, Token};
-use sitegate_shell::FencePump;
-use sitegate_shell::fence::{self, Asker, ClientId, Extended};
-use sitegate_shell::site::{Answer, Notice, Renewal, Renewed};
+use sitegate_sans_io::FencePump;
+use sitegate_sans_io::fence::{self, Asker, ClientId, Extended};
+use sitegate_sans_io::site::{Notice, OrderOutcome, Renewal, Renewed};
 use sitegate_types::{self as wire, Incarnation, Now, Reason};
 
 /// Who has asked, and for what.
@@ -33,7 +33,7 @@ pub(crate) enum Message {
     Unlinked,
     /// Other fence plans are in force.
     Replanned,
-    Answer(Order, Answer),
+    Answer(Order, OrderOutcome),
     Renewed(Vec<Renewal>, Result<Renewed, String>),
     Notice(Notice),
     Checked(TicketName, CheckId, CheckResult),
@@ -73,32 +73,32 @@ pub(crate) fn ask(pump: &mut FencePump<Asked>, now: Now, request: Request, incar
 }
 
 /// What the desk is answered.
-pub(crate) fn answered(request: Request, answer: fence::Answer) -> Message {
+pub(crate) fn answered(request: Request, answer: fence::FenceReply) -> Message {
     match (request, answer) {
-        (Request::Renew(renewals), fence::Answer::Extended(Extended { refused, cohorts, unknown })) => {
+        (Request::Renew(renewals), fence::FenceReply::Extended(Extended { refused, cohorts, unknown })) => {
             let refused = refused.into_iter().map(|(name, token, _)| (name, token)).collect();
             Message::Renewed(renewals, Ok(Renewed { refused, cohorts, unknown }))
         }
         (Request::Renew(renewals), answer) => Message::Renewed(renewals, Err(format!("{answer:?}"))),
-        (Request::Order(Order::Arm(ticket, token, asked)), fence::Answer::Armed(deadline))
+        (Request::Order(Order::Arm(ticket, token, asked)), fence::FenceReply::Armed(deadline))
             if ticket.as_str() == WITHOUT_START =>
         {
-            Message::Answer(Order::Arm(ticket, token, asked), Answer::Ready(deadline))
+            Message::Answer(Order::Arm(ticket, token, asked), OrderOutcome::Ready(deadline))
         }
         (Request::Order(order), answer) => Message::Answer(order, answer_of(answer)),
     }
 }
 
-fn answer_of(answer: fence::Answer) -> Answer {
+fn answer_of(answer: fence::FenceReply) -> OrderOutcome {
     match answer {
-        fence::Answer::Armed(deadline) => Answer::Armed(deadline),
-        fence::Answer::Extended(_) => unreachable!("no order is answered like that"),
-        fence::Answer::Started(failed) | fence::Answer::Stopped(failed) => {
-            failed.map_or(Answer::Ended, Answer::Failed)
+        fence::FenceReply::Armed(deadline) => OrderOutcome::Armed(deadline),
+        fence::FenceReply::Extended(_) => unreachable!("no order is answered like that"),
+        fence::FenceReply::Started(failed) | fence::FenceReply::Stopped(failed) => {
+            failed.map_or(OrderOutcome::Ended, OrderOutcome::Failed)
         }
-        fence::Answer::Receipt(receipt) => Answer::Receipt(receipt.token),
-        fence::Answer::Refused(refusal) => Answer::Failed(refusal.to_string()),
-        fence::Answer::Failed(why) => Answer::Failed(why),
+        fence::FenceReply::Receipt(receipt) => OrderOutcome::Receipt(receipt.token),
+        fence::FenceReply::Refused(refusal) => OrderOutcome::Failed(refusal.to_string()),
+        fence::FenceReply::Failed(why) => OrderOutcome::Failed(why),
     }
 }
 

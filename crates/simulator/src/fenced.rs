@@ -1,14 +1,14 @@
 //! A fence daemon around the real deadman: its disk, its runtime directory, and what runs under it.
 
-mod deeds;
+mod actions;
 mod process;
 
 use std::collections::{BTreeMap, VecDeque};
 
 use sitegate_deadman::{Deadman, Leases, Record, RunId, Saved, State, View};
 use sitegate_protocol::{FenceReport, Token};
-use sitegate_shell::FencePump;
-use sitegate_shell::site::Line;
+use sitegate_sans_io::FencePump;
+use sitegate_sans_io::site::Line;
 use sitegate_types::{Incarnation, Name};
 
 use crate::asked::{Asked, Request};

@@ -2,7 +2,7 @@
 //! their time, connections break, and answers are lost with them.
 
 use sitegate_deadman::{Deadman, State};
-use sitegate_shell::site::{Deed, Line};
+use sitegate_sans_io::site::{Line, SiteAction};
 use sitegate_types::Incarnation;
 
 use crate::asked::{DESK, Message, Request, ask};
@@ -17,23 +17,23 @@ impl World {
     /// Does what the desk of `i` wants done.
     pub(crate) fn work_desk(&mut self, i: usize) {
         let generation = self.nodes[i].generation;
-        while let Some(deed) = self.nodes[i].process.as_mut().and_then(|process| process.desk.next()) {
-            match deed {
+        while let Some(action) = self.nodes[i].process.as_mut().and_then(|process| process.desk.next()) {
+            match action {
                 // In a turn of its own.
-                Deed::Tell(event) => {
+                SiteAction::Tell(event) => {
                     self.schedule(self.time, Happening::Member { node: i, generation, event });
                 }
-                Deed::Connect(line) => {
+                SiteAction::Connect(line) => {
                     let takes = self.ipc(i);
                     let hello = Happening::Connect { node: i, generation, line };
                     self.schedule(self.time + takes, hello);
                 }
-                Deed::Ask(line, order) => self.ask(i, line, Request::Order(order)),
-                Deed::Renew(line, renewals) => self.ask(i, line, Request::Renew(renewals)),
-                Deed::Check(ticket, check) => self.run_check(i, ticket, check),
-                Deed::Complain(order, why) => self.trace(i, || format!("{order:?}: {why}")),
+                SiteAction::Ask(line, order) => self.ask(i, line, Request::Order(order)),
+                SiteAction::Renew(line, renewals) => self.ask(i, line, Request::Renew(renewals)),
+                SiteAction::Check(ticket, check) => self.run_check(i, ticket, check),
+                SiteAction::Complain(order, why) => self.trace(i, || format!("{order:?}: {why}")),
                 // Whoever finds something ill asks whether it is watched.
-                Deed::Watch(..) | Deed::Unwatch(..) => {}
+                SiteAction::Watch(..) | SiteAction::Unwatch(..) => {}
             }
         }
     }

@@ -7,7 +7,7 @@ use sitegate_protocol::{
     Durable, Event, Identity, Lsn, Member, MemberId, Now, Record, Role, Settings, Store, TicketName, Token,
     Turn, never_regresses,
 };
-use sitegate_shell::{MemberPump, SitePump};
+use sitegate_sans_io::{MemberPump, SitePump};
 
 use crate::clock::{Clocks, Time};
 use crate::fault::Slow;

@@ -1,12 +1,12 @@
-//! A member's process: the pumps that the daemons run (`crates/shell`), with a disk, a network and clocks that are simulated.
+//! A member's process: the pumps that the daemons run (`crates/sans-io`), with a disk, a network and clocks that are simulated.
 
 use sitegate_protocol::{
     CheckId, CheckResult, Effects, Event, Frame, Lsn, MemberId, Misbehaved, Nonce, Note, Now, Start,
     TicketName, Turn, ValidFrame,
 };
-use sitegate_shell::member::{Deed, Handled, Next};
-use sitegate_shell::site::Line;
-use sitegate_shell::{MemberPump, SitePump};
+use sitegate_sans_io::member::{Handled, MemberAction, Next};
+use sitegate_sans_io::site::Line;
+use sitegate_sans_io::{MemberPump, SitePump};
 
 use crate::asked::Message;
 use crate::clock::{MS, SECOND, Time};
@@ -105,11 +105,11 @@ impl World {
             process.read();
             match process.pump.next(now) {
                 Next::Handled(handled) => self.handled(i, now, handled),
-                Next::Do(Deed::Commit(turn, proposals)) => {
+                Next::Do(MemberAction::Commit(turn, proposals)) => {
                     self.commit(i, *turn);
                     self.propose(i, proposals);
                 }
-                Next::Do(Deed::Effects(effects)) => self.carry_out(i, effects),
+                Next::Do(MemberAction::Effects(effects)) => self.carry_out(i, effects),
                 Next::Wait => break,
             }
         }

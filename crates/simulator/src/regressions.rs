@@ -30,7 +30,7 @@ use sitegate_protocol::{
     Body, Caller, Command, CommandId, Epoch, Event, FenceReason, Frame, Header, Intent, Key, Lsn, MemberId,
     Order, Ownership, Reply, Role, RoundView, TicketSettings, TicketView, Token,
 };
-use sitegate_shell::fence::ClientId;
+use sitegate_sans_io::fence::ClientId;
 use sitegate_types::Reason;
 
 use crate::asked::{Asked, Request};

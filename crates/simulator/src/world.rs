@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use sitegate_protocol::{Event, Frame, Identity, Note};
-use sitegate_shell::site::Line;
+use sitegate_sans_io::site::Line;
 
 use crate::asked::Message;
 use crate::checks::Checks;

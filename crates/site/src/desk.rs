@@ -8,10 +8,10 @@ use sitegate_fence_client::{Client, Event as FencedEvent, Events};
 use sitegate_host::program::Runner;
 use sitegate_member::driver::now;
 use sitegate_member::journal::{Content, Draft, Moment};
-use sitegate_member::site::{SitePort, Work};
+use sitegate_member::site::{SitePort, SiteTask};
 use sitegate_protocol::{CheckId, CheckResult, Event, Order, TicketName};
-use sitegate_shell::SitePump;
-use sitegate_shell::site::{Answer, Deed, Line, Renewal, Renewed};
+use sitegate_sans_io::SitePump;
+use sitegate_sans_io::site::{Line, OrderOutcome, Renewal, Renewed, SiteAction};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinSet, yield_now};
 use tracing::warn;
@@ -60,7 +60,7 @@ pub(super) struct Desk {
     /// Reloads that are done once the loop has been told all that waits for it.
     reloaded: Vec<oneshot::Sender<()>>,
     fenced_reloads: u64,
-    answers: Replies<(Line, Order, Answer)>,
+    answers: Replies<(Line, Order, OrderOutcome)>,
     renewed: Replies<(Line, Vec<Renewal>, Result<Renewed, String>)>,
     checked: Both<(TicketName, CheckId, CheckResult)>,
     ill: Both<Ill>,
@@ -109,8 +109,8 @@ impl Desk {
     /// Does one thing, and what it leads to; false once there is nobody to do it for.
     async fn once(&mut self) -> bool {
         let mut done = 0;
-        while let Some(deed) = self.pump.next() {
-            self.carry_out(deed);
+        while let Some(action) = self.pump.next() {
+            self.carry_out(action);
             done += 1;
         }
         if done >= AT_ONCE / 2 {
@@ -152,25 +152,25 @@ impl Desk {
         true
     }
 
-    fn take_on(&mut self, work: Work) {
+    fn take_on(&mut self, work: SiteTask) {
         match work {
-            Work::Order(order) => self.pump.order(order),
-            Work::Check(ticket, check) => self.pump.check(ticket, check),
-            Work::Said(ticket, said) => self.said.send_modify(|all| drop(all.insert(ticket, said))),
-            Work::Reload(done) => self.reload(done),
+            SiteTask::Order(order) => self.pump.order(order),
+            SiteTask::Check(ticket, check) => self.pump.check(ticket, check),
+            SiteTask::Said(ticket, said) => self.said.send_modify(|all| drop(all.insert(ticket, said))),
+            SiteTask::Reload(done) => self.reload(done),
         }
     }
 
-    fn carry_out(&mut self, deed: Deed) {
-        match deed {
-            Deed::Tell(event) => self.telling.push_back(event),
-            Deed::Connect(line) => self.connect(line),
-            Deed::Ask(line, order) => self.ask(line, order),
-            Deed::Renew(line, renewals) => self.renew(line, renewals),
-            Deed::Check(ticket, check) => self.check(ticket, check),
-            Deed::Watch(ticket, token) => self.begin_checking(&ticket, token),
-            Deed::Unwatch(ticket) => drop(self.checking.remove(&ticket)),
-            Deed::Complain(order, why) => requests::complain(&order, &why),
+    fn carry_out(&mut self, action: SiteAction) {
+        match action {
+            SiteAction::Tell(event) => self.telling.push_back(event),
+            SiteAction::Connect(line) => self.connect(line),
+            SiteAction::Ask(line, order) => self.ask(line, order),
+            SiteAction::Renew(line, renewals) => self.renew(line, renewals),
+            SiteAction::Check(ticket, check) => self.check(ticket, check),
+            SiteAction::Watch(ticket, token) => self.begin_checking(&ticket, token),
+            SiteAction::Unwatch(ticket) => drop(self.checking.remove(&ticket)),
+            SiteAction::Complain(order, why) => requests::complain(&order, &why),
         }
     }
 

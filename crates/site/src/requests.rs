@@ -3,7 +3,7 @@
 use sitegate_fence_client::ClientError;
 use sitegate_fence_client::request::{Reply, Request};
 use sitegate_protocol::{Incarnation, Order};
-use sitegate_shell::site::{Answer, Renewal, Renewed};
+use sitegate_sans_io::site::{OrderOutcome, Renewal, Renewed};
 use tracing::{debug, error, warn};
 
 use super::convert::reason;
@@ -20,14 +20,18 @@ pub(super) fn request(order: Order, incarnation: Incarnation) -> Request {
 }
 
 /// What the reply to that means.
-pub(super) fn answer(order: &Order, reply: Result<Reply, ClientError>) -> Answer {
+pub(super) fn answer(order: &Order, reply: Result<Reply, ClientError>) -> OrderOutcome {
     match (order, reply) {
-        (Order::Arm(..), Ok(Reply::Armed { deadline, nothing_to_start: true })) => Answer::Ready(deadline),
-        (Order::Arm(..), Ok(Reply::Armed { deadline, .. })) => Answer::Armed(deadline),
+        (Order::Arm(..), Ok(Reply::Armed { deadline, nothing_to_start: true })) => {
+            OrderOutcome::Ready(deadline)
+        }
+        (Order::Arm(..), Ok(Reply::Armed { deadline, .. })) => OrderOutcome::Armed(deadline),
         (Order::Start(..), Ok(Reply::Started { failed }))
-        | (Order::Stop(..), Ok(Reply::Stopped { failed })) => failed.map_or(Answer::Ended, Answer::Failed),
-        (Order::Fence(..), Ok(Reply::Receipt(receipt))) => Answer::Receipt(receipt.token),
-        (_, reply) => Answer::Failed(why_not(reply)),
+        | (Order::Stop(..), Ok(Reply::Stopped { failed })) => {
+            failed.map_or(OrderOutcome::Ended, OrderOutcome::Failed)
+        }
+        (Order::Fence(..), Ok(Reply::Receipt(receipt))) => OrderOutcome::Receipt(receipt.token),
+        (_, reply) => OrderOutcome::Failed(why_not(reply)),
     }
 }
 

@@ -10,14 +10,14 @@ use crate::wait::PATIENCE;
 
 /// An answer, whole.
 #[derive(Clone, Debug)]
-pub struct Answer {
+pub struct HttpReply {
     /// Its code.
     pub status: u16,
     /// Without the head.
     pub body: String,
 }
 
-impl Answer {
+impl HttpReply {
     /// The body as JSON.
     #[must_use]
     pub fn json(&self) -> Value {
@@ -54,19 +54,19 @@ impl Unix {
 
     /// Asks with GET.
     #[must_use]
-    pub fn get(&self, path: &str) -> Answer {
+    pub fn get(&self, path: &str) -> HttpReply {
         ask(self.connect().unwrap(), &get(path)).unwrap()
     }
 
     /// `None` if nobody answers.
     #[must_use]
-    pub fn try_get(&self, path: &str) -> Option<Answer> {
+    pub fn try_get(&self, path: &str) -> Option<HttpReply> {
         ask(self.connect().ok()?, &get(path)).ok()
     }
 
     /// Asks with POST.
     #[must_use]
-    pub fn post(&self, path: &str, body: &Value) -> Answer {
+    pub fn post(&self, path: &str, body: &Value) -> HttpReply {
         ask(self.connect().unwrap(), &post(path, body)).unwrap()
     }
 }
@@ -91,19 +91,19 @@ pub fn post(path: &str, body: &Value) -> String {
 ///
 /// # Errors
 /// Those of `stream`, and an answer that is none.
-pub fn ask(mut stream: impl Read + Write, request: &str) -> std::io::Result<Answer> {
+pub fn ask(mut stream: impl Read + Write, request: &str) -> std::io::Result<HttpReply> {
     stream.write_all(request.as_bytes())?;
     let mut bytes = Vec::new();
     stream.read_to_end(&mut bytes)?;
     parse(&bytes).ok_or_else(|| std::io::ErrorKind::UnexpectedEof.into())
 }
 
-fn parse(bytes: &[u8]) -> Option<Answer> {
+fn parse(bytes: &[u8]) -> Option<HttpReply> {
     let text = String::from_utf8_lossy(bytes);
     let (head, body) = text.split_once("\r\n\r\n")?;
     let status = head.split(' ').nth(1)?.parse().ok()?;
     let chunked = head.to_ascii_lowercase().contains("transfer-encoding: chunked");
-    Some(Answer { status, body: if chunked { unchunk(body) } else { body.to_owned() } })
+    Some(HttpReply { status, body: if chunked { unchunk(body) } else { body.to_owned() } })
 }
 
 fn unchunk(mut body: &str) -> String {

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use sitegate_journal::content::{self, ChosenValue, Register, Until, Wanted};
 use sitegate_journal::{Content, Entry};
-use sitegate_protocol::{Ballot, Now, Proof, Token};
+use sitegate_protocol::{Ballot, FreeReason, Now, Token};
 
 use crate::quorum::Epoch;
 
@@ -357,7 +357,9 @@ impl Chosen {
             ChosenValue::Held { token, expire_ms, acquire_after_ms, .. } => {
                 Self::Held { token, expire_ns: ns(expire_ms), acquire_after_ns: ns(acquire_after_ms) }
             }
-            ChosenValue::Free { token, proof, .. } => Self::Free { token, receipt: proof == Proof::Receipt },
+            ChosenValue::Free { token, proof, .. } => {
+                Self::Free { token, receipt: proof == FreeReason::Receipt }
+            }
             ChosenValue::Intent { version, wanted, paused, attested } => {
                 Self::Intent(Wish { version, barred: Some(wanted == Wanted::Revoked || paused), attested })
             }

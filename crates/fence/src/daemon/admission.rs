@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sitegate_fence_client::request::{LINE_BYTES_MAX, Reply, reply_line};
-use sitegate_shell::fence::ClientId;
+use sitegate_sans_io::fence::ClientId;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};

@@ -1,6 +1,6 @@
 //! Whom to answer.
 
-use sitegate_shell::fence::{self, ClientId};
+use sitegate_sans_io::fence::{self, ClientId};
 
 /// A request: whose, and the number that the client has given it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

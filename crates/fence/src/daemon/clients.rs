@@ -4,7 +4,7 @@ use sitegate_deadman::State;
 use sitegate_fence_client::request::{Reply, event_line, reply_line};
 use sitegate_fence_client::status::{Extended, NotExtended};
 use sitegate_fence_client::wire::{CohortId, Name, Notice, Refusal};
-use sitegate_shell::fence::{Answer, ClientId};
+use sitegate_sans_io::fence::{ClientId, FenceReply};
 
 use super::access::Peer;
 use super::asker::Asker;
@@ -89,7 +89,7 @@ impl Core {
         }
     }
 
-    pub(super) fn answer(&mut self, asker: Asker, answer: Answer) {
+    pub(super) fn answer(&mut self, asker: Asker, answer: FenceReply) {
         self.reply(asker, &reply_of(asker, answer));
     }
 
@@ -114,10 +114,10 @@ impl Core {
     }
 }
 
-fn reply_of(asker: Asker, answer: Answer) -> Reply {
+fn reply_of(asker: Asker, answer: FenceReply) -> Reply {
     match answer {
-        Answer::Armed(deadline) => Reply::Armed { deadline, nothing_to_start: asker.nothing_to_start },
-        Answer::Extended(extended) => {
+        FenceReply::Armed(deadline) => Reply::Armed { deadline, nothing_to_start: asker.nothing_to_start },
+        FenceReply::Extended(extended) => {
             let refused = extended.refused.into_iter().map(|(resource, token, refusal)| {
                 let why = refusal.to_string();
                 NotExtended { resource, token, refusal, why }
@@ -125,10 +125,10 @@ fn reply_of(asker: Asker, answer: Answer) -> Reply {
             let (cohorts, unknown) = (extended.cohorts, extended.unknown);
             Reply::Extended(Extended { refused: refused.collect(), cohorts, unknown })
         }
-        Answer::Started(failed) => Reply::Started { failed },
-        Answer::Stopped(failed) => Reply::Stopped { failed },
-        Answer::Receipt(receipt) => Reply::Receipt(receipt),
-        Answer::Refused(refusal) => Reply::refused(refusal),
-        Answer::Failed(why) => Reply::Error { why },
+        FenceReply::Started(failed) => Reply::Started { failed },
+        FenceReply::Stopped(failed) => Reply::Stopped { failed },
+        FenceReply::Receipt(receipt) => Reply::Receipt(receipt),
+        FenceReply::Refused(refusal) => Reply::refused(refusal),
+        FenceReply::Failed(why) => Reply::Error { why },
     }
 }

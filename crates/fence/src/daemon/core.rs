@@ -3,8 +3,8 @@
 use sitegate_deadman::{Order, State};
 use sitegate_fence_client::wire::{Activity, Name, Notice, Reason, Token};
 use sitegate_host::few::few;
-use sitegate_shell::FencePump;
-use sitegate_shell::fence::{ClientId, Deed};
+use sitegate_sans_io::FencePump;
+use sitegate_sans_io::fence::{ClientId, FenceAction};
 use tracing::{error, info, warn};
 
 use super::asker::Asker;
@@ -125,20 +125,20 @@ impl Core {
 
     /// Does all that is to be done, and waits for none of it.
     pub(super) fn carry_out(&mut self, writers: &Writers) {
-        while let Some(deed) = self.pump.next() {
-            match deed {
-                Deed::Aim(changes) => self.runs.programs.containment.aim(&changes),
-                Deed::Write(saves) => {
+        while let Some(action) = self.pump.next() {
+            match action {
+                FenceAction::Aim(changes) => self.runs.programs.containment.aim(&changes),
+                FenceAction::Write(saves) => {
                     self.records.hand_over(&saves);
                     writers.store.write(saves);
                 }
-                Deed::Publish(changes) => writers.publisher.publish(changes),
-                Deed::WithdrawAll => writers.publisher.withdraw_all(),
-                Deed::Begin(order) => self.begin(order),
-                Deed::Cancel(run) => self.runs.give_up(run),
-                Deed::Reply(asker, answer) => self.answer(asker, answer),
-                Deed::Tell(notice) => self.notice(&notice),
-                Deed::TellExtended(cohorts) => self.tell_extended(&cohorts),
+                FenceAction::Publish(changes) => writers.publisher.publish(changes),
+                FenceAction::WithdrawAll => writers.publisher.withdraw_all(),
+                FenceAction::Begin(order) => self.begin(order),
+                FenceAction::Cancel(run) => self.runs.give_up(run),
+                FenceAction::Reply(asker, answer) => self.answer(asker, answer),
+                FenceAction::Tell(notice) => self.notice(&notice),
+                FenceAction::TellExtended(cohorts) => self.tell_extended(&cohorts),
             }
         }
         self.runs.programs.containment.striker().release();

@@ -4,7 +4,7 @@ use sitegate_deadman::RunId;
 use sitegate_fence_client::status::TestedResource;
 use sitegate_fence_client::wire::{Name, Token};
 use sitegate_host::process::Process;
-use sitegate_shell::fence::End;
+use sitegate_sans_io::fence::End;
 use tokio::sync::mpsc;
 
 use super::asker::Asker;

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use sitegate_deadman::{Deadman, Leases};
 use sitegate_fence_client::wire::{Name, Reason, Token};
 use sitegate_host::diagnostic::Source;
-use sitegate_shell::FencePump;
-use sitegate_shell::fence::ClientId;
+use sitegate_sans_io::FencePump;
+use sitegate_sans_io::fence::ClientId;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::access::{Peer, Rights};

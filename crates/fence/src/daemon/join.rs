@@ -212,8 +212,8 @@ mod tests {
 
     use sitegate_deadman::{Deadman, Leases, Record};
     use sitegate_fence_client::request::Request;
-    use sitegate_shell::FencePump;
-    use sitegate_shell::fence::{ClientId, End};
+    use sitegate_sans_io::FencePump;
+    use sitegate_sans_io::fence::{ClientId, End};
 
     use super::super::access::Rights;
     use super::super::fixture;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use sitegate_deadman::RunId;
 use sitegate_fence_client::wire::{Name, Reason, Token};
-use sitegate_shell::fence::End;
+use sitegate_sans_io::fence::End;
 
 use super::core::Core;
 use super::ends::{Done, tell};

@@ -7,7 +7,7 @@ use sitegate_deadman::RunId;
 use sitegate_fence_client::wire::{Deadline, Name, Proof, Token};
 use sitegate_host::clock::unix_ms;
 use sitegate_host::sweep::Swept;
-use sitegate_shell::fence::End;
+use sitegate_sans_io::fence::End;
 
 use super::core::Core;
 use super::ends::{Done, tell};

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use sitegate_fence_client::wire::{Name, Receipt};
-use sitegate_shell::fence::ClientId;
+use sitegate_sans_io::fence::ClientId;
 use tracing::warn;
 
 use crate::aside::aside;

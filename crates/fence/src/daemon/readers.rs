@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use sitegate_fence_client::request::{Reply, reply_line};
 use sitegate_fence_client::wire::Name;
-use sitegate_shell::fence::ClientId;
+use sitegate_sans_io::fence::ClientId;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::asker::Asker;

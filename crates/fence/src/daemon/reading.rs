@@ -69,7 +69,7 @@ impl Core {
 mod tests {
     use std::sync::Arc;
 
-    use sitegate_shell::fence::ClientId;
+    use sitegate_sans_io::fence::ClientId;
     use tokio::sync::Semaphore;
 
     use super::super::fixture;

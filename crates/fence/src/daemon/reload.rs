@@ -8,7 +8,7 @@ use sitegate_host::diagnostic::Diagnostic;
 use sitegate_host::log::LogFilter;
 use sitegate_host::reload::{Outcome, Report, Request, list};
 use sitegate_host::service::ServiceManager;
-use sitegate_shell::fence::ClientId;
+use sitegate_sans_io::fence::ClientId;
 use tokio::sync::oneshot;
 use tracing::{error, info, warn};
 

@@ -8,7 +8,7 @@ use sitegate_fence_client::request::{
     LINE_BYTES_MAX, REPLY_BYTES_MAX, Reply, Request, parse_request, reply_line,
 };
 use sitegate_host::reload;
-use sitegate_shell::fence::ClientId;
+use sitegate_sans_io::fence::ClientId;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, BufWriter, Interest};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};

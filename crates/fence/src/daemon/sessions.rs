@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use sitegate_fence_client::wire::Name;
-use sitegate_shell::fence::ClientId;
+use sitegate_sans_io::fence::ClientId;
 use tokio::sync::oneshot;
 use tracing::warn;
 

@@ -12,7 +12,7 @@ use sitegate_host::durable::DurableError;
 use sitegate_host::lock::{LockError, LockFile};
 use sitegate_host::modes::{self, PRIVATE_DIRECTORY, PUBLIC_DIRECTORY};
 use sitegate_host::spawn::check_kernel;
-use sitegate_shell::FencePump;
+use sitegate_sans_io::FencePump;
 use tokio::sync::mpsc;
 use tracing::{error, info, warn};
 

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize, Serializer};
-use sitegate_protocol::{Incarnation, Proof, Token};
+use sitegate_protocol::{FreeReason, Incarnation, Token};
 
 use super::detail::{Ballot, Wanted};
 
@@ -110,7 +110,7 @@ pub enum Value {
         /// Always null.
         holder: (),
         /// Why nothing of that runs any more.
-        proof: Proof,
+        proof: FreeReason,
         /// Of the last tenure.
         token: Token,
     },

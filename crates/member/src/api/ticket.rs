@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use sitegate_protocol::{Ownership, Proof, Settings, Span, Takeover, TicketName};
+use sitegate_protocol::{FreeReason, Ownership, Settings, Span, Takeover, TicketName};
 
 use super::conditions::attributes;
 use super::refusal::unwilling;
@@ -100,10 +100,10 @@ const fn proof_name(ownership: &Ownership) -> Option<&'static str> {
     match ownership {
         Ownership::Held(_) => None,
         Ownership::Free { proof, .. } => Some(match proof {
-            Proof::Never => "never",
-            Proof::Receipt => "receipt",
-            Proof::Waited => "waited",
-            Proof::Attested => "attested",
+            FreeReason::Never => "never",
+            FreeReason::Receipt => "receipt",
+            FreeReason::Waited => "waited",
+            FreeReason::Attested => "attested",
         }),
     }
 }

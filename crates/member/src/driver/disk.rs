@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 use tracing::error;
 
 use super::ended::Ended;
-use crate::store::{CommitError, Proof, Store};
+use crate::store::{CommitError, RunRecord, Store};
 
 /// So long after its last commit a failover is over, armings and all.
 const LULL: Duration = Duration::from_millis(300);
@@ -19,13 +19,13 @@ const LULL: Duration = Duration::from_millis(300);
 pub(super) struct Disk {
     turns: SyncSender<Turn>,
     done: mpsc::Receiver<Result<Committing, CommitError>>,
-    proof: Arc<Proof>,
+    proof: Arc<RunRecord>,
 }
 
 /// A store whose every commit is proven before anything rests on it.
 struct Proven {
     store: Store,
-    proof: Arc<Proof>,
+    proof: Arc<RunRecord>,
 }
 
 impl sitegate_protocol::Store for Proven {
@@ -39,7 +39,7 @@ impl sitegate_protocol::Store for Proven {
 }
 
 impl Disk {
-    pub(super) fn start(store: Store, proof: Proof) -> std::io::Result<Self> {
+    pub(super) fn start(store: Store, proof: RunRecord) -> std::io::Result<Self> {
         let proof = Arc::new(proof);
         let (turns, queue) = sync_channel(1);
         let (results, done) = mpsc::channel(1);
@@ -103,7 +103,7 @@ fn next_turn(store: &mut Store, queue: &Receiver<Turn>) -> Option<Result<Turn, C
     queue.recv().ok().map(Ok)
 }
 
-fn withdraw(proof: &Proof) {
+fn withdraw(proof: &RunRecord) {
     if let Err(error) = proof.withdraw() {
         error!(%error, "the next start may trust this disk although it must not: remove the file");
     }

@@ -11,7 +11,7 @@ use super::log::{log_commands, log_notes};
 use super::{Driver, Ended, now};
 use crate::journal::content::{Leap, Until};
 use crate::journal::{Content, Draft, Moment, describe, describe_command};
-use crate::site::Work;
+use crate::site::SiteTask;
 
 impl Driver {
     pub(super) fn carry_out(&mut self, effects: Effects) -> Result<(), Ended> {
@@ -21,8 +21,8 @@ impl Driver {
         notes.iter().for_each(|note| self.follow(note));
         self.send(frames);
         if let Some(site) = &self.site {
-            site.give(orders.into_iter().map(Work::Order));
-            site.give(checks.into_iter().map(|(ticket, check)| Work::Check(ticket, check)));
+            site.give(orders.into_iter().map(SiteTask::Order));
+            site.give(checks.into_iter().map(|(ticket, check)| SiteTask::Check(ticket, check)));
         }
         if !replies.is_empty() {
             self.reply(replies);

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use sitegate_protocol::{Committing, Frame, MemberId, Turn};
-use sitegate_shell::member::{Deed, Next};
+use sitegate_sans_io::member::{MemberAction, Next};
 use tokio::task::yield_now;
 use tokio::time::Instant;
 
 use super::{Driver, Ended, Running, now};
 use crate::journal::Voted;
-use crate::site::Work;
+use crate::site::SiteTask;
 use crate::store::CommitError;
 
 impl Driver {
@@ -22,8 +22,8 @@ impl Driver {
                     self.publisher.handled(self.pump.member());
                     self.pump.add(handled, now());
                 }
-                Next::Do(Deed::Commit(turn, proposals)) => self.commit(*turn, proposals).await?,
-                Next::Do(Deed::Effects(effects)) => {
+                Next::Do(MemberAction::Commit(turn, proposals)) => self.commit(*turn, proposals).await?,
+                Next::Do(MemberAction::Effects(effects)) => {
                     let has_orders = !effects.orders.is_empty();
                     self.carry_out(effects)?;
                     if has_orders && !self.pump.is_idle() {
@@ -89,7 +89,7 @@ impl Driver {
         self.publisher.publish(now());
         let said = self.publisher.take_said();
         if let Some(site) = &self.site {
-            site.give(said.into_iter().map(|(ticket, said)| Work::Said(ticket, said)));
+            site.give(said.into_iter().map(|(ticket, said)| SiteTask::Said(ticket, said)));
         }
     }
 

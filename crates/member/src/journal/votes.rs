@@ -5,7 +5,7 @@ use sitegate_journal::content::{
 };
 use sitegate_journal::{Content, Draft};
 use sitegate_protocol::{
-    Accepted, Intent, Key, Now, Ownership, Proof, Record, TicketName, Token, Value, Wanted,
+    Accepted, FreeReason, Intent, Key, Now, Ownership, Record, TicketName, Token, Value, Wanted,
 };
 
 use crate::settings::Names;
@@ -71,7 +71,7 @@ impl Voted {
                 vote.renewed =
                     renewed.map(|(token, at)| Renewal { token, boot_ns: at.boot.0, raw_ns: at.raw.0 });
                 vote.freed = accepted.and_then(|accepted| match accepted.value {
-                    Value::Ownership(Ownership::Free { last_token, proof: Proof::Receipt, .. }) => {
+                    Value::Ownership(Ownership::Free { last_token, proof: FreeReason::Receipt, .. }) => {
                         Some(last_token)
                     }
                     _ => None,

@@ -19,7 +19,7 @@ use crate::net::{Packets, connect, first_success, hedged};
 use crate::shared::Shared;
 use crate::tls::{Fingerprint, explain, is_tls, principal_of, server_name};
 use crate::wire::{
-    Answer, Extras, HELLO_BYTES_MAX, Hello, Lane, Refused, Sender, VERSION_CHANGES, VERSION_NEWEST,
+    Extras, HELLO_BYTES_MAX, Hello, HelloReply, Lane, Refused, Sender, VERSION_CHANGES, VERSION_NEWEST,
     VERSION_OLDEST, WireError, read_message, write_message,
 };
 
@@ -171,7 +171,7 @@ impl Call {
         write_message(&mut stream, &sender(&ours).after(extras.after(hello.encode()))).await?;
         let message = read_message(&mut stream, HELLO_BYTES_MAX).await?;
         let message = message.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?;
-        let (answer, theirs) = (Answer::decode(&message)?, Sender::of::<Answer>(&message));
+        let (answer, theirs) = (HelloReply::decode(&message)?, Sender::of::<HelloReply>(&message));
         if let Some(theirs) = theirs
             && let Some(why) = exchange(&mut stream, &ours, (&link.name, theirs), &self.peers.inbox).await?
         {
@@ -179,24 +179,24 @@ impl Call {
         }
         match (answer, theirs) {
             // An earlier release compares the members before the versions.
-            (Answer::Refused(Refused::IdMap), None) if oldest == VERSION_CHANGES => {
+            (HelloReply::Refused(Refused::IdMap), None) if oldest == VERSION_CHANGES => {
                 Err(CallError::Refused(Refused::Version {
                     oldest: VERSION_OLDEST,
                     newest: VERSION_CHANGES - 1,
                 }))
             }
-            (Answer::Refused(why), _) => Err(CallError::Refused(why)),
-            (Answer::Welcome { version, .. }, _) if !(oldest..=VERSION_NEWEST).contains(&version) => {
+            (HelloReply::Refused(why), _) => Err(CallError::Refused(why)),
+            (HelloReply::Welcome { version, .. }, _) if !(oldest..=VERSION_NEWEST).contains(&version) => {
                 Err(CallError::Refused(Refused::Version { oldest: version, newest: version }))
             }
-            (Answer::Welcome { .. }, Some(theirs)) if theirs.id != link.member => {
+            (HelloReply::Welcome { .. }, Some(theirs)) if theirs.id != link.member => {
                 Err(CallError::Mismatch(format!(
                     "the host there has id {}, not {}: it is a former member with the same name, or has an old formation.toml",
                     theirs.id, link.member
                 )))
             }
-            (Answer::Welcome { version, configuration }, _) => {
-                link.welcomed(configuration, Version::new(version, Extras::of::<Answer>(&message)));
+            (HelloReply::Welcome { version, configuration }, _) => {
+                link.welcomed(configuration, Version::new(version, Extras::of::<HelloReply>(&message)));
                 Ok(Called { stream, version, introduction: self.introduction, pace: self.pace })
             }
         }

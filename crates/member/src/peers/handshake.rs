@@ -10,8 +10,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use super::inbox::Inbox;
 use crate::config::{Configuration, FormationDigest, MemberName};
 use crate::wire::{
-    Answer, Hello, MEMBERSHIP_BYTES_MAX, Refused, Sender, VERSION_CHANGES, VERSION_NEWEST, VERSION_OLDEST,
-    WireError, decode, encode, read_message, write_message,
+    Hello, HelloReply, MEMBERSHIP_BYTES_MAX, Refused, Sender, VERSION_CHANGES, VERSION_NEWEST,
+    VERSION_OLDEST, WireError, decode, encode, read_message, write_message,
 };
 
 /// The oldest version of the wire that this member still speaks.
@@ -30,11 +30,11 @@ pub(super) fn answer(
     name: &MemberName,
     hello: &Hello,
     theirs: Option<Sender>,
-) -> Answer {
+) -> HelloReply {
     let oldest = version_oldest(ours);
     let version = hello.newest.min(if theirs.is_some() { VERSION_NEWEST } else { VERSION_CHANGES - 1 });
     if version < hello.oldest.max(oldest) {
-        return Answer::Refused(Refused::Version { oldest, newest: VERSION_NEWEST });
+        return HelloReply::Refused(Refused::Version { oldest, newest: VERSION_NEWEST });
     }
     let (listed, membership) = (ours.formation.member(name), ours.committed().membership.as_ref());
     let refused = match theirs.filter(|theirs| theirs.rank.is_some() || membership.is_some()) {
@@ -48,7 +48,10 @@ pub(super) fn answer(
             (!is_same || listed.is_none()).then_some(Refused::IdMap)
         }
     };
-    refused.map_or(Answer::Welcome { version, configuration: *ours.digest().as_bytes() }, Answer::Refused)
+    refused.map_or(
+        HelloReply::Welcome { version, configuration: *ours.digest().as_bytes() },
+        HelloReply::Refused,
+    )
 }
 
 /// After the answer, whatever that was: the side with the newer membership sends it. Returns why a received one was not taken, if that
@@ -123,7 +126,7 @@ mod tests {
     use crate::wire::Lane;
 
     /// What paris answers to lyon, whose file has this heartbeat and this name for the arbitrator.
-    fn answer_to(heartbeat: &str, third: &str, versions: (u16, u16)) -> Answer {
+    fn answer_to(heartbeat: &str, third: &str, versions: (u16, u16)) -> HelloReply {
         let members = example::MEMBERS.replace("\"tiebreak\"", &format!("\"{third}\""));
         let formation = example::formation(&format!("heartbeat = \"{heartbeat}\"\n{members}"));
         let hello = Hello { oldest: versions.0, newest: versions.1, ..Hello::new(&formation, Lane::Bulk, 1) };
@@ -133,16 +136,16 @@ mod tests {
 
     #[test]
     fn other_members_are_refused_and_other_times_are_not() {
-        assert!(matches!(answer_to("2s", "tiebreak", (1, 3)), Answer::Welcome { version: 3, .. }));
-        assert_eq!(answer_to("1s", "nice", (1, 3)), Answer::Refused(Refused::IdMap));
+        assert!(matches!(answer_to("2s", "tiebreak", (1, 3)), HelloReply::Welcome { version: 3, .. }));
+        assert_eq!(answer_to("1s", "nice", (1, 3)), HelloReply::Refused(Refused::IdMap));
     }
 
     #[test]
     fn versions_are_agreed() {
         let of = |oldest, newest| answer_to("1s", "tiebreak", (oldest, newest));
-        assert!(matches!(of(1, 1), Answer::Welcome { version: 1, .. }));
-        assert!(matches!(of(1, 9), Answer::Welcome { version: 3, .. }));
-        assert!(matches!(of(4, 9), Answer::Refused(Refused::Version { oldest: 1, newest: 3 })));
-        assert!(matches!(of(0, 0), Answer::Refused(Refused::Version { .. })));
+        assert!(matches!(of(1, 1), HelloReply::Welcome { version: 1, .. }));
+        assert!(matches!(of(1, 9), HelloReply::Welcome { version: 3, .. }));
+        assert!(matches!(of(4, 9), HelloReply::Refused(Refused::Version { oldest: 1, newest: 3 })));
+        assert!(matches!(of(0, 0), HelloReply::Refused(Refused::Version { .. })));
     }
 }

@@ -23,8 +23,8 @@ use crate::config::MemberName;
 use crate::repeats::Tally;
 use crate::tls::{Peer, Principal, Standing, explain};
 use crate::wire::{
-    Answer, ECHO, Extras, HELLO_BYTES_MAX, Hello, Lane, PACKET_BYTES_MAX, PADDING_BYTES_MAX, Packet, Refused,
-    Sender, VERSION_PROBES, WireError, decode, padding_of, read_length, read_message, read_rest,
+    ECHO, Extras, HELLO_BYTES_MAX, Hello, HelloReply, Lane, PACKET_BYTES_MAX, PADDING_BYTES_MAX, Packet,
+    Refused, Sender, VERSION_PROBES, WireError, decode, padding_of, read_length, read_message, read_rest,
     write_message,
 };
 
@@ -122,7 +122,7 @@ async fn greet(
     let complain =
         |why: &str| peers.shared.complaints.about(address, || format!("refused member {name}: {why}"));
     let answer = answer(&ours, name, &hello, theirs);
-    if link.is_none() && matches!(answer, Answer::Welcome { .. }) {
+    if link.is_none() && matches!(answer, HelloReply::Welcome { .. }) {
         peers.shared.complaints.about(address, || {
             format!("a connection used this member's own certificate: are there two members named {name}?")
         });
@@ -139,10 +139,10 @@ async fn greet(
     match (
         answer,
         link.filter(|link| {
-            theirs.is_none_or(|it| it.id == link.member) || answer == Answer::Refused(Refused::IdMap)
+            theirs.is_none_or(|it| it.id == link.member) || answer == HelloReply::Refused(Refused::IdMap)
         }),
     ) {
-        (Answer::Welcome { version, .. }, link) => {
+        (HelloReply::Welcome { version, .. }, link) => {
             let Some(link) = link else { return Ok(None) };
             let extras = Extras::of::<Hello>(&message);
             let is_path_check = extras.as_ref().is_some_and(|extras| extras.is_path_check);
@@ -153,8 +153,8 @@ async fn greet(
                 Greeted { lane: hello.lane, boot: hello.boot, has_probes, is_path_check },
             )));
         }
-        (Answer::Refused(why), Some(link)) => note_refusal(&link, in_our_words(why, &hello)),
-        (Answer::Refused(why), None) => complain(&in_our_words(why, &hello)),
+        (HelloReply::Refused(why), Some(link)) => note_refusal(&link, in_our_words(why, &hello)),
+        (HelloReply::Refused(why), None) => complain(&in_our_words(why, &hello)),
     }
     Ok(None)
 }

@@ -19,7 +19,7 @@ const FILE: &str = "proof";
 
 /// The file, held open.
 #[derive(Debug)]
-pub struct Proof {
+pub struct RunRecord {
     file: File,
     path: PathBuf,
     boot_id: String,
@@ -43,7 +43,7 @@ pub struct ProofError {
     source: io::Error,
 }
 
-impl Proof {
+impl RunRecord {
     /// Opens the proof of `identity` in `directory`, for this boot.
     ///
     /// # Errors
@@ -111,7 +111,8 @@ mod tests {
     #[test]
     fn proves_what_this_boot_and_identity_committed() {
         let directory = tempfile::tempdir().unwrap();
-        let open = |boot: &str, identity| Proof::open(directory.path(), boot, Identity(identity)).unwrap();
+        let open =
+            |boot: &str, identity| RunRecord::open(directory.path(), boot, Identity(identity)).unwrap();
         let proof = open("boot-1", 7);
         assert!(!proof.proves(Lsn(u64::MAX)), "nothing was proven yet");
         proof.write(Lsn(1_000_000)).unwrap();
@@ -127,7 +128,7 @@ mod tests {
     #[test]
     fn what_was_cut_short_proves_nothing() {
         let directory = tempfile::tempdir().unwrap();
-        let proof = Proof::open(directory.path(), "boot", Identity(1)).unwrap();
+        let proof = RunRecord::open(directory.path(), "boot", Identity(1)).unwrap();
         proof.write(Lsn(120)).unwrap();
         let whole = proof.file.metadata().unwrap().len();
         for length in 0..whole {

@@ -69,7 +69,7 @@ pub struct Hello {
 
 /// The other side's only message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Answer {
+pub enum HelloReply {
     /// Go on.
     Welcome {
         /// Of the frames that follow.
@@ -81,7 +81,7 @@ pub enum Answer {
     Refused(Refused),
 }
 
-/// What follows a [`Hello`] or an [`Answer`] in the same message, since version 2. Version 1 ignores it.
+/// What follows a [`Hello`] or an [`HelloReply`] in the same message, since version 2. Version 1 ignores it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Extras {
     /// The version of the sender's program.
@@ -198,7 +198,7 @@ impl Hello {
     }
 }
 
-impl Answer {
+impl HelloReply {
     /// Its bytes.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use axum::Router;
-use sitegate_member::site::{SitePort, Work};
+use sitegate_member::site::{SitePort, SiteTask};
 use sitegate_protocol::{
     Boot, CheckResult, Deadline, Event, FenceEvent, FenceReport, Order, Raw, TicketName, Token,
 };
@@ -27,10 +27,12 @@ pub fn attach(mut port: SitePort) -> Router {
         port.events.send(Event::Fence(up)).await.unwrap();
         while let Some(work) = port.work.recv().await {
             let event = match work {
-                Work::Check(ticket, check) => Event::Checked(ticket, check, CheckResult::Passed),
-                Work::Order(order) => Event::Fence(follow(order, &mut armed)),
-                Work::Reload(_) if port.shared.renew_settings() => Event::Reload(port.shared.settings.get()),
-                Work::Reload(_) | Work::Said(..) => continue,
+                SiteTask::Check(ticket, check) => Event::Checked(ticket, check, CheckResult::Passed),
+                SiteTask::Order(order) => Event::Fence(follow(order, &mut armed)),
+                SiteTask::Reload(_) if port.shared.renew_settings() => {
+                    Event::Reload(port.shared.settings.get())
+                }
+                SiteTask::Reload(_) | SiteTask::Said(..) => continue,
             };
             write(&file, &armed);
             if port.events.send(event).await.is_err() {

@@ -10,7 +10,7 @@ use sitegate_test_support::port::free_port;
 use tempfile::TempDir;
 
 use super::authority::Authority;
-use super::http::{Answer, Unix};
+use super::http::{HttpReply, Unix};
 use super::{comes_true, fence, wait_for};
 
 /// Tells the program, started again, that it is a daemon, and its words.
@@ -220,7 +220,7 @@ impl MemberFiles {
 
 impl Daemon {
     /// Its answer to `GET path`.
-    pub fn get(&self, path: &str) -> Answer {
+    pub fn get(&self, path: &str) -> HttpReply {
         self.files.api().get(path)
     }
 

@@ -205,21 +205,21 @@ pub(crate) fn follows(earlier: &Value, later: &Value, ballot: Ballot) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sitegate_protocol::{Ownership, Proof, Takeovers};
+    use sitegate_protocol::{FreeReason, Ownership, Takeovers};
 
-    fn free(token: u64, proof: Proof) -> Value {
+    fn free(token: u64, proof: FreeReason) -> Value {
         Value::Ownership(Ownership::Free { last_token: Token(token), proof, takeovers: Takeovers::NONE })
     }
 
     #[test]
     fn what_is_free_stays_as_it_was_freed_until_a_larger_token() {
         let ballot = Ballot::new(9, 1);
-        assert!(follows(&free(257, Proof::Receipt), &free(257, Proof::Receipt), ballot));
-        assert!(!follows(&free(257, Proof::Receipt), &free(257, Proof::Waited), ballot));
-        assert!(follows(&free(257, Proof::Receipt), &free(514, Proof::Waited), ballot));
-        assert!(!follows(&free(514, Proof::Receipt), &free(257, Proof::Receipt), ballot));
+        assert!(follows(&free(257, FreeReason::Receipt), &free(257, FreeReason::Receipt), ballot));
+        assert!(!follows(&free(257, FreeReason::Receipt), &free(257, FreeReason::Waited), ballot));
+        assert!(follows(&free(257, FreeReason::Receipt), &free(514, FreeReason::Waited), ballot));
+        assert!(!follows(&free(514, FreeReason::Receipt), &free(257, FreeReason::Receipt), ballot));
         assert!(
-            !follows(&free(257, Proof::Receipt), &free(1 << 20, Proof::Waited), ballot),
+            !follows(&free(257, FreeReason::Receipt), &free(1 << 20, FreeReason::Waited), ballot),
             "of a later ballot"
         );
     }

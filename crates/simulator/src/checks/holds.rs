@@ -6,7 +6,7 @@ use sitegate_deadman::{Changes, Lease, Leases};
 use sitegate_protocol::{
     Deadline, Extension, FenceEvent, LeaseView, Now, Order, Table, Takeover, TicketName, Token,
 };
-use sitegate_shell::fence::Answer;
+use sitegate_sans_io::fence::FenceReply;
 use sitegate_types::Name;
 
 use super::Hold;
@@ -119,8 +119,8 @@ impl World {
     }
 
     /// I12: a site that goes by a deadline goes by one that the next start of its fence daemon finds.
-    pub(crate) fn checks_told(&mut self, i: usize, request: &Request, answer: &Answer) {
-        let (Request::Renew(renewals), Answer::Extended(extended)) = (request, answer) else { return };
+    pub(crate) fn checks_told(&mut self, i: usize, request: &Request, answer: &FenceReply) {
+        let (Request::Renew(renewals), FenceReply::Extended(extended)) = (request, answer) else { return };
         let refused = &extended.refused;
         let known = renewals.iter().filter(|renewal| !renewal.is_among(&extended.unknown));
         let set = known.map(|renewal| &renewal.extension);

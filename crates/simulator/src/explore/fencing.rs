@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use sitegate_deadman::{Deadman, Order, RunId, Save, may_exec};
 use sitegate_protocol::CheckResult;
-use sitegate_shell::fence::{Deed, End};
-use sitegate_shell::{FencePump, site as desk};
+use sitegate_sans_io::fence::{End, FenceAction};
+use sitegate_sans_io::{FencePump, site as desk};
 
 use super::react::Reacting;
 use super::site::{Hold, Site};
@@ -37,19 +37,23 @@ impl Reacting<'_> {
     /// Does what the desk wants done; the line between the two daemons takes no time.
     pub(super) fn work_desk(&mut self) {
         while let Some(process) = &mut self.machine.process
-            && let Some(deed) = process.desk.next()
+            && let Some(action) = process.desk.next()
         {
-            match deed {
-                desk::Deed::Tell(event) => self.offer(event),
-                desk::Deed::Connect(line) => {
+            match action {
+                desk::SiteAction::Tell(event) => self.offer(event),
+                desk::SiteAction::Connect(line) => {
                     let reports = self.machine.site.as_ref().map(Site::reports).unwrap_or_default();
                     process.desk.linked(line, reports);
                 }
-                desk::Deed::Ask(_, order) => self.ask(Request::Order(order)),
-                desk::Deed::Renew(_, renewals) => self.ask(Request::Renew(renewals)),
+                desk::SiteAction::Ask(_, order) => self.ask(Request::Order(order)),
+                desk::SiteAction::Renew(_, renewals) => self.ask(Request::Renew(renewals)),
                 // The check before acquiring always passes, at once.
-                desk::Deed::Check(ticket, check) => process.desk.checked(ticket, check, CheckResult::Passed),
-                desk::Deed::Watch(..) | desk::Deed::Unwatch(..) | desk::Deed::Complain(..) => {}
+                desk::SiteAction::Check(ticket, check) => {
+                    process.desk.checked(ticket, check, CheckResult::Passed)
+                }
+                desk::SiteAction::Watch(..)
+                | desk::SiteAction::Unwatch(..)
+                | desk::SiteAction::Complain(..) => {}
             }
         }
     }
@@ -97,21 +101,21 @@ impl Reacting<'_> {
 
     /// Does what the fence daemon wants done, until it wants nothing. Its disk is quick, and so is its runtime directory.
     fn carry_out_fencing(&mut self) {
-        while let Some(deed) = self.pump().and_then(FencePump::next) {
-            match deed {
+        while let Some(action) = self.pump().and_then(FencePump::next) {
+            match action {
                 // Blows fall when a kill does.
-                Deed::Aim(_) | Deed::Cancel(_) | Deed::TellExtended(_) => {}
-                Deed::Write(saves) => self.write(saves),
-                Deed::Publish(changes) => {
+                FenceAction::Aim(_) | FenceAction::Cancel(_) | FenceAction::TellExtended(_) => {}
+                FenceAction::Write(saves) => self.write(saves),
+                FenceAction::Publish(changes) => {
                     let Some(site) = &mut self.machine.site else { return };
                     changes.apply(&mut site.leases);
                     self.pump().into_iter().for_each(|pump| pump.published(Ok(())));
                     self.follow_lease();
                 }
-                Deed::WithdrawAll => self.pump().into_iter().for_each(|pump| pump.withdrawn(Ok(()))),
-                Deed::Begin(order) => self.begin(&order),
-                Deed::Reply(asked, answer) => self.post(answered(asked.request, answer)),
-                Deed::Tell(notice) => {
+                FenceAction::WithdrawAll => self.pump().into_iter().for_each(|pump| pump.withdrawn(Ok(()))),
+                FenceAction::Begin(order) => self.begin(&order),
+                FenceAction::Reply(asked, answer) => self.post(answered(asked.request, answer)),
+                FenceAction::Tell(notice) => {
                     if let Some(notice) = notice_of(notice) {
                         self.post(Message::Notice(notice));
                     }

@@ -3,7 +3,7 @@
 use sitegate_protocol::{
     Ballot, Command, Duty, Frame, Identity, Key, Member, Note, Now, Reply, Token, Turn, Value,
 };
-use sitegate_shell::{MemberPump, SitePump};
+use sitegate_sans_io::{MemberPump, SitePump};
 
 use super::search::Broken;
 use super::shared::Shared;

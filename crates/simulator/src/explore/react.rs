@@ -4,8 +4,8 @@ use sitegate_protocol::{
     Caller, CommandId, Effects, Event, Frame, Lsn, MemberId, Misbehaved, Nonce, Now, Record, Register,
     Settings, Start, Step, Turn, ValidFrame,
 };
-use sitegate_shell::member::{Deed, Next};
-use sitegate_shell::{MemberPump, SitePump};
+use sitegate_sans_io::member::{MemberAction, Next};
+use sitegate_sans_io::{MemberPump, SitePump};
 
 use super::machine::{Deeds, Hitch, How, Input, Machine, Process, Reaction, Vote};
 use super::shared::Shared;
@@ -168,12 +168,12 @@ impl<'a> Reacting<'a> {
                     process.votes.extend(votes_of(handled.step()));
                     process.pump.add(handled, self.now);
                 }
-                Next::Do(Deed::Commit(turn, proposals)) => {
+                Next::Do(MemberAction::Commit(turn, proposals)) => {
                     let votes = std::mem::take(&mut process.votes);
                     self.say(proposals);
                     self.commit(*turn, votes);
                 }
-                Next::Do(Deed::Effects(effects)) => self.finish(false, effects),
+                Next::Do(MemberAction::Effects(effects)) => self.finish(false, effects),
                 Next::Wait => return,
             }
         }

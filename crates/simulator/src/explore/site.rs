@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use sitegate_deadman::{Leases, Record, RunId};
 use sitegate_protocol::{Deadline, FenceReport, Now, Token};
-use sitegate_shell::FencePump;
+use sitegate_sans_io::FencePump;
 use sitegate_types::Name;
 
 use crate::asked::{Asked, DESK};

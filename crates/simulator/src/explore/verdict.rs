@@ -1,7 +1,7 @@
 //! What the judge of a world says: the invariants of docs/dev/protocol.md that it holds every transition to.
 
 use sitegate_protocol::{
-    Ballot, Body, Done, Key, MemberId, MemberStatus, Ownership, Proof, Reply, Takeover, Token, Value,
+    Ballot, Body, Done, FreeReason, Key, MemberId, MemberStatus, Ownership, Reply, Takeover, Token, Value,
 };
 
 use super::judge::{Judge, Tally};
@@ -127,13 +127,13 @@ impl Judge {
         };
         let holder = usize::from(Ballot::of(token).member()).wrapping_sub(1);
         let wrong = match proof {
-            Proof::Receipt => {
+            FreeReason::Receipt => {
                 let site = scene.machines.get(holder).and_then(|machine| machine.site.as_ref());
                 site.and_then(Site::receipt) < Some(token)
             }
-            Proof::Waited => world.takeover == Takeover::Confirmed || holder == i,
-            Proof::Never => token != Token(0) && self.newest.is_some_and(|(newest, _)| newest == token),
-            Proof::Attested => true, // nobody attests anything
+            FreeReason::Waited => world.takeover == Takeover::Confirmed || holder == i,
+            FreeReason::Never => token != Token(0) && self.newest.is_some_and(|(newest, _)| newest == token),
+            FreeReason::Attested => true, // nobody attests anything
         };
         if wrong {
             return Err(("I8", format!("{:?} frees the ticket of {token} with {proof:?}", id(i))));

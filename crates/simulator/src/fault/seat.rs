@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use sitegate_deadman::{Lease, Leases, Record};
 use sitegate_mutant::planted;
 use sitegate_protocol::{Durable, Duty, Incarnation};
-use sitegate_shell::deputy::deadline;
+use sitegate_sans_io::deputy::deadline;
 use sitegate_types::{Activity, Boot, Name, Now, Raw};
 
 use crate::clock::{SECOND, Time};

@@ -1,6 +1,6 @@
 //! What goes wrong between the two daemons of a site, and with what runs there.
 
-use sitegate_shell::site::Line;
+use sitegate_sans_io::site::Line;
 
 use super::Slow;
 use crate::asked::Message;

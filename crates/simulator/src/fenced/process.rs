@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use sitegate_deadman::{Deadman, Record, Schedule, State};
-use sitegate_shell::FencePump;
-use sitegate_shell::fence::End;
+use sitegate_sans_io::FencePump;
+use sitegate_sans_io::fence::End;
 use sitegate_types::{Activity, Name};
 
 use super::Fencing;

@@ -1,6 +1,6 @@
 //! A site's own daemons and programs.
 
-use sitegate_protocol::{Body, Command, Done, Event, Note, Proof, Reply, Span, StandbyMode};
+use sitegate_protocol::{Body, Command, Done, Event, FreeReason, Note, Reply, Span, StandbyMode};
 
 use super::*;
 
@@ -14,7 +14,7 @@ fn a_member_that_dies_while_its_fence_runs_releases_when_it_is_back() {
     let Some(Reply::Done(Done::Free(Ownership::Free { proof, .. }))) = s.answer(revoke) else {
         panic!("{:?}", s.answer(revoke));
     };
-    assert_eq!(*proof, Proof::Receipt);
+    assert_eq!(*proof, FreeReason::Receipt);
     assert!(!s.runs_at(PARIS));
 }
 

@@ -7,7 +7,7 @@ use sitegate_fence_client::status::{ResourceState, ResourceStatus, Status};
 use sitegate_fence_client::wire::{CohortId, Deadline, Extension, Incarnation, Name, Now, Token, Whose};
 use sitegate_mutant::planted;
 use sitegate_protocol::Drift;
-use sitegate_shell::deputy::deadline;
+use sitegate_sans_io::deputy::deadline;
 
 use crate::plans::spans_cluster;
 

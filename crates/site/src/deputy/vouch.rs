@@ -16,7 +16,7 @@ use sitegate_fence_client::wire::{Extension, Incarnation, Name, Now, Span, Token
 use sitegate_member::config::Configuration;
 use sitegate_mutant::planted;
 use sitegate_protocol::Drift;
-use sitegate_shell::deputy::deadline;
+use sitegate_sans_io::deputy::deadline;
 use tokio::process::Command;
 use tokio::sync::watch::Receiver;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};

@@ -7,7 +7,7 @@ use sitegate_member::journal::content::{FenceLevel, Nothing, Receipt as ReceiptD
 use sitegate_member::settings::late_plans;
 use sitegate_member::site::SiteFacts;
 use sitegate_protocol::TicketName;
-use sitegate_shell::site::{Line, Notice as Said};
+use sitegate_sans_io::site::{Line, Notice as Said};
 use tracing::warn;
 
 use super::super::convert::reports;

@@ -10,7 +10,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
-use sitegate_test_support::http::{Answer, Unix};
+use sitegate_test_support::http::{HttpReply, Unix};
 use sitegate_test_support::programs::{self, program};
 use sitegate_test_support::wait::wait_for;
 use tempfile::TempDir;
@@ -245,7 +245,7 @@ impl Ground {
         Unix::new(&self.of(site, "run/sitegate.sock"))
     }
 
-    pub(crate) fn get(&self, site: &str, path: &str) -> Answer {
+    pub(crate) fn get(&self, site: &str, path: &str) -> HttpReply {
         self.api(site).get(path)
     }
 
@@ -278,7 +278,7 @@ impl Ground {
         self.give(site, &json!({ "command": "grant", "ticket": "db", "site": site, "timeout_ms": 10_000 }))
     }
 
-    pub(crate) fn reload(&self, site: &str) -> Answer {
+    pub(crate) fn reload(&self, site: &str) -> HttpReply {
         self.api(site).post("/v1/reload", &json!({}))
     }
 }

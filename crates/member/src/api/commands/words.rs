@@ -254,7 +254,7 @@ fn attested(site: MemberId, request: u64, tickets: Option<&Tickets>, names: &Nam
 
 #[cfg(test)]
 mod tests {
-    use sitegate_protocol::{Intent, Ownership, Proof, Takeovers, Tenancy, TicketView, Token};
+    use sitegate_protocol::{FreeReason, Intent, Ownership, Takeovers, Tenancy, TicketView, Token};
 
     use super::*;
     use crate::api::status::nothing_known;
@@ -274,9 +274,11 @@ mod tests {
     fn tickets(holder: Option<MemberId>, attested: Option<Token>) -> Tickets {
         let ownership = match holder {
             Some(site) => Ownership::Held(Tenancy { site, ..example::tenancy() }),
-            None => {
-                Ownership::Free { last_token: Token(257), proof: Proof::Receipt, takeovers: Takeovers::NONE }
-            }
+            None => Ownership::Free {
+                last_token: Token(257),
+                proof: FreeReason::Receipt,
+                takeovers: Takeovers::NONE,
+            },
         };
         let intent = Intent { attested, request: REQUEST, ..Intent::initial() };
         let mut snapshot = example::snapshot(&[]);

@@ -9,7 +9,7 @@ use crate::member::round::{Aim, Found, Knowledge, Round};
 use crate::member::tenure::FORGIVEN_AFTER;
 use crate::member::ticket::{Local, State};
 use crate::note::Note;
-use crate::ownership::{Ownership, Proof, Takeover, Takeovers, Tenancy};
+use crate::ownership::{FreeReason, Ownership, Takeover, Takeovers, Tenancy};
 use crate::value::{Intent, Standby, StandbyMode, Wanted};
 use sitegate_types::Now;
 
@@ -193,7 +193,7 @@ impl Site<'_> {
         let version = intent.version.max(self.cx.intent(ticket).map_or(0, |i| i.version));
         Some(Ownership::Free {
             last_token: token,
-            proof: Proof::Receipt,
+            proof: FreeReason::Receipt,
             takeovers: if lost { takeovers.another(version) } else { takeovers },
         })
     }

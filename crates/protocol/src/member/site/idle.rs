@@ -11,7 +11,7 @@ use crate::member::round::{Aim, Phase};
 use crate::member::ticket::{Local, Readiness, State};
 use crate::message::Body;
 use crate::order::{FenceReason, Order};
-use crate::ownership::{Ownership, Proof, Takeover};
+use crate::ownership::{FreeReason, Ownership, Takeover};
 use crate::refusal::Refusal;
 use crate::timer::Soonest;
 use crate::value::{Intent, StandbyMode};
@@ -248,7 +248,8 @@ impl Site<'_> {
 
     /// Whether a site of better rank has released the ticket by itself, so that waiting for its check would only prolong the outage.
     fn better_site_gave_up(&self, ticket: &TicketName, rank: u8) -> bool {
-        let Ownership::Free { last_token, proof: Proof::Receipt, .. } = *self.cx.ownership(ticket) else {
+        let Ownership::Free { last_token, proof: FreeReason::Receipt, .. } = *self.cx.ownership(ticket)
+        else {
             return false;
         };
         let (Some(intent), Some(holder)) =

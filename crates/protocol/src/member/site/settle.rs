@@ -11,7 +11,7 @@ use crate::key::Key;
 use crate::member::round::Aim;
 use crate::member::ticket::{Local, Waiter};
 use crate::message::Body;
-use crate::ownership::{Ownership, Proof, Takeover, Tenancy};
+use crate::ownership::{FreeReason, Ownership, Takeover, Tenancy};
 use crate::timer::Soonest;
 use crate::value::{Intent, Wanted};
 use sitegate_types::Now;
@@ -148,18 +148,18 @@ impl Site<'_> {
         }
         if tenancy.site == self.cx.me() {
             if planted!(WritesOffOwn) {
-                return free(Proof::Waited);
+                return free(FreeReason::Waited);
             }
             if local.never_armed == Some(tenancy.token) {
-                return free(Proof::Never);
+                return free(FreeReason::Never);
             }
             let receipt = local.receipt >= Some(tenancy.token);
-            return if receipt { free(Proof::Receipt) } else { found };
+            return if receipt { free(FreeReason::Receipt) } else { found };
         }
         if intent.attests(tenancy.token) {
-            free(Proof::Attested)
+            free(FreeReason::Attested)
         } else if tenancy.takeover == Takeover::Timed {
-            free(Proof::Waited)
+            free(FreeReason::Waited)
         } else {
             found
         }

@@ -1,6 +1,6 @@
 //! I4 (one value per ballot), I8, I10: what is proposed.
 
-use sitegate_protocol::{Ballot, Key, Ownership, Proof, Takeover, TicketName, Token, Value};
+use sitegate_protocol::{Ballot, FreeReason, Key, Ownership, Takeover, TicketName, Token, Value};
 
 use crate::world::World;
 
@@ -45,7 +45,7 @@ impl World {
     }
 
     /// I8. What was freed once may be committed again by anybody.
-    fn check_proof(&mut self, i: usize, ticket: &TicketName, token: Token, proof: Proof) {
+    fn check_proof(&mut self, i: usize, ticket: &TicketName, token: Token, proof: FreeReason) {
         if !self.checks.proposals.freed.insert((ticket.clone(), token, format!("{proof:?}"))) {
             return;
         }
@@ -53,16 +53,16 @@ impl World {
         let takeover = self.checks.proposals.terms(ticket, token).map(|(_, takeover)| takeover);
         let holder = self.nodes.iter().position(|n| n.id.get() == Ballot::of(token).member());
         let wrong = match proof {
-            Proof::Receipt => {
+            FreeReason::Receipt => {
                 let receipted = |j: usize| {
                     let record = self.nodes[j].fence.records.get(&name);
                     record.and_then(|r| r.receipt.as_ref()).is_some_and(|r| r.token >= token)
                 };
                 holder.is_some_and(|j| !receipted(j))
             }
-            Proof::Waited => takeover == Some(Takeover::Confirmed) || holder == Some(i),
-            Proof::Attested => !self.is_attested(ticket, token),
-            Proof::Never => {
+            FreeReason::Waited => takeover == Some(Takeover::Confirmed) || holder == Some(i),
+            FreeReason::Attested => !self.is_attested(ticket, token),
+            FreeReason::Never => {
                 let newest = self.checks.newest.get(ticket);
                 newest.is_some_and(|(newest, _)| token != Token(0) && *newest == token)
             }

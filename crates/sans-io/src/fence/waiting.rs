@@ -6,8 +6,8 @@ use alloc::vec::Vec;
 
 use sitegate_types::{Name, Notice, Refusal, Token};
 
+use super::action::FenceReply;
 use super::asker::{Asker, ClientId};
-use super::deed::Answer;
 
 /// How many requests of one client may be unanswered at once: two for each of ten thousand resources. A client that exceeds this
 /// asks without ever listening. It is a bound for each client, so that none can keep another from its deadlines.
@@ -64,24 +64,24 @@ impl<A: Asker> Waiting<A> {
     }
 
     /// The answers that a notice makes due. They count until they are given.
-    pub(super) fn settle(&mut self, notice: &Notice) -> Vec<(A, Answer)> {
+    pub(super) fn settle(&mut self, notice: &Notice) -> Vec<(A, FenceReply)> {
         match notice {
             Notice::Armed { resource, token, deadline } => {
-                self.take(resource, Awaited::Arm, |t| t == *token, &Answer::Armed(*deadline))
+                self.take(resource, Awaited::Arm, |t| t == *token, &FenceReply::Armed(*deadline))
             }
             Notice::Started { resource, token, failed } => {
-                self.take(resource, Awaited::Start, |t| t == *token, &Answer::Started(failed.clone()))
+                self.take(resource, Awaited::Start, |t| t == *token, &FenceReply::Started(failed.clone()))
             }
             Notice::Stopped { resource, token, failed } => {
-                self.take(resource, Awaited::Stop, |t| t == *token, &Answer::Stopped(failed.clone()))
+                self.take(resource, Awaited::Stop, |t| t == *token, &FenceReply::Stopped(failed.clone()))
             }
             // An arming overtaken by its own deadline, or by an order to fence.
             Notice::Fencing { resource, token, .. } => {
-                let answer = Answer::Refused(Refusal::BeingFenced { fencing: *token });
+                let answer = FenceReply::Refused(Refusal::BeingFenced { fencing: *token });
                 self.take(resource, Awaited::Arm, |_| true, &answer)
             }
             Notice::Receipt(receipt) => {
-                let answer = Answer::Receipt(receipt.clone());
+                let answer = FenceReply::Receipt(receipt.clone());
                 self.take(&receipt.resource, Awaited::Fence, |t| t <= receipt.token, &answer)
             }
             Notice::Extended { .. } | Notice::LevelFailed { .. } | Notice::FenceFailed { .. } => Vec::new(),
@@ -115,8 +115,8 @@ impl<A: Asker> Waiting<A> {
         resource: &Name,
         awaited: Awaited,
         due: impl Fn(Token) -> bool,
-        answer: &Answer,
-    ) -> Vec<(A, Answer)> {
+        answer: &FenceReply,
+    ) -> Vec<(A, FenceReply)> {
         let Entry::Occupied(mut waiting) = self.waiting.entry((resource.clone(), awaited)) else {
             return Vec::new();
         };

@@ -9,7 +9,7 @@ use sitegate_types::{CohortId, Deadline, Name, Notice, Proof, Receipt, Refusal, 
 
 /// Something that the pump wants done, in this order.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Deed<A> {
+pub enum FenceAction<A> {
     /// Have the first blow fall at these deadlines, or at once where there is none any more.
     Aim(Changes),
     /// Write records, in this order, however long that takes. Answer: [`FencePump::written`](crate::FencePump::written).
@@ -24,7 +24,7 @@ pub enum Deed<A> {
     /// End what was begun: its outcome no longer matters.
     Cancel(RunId),
     /// Answer a request.
-    Reply(A, Answer),
+    Reply(A, FenceReply),
     /// Tell those who watch.
     Tell(Notice),
     /// Tell those who watch a resource of these cohorts that it has a new deadline.
@@ -33,7 +33,7 @@ pub enum Deed<A> {
 
 /// The answer to a request; each gets one, unless its client has gone.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Answer {
+pub enum FenceReply {
     /// To [`FencePump::arm`](crate::FencePump::arm): durable and published, with the deadline in force.
     Armed(Deadline),
     /// To [`FencePump::extend`](crate::FencePump::extend).
@@ -75,8 +75,8 @@ pub enum End {
 }
 
 /// What an order to fence is answered while no receipt can be given.
-pub(super) fn no_receipt(why: &str) -> Answer {
-    Answer::Failed(format!(
+pub(super) fn no_receipt(why: &str) -> FenceReply {
+    FenceReply::Failed(format!(
         "the resource is being fenced, but no receipt can be given: the state cannot be written: {why}"
     ))
 }

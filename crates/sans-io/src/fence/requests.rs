@@ -6,8 +6,8 @@ use sitegate_deadman::State;
 use sitegate_types::{Deadline, Extension, Incarnation, Name, Now, Reason, Receipt, Refusal, Token, Whose};
 
 use super::FencePump;
+use super::action::{Extended, FenceAction, FenceReply, no_receipt};
 use super::asker::Asker;
-use super::deed::{Answer, Deed, Extended, no_receipt};
 use super::waiting::{Awaited, WAITING_MAX};
 
 impl<A: Asker> FencePump<A> {
@@ -62,7 +62,7 @@ impl<A: Asker> FencePump<A> {
             }
         }
         self.waiting.count(asker.client());
-        self.unsaid.push((asker, Answer::Extended(extended)));
+        self.unsaid.push((asker, FenceReply::Extended(extended)));
     }
 
     /// Runs `start`.
@@ -97,7 +97,7 @@ impl<A: Asker> FencePump<A> {
         match (&self.store_failed, result) {
             (Some(why), Ok(())) if !receipted => {
                 let answer = no_receipt(why);
-                self.deeds.push_back(Deed::Reply(asker, answer));
+                self.actions.push_back(FenceAction::Reply(asker, answer));
             }
             (_, result) => self.wait(asker, resource, Awaited::Fence, token, result),
         }
@@ -114,14 +114,14 @@ impl<A: Asker> FencePump<A> {
     ) {
         match result {
             Ok(()) => self.waiting.add(asker, resource, awaited, token),
-            Err(refusal) => self.deeds.push_back(Deed::Reply(asker, Answer::Refused(refusal))),
+            Err(refusal) => self.actions.push_back(FenceAction::Reply(asker, FenceReply::Refused(refusal))),
         }
     }
 
     fn turn_away(&mut self, asker: A) {
         let why =
             format!("{WAITING_MAX} requests of this client are waiting for an answer: read the answers");
-        self.deeds.push_back(Deed::Reply(asker, Answer::Failed(why)));
+        self.actions.push_back(FenceAction::Reply(asker, FenceReply::Failed(why)));
     }
 }
 

@@ -34,14 +34,14 @@ pub enum Next {
     /// An event was handled. To be given back ([`MemberPump::add`]); observers may look at it before.
     Handled(Handled),
     /// To be done, in this order.
-    Do(Deed),
+    Do(MemberAction),
     /// Nothing, until something happens or [`MemberPump::next_timeout`] has come.
     Wait,
 }
 
 /// Something that the pump wants done.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Deed {
+pub enum MemberAction {
     /// Make this turn durable, and say its proposals meanwhile: they bind nobody before it is. Answer: [`MemberPump::committed`]. If it
     /// fails, the process ends without another word.
     Commit(Box<Turn>, Vec<(MemberId, Frame)>),
@@ -86,7 +86,7 @@ pub struct MemberPump {
     /// How often timers were run in this turn.
     ticks: usize,
     committing: bool,
-    deeds: VecDeque<Deed>,
+    actions: VecDeque<MemberAction>,
 }
 
 impl MemberPump {
@@ -106,7 +106,7 @@ impl MemberPump {
             taken: 0,
             ticks: 0,
             committing: false,
-            deeds: VecDeque::new(),
+            actions: VecDeque::new(),
         };
         (pump, Handled { step, prompt: false })
     }
@@ -141,7 +141,7 @@ impl MemberPump {
     /// Whether everything that was handled is durable and done: only then may anybody be told how it stands.
     #[must_use]
     pub fn is_settled(&self) -> bool {
-        !self.committing && !self.open && self.deeds.is_empty()
+        !self.committing && !self.open && self.actions.is_empty()
     }
 
     /// Whether nothing waits to be handled.
@@ -159,8 +159,8 @@ impl MemberPump {
 
     /// What to do next.
     pub fn next(&mut self, now: Now) -> Next {
-        if let Some(deed) = self.deeds.pop_front() {
-            return Next::Do(deed);
+        if let Some(action) = self.actions.pop_front() {
+            return Next::Do(action);
         }
         if let Some(event) = self.take_event() {
             return Next::Handled(self.handle(now, event));
@@ -177,8 +177,8 @@ impl MemberPump {
         if self.open {
             self.finish_turn(now);
         }
-        match self.deeds.pop_front() {
-            Some(deed) => Next::Do(deed),
+        match self.actions.pop_front() {
+            Some(action) => Next::Do(action),
             None if self.lanes.is_empty() => Next::Wait,
             None => self.next(now),
         }
@@ -186,10 +186,10 @@ impl MemberPump {
 
     /// The effects that are next to be done, if some are.
     pub fn take_effects(&mut self) -> Option<Effects> {
-        match self.deeds.pop_front()? {
-            Deed::Effects(effects) => Some(effects),
-            deed @ Deed::Commit(..) => {
-                self.deeds.push_front(deed);
+        match self.actions.pop_front()? {
+            MemberAction::Effects(effects) => Some(effects),
+            action @ MemberAction::Commit(..) => {
+                self.actions.push_front(action);
                 None
             }
         }
@@ -249,13 +249,13 @@ impl MemberPump {
         }
         let proposals = turn.proposals(&self.member);
         self.committing = true;
-        self.deeds.push_back(Deed::Commit(Box::new(turn), proposals));
+        self.actions.push_back(MemberAction::Commit(Box::new(turn), proposals));
     }
 
     fn carry_out(&mut self, committed: Committing, now: Now) {
         let effects = committed.effects(&mut self.member, now);
         if !is_nothing(&effects) {
-            self.deeds.push_back(Deed::Effects(effects));
+            self.actions.push_back(MemberAction::Effects(effects));
         }
     }
 }

@@ -38,32 +38,33 @@ fn pump() -> FencePump<Somebody> {
 }
 
 /// Works off what there is to do, with a disk that is quick, and gives the rest.
-fn work(pump: &mut FencePump<Somebody>, now: Now, publishes: bool) -> Vec<Deed<Somebody>> {
+fn work(pump: &mut FencePump<Somebody>, now: Now, publishes: bool) -> Vec<FenceAction<Somebody>> {
     let mut rest = Vec::new();
-    while let Some(deed) = pump.next() {
-        match deed {
-            Deed::Write(saves) => {
+    while let Some(action) = pump.next() {
+        match action {
+            FenceAction::Write(saves) => {
                 let Ok(saved) = Save::write_all::<()>(saves, |_| Ok(())) else { unreachable!() };
                 pump.written(now, Ok(saved));
             }
-            Deed::Publish(_) if publishes => pump.published(Ok(())),
-            deed => rest.push(deed),
+            FenceAction::Publish(_) if publishes => pump.published(Ok(())),
+            action => rest.push(action),
         }
     }
     rest
 }
 
-fn kills(deeds: &[Deed<Somebody>]) -> Vec<(RunId, Deadline)> {
-    let kill = |deed: &Deed<Somebody>| match deed {
-        Deed::Begin(Order::Kill { run, until, .. }) => Some((*run, *until)),
+fn kills(actions: &[FenceAction<Somebody>]) -> Vec<(RunId, Deadline)> {
+    let kill = |action: &FenceAction<Somebody>| match action {
+        FenceAction::Begin(Order::Kill { run, until, .. }) => Some((*run, *until)),
         _ => None,
     };
-    deeds.iter().filter_map(kill).collect()
+    actions.iter().filter_map(kill).collect()
 }
 
-fn answers(deeds: Vec<Deed<Somebody>>) -> Vec<(u64, Answer)> {
-    let answer = |deed| if let Deed::Reply(Somebody(n), answer) = deed { Some((n, answer)) } else { None };
-    deeds.into_iter().filter_map(answer).collect()
+fn answers(actions: Vec<FenceAction<Somebody>>) -> Vec<(u64, FenceReply)> {
+    let answer =
+        |action| if let FenceAction::Reply(Somebody(n), answer) = action { Some((n, answer)) } else { None };
+    actions.into_iter().filter_map(answer).collect()
 }
 
 fn killed() -> End {
@@ -116,7 +117,7 @@ fn whoever_arms_again_is_told_the_deadline_in_force() {
     pump.arm(at(1), Somebody(1), db(), Token(5), longer, Incarnation(1));
     pump.arm(at(1), Somebody(2), db(), Token(5), shorter, Incarnation(1));
     let answers = answers(work(&mut pump, at(1), true));
-    assert!(answers.contains(&(2, Answer::Armed(shorter))), "{answers:?}");
+    assert!(answers.contains(&(2, FenceReply::Armed(shorter))), "{answers:?}");
 }
 
 #[test]
@@ -126,11 +127,11 @@ fn an_order_to_fence_again_is_answered_although_nothing_can_be_written() {
     for (run, _) in kills(&work(&mut pump, at(0), true)) {
         pump.ended(at(1), &db(), run, killed());
     }
-    assert!(matches!(answers(work(&mut pump, at(1), true))[..], [(1, Answer::Receipt(_))]));
+    assert!(matches!(answers(work(&mut pump, at(1), true))[..], [(1, FenceReply::Receipt(_))]));
     assert!(pump.stray(at(2), &db()), "it runs all the same");
     pump.fail_store("the disk is full".into());
     pump.fence(at(3), Somebody(2), db(), Token(5), Reason::deadline());
-    assert!(matches!(answers(work(&mut pump, at(3), true))[..], [(2, Answer::Failed(_))]));
+    assert!(matches!(answers(work(&mut pump, at(3), true))[..], [(2, FenceReply::Failed(_))]));
 }
 
 #[test]

@@ -10,8 +10,8 @@ use sitegate_deadman::{Deadman, InUse, Order, RunId, Saved, Schedule, State, Ste
 use sitegate_mutant::planted;
 use sitegate_types::{Deadline, Name, Notice, Now, Receipt, Refusal};
 
+mod action;
 mod asker;
-mod deed;
 mod publication;
 mod requests;
 mod settled;
@@ -22,14 +22,14 @@ mod waiting;
 use publication::{Held, Publication};
 use waiting::{Awaited, Waiting};
 
+use action::no_receipt;
 pub use asker::{Asker, ClientId};
-use deed::no_receipt;
 use settled::is_settled;
 
-pub use deed::{Answer, Deed, End, Extended};
+pub use action::{End, Extended, FenceAction, FenceReply};
 pub use waiting::WAITING_MAX;
 
-/// Room for deeds that is kept: what happens to all tickets at once happens seldom.
+/// Room for actions that is kept: what happens to all tickets at once happens seldom.
 const DEEDS_KEPT: usize = 64;
 
 /// A fence daemon without its machine.
@@ -55,13 +55,13 @@ pub struct FencePump<A> {
     deadman: Deadman,
     waiting: Waiting<A>,
     /// Answers that rest on the leases of the next step.
-    unsaid: Vec<(A, Answer)>,
+    unsaid: Vec<(A, FenceReply)>,
     publication: Publication<A>,
     /// Why nothing can be written any more, if so.
     store_failed: Option<String>,
     /// Kills whose success would prove nothing, and why.
     unproven: BTreeMap<RunId, String>,
-    deeds: VecDeque<Deed<A>>,
+    actions: VecDeque<FenceAction<A>>,
 }
 
 impl<A: Asker> FencePump<A> {
@@ -75,23 +75,23 @@ impl<A: Asker> FencePump<A> {
             publication: Publication::new(),
             store_failed: None,
             unproven: BTreeMap::new(),
-            deeds: VecDeque::new(),
+            actions: VecDeque::new(),
         }
     }
 
     /// What to do next.
     #[expect(clippy::should_implement_trait, reason = "it goes on after it has ended once")]
-    pub fn next(&mut self) -> Option<Deed<A>> {
+    pub fn next(&mut self) -> Option<FenceAction<A>> {
         loop {
-            if let Some(deed) = self.deeds.pop_front() {
-                return Some(deed);
+            if let Some(action) = self.actions.pop_front() {
+                return Some(action);
             }
-            self.deeds.shrink_to(DEEDS_KEPT);
+            self.actions.shrink_to(DEEDS_KEPT);
             let step = self.deadman.take();
             if !step.is_empty() || !self.unsaid.is_empty() {
                 self.take_in(step);
             } else if let Some(changes) = self.publication.begin() {
-                self.deeds.push_back(Deed::Publish(changes));
+                self.actions.push_back(FenceAction::Publish(changes));
             } else if let Some(held) = self.publication.release() {
                 self.let_out(held);
             } else {
@@ -129,8 +129,8 @@ impl<A: Asker> FencePump<A> {
     /// Whether a client still has to hear something.
     #[must_use]
     pub fn owes(&self, client: ClientId) -> bool {
-        let said = |deed: &Deed<A>| matches!(deed, Deed::Reply(asker, _) if asker.client() == client);
-        self.waiting.owes(client) || self.deeds.iter().any(said)
+        let said = |action: &FenceAction<A>| matches!(action, FenceAction::Reply(asker, _) if asker.client() == client);
+        self.waiting.owes(client) || self.actions.iter().any(said)
     }
 
     /// When [`tick`](Self::tick) is due: the earliest on each clock.
@@ -211,7 +211,7 @@ impl<A: Asker> FencePump<A> {
 
     /// Nothing can be written, from now on.
     pub fn fail_store(&mut self, why: String) {
-        let refused = Answer::Refused(Refusal::StoreFailed { cause: why.clone() });
+        let refused = FenceReply::Refused(Refusal::StoreFailed { cause: why.clone() });
         self.fail_all(Awaited::Arm, &refused);
         self.fail_all(Awaited::Fence, &no_receipt(&why));
         self.store_failed = Some(why);
@@ -228,7 +228,7 @@ impl<A: Asker> FencePump<A> {
         let kills = |held: &Held<A>| matches!(held, Held::Begin(Order::Kill { .. }));
         if self.publication.waits(kills) {
             self.publication.withdrawing(&why);
-            self.deeds.push_back(Deed::WithdrawAll);
+            self.actions.push_back(FenceAction::WithdrawAll);
         } else {
             let held = self.publication.failed();
             self.let_out_failed(held, &why, None);
@@ -246,22 +246,22 @@ impl<A: Asker> FencePump<A> {
     fn take_in(&mut self, step: Step) {
         let (changes, acts) = step.into_parts();
         if !changes.is_empty() {
-            self.deeds.push_back(Deed::Aim(changes.clone()));
+            self.actions.push_back(FenceAction::Aim(changes.clone()));
             self.publication.add(changes);
         }
         if !acts.saves.is_empty() {
-            self.deeds.push_back(Deed::Write(acts.saves));
+            self.actions.push_back(FenceAction::Write(acts.saves));
         }
         for order in acts.orders {
             match order {
                 Order::Cancel { run } if self.publication.cancel(run) => {}
                 Order::Cancel { run } => {
                     self.unproven.remove(&run);
-                    self.deeds.push_back(Deed::Cancel(run));
+                    self.actions.push_back(FenceAction::Cancel(run));
                 }
-                level @ Order::Level { .. } => self.deeds.push_back(Deed::Begin(level)),
+                level @ Order::Level { .. } => self.actions.push_back(FenceAction::Begin(level)),
                 kill @ Order::Kill { .. } if planted!(KillBeforeWithdrawal) => {
-                    self.deeds.push_back(Deed::Begin(kill));
+                    self.actions.push_back(FenceAction::Begin(kill));
                 }
                 order => self.publication.hold(Held::Begin(order)),
             }
@@ -297,8 +297,8 @@ impl<A: Asker> FencePump<A> {
         for held in held {
             match held {
                 Held::Begin(order) => self.begin(order),
-                Held::Tell(notice) => self.deeds.push_back(Deed::Tell(notice)),
-                Held::TellExtended(cohorts) => self.deeds.push_back(Deed::TellExtended(cohorts)),
+                Held::Tell(notice) => self.actions.push_back(FenceAction::Tell(notice)),
+                Held::TellExtended(cohorts) => self.actions.push_back(FenceAction::TellExtended(cohorts)),
                 Held::Reply(asker, answer) => self.reply(asker, answer),
             }
         }
@@ -315,10 +315,12 @@ impl<A: Asker> FencePump<A> {
                     self.begin(order);
                 }
                 Held::Tell(Notice::Armed { .. } | Notice::Extended { .. }) | Held::TellExtended(_) => {}
-                Held::Tell(notice) => self.deeds.push_back(Deed::Tell(notice)),
-                Held::Reply(asker, Answer::Armed(_) | Answer::Extended(_)) if !planted!(UnpublishedTold) => {
+                Held::Tell(notice) => self.actions.push_back(FenceAction::Tell(notice)),
+                Held::Reply(asker, FenceReply::Armed(_) | FenceReply::Extended(_))
+                    if !planted!(UnpublishedTold) =>
+                {
                     let why = format!("the leases cannot be published: {why}");
-                    self.reply(asker, Answer::Failed(why));
+                    self.reply(asker, FenceReply::Failed(why));
                 }
                 Held::Reply(asker, answer) => self.reply(asker, answer),
             }
@@ -333,15 +335,15 @@ impl<A: Asker> FencePump<A> {
             self.unproven.remove(run);
             return;
         }
-        self.deeds.push_back(Deed::Begin(order));
+        self.actions.push_back(FenceAction::Begin(order));
     }
 
-    fn reply(&mut self, asker: A, answer: Answer) {
+    fn reply(&mut self, asker: A, answer: FenceReply) {
         self.waiting.uncount(asker.client());
-        self.deeds.push_back(Deed::Reply(asker, answer));
+        self.actions.push_back(FenceAction::Reply(asker, answer));
     }
 
-    fn fail_all(&mut self, awaited: Awaited, answer: &Answer) {
+    fn fail_all(&mut self, awaited: Awaited, answer: &FenceReply) {
         for asker in self.waiting.take_all(awaited) {
             self.reply(asker, answer.clone());
         }

@@ -6,8 +6,8 @@ use alloc::vec::Vec;
 use sitegate_deadman::{Changes, Order, RunId};
 use sitegate_types::{CohortId, Deadline, Notice, Now};
 
+use super::action::FenceReply;
 use super::asker::{Asker, ClientId};
-use super::deed::Answer;
 
 /// How many things may wait before news that is no answer to anybody is left out. Far more than a turn of ten thousand resources
 /// has; a runtime directory that hangs must not fill the memory.
@@ -19,7 +19,7 @@ pub(super) enum Held<A> {
     Begin(Order),
     Tell(Notice),
     TellExtended(Vec<CohortId>),
-    Reply(A, Answer),
+    Reply(A, FenceReply),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

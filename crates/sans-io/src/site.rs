@@ -22,7 +22,7 @@ pub struct Line(pub u64);
 
 /// Something that the pump wants done, in this order.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Deed {
+pub enum SiteAction {
     /// Tell the protocol.
     Tell(Event),
     /// Connect to the fence daemon, however long it takes. Answer: [`SitePump::linked`].
@@ -44,7 +44,7 @@ pub enum Deed {
 
 /// What the fence daemon answered.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Answer {
+pub enum OrderOutcome {
     /// To [`Order::Arm`]: it is armed until then.
     Armed(Deadline),
     /// The same, and there is nothing to start.
@@ -74,7 +74,7 @@ pub enum Notice {
 ///
 /// - What happened is told by the methods that take it, in the order in which it happened, as far as there is one.
 /// - After each of them [`SitePump::next`] gives out what is to be done, until nothing is left.
-/// - What is wanted may be done in any order and take any time, but for [`Deed::Tell`]: those are told in order.
+/// - What is wanted may be done in any order and take any time, but for [`SiteAction::Tell`]: those are told in order.
 ///
 /// Its queues hold an entry or two for each ticket at most, however long the fence daemon hangs: of deadlines the last, and one
 /// order of each other kind, as the protocol gives no second before it has heard of the first.
@@ -86,7 +86,7 @@ pub struct SitePump {
     /// The newest receipt that the protocol was told of: the fence daemon may tell of one twice.
     receipts: Table<TicketName, Token>,
     watched: Table<TicketName, Token>,
-    deeds: VecDeque<Deed>,
+    actions: VecDeque<SiteAction>,
 }
 
 impl SitePump {
@@ -100,8 +100,8 @@ impl SitePump {
 
     /// What to do next.
     #[expect(clippy::should_implement_trait, reason = "it goes on after it has ended once")]
-    pub fn next(&mut self) -> Option<Deed> {
-        self.deeds.pop_front()
+    pub fn next(&mut self) -> Option<SiteAction> {
+        self.actions.pop_front()
     }
 
     /// The connection that counts.
@@ -130,13 +130,13 @@ impl SitePump {
                 self.deadlines.order(extensions);
                 self.extend();
             }
-            order => self.deeds.push_back(Deed::Ask(self.line, order)),
+            order => self.actions.push_back(SiteAction::Ask(self.line, order)),
         }
     }
 
     /// The protocol wants to know whether this site could run what the ticket gates.
     pub fn check(&mut self, ticket: TicketName, check: CheckId) {
-        self.deeds.push_back(Deed::Check(ticket, check));
+        self.actions.push_back(SiteAction::Check(ticket, check));
     }
 
     /// A check before acquiring has ended.
@@ -156,8 +156,8 @@ impl SitePump {
 
     /// The health checks have changed: those that run are begun anew.
     pub fn watch_anew(&mut self) {
-        let watched = self.watched.iter().map(|(ticket, token)| Deed::Watch(ticket.clone(), *token));
-        self.deeds.extend(watched);
+        let watched = self.watched.iter().map(|(ticket, token)| SiteAction::Watch(ticket.clone(), *token));
+        self.actions.extend(watched);
     }
 
     /// What this site can run has changed. To be told before whatever rests on it.
@@ -194,20 +194,20 @@ impl SitePump {
     }
 
     /// The fence daemon has answered `order` on `line`.
-    pub fn answered(&mut self, line: Line, order: Order, answer: Answer) {
+    pub fn answered(&mut self, line: Line, order: Order, answer: OrderOutcome) {
         if line != self.line || !self.linked {
             return;
         }
-        if let Answer::Failed(why) = &answer {
-            self.deeds.push_back(Deed::Complain(order.clone(), why.clone()));
+        if let OrderOutcome::Failed(why) = &answer {
+            self.actions.push_back(SiteAction::Complain(order.clone(), why.clone()));
         }
         match (order, answer) {
             // Those have an answer of their own.
             (Order::Extend(_), _) => {}
-            (Order::Arm(ticket, token, _), Answer::Armed(deadline)) => {
+            (Order::Arm(ticket, token, _), OrderOutcome::Armed(deadline)) => {
                 self.tell(Event::Fence(FenceEvent::Armed(ticket, token, deadline)));
             }
-            (Order::Arm(ticket, token, _), Answer::Ready(deadline)) => {
+            (Order::Arm(ticket, token, _), OrderOutcome::Ready(deadline)) => {
                 self.watch(&ticket, token);
                 self.tell(Event::Fence(FenceEvent::Ready(ticket, token, deadline)));
             }
@@ -216,7 +216,7 @@ impl SitePump {
                 self.tell(Event::Fence(FenceEvent::ArmRefused(ticket, token)));
             }
             (Order::Start(ticket, token), answer) => {
-                let well = answer == Answer::Ended;
+                let well = answer == OrderOutcome::Ended;
                 if well {
                     self.watch(&ticket, token);
                 }
@@ -224,9 +224,9 @@ impl SitePump {
             }
             // The fence plan comes next in any case: it makes certain.
             (Order::Stop(ticket, token), answer) => {
-                self.tell(Event::Fence(FenceEvent::Stopped(ticket, token, answer == Answer::Ended)));
+                self.tell(Event::Fence(FenceEvent::Stopped(ticket, token, answer == OrderOutcome::Ended)));
             }
-            (Order::Fence(ticket, ..), Answer::Receipt(token)) => self.receipt(ticket, token),
+            (Order::Fence(ticket, ..), OrderOutcome::Receipt(token)) => self.receipt(ticket, token),
             (Order::Fence(ticket, token, _), _) => {
                 self.tell(Event::Fence(FenceEvent::Failing(ticket, token)));
             }
@@ -256,7 +256,7 @@ impl SitePump {
                     self.deadlines.failed();
                 }
                 let extensions = renewals.into_iter().map(|renewal| renewal.extension).collect();
-                self.deeds.push_back(Deed::Complain(Order::Extend(extensions), why));
+                self.actions.push_back(SiteAction::Complain(Order::Extend(extensions), why));
             }
         }
         self.extend();
@@ -280,16 +280,16 @@ impl SitePump {
 
     fn connect(&mut self) {
         self.line.0 += 1;
-        self.deeds.push_back(Deed::Connect(self.line));
+        self.actions.push_back(SiteAction::Connect(self.line));
     }
 
     fn tell(&mut self, event: Event) {
-        self.deeds.push_back(Deed::Tell(event));
+        self.actions.push_back(SiteAction::Tell(event));
     }
 
     fn extend(&mut self) {
         if let Some(renewals) = self.deadlines.next() {
-            self.deeds.push_back(Deed::Renew(self.line, renewals));
+            self.actions.push_back(SiteAction::Renew(self.line, renewals));
         }
     }
 
@@ -305,12 +305,12 @@ impl SitePump {
 
     fn watch(&mut self, ticket: &TicketName, token: Token) {
         self.watched.insert(ticket.clone(), token);
-        self.deeds.push_back(Deed::Watch(ticket.clone(), token));
+        self.actions.push_back(SiteAction::Watch(ticket.clone(), token));
     }
 
     fn unwatch(&mut self, ticket: &TicketName) {
         if self.watched.remove(ticket).is_some() {
-            self.deeds.push_back(Deed::Unwatch(ticket.clone()));
+            self.actions.push_back(SiteAction::Unwatch(ticket.clone()));
         }
     }
 }

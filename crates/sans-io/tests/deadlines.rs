@@ -1,8 +1,8 @@
 //! What it takes a fence daemon to set the deadlines of many resources: its loop, without its machine.
 
 use sitegate_deadman::{Deadman, Lease, Record, Schedule};
-use sitegate_shell::FencePump;
-use sitegate_shell::fence::{Answer, Asker, ClientId, Deed};
+use sitegate_sans_io::FencePump;
+use sitegate_sans_io::fence::{Asker, ClientId, FenceAction, FenceReply};
 use sitegate_types::{
     Activity, Boot, CohortId, Deadline, Extension, Incarnation, Name, Now, Raw, Span, Token, Whose,
 };
@@ -69,10 +69,10 @@ fn extend(pump: &mut FencePump<Desk>, second: u64, whose: Vec<Whose>) -> Vec<Coh
     let set: Vec<_> = whose.into_iter().map(|whose| Extension { deadline: until(second), whose }).collect();
     pump.extend(at(second), Desk, CLIENT, &set);
     let mut cohorts = Vec::new();
-    while let Some(deed) = pump.next() {
-        match deed {
-            Deed::Publish(_) => pump.published(Ok(())),
-            Deed::Reply(Desk, Answer::Extended(extended)) => {
+    while let Some(action) = pump.next() {
+        match action {
+            FenceAction::Publish(_) => pump.published(Ok(())),
+            FenceAction::Reply(Desk, FenceReply::Extended(extended)) => {
                 assert!(extended.refused.is_empty() && extended.unknown.is_empty());
                 cohorts = extended.cohorts;
             }

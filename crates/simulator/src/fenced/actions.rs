@@ -1,8 +1,8 @@
 //! What a fence daemon wants done, and its machine with all its faults: a disk, a runtime directory, the line to the desk.
 
 use sitegate_deadman::{Changes, Record, Save};
-use sitegate_shell::FencePump;
-use sitegate_shell::fence::Deed;
+use sitegate_sans_io::FencePump;
+use sitegate_sans_io::fence::FenceAction;
 use sitegate_types::Name;
 
 use super::Fencing;
@@ -17,25 +17,25 @@ const SAVE: Time = 500_000;
 impl World {
     /// Does what the fence daemon wants done.
     pub(crate) fn carry_out_fencing(&mut self, i: usize) {
-        while let Some(deed) = self.nodes[i].fence.pump.as_mut().and_then(FencePump::next) {
-            match deed {
+        while let Some(action) = self.nodes[i].fence.pump.as_mut().and_then(FencePump::next) {
+            match action {
                 // Blows fall when a kill does.
-                Deed::Aim(_) => {}
-                Deed::Write(saves) => self.save(i, saves),
-                Deed::Publish(changes) => self.begin_to_publish(i, &changes),
-                Deed::WithdrawAll => match self.nodes[i].fence.slow_runtime.at(self.time) {
+                FenceAction::Aim(_) => {}
+                FenceAction::Write(saves) => self.save(i, saves),
+                FenceAction::Publish(changes) => self.begin_to_publish(i, &changes),
+                FenceAction::WithdrawAll => match self.nodes[i].fence.slow_runtime.at(self.time) {
                     None => self.withdraw(i),
                     Some(takes) => self.later(i, takes, Fencing::Withdrawn),
                 },
-                Deed::Begin(order) => self.begin_order(i, order),
-                Deed::Cancel(run) => self.cancel(i, run),
-                Deed::Reply(asked, answer) if asked.client == DESK => {
+                FenceAction::Begin(order) => self.begin_order(i, order),
+                FenceAction::Cancel(run) => self.cancel(i, run),
+                FenceAction::Reply(asked, answer) if asked.client == DESK => {
                     self.checks_told(i, &asked.request, &answer);
                     self.tell_desk(i, answered(asked.request, answer));
                 }
                 // Others than the desk ask for nothing that is checked, and watch nothing.
-                Deed::Reply(..) | Deed::TellExtended(_) => {}
-                Deed::Tell(notice) => {
+                FenceAction::Reply(..) | FenceAction::TellExtended(_) => {}
+                FenceAction::Tell(notice) => {
                     if let Some(notice) = notice_of(notice) {
                         self.tell_desk(i, Message::Notice(notice));
                     }

@@ -9,7 +9,7 @@ use sitegate_protocol::{
     Frame, Identity, LocalTicket, Lsn, MemberId, Nonce, Now, Order, Record, Role, Settings, Span, Start,
     Store, Takeover, TicketName, TicketSettings, Timing, ValidFrame,
 };
-use sitegate_shell::member::{Deed, MemberPump, Next};
+use sitegate_sans_io::member::{MemberAction, MemberPump, Next};
 
 const HEARTBEAT: Span = Span::from_secs(1);
 
@@ -227,12 +227,12 @@ impl Node {
                     self.looks += self.pump.member().changed().count();
                     self.pump.add(handled, now);
                 }
-                Next::Do(Deed::Commit(turn, proposals)) => {
+                Next::Do(MemberAction::Commit(turn, proposals)) => {
                     self.said.extend(proposals);
                     let Ok(committed) = turn.commit(&mut self.disk);
                     self.pump.committed(committed, now);
                 }
-                Next::Do(Deed::Effects(effects)) => self.carry_out(effects),
+                Next::Do(MemberAction::Effects(effects)) => self.carry_out(effects),
                 Next::Wait => return busy,
             }
             busy = true;
