@@ -1,7 +1,8 @@
 //! The line that a diagnostic is about.
 
-use std::fmt;
 use std::ops::Range;
+
+use annotate_snippets::{Annotation, AnnotationKind, Snippet};
 
 use super::source::Source;
 use crate::text::is_control;
@@ -30,6 +31,19 @@ impl Excerpt {
         let (number, line) = self.source.line_at(self.span.start);
         (number, self.source.text()[line.start..self.span.start].chars().count() + 1)
     }
+
+    /// The line with the place marked. A span over several lines is marked to the end of its first line.
+    pub(super) fn snippet(&self) -> Snippet<'static, Annotation<'static>> {
+        let (number, line) = self.source.line_at(self.span.start);
+        let text = self.source.text()[line.clone()].trim_end_matches('\r');
+        let [start, end] = [self.span.start, self.span.end].map(|at| (at - line.start).min(text.len()));
+        let before: String = context(text[..start].chars().rev()).chars().rev().collect();
+        let rest = context(text[start..].chars());
+        let marked_chars = text[start..end].chars().take(CONTEXT_CHARS_MAX).count();
+        let marked_bytes: usize = rest.chars().take(marked_chars).map(char::len_utf8).sum();
+        let mark = AnnotationKind::Primary.span(before.len()..before.len() + marked_bytes);
+        Snippet::source(before + &rest).line_start(number).annotation(mark)
+    }
 }
 
 impl PartialEq for Excerpt {
@@ -40,23 +54,11 @@ impl PartialEq for Excerpt {
 
 impl Eq for Excerpt {}
 
-impl fmt::Display for Excerpt {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (text, start) = (self.source.text(), self.span.start);
-        let (number, line) = self.source.line_at(start);
-        let before: String = context(text[line.start..start].chars().rev()).chars().rev().collect();
-        let rest = context(text[start..line.end].chars());
-        let width = text[start..self.span.end.min(line.end)].chars().take(CONTEXT_CHARS_MAX).count();
-        let gutter = " ".repeat(number.to_string().len());
-        let (indent, carets) = (" ".repeat(before.chars().count()), "^".repeat(width.max(1)));
-        write!(f, "{gutter} |\n{number} | {}\n{gutter} | {indent}{carets}", (before + &rest).trim_end())
-    }
-}
-
-/// The first of `chars`. Control characters become spaces, because they would move the caret or the terminal.
+/// The first of `chars`, safe to print. The renderer bounds only columns, which combining marks do not take, and it passes some
+/// control characters on to the terminal.
 fn context(mut chars: impl Iterator<Item = char>) -> String {
-    let first = chars.by_ref().take(CONTEXT_CHARS_MAX);
-    let mut shown: String = first.map(|c| if is_control(c) { ' ' } else { c }).collect();
+    let printable = |c| if is_control(c) && c != '\t' { char::REPLACEMENT_CHARACTER } else { c };
+    let mut shown: String = chars.by_ref().take(CONTEXT_CHARS_MAX).map(printable).collect();
     shown.extend(chars.next().map(|_| '…'));
     shown
 }

@@ -4,12 +4,16 @@ use std::fmt;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use annotate_snippets::{Level, Renderer};
+
 use super::excerpt::Excerpt;
 use super::source::Source;
 use crate::text::{one_line, shortened};
 
 /// The longest cause or hint, in characters. Only one that quotes an absurd value is longer.
 const SENTENCE_CHARS_MAX: usize = 600;
+/// Wider than any excerpt, so that a line is shortened only once.
+const RENDERER: Renderer = Renderer::plain().term_width(4096);
 
 /// One thing that is wrong with a configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -104,18 +108,16 @@ fn sentence(text: &str) -> String {
 impl fmt::Display for Diagnostic {
     /// Several lines of plain text, without a newline at the end.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let severity = match self.severity {
-            Severity::Error => "error",
-            Severity::Warning => "warning",
+        let level = match self.severity {
+            Severity::Error => Level::ERROR,
+            Severity::Warning => Level::WARNING,
         };
-        write!(f, "{severity}: {}", sentence(&self.file.to_string_lossy()))?;
-        if let Some((line, column)) = self.line_column() {
-            write!(f, ":{line}:{column}")?;
-        }
-        write!(f, ": {}", self.cause)?;
-        if let Some(excerpt) = self.excerpt.as_ref().filter(|excerpt| excerpt.quoted) {
-            write!(f, "\n{excerpt}")?;
-        }
+        // The place is part of the first line, so that a log that keeps only that line still has it.
+        let file = sentence(&self.file.to_string_lossy());
+        let place = self.line_column().map(|(line, column)| format!(":{line}:{column}")).unwrap_or_default();
+        let title = level.primary_title(format!("{file}{place}: {}", self.cause));
+        let snippet = self.excerpt.as_ref().filter(|excerpt| excerpt.quoted).map(Excerpt::snippet);
+        f.write_str(&RENDERER.render(&[title.elements(snippet)]))?;
         if let Some(hint) = &self.hint {
             write!(f, "\nhint: {hint}")?;
         }
@@ -133,6 +135,49 @@ mod tests {
         let start = source.text().find("\"é").unwrap();
         let shown = Diagnostic::at(&source, start..start + 4, "no").hint("yes").to_string();
         assert_eq!(shown, "error: f.toml:2:8: no\n  |\n2 | näme = \"é\" # x\n  |        ^^^\nhint: yes");
+    }
+
+    /// The quoted line and the line of marks, for the first `marked` in `text`.
+    fn excerpt(text: &str, marked: &str) -> String {
+        let start = text.find(marked).unwrap();
+        let shown =
+            Diagnostic::at(&Source::new("f.toml", text), start..start + marked.len(), "no").to_string();
+        shown.splitn(3, '\n').last().unwrap().to_owned()
+    }
+
+    #[test]
+    fn marks_stand_below_their_text() {
+        for (text, marked, expected) in [
+            ("東京 = 大阪", "大阪", "1 | 東京 = 大阪\n  |        ^^^^"),
+            ("e\u{301} = x", "x", "1 | e\u{301} = x\n  |     ^"),
+            ("\ta = x", "x", "1 |     a = x\n  |         ^"),
+            ("\u{feff}a = x", "x", "1 | \u{feff}a = x\n  |     ^"),
+            ("a\u{200b} = x", "\u{200b}", "1 | a\u{200b} = x\n  |  ^"),
+            ("a = 1\r\nb = x\r\n", "x", "2 | b = x\n  |     ^"),
+            ("a =\r\n", "\n", "1 | a =\n  |    ^"),
+            ("a = [\r\n1]", "[\r\n1]", "1 | a = [\n  |     ^"),
+            (
+                "\x1b\r\u{9b}\u{2028}\u{202e}x",
+                "x",
+                "1 | \u{fffd}\u{fffd}\u{fffd}\u{fffd}\u{fffd}x\n  |      ^",
+            ),
+        ] {
+            assert_eq!(excerpt(text, marked), expected, "{text:?}");
+        }
+    }
+
+    #[test]
+    fn any_span_of_any_line_is_rendered_short_and_printable() {
+        for unit in ["東", "\u{301}", "\t", " ", "\u{3000}", "\u{200d}", "\u{9b}", "\r", "👩‍💻"] {
+            let text = format!("{0}x{0}", unit.repeat(5000));
+            let (source, middle) = (Source::new("f.toml", text.as_str()), text.len() / 2);
+            let offsets = [0, 1, 100, middle, middle + 1, text.len() - 1, text.len()];
+            for (start, end) in offsets.into_iter().flat_map(|start| offsets.map(|end| (start, end))) {
+                let shown = Diagnostic::at(&source, start..end, "no").to_string();
+                let is_printable = !shown.contains(|c| c != '\n' && crate::text::is_control(c));
+                assert!(shown.len() < 3000 && shown.lines().count() == 4 && is_printable, "{shown:?}");
+            }
+        }
     }
 
     #[test]
@@ -159,9 +204,6 @@ mod tests {
     #[test]
     fn survives_spans_beyond_the_text() {
         let source = Source::new("f.toml", "");
-        assert_eq!(
-            Diagnostic::at(&source, 7..9, "no").to_string(),
-            "error: f.toml:1:1: no\n  |\n1 | \n  | ^"
-        );
+        assert_eq!(Diagnostic::at(&source, 7..9, "no").to_string(), "error: f.toml:1:1: no\n  |\n1 |\n  | ^");
     }
 }
