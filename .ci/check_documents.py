@@ -23,7 +23,8 @@ COMMENT = re.compile(r"(?:^|[^:])//.*")
 SOURCE = re.compile(r"`([\w./-]+\.(?:rs|py|sql))`|(?<![\w./-])((?:[\w-]+/)+[\w-]+\.rs)\b")
 STATIC = re.compile(r"^\s*(?:pub(?:\([^)]*\))? )?static (?:mut )?[A-Z_]+", re.MULTILINE)
 CLOCK = re.compile(r"\b(?:Instant|SystemTime|Utc|Local)::now\b|\bclock_gettime\b")
-CLOCKLESS = ("crates/protocol/src", "crates/sans-io/src", "crates/fence/src/deadman", "crates/fence/src/deadman.rs")
+CLOCKLESS = ("crates/protocol/src", "crates/sans-io/src", "crates/deadman/src", "crates/types/src")
+METRICS = "crates/member/src/*metrics*.rs"
 PATH = re.compile(r"`([\w.-]+(?:/[\w.-]*)*(?:/|\.rs))`")
 
 
@@ -85,7 +86,7 @@ def paths() -> list[str]:
 
 def quotes() -> list[str]:
     """What docs/dev/protocol.md quotes of golden traces, without their times."""
-    told = "".join(trace.read_text() for trace in (ROOT / "crates/simulator/tests/trace").glob("*.txt"))
+    told = "".join(trace.read_text() for trace in tracked("crates/simulator/tests/*trace/*.txt"))
     quoted = re.findall(r"^(?:paris|lyon|tiebreak) .*", (ROOT / "docs/dev/protocol.md").read_text(), re.MULTILINE)
     return [f"docs/dev/protocol.md: no trace has: {line}" for line in quoted if f" ms  {line}\n" not in told]
 
@@ -119,10 +120,15 @@ def product(path: Path) -> str:
     return re.sub(r"//[^\n]*", "", text)
 
 
+def code(*patterns: str) -> str:
+    """The code of all files that match, without tests. A `*` also matches slashes, so that modules can move."""
+    return "".join(product(path) for path in tracked(*patterns) if "/tests" not in str(path.relative_to(ROOT)))
+
+
 def state() -> list[str]:
     """Global state of what ships, against what docs/dev/architecture.md owns up to."""
     allowed = re.findall(r"`([^`]+\.rs)`", section((ROOT / "docs/dev/architecture.md").read_text(), "**Global state**"))
-    tools = ("crates/fuzzing/", "crates/simulator/", "crates/mutant/", "crates/test-support/")
+    tools = ("crates/simulator/", "crates/mutant/", "crates/test-support/")
     found = set()
     for path in tracked("crates/*/src/*.rs", "src/*.rs", "arbitrator/*.rs"):
         name = str(path.relative_to(ROOT))
@@ -139,7 +145,7 @@ def section(text: str, start: str) -> str:
 
 
 def clocks() -> list[str]:
-    wrong = []
+    wrong = [f".ci/check_documents.py: there is no {name}" for name in CLOCKLESS if not (ROOT / name).is_dir()]
     for path in tracked("*.rs"):
         name = str(path.relative_to(ROOT))
         if name.startswith(CLOCKLESS) and "/tests" not in name and CLOCK.search(product(path)):
@@ -191,23 +197,26 @@ def metrics(text: str) -> set[str]:
 def listed() -> list[str]:
     """Each of these of the code has its place in a document."""
     def names(pattern: str, *paths: str) -> list[str]:
-        return re.findall(pattern, "".join((ROOT / path).read_text() for path in paths), re.MULTILINE)
+        found = re.findall(pattern, code(*paths), re.MULTILINE)
+        if not found:
+            wrong.append(f".ci/check_documents.py: {pattern} matches nothing in {', '.join(paths)}")
+        return found
 
     api, protocol = ((ROOT / f"docs/{name}.md").read_text() for name in ("api", "dev/protocol"))
     wrong = []
-    for route in names(r'\.route\(\s*"([^"{]+)', "crates/member/src/api.rs", "crates/site/src/routes.rs"):
+    for route in names(r'\.route\(\s*"([^"{]+)', "crates/member/src/*.rs", "crates/site/src/*.rs"):
         if f" {route}" not in api:
             wrong.append(f"docs/api.md: {route} is not listed")
-    made = names(r'(?:gauge|counter|family)\(\s*"([a-z_]+)"', "crates/member/src/api/metrics.rs")
+    made = names(r'(?:gauge|counter|family)\(\s*"([a-z_]+)"', METRICS)
     known = metrics(api)
     for name in made:
         if f"sitegate_{name}" not in known and not any(name.endswith(end) for end in known if end.startswith("_")):
             wrong.append(f"docs/api.md: the metric sitegate_{name} is not listed")
     for name in known:
-        if name.startswith("sitegate_") and name.removeprefix("sitegate_") not in (ROOT / "crates/member/src/api/metrics.rs").read_text():
+        if name.startswith("sitegate_") and name.removeprefix("sitegate_") not in code(METRICS):
             wrong.append(f"docs/api.md: there is no metric {name}")
-    states = re.search(r"enum State \{(.*?)\n\}", (ROOT / "crates/protocol/src/member/ticket.rs").read_text(), re.DOTALL)
-    for state in re.findall(r"^    ([A-Z]\w+)", states[1] if states else "", re.MULTILINE):
+    states = "".join(names(r"(?s)enum State \{(.*?)\n\}", "crates/protocol/src/*/ticket.rs"))
+    for state in re.findall(r"^    ([A-Z]\w+)", states, re.MULTILINE):
         if f"| `{state}` |" not in protocol:
             wrong.append(f"docs/dev/protocol.md: a ticket's state {state} is not listed")
     return wrong

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Import circles in the product's code: python3 .ci/check_modules.py
+"""Import cycles in the product's code: python3 .ci/check_modules.py
 
-A circle is a set of files of one package that import each other, straight or round about. A file imports another if it names
+A cycle is a set of files of one package that import each other, directly or indirectly. A file imports another if it names
 something in it by `crate::`, `super::`, `self::` or the name of a child module. `mod x;` alone imports nothing, nor do tests.
 """
 
@@ -65,12 +65,13 @@ def resolve(modules, here, path):
 
 def imports(src):
     """For each file of a package the files that it imports from."""
-    files = [f for f in sorted(src.rglob("*.rs")) if "tests" not in f.parts and f.name not in ("tests.rs", "fixture.rs")]
-    files = [f for f in files if f.parent.name != "bin"]
+    files = [f for f in sorted(src.rglob("*.rs")) if f.parent.name != "bin"]
     modules = {module_of(src, file): file for file in files}
     graph = {}
     for module, file in modules.items():
-        text = product(file.read_text())
+        # Test code stays in the graph, so that a path into it does not count as one into its parent.
+        is_test = "tests" in module or module[-1:] == ("fixture",)
+        text = "" if is_test else product(file.read_text())
         paths = [path for tree in USE.findall(text) for path in expand(tree)]
         paths += PATH.findall(USE.sub("", text))
         found = {resolve(modules, module, path) for path in paths}
@@ -78,7 +79,7 @@ def imports(src):
     return graph
 
 
-def circles(graph):
+def cycles(graph):
     """The strongly connected sets of more than one file (Tarjan 1972, without recursion)."""
     index, low, stack, found = {}, {}, [], []
     for root in graph:
@@ -109,17 +110,17 @@ def circles(graph):
 
 
 def main():
-    sources = [ROOT / "src", ROOT / "arbitrator/src", ROOT / "xtask/src", *sorted(ROOT.glob("crates/*/src"))]
+    sources = [ROOT / "src", ROOT / "arbitrator/src", ROOT / "fuzz/src", ROOT / "xtask/src", *sorted(ROOT.glob("crates/*/src"))]
     wrong = []
     for src in sources:
         graph = imports(src)
-        for ring in circles(graph):
-            wrong.append("a circle of imports: " + ", ".join(sorted(str(file.relative_to(ROOT)) for file in ring)))
+        for ring in cycles(graph):
+            wrong.append("a cycle of imports: " + ", ".join(sorted(str(file.relative_to(ROOT)) for file in ring)))
     for line in wrong:
         print(f"error: {line}")
     if wrong:
         sys.exit(1)
-    print("modules: no import circles")
+    print("modules: no import cycles")
 
 
 if __name__ == "__main__":

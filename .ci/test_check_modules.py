@@ -14,12 +14,12 @@ def graph(files):
             (src / name).parent.mkdir(parents=True, exist_ok=True)
             (src / name).write_text(text)
         found = check_modules.imports(src)
-        rings = [sorted(str(file.relative_to(src)) for file in ring) for ring in check_modules.circles(found)]
+        rings = [sorted(str(file.relative_to(src)) for file in ring) for ring in check_modules.cycles(found)]
         return {str(f.relative_to(src)): sorted(str(t.relative_to(src)) for t in to) for f, to in found.items()}, rings
 
 
 class Imports(unittest.TestCase):
-    def test_a_child_that_names_its_parent_makes_a_circle_if_the_parent_names_it(self):
+    def test_a_child_that_names_its_parent_makes_a_cycle_if_the_parent_names_it(self):
         found, rings = graph({"lib.rs": "mod a;\nuse a::X;\npub struct Y;", "a.rs": "use super::Y;\npub struct X;"})
         self.assertEqual(found, {"lib.rs": ["a.rs"], "a.rs": ["lib.rs"]})
         self.assertEqual(rings, [["a.rs", "lib.rs"]])
@@ -28,7 +28,7 @@ class Imports(unittest.TestCase):
         found, rings = graph({"lib.rs": "mod a;\npub struct Y;", "a.rs": "use crate::Y;"})
         self.assertEqual((found["lib.rs"], rings), ([], []))
 
-    def test_lists_paths_and_round_about_circles_are_seen(self):
+    def test_lists_paths_and_indirect_cycles_are_seen(self):
         found, rings = graph(
             {
                 "a.rs": "use crate::{b::{B, C as D}, other::E};",
@@ -44,6 +44,10 @@ class Imports(unittest.TestCase):
         text = "// crate::b::X\n#[cfg(test)]\nmod tests {\n    use crate::b::X;\n}\n"
         found, _ = graph({"a.rs": text, "b.rs": "use crate::a::Y;"})
         self.assertEqual(found["a.rs"], [])
+
+    def test_a_path_into_a_fixture_does_not_import_its_parent(self):
+        found, rings = graph({"lib.rs": "use a::X;", "a.rs": "use crate::fixture;", "fixture.rs": "use crate::a::X;"})
+        self.assertEqual((found["a.rs"], rings), (["fixture.rs"], []))
 
     def test_a_visibility_imports_nothing(self):
         found, _ = graph({"a.rs": "pub(in crate::b) fn f() {}", "b.rs": "use crate::a::f;"})
