@@ -3,28 +3,16 @@
 //! without `unsafe` a sanitizer finds nothing.
 
 use std::collections::VecDeque;
-use std::env;
 use std::fs::{self, File};
+use std::num::{NonZeroU64, NonZeroUsize};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::thread::available_parallelism;
 
-use super::cargo::{cargo, target_directory};
+use crate::cargo::{cargo, succeed, target_directory};
+use crate::error::Error;
 
-const HELP: &str = "\
-Usage: cargo xtask fuzz [TARGET...] [OPTIONS]
-
-Fuzzes all targets, or those named, and fails if one of them finds something. docs/dev/testing.md, \"Fuzzing\", says more.
-
-Options:
-  --seconds N   fuzz each target for N seconds (default: 60)
-  --jobs N      fuzz N targets at a time (default: one for each processor)
-  --fast        build everything once more, optimised: worth it from some minutes on
-  --keep        add what was found to cover more to fuzz/corpus, minimised
-  --seeds       only write the seeds of fuzz/corpus again
-";
-
-/// Of an input, in bytes: `INPUT_BYTES_MAX` of `sitegate-fuzzing`.
+/// Of an input, in bytes: `INPUT_BYTES_MAX` of `sitegate-fuzz`.
 const INPUT_BYTES_MAX: u64 = 4096;
 /// An input that takes longer, in seconds, counts as found: all of them take milliseconds.
 const INPUT_SECONDS_MAX: u64 = 30;
@@ -33,63 +21,47 @@ const MEMORY_MIB_MAX: u64 = 2048;
 /// Files that `--keep` adds to a corpus: it is replayed with every `cargo test`.
 const KEPT_MAX: usize = 40;
 
-struct Arguments {
+#[derive(Debug, clap::Args)]
+#[command(after_help = "See docs/dev/testing.md, \"Fuzzing\".")]
+pub(crate) struct Arguments {
+    /// Targets to fuzz [default: all]
+    #[arg(value_name = "TARGET")]
     targets: Vec<String>,
-    seconds: u64,
-    jobs: usize,
+    /// Fuzz each target for N seconds
+    #[arg(long, value_name = "N", default_value = "60")]
+    seconds: NonZeroU64,
+    /// Fuzz N targets at a time [default: one for each processor]
+    #[arg(long, value_name = "N")]
+    jobs: Option<NonZeroUsize>,
+    /// Make a separate, optimised build, which pays off after some minutes
+    #[arg(long)]
     fast: bool,
+    /// Add inputs that cover more code to fuzz/corpus, minimised
+    #[arg(long)]
     keep: bool,
+    /// Only rewrite the seeds in fuzz/corpus
+    #[arg(long)]
     seeds: bool,
 }
 
-/// Does what the words say.
-pub(super) fn fuzz(words: impl Iterator<Item = std::ffi::OsString>) -> Result<(), String> {
+pub(crate) fn run(arguments: &Arguments) -> Result<(), Error> {
     let place = Place::find()?;
-    let Some(arguments) = parse(words, &place)? else {
-        print!("{HELP}");
-        return Ok(());
-    };
-    if arguments.seeds {
-        return write_seeds(&place);
+    let known = place.targets()?;
+    if let Some(name) = arguments.targets.iter().find(|name| !known.contains(name)) {
+        return Err(Error::UnknownTarget { name: name.clone(), known });
     }
-    let programs = build(&place, arguments.fast)?;
-    let runs: Vec<Run> = arguments.targets.iter().map(|name| Run::new(name, &programs, &place)).collect();
-    let outcome = run_all(&runs, &arguments);
+    if arguments.seeds {
+        return write_seeds();
+    }
+    let targets = if arguments.targets.is_empty() { &known } else { &arguments.targets };
+    let programs = build(&place, targets, arguments.fast)?;
+    let runs: Vec<Run> = targets.iter().map(|name| Run::new(name, &programs, &place)).collect();
+    let jobs = arguments.jobs.or_else(|| available_parallelism().ok()).map_or(1, usize::from);
+    let outcome = run_all(&runs, jobs, arguments.seconds.get());
     if arguments.keep {
         runs.iter().try_for_each(|run| run.keep(&place))?;
     }
     outcome
-}
-
-fn parse(
-    mut words: impl Iterator<Item = std::ffi::OsString>,
-    place: &Place,
-) -> Result<Option<Arguments>, String> {
-    let all = place.targets()?;
-    let jobs = available_parallelism().map_or(1, usize::from);
-    let mut arguments =
-        Arguments { targets: Vec::new(), seconds: 60, jobs, fast: false, keep: false, seeds: false };
-    while let Some(word) = words.next() {
-        let word = word.into_string().map_err(|word| format!("what is {}?", word.display()))?;
-        let mut number = || {
-            let number = words.next().and_then(|number| number.into_string().ok()?.parse().ok());
-            number.filter(|number| *number > 0).ok_or_else(|| format!("{word} needs a number\n\n{HELP}"))
-        };
-        match word.as_str() {
-            "--help" | "-h" => return Ok(None),
-            "--seconds" => arguments.seconds = number()?,
-            "--jobs" => arguments.jobs = usize::try_from(number()?).unwrap_or(usize::MAX),
-            "--fast" => arguments.fast = true,
-            "--keep" => arguments.keep = true,
-            "--seeds" => arguments.seeds = true,
-            name if all.iter().any(|target| target == name) => arguments.targets.push(word),
-            other => return Err(format!("there is no target `{other}`; there are {}", all.join(", "))),
-        }
-    }
-    if arguments.targets.is_empty() {
-        arguments.targets = all;
-    }
-    Ok(Some(arguments))
 }
 
 /// Where things lie.
@@ -101,13 +73,13 @@ struct Place {
 }
 
 impl Place {
-    fn find() -> Result<Self, String> {
+    fn find() -> Result<Self, Error> {
         let fuzz = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz");
-        let fuzz = fuzz.canonicalize().map_err(|error| format!("cannot find {}: {error}", fuzz.display()))?;
+        let fuzz = fuzz.canonicalize().map_err(Error::io("find", &fuzz))?;
         Ok(Self { fuzz, built: target_directory()?.join("fuzz") })
     }
 
-    fn targets(&self) -> Result<Vec<String>, String> {
+    fn targets(&self) -> Result<Vec<String>, Error> {
         let directory = self.fuzz.join("fuzz_targets");
         let files = list(&directory)?;
         let names = files.iter().filter_map(|file| Some(file.file_stem()?.to_str()?.to_owned()));
@@ -116,29 +88,31 @@ impl Place {
 }
 
 /// The files of a directory, in order.
-fn list(directory: &Path) -> Result<Vec<PathBuf>, String> {
-    let failed = |error| format!("cannot read {}: {error}", directory.display());
+fn list(directory: &Path) -> Result<Vec<PathBuf>, Error> {
+    let failed = &Error::io("read", directory);
     let entries: Result<Vec<_>, _> = fs::read_dir(directory).map_err(failed)?.collect();
     let mut files: Vec<PathBuf> = entries.map_err(failed)?.into_iter().map(|entry| entry.path()).collect();
     files.sort();
     Ok(files)
 }
 
-fn make(directory: &Path) -> Result<(), String> {
-    fs::create_dir_all(directory).map_err(|error| format!("cannot make {}: {error}", directory.display()))
+fn make(directory: &Path) -> Result<(), Error> {
+    fs::create_dir_all(directory).map_err(Error::io("create", directory))
 }
 
-fn write_seeds(place: &Place) -> Result<(), String> {
+fn write_seeds() -> Result<(), Error> {
     let mut write = cargo();
-    write.args(["run", "--quiet", "--package", "sitegate-fuzzing", "--"]).arg(place.fuzz.join("corpus"));
+    write.args(["test", "--quiet", "--package", "sitegate-fuzz", "--lib", "seeds_are_in_the_corpus"]);
+    write.env("WRITE_SEEDS", "1");
     succeed(&mut write, "writing the seeds")
 }
 
 /// Builds the targets; the directory that they are in. Unless they have to be `fast` they share the tests' builds of all
 /// dependencies. What is checked there is checked in both.
-fn build(place: &Place, fast: bool) -> Result<PathBuf, String> {
+fn build(place: &Place, targets: &[String], fast: bool) -> Result<PathBuf, Error> {
     let mut build = cargo();
-    build.args(["build", "--locked", "--package", "sitegate-fuzz", "--features", "libfuzzer", "--bins"]);
+    build.args(["build", "--locked", "--package", "sitegate-fuzz", "--features", "libfuzzer"]);
+    build.args(targets.iter().flat_map(|name| ["--bin", name]));
     build.env("RUSTC_WORKSPACE_WRAPPER", place.fuzz.join("instrumented-rustc"));
     if fast {
         build.arg("--release");
@@ -147,14 +121,6 @@ fn build(place: &Place, fast: bool) -> Result<PathBuf, String> {
     }
     succeed(&mut build, "the build (libfuzzer-sys needs a C++ compiler)")?;
     Ok(target_directory()?.join(if fast { "release" } else { "debug" }))
-}
-
-fn succeed(command: &mut Command, what: &str) -> Result<(), String> {
-    match command.status() {
-        Ok(status) if status.success() => Ok(()),
-        Ok(status) => Err(format!("{what} failed: {status}")),
-        Err(error) => Err(format!("{what} failed: {error}")),
-    }
 }
 
 /// One target's part.
@@ -181,10 +147,10 @@ impl Run {
         }
     }
 
-    fn begin(&self, seconds: u64) -> Result<Child, String> {
+    fn begin(&self, seconds: u64) -> Result<Child, Error> {
         make(&self.found)?;
         make(&self.artifacts)?;
-        let failed = |error| format!("cannot write {}: {error}", self.log.display());
+        let failed = &Error::io("write", &self.log);
         let log = File::create(&self.log).map_err(failed)?;
         let mut program = Command::new(&self.program);
         program.arg(format!("-max_total_time={seconds}"));
@@ -195,12 +161,12 @@ impl Run {
         program.arg(format!("-artifact_prefix={}/", self.artifacts.display()));
         program.args([&self.found, &self.corpus]);
         program.stdin(Stdio::null()).stdout(log.try_clone().map_err(failed)?).stderr(log);
-        program.spawn().map_err(|error| format!("cannot run {}: {error}", self.program.display()))
+        program.spawn().map_err(Error::io("run", &self.program))
     }
 
     /// Prints the results; true if nothing was found.
-    fn end(&self, child: &mut Child) -> Result<bool, String> {
-        let status = child.wait().map_err(|error| format!("{}: {error}", self.name))?;
+    fn end(&self, child: &mut Child) -> Result<bool, Error> {
+        let status = child.wait().map_err(Error::io("wait for", &self.program))?;
         let log = fs::read(&self.log).unwrap_or_default();
         let log = String::from_utf8_lossy(&log);
         if status.success() {
@@ -212,7 +178,7 @@ impl Run {
         }
         println!(
             "{}: found something: {status}; all of it is in {}, and what led to it in {}. Put the file into {} and \
-             `cargo test -p sitegate-fuzzing` replays it",
+             `cargo test -p sitegate-fuzz` replays it",
             self.name,
             self.log.display(),
             self.artifacts.display(),
@@ -222,11 +188,10 @@ impl Run {
     }
 
     /// Adds to the corpus of the tree what covers more than it does, smallest first.
-    fn keep(&self, place: &Place) -> Result<(), String> {
+    fn keep(&self, place: &Place) -> Result<(), Error> {
         let minimised = place.built.join("minimised").join(&self.name);
         if minimised.exists() {
-            fs::remove_dir_all(&minimised)
-                .map_err(|e| format!("cannot remove {}: {e}", minimised.display()))?;
+            fs::remove_dir_all(&minimised).map_err(Error::io("remove", &minimised))?;
         }
         make(&minimised)?;
         let mut merge = Command::new(&self.program);
@@ -239,30 +204,30 @@ impl Run {
         files.truncate(KEPT_MAX);
         for file in &files {
             let to = self.corpus.join(file.file_name().unwrap_or_default());
-            fs::copy(file, &to).map_err(|error| format!("cannot write {}: {error}", to.display()))?;
+            fs::copy(file, &to).map_err(Error::io("write", &to))?;
         }
         println!("{:<14} kept {} of {all}", self.name, files.len());
         Ok(())
     }
 }
 
-fn run_all(runs: &[Run], arguments: &Arguments) -> Result<(), String> {
-    println!("{} targets, {} at a time, {} s each", runs.len(), arguments.jobs, arguments.seconds);
+fn run_all(runs: &[Run], jobs: usize, seconds: u64) -> Result<(), Error> {
+    println!("{} targets, {jobs} at a time, {seconds} s each", runs.len());
     let (mut running, mut found) = (VecDeque::new(), Vec::new());
     let mut waiting = runs.iter();
     loop {
-        let next = if running.len() < arguments.jobs { waiting.next() } else { None };
+        let next = if running.len() < jobs { waiting.next() } else { None };
         if let Some(run) = next {
-            running.push_back((run, run.begin(arguments.seconds)?));
+            running.push_back((run, run.begin(seconds)?));
             continue;
         }
         // All take as long: the oldest ends first.
         let Some((run, mut child)) = running.pop_front() else { break };
         if !run.end(&mut child)? {
-            found.push(run.name.as_str());
+            found.push(run.name.clone());
         }
     }
-    if found.is_empty() { Ok(()) } else { Err(format!("found something with {}", found.join(", "))) }
+    if found.is_empty() { Ok(()) } else { Err(Error::FuzzFailures(found)) }
 }
 
 /// What libFuzzer says at its end.

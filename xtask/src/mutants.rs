@@ -1,39 +1,33 @@
 //! `cargo xtask mutants`: plants one bug after the other and says what killed it (docs/dev/testing.md, "Mutants").
 
-use std::cell::OnceCell;
+use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::Instant;
 
-use super::cargo::{cargo, target_directory};
+use crate::cargo::{cargo, output, succeed, target_directory, tree};
+use crate::error::Error;
 
 /// Names the bug to plant, as `crates/mutant` reads it.
 const VARIABLE: &str = "SITEGATE_MUTANT";
-/// How many seeds each may take, unless told otherwise.
-const RUNS: u64 = 2000;
-/// The tests that are scenes. Others count exactly what happens, which any change does.
-const SCENES: Which = Which { kind: "scene", packages: &[SIMULATOR], names: &["regressions::"] };
-/// Those that see what the simulator does not have: how a cluster of Pacemaker is judged, and what its nodes do.
-const TESTS: Which = Which {
-    kind: "test",
-    packages: &["sitegate-fence", "sitegate-site"],
-    names: &["pacemaker::", "part::", "deputy::"],
-};
+/// What the names of scenes contain, wherever their module is. The simulator's other tests count exactly what happens, which any
+/// change alters, so their failure would prove nothing.
+const SCENES: &[&str] = &["regressions::", "scenes::"];
 const SIMULATOR: &str = "sitegate-simulator";
 /// How many states of one world: with a bug there may be more than without, and no end of them.
 const STATES: &str = "200000";
 
-struct Arguments {
+#[derive(Debug, clap::Args)]
+pub(crate) struct Arguments {
+    /// Print one JSON object for each bug
+    #[arg(long)]
     json: bool,
+    /// Try at most N seeds for each bug
+    #[arg(long, value_name = "N", default_value_t = 2000)]
     runs: u64,
+    /// Bugs to plant [default: all]
+    #[arg(value_name = "NAME")]
     names: Vec<String>,
-}
-
-/// Tests of libraries, by what their names contain.
-struct Which {
-    kind: &'static str,
-    packages: &'static [&'static str],
-    names: &'static [&'static str],
 }
 
 /// A planted bug.
@@ -54,12 +48,11 @@ struct Fate {
 ///
 /// # Errors
 /// If one survives, or the build fails, or the unplanted program finds a violation.
-pub(super) fn run(arguments: Vec<String>) -> Result<(), String> {
-    let arguments = parse(arguments)?;
+pub(crate) fn run(arguments: &Arguments) -> Result<(), Error> {
     let programs = Programs::build()?;
     let all = programs.names()?;
     if let Some(unknown) = arguments.names.iter().find(|name| !all.iter().any(|bug| bug.name == **name)) {
-        return Err(format!("there is no planted bug `{unknown}`; without a name all are planted"));
+        return Err(Error::UnknownMutant(unknown.clone()));
     }
     let is_chosen = |bug: &Bug| arguments.names.is_empty() || arguments.names.contains(&bug.name);
     let chosen: Vec<Bug> = all.into_iter().filter(is_chosen).collect();
@@ -72,37 +65,16 @@ pub(super) fn run(arguments: Vec<String>) -> Result<(), String> {
         let fate = if bug.is_simulated {
             programs.fate(name, arguments.runs)?
         } else {
-            Fate { name: name.clone(), by: programs.tests.failure(&programs.target, name)?, events: 0 }
+            Fate { name: name.clone(), by: programs.tests.killer(name)?, events: 0 }
         };
         tell(&fate, arguments.json);
         if fate.by.is_none() {
-            survivors.push(name.as_str());
+            survivors.push(name.clone());
         }
     }
     let seconds = began.elapsed().as_secs();
     eprintln!("{} of {} killed in {seconds} s", chosen.len() - survivors.len(), chosen.len());
-    if survivors.is_empty() { Ok(()) } else { Err(format!("not killed: {}", survivors.join(", "))) }
-}
-
-fn parse(words: Vec<String>) -> Result<Arguments, String> {
-    let mut arguments = Arguments { json: false, runs: RUNS, names: Vec::new() };
-    let mut words = words.into_iter();
-    while let Some(word) = words.next() {
-        match word.as_str() {
-            "--json" => arguments.json = true,
-            "--runs" => {
-                let runs = words.next().and_then(|runs| runs.parse().ok());
-                arguments.runs = runs.ok_or("--runs takes how many seeds each may take")?;
-            }
-            name if !name.starts_with('-') => arguments.names.push(word),
-            _ => {
-                return Err(format!(
-                    "unknown option {word}: cargo xtask mutants [--json] [--runs N] [NAME…]"
-                ));
-            }
-        }
-    }
-    Ok(arguments)
+    if survivors.is_empty() { Ok(()) } else { Err(Error::Survivors(survivors)) }
 }
 
 fn tell(fate: &Fate, json: bool) {
@@ -118,58 +90,82 @@ fn tell(fate: &Fate, json: bool) {
     }
 }
 
-/// The programs of tests, with all bugs compiled in and none planted. Built on first use: that takes as long as the simulator.
+/// Which test programs of a package.
+#[derive(Clone, Copy, PartialEq, PartialOrd)]
+enum Scope {
+    /// Its unit tests, which kill nearly everything.
+    Unit,
+    /// Its integration tests too, which take far longer to link and to run.
+    All,
+}
+
+/// Tests of some packages, with all bugs compiled in. They are built on first use: that takes as long as the simulator.
 struct Tests {
-    which: Which,
-    built: OnceCell<Vec<PathBuf>>,
+    /// What the report calls one.
+    kind: &'static str,
+    target: PathBuf,
+    packages: Vec<String>,
+    /// A test's name must contain one of these. If there is none, all tests are run.
+    filters: &'static [&'static str],
+    built: Cell<Option<Scope>>,
 }
 
 impl Tests {
-    const fn new(which: Which) -> Self {
-        Self { which, built: OnceCell::new() }
+    /// A test that fails with the bug called `name`, in whichever program it is.
+    fn killer(&self, name: &str) -> Result<Option<String>, Error> {
+        match self.killer_in(Scope::Unit, name)? {
+            None => self.killer_in(Scope::All, name),
+            found => Ok(found),
+        }
     }
 
-    /// Where they are, once they have been seen to hold without a bug.
-    fn programs(&self, target: &Path) -> Result<&[PathBuf], String> {
-        if let Some(programs) = self.built.get() {
-            return Ok(programs);
+    fn killer_in(&self, scope: Scope, name: &str) -> Result<Option<String>, Error> {
+        if self.built.get() < Some(scope) {
+            succeed(self.cargo_test(scope).arg("--no-run"), "the build")?;
+            self.built.set(Some(scope));
         }
-        let arguments = ["test", "--lib", "--no-run", "--message-format", "json"];
-        let tests = build(target, &arguments, self.which.packages)?;
-        let text = String::from_utf8_lossy(&tests.stdout).into_owned();
-        // The artifacts with an executable are the libraries' tests.
-        let programs = text.lines().filter_map(|line| after(line, "\"executable\":\"")?.split('"').next());
-        let programs: Vec<PathBuf> = programs.map(PathBuf::from).collect();
-        if programs.len() != self.which.packages.len() {
-            return Err("cargo did not say where the tests are".to_owned());
-        }
-        for program in &programs {
-            if !output(Command::new(program).args(self.which.names))?.status.success() {
-                let packages = self.which.packages.join(" -p ");
-                return Err(format!("without any bug planted a test fails: cargo test -p {packages}"));
+        for test in self.failures(scope, self.filters, Some(name))? {
+            let alone = ["--exact", &test];
+            if !self.failures(scope, &alone, None)?.is_empty() {
+                return Err(Error::FailureWithoutMutant(test));
             }
-        }
-        Ok(self.built.get_or_init(|| programs))
-    }
-
-    /// Which of them sees the bug called `name`.
-    fn failure(&self, target: &Path, name: &str) -> Result<Option<String>, String> {
-        for program in self.programs(target)? {
-            let played = output(Command::new(program).args(self.which.names).env(VARIABLE, name))?;
-            let text = String::from_utf8_lossy(&played.stdout).into_owned();
-            let failed =
-                text.lines().find_map(|line| line.strip_prefix("test ")?.strip_suffix(" ... FAILED"));
-            if let Some(test) = failed {
-                return Ok(Some(format!("{} {}", self.which.kind, test.rsplit("::").next().unwrap_or(test))));
+            // A test that has failed only once may have timed out on a busy machine.
+            if !self.failures(scope, &alone, Some(name))?.is_empty() {
+                return Ok(Some(format!("{} {}", self.kind, test.rsplit("::").next().unwrap_or(&test))));
             }
         }
         Ok(None)
     }
+
+    /// The full names of the tests that fail, of those that `selection` picks.
+    fn failures(&self, scope: Scope, selection: &[&str], mutant: Option<&str>) -> Result<Vec<String>, Error> {
+        let mut command = self.cargo_test(scope);
+        command.args(["--", "--format", "pretty"]).args(selection).env_remove(VARIABLE);
+        let tested = output(command.envs(mutant.map(|name| (VARIABLE, name))))?;
+        let text = String::from_utf8_lossy(&tested.stdout);
+        let failed = text.lines().filter_map(|line| line.strip_prefix("test ")?.strip_suffix(" ... FAILED"));
+        Ok(failed.map(|test| test.trim_end_matches(" - should panic").to_owned()).collect())
+    }
+
+    fn cargo_test(&self, scope: Scope) -> Command {
+        let programs = match scope {
+            Scope::Unit => "--lib",
+            Scope::All => "--tests",
+        };
+        let mut command = with_mutants(&self.target, &["test", programs]);
+        command.args(self.packages.iter().flat_map(|package| ["--package", package]));
+        command
+    }
+}
+
+/// The packages that have planted bugs and that the simulator does not run.
+fn unsimulated_packages() -> Result<Vec<String>, Error> {
+    let planted = tree(&["--workspace", "--invert", "sitegate-mutant", "--depth", "1"])?;
+    Ok(planted.difference(&tree(&["--package", SIMULATOR])?).cloned().collect())
 }
 
 /// The simulator and the tests, with all bugs compiled in and none planted.
 struct Programs {
-    target: PathBuf,
     seeds: PathBuf,
     worlds: PathBuf,
     scenes: Tests,
@@ -177,15 +173,24 @@ struct Programs {
 }
 
 impl Programs {
-    fn build() -> Result<Self, String> {
+    fn build() -> Result<Self, Error> {
         let target = target_directory()?.join("mutants");
-        build(&target, &["build", "--bins"], &[SIMULATOR])?;
+        succeed(&mut with_mutants(&target, &["build", "--bins", "--package", SIMULATOR]), "the build")?;
         let [seeds, worlds] =
             ["simulator", "explorer"].map(|name| target.join(format!("sim/sitegate-{name}")));
-        Ok(Self { target, seeds, worlds, scenes: Tests::new(SCENES), tests: Tests::new(TESTS) })
+        let of = |kind, packages, filters| Tests {
+            kind,
+            target: target.clone(),
+            packages,
+            filters,
+            built: Cell::new(None),
+        };
+        let scenes = of("scene", vec![SIMULATOR.to_owned()], SCENES);
+        let tests = of("test", unsimulated_packages()?, &[]);
+        Ok(Self { seeds, worlds, scenes, tests })
     }
 
-    fn names(&self) -> Result<Vec<Bug>, String> {
+    fn names(&self) -> Result<Vec<Bug>, Error> {
         let listed = output(Command::new(&self.seeds).arg("--mutants"))?;
         let text = String::from_utf8_lossy(&listed.stdout).into_owned();
         let bug = |line: &str| {
@@ -196,19 +201,19 @@ impl Programs {
     }
 
     /// What is killed without a bug in it proves nothing.
-    fn check_healthy(&self, runs: u64) -> Result<(), String> {
+    fn check_healthy(&self, runs: u64) -> Result<(), Error> {
         let seeds = self.sweep(None, runs)?;
         let worlds = output(Command::new(&self.worlds).args(["--small", "--deadman"]))?;
         if [&seeds, &worlds].iter().all(|healthy| healthy.status.success()) {
             return Ok(());
         }
         let told = [seeds.stderr, worlds.stderr].concat();
-        Err(format!("without any bug planted there is a violation:\n{}", String::from_utf8_lossy(&told)))
+        Err(Error::ViolationWithoutMutant(String::from_utf8_lossy(&told).into_owned()))
     }
 
     /// Seeds first; what they do not see, the worlds of the deadman may, which take seconds, or a scene, or the explorer's other
     /// worlds.
-    fn fate(&self, name: &str, runs: u64) -> Result<Fate, String> {
+    fn fate(&self, name: &str, runs: u64) -> Result<Fate, Error> {
         let swept = self.sweep(Some(name), runs)?;
         let told = String::from_utf8_lossy(&swept.stdout).into_owned();
         let events =
@@ -224,16 +229,18 @@ impl Programs {
         if let Some(by) = self.explored(name, &["--deadman"])? {
             return Ok(Fate { name: name.to_owned(), by: Some(by), events });
         }
-        let scene = self.scenes.failure(&self.target, name)?;
-        let by = match scene {
-            Some(scene) => Some(scene),
-            None => self.explored(name, &[])?,
-        };
+        let mut by = self.scenes.killer_in(Scope::Unit, name)?;
+        if by.is_none() {
+            by = self.explored(name, &[])?;
+        }
+        if by.is_none() {
+            by = self.scenes.killer_in(Scope::All, name)?;
+        }
         Ok(Fate { name: name.to_owned(), by, events })
     }
 
     /// What the explorer finds in its small worlds, or in those that `which` leaves, and in which.
-    fn explored(&self, name: &str, which: &[&str]) -> Result<Option<String>, String> {
+    fn explored(&self, name: &str, which: &[&str]) -> Result<Option<String>, Error> {
         let mut command = Command::new(&self.worlds);
         command.args(["--small", "--states", STATES, "--threads", &threads().to_string()]);
         command.args(which);
@@ -243,8 +250,7 @@ impl Programs {
         Ok(seen.map(|seen| format!("explorer, {seen}")))
     }
 
-    fn sweep(&self, mutant: Option<&str>, runs: u64) -> Result<Output, String> {
-        let threads = std::thread::available_parallelism().map_or(1, usize::from);
+    fn sweep(&self, mutant: Option<&str>, runs: u64) -> Result<Output, Error> {
         let mut command = Command::new(&self.seeds);
         command.args([
             "--seed",
@@ -253,7 +259,7 @@ impl Programs {
             "--runs",
             &runs.to_string(),
             "--threads",
-            &threads.to_string(),
+            &threads().to_string(),
         ]);
         if let Some(mutant) = mutant {
             command.env(VARIABLE, mutant);
@@ -262,23 +268,16 @@ impl Programs {
     }
 }
 
-/// Cargo's output, with all bugs in what it builds.
-fn build(target: &Path, what: &[&str], packages: &[&str]) -> Result<Output, String> {
+/// Cargo, with all bugs in what it builds.
+fn with_mutants(target: &Path, arguments: &[&str]) -> Command {
     let mut command = cargo();
-    command.args(what).args(["--profile", "sim"]);
-    command.args(packages.iter().flat_map(|package| ["--package", package]));
+    command.args(arguments).args(["--profile", "sim"]);
     command.arg("--target-dir").arg(target).env("RUSTFLAGS", "--cfg sitegate_mutants");
-    let output = command.stderr(std::process::Stdio::inherit()).output();
-    let output = output.map_err(|error| format!("cannot run cargo: {error}"))?;
-    if output.status.success() { Ok(output) } else { Err("the build failed".to_owned()) }
+    command
 }
 
 fn threads() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
-}
-
-fn output(command: &mut Command) -> Result<Output, String> {
-    command.output().map_err(|error| format!("cannot run {}: {error}", command.get_program().display()))
 }
 
 /// What follows `mark` in `text`.
