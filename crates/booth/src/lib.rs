@@ -10,6 +10,8 @@ mod files;
 mod follow;
 mod import;
 mod read;
+#[cfg(test)]
+mod tests;
 mod ticket;
 
 pub use conf::{Conf, Peer};

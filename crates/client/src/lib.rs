@@ -33,6 +33,8 @@
 mod known;
 mod section;
 mod tenure;
+#[cfg(test)]
+mod tests;
 mod watch;
 
 pub use section::{Lost, NotHeld, Section};

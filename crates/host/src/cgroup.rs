@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{Access, Mode, OFlags, open};
 use rustix::io::retry_on_intr;
+use rustix::thread::gettid;
 
 /// A control group, which may not exist yet.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -48,19 +49,26 @@ impl Cgroup {
         Self { path: self.path.join(name) }
     }
 
-    /// Why this process cannot make groups here and move its children into them; tried, not guessed.
+    /// Checks that this process can create groups here, move its children into them and kill them, by creating one.
     ///
     /// # Errors
-    /// The first thing that is missing, as a sentence.
-    pub fn usable(&self) -> Result<(), String> {
+    /// The first requirement that is not met.
+    pub fn probe(&self) -> Result<(), ProbeError> {
+        // Two threads that probe at once must not pick the same name.
+        let probe = self.child(&format!("sitegate-probe-{}", gettid().as_raw_nonzero())).path;
         let procs = self.path.join("cgroup.procs");
         rustix::fs::access(&procs, Access::WRITE_OK)
-            .map_err(|e| format!("cannot write {}: {e}", procs.display()))?;
-        let probe = self.child(&format!("sitegate-probe-{}", std::process::id()));
-        fs::create_dir(&probe.path).map_err(|e| format!("cannot create {}: {e}", probe.path.display()))?;
-        let can_kill = probe.path.join("cgroup.kill").exists();
-        fs::remove_dir(&probe.path).map_err(|e| format!("cannot remove {}: {e}", probe.path.display()))?;
-        if can_kill { Ok(()) } else { Err("cgroup.kill is missing: this needs Linux 5.14".to_owned()) }
+            .map_err(|errno| ProbeError::Write { path: procs, source: errno.into() })?;
+        fs::create_dir(&probe).map_err(|source| ProbeError::Create { path: probe.clone(), source })?;
+        let can_kill = probe.join("cgroup.kill").exists();
+        fs::remove_dir(&probe).map_err(|source| ProbeError::Remove { path: probe, source })?;
+        if can_kill { Ok(()) } else { Err(ProbeError::KillUnsupported) }
+    }
+
+    // BRIDGE: call `probe` in the package `fence` (containment, daemon tests), and keep its `ProbeError` in `ContainmentError::Cgroup`.
+    #[doc(hidden)]
+    pub fn usable(&self) -> Result<(), String> {
+        self.probe().map_err(|error| error.to_string())
     }
 
     /// Makes it and all above it that is missing.
@@ -146,6 +154,38 @@ impl Cgroup {
         // One that is in use stays, and is reported where its emptiness matters.
         let _ = fs::remove_dir(&self.path);
     }
+}
+
+/// Why a control group cannot contain the programs of this process.
+#[derive(Debug, thiserror::Error)]
+pub enum ProbeError {
+    /// Processes cannot be moved.
+    #[error("cannot write {}: {source}", path.display())]
+    Write {
+        /// The group's `cgroup.procs`.
+        path: PathBuf,
+        /// The kernel's error.
+        source: io::Error,
+    },
+    /// Groups cannot be created.
+    #[error("cannot create {}: {source}", path.display())]
+    Create {
+        /// The trial group.
+        path: PathBuf,
+        /// The kernel's error.
+        source: io::Error,
+    },
+    /// Groups cannot be removed.
+    #[error("cannot remove {}: {source}", path.display())]
+    Remove {
+        /// The trial group.
+        path: PathBuf,
+        /// The kernel's error.
+        source: io::Error,
+    },
+    /// The kernel cannot kill a whole group.
+    #[error("cgroup.kill is missing: this needs Linux 5.14")]
+    KillUnsupported,
 }
 
 /// [`Cgroup::killer`].
@@ -234,6 +274,7 @@ mod tests {
         group.killer().unwrap().kill().unwrap();
         Killer::of_nothing().kill().unwrap();
         group.remove();
-        assert!(Cgroup::at(dir.path()).usable().is_err(), "an ordinary directory is no control group");
+        let probed = Cgroup::at(dir.path()).probe();
+        assert!(matches!(probed, Err(ProbeError::Write { .. })), "an ordinary directory is no control group");
     }
 }

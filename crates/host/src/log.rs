@@ -65,12 +65,20 @@ pub struct LogFilter(reload::Handle<Targets, Registry>);
 impl LogFilter {
     /// Logs from now on what `log` says. Its format stays what it was.
     pub fn change(&self, log: &Log) {
-        let parsed = parse_filter(&log.filter);
-        let changed = parsed.and_then(|filter| self.0.reload(filter).map_err(|error| error.to_string()));
-        if let Err(error) = changed {
-            tracing::warn!("the log's filter stays what it was: {error}");
+        let warn =
+            |error: &dyn std::error::Error| tracing::warn!("the log's filter stays what it was: {error}");
+        match parse_filter(&log.filter) {
+            Ok(filter) => self.0.reload(filter).unwrap_or_else(|error| warn(&error)),
+            Err(error) => warn(&error),
         }
     }
+}
+
+/// A word in a log filter that should be a level and is none.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("\"{word}\" is not a level")]
+pub struct UnknownLevel {
+    word: String,
 }
 
 /// Reads a filter: a comma-separated list of `LEVEL`, `MODULE=LEVEL` and `MODULE`, which logs everything of that module. Other
@@ -78,10 +86,10 @@ impl LogFilter {
 ///
 /// # Errors
 /// A word that is neither a level nor a module, or that looks like a misspelt level.
-pub fn parse_filter(text: &str) -> Result<Targets, String> {
+pub fn parse_filter(text: &str) -> Result<Targets, UnknownLevel> {
     let level = |word: &str| {
         let level = word.parse::<LevelFilter>().ok().filter(|_| !word.is_empty());
-        level.ok_or_else(|| format!("\"{word}\" is not a level"))
+        level.ok_or_else(|| UnknownLevel { word: word.to_owned() })
     };
     let mut parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
     parts.try_fold(Targets::new().with_default(LevelFilter::INFO), |filter, part| {
@@ -273,7 +281,7 @@ mod tests {
 
     #[test]
     fn a_misspelt_level_does_not_silence_the_log() {
-        assert_eq!(parse_filter("inof").unwrap_err(), "\"inof\" is not a level");
+        assert_eq!(parse_filter("inof").unwrap_err().to_string(), "\"inof\" is not a level");
         assert!(
             parse_filter("sitegate_membr=debug,")
                 .unwrap()

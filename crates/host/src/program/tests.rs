@@ -47,18 +47,6 @@ async fn gives_exactly_the_environment() {
 }
 
 #[tokio::test]
-async fn a_hang_is_killed_with_its_whole_tree() {
-    let dir = tempfile::tempdir().unwrap();
-    let pids = dir.path().join("pids");
-    let script =
-        format!("setsid sleep 600 & echo $! > {0}; sleep 600 & echo $! >> {0}; wait", pids.display());
-    let outcome = runner("hang").run(&shell(&script, 3000)).await;
-    assert!(matches!(outcome.ended, Ended::TimedOut(_)), "{outcome:?}");
-    assert_eq!(fs::read_to_string(&pids).unwrap().lines().count(), 2);
-    assert_gone(&pids).await;
-}
-
-#[tokio::test]
 async fn what_holds_the_output_is_not_left_behind() {
     let dir = tempfile::tempdir().unwrap();
     let pids = dir.path().join("pids");
@@ -153,5 +141,21 @@ async fn assert_gone(pids: &Path) {
     for pid in fs::read_to_string(pids).unwrap().lines() {
         let pid: i32 = pid.parse().unwrap();
         eventually("what was left is dead", || !crate::process::stat(pid).is_some_and(|s| s.alive())).await;
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_hang_is_killed_with_its_whole_tree() {
+        let dir = tempfile::tempdir().unwrap();
+        let pids = dir.path().join("pids");
+        let script =
+            format!("setsid sleep 600 & echo $! > {0}; sleep 600 & echo $! >> {0}; wait", pids.display());
+        let outcome = runner("hang").run(&shell(&script, 3000)).await;
+        assert!(matches!(outcome.ended, Ended::TimedOut(_)), "{outcome:?}");
+        assert_eq!(fs::read_to_string(&pids).unwrap().lines().count(), 2);
+        assert_gone(&pids).await;
     }
 }

@@ -133,13 +133,11 @@ async fn an_overdue_kill_spares_its_successors() {
     level.wait().unwrap();
 }
 
-/// A new control group, unless none can be made here.
-fn group(name: &str) -> Option<Cgroup> {
-    let Some(parent) = Cgroup::own().filter(|own| own.usable().is_ok()) else {
-        eprintln!("skipped: no writable control group here");
-        return None;
-    };
-    Some(parent.child(&format!("sitegate-sweep-test-{}-{name}", std::process::id())))
+/// A new control group below the test's own.
+fn group(name: &str) -> Cgroup {
+    let parent = Cgroup::own().expect("a cgroup2 file system is mounted");
+    parent.probe().unwrap();
+    parent.child(&format!("sitegate-sweep-test-{}-{name}", std::process::id()))
 }
 
 /// Starts processes that only their control group gives away.
@@ -151,8 +149,9 @@ fn inside(group: &Cgroup) -> Child {
 }
 
 #[tokio::test]
+#[ignore = "needs root: creates control groups"]
 async fn empties_a_control_group() {
-    let Some(group) = group("empties") else { return };
+    let group = group("empties");
     let mut child = inside(&group);
     assert!(group.populated().unwrap());
     let target = Target { cgroups: vec![group.clone()], ..target(&mark("none")) };
@@ -162,8 +161,9 @@ async fn empties_a_control_group() {
 }
 
 #[tokio::test]
+#[ignore = "needs root: creates control groups"]
 async fn an_overdue_kill_spares_the_control_groups_of_its_successors() {
-    let Some(group) = group("overdue") else { return };
+    let group = group("overdue");
     let target = Target { cgroups: vec![group.clone()], ..target(&mark("none")) };
     let (sweeper, of_level) = (Sweeper::start().unwrap(), group.child("fence-2"));
     of_level.create().unwrap();

@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::str::FromStr;
 
-use sitegate_booth::{Choices, Conf, Imported, export, import};
 use sitegate_host::diagnostic::{ConfigError, Period, Source};
 use sitegate_member::config::{Formation, Host, Local, MemberName};
 
-const GOOD: &str = include_str!("good.txt");
-const BROKEN: &str = include_str!("broken.txt");
+use crate::{Choices, Conf, Imported, export, import};
+
+const GOOD: &str = include_str!("tests/good.txt");
+const BROKEN: &str = include_str!("tests/broken.txt");
 
 /// Files between lines `=== NAME`.
 fn files(text: &str) -> Vec<(&str, &str)> {
@@ -76,7 +77,7 @@ fn only_values_that_are_kept_must_be_utf8() {
     let parse = |last: &[u8]| {
         std::fs::write(&file, [&b"site = 10.0.0.1\nticket = \"db\" # Z\xfcrich\n"[..], last].concat())
             .unwrap();
-        Conf::parse(&sitegate_booth::read(&file).unwrap())
+        Conf::parse(&crate::read(&file).unwrap())
     };
     assert_eq!(parse(b"# Z\xfcrich\n").unwrap().tickets.len(), 1);
     let refused = parse(b"before-acquire-handler = /z\xfcrich\n").unwrap_err().to_string();
@@ -98,7 +99,7 @@ fn what_is_wrong_is_said_with_its_line_and_what_to_do() {
             writeln!(said, "{name} {line}: {} -> {hint}", diagnostic.cause()).unwrap();
         }
     }
-    assert_eq!(said, include_str!("broken.said.txt"), "\n{said}");
+    assert_eq!(said, include_str!("tests/broken.said.txt"), "\n{said}");
 }
 
 #[test]

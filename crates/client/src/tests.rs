@@ -7,11 +7,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use sitegate_client::{NotHeld, Token, Watch, now};
 use sitegate_fence_client::wire::Incarnation;
 use sitegate_test_support::fence_site::{FenceSite, ahead};
 use sitegate_test_support::port::free_port;
 use sitegate_test_support::terms::{FAR_MS, db, eventually, revoked};
+
+use crate::{NotHeld, Token, Watch, now};
 
 #[tokio::test]
 async fn a_watch_follows_the_tenure_and_its_deadline() {
@@ -54,19 +55,6 @@ async fn a_watch_follows_the_tenure_and_its_deadline() {
     assert_eq!(watch.held().await.token, Token(6));
 }
 
-#[tokio::test]
-async fn a_tenure_is_lost_at_its_deadline_though_nobody_says_so() {
-    let mut site = FenceSite::new("10s");
-    let client = site.connect().await;
-    let mut watch = Watch::connect(&site.socket(), db()).await.unwrap();
-    client.arm(db(), Token(5), ahead(2_000), Incarnation(1)).await.unwrap();
-    let tenure = watch.held().await;
-    site.crash();
-    watch.lost(Token(5)).await;
-    assert!(tenure.deadline.has_passed(now()));
-    assert_eq!(watch.tenure(), None);
-}
-
 /// A program that is killed when the test ends.
 struct Program(Child);
 
@@ -84,37 +72,6 @@ impl Drop for Program {
     }
 }
 
-#[tokio::test]
-async fn the_client_in_python_works_while_the_ticket_is_held() {
-    if Command::new("python3").arg("--version").output().is_err() {
-        eprintln!("skipped: there is no python3 here");
-        return;
-    }
-    let site = FenceSite::new("10s");
-    let client = site.connect().await;
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/watch.py");
-    let mut command = Command::new("python3");
-    command.arg("-u").arg(script).arg(site.socket()).arg("db");
-    let mut python = Program::start(&mut command, &site.path("output"));
-    let lines = || site.text("output").lines().map(str::to_owned).collect::<Vec<_>>();
-    for token in [Token(5), Token(6)] {
-        client.arm(db(), token, ahead(60_000), Incarnation(1)).await.unwrap();
-        let says = format!("at work under token {token}");
-        eventually("it works", || lines().contains(&says)).await;
-        // Not for as long as it needs: from now on it must not begin.
-        let deadline = ahead(900);
-        site.extend(&client, token, deadline).await;
-        eventually("the deadline passes", || deadline.has_passed(now())).await;
-        let so_far = lines().len();
-        client.fence(db(), token, revoked()).await.unwrap();
-        assert_eq!(lines().len(), so_far, "it works no more");
-    }
-    client.arm(db(), Token(7), ahead(60_000), Incarnation(1)).await.unwrap();
-    eventually("it works", || lines().last().is_some_and(|line| line.ends_with(" 7"))).await;
-    drop((client, site));
-    eventually("it ends with the daemon", || python.0.try_wait().unwrap().is_some()).await;
-}
-
 #[test]
 fn the_manual_shows_the_client_in_python_as_it_is_run() {
     let manual = include_str!("../../../docs/clients.md");
@@ -123,10 +80,12 @@ fn the_manual_shows_the_client_in_python_as_it_is_run() {
     assert!(script.lines().count() <= 30);
 }
 
-/// The example, which cargo builds before it runs tests.
+/// The example, which cargo builds before it runs tests unless targets are selected, as with `--lib`.
 fn replicated() -> PathBuf {
     let own = std::env::current_exe().unwrap();
-    own.parent().unwrap().with_file_name("examples").join("replicated")
+    let example = own.parent().unwrap().with_file_name("examples").join("replicated");
+    assert!(example.exists(), "{} is missing: run `cargo test -p sitegate-client`", example.display());
+    example
 }
 
 /// What a replica has: token and value.
@@ -180,4 +139,49 @@ async fn the_replicated_service_counts_on_where_the_ticket_goes() {
 /// Whether a copy has been taken at last: the other replica may have come up later.
 fn site_copies(site: &FenceSite) -> bool {
     site.text("counted").lines().last().is_some_and(|line| line.ends_with(" 1"))
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_tenure_is_lost_at_its_deadline_though_nobody_says_so() {
+        let mut site = FenceSite::new("10s");
+        let client = site.connect().await;
+        let mut watch = Watch::connect(&site.socket(), db()).await.unwrap();
+        client.arm(db(), Token(5), ahead(2_000), Incarnation(1)).await.unwrap();
+        let tenure = watch.held().await;
+        site.crash();
+        watch.lost(Token(5)).await;
+        assert!(tenure.deadline.has_passed(now()));
+        assert_eq!(watch.tenure(), None);
+    }
+
+    #[tokio::test]
+    #[ignore = "needs python3"]
+    async fn the_client_in_python_works_while_the_ticket_is_held() {
+        let site = FenceSite::new("10s");
+        let client = site.connect().await;
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/watch.py");
+        let mut command = Command::new("python3");
+        command.arg("-u").arg(script).arg(site.socket()).arg("db");
+        let mut python = Program::start(&mut command, &site.path("output"));
+        let lines = || site.text("output").lines().map(str::to_owned).collect::<Vec<_>>();
+        for token in [Token(5), Token(6)] {
+            client.arm(db(), token, ahead(60_000), Incarnation(1)).await.unwrap();
+            let says = format!("at work under token {token}");
+            eventually("it works", || lines().contains(&says)).await;
+            // Not for as long as it needs: from now on it must not begin.
+            let deadline = ahead(900);
+            site.extend(&client, token, deadline).await;
+            eventually("the deadline passes", || deadline.has_passed(now())).await;
+            let so_far = lines().len();
+            client.fence(db(), token, revoked()).await.unwrap();
+            assert_eq!(lines().len(), so_far, "it works no more");
+        }
+        client.arm(db(), Token(7), ahead(60_000), Incarnation(1)).await.unwrap();
+        eventually("it works", || lines().last().is_some_and(|line| line.ends_with(" 7"))).await;
+        drop((client, site));
+        eventually("it ends with the daemon", || python.0.try_wait().unwrap().is_some()).await;
+    }
 }
