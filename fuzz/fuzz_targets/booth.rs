@@ -1,3 +1,5 @@
+//! Runs [`sitegate_fuzz::booth`] under libFuzzer.
+
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| sitegate_fuzzing::booth::run(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| sitegate_fuzz::booth::run(input));

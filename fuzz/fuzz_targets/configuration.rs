@@ -1,3 +1,5 @@
+//! Runs [`sitegate_fuzz::configuration`] under libFuzzer.
+
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| sitegate_fuzzing::configuration::run(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| sitegate_fuzz::configuration::run(input));

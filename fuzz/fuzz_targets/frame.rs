@@ -1,3 +1,5 @@
+//! Runs [`sitegate_fuzz::frame`] under libFuzzer.
+
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| sitegate_fuzzing::frame::run(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| sitegate_fuzz::frame::run(input));

@@ -1,3 +1,5 @@
+//! Runs [`sitegate_fuzz::handshake`] under libFuzzer.
+
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| sitegate_fuzzing::handshake::run(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| sitegate_fuzz::handshake::run(input));

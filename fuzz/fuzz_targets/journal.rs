@@ -1,3 +1,5 @@
+//! Runs [`sitegate_fuzz::journal`] under libFuzzer.
+
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| sitegate_fuzzing::journal::run(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| sitegate_fuzz::journal::run(input));

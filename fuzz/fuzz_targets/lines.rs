@@ -1,3 +1,5 @@
+//! Runs [`sitegate_fuzz::lines`] under libFuzzer.
+
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| sitegate_fuzzing::lines::run(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| sitegate_fuzz::lines::run(input));

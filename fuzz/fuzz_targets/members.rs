@@ -1,3 +1,5 @@
+//! Runs [`sitegate_fuzz::members`] under libFuzzer.
+
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| sitegate_fuzzing::members::run(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| sitegate_fuzz::members::run(input));

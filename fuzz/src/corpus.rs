@@ -4,13 +4,17 @@ use std::fs;
 use std::panic::catch_unwind;
 use std::path::{Path, PathBuf};
 
-use sitegate_fuzzing::{INPUT_BYTES_MAX, TARGETS, Target};
+use crate::{INPUT_BYTES_MAX, TARGETS, Target};
 
 /// A corpus is replayed with every `cargo test`: it stays small.
 const FILES_MAX: usize = 300;
 
+fn directory(target: &Target) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus").join(target.name)
+}
+
 fn files(target: &Target) -> Vec<PathBuf> {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/corpus").join(target.name);
+    let directory = directory(target);
     let listed = fs::read_dir(&directory).unwrap_or_else(|e| panic!("{}: {e}", directory.display()));
     let mut files: Vec<PathBuf> = listed.map(|entry| entry.unwrap().path()).collect();
     files.sort();
@@ -41,7 +45,7 @@ replays!(api booth caller configuration frame handshake journal lines members st
 
 #[test]
 fn every_target_is_replayed_and_can_be_fuzzed() {
-    let programs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz");
+    let programs = Path::new(env!("CARGO_MANIFEST_DIR"));
     let manifest = fs::read_to_string(programs.join("Cargo.toml")).unwrap();
     let this = include_str!("corpus.rs");
     for target in TARGETS {
@@ -55,14 +59,17 @@ fn every_target_is_replayed_and_can_be_fuzzed() {
     }
 }
 
+/// `cargo xtask fuzz --seeds` runs this test with `WRITE_SEEDS=1`, which writes the seeds first.
 #[test]
 fn seeds_are_in_the_corpus() {
     for target in TARGETS {
-        let files = files(&target);
-        for (name, _) in (target.seeds)() {
-            let file = format!("seed-{name}");
-            let there = files.iter().any(|path| path.ends_with(&file));
-            assert!(there, "{}/{file} is missing: run `cargo xtask fuzz --seeds`", target.name);
+        for (name, bytes) in (target.seeds)() {
+            let file = directory(&target).join(format!("seed-{name}"));
+            if std::env::var_os("WRITE_SEEDS").is_some() {
+                fs::create_dir_all(directory(&target)).unwrap();
+                fs::write(&file, bytes).unwrap();
+            }
+            assert!(file.is_file(), "{} is missing: run `cargo xtask fuzz --seeds`", file.display());
         }
     }
 }

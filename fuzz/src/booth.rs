@@ -22,7 +22,10 @@ pub fn run(bytes: &[u8]) {
 /// Files as people have them.
 #[must_use]
 pub fn seeds() -> Vec<(String, Vec<u8>)> {
-    let files = [include_str!("../../booth/tests/good.txt"), include_str!("../../booth/tests/broken.txt")];
+    let files = [
+        include_str!("../../crates/booth/src/tests/good.txt"),
+        include_str!("../../crates/booth/src/tests/broken.txt"),
+    ];
     let parts = files.iter().flat_map(|text| text.split("=== ").skip(1));
     parts
         .filter_map(|part| part.split_once('\n'))

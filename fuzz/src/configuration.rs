@@ -43,10 +43,10 @@ fn in_words(error: &ConfigError) {
 pub fn seeds() -> Vec<(String, Vec<u8>)> {
     let text = |name: &str, text: &str| (name.to_owned(), text.as_bytes().to_vec());
     vec![
-        text("formation", include_str!("../../../conf/formation.toml")),
-        text("member", include_str!("../../../conf/member.toml")),
-        text("arbitrator", include_str!("../../../conf/arbitrator.toml")),
-        text("fenced", include_str!("../../../conf/fenced.toml")),
+        text("formation", include_str!("../../conf/formation.toml")),
+        text("member", include_str!("../../conf/member.toml")),
+        text("arbitrator", include_str!("../../conf/arbitrator.toml")),
+        text("fenced", include_str!("../../conf/fenced.toml")),
         text("acme", fixture::FORMATION),
         text("short", "name = \"paris\"\n[tls]\nca = \"/a\"\ncert = \"/b\"\nkey = \"/c\"\n"),
         text(

@@ -1,13 +1,15 @@
 //! What sitegate is fuzzed with (docs/dev/testing.md, "Fuzzing"): for each place where bytes come from outside, a function that
 //! takes any bytes and panics if something is wrong.
 //!
-//! Three callers share these functions: the programs in `fuzz/fuzz_targets`, which libFuzzer drives; `tests/corpus.rs`,
-//! which replays `fuzz/corpus` with every `cargo test`; and this package's program, which writes seeds.
+//! The programs in `fuzz/fuzz_targets` run these functions under libFuzzer, and are built only with the feature `libfuzzer`.
+//! `corpus.rs` replays `fuzz/corpus` through the same functions with every `cargo test`.
 
 pub mod api;
 pub mod booth;
 pub mod caller;
 pub mod configuration;
+#[cfg(test)]
+mod corpus;
 mod fixture;
 pub mod frame;
 pub mod handshake;

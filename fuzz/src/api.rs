@@ -104,7 +104,7 @@ pub fn seeds() -> Vec<(String, Vec<u8>)> {
         ("chunked", "POST /v1/commands HTTP/1.1\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n".to_owned()),
         ("json-command", grant.to_owned()),
         ("json-progress", r#"{"event":"accepted","request":77}"#.to_owned()),
-        ("json-status", include_str!("../../../src/cli/status/answer.json").to_owned()),
+        ("json-status", include_str!("../../src/cli/status/answer.json").to_owned()),
     ];
     seeds.map(|(name, text)| (name.to_owned(), text.into_bytes())).into()
 }
