@@ -93,7 +93,7 @@ def known(formation: Formation, member: str) -> Any:
 
 
 def stored(formation: Formation, writer: Path, reader: Path, new: Path) -> None:
-    """Stops all daemons of one version and starts the other. One site is killed, which leaves commits in its write-ahead log."""
+    """Stops all daemons of one version and starts the other. One site is killed, so that its store is not closed."""
 
     def history() -> list[str]:
         return [entry["hash"] for entry in json.loads(formation.http("paris", "/v1/history?limit=5000")[1])["entries"]]

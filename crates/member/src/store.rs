@@ -1,28 +1,42 @@
-//! What a member must not forget, on disk: one redb database with one entry for each [`Slot`](sitegate_protocol::Slot) of the protocol,
-//! and in the same file a write-ahead log for the newest small commits.
+//! A member's durable state: one redb database with one entry for each [`Slot`](sitegate_protocol::Slot) of the protocol. Each commit
+//! is one transaction.
 //!
-//! `init` creates it, once; daemons only open it. `Missing` and `Corrupt` are different errors and neither is ever a
+//! `init` creates the store, once; daemons only open it. `Missing` and `Corrupt` are different errors and neither is ever a
 //! "first boot": a member that begins with nothing could vote twice. A failed commit is final.
+//!
+//! | Format | File | Opening it |
+//! |---|---|---|
+//! | 1 | the database | |
+//! | 2 | the database, with a backlog of large commits | merges the backlog in one transaction |
+//! | 3 | a write-ahead log, then a database of another format | merges log and backlog into a new file, and renames that file |
+//! | 4 | the database, with records that only a change of members or `config apply` writes | |
+//!
+//! A store is written in format 1 for as long as its records allow, because every release reads that format: a rollback needs no
+//! conversion.
 
-mod commit;
 mod contents;
-mod copy;
+mod database;
+mod directory;
 mod error;
 mod file;
 pub(crate) mod layout;
-mod open;
+mod legacy;
 mod owner;
 mod proof;
 mod records;
 mod sum;
 #[cfg(test)]
 mod tests;
-mod wal;
 
-pub use commit::{Loaded, Store};
+pub use database::{Loaded, Store};
+pub use directory::{create, open, open_with_faults};
+pub(crate) use directory::{identity_in, is_there, receive};
 pub use error::{CommitError, CreateError, OpenError};
-pub use layout::{DATABASE_OFFSET, FORMAT_VERSION};
-pub use open::{create, open};
-pub(crate) use open::{identity_in, is_there, receive};
+pub use file::FaultPoint;
+pub use layout::FORMAT_VERSION;
 pub use owner::Owner;
 pub use proof::{ProofError, RunRecord, withdraw_proof};
+
+// BRIDGE: in crates/fuzzing/src/store.rs, drop `DATABASE_OFFSET` and the seeds in `front`; then remove this constant.
+/// Where the database begins in a store's file, in bytes.
+pub const DATABASE_OFFSET: usize = 0;

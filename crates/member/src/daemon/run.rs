@@ -113,7 +113,7 @@ fn find(configuration: Configuration, directory: &Path) -> Result<(Configuration
     let tls = MemberTls::load(&local.tls, &configuration.formation, &local.name)?;
     let mut loaded = open_once_free(&configuration, FREE_WITHIN).map_err(|error| {
         let exit = match error {
-            OpenError::Locked(_) | OpenError::Failed { .. } => Exit::Failed,
+            OpenError::Locked(_) | OpenError::Migration { .. } | OpenError::Failed { .. } => Exit::Failed,
             _ => Exit::Store,
         };
         Failure::new(exit, &error, error.advice())

@@ -1,8 +1,7 @@
 //! The thread that commits: one turn at a time, while the loop goes on answering heartbeats.
 
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
-use std::time::Duration;
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
 use sitegate_protocol::{Committing, Lsn, Record, Turn};
 use tokio::sync::mpsc;
@@ -10,9 +9,6 @@ use tracing::error;
 
 use super::ended::Ended;
 use crate::store::{CommitError, RunRecord, Store};
-
-/// So long after its last commit a failover is over, armings and all.
-const LULL: Duration = Duration::from_millis(300);
 
 /// The way to the thread.
 #[derive(Debug)]
@@ -55,7 +51,7 @@ impl Disk {
         self.turns.try_send(turn).map_err(|_| Ended::DiskGone)
     }
 
-    /// The end of the running commit, or a failure while none runs. Safe to cancel.
+    /// The end of the running commit. Safe to cancel.
     pub(super) async fn done(&mut self) -> Option<Result<Committing, CommitError>> {
         self.done.recv().await
     }
@@ -71,8 +67,8 @@ fn commit_all(
     queue: &Receiver<Turn>,
     results: &mpsc::Sender<Result<Committing, CommitError>>,
 ) {
-    while let Some(turn) = next_turn(&mut store.store, queue) {
-        let result = turn.and_then(|turn| turn.commit(&mut store));
+    for turn in queue {
+        let result = turn.commit(&mut store);
         let failed = result.is_err();
         if failed {
             // The page cache may hold what the disk does not: nothing is proven from here on.
@@ -82,25 +78,6 @@ fn commit_all(
             return;
         }
     }
-    if let Err(error) = store.store.finish() {
-        withdraw(&store.proof);
-        error!(%error, "the next start will ask the other members before it votes");
-    }
-}
-
-/// Waits for it, and tidies the store during a lull. None once the loop has ended.
-fn next_turn(store: &mut Store, queue: &Receiver<Turn>) -> Option<Result<Turn, CommitError>> {
-    let mut lull = LULL;
-    while store.has_backlog() {
-        match queue.recv_timeout(std::mem::take(&mut lull)) {
-            Err(RecvTimeoutError::Timeout) => {}
-            received => return received.ok().map(Ok),
-        }
-        if let Err(error) = store.tidy() {
-            return Some(Err(error));
-        }
-    }
-    queue.recv().ok().map(Ok)
 }
 
 fn withdraw(proof: &RunRecord) {

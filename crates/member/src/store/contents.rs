@@ -1,107 +1,79 @@
-//! Reading all of a store, and finding out whether it is what was written.
+//! Reads a whole store, and verifies that it holds what was written.
 
-use redb::{Database, ReadTransaction, ReadableDatabase, ReadableTable, TableError};
+use redb::{Database, ReadableDatabase, ReadableTable};
 use sitegate_protocol::{Durable, Lsn, Record, Slot};
 
+use super::error::ReadError;
 use super::layout::{
-    BACKLOG, FORMAT_VERSION, META, META_FORMAT, META_LSN, META_OWNER, META_SUM, RECORDS, is_known,
+    FORMAT_PLAIN, FORMAT_VERSION, META, META_FORMAT, META_LSN, META_OWNER, META_SUM, RECORDS,
 };
+use super::legacy::{FORMAT_BACKLOG, read_backlog, read_log};
 use super::owner::{Owner, OwnerRecord};
-use super::records::{Tally, decode_commit};
+use super::records::Tally;
 use super::sum::Sum;
 
-/// What a database says; the format decides whether the rest means anything.
+/// All that a store holds.
 pub(super) struct Contents {
-    pub(super) format: u32,
-    pub(super) owner: Option<Owner>,
-    pub(super) rest: Result<(Durable, Tally), String>,
+    pub(super) owner: Owner,
+    /// Includes `unmerged`.
+    pub(super) durable: Durable,
+    /// Describes the database without `unmerged`.
+    pub(super) tally: Tally,
+    /// The records in a backlog and a write-ahead log, oldest first, and the count of commits with them.
+    pub(super) unmerged: Option<(Vec<Record>, Lsn)>,
 }
 
-pub(super) enum NotRead {
-    Damaged(String),
-    Failed(redb::Error),
-}
-
-impl<E: Into<redb::Error>> From<E> for NotRead {
-    fn from(error: E) -> Self {
-        match error.into() {
-            redb::Error::Corrupted(why) => Self::Damaged(why),
-            error @ (redb::Error::TableDoesNotExist(_) | redb::Error::TableTypeMismatch { .. }) => {
-                Self::Damaged(error.to_string())
-            }
-            error => Self::Failed(error),
-        }
-    }
-}
-
-pub(super) fn read_all(database: &Database) -> Result<Contents, NotRead> {
+/// Reads `database`, and then the write-ahead `log`, which is empty unless the file has format 3.
+pub(super) fn read_all(database: &Database, log: &[u8]) -> Result<Contents, ReadError> {
     let transaction = database.begin_read()?;
     let meta = transaction.open_table(META)?;
-    let word = |name: &str| -> Result<Vec<u8>, NotRead> {
+    let fact = |name: &str| -> Result<Vec<u8>, ReadError> {
         let value = meta.get(name)?.map(|value| value.value().to_vec());
-        value.ok_or_else(|| NotRead::Damaged(format!("it has no {name}")))
+        value.ok_or_else(|| ReadError::Corrupt(format!("it has no {name}")))
     };
-    let format = u32::from_le_bytes(number(META_FORMAT, &word(META_FORMAT)?)?);
-    if !is_known(format) {
-        return Ok(Contents { format, owner: None, rest: Err("it has another format".into()) });
+    let format = u32::from_le_bytes(number(META_FORMAT, &fact(META_FORMAT)?)?);
+    if !matches!(format, FORMAT_PLAIN | FORMAT_BACKLOG | FORMAT_VERSION) {
+        return Err(ReadError::OtherFormat(format));
     }
-    let lsn = word(META_LSN)?;
-    let owner_bytes = word(META_OWNER)?;
-    let Ok(owner) = postcard::from_bytes::<OwnerRecord>(&owner_bytes) else {
-        return Ok(Contents { format, owner: None, rest: Err("it does not say whose it is".into()) });
-    };
+    let (lsn, owner) = (fact(META_LSN)?, fact(META_OWNER)?);
     let mut sum = Sum::default();
     sum.add((META_LSN.as_bytes(), &lsn));
-    sum.add((META_OWNER.as_bytes(), &owner_bytes));
+    sum.add((META_OWNER.as_bytes(), &owner));
+    let lsn = Lsn(u64::from_le_bytes(number(META_LSN, &lsn)?));
+    let owner: OwnerRecord =
+        postcard::from_bytes(&owner).map_err(|_| ReadError::Corrupt("its owner is unreadable".into()))?;
     let mut durable = Durable::new(owner.identity());
-    let records = transaction.open_table(RECORDS)?;
-    for entry in records.iter()? {
+    for entry in transaction.open_table(RECORDS)?.iter()? {
         let (key, value) = entry?;
         sum.add((key.value(), value.value()));
-        match decode(key.value(), value.value()) {
-            Ok(record) => durable.apply(&record),
-            Err(why) => return Ok(Contents { format, owner: Some(owner.owner()), rest: Err(why) }),
-        }
+        durable.apply(&decode(key.value(), value.value())?);
     }
-    let lsn = Lsn(u64::from_le_bytes(number(META_LSN, &lsn)?));
-    let tally = Tally { lsn, sum, backlog: 0, has_newest_format: format == FORMAT_VERSION };
-    let tally = read_backlog(&transaction, &mut durable, tally)?;
-    let written = Sum::from_bytes(number(META_SUM, &word(META_SUM)?)?);
-    let rest = if tally.sum == written {
-        Ok((durable, tally))
-    } else {
-        Err("its entries are not those that were written: their sum is another".into())
-    };
-    Ok(Contents { format, owner: Some(owner.owner()), rest })
+    let tally = Tally { lsn, sum, has_newest_format: format == FORMAT_VERSION };
+
+    let mut unmerged = read_backlog(&transaction, &mut sum)?;
+    if sum != Sum::from_bytes(number(META_SUM, &fact(META_SUM)?)?) {
+        return Err(ReadError::Corrupt("its entries do not match their checksum".into()));
+    }
+    let (logged, newest) = read_log(log, lsn, sum)?;
+    unmerged.extend(logged);
+    unmerged.iter().for_each(|record| durable.apply(record));
+    let unmerged = (sum != tally.sum || newest != lsn).then_some((unmerged, newest));
+    Ok(Contents { owner: owner.owner(), durable, tally, unmerged })
 }
 
-/// Adds the backlog to what was read before it.
-fn read_backlog(
-    transaction: &ReadTransaction,
-    durable: &mut Durable,
-    mut tally: Tally,
-) -> Result<Tally, NotRead> {
-    let backlog = match transaction.open_table(BACKLOG) {
-        Err(TableError::TableDoesNotExist(_)) => return Ok(tally),
-        opened => opened?,
-    };
-    for entry in backlog.iter()? {
-        let (lsn, commit) = entry?;
-        tally.sum.add((lsn.value(), commit.value()));
-        tally.backlog += 1;
-        decode_commit(commit.value())?.iter().for_each(|record| durable.apply(record));
-    }
-    Ok(tally)
-}
-
-fn number<const BYTES: usize>(name: &str, bytes: &[u8]) -> Result<[u8; BYTES], NotRead> {
+fn number<const BYTES: usize>(name: &str, bytes: &[u8]) -> Result<[u8; BYTES], ReadError> {
     bytes
         .try_into()
-        .map_err(|_| NotRead::Damaged(format!("its {name} has {} bytes, not {BYTES}", bytes.len())))
+        .map_err(|_| ReadError::Corrupt(format!("its {name} has {} bytes, not {BYTES}", bytes.len())))
 }
 
-fn decode(key: &[u8], value: &[u8]) -> Result<Record, String> {
-    let slot: Slot = postcard::from_bytes(key).map_err(|e| format!("an entry without a usable key: {e}"))?;
-    let record: Record = postcard::from_bytes(value).map_err(|e| format!("the entry {slot:?}: {e}"))?;
-    if record.slot() == slot { Ok(record) } else { Err(format!("the entry {slot:?} holds {record:?}")) }
+fn decode(key: &[u8], value: &[u8]) -> Result<Record, ReadError> {
+    let slot: Slot = postcard::from_bytes(key)
+        .map_err(|error| ReadError::Corrupt(format!("an entry without a usable key: {error}")))?;
+    let record: Record = postcard::from_bytes(value)
+        .map_err(|error| ReadError::Corrupt(format!("the entry {slot:?}: {error}")))?;
+    if record.slot() != slot {
+        return Err(ReadError::Corrupt(format!("the entry {slot:?} holds {record:?}")));
+    }
+    Ok(record)
 }

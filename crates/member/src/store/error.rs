@@ -1,6 +1,7 @@
 //! What can go wrong with a store, and who has to fix it.
 
-use std::path::PathBuf;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
 
 use sitegate_host::durable::DurableError;
 use sitegate_host::lock::LockError;
@@ -44,6 +45,14 @@ pub enum OpenError {
     /// Another process works with it.
     #[error(transparent)]
     Locked(#[from] LockError),
+    /// A store of format 2 or 3 could not be rewritten; the machine's fault.
+    #[error("cannot migrate the store {} from an earlier format; no data was lost", file.display())]
+    Migration {
+        /// The file.
+        file: PathBuf,
+        /// Why.
+        source: Box<redb::Error>,
+    },
     /// The machine does not let us.
     #[error("cannot open the store {}", file.display())]
     Failed {
@@ -55,6 +64,19 @@ pub enum OpenError {
 }
 
 impl OpenError {
+    /// Names the file to an error of the machine: `map_err(OpenError::failed(file))`.
+    pub(super) fn failed<E: Into<redb::Error>>(file: &Path) -> impl FnOnce(E) -> Self {
+        move |source| Self::Failed { file: file.into(), source: Box::new(source.into()) }
+    }
+
+    /// Attributes a failure of the machine to a migration.
+    pub(super) fn in_migration(self) -> Self {
+        match self {
+            Self::Failed { file, source } => Self::Migration { file, source },
+            other => other,
+        }
+    }
+
     /// What to do about it.
     #[must_use]
     pub fn advice(&self) -> &'static str {
@@ -72,9 +94,62 @@ impl OpenError {
                 "check `name` and `state-dir` in member.toml, and `formation` in formation.toml"
             }
             Self::Locked(LockError::Held { .. }) => "only one daemon may work with a state directory",
+            Self::Migration { .. } => {
+                "the state directory must be writable, and have room for two more copies of the store; then start again"
+            }
             Self::Locked(LockError::Failed(_)) | Self::Failed { .. } => {
                 "the state directory must exist and be writable for the user that this runs as"
             }
+        }
+    }
+}
+
+/// An [`OpenError`] from code that does not know the file's name.
+#[derive(Debug)]
+pub(super) enum ReadError {
+    Corrupt(String),
+    OtherFormat(u32),
+    Failed(Box<redb::Error>),
+}
+
+impl ReadError {
+    pub(super) fn truncated() -> Self {
+        Self::Corrupt("it ends too early".into())
+    }
+
+    pub(super) fn in_file(self, file: &Path) -> OpenError {
+        let file = file.to_path_buf();
+        match self {
+            Self::Corrupt(why) => OpenError::Corrupt { file, why },
+            Self::OtherFormat(found) => OpenError::OtherFormat { file, found },
+            Self::Failed(source) => OpenError::Failed { file, source },
+        }
+    }
+}
+
+/// Tells a damaged file from a failing machine.
+impl<E: Into<redb::Error>> From<E> for ReadError {
+    fn from(error: E) -> Self {
+        use redb::Error;
+        match error.into() {
+            Error::Corrupted(why) => Self::Corrupt(why),
+            // In this order: a wrong magic number, a truncated file, and an offset that no file can have.
+            Error::Io(error)
+                if matches!(
+                    error.kind(),
+                    ErrorKind::InvalidData | ErrorKind::UnexpectedEof | ErrorKind::InvalidInput
+                ) =>
+            {
+                Self::Corrupt(error.to_string())
+            }
+            error @ (Error::TableDoesNotExist(_) | Error::TableTypeMismatch { .. }) => {
+                Self::Corrupt(error.to_string())
+            }
+            Error::RepairAborted => Self::Corrupt("it cannot be repaired".into()),
+            Error::UpgradeRequired(version) => Self::Corrupt(format!(
+                "its header names redb's file format {version}, which sitegate has never written"
+            )),
+            error => Self::Failed(Box::new(error)),
         }
     }
 }

@@ -1,146 +1,101 @@
-//! A store's file: a block that says what it is, the blocks of the [write-ahead log](super::wal), and then the database. In one file they
-//! are copied, handed over and put back in time together.
-//!
-//! The first builds made files with nothing but the database. Those stay as they are, and go without a log.
+//! A store's file, as redb's backend.
 
+use std::fs::File;
 use std::io;
 use std::ops::Bound;
-use std::sync::Arc;
 
+use redb::backends::FileBackend;
 use redb::{BackendError, StorageBackend};
 
-use super::layout::{BLOCK_BYTES, DATABASE_OFFSET, FORMAT_FILE, MAGIC, WAL_BLOCKS};
+/// Runs before each change to a store's files. An error stands for the failure of that change. Tests use it to fill the disk or to
+/// kill the process at every step.
+pub type FaultPoint = fn() -> io::Result<()>;
 
-/// One block of the file.
-pub(super) type Block = [u8; BLOCK_BYTES];
+/// The [`FaultPoint`] of the daemons.
+pub(super) const NO_FAULTS: FaultPoint = || Ok(());
 
-/// The file. Clones share it. As a [`StorageBackend`] it is the part that belongs to the database.
-#[derive(Clone, Debug)]
-pub(super) struct StoreFile {
-    whole: Arc<dyn StorageBackend>,
-    /// Where the database begins, in bytes.
-    offset: u64,
-}
+/// Every writer locks this range, among others.
+const FIRST_BYTE: (Bound<u64>, Bound<u64>) = (Bound::Included(0), Bound::Excluded(1));
 
-/// Why a file, or the database in it, was not opened.
+/// redb's own file backend, except that a reader's lock does not keep the daemon out: earlier releases left the file readable by all,
+/// and a descriptor outlives a change of the mode.
+///
+/// The locks keep a second daemon out even if somebody has removed the lock file.
 #[derive(Debug)]
-pub(super) enum NotOpened {
-    OtherFormat(u32),
-    Database(redb::DatabaseError),
-}
-
-impl<E: Into<redb::DatabaseError>> From<E> for NotOpened {
-    fn from(error: E) -> Self {
-        Self::Database(error.into())
-    }
+pub(super) struct StoreFile {
+    file: FileBackend,
+    fault_point: FaultPoint,
 }
 
 impl StoreFile {
-    /// Lays out an empty one. The log's blocks are written, not only reserved: then a commit changes nothing else on the disk.
-    pub(super) fn create(whole: impl StorageBackend) -> io::Result<Self> {
-        let mut front = [&MAGIC[..], &[FORMAT_FILE]].concat();
-        front.resize(DATABASE_OFFSET, 0);
-        whole.set_len(DATABASE_OFFSET as u64)?;
-        whole.write(0, &front)?;
-        Ok(Self { whole: Arc::new(whole), offset: DATABASE_OFFSET as u64 })
+    pub(super) fn new(file: File, fault_point: FaultPoint) -> Result<Self, redb::Error> {
+        Ok(Self { file: FileBackend::new(file)?, fault_point })
     }
 
-    /// One that was there. `UnexpectedEof` if it ends before its database, where redb would begin a new one.
-    pub(super) fn open(whole: impl StorageBackend) -> Result<Self, NotOpened> {
-        let too_short = || io::Error::new(io::ErrorKind::UnexpectedEof, "it ends too early").into();
-        let (length, mut first) = (whole.len()?, [0; MAGIC.len() + 1]);
-        if length < first.len() as u64 {
-            return Err(too_short());
+    /// Locks the file against writers for as long as `self` lives, and reads all of it.
+    pub(super) fn lock_and_read(&self) -> Result<Vec<u8>, redb::Error> {
+        match self.try_lock_range(FIRST_BYTE.0, FIRST_BYTE.1) {
+            Ok(true) | Err(BackendError::Unsupported) => {}
+            Ok(false) => return Err(redb::Error::DatabaseAlreadyOpen),
+            Err(error) => return Err(error.into()),
         }
-        whole.read(0, &mut first)?;
-        let offset = match first.strip_prefix(MAGIC).map(|format| format[0]) {
-            None => 0,
-            Some(FORMAT_FILE) => DATABASE_OFFSET as u64,
-            Some(other) => return Err(NotOpened::OtherFormat(other.into())),
-        };
-        if length <= offset {
-            return Err(too_short());
-        }
-        Ok(Self { whole: Arc::new(whole), offset })
-    }
-
-    /// How many blocks its log has.
-    pub(super) const fn wal_blocks(&self) -> u64 {
-        if self.offset == 0 { 0 } else { WAL_BLOCKS as u64 }
-    }
-
-    /// Block `number` of the log, which is a ring.
-    pub(super) fn read_wal(&self, number: u64, block: &mut Block) -> io::Result<()> {
-        self.whole.read(self.place(number), block)
-    }
-
-    /// The same, written and synced.
-    pub(super) fn write_wal(&self, number: u64, block: &Block) -> io::Result<()> {
-        self.whole.write(self.place(number), block)?;
-        self.whole.sync_data()
-    }
-
-    const fn place(&self, number: u64) -> u64 {
-        (1 + number % self.wal_blocks()) * BLOCK_BYTES as u64
-    }
-
-    /// A damaged database may name any place.
-    fn shifted(&self, place: u64) -> io::Result<u64> {
-        place.checked_add(self.offset).ok_or_else(|| io::ErrorKind::InvalidInput.into())
+        let mut bytes = vec![0; usize::try_from(self.len()?).map_err(io::Error::other)?];
+        self.read(0, &mut bytes)?;
+        Ok(bytes)
     }
 }
 
 impl StorageBackend for StoreFile {
     fn len(&self) -> io::Result<u64> {
-        Ok(self.whole.len()?.saturating_sub(self.offset))
+        self.file.len()
     }
 
-    fn read(&self, place: u64, out: &mut [u8]) -> io::Result<()> {
-        self.whole.read(self.shifted(place)?, out)
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        self.file.read(offset, out)
     }
 
     fn set_len(&self, length: u64) -> io::Result<()> {
-        self.whole.set_len(self.shifted(length)?)
+        (self.fault_point)()?;
+        self.file.set_len(length)
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.whole.sync_data()
+        (self.fault_point)()?;
+        self.file.sync_data()
     }
 
-    fn write(&self, place: u64, data: &[u8]) -> io::Result<()> {
-        self.whole.write(self.shifted(place)?, data)
+    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        (self.fault_point)()?;
+        self.file.write(offset, data)
     }
 
     fn close(&self) -> io::Result<()> {
-        self.whole.close()
+        self.file.close()
     }
 
-    // The places of locks are only names. They keep a second process out even if somebody has removed the lock file.
-
     fn try_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
-        // Earlier releases left the file readable, and a reader can hold a lock. Only a writer's lock excludes a shared one.
-        let first_byte = (Bound::Included(0), Bound::Excluded(1));
-        Ok(self.whole.try_lock_range(start, end)?
-            || self.whole.try_lock_shared_range(first_byte.0, first_byte.1)?)
+        // Only a writer's lock excludes a shared one.
+        Ok(self.file.try_lock_range(start, end)?
+            || self.file.try_lock_shared_range(FIRST_BYTE.0, FIRST_BYTE.1)?)
     }
 
     fn try_lock_shared_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
-        self.whole.try_lock_shared_range(start, end)
+        self.file.try_lock_shared_range(start, end)
     }
 
     fn lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
-        self.whole.lock_range(start, end)
+        self.file.lock_range(start, end)
     }
 
     fn lock_shared_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
-        self.whole.lock_shared_range(start, end)
+        self.file.lock_shared_range(start, end)
     }
 
     fn unlock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
-        self.whole.unlock_range(start, end)
+        self.file.unlock_range(start, end)
     }
 
     fn query_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
-        self.whole.query_lock_range(start, end)
+        self.file.query_lock_range(start, end)
     }
 }

@@ -1,19 +1,16 @@
 use std::fs;
 use std::path::Path;
 
-use redb::Database;
-use redb::backends::FileBackend;
+use redb::backends::InMemoryBackend;
+use redb::{Database, ReadableDatabase};
 use sitegate_protocol::{
     Author, Ballot, Date, Durable, Identity, Key, Lsn, MemberId, Record, Register, Revision, Slot,
     Store as _, TicketName, Value,
 };
+use tempfile::TempDir;
 
-use super::contents::read_all;
-use super::file::StoreFile;
-use super::layout::{
-    BLOCK_BYTES, FILE, FILE_NEW, FORMAT_BACKLOG, FORMAT_PLAIN, LOCK, MAGIC, META, META_FORMAT, RECORDS,
-    WAL_BLOCKS,
-};
+use super::layout::{FILE, FILE_NEW, FORMAT_PLAIN, LOCK, META, META_FILE, META_FORMAT, RECORDS};
+use super::legacy::{BLOCK_BYTES, DATABASE_OFFSET, MAGIC};
 use super::records::encode;
 use super::*;
 
@@ -29,18 +26,23 @@ fn made(directory: &Path) {
 
 /// The database alone, behind the store's back.
 fn database(directory: &Path) -> Database {
-    let file = fs::File::options().read(true).write(true).open(directory.join(FILE)).unwrap();
-    Database::builder()
-        .create_with_backend(StoreFile::open(FileBackend::new(file).unwrap()).unwrap())
-        .unwrap()
+    Database::open(directory.join(FILE)).unwrap()
 }
 
-/// Opens a copy of the file in `directory` as it is now, after `damage`.
-fn as_if_killed(directory: &Path, damage: impl FnOnce(&mut Vec<u8>)) -> Result<(Durable, Lsn), OpenError> {
-    let (mut bytes, copy) = (fs::read(directory.join(FILE)).unwrap(), tempfile::tempdir().unwrap());
-    damage(&mut bytes);
-    fs::write(copy.path().join(FILE), bytes).unwrap();
-    open(copy.path(), &paris()).map(|loaded| (loaded.durable, loaded.lsn))
+fn format(store: &Store) -> u32 {
+    let meta = store.database.begin_read().unwrap().open_table(META).unwrap();
+    u32::from_le_bytes(meta.get(META_FORMAT).unwrap().unwrap().value().try_into().unwrap())
+}
+
+/// A file that tests/stores/README.md describes.
+fn legacy_file(format: u32) -> Vec<u8> {
+    fs::read(format!("{}/tests/stores/format-{format}.redb", env!("CARGO_MANIFEST_DIR"))).unwrap()
+}
+
+fn directory_with(file: &[u8]) -> TempDir {
+    let directory = tempfile::tempdir().unwrap();
+    fs::write(directory.path().join(FILE), file).unwrap();
+    directory
 }
 
 /// A promise of `round` for ticket `name`.
@@ -74,95 +76,6 @@ fn what_was_committed_is_there() {
     assert_eq!(durable.registers.len(), 20);
     let key = Key::Ownership(TicketName::new("ticket-3").unwrap());
     assert_eq!(durable.registers[&key].promised().round(), 77);
-}
-
-#[test]
-fn the_backlog_is_bounded_keeps_its_order_and_goes_away() {
-    let directory = tempfile::tempdir().unwrap();
-    made(directory.path());
-    let Loaded { mut store, durable: mut expected, .. } = open(directory.path(), &paris()).unwrap();
-    let sizes = [records::LARGE; records::BACKLOG_MAX + 3].into_iter().chain([2, 1]);
-    for (size, round) in sizes.zip(1..) {
-        let records: Vec<_> = (0..size).map(|i| record(&format!("t{i}"), round)).collect();
-        records.iter().for_each(|record| expected.apply(record));
-        store.commit(records.iter()).unwrap();
-        assert!((1..=records::BACKLOG_MAX).contains(&store.tally.backlog));
-    }
-    let lsn = store.lsn;
-    for format in [FORMAT_BACKLOG, FORMAT_PLAIN] {
-        assert!(read_all(&store.database).is_ok_and(|contents| contents.format == format));
-        drop(store);
-        let loaded = open(directory.path(), &paris()).unwrap();
-        assert!(loaded.durable == expected && loaded.lsn == lsn);
-        store = loaded.store;
-        while store.has_backlog() {
-            store.tidy().unwrap();
-        }
-    }
-}
-
-#[test]
-fn the_write_ahead_log_goes_round_and_loses_nothing() {
-    let directory = tempfile::tempdir().unwrap();
-    made(directory.path());
-    let Loaded { mut store, durable: mut expected, .. } = open(directory.path(), &paris()).unwrap();
-    let mut transactions = Vec::new();
-    for round in 1..=2 * WAL_BLOCKS as u64 + 5 {
-        let record = record(&format!("t{}", round % 7), round);
-        expected.apply(&record);
-        let lsn = store.commit([record].iter()).unwrap();
-        transactions.extend((store.tally.lsn == lsn).then_some(round));
-        assert_eq!(as_if_killed(directory.path(), |_| ()).unwrap(), (expected.clone(), lsn));
-    }
-    assert_eq!(transactions, [1, 34, 67], "the first commit, and each that finds the log full");
-}
-
-#[test]
-fn only_the_newest_entry_of_the_write_ahead_log_may_be_missing() {
-    let directory = tempfile::tempdir().unwrap();
-    made(directory.path());
-    let mut store = open(directory.path(), &paris()).unwrap().store;
-    fill(&mut store, 5);
-    let without =
-        |lsn: usize| as_if_killed(directory.path(), |bytes| bytes[(1 + lsn) * BLOCK_BYTES + 20] ^= 1);
-    assert_eq!(without(5).unwrap().1, Lsn(4));
-    for lsn in 2..5 {
-        let error = without(lsn).unwrap_err().to_string();
-        assert!(
-            error.ends_with(&format!("it has commit {}, but not all that came before", lsn + 1)),
-            "{error}"
-        );
-    }
-}
-
-#[test]
-fn the_write_ahead_log_of_another_history_is_refused() {
-    let [ours, other] = [1, 2].map(|round| {
-        let directory = tempfile::tempdir().unwrap();
-        made(directory.path());
-        let mut store = open(directory.path(), &paris()).unwrap().store;
-        for name in ["first", "second"] {
-            store.commit([record(name, round)].iter()).unwrap();
-        }
-        (store, directory)
-    });
-    let other = fs::read(other.1.path().join(FILE)).unwrap();
-    let mixed = |bytes: &mut Vec<u8>| bytes[..DATABASE_OFFSET].copy_from_slice(&other[..DATABASE_OFFSET]);
-    assert!(matches!(as_if_killed(ours.1.path(), mixed), Err(OpenError::Corrupt { .. })));
-}
-
-#[test]
-fn a_file_without_a_write_ahead_log_goes_on_without() {
-    let directory = tempfile::tempdir().unwrap();
-    made(directory.path());
-    let file = directory.path().join(FILE);
-    fs::write(&file, &fs::read(&file).unwrap()[DATABASE_OFFSET..]).unwrap();
-    let mut store = open(directory.path(), &paris()).unwrap().store;
-    fill(&mut store, 5);
-    assert_eq!(store.tally.lsn, Lsn(5));
-    assert_eq!(as_if_killed(directory.path(), |_| ()).unwrap().1, Lsn(5));
-    drop(store);
-    Database::open(file).expect("earlier builds can still open it");
 }
 
 #[test]
@@ -238,7 +151,7 @@ fn another_format_is_told() {
     drop(database);
     let error = open(directory.path(), &paris()).unwrap_err();
     assert!(matches!(error, OpenError::OtherFormat { found: 9, .. }), "{error}");
-    let error = as_if_killed(directory.path(), |bytes| bytes[MAGIC.len()] = 5).unwrap_err();
+    let error = open(directory_with(&[&MAGIC[..], &[5]].concat()).path(), &paris()).unwrap_err();
     assert!(matches!(error, OpenError::OtherFormat { found: 5, .. }), "{error}");
 }
 
@@ -246,7 +159,6 @@ fn another_format_is_told() {
 fn the_format_changes_in_the_commit_that_earlier_releases_cannot_read() {
     let directory = tempfile::tempdir().unwrap();
     made(directory.path());
-    let format = |store: &Store| read_all(&store.database).ok().unwrap().format;
     let mut store = open(directory.path(), &paris()).unwrap().store;
     fill(&mut store, 3);
     assert_eq!(format(&store), FORMAT_PLAIN);
@@ -259,7 +171,6 @@ fn the_format_changes_in_the_commit_that_earlier_releases_cannot_read() {
         at: Date(0),
     };
     let mut register = Register::default();
-    // A promise alone is small enough for the log.
     register.promise(Ballot::new(1, 1)).unwrap();
     store.commit([Record::Register(Revision::CURRENT, register.clone())].iter()).unwrap();
     assert_eq!(format(&store), FORMAT_VERSION);
@@ -280,19 +191,21 @@ fn what_is_no_store_is_corrupt() {
     fill(&mut open(directory.path(), &paris()).unwrap().store, 5);
     let file = directory.path().join(FILE);
     let whole = fs::read(&file).unwrap();
-    let garbage = vec![0x5a; whole.len()];
+    let (garbage, logged) = (vec![0x5a; whole.len()], legacy_file(3));
     for (what, bytes) in [
         ("empty", &[][..]),
         ("short garbage", b"hello"),
         ("garbage", &garbage),
         ("its first page", &whole[..4096]),
-        ("all but its database", &whole[..DATABASE_OFFSET]),
-        ("the first page of that", &whole[..DATABASE_OFFSET + 4096]),
+        ("the header of format 3", &logged[..BLOCK_BYTES]),
+        ("format 3 without its database", &logged[..DATABASE_OFFSET]),
+        ("format 3 with one page of its database", &logged[..DATABASE_OFFSET + 4096]),
         ("half of it", &whole[..whole.len() / 2]),
     ] {
         fs::write(&file, bytes).unwrap();
         let error = open(directory.path(), &paris()).unwrap_err();
         assert!(matches!(error, OpenError::Corrupt { .. }), "{what}: {error:?}");
+        assert!(!directory.path().join(FILE_NEW).exists(), "{what}");
     }
 }
 
@@ -316,7 +229,6 @@ fn flipped_bits_are_noticed_or_matter_to_nobody() {
     made(directory.path());
     let mut store = open(directory.path(), &paris()).unwrap().store;
     fill(&mut store, 5);
-    store.finish().unwrap();
     drop(store);
     let file = directory.path().join(FILE);
     let whole = fs::read(&file).unwrap();
@@ -335,4 +247,98 @@ fn flipped_bits_are_noticed_or_matter_to_nobody() {
         }
     }
     assert!(noticed > 0);
+}
+
+#[test]
+fn a_migrated_store_is_a_plain_database_of_the_earliest_format_that_fits() {
+    for (before, after) in [(2, FORMAT_PLAIN), (3, FORMAT_PLAIN), (4, FORMAT_VERSION)] {
+        let directory = directory_with(&legacy_file(before));
+        assert_eq!(format(&open(directory.path(), &paris()).unwrap().store), after);
+        let tables = database(directory.path()).begin_read().unwrap().list_tables().unwrap().count();
+        assert_eq!(tables, 2, "the backlog of format {before} is left");
+    }
+}
+
+#[test]
+fn only_the_newest_entry_of_a_write_ahead_log_may_be_missing() {
+    let without = |lsn: usize| {
+        let mut file = legacy_file(3);
+        file[(1 + lsn) * BLOCK_BYTES + 20] ^= 1;
+        Store::open_copy(&file, InMemoryBackend::new(), &paris())
+    };
+    assert_eq!(without(30).unwrap().lsn, Lsn(29));
+    for lsn in 27..30 {
+        let error = without(lsn).unwrap_err().to_string();
+        let expected = format!("it has commit {}, but not all that came before", lsn + 1);
+        assert!(error.ends_with(&expected), "{error}");
+    }
+}
+
+#[test]
+fn the_write_ahead_log_of_another_history_is_refused() {
+    let directory = tempfile::tempdir().unwrap();
+    made(directory.path());
+    fill(&mut open(directory.path(), &paris()).unwrap().store, 26);
+    let ours = fs::read(directory.path().join(FILE)).unwrap();
+    let mixed = [&legacy_file(3)[..DATABASE_OFFSET], &ours].concat();
+    let error = Store::open_copy(&mixed, InMemoryBackend::new(), &paris()).unwrap_err().to_string();
+    assert!(error.ends_with("it has commit 27, but not all that came before"), "{error}");
+}
+
+#[test]
+fn only_a_store_that_is_opened_for_commits_is_migrated() {
+    for format in [2, 3] {
+        let directory = directory_with(&legacy_file(format));
+        assert_eq!(identity_in(directory.path(), &paris()), Some(Identity(7)));
+        assert!(fs::read(directory.path().join(FILE)).unwrap() == legacy_file(format));
+    }
+    let directory = directory_with(&legacy_file(3));
+    let error = open(directory.path(), &Owner::new("acme", "lyon")).unwrap_err();
+    assert!(matches!(error, OpenError::NotOurs { .. }), "{error}");
+    assert!(fs::read(directory.path().join(FILE)).unwrap() == legacy_file(3));
+}
+
+#[test]
+fn a_store_is_not_migrated_under_a_daemon_whose_lock_file_was_removed() {
+    let directory = tempfile::tempdir().unwrap();
+    made(directory.path());
+    let _daemon = database(directory.path());
+    fs::write(directory.path().join(FILE), legacy_file(3)).unwrap();
+    assert!(matches!(open(directory.path(), &paris()), Err(OpenError::Failed { .. })));
+    assert!(fs::read(directory.path().join(FILE)).unwrap() == legacy_file(3));
+}
+
+#[test]
+fn a_migration_makes_no_copy_an_original_and_no_original_a_copy() {
+    for is_copy in [false, true] {
+        let directory = tempfile::tempdir().unwrap();
+        made(directory.path());
+        open(directory.path(), &paris()).unwrap().store.adopt_file().unwrap();
+        if is_copy {
+            let database = database(directory.path());
+            let transaction = database.begin_write().unwrap();
+            transaction.open_table(META).unwrap().insert(META_FILE, [0; 16].as_slice()).unwrap();
+            transaction.commit().unwrap();
+        }
+        // Rewriting a file keeps its creation time.
+        let file = directory.path().join(FILE);
+        let mut logged = [&MAGIC[..], &[3]].concat();
+        logged.resize(DATABASE_OFFSET, 0);
+        logged.extend(fs::read(&file).unwrap());
+        fs::write(&file, logged).unwrap();
+        let has_creation_time = file.metadata().unwrap().created().is_ok();
+        for _ in ["migrates", "reopens"] {
+            let store = open(directory.path(), &paris()).unwrap().store;
+            assert_eq!(store.is_copy().unwrap(), is_copy && has_creation_time);
+        }
+    }
+}
+
+#[test]
+fn a_store_from_a_node_with_an_earlier_release_is_received() {
+    let directory = tempfile::tempdir().unwrap();
+    let Loaded { store, durable, lsn } = receive(directory.path(), &paris(), &legacy_file(3)).unwrap();
+    store.take_place().unwrap();
+    let again = open(directory.path(), &paris()).unwrap();
+    assert!(lsn == Lsn(30) && again.lsn == lsn && again.durable == durable);
 }

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use super::disk::{Disk, Fault, Kept};
-use super::workload::{Outcome, begin, commit_until, open, open_on, owner, state};
+use super::workload::{Outcome, begin, commit_until, judge, open, owner, state};
 use sitegate_member::store::{Loaded, Store};
 use sitegate_protocol::Lsn;
 
-/// Commits of the workload. The store grows under way, and its write-ahead log goes round.
-const COMMITS: u64 = 36;
+/// Commits of the workload: the records fill several pages, and the last commit leaves most of them as they are.
+const COMMITS: u64 = 18;
 /// Power cuts by chance at each point.
 const SEEDS: u64 = 1;
 
@@ -45,7 +45,7 @@ fn a_disk_that_fails_anywhere_loses_nothing_that_was_acknowledged() {
             let by_chance = (0..SEEDS).flat_map(|seed| [Kept::Prefix(seed), Kept::Sectors(seed)]);
             for kept in [Kept::All, Kept::Nothing].into_iter().chain(by_chance) {
                 let what = || format!("operation {operation}, {fault:?}, then a power cut: {kept:?}");
-                let outcome = open(disk.after_power_cut(kept), acknowledged, &what);
+                let outcome = open(&disk.after_power_cut(kept), acknowledged, &what);
                 assert_eq!(outcome, Outcome::Whole, "{}", what());
                 cuts += 1;
             }
@@ -63,7 +63,7 @@ fn a_disk_that_lies_is_found_out_or_gives_itself_away() {
             let (disk, acknowledged) = struck(operation, fault);
             for kept in [Kept::All, Kept::Nothing] {
                 let what = || format!("operation {operation}, {fault:?}, {kept:?}");
-                let outcome = open(disk.after_power_cut(kept), acknowledged, &what);
+                let outcome = open(&disk.after_power_cut(kept), acknowledged, &what);
                 *outcomes.entry(format!("{fault:?}, {kept:?}: {outcome:?}")).or_insert(0) += 1;
             }
         }
@@ -90,7 +90,7 @@ fn a_disk_that_fails_while_a_store_is_opened_changes_nothing() {
         }
         for kept in [Kept::All, Kept::Nothing, Kept::Sectors(operation)] {
             let what = || format!("operation {operation} of opening, {kept:?}");
-            assert_eq!(open(disk.after_power_cut(kept), acknowledged, &what), Outcome::Whole, "{}", what());
+            assert_eq!(open(&disk.after_power_cut(kept), acknowledged, &what), Outcome::Whole, "{}", what());
         }
     }
     println!("{operations} operations");
@@ -107,7 +107,7 @@ fn a_bit_that_is_read_wrong_while_a_store_is_opened_is_noticed_or_harmless() {
         let disk = Disk::holding(file.clone());
         disk.will(operation, Fault::RotsRead);
         let what = || format!("operation {operation} of opening");
-        match open_on(disk, acknowledged, &what) {
+        match judge(Store::open_backend(disk, &owner()), acknowledged, &what) {
             Outcome::Refused => refused += 1,
             Outcome::Older | Outcome::Whole => {}
         }

@@ -3,14 +3,14 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 
-use sitegate_member::store::{Loaded, create, open};
+use sitegate_member::store::{Loaded, create};
 use sitegate_protocol::Lsn;
 
 use super::disk::Chance;
-use super::workload::{IDENTITY, commit_until, owner, state};
+use super::workload::{IDENTITY, commit_until, owner, reopen, state};
 
 /// Tells this program, started again, where to commit.
-const DIRECTORY: &str = "SITEGATE_TEST_STORE";
+pub(crate) const DIRECTORY: &str = "SITEGATE_TEST_STORE";
 /// Commits that a process lives for, at most.
 const LIFE_MAX: usize = 12;
 
@@ -31,7 +31,7 @@ fn a_thousand_commits() {
 #[ignore = "the other tests start it"]
 fn commits_for_ever() {
     let Ok(directory) = std::env::var(DIRECTORY) else { return };
-    let Loaded { mut store, lsn: Lsn(mut lsn), .. } = open(directory.as_ref(), &owner()).unwrap();
+    let Loaded { mut store, lsn: Lsn(mut lsn), .. } = reopen(directory.as_ref());
     loop {
         assert_eq!(commit_until(&mut store, lsn, lsn + 1), lsn + 1);
         lsn += 1;
@@ -52,11 +52,19 @@ fn killed_until(commits: u64) {
         std::thread::sleep(std::time::Duration::from_micros(100 * chance.below(30) as u64));
         acknowledged = writer.kill().unwrap_or(acknowledged);
         kills += 1;
-        let Loaded { durable, lsn: Lsn(lsn), .. } = open(directory.path(), &owner()).unwrap();
+        let Loaded { durable, lsn: Lsn(lsn), .. } = reopen(directory.path());
         assert!(lsn >= acknowledged, "{acknowledged} was acknowledged, and the disk has {lsn}");
         assert!(durable == state(lsn), "not what commit {lsn} left");
     }
     println!("{acknowledged} commits, {kills} kills, nothing lost");
+}
+
+/// This program, running only the ignored `test` on the store in `directory`.
+pub(crate) fn rerun(test: &str, directory: &std::path::Path) -> Command {
+    let mut command = Command::new(std::env::current_exe().unwrap());
+    command.args([test, "--exact", "--ignored", "--nocapture", "--quiet"]);
+    command.env(DIRECTORY, directory).stdin(Stdio::null());
+    command
 }
 
 struct Writer {
@@ -66,10 +74,7 @@ struct Writer {
 
 impl Writer {
     fn start(directory: &std::path::Path) -> Self {
-        let mut command = Command::new(std::env::current_exe().unwrap());
-        command.args(["kill::commits_for_ever", "--exact", "--ignored", "--nocapture", "--quiet"]);
-        command.env(DIRECTORY, directory).stdin(Stdio::null()).stdout(Stdio::piped());
-        let mut child = command.spawn().unwrap();
+        let mut child = rerun("kill::commits_for_ever", directory).stdout(Stdio::piped()).spawn().unwrap();
         let lines = BufReader::new(child.stdout.take().unwrap()).lines();
         Self { child, lines }
     }

@@ -5,5 +5,6 @@
 mod disk;
 mod faults;
 mod kill;
+mod migration;
 mod rot;
 mod workload;

@@ -1,12 +1,16 @@
 //! What is committed, by the number of the commit: a test that knows a store's count of commits knows all that it holds.
 
+use std::path::Path;
 use std::sync::Arc;
 
-use sitegate_member::store::{Loaded, OpenError, Owner, Store};
+use redb::backends::InMemoryBackend;
+use sitegate_host::lock::LockError;
+use sitegate_member::store::{self, FaultPoint, Loaded, OpenError, Owner, Store};
 use sitegate_protocol::{
-    Author, Ballot, Durable, Identity, Intent, Key, Lsn, MemberId, Record, Register, Store as _, TicketName,
-    Value, Wanted,
+    Author, Ballot, Durable, Identity, Intent, Key, Lsn, MemberId, Record, Register, Revision, Store as _,
+    TicketName, Value, Wanted,
 };
+use sitegate_test_support::wait::wait_for;
 
 use super::disk::Disk;
 
@@ -15,10 +19,8 @@ pub(crate) const IDENTITY: Identity = Identity(7);
 const TICKETS: u64 = 40;
 /// Registers that change with one commit, at most: some commits are a page, some are many.
 const AT_ONCE_MAX: u64 = 12;
-/// Records of a commit that the store takes for a large one.
-const LARGE: usize = 512;
-/// Commits after which large ones come again: a workload ends with a backlog, and entries in the write-ahead log after it.
-const CYCLE: u64 = 18;
+/// The commit that first writes to the register of the committed configuration.
+const FIRST_OF_FORMAT_4: u64 = 39;
 
 pub(crate) fn owner() -> Owner {
     Owner::new("acme", "paris")
@@ -34,9 +36,10 @@ pub(crate) fn records(lsn: u64) -> Vec<Record> {
         register.accept(ballot, &wish(lsn)).unwrap();
         records.push(Record::Register(Key::Intent(ticket), register));
     }
-    // Large ones go into the store's backlog, and small ones queue up behind them.
-    if (4..8).contains(&(lsn % CYCLE)) {
-        records.resize(LARGE, Record::Touch);
+    if lsn == FIRST_OF_FORMAT_4 {
+        let mut register = Register::default();
+        register.promise(Ballot::new(lsn, 1)).unwrap();
+        records.push(Record::Register(Revision::CURRENT, register));
     }
     records
 }
@@ -68,16 +71,35 @@ pub(crate) fn begin(disk: &Disk) -> Store {
     Store::in_backend(disk.clone(), &owner(), IDENTITY).unwrap().store
 }
 
+/// The file that tests/stores/README.md describes for `format`, and its count of commits.
+pub(crate) fn legacy_file(format: u32) -> (Vec<u8>, u64) {
+    match format {
+        2 => (include_bytes!("../stores/format-2.redb").to_vec(), 25),
+        3 => (include_bytes!("../stores/format-3.redb").to_vec(), 30),
+        4 => (include_bytes!("../stores/format-4.redb").to_vec(), 48),
+        _ => panic!("there is no file of format {format}"),
+    }
+}
+
+/// Opens the store in `directory` once its lock is free: a child of another test holds all our descriptors until it calls exec.
+pub(crate) fn open_directory(directory: &Path, fault_point: FaultPoint) -> Result<Loaded, OpenError> {
+    wait_for("the store's lock", || match store::open_with_faults(directory, &owner(), fault_point) {
+        Err(OpenError::Locked(LockError::Held { .. })) => None,
+        opened => Some(opened),
+    })
+}
+
+/// The store in `directory`.
+pub(crate) fn reopen(directory: &Path) -> Loaded {
+    open_directory(directory, || Ok(())).unwrap()
+}
+
 /// Commits up to `end`, or until one fails; the last that was acknowledged.
 pub(crate) fn commit_until(store: &mut Store, from: u64, end: u64) -> u64 {
     for lsn in from + 1..=end {
         match store.commit(records(lsn).iter()) {
             Ok(told) => assert_eq!(told, Lsn(lsn)),
             Err(_) => return lsn - 1,
-        }
-        assert!(store.has_backlog() || lsn % CYCLE != 8);
-        if lsn % CYCLE == 8 && store.tidy().is_err() {
-            return lsn;
         }
     }
     end
@@ -98,13 +120,17 @@ pub(crate) enum Outcome {
 ///
 /// # Panics
 /// If it holds what no commit has left: then something is lost, and nobody can know.
-pub(crate) fn open(file: Vec<u8>, acknowledged: u64, what: &dyn Fn() -> String) -> Outcome {
-    open_on(Disk::holding(file), acknowledged, what)
+pub(crate) fn open(file: &[u8], acknowledged: u64, what: &dyn Fn() -> String) -> Outcome {
+    judge(Store::open_copy(file, InMemoryBackend::new(), &owner()), acknowledged, what)
 }
 
-/// The same, on a disk that may do something wrong meanwhile.
-pub(crate) fn open_on(disk: Disk, acknowledged: u64, what: &dyn Fn() -> String) -> Outcome {
-    match Store::open_backend(disk, &owner()) {
+/// [`open`] for a store that has been opened already.
+pub(crate) fn judge(
+    opened: Result<Loaded, OpenError>,
+    acknowledged: u64,
+    what: &dyn Fn() -> String,
+) -> Outcome {
+    match opened {
         Ok(Loaded { durable, lsn: Lsn(lsn), .. }) => {
             assert!(lsn <= acknowledged + 1, "{}: commit {lsn} was never begun", what());
             assert!(durable == state(lsn), "{}: not what commit {lsn} left", what());
