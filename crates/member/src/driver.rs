@@ -7,36 +7,41 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sitegate_host::clock::{Alarm, boot_ns, raw_ns};
-use sitegate_protocol::{Boot, Command, CommandId, Durable, Event, Life, Now, Raw, Reply, Start, Timeouts};
+use sitegate_host::clock::{Alarm, boot_ns, duration_ns, raw_ns, unix_ms};
+use sitegate_protocol::{
+    Boot, Caller, Command, CommandId, Committing, Date, Durable, Effects, Event, Fatal, Frame, Life,
+    MemberId, Note, Now, Raw, Reply, Start, Timeouts, Turn,
+};
 use sitegate_sans_io::MemberPump;
-use sitegate_sans_io::member::Lane;
+use sitegate_sans_io::member::{Lane, MemberAction, Next};
 use tokio::sync::mpsc;
+use tokio::task::yield_now;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep_until};
+use tracing::{debug, error};
 
-use crate::journal::{Draft, Journal, Voted};
+use crate::journal::content::{Leap, Until};
+use crate::journal::{Content, Draft, Journal, Moment, Voted, describe, describe_command};
 use crate::peers::{Frames, Peers};
 use crate::service::Service;
 use crate::shared::Shared;
-use crate::site::SiteEnd;
-use crate::store::{RunRecord, Store};
+use crate::site::{SiteEnd, SiteTask};
+use crate::store::{CommitError, RunRecord, Store};
 
 mod batch;
 mod burst;
 mod disk;
-mod effects;
 mod ended;
 pub(crate) mod handle;
 mod lag;
 mod log;
 mod publisher;
-mod turn;
 
 pub use ended::Ended;
 pub use handle::{Gone, Handle, Request};
 
 use batch::Batch;
 use disk::Disk;
+use log::{log_commands, log_notes};
 use publisher::Publisher;
 
 /// How often the loop looks at what has no event of its own: the wall clock, the watchdog.
@@ -253,6 +258,220 @@ impl Driver {
             Request::Reload => self.offer(Event::Reload(self.shared.settings.get())),
             Request::Departing(departing) => self.offer(Event::Departing(departing)),
             Request::Stop => self.stopping = true,
+        }
+    }
+
+    /// Works off what there is to do, reading the clocks again at each step.
+    async fn work(&mut self) -> Result<(), Ended> {
+        loop {
+            match self.pump.next(now()) {
+                Next::Handled(handled) => {
+                    self.shared.metrics.events.add(1);
+                    self.publisher.handled(self.pump.member());
+                    self.pump.add(handled, now());
+                }
+                Next::Do(MemberAction::Commit(turn, proposals)) => self.commit(*turn, proposals).await?,
+                Next::Do(MemberAction::Effects(effects)) => {
+                    let has_orders = !effects.orders.is_empty();
+                    self.carry_out(effects)?;
+                    if has_orders && !self.pump.is_idle() {
+                        yield_now().await; // the fence daemon works on one slice while the loop handles the next
+                    }
+                }
+                Next::Wait => return Ok(()),
+            }
+        }
+    }
+
+    async fn commit(&mut self, turn: Turn, proposals: Vec<(MemberId, Frame)>) -> Result<(), Ended> {
+        let member = self.pump.member();
+        let votes =
+            turn.records().filter_map(|record| Voted::of(record, |ticket| member.last_renewal(ticket)));
+        let (since, votes) = (Instant::now(), votes.collect());
+        self.disk.commit(turn)?;
+        self.send(proposals);
+        // Connections are served by this thread. Disk and peers get their work first, readers their snapshot meanwhile.
+        yield_now().await;
+        self.committing = Some(Running { since, votes, frozen: self.freeze() });
+        Ok(())
+    }
+
+    /// The running commit has ended.
+    fn committed(&mut self, done: Option<Result<Committing, CommitError>>) -> Result<(), Ended> {
+        let committed = done.ok_or(Ended::DiskGone)??;
+        if let Some(running) = self.committing.take() {
+            self.shared.metrics.commits.took(running.since.elapsed());
+            let shared = Arc::clone(&self.shared);
+            self.write_down(
+                running.votes.into_iter().filter_map(move |voted| voted.describe(&shared.names)),
+                now(),
+            );
+            if running.frozen {
+                self.publish(); // before anybody is told what this commit has led to
+            }
+        }
+        self.pump.committed(committed, now());
+        Ok(())
+    }
+
+    /// Shows readers what has needed no commit, or was put off.
+    fn publish_if_settled(&mut self) {
+        if self.pump.is_settled() && self.freeze() {
+            self.publish();
+        }
+    }
+
+    /// Prepares what readers are shown next; false if that is put off. Whoever has given a command looks for its outcome there at once.
+    fn freeze(&mut self) -> bool {
+        let is_due = self.stopping
+            || !self.commands.is_empty()
+            || self.publisher.lag.until().is_none_or(|until| until <= Instant::now());
+        if is_due {
+            self.publisher.freeze(self.pump.member());
+        }
+        is_due
+    }
+
+    /// What was frozen last is durable.
+    fn publish(&mut self) {
+        self.publisher.publish(now());
+        let said = self.publisher.take_said();
+        if let Some(site) = &self.site {
+            site.give(said.into_iter().map(|(ticket, said)| SiteTask::Said(ticket, said)));
+        }
+    }
+
+    fn send(&self, frames: Vec<(MemberId, Frame)>) {
+        let boot = now().boot;
+        for (to, frame) in frames {
+            self.peers.send(to, boot, frame);
+        }
+    }
+
+    /// Carries out the effects of a committed turn: frames, orders, replies, journal.
+    fn carry_out(&mut self, effects: Effects) -> Result<(), Ended> {
+        let now = now();
+        let Effects { frames, orders, checks, replies, notes, fatal } = effects;
+        // First, so that whoever gets a reply can wait for the configuration to catch up.
+        notes.iter().for_each(|note| self.follow(note));
+        self.send(frames);
+        if let Some(site) = &self.site {
+            site.give(orders.into_iter().map(SiteTask::Order));
+            site.give(checks.into_iter().map(|(ticket, check)| SiteTask::Check(ticket, check)));
+        }
+        if !replies.is_empty() {
+            self.reply(replies);
+        }
+        self.write_notes(notes, now);
+        match fatal {
+            Some(Fatal::StartAgain) => Err(Ended::StartAgain),
+            None => Ok(()),
+        }
+    }
+
+    fn follow(&self, note: &Note) {
+        // An older store passes through memberships that the configuration has left behind.
+        if let Note::Membership(membership) = note
+            && Some(membership.rank()) >= self.shared.configuration.get().committed().rank()
+        {
+            self.shared.names.follow(membership);
+        }
+        self.shared.following.report(note);
+    }
+
+    fn reply(&mut self, replies: Vec<(CommandId, Reply)>) {
+        self.publish_if_settled();
+        let mut ended = Vec::new();
+        for (id, reply) in replies {
+            let last = !matches!(reply, Reply::Recorded);
+            if self.commands.get(&id).is_some_and(|replies| replies.try_send(reply).is_err()) {
+                debug!(id = id.0, "nobody waits for a command's reply any more");
+            }
+            if last {
+                self.commands.remove(&id);
+                ended.push(id);
+            }
+        }
+        self.batch.ended(&ended, self.requests.len(), Instant::now());
+    }
+
+    /// Looks at what has no event of its own.
+    fn look_around(&mut self) {
+        self.service.alive();
+        self.shared.suspicion.look_at_wall();
+        self.tell_date();
+        if self.publisher.burst.is_over() {
+            sitegate_sys::trim_heap();
+        }
+        let Some(leap) = self.shared.suspicion.verdict() else { return };
+        error!(?leap, "this machine was paused or restored from a snapshot: all other clocks have moved on");
+        let draft = Draft::new(
+            format!("this machine was paused for {leap:?}, by at least two other clocks"),
+            Content::ClockLeap(Leap { leap_ns: duration_ns(leap) }),
+        );
+        self.write_down(vec![draft], now());
+        // If there is no room for it now, it is found again at the next look.
+        let _ = self.pump.offer(Event::Suspect);
+    }
+
+    /// Tells the member the time of day, at the start and once somebody has set it.
+    fn tell_date(&mut self) {
+        /// Steps that matter to the age of attributes, in ms.
+        const STEP_MIN: u64 = 1000;
+        let boot_began = unix_ms().saturating_sub(boot_ns() / 1_000_000);
+        let news = self.boot_began.is_none_or(|told| told.abs_diff(boot_began) >= STEP_MIN);
+        if news && self.pump.offer(Event::Dated(Date(boot_began))).is_ok() {
+            self.boot_began = Some(boot_began);
+        }
+    }
+
+    fn write_notes(&mut self, notes: Vec<Note>, now: Now) {
+        for note in &notes {
+            match note {
+                Note::FenceFailing(ticket, _) => self.publisher.fencing(ticket, true),
+                Note::Fenced(ticket, _) => self.publisher.fencing(ticket, false),
+                _ => {}
+            }
+        }
+        log_notes(&notes, &self.shared.names, now);
+        let noted: Vec<_> = notes.into_iter().map(|note| (self.held_until(&note), note)).collect();
+        let shared = Arc::clone(&self.shared);
+        let drafts = noted.into_iter().map(move |(until, note)| {
+            let mut draft = describe(&note, &shared.names, now);
+            if let Content::Relinquishing(giving_up) = &mut draft.content {
+                giving_up.until = until;
+            }
+            draft
+        });
+        self.write_down(drafts, now);
+    }
+
+    /// The deadline that is in force when a ticket is given up: until then it is held, whenever that is read.
+    fn held_until(&self, note: &Note) -> Option<Until> {
+        let Note::Relinquishing(ticket, ..) = note else { return None };
+        self.pump.member().ticket_view(ticket).local?.deadline.map(Until::from)
+    }
+
+    fn write_down(&self, drafts: impl IntoIterator<Item = Draft, IntoIter: Send + 'static>, now: Now) {
+        self.shared.metrics.journal_lost.add(self.journal.write(drafts, Moment::new(now)));
+    }
+
+    /// Questions and dry runs are not worth an entry.
+    fn note_command(&mut self, command: &Command, caller: &Caller) {
+        if matches!(command, Command::Inspect(_))
+            || matches!(command, Command::Members(request) if request.dry_run)
+        {
+            return;
+        }
+        self.commanded.push(describe_command(command, caller, &self.shared.names));
+    }
+
+    /// Before anything that they lead to.
+    fn note_commands(&mut self) {
+        if !self.commanded.is_empty() {
+            let commanded = std::mem::take(&mut self.commanded);
+            log_commands(&commanded);
+            self.write_down(commanded, now());
         }
     }
 }
