@@ -32,7 +32,6 @@ mod burst;
 mod disk;
 mod ended;
 pub(crate) mod handle;
-mod lag;
 mod log;
 mod publisher;
 
@@ -103,8 +102,6 @@ pub struct Driver {
 struct Running {
     since: Instant,
     votes: Vec<Voted>,
-    /// Whether readers are shown what it covers as soon as it ends.
-    frozen: bool,
 }
 
 impl Driver {
@@ -177,8 +174,6 @@ impl Driver {
         let room = |lane| self.pump.has_room(lane);
         let gathers = self.batch.gathers_until(self.requests.len(), Instant::now());
         let room_for_requests = gathers.is_none() && self.requests_have_room();
-        let lags = self.publisher.lag.until().filter(|_| self.pump.is_settled());
-        let wakes = gathers.into_iter().chain(lags).min();
         tokio::select! {
             biased;
             _ = self.look.tick() => self.look_around(),
@@ -192,7 +187,7 @@ impl Driver {
                 let _ = self.pump.offer(Event::Membership(membership));
             }
             rang = self.alarm.ring(), if !self.pump.is_committing() => rang?,
-            () = sleep_until(wakes.unwrap_or_else(Instant::now)), if wakes.is_some() => {}
+            () = sleep_until(gathers.unwrap_or_else(Instant::now)), if gathers.is_some() => {}
         }
         self.take_queued();
         if room_for_requests {
@@ -292,7 +287,8 @@ impl Driver {
         self.send(proposals);
         // Connections are served by this thread. Disk and peers get their work first, readers their snapshot meanwhile.
         yield_now().await;
-        self.committing = Some(Running { since, votes, frozen: self.freeze() });
+        self.publisher.freeze(self.pump.member());
+        self.committing = Some(Running { since, votes });
         Ok(())
     }
 
@@ -306,30 +302,18 @@ impl Driver {
                 running.votes.into_iter().filter_map(move |voted| voted.describe(&shared.names)),
                 now(),
             );
-            if running.frozen {
-                self.publish(); // before anybody is told what this commit has led to
-            }
+            self.publish(); // before anybody is told what this commit has led to
         }
         self.pump.committed(committed, now());
         Ok(())
     }
 
-    /// Shows readers what has needed no commit, or was put off.
+    /// Shows readers what has needed no commit.
     fn publish_if_settled(&mut self) {
-        if self.pump.is_settled() && self.freeze() {
+        if self.pump.is_settled() {
+            self.publisher.freeze(self.pump.member());
             self.publish();
         }
-    }
-
-    /// Prepares what readers are shown next; false if that is put off. Whoever has given a command looks for its outcome there at once.
-    fn freeze(&mut self) -> bool {
-        let is_due = self.stopping
-            || !self.commands.is_empty()
-            || self.publisher.lag.until().is_none_or(|until| until <= Instant::now());
-        if is_due {
-            self.publisher.freeze(self.pump.member());
-        }
-        is_due
     }
 
     /// What was frozen last is durable.

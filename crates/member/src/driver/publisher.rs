@@ -5,10 +5,8 @@ use std::sync::Arc;
 
 use sitegate_protocol::{Attributes, Member, MemberId, Now, Table, TicketName, TicketView};
 use tokio::sync::watch;
-use tokio::time::Instant;
 
 use super::burst::Burst;
-use super::lag::Lag;
 use crate::snapshot::{Published, Snapshot};
 
 /// See the module.
@@ -24,7 +22,6 @@ pub(super) struct Publisher {
     /// What is said about tickets at this member's site, as far as that was news.
     said: Vec<(TicketName, Arc<Attributes>)>,
     pub(super) burst: Burst,
-    pub(super) lag: Lag,
 }
 
 impl Publisher {
@@ -40,7 +37,6 @@ impl Publisher {
                 readers,
                 said: Vec::new(),
                 burst: Burst::default(),
-                lag: Lag::default(),
             },
             reader,
         )
@@ -48,11 +44,7 @@ impl Publisher {
 
     /// The member has handled an event.
     pub(super) fn handled(&mut self, member: &Member) {
-        let mut changed = member.changed().peekable();
-        if changed.peek().is_some() {
-            changed.for_each(|ticket| _ = self.changed.insert(ticket.clone(), ()));
-            self.lag.changed(self.changed.len(), Instant::now());
-        }
+        member.changed().for_each(|ticket| _ = self.changed.insert(ticket.clone(), ()));
     }
 
     /// Fencing `ticket` fails, or has succeeded.
@@ -65,7 +57,6 @@ impl Publisher {
 
     /// What has been handled so far is about to be durable: from here on it is what the next publication shows.
     pub(super) fn freeze(&mut self, member: &Member) {
-        self.lag = Lag::default();
         self.latest.view = member.view();
         let before = self.latest.position;
         self.latest.position += 1;
