@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use sitegate_host::{errln, outln};
 
-use crate::arguments::{self, Action, Arguments, usage};
+use crate::arguments::{self, Action, Arguments};
 use crate::config::directory_of;
 use crate::tls::MemberTls;
 
@@ -37,11 +37,14 @@ pub fn main(program: &Program) -> ExitCode {
 /// Does what `words` ask for; as a daemon, until it ends.
 #[must_use]
 pub fn start(program: &Program, words: impl IntoIterator<Item = OsString>) -> Exit {
-    let done = match arguments::parse(words) {
+    let done = match arguments::parse(arguments::command(program.name, program.what), words) {
         Ok(arguments) => act(program, &absolute(arguments)),
-        Err(error) => {
-            let hint = format!("`{} --help` shows what is", program.name);
-            Err(Failure::new(Exit::Configuration, &error, &hint))
+        Err(error) if error.use_stderr() => {
+            Err(Failure { exit: Exit::Configuration, text: error.to_string().trim_end().into() })
+        }
+        Err(help_or_version) => {
+            outln!("{}", help_or_version.to_string().trim_end());
+            Ok(Exit::Success)
         }
     };
     done.unwrap_or_else(|failure| {
@@ -60,9 +63,11 @@ fn absolute(mut arguments: Arguments) -> Arguments {
 
 fn act(program: &Program, arguments: &Arguments) -> Result<Exit, Failure> {
     match arguments.action {
-        Action::Help => outln!("{}", usage(program.name, program.what)),
-        Action::Version => outln!("{} {}", program.name, env!("CARGO_PKG_VERSION")),
-        Action::Check => {
+        Some(Action::Help) => {
+            let help = arguments::command(program.name, program.what).render_long_help();
+            outln!("{}", help.to_string().trim_end());
+        }
+        Some(Action::Check) => {
             let (configuration, warnings) = load(program, arguments, Strictness::Strict, None)?;
             MemberTls::load(&configuration.local.tls, &configuration.formation, &configuration.local.name)?;
             crate::member_list::check(
@@ -74,7 +79,7 @@ fn act(program: &Program, arguments: &Arguments) -> Result<Exit, Failure> {
             configuration.warnings().iter().chain(&warnings).for_each(|warning| outln!("warning: {warning}"));
             outln!("{}: the configuration is valid", arguments.directory.display());
         }
-        Action::Init => {
+        Some(Action::Init) => {
             let (configuration, _) = load(program, arguments, Strictness::Lenient, None)?;
             let done = crate::init::init_once(&configuration).map_err(|error| {
                 Failure::new(
@@ -85,7 +90,7 @@ fn act(program: &Program, arguments: &Arguments) -> Result<Exit, Failure> {
             })?;
             outln!("{done}");
         }
-        Action::Run => {
+        None => {
             let (configuration, warnings) = load(program, arguments, Strictness::Lenient, None)?;
             return run::run(program, arguments, configuration, &warnings);
         }

@@ -140,7 +140,7 @@ fn the_wrong_program_for_a_role_says_which_is_right() {
 #[test]
 fn wrong_words_and_files_are_told_with_the_way_out() {
     let (formation, paris) = paris();
-    said(paris.run(&["start"]), WRONG_CONFIGURATION, &["unknown argument `start`", "hint:"]);
+    said(paris.run(&["start"]), WRONG_CONFIGURATION, &["error: invalid value 'start'", "try '--help'"]);
     let formation_file = paris.directory.join("formation.toml");
     let sound = std::fs::read_to_string(&formation_file).unwrap();
     for (what, with, cause) in [
