@@ -3,6 +3,7 @@
 //! Clients first prove who they are, in a bounded time, from a bounded number of connections. Until then they
 //! cost a little memory and get no answer.
 
+use std::fmt::Display;
 use std::io;
 use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use axum::Router;
 use rustix::net::sockopt::set_ipv6_v6only;
 use rustls::ServerConfig;
 use rustls::server::Acceptor;
+use sitegate_host::diagnostic::Rejected;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::timeout;
@@ -24,7 +26,7 @@ use crate::config::Listen;
 use crate::peers::{Peers, repeat_soon, serve};
 use crate::repeats::Repeats;
 use crate::shared::Shared;
-use crate::tls::{Peer, Principal, Role, Service, Standing, explain, principal_of, with_refusal};
+use crate::tls::{Peer, Principal, Refusal, Role, Service, Standing, explain, principal_of, with_refusal};
 
 mod gate;
 
@@ -54,6 +56,32 @@ pub struct Port {
 pub struct ListenError {
     address: SocketAddr,
     source: io::Error,
+}
+
+/// Why a client did not get through the TLS handshake. The text is for the log: the client gets nothing but TLS's own alerts.
+#[derive(Debug, thiserror::Error)]
+pub enum HandshakeError {
+    /// The connection failed, or the client does not speak TLS 1.3.
+    #[error("{}", explain(.0))]
+    Connection(io::Error),
+    /// The client's certificate is not trusted, or not for the service that the client asks for.
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    /// The client's certificate names no principal.
+    #[error("{}", .0.cause())]
+    NoPrincipal(Rejected),
+    /// The client took too long.
+    #[error("no TLS handshake within {HANDSHAKE_WITHIN:?}")]
+    TimedOut,
+}
+
+// BRIDGE: in crates/fuzzing/src/handshake.rs, write `why.to_string().is_empty()`; then remove this block.
+impl HandshakeError {
+    /// Whether its text is empty.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.to_string().is_empty()
+    }
 }
 
 /// Listens as the configuration says.
@@ -122,7 +150,7 @@ impl Port {
                 // Whoever asks costs the loop no more than this.
                 Ok(Ok(greeted)) => port.hand_over(greeted, address, pass),
                 Ok(Err(why)) => port.turn_away(address, &why),
-                Err(_elapsed) => port.turn_away(address, &too_slow()),
+                Err(_elapsed) => port.turn_away(address, &HandshakeError::TimedOut),
             }
         });
     }
@@ -153,11 +181,11 @@ impl Port {
                 () = self.serve_known(stream, address, peer, service) => {}
             },
             Ok(Err(why)) => self.turn_away(address, &why),
-            Err(_elapsed) => self.turn_away(address, &too_slow()),
+            Err(_elapsed) => self.turn_away(address, &HandshakeError::TimedOut),
         }
     }
 
-    fn turn_away(&self, address: SocketAddr, why: &str) {
+    fn turn_away(&self, address: SocketAddr, why: &impl Display) {
         self.shared.metrics.turned_away.add(1);
         self.shared.complaints.about(address.ip(), || format!("turned a connection away: {why}"));
     }
@@ -208,16 +236,14 @@ impl Port {
     }
 }
 
-fn too_slow() -> String {
-    format!("no TLS handshake within {HANDSHAKE_WITHIN:?}")
-}
-
 /// Hears what a client begins with.
 ///
 /// # Errors
-/// In a sentence, for the log: the other end gets nothing but TLS's own alerts.
-pub async fn greet<S: AsyncRead + AsyncWrite + Unpin>(stream: S) -> Result<StartHandshake<S>, String> {
-    LazyConfigAcceptor::new(Acceptor::default(), stream).await.map_err(|error| explain(&error))
+/// [`HandshakeError::Connection`].
+pub async fn greet<S: AsyncRead + AsyncWrite + Unpin>(
+    stream: S,
+) -> Result<StartHandshake<S>, HandshakeError> {
+    LazyConfigAcceptor::new(Acceptor::default(), stream).await.map_err(HandshakeError::Connection)
 }
 
 /// Whether the client wants to speak as a member. Whether it is one turns out later.
@@ -232,17 +258,17 @@ where
 /// Finds out who is at the other end, and what they want; or why they are turned away.
 ///
 /// # Errors
-/// As [`greet`].
+/// [`HandshakeError`].
 pub async fn shake_hands<S: AsyncRead + AsyncWrite + Unpin>(
     tls: Arc<ServerConfig>,
     greeted: StartHandshake<S>,
-) -> Result<(TlsStream<S>, Peer, Service), String> {
+) -> Result<(TlsStream<S>, Peer, Service), HandshakeError> {
     let (accepted, refusal) = with_refusal(greeted.into_stream(tls)).await;
-    let stream = accepted.map_err(|error| refusal.map_or_else(|| explain(&error), |why| why.to_string()))?;
+    let stream = accepted
+        .map_err(|error| refusal.map_or(HandshakeError::Connection(error), HandshakeError::Refused))?;
     let session = stream.get_ref().1;
     let chain = session.peer_certificates().unwrap_or_default();
-    let peer = principal_of(chain).map_err(|error| error.cause().to_owned())?;
-    let service =
-        Service::of(session.alpn_protocol(), &peer.principal).map_err(|refusal| refusal.to_string())?;
+    let peer = principal_of(chain).map_err(HandshakeError::NoPrincipal)?;
+    let service = Service::of(session.alpn_protocol(), &peer.principal)?;
     Ok((stream, peer, service))
 }

@@ -6,6 +6,17 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize, Serializer};
 use sitegate_protocol::{Bar, Deadline, Incarnation, Now, StandbyMode, Token};
 
+/// A field of an entry that cannot be read.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ParseError {
+    /// The text is not `ROUND.MEMBER`.
+    #[error("{0} is not a ballot")]
+    Ballot(String),
+    /// The text names no kind of register.
+    #[error("there is no register {0}")]
+    Register(String),
+}
+
 /// Kinds that say all.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Nothing {}
@@ -76,22 +87,22 @@ impl Serialize for Ballot {
 }
 
 impl TryFrom<String> for Ballot {
-    type Error = String;
+    type Error = ParseError;
 
-    fn try_from(text: String) -> Result<Self, String> {
+    fn try_from(text: String) -> Result<Self, ParseError> {
         text.parse()
     }
 }
 
 impl FromStr for Ballot {
-    type Err = String;
+    type Err = ParseError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, ParseError> {
         let parts = text.split_once('.').and_then(|(round, member)| {
             let round = round.parse().ok().filter(|round| *round <= sitegate_protocol::Ballot::ROUND_MAX)?;
             Some(sitegate_protocol::Ballot::new(round, member.parse().ok()?))
         });
-        parts.map(Self).ok_or_else(|| format!("{text} is not a ballot"))
+        parts.map(Self).ok_or_else(|| ParseError::Ballot(text.to_owned()))
     }
 }
 

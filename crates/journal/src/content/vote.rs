@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize, Serializer};
 use sitegate_protocol::{FreeReason, Incarnation, Token};
 
-use super::detail::{Ballot, Wanted};
+use super::detail::{Ballot, ParseError, Wanted};
 
 /// A register of a member's acceptor, as it was committed: a promise, a vote, or what it took over from others.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,15 +60,15 @@ impl Serialize for Register {
 }
 
 impl TryFrom<String> for Register {
-    type Error = String;
+    type Error = ParseError;
 
-    fn try_from(text: String) -> Result<Self, String> {
+    fn try_from(text: String) -> Result<Self, ParseError> {
         match text.split_once('/') {
             Some(("ownership", ticket)) => Ok(Self::Ownership(ticket.to_owned())),
             Some(("intent", ticket)) => Ok(Self::Intent(ticket.to_owned())),
             Some(("standby", site)) => Ok(Self::Standby(site.to_owned())),
             None if text == "identities" => Ok(Self::Identities),
-            _ => Err(format!("there is no register {text}")),
+            _ => Err(ParseError::Register(text)),
         }
     }
 }

@@ -175,7 +175,7 @@ impl Call {
         if let Some(theirs) = theirs
             && let Some(why) = exchange(&mut stream, &ours, (&link.name, theirs), &self.peers.inbox).await?
         {
-            return Err(CallError::Mismatch(why));
+            return Err(CallError::Mismatch(why.to_string()));
         }
         match (answer, theirs) {
             // An earlier release compares the members before the versions.

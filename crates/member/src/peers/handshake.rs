@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::io;
 use std::sync::Arc;
 
-use sitegate_protocol::Membership;
+use sitegate_protocol::{MemberId, Membership};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::inbox::Inbox;
@@ -54,6 +54,23 @@ pub(super) fn answer(
     )
 }
 
+/// Why a membership that a peer sent was not taken.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum MembershipMismatch {
+    /// The peer's fault.
+    #[error("it sent an invalid member list")]
+    Invalid,
+    /// The fault of this member's formation.toml.
+    #[error(
+        "the formation's member {name} has id {listed}, but formation.toml here says {configured}: replace the file with the output of \
+         `sitegate config show` on another member, and restart"
+    )]
+    OtherId { name: MemberName, listed: MemberId, configured: MemberId },
+    /// This member was started before it was added.
+    #[error("the formation has no member {0}: run `sitegate member add` on another member")]
+    NotAdded(MemberName),
+}
+
 /// After the answer, whatever that was: the side with the newer membership sends it. Returns why a received one was not taken, if that
 /// is a mistake for an operator to correct.
 pub(super) async fn exchange(
@@ -61,7 +78,7 @@ pub(super) async fn exchange(
     ours: &Configuration,
     (name, theirs): (&MemberName, Sender),
     inbox: &Inbox,
-) -> Result<Option<String>, WireError> {
+) -> Result<Option<MembershipMismatch>, WireError> {
     let known = ours.committed().membership.as_ref();
     match (ours.committed().rank().cmp(&theirs.rank), known) {
         (Ordering::Greater, Some(membership)) => write_message(stream, &encode(membership)).await?,
@@ -94,13 +111,13 @@ fn check(
     ours: &Configuration,
     name: &MemberName,
     theirs: Sender,
-) -> Result<(), String> {
+) -> Result<(), MembershipMismatch> {
     let knows = |id, name: &MemberName| {
         let current = membership.members.get(&id).map(|entry| &entry.profile);
         current.or(membership.retired.get(&id)).is_some_and(|profile| profile.name == name.as_str())
     };
     if !membership.is_valid() || Some(membership.rank()) != theirs.rank || !knows(theirs.id, name) {
-        return Err("it sent an invalid member list".into());
+        return Err(MembershipMismatch::Invalid);
     }
     // A member that has had a membership can be missing from a later one: survivors may have recovered without having heard of it.
     let me = ours.me();
@@ -108,14 +125,10 @@ fn check(
         return Ok(());
     }
     Err(match membership.named(me.name.as_str()) {
-        Some(id) => format!(
-            "the formation's member {} has id {id}, but formation.toml here says {}: replace the file with the output of \
-             `sitegate config show` on another member, and restart",
-            me.name, me.id
-        ),
-        None => {
-            format!("the formation has no member {}: run `sitegate member add` on another member", me.name)
+        Some(listed) => {
+            MembershipMismatch::OtherId { name: me.name.clone(), listed, configured: me.member_id() }
         }
+        None => MembershipMismatch::NotAdded(me.name.clone()),
     })
 }
 

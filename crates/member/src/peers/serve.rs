@@ -132,7 +132,7 @@ async fn greet(
     if let Some(theirs) = theirs
         && let Some(why) = exchange(stream, &ours, (name, theirs), &peers.inbox).await?
     {
-        complain(&why);
+        complain(&why.to_string());
         return Ok(None);
     }
     // A former member with the same name says nothing about the link to its successor.
