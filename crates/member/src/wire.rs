@@ -13,6 +13,7 @@ mod probe;
 
 pub use hello::{
     Extras, Hello, HelloReply, Lane, Refused, Sender, VERSION_CHANGES, VERSION_NEWEST, VERSION_OLDEST,
+    encode_greeting,
 };
 pub use message::{WireError, decode, encode, read_length, read_message, read_rest, write_message};
 pub use probe::{ECHO, PADDING_BYTES_MAX, VERSION_PROBES, padding_of, probe};

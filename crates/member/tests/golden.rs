@@ -9,7 +9,7 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 use sitegate_member::wire::{
-    ECHO, Extras, Hello, HelloReply, Lane, Packet, Refused, Sender, decode, encode, probe,
+    ECHO, Extras, Hello, HelloReply, Lane, Packet, Refused, Sender, decode, encode, encode_greeting, probe,
 };
 use sitegate_protocol::{
     Accepted, Author, Ballot, Body, Boot, Claim, Done, Epoch, Errand, Frame, FreeReason, Header, Identities,
@@ -304,9 +304,9 @@ fn version_2_is_written_and_read_as_ever() {
     let hello = Hello { newest: 2, ..hello() };
     let welcome = HelloReply::Welcome { version: 2, configuration: [0x33; 32] };
     let written = BTreeMap::from([
-        ("hello", extras(false).after(hello.encode())),
-        ("hello-path-check", extras(true).after(hello.encode())),
-        ("welcome", extras(false).after(welcome.encode())),
+        ("hello", encode(&(&hello, extras(false)))),
+        ("hello-path-check", encode(&(&hello, extras(true)))),
+        ("welcome", encode(&(welcome, extras(false)))),
         ("probe", probe(0)),
         ("probe-padded", probe(3)),
         ("echo", ECHO.to_vec()),
@@ -379,9 +379,9 @@ fn version_3_is_written_and_read_as_ever() {
     let extras = Extras { release: "0.1.0".into(), is_path_check: false };
     let (new, old) =
         (Sender { id: member(4), rank: None }, Sender { id: member(1), rank: Some((1, Epoch(6))) });
-    let answer = |answer: HelloReply| old.after(extras.after(answer.encode()));
+    let answer = |answer: HelloReply| encode_greeting(&answer, &extras, old);
     let handshake = [
-        ("hello", new.after(extras.after(Hello { newest: 3, ..hello() }.encode()))),
+        ("hello", encode_greeting(&Hello { newest: 3, ..hello() }, &extras, new)),
         ("welcome", answer(HelloReply::Welcome { version: 3, configuration: [0x33; 32] })),
         ("refused-not-listed", answer(HelloReply::Refused(Refused::NotListed))),
         ("refused-caller-retired", answer(HelloReply::Refused(Refused::CallerRetired))),

@@ -20,7 +20,7 @@ use crate::shared::Shared;
 use crate::tls::{Fingerprint, explain, is_tls, principal_of, server_name};
 use crate::wire::{
     Extras, HELLO_BYTES_MAX, Hello, HelloReply, Lane, Refused, Sender, VERSION_CHANGES, VERSION_NEWEST,
-    VERSION_OLDEST, WireError, read_message, write_message,
+    VERSION_OLDEST, WireError, encode_greeting, read_message, write_message,
 };
 
 /// Why a member could not be called.
@@ -168,7 +168,7 @@ impl Call {
         let oldest = version_oldest(&ours);
         let hello =
             Hello { oldest, ..Hello::with_digest(&ours.formation, ours.digest(), self.lane, shared.boot) };
-        write_message(&mut stream, &sender(&ours).after(extras.after(hello.encode()))).await?;
+        write_message(&mut stream, &encode_greeting(&hello, extras, sender(&ours))).await?;
         let message = read_message(&mut stream, HELLO_BYTES_MAX).await?;
         let message = message.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?;
         let (answer, theirs) = (HelloReply::decode(&message)?, Sender::of::<HelloReply>(&message));

@@ -24,8 +24,8 @@ use crate::repeats::Tally;
 use crate::tls::{Peer, Principal, Standing, explain};
 use crate::wire::{
     ECHO, Extras, HELLO_BYTES_MAX, Hello, HelloReply, Lane, PACKET_BYTES_MAX, PADDING_BYTES_MAX, Packet,
-    Refused, Sender, VERSION_PROBES, WireError, decode, padding_of, read_length, read_message, read_rest,
-    write_message,
+    Refused, Sender, VERSION_PROBES, WireError, decode, encode_greeting, padding_of, read_length,
+    read_message, read_rest, write_message,
 };
 
 /// How often the caller gets an echo while the driver has no room for its frames, so that it does not replace the connection.
@@ -128,7 +128,7 @@ async fn greet(
         });
         return Ok(None);
     }
-    write_message(stream, &sender(&ours).after(Extras::ours().after(answer.encode()))).await?;
+    write_message(stream, &encode_greeting(&answer, &Extras::ours(), sender(&ours))).await?;
     if let Some(theirs) = theirs
         && let Some(why) = exchange(stream, &ours, (name, theirs), &peers.inbox).await?
     {

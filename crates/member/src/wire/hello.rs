@@ -97,13 +97,6 @@ impl Extras {
         Self { release: env!("CARGO_PKG_VERSION").into(), is_path_check: false }
     }
 
-    /// `message`, followed by these.
-    #[must_use]
-    pub fn after(&self, mut message: Vec<u8>) -> Vec<u8> {
-        message.extend(encode(self));
-        message
-    }
-
     /// Reads them from behind the `T` that `message` begins with, if they are there. The release is made safe to print.
     #[must_use]
     pub fn of<T: DeserializeOwned>(message: &[u8]) -> Option<Self> {
@@ -124,18 +117,17 @@ pub struct Sender {
 }
 
 impl Sender {
-    /// `message`, followed by this.
-    #[must_use]
-    pub fn after(&self, mut message: Vec<u8>) -> Vec<u8> {
-        message.extend(encode(self));
-        message
-    }
-
     /// Reads it from behind the `T` and the [`Extras`] that `message` begins with, if it is there.
     #[must_use]
     pub fn of<T: DeserializeOwned>(message: &[u8]) -> Option<Self> {
         postcard::take_from_bytes::<(T, Extras, Self)>(message).ok().map(|((_, _, sender), _later)| sender)
     }
+}
+
+/// The bytes of a [`Hello`] or a [`HelloReply`], with all that follows it in the same message.
+#[must_use]
+pub fn encode_greeting<T: Serialize>(greeting: &T, extras: &Extras, sender: Sender) -> Vec<u8> {
+    encode(&(greeting, extras, sender))
 }
 
 /// Why a caller was refused.
