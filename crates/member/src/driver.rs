@@ -25,7 +25,7 @@ use crate::peers::{Frames, Peers};
 use crate::service::Service;
 use crate::shared::Shared;
 use crate::site::{SiteEnd, SiteTask};
-use crate::store::{CommitError, RunRecord, Store};
+use crate::store::{CommitError, CommitProof, Store};
 
 mod batch;
 mod burst;
@@ -54,7 +54,7 @@ pub struct Parts {
     /// The store.
     pub store: Store,
     /// Its proof.
-    pub proof: RunRecord,
+    pub proof: CommitProof,
     /// How this process begins.
     pub start: Start,
     /// What connections share.
@@ -155,7 +155,7 @@ impl Driver {
         loop {
             if let Err(ended) = self.once().await {
                 if matches!(ended, Ended::StartAgain) {
-                    self.disk.withdraw_proof();
+                    self.disk.withdraw_commit_proof();
                 }
                 return ended;
             }

@@ -19,7 +19,9 @@ use tracing::{info, warn};
 use crate::config::{Configuration, Local};
 use crate::older::{mark_older, marked, unmark};
 use crate::shared::Shared;
-use crate::store::{self, CommitError, Loaded, OpenError, Owner, ProofError, RunRecord, withdraw_proof};
+use crate::store::{
+    self, CommitError, CommitProof, CommitProofError, Loaded, OpenError, Owner, withdraw_commit_proof,
+};
 
 /// In the runtime directory: the node that goes on. Whoever stops the daemon in order to start it there has written it before (`conf/pacemaker/site`).
 const FILE: &str = "successor";
@@ -50,7 +52,7 @@ pub enum HandOverError {
     TooLate,
     /// The proof cannot be written.
     #[error(transparent)]
-    RunRecord(#[from] ProofError),
+    Proof(#[from] CommitProofError),
     /// The system does not tell one boot from another.
     #[error("cannot read the id of this boot")]
     Boot(#[from] io::Error),
@@ -94,14 +96,14 @@ fn give(configuration: &Configuration, within: Duration) -> Result<Vec<u8>, Hand
     let Loaded { store, durable, lsn } = open_once_free(configuration, within)?;
     let own = &durable.own;
     // What would let the member vote at once if it was started again here.
-    let proven = RunRecord::open(&local.runtime_dir, &boot_id()?, own.identity)?.proves(lsn);
+    let proven = CommitProof::open(&local.runtime_dir, &boot_id()?, own.identity)?.proves(lsn);
     if !proven || own.duty != Duty::None || own.formation.is_none() || marked(&local.state_dir)?.is_some() {
         return Err(HandOverError::NotNewest);
     }
     if Instant::now() > until {
         return Err(HandOverError::TooLate);
     }
-    withdraw_proof(&local.runtime_dir);
+    withdraw_commit_proof(&local.runtime_dir);
     mark_older(&local.state_dir, own.incarnation)?;
     Ok(store.into_bytes()?)
 }
@@ -143,7 +145,7 @@ pub fn take(configuration: &Configuration, store: &[u8]) -> Result<(), HandOverE
     store.adopt_file()?;
     let _lock = store.take_place()?;
     unmark(&local.state_dir)?;
-    Ok(RunRecord::open(&local.runtime_dir, &boot_id()?, own.identity)?.write(lsn)?)
+    Ok(CommitProof::open(&local.runtime_dir, &boot_id()?, own.identity)?.write(lsn)?)
 }
 
 #[cfg(test)]
@@ -179,7 +181,7 @@ mod tests {
             matches!(give(&one, WITHIN), Err(HandOverError::NotNewest)),
             "nothing proves that this is all"
         );
-        RunRecord::open(&one.local.runtime_dir, &boot_id().unwrap(), own.identity)
+        CommitProof::open(&one.local.runtime_dir, &boot_id().unwrap(), own.identity)
             .unwrap()
             .write(lsn)
             .unwrap();
@@ -195,7 +197,7 @@ mod tests {
     fn is_proven(configuration: &Configuration) -> bool {
         let loaded = opened(configuration);
         let runtime_dir = &configuration.local.runtime_dir;
-        RunRecord::open(runtime_dir, &boot_id().unwrap(), loaded.durable.own.identity)
+        CommitProof::open(runtime_dir, &boot_id().unwrap(), loaded.durable.own.identity)
             .unwrap()
             .proves(loaded.lsn)
     }

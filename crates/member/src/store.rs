@@ -14,6 +14,7 @@
 //! A store is written in format 1 for as long as its records allow, because every release reads that format: a rollback needs no
 //! conversion.
 
+mod commit_proof;
 mod contents;
 mod database;
 mod directory;
@@ -22,12 +23,12 @@ mod file;
 pub(crate) mod layout;
 mod legacy;
 mod owner;
-mod proof;
 mod records;
 mod sum;
 #[cfg(test)]
 mod tests;
 
+pub use commit_proof::{CommitProof, CommitProofError, withdraw_commit_proof};
 pub use database::{Loaded, Store};
 pub use directory::{create, open, open_with_faults};
 pub(crate) use directory::{identity_in, is_there, receive};
@@ -35,7 +36,9 @@ pub use error::{CommitError, CreateError, OpenError};
 pub use file::FaultPoint;
 pub use layout::FORMAT_VERSION;
 pub use owner::Owner;
-pub use proof::{ProofError, RunRecord, withdraw_proof};
+
+// BRIDGE: use the new names in crates/fuzzing/src/api.rs and crates/site/src/deputy.rs; then remove this line.
+pub use commit_proof::{CommitProof as RunRecord, withdraw_commit_proof as withdraw_proof};
 
 // BRIDGE: in crates/fuzzing/src/store.rs, drop `DATABASE_OFFSET` and the seeds in `front`; then remove this constant.
 /// Where the database begins in a store's file, in bytes.

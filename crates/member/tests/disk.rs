@@ -17,7 +17,7 @@ use sitegate_member::journal::Journal;
 use sitegate_member::peers::{Inbox, Peers};
 use sitegate_member::service::Service;
 use sitegate_member::shared::Shared;
-use sitegate_member::store::{Loaded, Owner, RunRecord, Store};
+use sitegate_member::store::{CommitProof, Loaded, Owner, Store};
 use sitegate_member::tls::MemberTls;
 use sitegate_member::wire::Lane;
 use sitegate_protocol::{
@@ -132,7 +132,7 @@ fn ready(configuration: Configuration, runtime_dir: &Path, born: Option<Identiti
     let parts = Parts {
         durable,
         store,
-        proof: RunRecord::open(runtime_dir, "boot", IDENTITY).unwrap(),
+        proof: CommitProof::open(runtime_dir, "boot", IDENTITY).unwrap(),
         start: Start { nonce: Nonce(1), seed: 1, lsn, proven: true },
         shared: Arc::clone(&shared),
         peers: Arc::new(Peers::new(Arc::clone(&shared), inbox.clone())),
@@ -148,7 +148,7 @@ fn ready(configuration: Configuration, runtime_dir: &Path, born: Option<Identiti
 fn a_loop_on_a_disk_that_fails_ends_without_a_word() {
     let formation = Formation::new();
     let runtime_dir = tempfile::tempdir().unwrap();
-    let proof = || RunRecord::open(runtime_dir.path(), "boot", IDENTITY).unwrap();
+    let proof = || CommitProof::open(runtime_dir.path(), "boot", IDENTITY).unwrap();
     let (ended, sent) = run(&formation, runtime_dir.path(), HEALTHY);
     assert!(
         ended.is_none() && sent > 0,

@@ -39,7 +39,7 @@ use crate::port::{Port, listen};
 use crate::service::Service;
 use crate::shared::{HostFiles, Shared};
 use crate::site::{SitePort, SiteWires};
-use crate::store::{Loaded, OpenError, RunRecord};
+use crate::store::{CommitProof, Loaded, OpenError};
 use crate::tls::MemberTls;
 
 /// The journal's directory in the state directory.
@@ -101,7 +101,7 @@ fn begin(
 struct Found {
     tls: MemberTls,
     loaded: Loaded,
-    proof: RunRecord,
+    proof: CommitProof,
     proven: bool,
     boot: u128,
     journal: Journal,
@@ -135,7 +135,7 @@ fn find(configuration: Configuration, directory: &Path) -> Result<(Configuration
     // Left over from a stop that came to nothing.
     let _ = successor(local);
     let boot_id = boot_id().map_err(|e| machine(&e, "is /proc mounted?"))?;
-    let proof = RunRecord::open(&local.runtime_dir, &boot_id, loaded.durable.own.identity)
+    let proof = CommitProof::open(&local.runtime_dir, &boot_id, loaded.durable.own.identity)
         .map_err(|e| machine(&e, "correct the owner and mode of `runtime-dir`"))?;
     mark_copy(&loaded, &local.state_dir, proof.proves(loaded.lsn))
         .and_then(|()| heed_mark(&mut loaded, &local.state_dir))

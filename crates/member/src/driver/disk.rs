@@ -8,20 +8,20 @@ use tokio::sync::mpsc;
 use tracing::error;
 
 use super::ended::Ended;
-use crate::store::{CommitError, RunRecord, Store};
+use crate::store::{CommitError, CommitProof, Store};
 
 /// The way to the thread.
 #[derive(Debug)]
 pub(super) struct Disk {
     turns: SyncSender<Turn>,
     done: mpsc::Receiver<Result<Committing, CommitError>>,
-    proof: Arc<RunRecord>,
+    proof: Arc<CommitProof>,
 }
 
 /// A store whose every commit is proven before anything rests on it.
 struct Proven {
     store: Store,
-    proof: Arc<RunRecord>,
+    proof: Arc<CommitProof>,
 }
 
 impl sitegate_protocol::Store for Proven {
@@ -35,7 +35,7 @@ impl sitegate_protocol::Store for Proven {
 }
 
 impl Disk {
-    pub(super) fn start(store: Store, proof: RunRecord) -> std::io::Result<Self> {
+    pub(super) fn start(store: Store, proof: CommitProof) -> std::io::Result<Self> {
         let proof = Arc::new(proof);
         let (turns, queue) = sync_channel(1);
         let (results, done) = mpsc::channel(1);
@@ -57,7 +57,7 @@ impl Disk {
     }
 
     /// Lets the next start look for witnesses.
-    pub(super) fn withdraw_proof(&self) {
+    pub(super) fn withdraw_commit_proof(&self) {
         withdraw(&self.proof);
     }
 }
@@ -80,7 +80,7 @@ fn commit_all(
     }
 }
 
-fn withdraw(proof: &RunRecord) {
+fn withdraw(proof: &CommitProof) {
     if let Err(error) = proof.withdraw() {
         error!(%error, "the next start may trust this disk although it must not: remove the file");
     }

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use sitegate_host::durable::DurableError;
 use sitegate_host::lock::LockError;
 
+use super::commit_proof::CommitProofError;
 use super::layout::FORMAT_VERSION;
 use super::owner::Owner;
-use super::proof::ProofError;
 
 /// Why there is no store to work with.
 #[derive(Debug, thiserror::Error)]
@@ -189,5 +189,5 @@ pub enum CommitError {
     },
     /// The proof in the runtime directory could not be written.
     #[error(transparent)]
-    Proof(#[from] ProofError),
+    Proof(#[from] CommitProofError),
 }

@@ -17,17 +17,17 @@ use sitegate_protocol::{Identity, Lsn};
 /// In the runtime directory.
 const FILE: &str = "proof";
 
-/// The file, held open.
+/// The count of commits in this boot, in a file that is held open.
 #[derive(Debug)]
-pub struct RunRecord {
+pub struct CommitProof {
     file: File,
     path: PathBuf,
     boot_id: String,
     identity: Identity,
 }
 
-/// Takes away what an earlier process has left in `runtime_dir`, if anything: the member has lived on another host since, with another disk.
-pub fn withdraw_proof(runtime_dir: &Path) {
+/// Withdraws the proof that an earlier process left in `runtime_dir`, if any: the member has since run on another host, with another disk.
+pub fn withdraw_commit_proof(runtime_dir: &Path) {
     if let Ok(file) = File::options().write(true).open(runtime_dir.join(FILE)) {
         // The other members find it out as well.
         let _ = file.set_len(0);
@@ -37,18 +37,18 @@ pub fn withdraw_proof(runtime_dir: &Path) {
 /// The proof cannot be read or written; the machine's fault.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {operation} the proof {}", path.display())]
-pub struct ProofError {
+pub struct CommitProofError {
     operation: &'static str,
     path: PathBuf,
     source: io::Error,
 }
 
-impl RunRecord {
+impl CommitProof {
     /// Opens the proof of `identity` in `directory`, for this boot.
     ///
     /// # Errors
     /// If the file can be neither opened nor made.
-    pub fn open(directory: &Path, boot_id: &str, identity: Identity) -> Result<Self, ProofError> {
+    pub fn open(directory: &Path, boot_id: &str, identity: Identity) -> Result<Self, CommitProofError> {
         let path = directory.join(FILE);
         modes::correct(&path, PRIVATE_FILE);
         let open = File::options()
@@ -60,7 +60,7 @@ impl RunRecord {
             .open(&path);
         match open {
             Ok(file) => Ok(Self { file, path, boot_id: boot_id.to_owned(), identity }),
-            Err(source) => Err(ProofError { operation: "open", path, source }),
+            Err(source) => Err(CommitProofError { operation: "open", path, source }),
         }
     }
 
@@ -81,7 +81,7 @@ impl RunRecord {
     ///
     /// # Errors
     /// If it cannot be written. Then an old proof may stand there, and the process must end.
-    pub fn write(&self, lsn: Lsn) -> Result<(), ProofError> {
+    pub fn write(&self, lsn: Lsn) -> Result<(), CommitProofError> {
         // Always as long, so that no end of an older one stays.
         let line = format!("{}{:020}\n", self.heading(), lsn.0);
         self.file.write_all_at(line.as_bytes(), 0).map_err(|source| self.failed("write", source))
@@ -91,7 +91,7 @@ impl RunRecord {
     ///
     /// # Errors
     /// If it cannot be emptied.
-    pub fn withdraw(&self) -> Result<(), ProofError> {
+    pub fn withdraw(&self) -> Result<(), CommitProofError> {
         self.file.set_len(0).map_err(|source| self.failed("withdraw", source))
     }
 
@@ -99,8 +99,8 @@ impl RunRecord {
         format!("{} {:032x} ", self.boot_id, self.identity.0)
     }
 
-    fn failed(&self, operation: &'static str, source: io::Error) -> ProofError {
-        ProofError { operation, path: self.path.clone(), source }
+    fn failed(&self, operation: &'static str, source: io::Error) -> CommitProofError {
+        CommitProofError { operation, path: self.path.clone(), source }
     }
 }
 
@@ -112,7 +112,7 @@ mod tests {
     fn proves_what_this_boot_and_identity_committed() {
         let directory = tempfile::tempdir().unwrap();
         let open =
-            |boot: &str, identity| RunRecord::open(directory.path(), boot, Identity(identity)).unwrap();
+            |boot: &str, identity| CommitProof::open(directory.path(), boot, Identity(identity)).unwrap();
         let proof = open("boot-1", 7);
         assert!(!proof.proves(Lsn(u64::MAX)), "nothing was proven yet");
         proof.write(Lsn(1_000_000)).unwrap();
@@ -128,7 +128,7 @@ mod tests {
     #[test]
     fn what_was_cut_short_proves_nothing() {
         let directory = tempfile::tempdir().unwrap();
-        let proof = RunRecord::open(directory.path(), "boot", Identity(1)).unwrap();
+        let proof = CommitProof::open(directory.path(), "boot", Identity(1)).unwrap();
         proof.write(Lsn(120)).unwrap();
         let whole = proof.file.metadata().unwrap().len();
         for length in 0..whole {
