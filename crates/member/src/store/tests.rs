@@ -224,32 +224,6 @@ fn an_entry_that_cannot_be_read_is_corrupt() {
 }
 
 #[test]
-fn flipped_bits_are_noticed_or_matter_to_nobody() {
-    let directory = tempfile::tempdir().unwrap();
-    made(directory.path());
-    let mut store = open(directory.path(), &paris()).unwrap().store;
-    fill(&mut store, 5);
-    drop(store);
-    let file = directory.path().join(FILE);
-    let whole = fs::read(&file).unwrap();
-    let Loaded { store, durable: expected, lsn } = open(directory.path(), &paris()).unwrap();
-    drop(store);
-    let mut noticed = 0;
-    for at in (0..whole.len()).filter(|at| whole[*at] != 0).step_by(211) {
-        let mut bytes = whole.clone();
-        bytes[at] ^= 0x10;
-        fs::write(&file, &bytes).unwrap();
-        // Whatever it is, it is never another store.
-        match open(directory.path(), &paris()) {
-            Ok(loaded) => assert_eq!((&loaded.durable, loaded.lsn), (&expected, lsn), "byte {at}"),
-            Err(OpenError::Corrupt { .. }) => noticed += 1,
-            Err(error) => panic!("byte {at}: {error:?}"),
-        }
-    }
-    assert!(noticed > 0);
-}
-
-#[test]
 fn a_migrated_store_is_a_plain_database_of_the_earliest_format_that_fits() {
     for (before, after) in [(2, FORMAT_PLAIN), (3, FORMAT_PLAIN), (4, FORMAT_VERSION)] {
         let directory = directory_with(&legacy_file(before));
@@ -341,4 +315,34 @@ fn a_store_from_a_node_with_an_earlier_release_is_received() {
     store.take_place().unwrap();
     let again = open(directory.path(), &paris()).unwrap();
     assert!(lsn == Lsn(30) && again.lsn == lsn && again.durable == durable);
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn flipped_bits_are_noticed_or_matter_to_nobody() {
+        let directory = tempfile::tempdir().unwrap();
+        made(directory.path());
+        let mut store = open(directory.path(), &paris()).unwrap().store;
+        fill(&mut store, 5);
+        drop(store);
+        let file = directory.path().join(FILE);
+        let whole = fs::read(&file).unwrap();
+        let Loaded { store, durable: expected, lsn } = open(directory.path(), &paris()).unwrap();
+        drop(store);
+        let mut noticed = 0;
+        for at in (0..whole.len()).filter(|at| whole[*at] != 0).step_by(211) {
+            let mut bytes = whole.clone();
+            bytes[at] ^= 0x10;
+            fs::write(&file, &bytes).unwrap();
+            // Whatever it is, it is never another store.
+            match open(directory.path(), &paris()) {
+                Ok(loaded) => assert_eq!((&loaded.durable, loaded.lsn), (&expected, lsn), "byte {at}"),
+                Err(OpenError::Corrupt { .. }) => noticed += 1,
+                Err(error) => panic!("byte {at}: {error:?}"),
+            }
+        }
+        assert!(noticed > 0);
+    }
 }

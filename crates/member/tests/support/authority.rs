@@ -17,7 +17,7 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 pub struct Authority {
     directory: PathBuf,
     /// Removes the directory in the end, if it is its own.
-    own: Option<TempDir>,
+    _temporary: Option<TempDir>,
     issuer: Issuer<'static, KeyPair>,
     /// Follows each certificate in its file: that of this CA in PEM, if it is an intermediate one.
     chain: String,
@@ -35,7 +35,7 @@ impl Authority {
         let usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         Self {
             directory: directory.into(),
-            own: None,
+            _temporary: None,
             issuer: Issuer::new(params, key),
             chain: String::new(),
             usages,
@@ -55,7 +55,7 @@ impl Authority {
     pub fn alone() -> Self {
         let own = tempfile::tempdir().unwrap();
         let authority = Self::new(own.path());
-        Self { own: Some(own), ..authority }
+        Self { _temporary: Some(own), ..authority }
     }
 
     pub fn directory(&self) -> &Path {

@@ -1,9 +1,10 @@
 //! A formation of real processes on loopback: this very test program, started again as a daemon.
 
 use std::fmt::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
 
+use rustix::thread::{CapabilitySet, CapabilitySets, set_capabilities};
 use sitegate_member::config::{Configuration, Role, TlsFiles};
 use sitegate_member::daemon::{Program, nothing_to_check, start};
 use sitegate_test_support::port::free_port;
@@ -18,9 +19,12 @@ const WORDS: &str = "SITEGATE_TEST_WORDS";
 /// And of which role.
 const ROLE: &str = "SITEGATE_TEST_ROLE";
 
-/// To be called by an ignored test `daemon` of each test file that uses this: the daemons enter there.
+/// The body of the ignored test `daemon`, through which the daemons enter.
 pub fn enter() {
     let Ok(words) = std::env::var(WORDS) else { return };
+    // So that the modes of files also bind a daemon that root has started.
+    let none = CapabilitySet::empty();
+    set_capabilities(None, CapabilitySets { effective: none, permitted: none, inheritable: none }).unwrap();
     let role = if std::env::var(ROLE).unwrap() == "site" { Role::Site } else { Role::Arbitrator };
     let program = Program {
         name: "test-daemon",
@@ -299,9 +303,4 @@ impl Drop for Daemon {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
-}
-
-/// The directory's path as text.
-pub fn text(path: &Path) -> &str {
-    path.to_str().unwrap()
 }

@@ -1,6 +1,5 @@
 //! What the tests with whole members share: a CA, a formation on loopback, its processes, and a client.
 
-#![allow(dead_code, reason = "every test file uses its own part of this")]
 #![allow(unreachable_pub, reason = "a module of tests is exported to nobody")]
 
 pub mod authority;

@@ -1,7 +1,7 @@
 //! What a member writes down of every note of the protocol, of votes and of commands, byte for byte: programs read it, and
 //! `sitegate verify` proves by it.
 //!
-//! `SITEGATE_WRITE_GOLDEN=1 cargo test -p sitegate-member --test notes` writes the file anew; what it changes, readers of
+//! `SITEGATE_WRITE_GOLDEN=1 cargo test -p sitegate-member --test member notes::` writes the file anew; what it changes, readers of
 //! journals have to learn.
 
 use std::collections::BTreeMap;
@@ -17,12 +17,12 @@ use sitegate_protocol::{
     Takeovers, Tenancy, TicketName, Token, Value, Wanted,
 };
 
-const GOLDEN: &str = include_str!("golden/notes.jsonl");
+const GOLDEN: &str = include_str!("../golden/notes.jsonl");
 const TOKEN: Token = Token(257);
 const BALLOT: Ballot = Ballot::new(3, 2);
 
 fn names() -> Names {
-    let formation = Formation::parse(&Source::new("formation.toml", include_str!("acme.toml"))).unwrap();
+    let formation = Formation::parse(&Source::new("formation.toml", include_str!("../acme.toml"))).unwrap();
     let local = "name = \"paris\"\n[tls]\nca = \"ca\"\ncert = \"cert\"\nkey = \"key\"\n";
     let local = Local::parse(&Source::new("member.toml", local.to_owned()), Some(&formation)).unwrap();
     Names::of(&Configuration::new(formation, local))

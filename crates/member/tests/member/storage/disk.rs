@@ -10,7 +10,7 @@ const SECTOR: usize = 512;
 
 /// What goes wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fault {
+pub(super) enum Fault {
     /// The operation fails, and so does every one after it.
     Fails,
     /// The operation fails, and the disk is well again.
@@ -27,7 +27,7 @@ pub(crate) enum Fault {
 
 /// What of the writes since the last sync the disk has after a power cut.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Kept {
+pub(super) enum Kept {
     /// All: only the process has ended.
     All,
     /// None.
@@ -40,7 +40,7 @@ pub(crate) enum Kept {
 
 /// A handle on the disk. Clones share it, so that it outlives the database.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Disk(Arc<Mutex<State>>);
+pub(super) struct Disk(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -63,7 +63,7 @@ enum Change {
 
 impl Disk {
     /// One that holds this file.
-    pub(crate) fn holding(file: Vec<u8>) -> Self {
+    pub(super) fn holding(file: Vec<u8>) -> Self {
         let disk = Self::default();
         disk.state().synced = file.clone();
         disk.state().seen = file;
@@ -71,24 +71,24 @@ impl Disk {
     }
 
     /// What it will do wrong at its `operation`th operation from now.
-    pub(crate) fn will(&self, operation: u64, fault: Fault) {
+    pub(super) fn will(&self, operation: u64, fault: Fault) {
         let mut state = self.state();
         state.operations = 0;
         state.fault = Some((operation, fault));
     }
 
     /// How many operations there were since it was last told what to do wrong.
-    pub(crate) fn operations(&self) -> u64 {
+    pub(super) fn operations(&self) -> u64 {
         self.state().operations
     }
 
     /// The file, as the kernel shows it.
-    pub(crate) fn file(&self) -> Vec<u8> {
+    pub(super) fn file(&self) -> Vec<u8> {
         self.state().seen.clone()
     }
 
     /// The file, as a power cut leaves it now.
-    pub(crate) fn after_power_cut(&self, kept: Kept) -> Vec<u8> {
+    pub(super) fn after_power_cut(&self, kept: Kept) -> Vec<u8> {
         let state = self.state();
         let mut file = state.synced.clone();
         let (mut chance, most) = match kept {
@@ -225,10 +225,10 @@ fn apply_sectors(file: &mut Vec<u8>, change: &Change, chance: &mut Chance) {
 }
 
 /// Numbers from a seed: xorshift64.
-pub(crate) struct Chance(pub u64);
+pub(super) struct Chance(pub u64);
 
 impl Chance {
-    pub(crate) fn below(&mut self, end: usize) -> usize {
+    pub(super) fn below(&mut self, end: usize) -> usize {
         self.0 = (self.0 ^ 0x9e37_79b9_7f4a_7c15).max(1);
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;

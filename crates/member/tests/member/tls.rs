@@ -1,7 +1,5 @@
 //! Who gets in by certificate, who does not, and what either side hears about it. Handshakes run in memory.
 
-mod support;
-
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::SystemTime;
@@ -13,10 +11,11 @@ use sitegate_member::tls::{
     Credentials, LiveTls, MemberTls, Peer, Principal, Service, Standing, explain_tls, principal_of,
     server_name,
 };
-use support::authority::Authority;
+
+use crate::support::authority::Authority;
 
 fn formation() -> Formation {
-    Formation::parse(&Source::new("formation.toml", include_str!("acme.toml"))).unwrap()
+    Formation::parse(&Source::new("formation.toml", include_str!("../acme.toml"))).unwrap()
 }
 
 fn name(name: &str) -> MemberName {

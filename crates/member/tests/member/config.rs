@@ -7,7 +7,7 @@ use sitegate_host::diagnostic::{ConfigError, Source};
 use sitegate_member::config::{Configuration, Formation, FormationDigest, Listen, Local, Role, Takeover};
 
 const FORMATION: &str = concat!(
-    include_str!("acme.toml"),
+    include_str!("../acme.toml"),
     r#"
 [ticket-defaults]
 acquire-after = "45s"

@@ -1,20 +1,12 @@
 //! What the service manager hears, and logs for programs.
 
-mod support;
-
 use std::os::unix::net::UnixDatagram;
 
 use rustix::process::Signal;
 use sitegate_test_support::wait::PATIENCE;
-use support::formation::{Formation, enter};
-use support::wait_for;
 
-/// Not a test: the daemons of the tests enter here.
-#[test]
-#[ignore = "only for the daemons that the tests start"]
-fn daemon() {
-    enter();
-}
+use crate::support::formation::Formation;
+use crate::support::wait_for;
 
 /// A service manager's socket.
 struct Manager(UnixDatagram);

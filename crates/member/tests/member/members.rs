@@ -1,23 +1,15 @@
 //! Three members as processes: they form, grant, remember, stop and reload.
 
-#[path = "members/changes.rs"]
 mod changes;
-mod support;
 
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 
 use rustix::process::Signal;
 use serde_json::json;
-use support::formation::{Daemon, Formation, MemberFiles, enter, formation_toml};
-use support::wait_for;
 
-/// Not a test: the daemons of the tests enter here.
-#[test]
-#[ignore = "only for the daemons that the tests start"]
-fn daemon() {
-    enter();
-}
+use crate::support::formation::{Daemon, Formation, MemberFiles, formation_toml};
+use crate::support::wait_for;
 
 fn events(lines: &[serde_json::Value]) -> Vec<&str> {
     lines.iter().map(|line| line["event"].as_str().unwrap()).filter(|event| *event != "waiting").collect()
@@ -79,59 +71,6 @@ fn a_grant_through_any_member_reaches_the_site_and_outlives_everything() {
 }
 
 #[test]
-fn what_is_done_is_said_by_name() {
-    let (_formation, mut daemons) = Formation::started();
-    let token = grant(&daemons[1], "paris");
-    let text = |daemon: &Daemon, command| {
-        let last = daemon.give(&command).pop().unwrap();
-        assert_eq!(last["event"], "done", "{last}");
-        last["text"].as_str().unwrap().to_owned()
-    };
-    for (command, expected) in [
-        (json!({ "command": "pause", "ticket": "db" }), "db is paused; paris goes on holding it"),
-        (json!({ "command": "resume", "ticket": "db" }), "db is resumed"),
-        (json!({ "command": "standby", "site": "lyon" }), "lyon is on standby and holds nothing"),
-        (
-            json!({ "command": "standby", "site": "lyon", "keep": true }),
-            "lyon is on standby: it takes no more tickets, and keeps what it holds",
-        ),
-        (json!({ "command": "online", "site": "lyon" }), "lyon is online"),
-    ] {
-        assert_eq!(text(&daemons[1], command), expected);
-    }
-    daemons.remove(0).kill();
-    let attest = json!({ "command": "attest-dead", "site": "paris", "reason": "killed" });
-    let attested = wait_for("paris's last words to be read by all", || {
-        let last = daemons[0].give(&attest).pop().unwrap();
-        (last["code"] != "heard").then_some(last)
-    });
-    assert_eq!(attested["text"], format!("paris is attested dead for db (token {token})"), "{attested}");
-    wait_for("lyon to take over", || (daemons[0].ticket("db")["holder"] == "lyon").then_some(()));
-    assert_eq!(text(&daemons[0], attest), "paris was already attested dead, and no longer holds any ticket");
-}
-
-#[test]
-fn a_command_that_has_succeeded_can_be_repeated() {
-    let (_formation, daemons) = Formation::new().with_long_leases().launch();
-    for command in [
-        json!({ "command": "grant", "tickets": ["db", "d*"], "site": "paris" }),
-        json!({ "command": "pause", "ticket": "db" }),
-        json!({ "command": "resume", "ticket": "db" }),
-        json!({ "command": "delete-attribute", "ticket": "db", "attribute": "lag", "site": "lyon" }),
-        json!({ "command": "standby", "site": "lyon" }),
-        json!({ "command": "online", "site": "lyon" }),
-        json!({ "command": "revoke", "ticket": "db" }),
-    ] {
-        for member in [&daemons[0], &daemons[2]] {
-            let last = member.give(&command).pop().unwrap();
-            assert_eq!(last["event"], "done", "{command}: {last}");
-        }
-    }
-    let never_replaced = daemons[0].give(&json!({ "command": "readmit", "member": "lyon" })).pop().unwrap();
-    assert_eq!(never_replaced["code"], "not-quarantined", "{never_replaced}");
-}
-
-#[test]
 fn a_site_gets_a_ticket_only_as_its_prerequisites_say_and_keeps_it_as_long() {
     let terms = "prerequisites = [\"manual checked eq yes\", \"always state ne off\"]";
     let (_formation, daemons) = Formation::new().with_terms(terms).launch();
@@ -179,64 +118,6 @@ fn a_site_that_is_excluded_never_gets_it() {
         daemons[0].give(&json!({ "command": "grant", "ticket": "db", "site": "other" })).pop().unwrap()["holder"],
         "lyon"
     );
-}
-
-#[test]
-fn commands_that_cannot_be_are_refused_with_a_hint() {
-    let (_formation, daemons) = Formation::started();
-    let refused = |body| {
-        let answer = daemons[0].files.api().post("/v1/commands", &body);
-        (answer.status, answer.json()["error"].as_str().unwrap().to_owned(), answer.json()["hint"].clone())
-    };
-    let (status, error, _) = refused(json!({ "command": "conquer", "ticket": "db" }));
-    assert_eq!((status, error.as_str()), (400, "there is no command `conquer`"));
-    let (_, error, hint) = refused(json!({ "command": "grant", "ticket": "db", "site": "pariss" }));
-    assert_eq!((error.as_str(), hint), ("no member is named `pariss`", json!("did you mean paris?")));
-    let (_, error, _) = refused(json!({ "command": "grant", "ticket": "db" }));
-    assert_eq!(error, "grant needs `site`");
-    let (_, error, _) = refused(json!({ "command": "revoke", "ticket": "db", "colour": 1 }));
-    assert!(error.contains("unknown field `colour`"), "{error}");
-    let (_, error, _) = refused(json!({ "command": "attest-dead", "site": "paris" }));
-    assert_eq!(error, "attest-dead needs a reason");
-    for path in ["/v1/history?limit=many", "/v1/history?resource=db", "/v1/status?consitent=db"] {
-        let answer = daemons[0].get(path);
-        let error = answer.json()["error"].as_str().unwrap().to_owned();
-        assert_eq!((answer.status, error.contains("query string")), (400, true), "{path}: {error}");
-    }
-
-    let outcome = |body| daemons[0].give(&body).pop().unwrap();
-    let unknown = outcome(json!({ "command": "revoke", "ticket": "nothing" }));
-    assert_eq!((&unknown["event"], &unknown["code"]), (&json!("refused"), &json!("no-such-ticket")));
-    grant(&daemons[0], "paris");
-    let elsewhere = outcome(json!({ "command": "grant", "ticket": "db", "site": "lyon" }));
-    assert_eq!(elsewhere["code"], "held-elsewhere");
-    assert!(elsewhere["hint"].as_str().unwrap().contains("sitegate move"), "{elsewhere}");
-    let heard = outcome(json!({ "command": "attest-dead", "site": "paris", "reason": "a test" }));
-    assert_eq!(heard["code"], "heard");
-
-    assert_eq!(daemons[0].get("/v1/explain/nothing").status, 404);
-    assert_eq!(daemons[0].get("/v1/unicorns").status, 404);
-    assert_eq!(daemons[2].get("/v1/fence/status").json()["error"], "an arbitrator fences nothing");
-    assert_eq!(daemons[0].files.api().post("/v1/status", &json!({})).status, 405);
-}
-
-#[test]
-fn a_command_without_a_majority_times_out_and_says_so() {
-    let (_formation, mut daemons) = Formation::started();
-    daemons.truncate(1);
-    let lines =
-        daemons[0].give(&json!({ "command": "grant", "ticket": "db", "site": "paris", "timeout_ms": 6000 }));
-    let last = lines.last().unwrap();
-    assert_eq!(last["event"], "timeout", "{lines:?}");
-    assert!(last["text"].as_str().unwrap().contains("may still take effect"), "{last}");
-    let waits =
-        lines.iter().filter(|line| line["event"] == "waiting").map(|line| line["text"].as_str().unwrap());
-    let waits: Vec<&str> = waits.collect();
-    assert!(
-        waits.iter().any(|text| text.contains("waits for a majority: no answer from lyon, tiebreak")),
-        "{waits:?}"
-    );
-    assert_eq!(daemons[0].get("/v1/status?consistent=db").status, 503);
 }
 
 #[test]
@@ -318,34 +199,6 @@ fn read_until(stream: &mut UnixStream, what: &str) -> String {
 }
 
 #[test]
-fn readers_are_told_what_changes_and_wait_if_they_ask_too_often() {
-    let (_formation, daemons) = Formation::started();
-    let paris = &daemons[0];
-    let mut watch = paris.files.api().connect().unwrap();
-    watch.write_all(b"GET /v1/watch?ticket=db HTTP/1.1\r\nhost: paris\r\n\r\n").unwrap();
-    read_until(&mut watch, "\"whole\":true");
-    grant(paris, "paris");
-    let changes = read_until(&mut watch, "\"holder\":\"paris\"");
-    assert!(changes.contains("\"whole\":false"), "{changes}");
-
-    let status = paris.get("/v1/status?holder=paris&limit=1").json();
-    assert_eq!(
-        (&status["tickets"][0]["ticket"], &status["summary"]["held"]["paris"]),
-        (&json!("db"), &json!(1))
-    );
-    assert_eq!(paris.get("/v1/status?holder=rome").status, 400);
-
-    // One after the other may not be fast enough to be too many.
-    let refused: Vec<u16> = std::thread::scope(|scope| {
-        let ask = || (0..5000).map(|_| paris.get("/v1/members").status).find(|status| *status != 200);
-        let asking: Vec<_> = (0..16).map(|_| scope.spawn(ask)).collect();
-        asking.into_iter().filter_map(|asks| asks.join().unwrap()).collect()
-    });
-    assert!(!refused.is_empty() && refused.iter().all(|status| *status == 429), "{refused:?}");
-    wait_for("it may ask again", || (paris.get("/healthz").status == 200).then_some(()));
-}
-
-#[test]
 fn a_reload_takes_all_or_nothing() {
     let (formation, daemons) = Formation::started();
     let paris = &daemons[0];
@@ -393,7 +246,7 @@ fn a_closed_connection_abandons_the_command_and_keeps_the_wish() {
     // lyon is down: a grant to it is recorded and waits.
     let body = json!({ "command": "grant", "ticket": "db", "site": "lyon" });
     let mut stream = daemons[0].files.api().connect().unwrap();
-    stream.write_all(support::http::post("/v1/commands", &body).as_bytes()).unwrap();
+    stream.write_all(crate::support::http::post("/v1/commands", &body).as_bytes()).unwrap();
     let mut seen = String::new();
     wait_for("the wish to be recorded", || {
         let mut bytes = [0; 512];
@@ -472,9 +325,7 @@ fn a_disk_that_was_put_back_is_noticed_by_its_proof() {
 fn a_copy_of_a_store_knows_that_it_is_one_with_nobody_to_tell_it() {
     let (formation, mut daemons) = Formation::started();
     let lyon = put_back(&formation, &mut daemons, false);
-    if lyon.state_dir().metadata().unwrap().created().is_err() {
-        return eprintln!("skipped: this file system does not say when files were created");
-    }
+    lyon.state_dir().metadata().unwrap().created().expect("the file system of TMPDIR reports creation times");
     assert!(!lyon.log().contains("is a copy"), "the original is none");
     drop(daemons);
     std::fs::rename(lyon.directory.join("old-state/store.redb"), lyon.state_dir().join("store.redb"))
@@ -486,50 +337,201 @@ fn a_copy_of_a_store_knows_that_it_is_one_with_nobody_to_tell_it() {
     assert!(incarnation > 1_000_000, "it lives as one that knows its disk to be older");
 }
 
-#[test]
-fn a_snapshot_that_was_put_back_as_a_whole_is_noticed_by_the_others() {
-    let (formation, mut daemons) = Formation::started();
-    let lyon = put_back(&formation, &mut daemons, true);
-    let status = lyon.start().end();
-    assert_eq!(status.code(), Some(START_AGAIN), "{}", lyon.log());
-    lyon.wait_for_log(&["ERROR", "ROLLED BACK"]);
-    let again = supervise(&lyon);
-    lyon.wait_for_log(&["has found enough witnesses"]);
-    wait_for("lyon to know again", || (again.ticket("db")["holder"] == "paris").then_some(()));
-}
+mod slow {
+    use super::*;
 
-#[test]
-fn a_command_for_more_tickets_than_one_wave_is_given_for_all() {
-    let names: Vec<String> = (0..300).map(|number| format!("customers-postgres-{number}")).collect();
-    let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let (_formation, daemons) = Formation::new().with_long_leases().with_tickets(&names).launch();
-    let paused = daemons[0].give(&json!({ "command": "pause", "tickets": ["customers-*"] }));
-    assert_eq!(paused.last().unwrap()["event"], "done", "{paused:?}");
-    assert_eq!(daemons[0].get("/v1/status").json()["summary"]["paused"], 300);
-}
+    #[test]
+    fn what_is_done_is_said_by_name() {
+        let (_formation, mut daemons) = Formation::started();
+        let token = grant(&daemons[1], "paris");
+        let text = |daemon: &Daemon, command| {
+            let last = daemon.give(&command).pop().unwrap();
+            assert_eq!(last["event"], "done", "{last}");
+            last["text"].as_str().unwrap().to_owned()
+        };
+        for (command, expected) in [
+            (json!({ "command": "pause", "ticket": "db" }), "db is paused; paris goes on holding it"),
+            (json!({ "command": "resume", "ticket": "db" }), "db is resumed"),
+            (json!({ "command": "standby", "site": "lyon" }), "lyon is on standby and holds nothing"),
+            (
+                json!({ "command": "standby", "site": "lyon", "keep": true }),
+                "lyon is on standby: it takes no more tickets, and keeps what it holds",
+            ),
+            (json!({ "command": "online", "site": "lyon" }), "lyon is online"),
+        ] {
+            assert_eq!(text(&daemons[1], command), expected);
+        }
+        daemons.remove(0).kill();
+        let attest = json!({ "command": "attest-dead", "site": "paris", "reason": "killed" });
+        let attested = wait_for("paris's last words to be read by all", || {
+            let last = daemons[0].give(&attest).pop().unwrap();
+            (last["code"] != "heard").then_some(last)
+        });
+        assert_eq!(attested["text"], format!("paris is attested dead for db (token {token})"), "{attested}");
+        wait_for("lyon to take over", || (daemons[0].ticket("db")["holder"] == "lyon").then_some(()));
+        assert_eq!(
+            text(&daemons[0], attest),
+            "paris was already attested dead, and no longer holds any ticket"
+        );
+    }
 
-#[test]
-fn one_command_is_given_for_many_tickets() {
-    let (_formation, daemons) =
-        Formation::new().with_long_leases().with_tickets(&["web1", "web2", "web3"]).launch();
-    let [paris, lyon, _tiebreak] = <[Daemon; 3]>::try_from(daemons).ok().unwrap();
-    let grant = json!({ "command": "grant", "tickets": ["web*", "db"], "site": "paris" });
-    let granted = lyon.give(&grant);
-    assert_eq!(events(&granted), ["accepted", "recorded", "done"], "{granted:?}");
-    assert_eq!(granted.last().unwrap()["text"], "paris holds 4 tickets");
+    #[test]
+    fn a_command_that_has_succeeded_can_be_repeated() {
+        let (_formation, daemons) = Formation::new().with_long_leases().launch();
+        for command in [
+            json!({ "command": "grant", "tickets": ["db", "d*"], "site": "paris" }),
+            json!({ "command": "pause", "ticket": "db" }),
+            json!({ "command": "resume", "ticket": "db" }),
+            json!({ "command": "delete-attribute", "ticket": "db", "attribute": "lag", "site": "lyon" }),
+            json!({ "command": "standby", "site": "lyon" }),
+            json!({ "command": "online", "site": "lyon" }),
+            json!({ "command": "revoke", "ticket": "db" }),
+        ] {
+            for member in [&daemons[0], &daemons[2]] {
+                let last = member.give(&command).pop().unwrap();
+                assert_eq!(last["event"], "done", "{command}: {last}");
+            }
+        }
+        let never_replaced =
+            daemons[0].give(&json!({ "command": "readmit", "member": "lyon" })).pop().unwrap();
+        assert_eq!(never_replaced["code"], "not-quarantined", "{never_replaced}");
+    }
 
-    paris.give(&json!({ "command": "pause", "ticket": "web2" }));
-    let moved = paris.give(&json!({ "command": "move", "tickets": ["web*"], "site": "lyon" }));
-    let refused: Vec<_> = moved.iter().filter(|line| line["event"] == "ticket-refused").collect();
-    assert_eq!(refused.len(), 1, "{moved:?}");
-    assert_eq!((&refused[0]["ticket"], &refused[0]["code"]), (&json!("web2"), &json!("paused")));
-    let last = moved.last().unwrap();
-    assert_eq!(last["event"], "refused");
-    assert_eq!(last["text"], "1 of 3 tickets was refused; lyon holds 2 tickets");
-    assert_eq!(paris.ticket("web2")["holder"], "paris");
+    #[test]
+    fn commands_that_cannot_be_are_refused_with_a_hint() {
+        let (_formation, daemons) = Formation::started();
+        let refused = |body| {
+            let answer = daemons[0].files.api().post("/v1/commands", &body);
+            (
+                answer.status,
+                answer.json()["error"].as_str().unwrap().to_owned(),
+                answer.json()["hint"].clone(),
+            )
+        };
+        let (status, error, _) = refused(json!({ "command": "conquer", "ticket": "db" }));
+        assert_eq!((status, error.as_str()), (400, "there is no command `conquer`"));
+        let (_, error, hint) = refused(json!({ "command": "grant", "ticket": "db", "site": "pariss" }));
+        assert_eq!((error.as_str(), hint), ("no member is named `pariss`", json!("did you mean paris?")));
+        let (_, error, _) = refused(json!({ "command": "grant", "ticket": "db" }));
+        assert_eq!(error, "grant needs `site`");
+        let (_, error, _) = refused(json!({ "command": "revoke", "ticket": "db", "colour": 1 }));
+        assert!(error.contains("unknown field `colour`"), "{error}");
+        let (_, error, _) = refused(json!({ "command": "attest-dead", "site": "paris" }));
+        assert_eq!(error, "attest-dead needs a reason");
+        for path in ["/v1/history?limit=many", "/v1/history?resource=db", "/v1/status?consitent=db"] {
+            let answer = daemons[0].get(path);
+            let error = answer.json()["error"].as_str().unwrap().to_owned();
+            assert_eq!((answer.status, error.contains("query string")), (400, true), "{path}: {error}");
+        }
 
-    let nothing = json!({ "command": "revoke", "tickets": ["mail*"] });
-    let answer = paris.files.api().post("/v1/commands", &nothing);
-    assert_eq!(answer.status, 400);
-    assert!(answer.body.contains("no ticket matches `mail*`"), "{}", answer.body);
+        let outcome = |body| daemons[0].give(&body).pop().unwrap();
+        let unknown = outcome(json!({ "command": "revoke", "ticket": "nothing" }));
+        assert_eq!((&unknown["event"], &unknown["code"]), (&json!("refused"), &json!("no-such-ticket")));
+        grant(&daemons[0], "paris");
+        let elsewhere = outcome(json!({ "command": "grant", "ticket": "db", "site": "lyon" }));
+        assert_eq!(elsewhere["code"], "held-elsewhere");
+        assert!(elsewhere["hint"].as_str().unwrap().contains("sitegate move"), "{elsewhere}");
+        let heard = outcome(json!({ "command": "attest-dead", "site": "paris", "reason": "a test" }));
+        assert_eq!(heard["code"], "heard");
+
+        assert_eq!(daemons[0].get("/v1/explain/nothing").status, 404);
+        assert_eq!(daemons[0].get("/v1/unicorns").status, 404);
+        assert_eq!(daemons[2].get("/v1/fence/status").json()["error"], "an arbitrator fences nothing");
+        assert_eq!(daemons[0].files.api().post("/v1/status", &json!({})).status, 405);
+    }
+
+    #[test]
+    fn a_command_without_a_majority_times_out_and_says_so() {
+        let (_formation, mut daemons) = Formation::started();
+        daemons.truncate(1);
+        let lines = daemons[0]
+            .give(&json!({ "command": "grant", "ticket": "db", "site": "paris", "timeout_ms": 6000 }));
+        let last = lines.last().unwrap();
+        assert_eq!(last["event"], "timeout", "{lines:?}");
+        assert!(last["text"].as_str().unwrap().contains("may still take effect"), "{last}");
+        let waits =
+            lines.iter().filter(|line| line["event"] == "waiting").map(|line| line["text"].as_str().unwrap());
+        let waits: Vec<&str> = waits.collect();
+        assert!(
+            waits.iter().any(|text| text.contains("waits for a majority: no answer from lyon, tiebreak")),
+            "{waits:?}"
+        );
+        assert_eq!(daemons[0].get("/v1/status?consistent=db").status, 503);
+    }
+
+    #[test]
+    fn readers_are_told_what_changes_and_wait_if_they_ask_too_often() {
+        let (_formation, daemons) = Formation::started();
+        let paris = &daemons[0];
+        let mut watch = paris.files.api().connect().unwrap();
+        watch.write_all(b"GET /v1/watch?ticket=db HTTP/1.1\r\nhost: paris\r\n\r\n").unwrap();
+        read_until(&mut watch, "\"whole\":true");
+        grant(paris, "paris");
+        let changes = read_until(&mut watch, "\"holder\":\"paris\"");
+        assert!(changes.contains("\"whole\":false"), "{changes}");
+
+        let status = paris.get("/v1/status?holder=paris&limit=1").json();
+        assert_eq!(
+            (&status["tickets"][0]["ticket"], &status["summary"]["held"]["paris"]),
+            (&json!("db"), &json!(1))
+        );
+        assert_eq!(paris.get("/v1/status?holder=rome").status, 400);
+
+        // One after the other may not be fast enough to be too many.
+        let refused: Vec<u16> = std::thread::scope(|scope| {
+            let ask = || (0..5000).map(|_| paris.get("/v1/members").status).find(|status| *status != 200);
+            let asking: Vec<_> = (0..16).map(|_| scope.spawn(ask)).collect();
+            asking.into_iter().filter_map(|asks| asks.join().unwrap()).collect()
+        });
+        assert!(!refused.is_empty() && refused.iter().all(|status| *status == 429), "{refused:?}");
+        wait_for("it may ask again", || (paris.get("/healthz").status == 200).then_some(()));
+    }
+
+    #[test]
+    fn a_snapshot_that_was_put_back_as_a_whole_is_noticed_by_the_others() {
+        let (formation, mut daemons) = Formation::started();
+        let lyon = put_back(&formation, &mut daemons, true);
+        let status = lyon.start().end();
+        assert_eq!(status.code(), Some(START_AGAIN), "{}", lyon.log());
+        lyon.wait_for_log(&["ERROR", "ROLLED BACK"]);
+        let again = supervise(&lyon);
+        lyon.wait_for_log(&["has found enough witnesses"]);
+        wait_for("lyon to know again", || (again.ticket("db")["holder"] == "paris").then_some(()));
+    }
+
+    #[test]
+    fn a_command_for_more_tickets_than_one_wave_is_given_for_all() {
+        let names: Vec<String> = (0..300).map(|number| format!("customers-postgres-{number}")).collect();
+        let names: Vec<&str> = names.iter().map(String::as_str).collect();
+        let (_formation, daemons) = Formation::new().with_long_leases().with_tickets(&names).launch();
+        let paused = daemons[0].give(&json!({ "command": "pause", "tickets": ["customers-*"] }));
+        assert_eq!(paused.last().unwrap()["event"], "done", "{paused:?}");
+        assert_eq!(daemons[0].get("/v1/status").json()["summary"]["paused"], 300);
+    }
+
+    #[test]
+    fn one_command_is_given_for_many_tickets() {
+        let (_formation, daemons) =
+            Formation::new().with_long_leases().with_tickets(&["web1", "web2", "web3"]).launch();
+        let [paris, lyon, _tiebreak] = <[Daemon; 3]>::try_from(daemons).ok().unwrap();
+        let grant = json!({ "command": "grant", "tickets": ["web*", "db"], "site": "paris" });
+        let granted = lyon.give(&grant);
+        assert_eq!(events(&granted), ["accepted", "recorded", "done"], "{granted:?}");
+        assert_eq!(granted.last().unwrap()["text"], "paris holds 4 tickets");
+
+        paris.give(&json!({ "command": "pause", "ticket": "web2" }));
+        let moved = paris.give(&json!({ "command": "move", "tickets": ["web*"], "site": "lyon" }));
+        let refused: Vec<_> = moved.iter().filter(|line| line["event"] == "ticket-refused").collect();
+        assert_eq!(refused.len(), 1, "{moved:?}");
+        assert_eq!((&refused[0]["ticket"], &refused[0]["code"]), (&json!("web2"), &json!("paused")));
+        let last = moved.last().unwrap();
+        assert_eq!(last["event"], "refused");
+        assert_eq!(last["text"], "1 of 3 tickets was refused; lyon holds 2 tickets");
+        assert_eq!(paris.ticket("web2")["holder"], "paris");
+
+        let nothing = json!({ "command": "revoke", "tickets": ["mail*"] });
+        let answer = paris.files.api().post("/v1/commands", &nothing);
+        assert_eq!(answer.status, 400);
+        assert!(answer.body.contains("no ticket matches `mail*`"), "{}", answer.body);
+    }
 }

@@ -37,45 +37,6 @@ fn struck(operation: u64, fault: Fault) -> (Disk, u64) {
 }
 
 #[test]
-fn a_disk_that_fails_anywhere_loses_nothing_that_was_acknowledged() {
-    let mut cuts = 0;
-    for operation in 1..=operations() {
-        for fault in [Fault::Fails, Fault::FailsOnce, Fault::WritesPart] {
-            let (disk, acknowledged) = struck(operation, fault);
-            let by_chance = (0..SEEDS).flat_map(|seed| [Kept::Prefix(seed), Kept::Sectors(seed)]);
-            for kept in [Kept::All, Kept::Nothing].into_iter().chain(by_chance) {
-                let what = || format!("operation {operation}, {fault:?}, then a power cut: {kept:?}");
-                let outcome = open(&disk.after_power_cut(kept), acknowledged, &what);
-                assert_eq!(outcome, Outcome::Whole, "{}", what());
-                cuts += 1;
-            }
-        }
-    }
-    println!("{} operations, {cuts} power cuts", operations());
-    assert!(cuts > 1000, "the workload is long enough to mean something: {cuts}");
-}
-
-#[test]
-fn a_disk_that_lies_is_found_out_or_gives_itself_away() {
-    let mut outcomes = BTreeMap::new();
-    for operation in 1..=operations() {
-        for fault in [Fault::TearsSilently, Fault::LosesSilently] {
-            let (disk, acknowledged) = struck(operation, fault);
-            for kept in [Kept::All, Kept::Nothing] {
-                let what = || format!("operation {operation}, {fault:?}, {kept:?}");
-                let outcome = open(&disk.after_power_cut(kept), acknowledged, &what);
-                *outcomes.entry(format!("{fault:?}, {kept:?}: {outcome:?}")).or_insert(0) += 1;
-            }
-        }
-    }
-    println!("{outcomes:#?}");
-    // It mattered: what was lost or torn was noticed, by one or the other.
-    for seen in ["TearsSilently, All: Refused", "LosesSilently, Nothing: Older"] {
-        assert!(outcomes.get(seen).is_some_and(|count| *count > 0), "{seen}: {outcomes:?}");
-    }
-}
-
-#[test]
 fn a_disk_that_fails_while_a_store_is_opened_changes_nothing() {
     let (disk, acknowledged) = struck(u64::MAX, Fault::Fails);
     // As power cuts leave it: it has to be repaired.
@@ -121,4 +82,47 @@ fn operations_of_opening(file: &[u8]) -> u64 {
     let operations = disk.operations();
     std::mem::forget(opened);
     operations
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_disk_that_fails_anywhere_loses_nothing_that_was_acknowledged() {
+        let mut cuts = 0;
+        for operation in 1..=operations() {
+            for fault in [Fault::Fails, Fault::FailsOnce, Fault::WritesPart] {
+                let (disk, acknowledged) = struck(operation, fault);
+                let by_chance = (0..SEEDS).flat_map(|seed| [Kept::Prefix(seed), Kept::Sectors(seed)]);
+                for kept in [Kept::All, Kept::Nothing].into_iter().chain(by_chance) {
+                    let what = || format!("operation {operation}, {fault:?}, then a power cut: {kept:?}");
+                    let outcome = open(&disk.after_power_cut(kept), acknowledged, &what);
+                    assert_eq!(outcome, Outcome::Whole, "{}", what());
+                    cuts += 1;
+                }
+            }
+        }
+        println!("{} operations, {cuts} power cuts", operations());
+        assert!(cuts > 1000, "the workload is long enough to mean something: {cuts}");
+    }
+
+    #[test]
+    fn a_disk_that_lies_is_found_out_or_gives_itself_away() {
+        let mut outcomes = BTreeMap::new();
+        for operation in 1..=operations() {
+            for fault in [Fault::TearsSilently, Fault::LosesSilently] {
+                let (disk, acknowledged) = struck(operation, fault);
+                for kept in [Kept::All, Kept::Nothing] {
+                    let what = || format!("operation {operation}, {fault:?}, {kept:?}");
+                    let outcome = open(&disk.after_power_cut(kept), acknowledged, &what);
+                    *outcomes.entry(format!("{fault:?}, {kept:?}: {outcome:?}")).or_insert(0) += 1;
+                }
+            }
+        }
+        println!("{outcomes:#?}");
+        // It mattered: what was lost or torn was noticed, by one or the other.
+        for seen in ["TearsSilently, All: Refused", "LosesSilently, Nothing: Older"] {
+            assert!(outcomes.get(seen).is_some_and(|count| *count > 0), "{seen}: {outcomes:?}");
+        }
+    }
 }

@@ -14,7 +14,7 @@ use sitegate_test_support::wait::wait_for;
 
 use super::disk::Disk;
 
-pub(crate) const IDENTITY: Identity = Identity(7);
+pub(super) const IDENTITY: Identity = Identity(7);
 /// Tickets whose registers change.
 const TICKETS: u64 = 40;
 /// Registers that change with one commit, at most: some commits are a page, some are many.
@@ -22,12 +22,12 @@ const AT_ONCE_MAX: u64 = 12;
 /// The commit that first writes to the register of the committed configuration.
 const FIRST_OF_FORMAT_4: u64 = 39;
 
-pub(crate) fn owner() -> Owner {
+pub(super) fn owner() -> Owner {
     Owner::new("acme", "paris")
 }
 
 /// What commit `lsn` writes.
-pub(crate) fn records(lsn: u64) -> Vec<Record> {
+pub(super) fn records(lsn: u64) -> Vec<Record> {
     let member = MemberId::new(2).unwrap();
     let mut records = vec![Record::Met(member, Identity(lsn.into()))];
     for i in 0..lsn * lsn % AT_ONCE_MAX {
@@ -60,29 +60,29 @@ fn wish(lsn: u64) -> Value {
 }
 
 /// What a store holds after commit `lsn`.
-pub(crate) fn state(lsn: u64) -> Durable {
+pub(super) fn state(lsn: u64) -> Durable {
     let mut durable = Durable::new(IDENTITY);
     (1..=lsn).flat_map(records).for_each(|record| durable.apply(&record));
     durable
 }
 
 /// A new store on `disk`, all of it synced.
-pub(crate) fn begin(disk: &Disk) -> Store {
+pub(super) fn begin(disk: &Disk) -> Store {
     Store::in_backend(disk.clone(), &owner(), IDENTITY).unwrap().store
 }
 
 /// The file that tests/stores/README.md describes for `format`, and its count of commits.
-pub(crate) fn legacy_file(format: u32) -> (Vec<u8>, u64) {
+pub(super) fn legacy_file(format: u32) -> (Vec<u8>, u64) {
     match format {
-        2 => (include_bytes!("../stores/format-2.redb").to_vec(), 25),
-        3 => (include_bytes!("../stores/format-3.redb").to_vec(), 30),
-        4 => (include_bytes!("../stores/format-4.redb").to_vec(), 48),
+        2 => (include_bytes!("../../stores/format-2.redb").to_vec(), 25),
+        3 => (include_bytes!("../../stores/format-3.redb").to_vec(), 30),
+        4 => (include_bytes!("../../stores/format-4.redb").to_vec(), 48),
         _ => panic!("there is no file of format {format}"),
     }
 }
 
 /// Opens the store in `directory` once its lock is free: a child of another test holds all our descriptors until it calls exec.
-pub(crate) fn open_directory(directory: &Path, fault_point: FaultPoint) -> Result<Loaded, OpenError> {
+pub(super) fn open_directory(directory: &Path, fault_point: FaultPoint) -> Result<Loaded, OpenError> {
     wait_for("the store's lock", || match store::open_with_faults(directory, &owner(), fault_point) {
         Err(OpenError::Locked(LockError::Held { .. })) => None,
         opened => Some(opened),
@@ -90,12 +90,12 @@ pub(crate) fn open_directory(directory: &Path, fault_point: FaultPoint) -> Resul
 }
 
 /// The store in `directory`.
-pub(crate) fn reopen(directory: &Path) -> Loaded {
+pub(super) fn reopen(directory: &Path) -> Loaded {
     open_directory(directory, || Ok(())).unwrap()
 }
 
 /// Commits up to `end`, or until one fails; the last that was acknowledged.
-pub(crate) fn commit_until(store: &mut Store, from: u64, end: u64) -> u64 {
+pub(super) fn commit_until(store: &mut Store, from: u64, end: u64) -> u64 {
     for lsn in from + 1..=end {
         match store.commit(records(lsn).iter()) {
             Ok(told) => assert_eq!(told, Lsn(lsn)),
@@ -107,7 +107,7 @@ pub(crate) fn commit_until(store: &mut Store, from: u64, end: u64) -> u64 {
 
 /// How a store came back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Outcome {
+pub(super) enum Outcome {
     /// The store is refused.
     Refused,
     /// All that was acknowledged is there; perhaps what was about to be.
@@ -120,12 +120,12 @@ pub(crate) enum Outcome {
 ///
 /// # Panics
 /// If it holds what no commit has left: then something is lost, and nobody can know.
-pub(crate) fn open(file: &[u8], acknowledged: u64, what: &dyn Fn() -> String) -> Outcome {
+pub(super) fn open(file: &[u8], acknowledged: u64, what: &dyn Fn() -> String) -> Outcome {
     judge(Store::open_copy(file, InMemoryBackend::new(), &owner()), acknowledged, what)
 }
 
 /// [`open`] for a store that has been opened already.
-pub(crate) fn judge(
+pub(super) fn judge(
     opened: Result<Loaded, OpenError>,
     acknowledged: u64,
     what: &dyn Fn() -> String,

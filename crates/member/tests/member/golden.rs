@@ -1,7 +1,7 @@
 //! The bytes of every released version of the members' protocol, as files. A released file is never changed: if this
 //! test fails for one, members of two releases could not talk to each other.
 //!
-//! While a version is not released yet, `SITEGATE_WRITE_GOLDEN=1 cargo test -p sitegate-member --test golden` writes its file
+//! While a version is not released yet, `SITEGATE_WRITE_GOLDEN=1 cargo test -p sitegate-member --test member golden::` writes its file
 //! anew.
 
 use std::collections::BTreeMap;
@@ -21,9 +21,9 @@ use sitegate_protocol::{
     Date, MemberEntry, MemberStatus, Membership, MembershipPhase, Profile, Report, Revision, Role,
 };
 
-const VERSION_1: &str = include_str!("golden/version-1.txt");
-const VERSION_2: &str = include_str!("golden/version-2.txt");
-const VERSION_3: &str = include_str!("golden/version-3.txt");
+const VERSION_1: &str = include_str!("../golden/version-1.txt");
+const VERSION_2: &str = include_str!("../golden/version-2.txt");
+const VERSION_3: &str = include_str!("../golden/version-3.txt");
 
 fn member(id: u8) -> MemberId {
     MemberId::new(id).unwrap()

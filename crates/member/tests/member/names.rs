@@ -47,36 +47,6 @@ fn daemon(directory: &Path, look_up: fn(&str) -> io::Result<Vec<SocketAddr>>) ->
 }
 
 #[tokio::test]
-async fn a_slow_lookup_is_named_as_the_cause_runs_once_and_is_used_when_it_ends() {
-    let directory = tempfile::tempdir().unwrap();
-    let (answer, answers) = mpsc::channel();
-    let (answers, lookups) = (Mutex::new(answers), Arc::new(AtomicUsize::new(0)));
-    let counted = Arc::clone(&lookups);
-    let resolver = Resolver::with_look_up(Some(directory.path().join("addresses.json")), move |_| {
-        counted.fetch_add(1, Ordering::Relaxed);
-        answers.lock().unwrap().recv().map_err(io::Error::other)
-    });
-    for _ in 0..20 {
-        assert_eq!(first(&resolver, &lyon()).await.unwrap_err(), "the DNS lookup has not been answered yet");
-    }
-    assert_eq!(lookups.load(Ordering::Relaxed), 1);
-    answer.send(vec![at(1)]).unwrap();
-    until_it_is(&resolver, at(1)).await;
-    // The member moves.
-    answer.send(vec![at(2)]).unwrap();
-    until_it_is(&resolver, at(2)).await;
-}
-
-#[tokio::test]
-async fn a_command_waits_for_a_slow_lookup() {
-    let resolver = Resolver::with_look_up(None, |_| {
-        std::thread::sleep(Duration::from_millis(2500));
-        Ok(vec![at(1)])
-    });
-    assert_eq!(first(&resolver, &lyon()).await, Ok(at(1)));
-}
-
-#[tokio::test]
 async fn the_last_good_addresses_outlast_an_outage_and_a_restart() {
     let directory = tempfile::tempdir().unwrap();
     until_it_is(&daemon(directory.path(), |_| Ok(vec![at(1)])), at(1)).await;
@@ -142,4 +112,41 @@ fn a_day_of_failures_with_alternating_reasons_takes_thirty_lines() {
     assert_eq!((&logged[..5], logged.len()), (&[0, 1, 60, 180, 420][..], 30));
     assert_eq!(repeats.succeeded(), 86_400);
     assert!(repeats.failed("no route", began).is_some(), "a new run is logged again");
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_slow_lookup_is_named_as_the_cause_runs_once_and_is_used_when_it_ends() {
+        let directory = tempfile::tempdir().unwrap();
+        let (answer, answers) = mpsc::channel();
+        let (answers, lookups) = (Mutex::new(answers), Arc::new(AtomicUsize::new(0)));
+        let counted = Arc::clone(&lookups);
+        let resolver = Resolver::with_look_up(Some(directory.path().join("addresses.json")), move |_| {
+            counted.fetch_add(1, Ordering::Relaxed);
+            answers.lock().unwrap().recv().map_err(io::Error::other)
+        });
+        for _ in 0..20 {
+            assert_eq!(
+                first(&resolver, &lyon()).await.unwrap_err(),
+                "the DNS lookup has not been answered yet"
+            );
+        }
+        assert_eq!(lookups.load(Ordering::Relaxed), 1);
+        answer.send(vec![at(1)]).unwrap();
+        until_it_is(&resolver, at(1)).await;
+        // The member moves.
+        answer.send(vec![at(2)]).unwrap();
+        until_it_is(&resolver, at(2)).await;
+    }
+
+    #[tokio::test]
+    async fn a_command_waits_for_a_slow_lookup() {
+        let resolver = Resolver::with_look_up(None, |_| {
+            std::thread::sleep(Duration::from_millis(2500));
+            Ok(vec![at(1)])
+        });
+        assert_eq!(first(&resolver, &lyon()).await, Ok(at(1)));
+    }
 }

@@ -112,51 +112,6 @@ fn migrates_until_killed() {
     open_directory(directory.as_ref(), dies).unwrap();
 }
 
-#[test]
-fn a_kill_at_any_step_loses_nothing() {
-    for format in FORMATS {
-        let (mut before_rename, mut after_rename) = (0, 0);
-        let survived = (0..STEPS_MAX).find(|steps| {
-            let legacy = Legacy::new(format);
-            let mut command = rerun("migration::migrates_until_killed", legacy.path());
-            let output = command.env(STEPS, steps.to_string()).output().unwrap();
-            let is_killed = output.status.signal() == Some(Signal::KILL.as_raw());
-            assert!(is_killed || output.status.success(), "{output:?}");
-            before_rename += u32::from(is_killed && legacy.is_untouched() && legacy.has_leftover());
-            after_rename += u32::from(is_killed && !legacy.is_untouched());
-            legacy.assert_whole(&format!("format {format}, killed after {steps} steps"));
-            !is_killed
-        });
-        println!("format {format}: {survived:?} steps");
-        assert!(survived.is_some() && after_rename > 0, "format {format}");
-        assert!(format == 2 || before_rename > 10, "format {format}: {before_rename}");
-    }
-}
-
-#[test]
-fn a_disk_that_is_full_at_any_step_loses_nothing_and_is_named() {
-    for format in FORMATS {
-        let mut failed_migrations = 0;
-        let succeeded = (0..STEPS_MAX).any(|steps| {
-            let (legacy, what) = (Legacy::new(format), format!("format {format}, full after {steps} steps"));
-            STEPS_LEFT.set(steps);
-            let fills = || if has_step_left() { Ok(()) } else { Err(Errno::NOSPC.into()) };
-            let error = open_directory(legacy.path(), fills).err();
-            if let Some(error) = &error {
-                let is_migration = matches!(error, OpenError::Migration { .. });
-                let cause = error.source().map(ToString::to_string).unwrap_or_default();
-                assert!(cause.contains("No space left on device"), "{what}: {error:?}");
-                assert!(format == 2 || is_migration == legacy.is_untouched(), "{what}: {error:?}");
-                assert!(!legacy.has_leftover(), "{what}");
-                failed_migrations += u32::from(is_migration);
-            }
-            legacy.assert_whole(&what);
-            error.is_none()
-        });
-        assert!(succeeded && failed_migrations > 0, "format {format}");
-    }
-}
-
 /// Has `migrate` fail at each of its operations in turn, and at last at none. `check` gets what a power cut leaves of the disk then,
 /// and whether the migration had succeeded.
 fn cut_power_at_each_operation(
@@ -179,16 +134,6 @@ fn cut_power_at_each_operation(
     assert!(last > Some(10), "{last:?}");
 }
 
-#[test]
-fn a_power_cut_while_a_backlog_is_merged_loses_nothing() {
-    let (file, commits) = legacy_file(2);
-    cut_power_at_each_operation(
-        &file,
-        |disk| Store::open_backend(disk, &owner()),
-        |left, _, what| assert_eq!(open(left, commits, what), Outcome::Whole, "{}", what()),
-    );
-}
-
 /// The old file is never written, so only the state of the new one at its rename matters.
 #[test]
 fn a_copy_is_durable_before_it_can_replace_the_old_file() {
@@ -199,6 +144,66 @@ fn a_copy_is_durable_before_it_can_replace_the_old_file() {
             |left, is_migrated, what| {
                 assert!(!is_migrated || open(left, commits, what) == Outcome::Whole, "{}", what());
             },
+        );
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_kill_at_any_step_loses_nothing() {
+        for format in FORMATS {
+            let (mut before_rename, mut after_rename) = (0, 0);
+            let survived = (0..STEPS_MAX).find(|steps| {
+                let legacy = Legacy::new(format);
+                let mut command = rerun("storage::migration::migrates_until_killed", legacy.path());
+                let output = command.env(STEPS, steps.to_string()).output().unwrap();
+                let is_killed = output.status.signal() == Some(Signal::KILL.as_raw());
+                assert!(is_killed || output.status.success(), "{output:?}");
+                before_rename += u32::from(is_killed && legacy.is_untouched() && legacy.has_leftover());
+                after_rename += u32::from(is_killed && !legacy.is_untouched());
+                legacy.assert_whole(&format!("format {format}, killed after {steps} steps"));
+                !is_killed
+            });
+            println!("format {format}: {survived:?} steps");
+            assert!(survived.is_some() && after_rename > 0, "format {format}");
+            assert!(format == 2 || before_rename > 10, "format {format}: {before_rename}");
+        }
+    }
+
+    #[test]
+    fn a_disk_that_is_full_at_any_step_loses_nothing_and_is_named() {
+        for format in FORMATS {
+            let mut failed_migrations = 0;
+            let succeeded = (0..STEPS_MAX).any(|steps| {
+                let (legacy, what) =
+                    (Legacy::new(format), format!("format {format}, full after {steps} steps"));
+                STEPS_LEFT.set(steps);
+                let fills = || if has_step_left() { Ok(()) } else { Err(Errno::NOSPC.into()) };
+                let error = open_directory(legacy.path(), fills).err();
+                if let Some(error) = &error {
+                    let is_migration = matches!(error, OpenError::Migration { .. });
+                    let cause = error.source().map(ToString::to_string).unwrap_or_default();
+                    assert!(cause.contains("No space left on device"), "{what}: {error:?}");
+                    assert!(format == 2 || is_migration == legacy.is_untouched(), "{what}: {error:?}");
+                    assert!(!legacy.has_leftover(), "{what}");
+                    failed_migrations += u32::from(is_migration);
+                }
+                legacy.assert_whole(&what);
+                error.is_none()
+            });
+            assert!(succeeded && failed_migrations > 0, "format {format}");
+        }
+    }
+
+    #[test]
+    fn a_power_cut_while_a_backlog_is_merged_loses_nothing() {
+        let (file, commits) = legacy_file(2);
+        cut_power_at_each_operation(
+            &file,
+            |disk| Store::open_backend(disk, &owner()),
+            |left, _, what| assert_eq!(open(left, commits, what), Outcome::Whole, "{}", what()),
         );
     }
 }

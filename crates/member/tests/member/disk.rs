@@ -1,8 +1,6 @@
 //! A disk that fails: a commit that failed is final, and not a word leaves that rests on it (docs/dev/architecture.md,
 //! "Rules").
 
-mod support;
-
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -25,7 +23,8 @@ use sitegate_protocol::{
     Record, Start, Store as _, TicketName, ValidFrame,
 };
 use sitegate_test_support::wait::PATIENCE;
-use support::formation::Formation;
+
+use crate::support::formation::Formation;
 
 const IDENTITY: Identity = Identity(7);
 
@@ -163,50 +162,6 @@ fn a_loop_on_a_disk_that_fails_ends_without_a_word() {
     }
 }
 
-#[test]
-fn a_slow_commit_does_not_hold_up_heartbeats() {
-    let formation = Formation::new();
-    let runtime_dir = tempfile::tempdir().unwrap();
-    let (paris, me) = (MemberId::new(1).unwrap(), MemberId::new(3).unwrap());
-    let of = [(paris, Identity(1)), (MemberId::new(2).unwrap(), Identity(2)), (me, IDENTITY)].into();
-    let born = Some(Identities { epoch: Epoch(0), of });
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    runtime.block_on(async {
-        let Ready { parts, shared, inbox, fault } =
-            ready(formation.members[2].configuration(), runtime_dir.path(), born);
-        let (driver, handle) = Driver::start(parts).unwrap();
-        let running = tokio::spawn(driver.run());
-        let says = |body| {
-            let life = Life { incarnation: Incarnation(1), nonce: Nonce(5) };
-            let (epoch, identity) = (Epoch(0), Identity(1));
-            let header = Header { epoch, from: paris, identity, life, lsn: Lsn(1), to: None, known: vec![] };
-            let frame = Frame { header, bodies: vec![body] };
-            ValidFrame::check(frame, paris, &shared.settings.get()).unwrap()
-        };
-        let acks = || shared.metrics.lanes[Lane::Pulse].messages_sent.get();
-        let promises = || shared.metrics.lanes[Lane::Bulk].messages_sent.get();
-        assert!(inbox.put(says(Body::Heartbeat { seq: 1 })).await);
-        until(|| acks() == 1).await;
-        handle.look().await.unwrap();
-
-        // A promise has to be committed first, and that takes its time.
-        fault.store(SLOW, Ordering::SeqCst);
-        let began = Instant::now();
-        let key = Key::Ownership(TicketName::new("db").unwrap());
-        let (promises_before, ballot) = (promises(), Ballot::new(1, 1));
-        assert!(inbox.put(says(Body::Prepare { key, ballot, rank: 0 })).await);
-        for seq in 2..=5 {
-            assert!(inbox.put(says(Body::Heartbeat { seq })).await);
-            until(|| acks() == seq).await;
-        }
-        assert!(began.elapsed() < SLOW_SYNC / 2, "heartbeats waited for {:?}", began.elapsed());
-        assert_eq!(promises(), promises_before, "nothing is promised before it is committed");
-        until(|| promises() == promises_before + 1).await;
-        assert!(began.elapsed() >= SLOW_SYNC);
-        running.abort();
-    });
-}
-
 /// Waits until it is so.
 async fn until(so: impl Fn() -> bool) {
     let wait = async {
@@ -215,4 +170,53 @@ async fn until(so: impl Fn() -> bool) {
         }
     };
     tokio::time::timeout(PATIENCE, wait).await.expect("waited in vain");
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_slow_commit_does_not_hold_up_heartbeats() {
+        let formation = Formation::new();
+        let runtime_dir = tempfile::tempdir().unwrap();
+        let (paris, me) = (MemberId::new(1).unwrap(), MemberId::new(3).unwrap());
+        let of = [(paris, Identity(1)), (MemberId::new(2).unwrap(), Identity(2)), (me, IDENTITY)].into();
+        let born = Some(Identities { epoch: Epoch(0), of });
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        runtime.block_on(async {
+            let Ready { parts, shared, inbox, fault } =
+                ready(formation.members[2].configuration(), runtime_dir.path(), born);
+            let (driver, handle) = Driver::start(parts).unwrap();
+            let running = tokio::spawn(driver.run());
+            let says = |body| {
+                let life = Life { incarnation: Incarnation(1), nonce: Nonce(5) };
+                let (epoch, identity) = (Epoch(0), Identity(1));
+                let header =
+                    Header { epoch, from: paris, identity, life, lsn: Lsn(1), to: None, known: vec![] };
+                let frame = Frame { header, bodies: vec![body] };
+                ValidFrame::check(frame, paris, &shared.settings.get()).unwrap()
+            };
+            let acks = || shared.metrics.lanes[Lane::Pulse].messages_sent.get();
+            let promises = || shared.metrics.lanes[Lane::Bulk].messages_sent.get();
+            assert!(inbox.put(says(Body::Heartbeat { seq: 1 })).await);
+            until(|| acks() == 1).await;
+            handle.look().await.unwrap();
+
+            // A promise has to be committed first, and that takes its time.
+            fault.store(SLOW, Ordering::SeqCst);
+            let began = Instant::now();
+            let key = Key::Ownership(TicketName::new("db").unwrap());
+            let (promises_before, ballot) = (promises(), Ballot::new(1, 1));
+            assert!(inbox.put(says(Body::Prepare { key, ballot, rank: 0 })).await);
+            for seq in 2..=5 {
+                assert!(inbox.put(says(Body::Heartbeat { seq })).await);
+                until(|| acks() == seq).await;
+            }
+            assert!(began.elapsed() < SLOW_SYNC / 2, "heartbeats waited for {:?}", began.elapsed());
+            assert_eq!(promises(), promises_before, "nothing is promised before it is committed");
+            until(|| promises() == promises_before + 1).await;
+            assert!(began.elapsed() >= SLOW_SYNC);
+            running.abort();
+        });
+    }
 }

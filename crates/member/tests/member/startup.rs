@@ -1,18 +1,9 @@
 //! What keeps a daemon from starting, and how it says so. docs/operations.md tells what to do then.
 
-mod support;
-
 use std::process::ExitStatus;
 
-use support::formation::{Formation, MemberFiles, command, enter};
-use support::wait_for;
-
-/// Not a test: the daemons of the tests enter here.
-#[test]
-#[ignore = "only for the daemons that the tests start"]
-fn daemon() {
-    enter();
-}
+use crate::support::formation::{Formation, MemberFiles, command};
+use crate::support::wait_for;
 
 const FAILED: i32 = 1;
 const WRONG_CONFIGURATION: i32 = 2;
@@ -78,7 +69,7 @@ fn a_corrupt_store_is_never_a_first_boot() {
 #[test]
 fn a_state_directory_that_cannot_be_used_is_told() {
     let (_formation, paris) = paris();
-    // A file in its place: what even root cannot use.
+    // A file in its place.
     std::fs::write(paris.state_dir(), "").unwrap();
     said(paris.run(&["init"]), NO_STORE, &["cannot create the directory", "state", "hint:"]);
     said(
@@ -97,10 +88,7 @@ fn a_state_directory_that_may_not_be_written_is_told() {
         |mode| std::fs::set_permissions(paris.state_dir(), std::fs::Permissions::from_mode(mode)).unwrap();
     std::fs::remove_file(paris.state_dir().join("lock")).unwrap();
     mode(0o500);
-    // Root may write everywhere.
-    if std::fs::write(paris.state_dir().join("probe"), "").is_err() {
-        said(paris.run(&[]), FAILED, &["cannot open", "lock", "Permission denied", "hint:"]);
-    }
+    said(paris.run(&[]), FAILED, &["cannot open", "lock", "Permission denied", "hint:"]);
     mode(0o700);
 }
 

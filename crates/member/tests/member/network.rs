@@ -1,22 +1,14 @@
 //! Members on networks that fail: proxies that stall, paths that drop large packets, reloads while nothing new connects.
 
-mod support;
-
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use sitegate_test_support::proxy::Proxy;
-use support::formation::{Daemon, Formation, MemberFiles, enter};
-use support::http::{ask, post};
-use support::wait_for;
 
-/// Not a test: the daemons of the tests enter here.
-#[test]
-#[ignore = "only for the daemons that the tests start"]
-fn daemon() {
-    enter();
-}
+use crate::support::formation::{Daemon, Formation, MemberFiles};
+use crate::support::http::{ask, post};
+use crate::support::wait_for;
 
 /// A formation whose members reach each other only through a proxy, and in which paris holds `db` with a lease of 10 s.
 struct Proxied {
@@ -86,28 +78,6 @@ fn wait_for_warning(daemon: &Daemon, text: &str, is_there: bool) {
 }
 
 #[test]
-fn connections_that_a_proxy_stalls_are_replaced() {
-    let proxied = Proxied::new(Proxy::default());
-    proxied.proxy.with(|faults| faults.stalled = faults.accepted);
-    for member in &proxied.formation.members {
-        member.wait_for_log(&["replaced a silent connection"]);
-    }
-    proxied.is_unharmed();
-}
-
-#[test]
-fn a_connection_that_is_only_late_is_kept() {
-    let proxied = Proxied::new(Proxy::default());
-    proxied.proxy.with(|faults| (faults.is_paused, faults.refuses) = (true, true));
-    let problem = || status(&proxied.daemons[0])["members"][1]["problem"].clone();
-    wait_for("the silence to be noticed", || problem().is_string().then_some(()));
-    proxied.proxy.with(|faults| faults.is_paused = false);
-    wait_for("the old connections to be good again", || problem().is_null().then_some(()));
-    proxied.is_unharmed();
-    proxied.nobody_was_disconnected();
-}
-
-#[test]
 fn a_reload_keeps_connections_until_new_ones_are_open() {
     let proxied = Proxied::new(Proxy::default());
     let (paris, lyon) = (&proxied.daemons[0], &proxied.daemons[1]);
@@ -143,55 +113,6 @@ fn the_others_see_a_renewed_certificate_without_a_break() {
 }
 
 #[test]
-fn a_path_that_drops_large_packets_is_avoided_and_warned_of() {
-    let proxy = Proxy::default();
-    proxy.with(|faults| faults.segment_bytes_max = Some(1200));
-    let proxied = Proxied::new(proxy);
-    wait_for_warning(
-        &proxied.daemons[1],
-        "the path to tiebreak drops large packets: members get through",
-        true,
-    );
-    proxied.is_unharmed();
-
-    // A new connection has the path checked again.
-    proxied.proxy.with(|faults| faults.segment_bytes_max = None);
-    edit(&proxied.daemons[1].files, "formation.toml", "[ticket.db]", "[ticket.web]\n[ticket.db]");
-    reload(&proxied.daemons[1]);
-    wait_for_warning(&proxied.daemons[1], "drops large packets", false);
-}
-
-#[test]
-fn a_path_that_drops_even_the_packets_of_members_is_warned_of() {
-    let proxy = Proxy::default();
-    proxy.with(|faults| faults.segment_bytes_max = Some(500));
-    let proxied = Proxied::new(proxy);
-    wait_for_warning(&proxied.daemons[1], "a failover of many tickets would hang", true);
-}
-
-#[test]
-fn members_that_refuse_each_other_back_off_and_log_it_once() {
-    let (formation, proxy) = (Formation::new(), Proxy::default());
-    let [paris, lyon, _] = &formation.members[..] else { unreachable!() };
-    for (member, other) in [(paris, lyon), (lyon, paris)] {
-        let front = proxy.in_front_of(other.port);
-        edit(member, "formation.toml", &format!(":{}\"", other.port), &format!(":{front}\""));
-    }
-    edit(lyon, "formation.toml", "id = 3", "id = 4");
-    let began = Instant::now();
-    let _daemons = [paris, lyon].map(|member| {
-        assert!(member.run(&["init"]).0.success());
-        member.start()
-    });
-    paris.wait_for_log(&["cannot connect", "it refuses us"]);
-    // Time in which to go on failing; the bounds below hold however long it turns out to be.
-    sleep(Duration::from_secs(3));
-    let attempts = proxy.with(|faults| faults.accepted) as u64;
-    assert!(attempts < 100 + 4 * began.elapsed().as_secs(), "{attempts} attempts");
-    assert_eq!(paris.log().matches("refused a member").count(), 1, "{}", paris.log());
-}
-
-#[test]
 fn the_status_has_the_version_of_each_member() {
     let (_formation, daemons) = Formation::started();
     for member in status(&daemons[0])["members"].as_array().unwrap() {
@@ -200,16 +121,91 @@ fn the_status_has_the_version_of_each_member() {
     }
 }
 
-#[test]
-fn a_command_that_waits_gets_empty_lines_only_if_it_asks() {
-    let (_formation, mut daemons) = Formation::started();
-    daemons.truncate(1);
-    let grant = json!({ "command": "grant", "ticket": "db", "site": "lyon", "timeout_ms": 2500 });
-    let empty_lines = |request: &str| {
-        let answer = ask(daemons[0].files.api().connect().unwrap(), request).unwrap();
-        answer.body.lines().filter(|line| line.is_empty()).count()
-    };
-    let request = post("/v1/commands", &grant);
-    assert!(empty_lines(&request.replacen("\r\n", "\r\nSitegate-Keep-Alive: 1\r\n", 1)) >= 1);
-    assert_eq!(empty_lines(&request), 0);
+mod slow {
+    use super::*;
+
+    #[test]
+    fn connections_that_a_proxy_stalls_are_replaced() {
+        let proxied = Proxied::new(Proxy::default());
+        proxied.proxy.with(|faults| faults.stalled = faults.accepted);
+        for member in &proxied.formation.members {
+            member.wait_for_log(&["replaced a silent connection"]);
+        }
+        proxied.is_unharmed();
+    }
+
+    #[test]
+    fn a_connection_that_is_only_late_is_kept() {
+        let proxied = Proxied::new(Proxy::default());
+        proxied.proxy.with(|faults| (faults.is_paused, faults.refuses) = (true, true));
+        let problem = || status(&proxied.daemons[0])["members"][1]["problem"].clone();
+        wait_for("the silence to be noticed", || problem().is_string().then_some(()));
+        proxied.proxy.with(|faults| faults.is_paused = false);
+        wait_for("the old connections to be good again", || problem().is_null().then_some(()));
+        proxied.is_unharmed();
+        proxied.nobody_was_disconnected();
+    }
+
+    #[test]
+    fn a_path_that_drops_large_packets_is_avoided_and_warned_of() {
+        let proxy = Proxy::default();
+        proxy.with(|faults| faults.segment_bytes_max = Some(1200));
+        let proxied = Proxied::new(proxy);
+        wait_for_warning(
+            &proxied.daemons[1],
+            "the path to tiebreak drops large packets: members get through",
+            true,
+        );
+        proxied.is_unharmed();
+
+        // A new connection has the path checked again.
+        proxied.proxy.with(|faults| faults.segment_bytes_max = None);
+        edit(&proxied.daemons[1].files, "formation.toml", "[ticket.db]", "[ticket.web]\n[ticket.db]");
+        reload(&proxied.daemons[1]);
+        wait_for_warning(&proxied.daemons[1], "drops large packets", false);
+    }
+
+    #[test]
+    fn a_path_that_drops_even_the_packets_of_members_is_warned_of() {
+        let proxy = Proxy::default();
+        proxy.with(|faults| faults.segment_bytes_max = Some(500));
+        let proxied = Proxied::new(proxy);
+        wait_for_warning(&proxied.daemons[1], "a failover of many tickets would hang", true);
+    }
+
+    #[test]
+    fn members_that_refuse_each_other_back_off_and_log_it_once() {
+        let (formation, proxy) = (Formation::new(), Proxy::default());
+        let [paris, lyon, _] = &formation.members[..] else { unreachable!() };
+        for (member, other) in [(paris, lyon), (lyon, paris)] {
+            let front = proxy.in_front_of(other.port);
+            edit(member, "formation.toml", &format!(":{}\"", other.port), &format!(":{front}\""));
+        }
+        edit(lyon, "formation.toml", "id = 3", "id = 4");
+        let began = Instant::now();
+        let _daemons = [paris, lyon].map(|member| {
+            assert!(member.run(&["init"]).0.success());
+            member.start()
+        });
+        paris.wait_for_log(&["cannot connect", "it refuses us"]);
+        // Time in which to go on failing; the bounds below hold however long it turns out to be.
+        sleep(Duration::from_secs(3));
+        let attempts = proxy.with(|faults| faults.accepted) as u64;
+        assert!(attempts < 100 + 4 * began.elapsed().as_secs(), "{attempts} attempts");
+        assert_eq!(paris.log().matches("refused a member").count(), 1, "{}", paris.log());
+    }
+
+    #[test]
+    fn a_command_that_waits_gets_empty_lines_only_if_it_asks() {
+        let (_formation, mut daemons) = Formation::started();
+        daemons.truncate(1);
+        let grant = json!({ "command": "grant", "ticket": "db", "site": "lyon", "timeout_ms": 2500 });
+        let empty_lines = |request: &str| {
+            let answer = ask(daemons[0].files.api().connect().unwrap(), request).unwrap();
+            answer.body.lines().filter(|line| line.is_empty()).count()
+        };
+        let request = post("/v1/commands", &grant);
+        assert!(empty_lines(&request.replacen("\r\n", "\r\nSitegate-Keep-Alive: 1\r\n", 1)) >= 1);
+        assert_eq!(empty_lines(&request), 0);
+    }
 }

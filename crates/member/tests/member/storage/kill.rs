@@ -10,20 +10,13 @@ use super::disk::Chance;
 use super::workload::{IDENTITY, commit_until, owner, reopen, state};
 
 /// Tells this program, started again, where to commit.
-pub(crate) const DIRECTORY: &str = "SITEGATE_TEST_STORE";
+pub(super) const DIRECTORY: &str = "SITEGATE_TEST_STORE";
 /// Commits that a process lives for, at most.
 const LIFE_MAX: usize = 12;
 
 #[test]
 fn killed_again_and_again_it_loses_nothing() {
     killed_until(100);
-}
-
-/// The same for longer: `cargo test -p sitegate-member --test storage -- --ignored --exact kill::a_thousand_commits`.
-#[test]
-#[ignore = "takes a minute on a slow disk; CI runs it"]
-fn a_thousand_commits() {
-    killed_until(1000);
 }
 
 /// The process that is killed.
@@ -60,7 +53,7 @@ fn killed_until(commits: u64) {
 }
 
 /// This program, running only the ignored `test` on the store in `directory`.
-pub(crate) fn rerun(test: &str, directory: &std::path::Path) -> Command {
+pub(super) fn rerun(test: &str, directory: &std::path::Path) -> Command {
     let mut command = Command::new(std::env::current_exe().unwrap());
     command.args([test, "--exact", "--ignored", "--nocapture", "--quiet"]);
     command.env(DIRECTORY, directory).stdin(Stdio::null());
@@ -74,7 +67,8 @@ struct Writer {
 
 impl Writer {
     fn start(directory: &std::path::Path) -> Self {
-        let mut child = rerun("kill::commits_for_ever", directory).stdout(Stdio::piped()).spawn().unwrap();
+        let mut child =
+            rerun("storage::kill::commits_for_ever", directory).stdout(Stdio::piped()).spawn().unwrap();
         let lines = BufReader::new(child.stdout.take().unwrap()).lines();
         Self { child, lines }
     }
@@ -94,5 +88,16 @@ impl Writer {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
         std::iter::from_fn(|| self.read()).last()
+    }
+}
+
+mod slow {
+    use super::*;
+
+    /// Run it with `cargo test -p sitegate-member --test member -- --ignored a_thousand_commits`.
+    #[test]
+    #[ignore = "takes a minute on a slow disk; CI runs it"]
+    fn a_thousand_commits() {
+        killed_until(1000);
     }
 }
