@@ -2,10 +2,13 @@
 
 use std::path::Path;
 
-use sitegate_fence::config::Config as FenceConfig;
+use sitegate_backend::Registry;
+use sitegate_fence_config::Config as FenceConfig;
 use sitegate_host::diagnostic::{ConfigError, Problems, Source};
-use sitegate_member::config::{Committed, Effective, Outdated, committed_of};
-use sitegate_member::config::{FENCED_FILE, FORMATION_FILE, Formation, Local, MEMBER_FILE, directory_of};
+use sitegate_member::config::{
+    Committed, Effective, FENCED_FILE, FORMATION_FILE, Formation, Local, MEMBER_FILE, Outdated, committed_of,
+    directory_of,
+};
 
 /// The configuration of one host.
 pub(crate) struct Files {
@@ -20,7 +23,7 @@ pub(crate) struct Files {
 impl Files {
     /// Loads a directory. Given a file, it loads the directory around it, with that file in place of the one of its kind: a draft
     /// such as `formation.toml.new` is checked against the other two. Only such a draft is taken as written, whatever the quorum has committed.
-    pub(crate) fn load(path: &Path) -> Result<Self, ConfigError> {
+    pub(crate) fn load(path: &Path, backends: &Registry) -> Result<Self, ConfigError> {
         let is_draft = directory_of(path) == path && path.exists() && !path.is_dir();
         let draft = is_draft.then(|| Source::read(path)).transpose()?;
         let directory = path.parent().filter(|_| is_draft).unwrap_or_else(|| directory_of(path));
@@ -57,7 +60,8 @@ impl Files {
             })
         });
         let fence = found.take(fence).flatten();
-        let fence = fence.and_then(|file| Some((found.take(FenceConfig::from_source(&file))?, file)));
+        let fence =
+            fence.and_then(|file| Some((found.take(sitegate_fence_config::parse(&file, backends))?, file)));
         let Effective { formation, outdated, .. } = found.finish(effective)?;
         Ok(Self { formation, local, committed, outdated, fence })
     }

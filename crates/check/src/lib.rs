@@ -9,9 +9,10 @@ use std::fs::File;
 use std::path::Path;
 use std::time::Duration;
 
-use sitegate_fence::config::Config as FenceConfig;
-use sitegate_fence::{pacemaker, systemd};
+use sitegate_backend::Registry;
+use sitegate_drivers::registry;
 use sitegate_fence_client::wire::Name;
+use sitegate_fence_config::Config as FenceConfig;
 use sitegate_host::diagnostic::{ConfigError, Source};
 use sitegate_host::program::programs;
 use sitegate_host::spawn::{check_kernel, inspect};
@@ -34,7 +35,7 @@ use files::{Files, read_if_there};
 /// Checks the files in a directory: formation.toml, and member.toml and fenced.toml if they are there. `path` may also be one of the
 /// files, or a draft of one. The error holds everything that is wrong with any of them.
 pub fn check(path: &Path) -> Result<Checked, ConfigError> {
-    Files::load(path).map(|files| check_files(&files))
+    Files::load(path, &registry()).map(|files| check_files(&files))
 }
 
 fn check_files(Files { formation, local, committed, outdated, fence }: &Files) -> Checked {
@@ -56,7 +57,7 @@ pub fn check_sources(
 ) -> Result<Checked, ConfigError> {
     let formation = Formation::parse(formation)?;
     let local = member.map(|file| Local::parse(file, Some(&formation))).transpose()?;
-    let fence = fenced.map(FenceConfig::from_source).transpose()?;
+    let fence = fenced.map(parse_fenced).transpose()?;
     Ok(Host::new(&formation, local.as_ref(), fence.as_ref()).check())
 }
 
@@ -64,13 +65,24 @@ pub fn check_sources(
 pub fn check_loaded(directory: &Path, configuration: &Configuration) -> Result<Checked, ConfigError> {
     let Configuration { formation, local, .. } = configuration;
     let fence = read_if_there(&directory.join(FENCED_FILE))?;
-    let fence = fence.as_ref().map(FenceConfig::from_source).transpose()?;
+    let fence = fence.as_ref().map(parse_fenced).transpose()?;
     Ok(Host::new(formation, Some(local), fence.as_ref()).check())
 }
 
-/// The same on the host itself, where systemd, Pacemaker and fence agents can be asked. Waits for their answers, but not for long.
+fn parse_fenced(source: &Source) -> Result<FenceConfig, ConfigError> {
+    sitegate_fence_config::parse(source, &registry())
+}
+
+// BRIDGE: src/cli/host.rs and tests/check.rs call `check_on_host(path, &sitegate_fence::backends::registry())`.
+/// [`check_on_host`] with the fence daemon's back ends.
+#[cfg(feature = "default")]
 pub fn check_host(path: &Path) -> Result<Checked, ConfigError> {
-    let files = Files::load(path)?;
+    check_on_host(path, &sitegate_fence::backends::registry())
+}
+
+/// [`check`] on the host itself, where `backends` ask the services that they drive. Waits some seconds at most for their answers.
+pub fn check_on_host(path: &Path, backends: &Registry) -> Result<Checked, ConfigError> {
+    let files = Files::load(path, backends)?;
     let mut checked = check_files(&files);
     let Some((fence, source)) = &files.fence else { return Ok(checked) };
     checked.problems.extend(check_kernel().err().map(|error| error.to_string()));
@@ -81,8 +93,7 @@ pub fn check_host(path: &Path) -> Result<Checked, ConfigError> {
         checked.problems.extend(unusable);
         checked.problems.extend(fence.findings(source.file()).errors.iter().map(render::in_one_line));
     }
-    checked.warnings.extend(systemd::check::warnings(fence));
-    checked.warnings.extend(pacemaker::check::warnings(fence));
+    checked.warnings.extend(fence.warnings(source.file()));
     Ok(checked)
 }
 

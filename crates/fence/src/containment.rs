@@ -11,33 +11,32 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
+use sitegate_backend::program::{OWN_PROGRAM, Role};
 use sitegate_deadman::Changes;
 use sitegate_fence_client::wire::Name;
+use sitegate_fence_config::ContainmentChoice;
 use sitegate_host::cgroup::{Cgroup, Killer};
 use sitegate_host::durable::{self, DurableError};
 use sitegate_host::sweep::{MARK_VARIABLE, Sweeper};
 use tokio::sync::oneshot;
 
-use crate::config::machine::ContainmentChoice;
-use crate::keeper::Errand;
+use crate::keeper::Invocation;
 use crate::strike::Striker;
 
 mod id;
 mod joined;
 mod joining;
 mod kill;
-mod role;
+
 mod starter;
 
 use id::{own_id, publish};
 pub use joined::JoinError;
 use joined::Joined;
-pub use role::Role;
+
 pub use starter::{Contained, StartError};
 use starter::{Job, Starter};
 
-/// The program that runs, as whoever runs it sees itself; also when its file has been replaced by an upgrade.
-pub(crate) const OWN_PROGRAM: &str = "/proc/self/exe";
 /// The file that holds what tells this daemon's processes from another's; in the state directory, and in the runtime
 /// directory too, so that what runs is found again even if the state is lost.
 const ID_FILE: &str = "containment-id";
@@ -141,20 +140,20 @@ impl Containment {
     /// [`StartError`]; what happens to the program, the keeper reports.
     pub async fn run(
         &self,
-        mut errand: Errand,
+        mut invocation: Invocation,
         role: Role,
         within: Duration,
         mut env: BTreeMap<String, String>,
         stdin: Stdio,
         cancel: &mut oneshot::Receiver<()>,
     ) -> Result<(Contained, bool), StartError> {
-        let (name, resource) = (role.name(), errand.resource.file_name());
+        let (name, resource) = (role.name(), invocation.resource.file_name());
         let group = self.parent.as_ref().map(|parent| parent.child(&resource).child(&name));
-        errand.cgroup = group.as_ref().map(|group| group.path().to_path_buf());
-        env.insert(MARK_VARIABLE.to_owned(), self.mark(&errand.resource, Some(&name)));
-        let (keeper, arguments) = (self.keeper.clone(), errand.arguments());
+        invocation.cgroup = group.as_ref().map(|group| group.path().to_path_buf());
+        env.insert(MARK_VARIABLE.to_owned(), self.mark(&invocation.resource, Some(&name)));
+        let (keeper, arguments) = (self.keeper.clone(), invocation.arguments());
         let starter = if role.of_plan() { &self.of_plans } else { &self.of_others };
-        let resource = errand.resource;
+        let resource = invocation.resource;
         starter.run(Job { resource, role, within, keeper, arguments, group, env, stdin }, cancel).await
     }
 

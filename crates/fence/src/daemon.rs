@@ -8,6 +8,8 @@ use std::mem::ManuallyDrop;
 use std::path::Path;
 use std::time::Duration;
 
+use sitegate_backend::with_causes;
+use sitegate_fence_config::Config;
 use sitegate_host::clock::{Alarm, boot_ns, raw_ns};
 use sitegate_host::log::LogFilter;
 use sitegate_host::reload::Changes;
@@ -16,52 +18,47 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior};
 use tracing::{error, info};
 
-use crate::config::Config;
-use crate::store::with_causes;
-
 mod access;
 mod admission;
-mod asker;
 mod bound;
-mod change;
 mod clients;
+mod clusters;
+mod completion;
+mod connection;
 mod core;
-mod ends;
+mod deferred;
 mod error;
 mod files;
 #[cfg(test)]
 mod fixture;
 mod history;
-mod hooks;
-mod join;
-mod levels;
+mod joined;
+mod launcher;
 mod listen;
-mod looks;
 mod machine;
-mod orders;
-mod part;
-mod pets;
+mod node_role;
+mod open_files;
+mod plan_test;
 mod plans;
-mod readers;
-mod reading;
+mod pump;
+mod queries;
 mod reload;
-mod requests;
+mod removed;
+mod requester;
 mod restart;
 mod runs;
-mod session;
-mod sessions;
 mod setup;
 mod signals;
 mod site_name;
 mod status;
-mod strays;
-mod trial;
+mod status_checks;
+mod watchdog_review;
 
 use self::core::{Core, Writers};
 use access::Access;
-use ends::Done;
+use completion::Completion;
+use connection::{FromClient, REQUESTS_MAX};
 use reload::{Reloader, Reread};
-use session::{FromClient, REQUESTS_MAX};
 use signals::{ServiceCommand, Signals};
 
 pub use error::DaemonError;
@@ -85,25 +82,32 @@ pub async fn run(config: Config, path: &Path, filter: LogFilter) -> Result<(), D
     let (to_core, mut from_clients) = mpsc::channel(REQUESTS_MAX);
     let access = begin_to_listen(&core, to_core).await?;
     let (waiting, next) = (Vec::new(), Vec::new());
-    let mut reloader = Reloader { reread: Reread::new(path), filter, access, manager, waiting, next };
+    let mut reloader = Reloader {
+        reread: Reread::new(path, core.plans.config.backends.clone()),
+        filter,
+        access,
+        manager,
+        waiting,
+        next,
+    };
     core.plans.keeper()();
-    reload::log_pending(&core.report(Changes::default()));
+    reload::log_pending(&core.plans.report(&core.pump, Changes::default()));
     reloader.manager.ready();
     reload::look_for_findings(&core.plans.config, path);
     let mut watchdog = tokio::time::interval(watchdog_period(&reloader.manager));
-    let mut looks = tokio::time::interval(core.plans.config.status_every);
-    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut status_checks = tokio::time::interval(core.plans.config.status_every);
+    status_checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     info!(socket = %core.plans.config.socket.display(), "sitegate-fenced is ready");
 
     let mut messages = Vec::new();
-    let anew = loop {
+    let reexec = loop {
         let due = core.next_timeout();
         alarm.set(due).map_err(DaemonError::machine("set a timer"))?;
         tokio::select! {
             rang = alarm.ring() => {
                 rang.map_err(DaemonError::machine("wait for a timer"))?;
                 // What has ended in time counts, although it may be heard only now.
-                take_ends(&mut core, &mut done);
+                take_completions(&mut core, &mut done);
                 while let Ok(outcome) = writers.publisher.outcomes.try_recv() {
                     core.published(outcome);
                 }
@@ -111,7 +115,7 @@ pub async fn run(config: Config, path: &Path, filter: LogFilter) -> Result<(), D
             }
             Some(end) = done.recv() => {
                 core.done(end);
-                take_ends(&mut core, &mut done);
+                take_completions(&mut core, &mut done);
             }
             outcome = writers.store.outcomes.recv() => core.written(outcome.ok_or(DaemonError::Gone("the journal's thread"))?),
             outcome = writers.publisher.outcomes.recv() => {
@@ -125,7 +129,7 @@ pub async fn run(config: Config, path: &Path, filter: LogFilter) -> Result<(), D
             }
             _ = watchdog.tick() => reloader.manager.alive(),
             () = until(core.watchdog.due()) => core.keep_watchdog(),
-            _ = looks.tick() => core.look_for_strays(),
+            _ = status_checks.tick() => core.check_statuses(),
             read = reloader.reread.done() => reloader.reload(&mut core, read),
             command = signals.next() => match command {
                 ServiceCommand::Reload => reloader.begin(),
@@ -133,19 +137,19 @@ pub async fn run(config: Config, path: &Path, filter: LogFilter) -> Result<(), D
             }
         }
         core.carry_out(&writers);
-        core.answer_readers();
+        core.answer_queries();
         reloader.serve(&mut core);
-        if core.starts_anew() {
+        if core.must_reexec() {
             break true;
         }
     };
-    if !anew {
+    if !reexec {
         reloader.manager.stopping();
     }
-    core.leave(anew);
+    core.leave(reexec);
     writers.finish();
-    if anew {
-        core.machine.part.change();
+    if reexec {
+        core.machine.role.change();
     }
     Ok(())
 }
@@ -177,7 +181,7 @@ const LOOK_EVERY_NS: u64 = 10_000_000;
 fn serve_clients(
     core: &mut Core,
     writers: &mut Writers,
-    done: &mut mpsc::Receiver<Done>,
+    done: &mut mpsc::Receiver<Completion>,
     messages: &mut Vec<FromClient>,
 ) {
     let mut due = core.next_timeout();
@@ -186,7 +190,7 @@ fn serve_clients(
         core.client(message);
         let is_due = due.is_some_and(|(boot, raw)| boot_ns() >= boot || raw_ns() >= raw);
         if is_due || raw_ns() - looked >= LOOK_EVERY_NS {
-            take_ends(core, done);
+            take_completions(core, done);
             while let Ok(outcome) = writers.store.outcomes.try_recv() {
                 core.written(outcome);
             }
@@ -202,7 +206,7 @@ fn serve_clients(
 }
 
 /// All ends that have come meanwhile belong to one turn.
-fn take_ends(core: &mut Core, done: &mut mpsc::Receiver<Done>) {
+fn take_completions(core: &mut Core, done: &mut mpsc::Receiver<Completion>) {
     while let Ok(end) = done.try_recv() {
         core.done(end);
     }

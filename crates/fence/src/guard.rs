@@ -12,12 +12,13 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
+use sitegate_backend::program::OWN_PROGRAM;
+use sitegate_backend::{Registry, leases};
+use sitegate_fence_config::Config;
 use sitegate_host::clock::boot_id;
 use sitegate_host::lock::{LockError, LockFile};
 
-use crate::config::{Config, accepted};
-use crate::containment::OWN_PROGRAM;
-use crate::leases;
+use crate::accepted;
 
 /// The lock that a fence daemon holds in each of its directories.
 pub(crate) const LOCK_FILE: &str = "lock";
@@ -38,7 +39,7 @@ const CHECK_WITHIN: Duration = Duration::from_millis(100);
 
 /// Guards the fence daemon that `config` is for, until this process is killed.
 #[must_use]
-pub fn run(config: &Path) -> ExitCode {
+pub fn run(config: &Path, backends: &Registry) -> ExitCode {
     // After an upgrade this path has the new program, which can read what the new daemon has stored.
     let installed = std::env::current_exe().unwrap_or_else(|_| OWN_PROGRAM.into());
     let mut runtime_dir = accepted::runtime_dir(config);
@@ -52,7 +53,7 @@ pub fn run(config: &Path) -> ExitCode {
         if is_locked(&runtime_dir) {
             continue;
         }
-        if Config::kept(config).is_none() {
+        if accepted::in_force(config, backends).is_none() {
             sleep(READ_EVERY);
             continue;
         }
@@ -60,7 +61,7 @@ pub fn run(config: &Path) -> ExitCode {
             "sitegate-fenced is not running while tickets are armed: starting a stand-in to enforce their deadlines"
         );
         let started = start(&installed, config).or_else(|_| start(Path::new(OWN_PROGRAM), config));
-        if let Err(error) = started.and_then(|stand_in| supervise(stand_in, config)) {
+        if let Err(error) = started.and_then(|stand_in| supervise(stand_in, config, backends)) {
             eprintln!("error: deadlines are not enforced: cannot run a stand-in: {error}");
         }
     }
@@ -76,12 +77,12 @@ fn start(program: &Path, config: &Path) -> io::Result<Child> {
 }
 
 /// Waits for the stand-in. Ends it after two checks that find nothing armed, so that its last receipts reach `sitegated`.
-fn supervise(mut stand_in: Child, config: &Path) -> io::Result<()> {
+fn supervise(mut stand_in: Child, config: &Path, backends: &Registry) -> io::Result<()> {
     let (mut read, mut was_idle) = (Instant::now(), false);
     while stand_in.try_wait()?.is_none() {
         sleep(CHECK_EVERY);
         if read.elapsed() >= READ_EVERY {
-            let is_idle = Config::kept(config).is_none();
+            let is_idle = accepted::in_force(config, backends).is_none();
             if is_idle && was_idle {
                 kill_process(Pid::from_child(&stand_in), Signal::TERM)?;
             }
@@ -115,8 +116,8 @@ fn stand_in_lock(runtime_dir: &Path) -> PathBuf {
 
 /// If this process is a stand-in: the configuration that was last in force, and the lock by which the regular daemon finds the process.
 #[must_use]
-pub fn as_stand_in(config: &Path) -> Option<(Config, Option<LockFile>)> {
-    let kept = is_stand_in().then(|| Config::kept(config))??;
+pub fn as_stand_in(config: &Path, backends: &Registry) -> Option<(Config, Option<LockFile>)> {
+    let kept = is_stand_in().then(|| accepted::in_force(config, backends))??;
     let lock = LockFile::acquire(&stand_in_lock(&kept.runtime_dir)).ok();
     Some((kept, lock))
 }

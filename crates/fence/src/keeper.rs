@@ -23,17 +23,16 @@ use rustix::process::{
     set_child_subreaper, wait, waitid,
 };
 use rustix::time::Timespec;
+use sitegate_backend::leases::may_exec;
+use sitegate_backend::with_causes;
 use sitegate_host::cgroup::Cgroup;
 use sitegate_host::process;
 use sitegate_host::spawn::why_not_started;
 
-use crate::leases::may_exec;
-use crate::store::with_causes;
-
-mod errand;
+mod invocation;
 mod report;
 
-pub use errand::{Errand, Lease};
+pub use invocation::{Invocation, Lease};
 pub use report::Report;
 
 /// The hidden subcommand.
@@ -47,19 +46,19 @@ const UNREAD_MAX: Timespec = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
 /// How long the last output may take to be read once nobody is left to write any.
 const LAST_OUTPUT: Duration = Duration::from_millis(200);
 
-/// Runs an errand given by command line arguments (those after the subcommand). Reports on stdout, one line, how the
+/// Runs an invocation given by command line arguments (those after the subcommand). Reports on stdout, one line, how the
 /// program went, and stays until nothing of it is left.
 #[must_use]
 pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
-    let Some(errand) = Errand::from_arguments(arguments) else {
+    let Some(invocation) = Invocation::from_arguments(arguments) else {
         eprintln!("sitegate-fenced keeper: this is for sitegate-fenced itself");
         return ExitCode::from(2);
     };
     // It was started as /proc/self/exe, and would be listed as `exe`.
     let _ = rustix::thread::set_name(PROCESS_NAME);
-    match begin(&errand) {
+    match begin(&invocation) {
         Ok((child, output)) => {
-            keep(child, output, errand.stay);
+            keep(child, output, invocation.stay);
             ExitCode::SUCCESS
         }
         Err(report) => {
@@ -70,27 +69,27 @@ pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
 }
 
 /// Goes where it belongs, makes sure that the program may still be started, and starts it.
-fn begin(errand: &Errand) -> Result<(Child, PipeReader), Report> {
+fn begin(invocation: &Invocation) -> Result<(Child, PipeReader), Report> {
     let not_started =
         |what: &str, error: &dyn std::fmt::Display| Report::NotStarted(format!("{what}: {error}"));
     set_child_subreaper(Some(getpid())).map_err(|e| not_started("cannot become a subreaper", &e))?;
-    if let Some(cgroup) = &errand.cgroup {
+    if let Some(cgroup) = &invocation.cgroup {
         let joined = Cgroup::at(cgroup).join();
         joined
             .map_err(|e| not_started(&format!("cannot join the control group {}", cgroup.display()), &e))?;
     }
-    if let Some(Lease { leases, resource, token }) = &errand.lease {
+    if let Some(Lease { leases, resource, token }) = &invocation.lease {
         // From here to the program's death, a fence finds us.
         may_exec(leases, resource, *token).map_err(Report::Refused)?;
     }
     let (output, stdout) = io::pipe().map_err(|e| not_started("cannot make a pipe", &e))?;
     let stderr = stdout.try_clone().map_err(|e| not_started("cannot make a pipe", &e))?;
-    let program = PathBuf::from(&errand.argv[0]);
+    let program = PathBuf::from(&invocation.argv[0]);
     let mut command = Command::new(&program);
-    command.args(&errand.argv[1..]).process_group(0);
-    let stdin = if errand.input { Stdio::inherit() } else { Stdio::null() };
+    command.args(&invocation.argv[1..]).process_group(0);
+    let stdin = if invocation.input { Stdio::inherit() } else { Stdio::null() };
     command.stdin(stdin).stdout(stdout).stderr(stderr);
-    let spawned = if errand.stay { as_usual_priority(|| command.spawn()) } else { command.spawn() };
+    let spawned = if invocation.stay { as_usual_priority(|| command.spawn()) } else { command.spawn() };
     let child = spawned.map_err(|e| Report::NotStarted(with_causes(&why_not_started(&program, e))))?;
     Ok((child, output))
 }

@@ -1,32 +1,30 @@
-//! Local fencing: making sure that a resource does not run at this site.
+//! The fence daemon `sitegate-fenced`, which makes sure that a resource does not run at this site without its ticket.
 //!
-//! [`sitegate_deadman`] decides when (a state machine without I/O, which the simulator runs too), [`plan`] says what, [`config`] reads
-//! both from `fenced.toml`. The rest is what the daemon `sitegate-fenced` is made of: [`daemon`] drives the deadman,
-//! [`journal`], [`store`], [`leases`] and [`publisher`] keep its state; [`containment`], [`keeper`], [`programs`] and
-//! [`strike`] run and kill programs; [`drivers`] run the levels of plans, by what [`agent`], [`pacemaker`], [`reboot`],
-//! [`systemd`] and [`watchdog`] can do.
+//! [`sitegate_deadman`] decides when to fence, [`sitegate_fence_config`] says by which plan, and [`backends`] carry the plan out.
+//!
+//! | Job | Modules |
+//! |---|---|
+//! | the loop around the deadman | [`daemon`] |
+//! | state | [`journal`], [`store`], [`publisher`], [`accepted`] |
+//! | running and killing programs | [`programs`], [`keeper`], [`containment`], [`strike`] |
+//! | ending the machine | [`reboot`], [`watchdog`] |
+//! | deadlines while the daemon is stopped | [`guard`] |
 
-pub mod agent;
-mod aside;
-pub mod config;
+pub mod accepted;
+pub mod backends;
+mod bridge;
 pub mod containment;
 pub mod daemon;
-pub mod drivers;
 pub mod guard;
 pub mod journal;
 pub mod keeper;
-pub mod leases;
-pub mod pacemaker;
-pub mod plan;
 pub mod programs;
 pub mod publisher;
 pub mod reboot;
 mod records;
-pub mod roster;
 pub mod store;
 pub mod strike;
-pub mod systemd;
-pub mod verb;
-mod versions;
 pub mod watchdog;
-mod xml;
+
+// BRIDGE: remove with bridge.rs.
+pub use bridge::{config, leases, pacemaker};

@@ -1,91 +1,31 @@
 //! Running the programs of resources: `start`, `stop`, and the levels of plans.
 
 use std::collections::BTreeMap;
-use std::fmt;
-use std::io;
 use std::path::PathBuf;
 use std::pin::pin;
-use std::process::Stdio;
 use std::time::Duration;
 
-use sitegate_fence_client::wire::{self, Deadline, Name, Reason, Span, Token};
+use sitegate_backend::program::{BoxFuture, Environment, Exited, ProgramError, Role, Run, Runner};
+use sitegate_fence_client::wire::{self, Deadline, Name, Span, Token};
 use sitegate_host::clock::{duration_ns, uptime_seconds};
 use sitegate_host::output::Collector;
-use sitegate_host::spawn::{self, Running, base_environment};
+use sitegate_host::spawn::{Running, base_environment};
+use sitegate_host::sweep::NotSwept;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::net::unix::pipe;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
-pub use crate::containment::Role;
 use crate::containment::{Contained, Containment, StartError};
-use crate::keeper::{Errand, Lease, Report};
-use crate::store::with_causes;
+use crate::keeper::{Invocation, Lease, Report};
 
 mod ending;
 mod inherited;
 mod places;
 
 use ending::Ending;
-pub use ending::Exited;
+
 pub use places::Places;
-
-/// One run of a program.
-#[derive(Clone, Debug)]
-pub struct Run {
-    /// Whose.
-    pub resource: Name,
-    /// The token it runs for.
-    pub token: Token,
-    /// What it is.
-    pub role: Role,
-    /// Program and arguments.
-    pub command: Vec<String>,
-    /// What it reads on stdin, and its own variables.
-    pub input: Input,
-    /// What the log calls it.
-    pub shown: String,
-    /// How long it may take.
-    pub within: Duration,
-    /// What it finds in its environment.
-    pub environment: Environment,
-}
-
-/// What a program reads on stdin, and extra variables for its environment. Both may hold secrets: nothing shows them.
-#[derive(Clone, Default, PartialEq, Eq)]
-pub struct Input {
-    bytes: Vec<u8>,
-    variables: BTreeMap<String, String>,
-}
-
-impl Input {
-    /// These bytes and variables. The variables cannot override those that sitegate sets for every program.
-    #[must_use]
-    pub fn new(bytes: Vec<u8>, variables: BTreeMap<String, String>) -> Self {
-        Self { bytes, variables }
-    }
-
-    fn stdin(&self) -> io::Result<Stdio> {
-        if self.bytes.is_empty() { Ok(Stdio::null()) } else { spawn::input(&self.bytes) }
-    }
-}
-
-impl fmt::Debug for Input {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Input({} bytes)", self.bytes.len())
-    }
-}
-
-/// What a program finds in its environment beside the resource and the token.
-#[derive(Clone, Debug)]
-pub struct Environment {
-    /// The site, if it is known: `SITEGATE_SITE`.
-    pub site: Option<Name>,
-    /// Why it is run: `SITEGATE_REASON`.
-    pub reason: Reason,
-    /// For `start` and `stop` the tenure's deadline, for a level its own limit: `SITEGATE_DEADLINE`.
-    pub deadline: Deadline,
-}
 
 /// Runs programs, contained.
 #[derive(Clone, Debug)]
@@ -105,40 +45,42 @@ const LAST_OUTPUT: Duration = Duration::from_millis(100);
 /// The longest report of a keeper, in bytes: a sentence with a path or two.
 const REPORT_BYTES_MAX: u64 = 16 * 1024;
 
+impl Runner for Programs {
+    fn run(&self, run: Run, cancel: oneshot::Receiver<()>) -> BoxFuture<Result<Exited, ProgramError>> {
+        let programs = self.clone();
+        Box::pin(async move { programs.exit(&run, cancel).await })
+    }
+}
+
 impl Programs {
-    /// Runs a program to its end or its limit, or until `cancel` is sent or dropped. Nothing of it is left afterwards, but
-    /// what a `start` that succeeded has started.
-    ///
-    /// # Errors
-    /// Why it did not run to its end, or left something that would not die; as a sentence for people.
-    pub async fn exit(&self, run: &Run, mut cancel: oneshot::Receiver<()>) -> Result<Exited, String> {
+    async fn exit(&self, run: &Run, mut cancel: oneshot::Receiver<()>) -> Result<Exited, ProgramError> {
         let role = run.role.name();
         let mut _place = None;
         if run.role.of_tenure() {
             // What an earlier run leaves is killed before this one begins, and not with it.
             _place = tokio::select! {
                 place = self.places.take(&run.resource, &role) => Some(place),
-                _ = &mut cancel => return Err(StartError::GivenUp.to_string()),
+                _ = &mut cancel => return Err(ProgramError::NotContained(StartError::GivenUp.into())),
             };
             // A program begins with an empty place: whatever an earlier run left there, its keeper's daemon perhaps gone,
             // must not run beside this one.
-            self.kill(&run.resource, &role)
-                .await
-                .map_err(|left| format!("an earlier run is still running: {left}"))?;
+            self.kill(&run.resource, &role).await.map_err(ProgramError::EarlierRun)?;
         }
-        let errand = Errand {
+        let invocation = Invocation {
             resource: run.resource.clone(),
             lease: self.lease(run),
             cgroup: None,
             stay: run.role == Role::Start,
-            input: !run.input.bytes.is_empty(),
+            input: run.input.has_bytes(),
             argv: run.command.iter().map(Into::into).collect(),
         };
-        let stdin = run.input.stdin().map_err(|e| format!("there is no room for its input: {e}"))?;
+        let stdin = run.input.stdin().map_err(ProgramError::Input)?;
         let began = Instant::now();
-        let started =
-            self.containment.run(errand, run.role, run.within, environment(run), stdin, &mut cancel).await;
-        let (contained, given_up) = started.map_err(|e| with_causes(&e))?;
+        let started = self
+            .containment
+            .run(invocation, run.role, run.within, environment(run), stdin, &mut cancel)
+            .await;
+        let (contained, given_up) = started.map_err(|error| ProgramError::NotContained(error.into()))?;
         if given_up {
             // It has told that once, and would not do so again.
             cancel = oneshot::channel().1;
@@ -146,11 +88,12 @@ impl Programs {
         let (outcome, left_over) =
             self.watch(run, contained, run.within.saturating_sub(began.elapsed()), cancel).await;
         if left_over && let Err(left) = self.kill(&run.resource, &role).await {
-            return Err(match outcome {
-                Ok(Exited { code: 0, .. }) => left,
-                Ok(exited) => format!("{exited}; {left}"),
-                Err(why) => format!("{why}; {left}"),
-            });
+            let failure = match outcome {
+                Ok(Exited { code: 0, .. }) => None,
+                Ok(exited) => Some(exited.to_string()),
+                Err(error) => Some(error.to_string()),
+            };
+            return Err(ProgramError::Survivors { failure, left });
         }
         outcome
     }
@@ -161,9 +104,8 @@ impl Programs {
         run.role.of_tenure().then(lease)
     }
 
-    async fn kill(&self, resource: &Name, role: &str) -> Result<(), String> {
-        let killed = self.containment.kill(resource, Some(role), self.kill_within).await;
-        killed.map(|_| ()).map_err(|left| left.to_string())
+    async fn kill(&self, resource: &Name, role: &str) -> Result<(), NotSwept> {
+        self.containment.kill(resource, Some(role), self.kill_within).await.map(drop)
     }
 
     /// Sees a program to its end; tells how it went, and whether something that has to die may be left of it.
@@ -173,7 +115,7 @@ impl Programs {
         contained: Contained,
         left: Duration,
         cancel: oneshot::Receiver<()>,
-    ) -> (Result<Exited, String>, bool) {
+    ) -> (Result<Exited, ProgramError>, bool) {
         let Contained { keeper, report, mut output } = contained;
         let mut collector = Collector::new(run.resource.as_str(), &run.shown);
         let ending = {
@@ -205,7 +147,7 @@ impl Programs {
         let tail = collector.finish();
         // Its report has told all there is to know.
         tokio::spawn(keeper.reap_when_ended());
-        (ending.judge(&tail), !ended)
+        (ending.judge(tail), !ended)
     }
 }
 
@@ -226,7 +168,7 @@ async fn read_report(from: pipe::Receiver) -> Ending {
 
 fn environment(run: &Run) -> BTreeMap<String, String> {
     let mut env = base_environment();
-    env.extend(run.input.variables.clone());
+    env.extend(run.input.variables().clone());
     env.extend(variables(&run.resource, run.token, &run.environment));
     env
 }

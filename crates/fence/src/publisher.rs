@@ -1,18 +1,16 @@
 //! The thread that publishes leases. A file in the runtime directory is written quickly, but what the loop waits for it must not be
 //! it: fencing goes on while that hangs.
 
-use std::io;
 use std::path::PathBuf;
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
+use sitegate_backend::leases::Published;
+use sitegate_backend::with_causes;
 use sitegate_deadman::Changes;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tracing::warn;
-
-use crate::leases::Published;
-use crate::store::with_causes;
 
 /// Publishes leases, one publication after the other, and tells what became of them.
 ///
@@ -109,7 +107,7 @@ mod tests {
     use sitegate_fence_client::wire::{Activity, Boot, Deadline, Name, Raw, Token};
 
     use super::*;
-    use crate::leases::{self, fixture::lease};
+    use sitegate_backend::leases::{self, fixture::lease};
 
     #[tokio::test]
     async fn what_could_not_be_published_is_published_with_the_next() {

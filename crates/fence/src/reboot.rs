@@ -1,39 +1,19 @@
 //! Restarting this machine, which ends everything on it, this daemon included.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Write};
-use std::os::unix::fs::MetadataExt;
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::thread;
 
 use rustix::system::{RebootCommand, reboot};
-use rustix::thread::{CapabilitySet, capabilities};
-use serde::Deserialize;
+use sitegate_backend::RebootMethod;
+use sitegate_drivers::reboot::{SYSRQ_TRIGGER, is_host, may_reboot};
 use tokio::sync::oneshot;
-
-/// Writing `b` here resets the whole machine, from any namespace.
-pub(crate) const SYSRQ_TRIGGER: &str = "/proc/sysrq-trigger";
-/// The fixed inode numbers of the initial PID and user namespaces (Linux, include/linux/proc_ns.h).
-const INITIAL_NAMESPACES: [(&str, u64); 2] =
-    [("/proc/self/ns/pid", 0xEFFF_FFFC), ("/proc/self/ns/user", 0xEFFF_FFFD)];
 
 /// The thread that restarts the machine. It is there from the start on: where it is needed, there may be no room for another.
 #[derive(Clone, Debug)]
 pub struct Restarter {
     attempts: SyncSender<Attempt>,
-}
-
-/// How the machine is restarted.
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
-#[serde(rename_all = "kebab-case")]
-pub enum RebootMethod {
-    /// `Sysrq`, and `Syscall` if that fails. In a container, only `Syscall`. Needs `CAP_SYS_BOOT`.
-    Auto,
-    /// `reboot(2)`, which stops most watchdogs and then waits for every device driver to shut down. In a PID namespace it ends only
-    /// that namespace. Needs `CAP_SYS_BOOT`.
-    Syscall,
-    /// `b` to `/proc/sysrq-trigger`, which waits for nothing. It resets the host even from inside a container.
-    Sysrq,
 }
 
 #[derive(Debug)]
@@ -100,16 +80,6 @@ pub fn restart_machine(method: RebootMethod) -> String {
             }
         }
     }
-}
-
-/// Whether this process provably runs outside any container: in the initial PID and user namespaces.
-pub(crate) fn is_host() -> bool {
-    INITIAL_NAMESPACES.iter().all(|(link, inode)| fs::metadata(link).is_ok_and(|found| found.ino() == *inode))
-}
-
-/// Whether this process has `CAP_SYS_BOOT`.
-pub(crate) fn may_reboot() -> bool {
-    capabilities(None).is_ok_and(|sets| sets.effective.contains(CapabilitySet::SYS_BOOT))
 }
 
 #[cfg(test)]

@@ -1,16 +1,15 @@
 //! The thread that writes the journal. Disks hang; fencing must not wait for them.
 
-use std::error::Error;
-use std::io;
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
+use sitegate_backend::with_causes;
+use sitegate_deadman::{Save, Saved, Unsaved};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tracing::warn;
 
 use crate::journal::Journal;
-use sitegate_deadman::{Save, Saved, Unsaved};
 
 /// Takes saves in order and tells what became of them.
 ///
@@ -106,18 +105,6 @@ fn serve(
             return;
         }
     }
-}
-
-/// An error and what led to it, in one line.
-#[must_use]
-pub fn with_causes(error: &dyn Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        text = format!("{text}: {error}");
-        cause = error.source();
-    }
-    text
 }
 
 #[cfg(test)]

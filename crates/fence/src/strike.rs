@@ -9,17 +9,15 @@
 //! A deadline that is being changed is held meanwhile: what was extended in time is not struck, however close it was. A strike is
 //! called off when all is dead before it has begun, and waited for when it has: none hits the next tenure.
 
-use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, MutexGuard};
-use std::thread;
+use std::{io, thread};
 
+use sitegate_backend::leases;
 use sitegate_fence_client::wire::{CohortId, Deadline, Name};
 use sitegate_host::cgroup::Killer;
 use sitegate_host::clock::ThreadAlarm;
 use tracing::error;
-
-use crate::leases;
 
 mod aims;
 

@@ -8,18 +8,17 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use sitegate_backend::{WatchdogConfig, with_causes};
 use sitegate_fence_client::wire::Name;
 use sitegate_host::clock::{boot_ns, duration_ns};
-use sitegate_watchdog::describe;
 use tokio::time::Instant;
 use tracing::{error, info, warn};
 
-use crate::config::machine::WatchdogConfig;
-use crate::store::with_causes;
-
+pub mod device;
 mod held;
 pub(crate) mod record;
 
+use device::describe;
 use held::Held;
 use record::Record;
 
@@ -32,7 +31,7 @@ const LAST_PET_LATE: Duration = Duration::from_millis(500);
 
 /// The watchdog, if there is one. All cutoffs are nanoseconds on `CLOCK_BOOTTIME`, and `u64::MAX` is none.
 #[derive(Debug)]
-pub struct Guard {
+pub struct WatchdogControl {
     config: Option<WatchdogConfig>,
     device: Option<Held>,
     /// Devices of an earlier configuration that cannot be stopped, and so must be petted.
@@ -50,7 +49,7 @@ pub struct Guard {
     saved: Record,
 }
 
-impl Guard {
+impl WatchdogControl {
     /// Takes over from the previous daemon of this boot. The configured device is not opened yet.
     #[must_use]
     pub fn new(runtime_dir: &Path, boot_id: &str, config: Option<WatchdogConfig>) -> Self {
@@ -112,7 +111,7 @@ impl Guard {
     ///
     /// # Errors
     /// Why it cannot be relied on: then nothing may be armed.
-    pub fn count(&mut self) -> Result<(), String> {
+    pub fn ensure_running(&mut self) -> Result<(), String> {
         if self.abandoned {
             // The device is running, and opening it would postpone the reset.
             return Ok(());
@@ -134,7 +133,7 @@ impl Guard {
     }
 
     /// Leaves it to the watchdog to fence a resource: from now on it is not petted until that has happened in another way.
-    pub fn leave_to_it(&mut self, resource: Name) {
+    pub fn trip(&mut self, resource: Name) {
         let cutoff = self.fences.entry(resource).or_insert(self.armed);
         *cutoff = boot_ns().min(*cutoff);
         self.guard();

@@ -1,121 +1,82 @@
 //! The fence daemon: command line, logging, and what has to be done before the runtime starts.
 
-use std::ffi::OsString;
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use clap::{Parser, Subcommand};
 use rustix::mm::{MlockAllFlags, mlockall};
 use rustix::process::{Resource, getrlimit};
 use rustix::thread::{CapabilitySet, capabilities};
-use sitegate_fence::config::{Config, DEFAULT_PATH, Findings};
-use sitegate_fence::pacemaker::{self, prove, while_armed};
-use sitegate_fence::store::with_causes;
-use sitegate_fence::{daemon, guard, keeper, systemd};
+use sitegate_backend::{Findings, with_causes};
+use sitegate_fence::backends::{self, systemd};
+use sitegate_fence::{accepted, daemon, guard, keeper};
+use sitegate_fence_config::{Config, DEFAULT_PATH, load};
 use sitegate_host::diagnostic::ConfigError;
 use sitegate_host::log::{self, LogFilter};
 use sitegate_host::spawn::check_kernel;
 use sitegate_host::{errln, outln};
+use sitegate_pacemaker::commands::prove;
+use sitegate_pacemaker::while_armed;
 
-const HELP: &str = "\
-sitegate-fenced: fences resources at their deadlines, unless somebody extends them
+const AFTER_HELP: &str = "\
+SIGTERM stops the daemon and fences nothing: armed tickets stay armed, and their resources keep running. The next start resumes \
+them, or fences those that were not extended in time. SIGHUP reloads the configuration, completely or not at all.
 
-Usage: sitegate-fenced [OPTIONS]
-       sitegate-fenced prove TICKET TOKEN SECONDS    take a ticket of Pacemaker away, and prove it (prove --help)
-
-Options:
-  -c, --config PATH  the configuration [default: /etc/sitegate/fenced.toml]
-      --check        check the configuration, ask fence agents what they can do, show how long fencing
-                     takes, and exit
-      --guard        keep running, and start a stand-in daemon whenever something is armed and no
-                     fence daemon runs (sitegate-guard.service)
-  -h, --help         show this
-  -V, --version      show the version
-
-It stops on SIGTERM without fencing anything: what is armed stays armed, what runs stays running, and
-the next start resumes it, or fences what was not extended in time. On SIGHUP it reads its configuration again, all or
-nothing.
-
-Exit codes: 0 ended by a signal, or the check found nothing wrong; 1 could not start or go on;
-2 wrong command line; 3 wrong configuration, and nothing armed that would still have to be fenced.
-";
+Exit codes: 0 ended by a signal, or the check found nothing wrong; 1 could not start or go on; 2 wrong command line; \
+3 wrong configuration, and nothing armed that would still have to be fenced.";
 
 /// Could not start, or could not go on.
 const FAILED: u8 = 1;
-/// The command line is wrong.
-const WRONG_USAGE: u8 = 2;
 /// The configuration is wrong.
 const WRONG_CONFIGURATION: u8 = 3;
 
-#[derive(Debug, PartialEq, Eq)]
+/// Fences resources at their deadlines, unless the deadlines are extended
+#[derive(Debug, Parser)]
+#[command(name = "sitegate-fenced", bin_name = "sitegate-fenced", version, after_help = AFTER_HELP)]
+#[command(args_override_self = true, args_conflicts_with_subcommands = true, disable_help_subcommand = true)]
+struct Arguments {
+    /// The configuration, or its directory
+    #[arg(short, long, value_name = "PATH", default_value = DEFAULT_PATH, allow_hyphen_values = true)]
+    config: PathBuf,
+    /// Check the configuration, ask fence agents what they can do, show how long fencing takes, and exit
+    #[arg(long, conflicts_with = "guard")]
+    check: bool,
+    /// Keep running, and start a stand-in daemon whenever a ticket is armed and no fence daemon runs (sitegate-guard.service)
+    #[arg(long)]
+    guard: bool,
+    #[command(subcommand)]
+    command: Option<Command>,
+}
+
+#[derive(Debug, Subcommand)]
 enum Command {
-    Help,
-    Version,
-    Check { config: PathBuf },
-    Guard { config: PathBuf },
-    Serve { config: PathBuf },
+    Prove(prove::Arguments),
 }
 
 fn main() -> ExitCode {
-    let mut arguments = std::env::args_os().skip(1).peekable();
-    if arguments.peek().is_some_and(|first| first == keeper::SUBCOMMAND) {
-        return keeper::run(arguments.skip(1));
+    // The daemon runs these on the way to a fence. They read back exactly what it wrote, and build no parser.
+    let mut words = std::env::args_os().skip(1);
+    match words.next().as_deref().and_then(OsStr::to_str) {
+        Some(keeper::SUBCOMMAND) => return keeper::run(words),
+        Some(systemd::SUBCOMMAND) => return systemd::run(words),
+        Some(while_armed::SUBCOMMAND) => return while_armed::run(words),
+        _ => {}
     }
-    if arguments.peek().is_some_and(|first| first == systemd::SUBCOMMAND) {
-        return systemd::run(arguments.skip(1));
+    let mut arguments = Arguments::parse();
+    if arguments.config.is_dir() {
+        arguments.config.push("fenced.toml");
     }
-    if arguments.peek().is_some_and(|first| first == while_armed::SUBCOMMAND) {
-        return while_armed::run(arguments.skip(1));
-    }
-    if arguments.peek().is_some_and(|first| first == prove::SUBCOMMAND) {
-        return prove::run(arguments.skip(1));
-    }
-    match parse(arguments) {
-        Ok(Command::Help) => {
-            outln!("{}", HELP.trim_end());
-            ExitCode::SUCCESS
-        }
-        Ok(Command::Version) => {
-            outln!("sitegate-fenced {}", env!("CARGO_PKG_VERSION"));
-            ExitCode::SUCCESS
-        }
-        Ok(Command::Check { config }) => check(&config),
-        Ok(Command::Guard { config }) => guard::run(&config),
-        Ok(Command::Serve { config }) => serve(&config),
-        Err(why) => {
-            errln!("error: {why}\nhint: sitegate-fenced --help shows what there is");
-            ExitCode::from(WRONG_USAGE)
-        }
-    }
-}
-
-fn parse(mut arguments: impl Iterator<Item = OsString>) -> Result<Command, String> {
-    let mut config = PathBuf::from(DEFAULT_PATH);
-    let (mut check, mut guard) = (false, false);
-    while let Some(argument) = arguments.next() {
-        let name = argument.to_string_lossy().into_owned();
-        let mut value = || arguments.next().ok_or_else(|| format!("{name} needs a value"));
-        match name.as_str() {
-            "-h" | "--help" => return Ok(Command::Help),
-            "-V" | "--version" => return Ok(Command::Version),
-            "-c" | "--config" => config = value()?.into(),
-            "--check" => check = true,
-            "--guard" => guard = true,
-            _ => return Err(format!("unknown argument {name}")),
-        }
-    }
-    if config.is_dir() {
-        config.push("fenced.toml");
-    }
-    match (check, guard) {
-        (true, true) => Err("--check and --guard cannot be used together".to_owned()),
-        (true, false) => Ok(Command::Check { config }),
-        (false, true) => Ok(Command::Guard { config }),
-        (false, false) => Ok(Command::Serve { config }),
+    match arguments {
+        Arguments { command: Some(Command::Prove(arguments)), .. } => prove::run(&arguments),
+        Arguments { check: true, config, .. } => check(&config),
+        Arguments { guard: true, config, .. } => guard::run(&config, &backends::registry()),
+        Arguments { config, .. } => serve(&config),
     }
 }
 
 fn check(path: &Path) -> ExitCode {
-    let config = match Config::load(path) {
+    let config = match load(path, &backends::registry()) {
         Ok(config) => config,
         Err(error) => {
             errln!("{error}");
@@ -134,7 +95,7 @@ fn check(path: &Path) -> ExitCode {
     for finding in errors.iter().chain(&warnings) {
         errln!("{finding}");
     }
-    for warning in systemd::check::warnings(&config).into_iter().chain(pacemaker::check::warnings(&config)) {
+    for warning in config.warnings(path) {
         errln!("warning: {warning}");
     }
     for name in config.resources.keys() {
@@ -150,12 +111,13 @@ fn check(path: &Path) -> ExitCode {
 }
 
 fn serve(path: &Path) -> ExitCode {
-    let (kept, _announced) = guard::as_stand_in(path).unzip();
+    let backends = backends::registry();
+    let (kept, _announced) = guard::as_stand_in(path, &backends).unzip();
     // Errors end up in the log, and commands in the file may contain passwords.
-    let load = || Config::load(path).map_err(ConfigError::without_text);
+    let load = || load(path, &backends).map_err(ConfigError::without_text);
     let (config, wrong) = match kept.map_or_else(load, Ok) {
         Ok(config) => (config, None),
-        Err(error) => match Config::kept(path) {
+        Err(error) => match accepted::in_force(path, &backends) {
             Some(config) => (config, Some(error)),
             None => {
                 errln!("{error}");
@@ -222,23 +184,38 @@ fn lock_memory() {
 mod tests {
     use super::*;
 
-    fn parsed(arguments: &[&str]) -> Result<Command, String> {
-        parse(arguments.iter().map(OsString::from))
+    fn parsed(line: &str) -> Result<Arguments, clap::Error> {
+        Arguments::try_parse_from(["exe"].into_iter().chain(line.split_whitespace()))
     }
 
     #[test]
-    fn reads_the_command_line() {
-        let config = PathBuf::from(DEFAULT_PATH);
-        assert_eq!(parsed(&[]), Ok(Command::Serve { config: config.clone() }));
-        assert_eq!(parsed(&["-c", "/x"]), Ok(Command::Serve { config: "/x".into() }));
-        assert_eq!(parsed(&["--check"]), Ok(Command::Check { config }));
-        assert_eq!(parsed(&["--help", "--colour"]), Ok(Command::Help));
-        assert_eq!(parsed(&["--config"]), Err("--config needs a value".to_owned()));
-        assert!(parsed(&["--colour"]).unwrap_err().contains("--colour"));
+    fn every_spelling_is_read() {
+        for (line, config, check, guard) in [
+            ("", DEFAULT_PATH, false, false),
+            ("-c /x", "/x", false, false),
+            ("-c /x --config -y", "-y", false, false),
+            ("--check --check", DEFAULT_PATH, true, false),
+            ("--guard --config prove", "prove", false, true),
+        ] {
+            let found = parsed(line).unwrap();
+            assert_eq!((found.config, found.check, found.guard), (config.into(), check, guard), "{line}");
+            assert!(found.command.is_none(), "{line}");
+        }
+        assert!(matches!(parsed("prove --probe T 300 4").unwrap().command, Some(Command::Prove(_))));
     }
 
     #[test]
-    fn help_names_the_default_configuration() {
-        assert!(HELP.contains(DEFAULT_PATH));
+    fn help_exits_with_0_and_a_wrong_command_line_with_2() {
+        for line in ["-h", "--help --colour", "-V", "--version", "prove -h", "prove T --help"] {
+            assert_eq!(parsed(line).unwrap_err().exit_code(), 0, "{line}");
+        }
+        for line in ["--config", "--colour", "--check --guard", "help", "prove", "--check prove T 1 1"] {
+            assert_eq!(parsed(line).unwrap_err().exit_code(), 2, "{line}");
+        }
+        assert!(parsed("--help").unwrap_err().to_string().contains(DEFAULT_PATH));
+        assert_eq!(
+            parsed("-V").unwrap_err().to_string(),
+            format!("sitegate-fenced {}\n", env!("CARGO_PKG_VERSION"))
+        );
     }
 }

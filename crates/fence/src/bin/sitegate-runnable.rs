@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    sitegate_fence::pacemaker::runnable::run(std::env::args_os().skip(1))
+    sitegate_pacemaker::commands::runnable::run()
 }

@@ -3,9 +3,8 @@
 use std::fs;
 use std::path::Path;
 
+use sitegate_backend::with_causes;
 use sitegate_host::durable::{self, DurableError};
-
-use crate::store::with_causes;
 
 /// The id of this state directory, made up once.
 pub(super) fn own_id(durable_file: &Path, runtime_file: &Path) -> Result<String, DurableError> {

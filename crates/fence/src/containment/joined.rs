@@ -8,15 +8,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use sitegate_backend::{on_thread, with_causes};
 use sitegate_fence_client::wire::Name;
 use sitegate_host::clock::boot_id;
 use sitegate_host::durable::{self, DurableError};
 use sitegate_host::format;
 use sitegate_host::process::{self, Process};
 use tracing::{error, warn};
-
-use crate::aside::aside;
-use crate::store::with_causes;
 
 /// The file in the runtime directory: a line `resource pid started` for each; the first line bears the boot id.
 const FILE_NAME: &str = "joined";
@@ -101,7 +99,7 @@ impl Joined {
             joined.retain(|process| !these.contains(process));
         }
         let all = self.clone();
-        let saving = aside("joined", move || {
+        let saving = on_thread("joined", move || {
             if let Err(error) = all.save() {
                 // Once dead, nobody is mistaken for them.
                 warn!("cannot write down who has joined: {}", with_causes(&error));

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use sitegate_backend::program::LEVEL_PREFIX;
 use sitegate_fence_client::wire::Name;
 use sitegate_host::cgroup::Cgroup;
 use sitegate_host::sweep::{NotSwept, Swept, Target};
 use tokio::time::{sleep, timeout};
 
 use super::Containment;
-use super::role::LEVEL_PREFIX;
 use crate::strike::Striking;
 
 /// How often to look at what a kill waits for, which is mostly over.
@@ -113,7 +113,7 @@ mod tests {
 
     use super::super::starter::Starter;
     use super::*;
-    use crate::config::ContainmentChoice;
+    use sitegate_fence_config::ContainmentChoice;
 
     #[tokio::test]
     async fn a_kill_of_all_waits_for_what_is_just_being_started() {

@@ -6,22 +6,22 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ffi::OsString;
-use std::io;
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
+use sitegate_backend::program::Role;
 use sitegate_fence_client::wire::Name;
 use sitegate_host::cgroup::Cgroup;
 use sitegate_host::spawn::{Running, SpawnError};
 use tokio::net::unix::pipe;
 use tokio::runtime::Handle;
-use tokio::sync::oneshot::{self, error::TryRecvError};
+use tokio::sync::oneshot;
+use tokio::sync::oneshot::error::TryRecvError;
 use tokio::time::sleep;
 
-use super::role::Role;
 use crate::keeper;
 
 /// A program under its keeper.

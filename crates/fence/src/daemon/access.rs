@@ -7,12 +7,11 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use sitegate_fence_client::request::Request;
+use sitegate_fence_config::Config;
 use sitegate_host::process::{self, Process};
 use tokio::net::unix::UCred;
 use tokio::sync::watch;
 use tracing::warn;
-
-use crate::config::Config;
 
 /// Decides for those who accept clients.
 #[derive(Debug)]
@@ -155,7 +154,10 @@ mod tests {
 
     #[test]
     fn the_socket_is_open_to_those_who_may_join() {
-        let load = |text: &str| Config::from_source(&Source::new("fenced.toml", text)).unwrap();
+        let load = |text: &str| {
+            sitegate_fence_config::parse(&Source::new("fenced.toml", text), &sitegate_drivers::registry())
+                .unwrap()
+        };
         let text = "[resource.db]\nfence = []\nunfenced = true\n";
         let (access, gate) = Access::new(&load(text));
         assert!(!gate.open());

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use tracing::{debug, warn};
 
 use super::access::{Gate, Peer, Rights};
-use super::session::{FromClient, OUT_BYTES_MAX, Session, WRITE_WITHIN};
+use super::connection::{Connection, FromClient, OUT_BYTES_MAX, WRITE_WITHIN};
 
 /// How many clients of one user may be connected: a site daemon, its successor, some status queries; more is a mistake. Of those
 /// who join, as many as a site has programs that watch their ticket.
@@ -40,9 +40,9 @@ impl Room {
         Self { places, bytes_in, bytes_out: semaphore(bytes_out) }
     }
 
-    fn session(&self, client: ClientId, peer: Peer, to: mpsc::Sender<FromClient>) -> Session {
+    fn connection(&self, client: ClientId, peer: Peer, to: mpsc::Sender<FromClient>) -> Connection {
         let (room_in, room_out) = (Arc::clone(&self.bytes_in), Arc::clone(&self.bytes_out));
-        Session { client, peer, to, room_in, room_out }
+        Connection { client, peer, to, room_in, room_out }
     }
 }
 
@@ -71,8 +71,8 @@ pub(super) async fn accept(listener: UnixListener, gate: Gate, to: mpsc::Sender<
                     Ok((peer, place)) => {
                         let client = ClientId(next);
                         debug!(?client, ?peer, "connected");
-                        let session = rooms.of(peer).session(client, peer, to.clone());
-                        tokio::spawn(session.serve(stream, place));
+                        let connection = rooms.of(peer).connection(client, peer, to.clone());
+                        tokio::spawn(connection.serve(stream, place));
                     }
                     Err(why) => drop(tokio::spawn(turn_away(stream, why))),
                 }

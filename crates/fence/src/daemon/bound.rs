@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use sitegate_deadman::State;
 use sitegate_fence_client::wire::Name;
+use sitegate_fence_config::{Config, Plan};
 
-use super::core::Core;
-use crate::plan::Plan;
+use super::pump::{Pump, is_idle};
 
 /// How long fencing may take, for the armed resources whose lease `sitegated` has described.
 pub(super) type Allowed = BTreeMap<Name, Duration>;
@@ -25,34 +25,32 @@ pub(super) struct Bound {
     count: usize,
 }
 
-impl Core {
-    /// As things stand.
-    pub(super) fn bound(&self, allowed: &Allowed) -> Bound {
-        let in_use = self.pump.deadman().views().filter(|(_, view)| view.state != State::Unarmed);
+impl Bound {
+    /// The bound that holds now.
+    pub(super) fn new(config: &Config, pump: &Pump, allowed: &Allowed) -> Self {
+        let in_use = pump.deadman().views().filter(|(_, view)| view.state != State::Unarmed);
         // `None` sorts first, so one unknown lease is enough.
         let least = (!allowed.is_empty())
             .then(|| in_use.map(|(name, _)| allowed.get(name).copied()).min())
             .flatten()
             .flatten();
-        Bound {
-            idle: self.is_idle(),
+        Self {
+            idle: is_idle(pump),
             known: least.is_some(),
-            within: self.plans.config.all_fenced_within(None).max(least.unwrap_or_default()),
-            longest: self.plans.config.longest_levels(),
-            count: self.plans.config.resources.len(),
+            within: config.all_fenced_within(None).max(least.unwrap_or_default()),
+            longest: config.longest_levels(),
+            count: config.resources.len(),
         }
     }
 
     /// Whether `plan` keeps to the bound, beside all others and `more` resources.
-    pub(super) fn keeps(&self, bound: &Bound, plan: &Plan, more: usize) -> bool {
-        let longest = bound.longest.max(plan.levels_within(self.plans.config.kill_within));
+    pub(super) fn admits(&self, config: &Config, plan: &Plan, more: usize) -> bool {
+        let longest = self.longest.max(plan.levels_within(config.kill_within));
         // While every plan has its turn at once, a lease only has to cover its own plan.
-        let none_waits = bound.known && bound.count + more <= self.plans.config.concurrency.get();
-        bound.idle || none_waits || self.plans.config.all_within(longest, bound.count + more) <= bound.within
+        let none_waits = self.known && self.count + more <= config.concurrency.get();
+        self.idle || none_waits || config.all_within(longest, self.count + more) <= self.within
     }
-}
 
-impl Bound {
     /// A plan whose levels take `levels` is in force now, and `more` resources were added.
     pub(super) fn add(&mut self, levels: Duration, more: usize) {
         self.longest = self.longest.max(levels);

@@ -1,134 +1,114 @@
-//! What those who are connected say, and what they are told.
+//! The loop's record of the connected clients.
 
-use sitegate_deadman::State;
-use sitegate_fence_client::request::{Reply, event_line, reply_line};
-use sitegate_fence_client::status::{Extended, NotExtended};
-use sitegate_fence_client::wire::{CohortId, Name, Notice, Refusal};
-use sitegate_sans_io::fence::{ClientId, FenceReply};
+use std::collections::{BTreeMap, BTreeSet};
+
+use sitegate_fence_client::wire::Name;
+use sitegate_sans_io::fence::ClientId;
+use tokio::sync::oneshot;
+use tracing::warn;
 
 use super::access::Peer;
-use super::asker::Asker;
-use super::core::Core;
-use super::session::FromClient;
+use super::connection::Outbox;
 
-impl Core {
-    pub(super) fn client(&mut self, message: FromClient) {
-        match message {
-            FromClient::Connected { client, peer, outbox, cut } => {
-                self.sessions.connected(client, peer, outbox, cut);
-            }
-            FromClient::Request { client, id, request, room } => {
-                let asker = Asker::new(client, id);
-                match self.sessions.get(client).map(|connected| connected.peer) {
-                    Some(Peer { rights, .. }) if rights.permit(&request) => {
-                        self.request(asker, request, room);
-                    }
-                    Some(Peer { uid, .. }) => {
-                        self.reply(asker, &Reply::refused(Refusal::NotAllowed { uid }));
-                    }
-                    // It was cut off with requests on their way, and nobody knows any more what it may ask for.
-                    None => {}
-                }
-            }
-            FromClient::Reload { client, request, .. } => self.reload_request(client, &request),
-            FromClient::Finished { client } => {
-                self.sessions.finished(client);
-                self.let_go(client);
-            }
-            FromClient::Gone { client } => {
-                self.sessions.remove(client);
-                self.pump.gone(client);
-            }
-        }
-    }
-
-    pub(super) fn tell_watchers(&mut self, line: &str) {
-        for client in self.sessions.who(|connected| connected.watches) {
-            self.send(client, line.to_owned());
-        }
-    }
-
-    /// From now on `asker` is told all of one resource.
-    pub(super) fn watch(&mut self, asker: Asker, resource: Name) {
-        let Some(watched) = self.watched(&resource) else {
-            return self.reply(asker, &Reply::refused(Refusal::UnknownResource));
-        };
-        if let Some(connected) = self.sessions.get_mut(asker.client) {
-            connected.watched.insert(resource);
-        }
-        self.reply(asker, &Reply::Watched(Box::new(watched)));
-    }
-
-    /// Tells what happened to a resource to those who want to know; `news` to those who watch all.
-    pub(super) fn tell(&mut self, notice: &Notice, news: bool) {
-        let resource = notice.resource();
-        let routine =
-            matches!(notice, Notice::Armed { .. } | Notice::Started { .. } | Notice::Stopped { .. });
-        let told = self.sessions.who(|connected| {
-            (news && connected.watches && !(routine && connected.quiet))
-                || connected.watched.contains(resource)
-        });
-        if told.is_empty() {
-            return;
-        }
-        if let Ok(line) = event_line(notice) {
-            told.into_iter().for_each(|client| self.send(client, line.clone()));
-        }
-    }
-
-    /// Tells those who watch a resource of these cohorts its new deadline.
-    pub(super) fn tell_extended(&mut self, cohorts: &[CohortId]) {
-        for resource in self.sessions.all_watched() {
-            let deadman = self.pump.deadman();
-            let is_extended = deadman.cohort_of(&resource).is_some_and(|id| cohorts.contains(&id));
-            if let Some(State::Armed { token, deadline, .. }) =
-                deadman.view(&resource).filter(|_| is_extended).map(|view| view.state)
-            {
-                self.tell(&Notice::Extended { resource, token, deadline }, false);
-            }
-        }
-    }
-
-    pub(super) fn answer(&mut self, asker: Asker, answer: FenceReply) {
-        self.reply(asker, &reply_of(asker, answer));
-    }
-
-    pub(super) fn reply(&mut self, asker: Asker, reply: &Reply) {
-        if let Ok(line) = reply_line(asker.id, reply) {
-            self.send(asker.client, line);
-        }
-        self.let_go(asker.client);
-    }
-
-    pub(super) fn send(&mut self, client: ClientId, line: String) {
-        if !self.sessions.send(client, line) {
-            self.pump.gone(client);
-        }
-    }
-
-    /// A client that asks no more is let go once nothing is left to tell it.
-    pub(super) fn let_go(&mut self, client: ClientId) {
-        if self.sessions.is_finished(client) && !self.pump.owes(client) {
-            self.sessions.remove(client);
-        }
-    }
+#[derive(Debug)]
+pub(super) struct Client {
+    pub(super) peer: Peer,
+    outbox: Outbox,
+    cut: oneshot::Sender<()>,
+    pub(super) watches: bool,
+    /// Whether it is spared armings, starts and stops, though it watches everything.
+    pub(super) quiet: bool,
+    /// What it is told each new deadline of, too.
+    pub(super) watched: BTreeSet<Name>,
+    /// Whether its process is on its way into a resource.
+    pub(super) joining: bool,
+    /// Whether the test that it has asked for is under way.
+    pub(super) testing: bool,
+    /// How many questions about how everything stands are not answered yet.
+    pub(super) reading: usize,
+    /// Whether it waits for the end of a reload.
+    pub(super) reloading: bool,
+    finished: bool,
 }
 
-fn reply_of(asker: Asker, answer: FenceReply) -> Reply {
-    match answer {
-        FenceReply::Armed(deadline) => Reply::Armed { deadline, nothing_to_start: asker.nothing_to_start },
-        FenceReply::Extended(extended) => {
-            let refused = extended.refused.into_iter().map(|(resource, token, refusal)| {
-                let why = refusal.to_string();
-                NotExtended { resource, token, refusal, why }
-            });
-            let (cohorts, unknown) = (extended.cohorts, extended.unknown);
-            Reply::Extended(Extended { refused: refused.collect(), cohorts, unknown })
+#[derive(Debug)]
+pub(super) struct Clients(BTreeMap<ClientId, Client>);
+
+impl Clients {
+    pub(super) fn new() -> Self {
+        Self(BTreeMap::new())
+    }
+
+    pub(super) fn connected(
+        &mut self,
+        client: ClientId,
+        peer: Peer,
+        outbox: Outbox,
+        cut: oneshot::Sender<()>,
+    ) {
+        let watched = BTreeSet::new();
+        let (watches, joining, testing, finished) = (false, false, false, false);
+        let connected = Client {
+            peer,
+            outbox,
+            cut,
+            watches,
+            quiet: false,
+            watched,
+            joining,
+            testing,
+            reading: 0,
+            reloading: false,
+            finished,
+        };
+        self.0.insert(client, connected);
+    }
+
+    pub(super) fn get(&self, client: ClientId) -> Option<&Client> {
+        self.0.get(&client)
+    }
+
+    pub(super) fn get_mut(&mut self, client: ClientId) -> Option<&mut Client> {
+        self.0.get_mut(&client)
+    }
+
+    pub(super) fn remove(&mut self, client: ClientId) {
+        self.0.remove(&client);
+    }
+
+    /// It asks no more.
+    pub(super) fn finished(&mut self, client: ClientId) {
+        if let Some(connected) = self.0.get_mut(&client) {
+            connected.finished = true;
         }
-        FenceReply::Started(failed) => Reply::Started { failed },
-        FenceReply::Stopped(failed) => Reply::Stopped { failed },
-        FenceReply::Receipt(receipt) => Reply::Receipt(receipt),
-        FenceReply::Refused(refusal) => Reply::refused(refusal),
-        FenceReply::Failed(why) => Reply::Error { why },
+    }
+
+    /// Whether it asks no more, and nothing of its runs.
+    pub(super) fn is_finished(&self, client: ClientId) -> bool {
+        self.0
+            .get(&client)
+            .is_some_and(|c| c.finished && !c.joining && !c.testing && !c.reloading && c.reading == 0)
+    }
+
+    /// Whatever somebody is told each new deadline of.
+    pub(super) fn all_watched(&self) -> BTreeSet<Name> {
+        self.0.values().flat_map(|connected| &connected.watched).cloned().collect()
+    }
+
+    /// Who wants to know this.
+    pub(super) fn who(&self, wants: impl Fn(&Client) -> bool) -> Vec<ClientId> {
+        self.0.iter().filter(|(_, connected)| wants(connected)).map(|(client, _)| *client).collect()
+    }
+
+    /// Sends a line. False if the client does not read: then it is cut off.
+    pub(super) fn send(&mut self, client: ClientId, line: String) -> bool {
+        let Some(connected) = self.0.get(&client) else { return true };
+        if connected.outbox.push(line) {
+            return true;
+        }
+        warn!(?client, "disconnected: it does not read what it is told");
+        // Its session may have ended already.
+        let _ = self.0.remove(&client).map(|connected| connected.cut.send(()));
+        false
     }
 }

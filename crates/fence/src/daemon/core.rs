@@ -1,45 +1,69 @@
-//! The loop's state: the pump, and the machine around it.
+//! The loop's state: the pump, the parts around it, and what each event does to them.
 
-use sitegate_deadman::{Order, State};
-use sitegate_fence_client::wire::{Activity, Name, Notice, Reason, Token};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use sitegate_backend::cluster::ClusterEvent;
+use sitegate_backend::program::Environment;
+use sitegate_backend::{leases, on_thread};
+use sitegate_deadman::{Leases, Order, State};
+use sitegate_fence_client::request::{Reply, Request, event_line, reloaded_line, reply_line};
+use sitegate_fence_client::status::{Extended, Joined, NotExtended, ResourceState, TestedResource};
+use sitegate_fence_client::wire::{
+    Activity, CohortId, Deadline, Extension, Incarnation, Name, Notice, Reason, Refusal, Token, Whose,
+};
+use sitegate_fence_config::Config;
 use sitegate_host::few::few;
-use sitegate_sans_io::FencePump;
-use sitegate_sans_io::fence::{ClientId, FenceAction};
+
+use sitegate_host::reload::{self as reload, Allowance, Changes, Outcome, Report};
+use sitegate_sans_io::fence::{ClientId, End, FenceAction, FenceReply};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tracing::{error, info, warn};
 
-use super::asker::Asker;
-use super::ends::Done;
+use super::access::{Peer, Rights};
+use super::bound::Allowed;
+use super::clients::{Client, Clients};
+use super::clusters::Clusters;
+use super::completion::{Completion, Joining, tell};
+use super::connection::FromClient;
 use super::history::{History, is_news};
-use super::looks::Looks;
-use super::machine::Machine;
-use super::plans::Plans;
-use super::readers::Readers;
-use super::runs::{Program, Runs};
-use super::sessions::Sessions;
+use super::joined::{JoinError, JoinedProcesses, killable};
+use super::machine::{Machine, Switches};
+use super::open_files::raise_open_files;
+use super::plan_test::test_plans;
+use super::plans::{NeedsRestart, Plans};
+use super::pump::{self, Pump};
+use super::queries::{EACH_MAX, Queries, Question};
+use super::requester::Requester;
+use super::runs::{Job, Runs};
 use super::site_name::SiteName;
-use crate::leases;
-use crate::pacemaker::{Cluster, Told};
+use super::status::StatusSource;
+use super::status_checks::StatusChecks;
+use super::watchdog_review;
+use crate::programs::variables;
 use crate::publisher::{self, Publisher};
 use crate::records::Records;
 use crate::store::{self, Store};
-use crate::watchdog::Guard;
+use crate::watchdog::WatchdogControl;
 
 const YEAR_NS: u64 = 365 * 86_400 * 1_000_000_000;
 
 #[derive(Debug)]
 pub(super) struct Core {
-    pub(super) pump: FencePump<Asker>,
+    pub(super) pump: Pump,
     pub(super) plans: Plans,
-    pub(super) sessions: Sessions,
-    pub(super) readers: Readers,
+    pub(super) clients: Clients,
+    pub(super) queries: Queries,
     pub(super) history: History,
     pub(super) runs: Runs,
     pub(super) records: Records,
-    pub(super) looks: Looks,
+    pub(super) status_checks: StatusChecks,
+    /// One permit, for the test of plans that runs.
+    pub(super) testing: Arc<Semaphore>,
     pub(super) machine: Machine,
-    /// The cluster of Pacemaker, if this host belongs to one.
-    pub(super) cluster: Cluster,
-    pub(super) watchdog: Guard,
+    pub(super) clusters: Clusters,
+    pub(super) watchdog: WatchdogControl,
     pub(super) site: SiteName,
 }
 
@@ -61,12 +85,12 @@ impl Writers {
 impl Core {
     /// Whether nothing is armed or being fenced.
     pub(super) fn is_idle(&self) -> bool {
-        self.pump.deadman().views().all(|(_, view)| view.state == State::Unarmed)
+        pump::is_idle(&self.pump)
     }
 
     /// Whether it is to take its other part now, in the next process.
-    pub(super) fn starts_anew(&self) -> bool {
-        self.machine.part.next.is_some() && self.pump.is_settled()
+    pub(super) fn must_reexec(&self) -> bool {
+        self.machine.role.next.is_some() && self.pump.is_settled()
     }
 
     /// When [`tick`](Self::tick) is due, on each clock.
@@ -78,18 +102,20 @@ impl Core {
         self.pump.tick(leases::now());
     }
 
-    pub(super) fn done(&mut self, done: Done) {
+    pub(super) fn done(&mut self, done: Completion) {
         match done {
-            Done::Run { resource, run, end } => {
+            Completion::Run { resource, run, end } => {
                 self.runs.ended(run);
                 self.pump.ended(leases::now(), &resource, run, end);
             }
-            Done::Looked { resource, run, found } => self.looked(&resource, run, found),
-            Done::Told(Told::Revoked(tenures)) => self.revoked(tenures),
-            Done::Told(Told::Granted(resource)) => self.machine.started(&resource),
-            Done::Joined(joining, moved) => self.joined(joining, moved),
-            Done::Tested(asker, resources) => self.tested(asker, resources),
-            Done::Read(askers, lines) => self.readers_answered(&askers, lines),
+            Completion::Status { resource, run, found } => {
+                self.status_checks.end(&mut self.pump, &resource, run, found);
+            }
+            Completion::Cluster(ClusterEvent::Revoked(tenures)) => self.revoked(tenures),
+            Completion::Cluster(ClusterEvent::Granted(resource)) => self.machine.started(&resource),
+            Completion::Joined(joining, moved) => self.joined(joining, moved),
+            Completion::Tested(requester, resources) => self.tested(requester, resources),
+            Completion::Read(requesters, lines) => self.queries_answered(&requesters, lines),
         }
     }
 
@@ -136,30 +162,82 @@ impl Core {
                 FenceAction::WithdrawAll => writers.publisher.withdraw_all(),
                 FenceAction::Begin(order) => self.begin(order),
                 FenceAction::Cancel(run) => self.runs.give_up(run),
-                FenceAction::Reply(asker, answer) => self.answer(asker, answer),
+                FenceAction::Reply(requester, answer) => self.answer(requester, answer),
                 FenceAction::Tell(notice) => self.notice(&notice),
                 FenceAction::TellExtended(cohorts) => self.tell_extended(&cohorts),
             }
         }
         self.runs.programs.containment.striker().release();
         self.history.log();
-        self.take_up_what_comes();
+        if !self.plans.deferred.is_empty() {
+            self.take_up_deferred(&Allowed::new());
+        }
     }
 
     fn begin(&mut self, order: Order) {
+        let (config, site) = (&self.plans.config, &self.site);
+        let job = |run, name: Name, token| Job {
+            run,
+            resource: &config.resources[&name],
+            name,
+            token,
+            site: site.get(),
+        };
         match order {
-            Order::Kill { run, resource, until, .. } => self.kill(run, resource, until),
+            Order::Kill { run, resource, until, .. } => self.runs.kill(run, resource, until),
             Order::Level { run, resource, token, reason, level } => {
-                self.run_level(run, resource, token, reason, level);
+                let has_restarted = self.machine.has_restarted(&resource, token);
+                let mut switches = Switches {
+                    records: &self.records,
+                    restarter: &self.machine.restarter,
+                    watchdog: &mut self.watchdog,
+                };
+                self.runs.level(job(run, resource, token), level, reason, has_restarted, &mut switches);
             }
-            Order::Start { run, resource, token, deadline } => {
-                self.run_program(Program::Start, run, resource, token, deadline);
-            }
+            Order::Start { run, resource, token, deadline } => match &config.resources[&resource].start {
+                Some(hook) => self.runs.start(job(run, resource, token), hook, deadline),
+                None => self.pump.ended(leases::now(), &resource, run, End::Start(Ok(()))),
+            },
             Order::Stop { run, resource, token, deadline } => {
-                self.run_program(Program::Stop, run, resource, token, deadline);
+                let joined = self.joined_processes(&resource);
+                self.runs.stop(job(run, resource, token), deadline, joined);
             }
             Order::Cancel { run } => self.runs.give_up(run),
         }
+    }
+
+    /// Runs the `status` hooks of the resources that are not armed.
+    pub(super) fn check_statuses(&mut self) {
+        let launcher = self.runs.launcher(self.site.get());
+        self.status_checks.begin(&self.plans.config, &self.pump, &launcher, &self.runs.done);
+    }
+
+    /// Tests the plan of one resource or of all. One test at a time: it is for people.
+    pub(super) fn test(&mut self, requester: Requester, resource: Option<&Name>) {
+        if resource.is_some_and(|name| !self.plans.config.resources.contains_key(name)) {
+            return self.reply(requester, &Reply::refused(Refusal::UnknownResource));
+        }
+        let Ok(place) = Arc::clone(&self.testing).try_acquire_owned() else {
+            let why = "another test runs: wait for its end".to_owned();
+            return self.reply(requester, &Reply::Error { why });
+        };
+        if let Some(connected) = self.clients.get_mut(requester.client) {
+            connected.testing = true;
+        }
+        let tests =
+            test_plans(&self.plans.config, &self.pump, &self.runs.launcher(self.site.get()), resource);
+        let done = self.runs.done.clone();
+        tokio::spawn(async move {
+            tell(&done, Completion::Tested(requester, tests.await)).await;
+            drop(place);
+        });
+    }
+
+    pub(super) fn tested(&mut self, requester: Requester, resources: Vec<TestedResource>) {
+        if let Some(connected) = self.clients.get_mut(requester.client) {
+            connected.testing = false;
+        }
+        self.reply(requester, &Reply::Tested { resources });
     }
 
     /// Another node has taken the tickets away, and nothing runs by them any more: these tenures are over, and whoever holds them learns that.
@@ -177,7 +255,7 @@ impl Core {
             );
         }
         for (resource, token) in tenures {
-            let nobody = Asker::new(ClientId(0), None);
+            let nobody = Requester::new(ClientId(0), None);
             let reason = Reason::new("revoked-elsewhere").expect("words are a reason");
             self.pump.fence(leases::now(), nobody, resource, token, reason);
         }
@@ -187,12 +265,12 @@ impl Core {
         if let Notice::Receipt(receipt) = notice {
             self.watchdog.spare(&receipt.resource);
             self.machine.receipted(receipt);
-            self.cluster.opened(&receipt.resource, None);
+            self.clusters.set_token(&receipt.resource, None);
         }
         if let Notice::Armed { resource, token, .. } = notice {
             self.machine.started(resource);
-            self.cluster.of_site(self.site.get());
-            self.cluster.opened(resource, Some(*token));
+            self.clusters.set_site(self.site.get().as_ref());
+            self.clusters.set_token(resource, Some(*token));
         }
         if matches!(notice, Notice::Armed { .. } | Notice::Fencing { .. } | Notice::Receipt(_)) {
             self.watchdog.review_soon();
@@ -202,10 +280,6 @@ impl Core {
             self.history.note(notice);
         }
         self.tell(notice, news);
-    }
-
-    pub(super) fn is_unarmed(&self, name: &Name) -> bool {
-        self.pump.view(name).is_some_and(|view| view.state == State::Unarmed)
     }
 
     /// Leaves things as the next process needs them. Unless that begins at once, tells the log what stays behind, and until when.
@@ -236,4 +310,521 @@ impl Core {
             None => info!("ending; nothing is armed"),
         }
     }
+
+    /// Pets the watchdog, unless a fence is overdue.
+    pub(super) fn keep_watchdog(&mut self) {
+        watchdog_review::review(&mut self.watchdog, &self.plans.config, &self.pump, &self.machine);
+    }
+
+    pub(super) fn resume_watchdog(&mut self, leases: &Leases) {
+        watchdog_review::resume(&mut self.watchdog, &self.plans.config, leases);
+        self.keep_watchdog();
+    }
+
+    fn status_source(&self) -> StatusSource<'_> {
+        let containment = self.runs.programs.containment.name();
+        StatusSource {
+            pump: &self.pump,
+            config: &self.plans.config,
+            machine: &self.machine,
+            site: &self.site,
+            containment,
+        }
+    }
 }
+
+/// Requests of clients.
+impl Core {
+    /// `room` is its share of what all clients of its kind may ask at once, until it is done with.
+    pub(super) fn request(&mut self, requester: Requester, request: Request, room: OwnedSemaphorePermit) {
+        if let Request::Arm { resource, .. } | Request::Fence { resource, .. } = &request {
+            self.status_checks.forget(resource);
+        }
+        match request {
+            Request::Hello { site, watch } => self.hello(requester, site, watch, room),
+            Request::Quiet {} => {
+                if let Some(connected) = self.clients.get_mut(requester.client) {
+                    connected.quiet = true;
+                }
+                self.reply(requester, &Reply::Said {});
+            }
+            Request::Status {} if self.is_site_daemon(requester) => self.show(requester),
+            Request::Deadlines {} => {
+                let deadlines = Reply::Deadlines(self.status_source().deadlines());
+                self.reply(requester, &deadlines);
+            }
+            Request::Status {} => self.read(requester, Question::Status, room),
+            Request::Watch { resource } => self.watch(requester, resource),
+            Request::Join { resource } => self.join(requester, resource),
+            Request::Say { resource, attributes } => {
+                self.clusters.set_attributes(&self.plans.config, &resource, attributes);
+                self.reply(requester, &Reply::Said {});
+            }
+            Request::Seat { here } => self.seat(requester, here),
+            Request::Test { resource } => self.test(requester, resource.as_ref()),
+            Request::History { resource, limit } => {
+                self.read(requester, Question::History { resource, limit }, room);
+            }
+            Request::Arm { resource, token, deadline, incarnation } => {
+                self.hold_strike(&resource);
+                if let Err(why) = self.watchdog.ensure_running() {
+                    let why = format!("nothing can be armed without the watchdog: {why}");
+                    return self.reply(requester, &Reply::Error { why });
+                }
+                let requester =
+                    Requester { nothing_to_start: self.has_nothing_to_start(&resource), ..requester };
+                self.pump.arm(leases::now(), requester, resource.clone(), token, deadline, incarnation);
+                if requester.nothing_to_start {
+                    self.pump.skip_start(&resource);
+                }
+            }
+            Request::Extend { incarnation, set } => self.extend(requester, incarnation, &set),
+            Request::Start { resource, token } => self.pump.start(leases::now(), requester, resource, token),
+            Request::Stop { resource, token } => self.pump.stop(leases::now(), requester, resource, token),
+            Request::Fence { resource, token, reason } => {
+                self.pump.fence(leases::now(), requester, resource, token, reason);
+            }
+        }
+    }
+
+    /// After a `stop` there is: nobody can join until `start` has been asked for.
+    fn has_nothing_to_start(&self, name: &Name) -> bool {
+        let state = self.pump.view(name).map(|view| view.state);
+        matches!(state, Some(State::Unarmed | State::Armed { activity: Activity::Started, .. }))
+            && self.plans.config.resources.get(name).is_some_and(|resource| resource.start.is_none())
+    }
+
+    /// Whether `requester` may do everything and watches, as a site daemon does: it is shown how everything stands at once, and what it is
+    /// told from then on follows from that.
+    fn is_site_daemon(&self, requester: Requester) -> bool {
+        let is_site_daemon =
+            |connected: &Client| connected.watches && connected.peer.rights == Rights::Everything;
+        self.clients.get(requester.client).is_some_and(is_site_daemon)
+    }
+
+    pub(super) fn show(&mut self, requester: Requester) {
+        let status = Reply::Status(self.status_source().status());
+        self.reply(requester, &status);
+    }
+
+    fn hello(&mut self, requester: Requester, site: Option<Name>, watch: bool, room: OwnedSemaphorePermit) {
+        let Some(connected) = self.clients.get_mut(requester.client) else { return };
+        connected.watches = watch;
+        if site.is_none() && !self.is_site_daemon(requester) {
+            return self.read(requester, Question::Status, room);
+        }
+        let config = &self.plans.config;
+        if let Some(site) =
+            site.filter(|site| config.site.is_none() && self.site.get().as_ref() != Some(site))
+        {
+            info!(%site, "the site's name, as a client says");
+            self.site.set(site);
+            self.site.remember(&config.state_dir);
+        }
+        self.show(requester);
+    }
+
+    /// `sitegated` runs here, or somewhere else.
+    pub(super) fn seat(&mut self, requester: Requester, here: bool) {
+        let roster = &self.plans.config.roster;
+        if roster.is_shared() && self.machine.role.is_seat != here {
+            if here && !roster.nodes.contains(&roster.here) {
+                let why = format!(
+                    "`nodes` in fenced.toml does not have {}, this host: add it, or write `node` if the cluster has another name for it",
+                    roster.here
+                );
+                return self.reply(requester, &Reply::Error { why });
+            }
+            if self.machine.role.next.is_none() {
+                info!(here, "sitegated runs on another node than before: starting anew");
+            }
+            self.machine.role.next = Some(here);
+        } else {
+            self.machine.role.next = None;
+        }
+        self.show(requester);
+    }
+
+    fn extend(&mut self, requester: Requester, incarnation: Incarnation, set: &[Extension]) {
+        for extension in set {
+            match &extension.whose {
+                Whose::Each(resources) | Whose::Together(resources) => {
+                    resources.iter().for_each(|(resource, _)| self.hold_strike(resource));
+                }
+                Whose::Cohort(id) => self.runs.programs.containment.striker().hold_cohort(*id),
+            }
+        }
+        // Read after all strikes are held: what has passed by now is not extended.
+        self.pump.extend(leases::now(), requester, incarnation, set);
+    }
+
+    fn hold_strike(&self, resource: &Name) {
+        self.runs.programs.containment.striker().hold(resource);
+    }
+}
+
+/// Connections, replies and notices.
+impl Core {
+    pub(super) fn client(&mut self, message: FromClient) {
+        match message {
+            FromClient::Connected { client, peer, outbox, cut } => {
+                self.clients.connected(client, peer, outbox, cut);
+            }
+            FromClient::Request { client, id, request, room } => {
+                let requester = Requester::new(client, id);
+                match self.clients.get(client).map(|connected| connected.peer) {
+                    Some(Peer { rights, .. }) if rights.permit(&request) => {
+                        self.request(requester, request, room);
+                    }
+                    Some(Peer { uid, .. }) => {
+                        self.reply(requester, &Reply::refused(Refusal::NotAllowed { uid }));
+                    }
+                    // It was cut off with requests on their way, and nobody knows any more what it may ask for.
+                    None => {}
+                }
+            }
+            FromClient::Reload { client, request, .. } => self.reload_request(client, &request),
+            FromClient::Finished { client } => {
+                self.clients.finished(client);
+                self.close_if_finished(client);
+            }
+            FromClient::Gone { client } => {
+                self.clients.remove(client);
+                self.pump.gone(client);
+            }
+        }
+    }
+
+    pub(super) fn tell_watchers(&mut self, line: &str) {
+        for client in self.clients.who(|connected| connected.watches) {
+            self.send(client, line.to_owned());
+        }
+    }
+
+    /// From now on `requester` is told all of one resource.
+    pub(super) fn watch(&mut self, requester: Requester, resource: Name) {
+        let Some(watched) = self.status_source().watched(&resource) else {
+            return self.reply(requester, &Reply::refused(Refusal::UnknownResource));
+        };
+        if let Some(connected) = self.clients.get_mut(requester.client) {
+            connected.watched.insert(resource);
+        }
+        self.reply(requester, &Reply::Watched(Box::new(watched)));
+    }
+
+    /// Tells what happened to a resource to those who want to know; `news` to those who watch all.
+    pub(super) fn tell(&mut self, notice: &Notice, news: bool) {
+        let resource = notice.resource();
+        let routine =
+            matches!(notice, Notice::Armed { .. } | Notice::Started { .. } | Notice::Stopped { .. });
+        let told = self.clients.who(|connected| {
+            (news && connected.watches && !(routine && connected.quiet))
+                || connected.watched.contains(resource)
+        });
+        if told.is_empty() {
+            return;
+        }
+        if let Ok(line) = event_line(notice) {
+            told.into_iter().for_each(|client| self.send(client, line.clone()));
+        }
+    }
+
+    /// Tells those who watch a resource of these cohorts its new deadline.
+    pub(super) fn tell_extended(&mut self, cohorts: &[CohortId]) {
+        for resource in self.clients.all_watched() {
+            let deadman = self.pump.deadman();
+            let is_extended = deadman.cohort_of(&resource).is_some_and(|id| cohorts.contains(&id));
+            if let Some(State::Armed { token, deadline, .. }) =
+                deadman.view(&resource).filter(|_| is_extended).map(|view| view.state)
+            {
+                self.tell(&Notice::Extended { resource, token, deadline }, false);
+            }
+        }
+    }
+
+    pub(super) fn answer(&mut self, requester: Requester, answer: FenceReply) {
+        self.reply(requester, &reply_of(requester, answer));
+    }
+
+    pub(super) fn reply(&mut self, requester: Requester, reply: &Reply) {
+        if let Ok(line) = reply_line(requester.id, reply) {
+            self.send(requester.client, line);
+        }
+        self.close_if_finished(requester.client);
+    }
+
+    pub(super) fn send(&mut self, client: ClientId, line: String) {
+        if !self.clients.send(client, line) {
+            self.pump.gone(client);
+        }
+    }
+
+    /// A client that asks no more is let go once nothing is left to tell it.
+    pub(super) fn close_if_finished(&mut self, client: ClientId) {
+        if self.clients.is_finished(client) && !self.pump.owes(client) {
+            self.clients.remove(client);
+        }
+    }
+}
+
+/// Queries for status and history. The loop takes one snapshot for several, and a thread of its own serializes the answers, so that no
+/// deadline waits for more than one snapshot.
+impl Core {
+    /// Has `requester` answered soon.
+    pub(super) fn read(&mut self, requester: Requester, question: Question, room: OwnedSemaphorePermit) {
+        let Some(connected) = self.clients.get_mut(requester.client) else { return };
+        if connected.reading >= EACH_MAX {
+            let why = format!("{EACH_MAX} of your questions wait already: read the answers first");
+            return self.reply(requester, &Reply::Error { why });
+        }
+        connected.reading += 1;
+        self.queries.add(requester, question, room);
+    }
+
+    /// Begins to answer some of those who wait, unless others are being answered.
+    pub(super) fn answer_queries(&mut self) {
+        let clients = &self.clients;
+        let asked = self.queries.next(|client| clients.get(client).is_some());
+        if asked.is_empty() {
+            return;
+        }
+        let requesters: Vec<Requester> = asked.iter().map(|query| query.requester).collect();
+        let (status, history) = (Reply::Status(self.status_source().status()), self.history.clone());
+        let write = move || asked.iter().map(|query| query.answer(&status, &history)).collect();
+        match on_thread("readers", write) {
+            Ok(written) => {
+                self.queries.writing = true;
+                let done = self.runs.done.clone();
+                tokio::spawn(async move {
+                    let lines = written.await.unwrap_or_default();
+                    tell(&done, Completion::Read(requesters, lines)).await;
+                });
+            }
+            Err(error) => {
+                let why = format!("this machine gives no thread to answer with: {error}");
+                let line =
+                    |requester: &Requester| reply_line(requester.id, &Reply::Error { why: why.clone() });
+                let lines = requesters.iter().filter_map(|requester| line(requester).ok()).collect();
+                self.queries_answered(&requesters, lines);
+            }
+        }
+    }
+
+    /// Their answers are written down.
+    pub(super) fn queries_answered(&mut self, requesters: &[Requester], lines: Vec<String>) {
+        self.queries.writing = false;
+        for (requester, line) in requesters.iter().zip(lines) {
+            self.send(requester.client, line);
+        }
+        for requester in requesters {
+            if let Some(connected) = self.clients.get_mut(requester.client) {
+                connected.reading -= 1;
+            }
+            self.close_if_finished(requester.client);
+        }
+    }
+}
+
+/// Joining (docs/clients.md, "Joining"). A process is registered, then moved, and then the lease is checked again. A fence that began
+/// in between finds the process registered, because the loop that begins fences is the one that registers.
+impl Core {
+    pub(super) fn join(&mut self, requester: Requester, resource: Name) {
+        let joining = match self.register(requester, resource) {
+            Ok(joining) => joining,
+            Err(error) => return self.reply(requester, &error.into()),
+        };
+        if let Some(connected) = self.clients.get_mut(requester.client) {
+            connected.joining = true;
+        }
+        let (containment, done) = (self.runs.programs.containment.clone(), self.runs.done.clone());
+        tokio::spawn(async move {
+            let Joining { resource, process, .. } = joining.clone();
+            let moved = match on_thread("join", move || containment.move_in(&resource, process)) {
+                Ok(moved) => moved.await.map_or(Ok(()), |moved| moved.map_err(JoinError::containment)),
+                Err(error) => Err(JoinError::Thread(error)),
+            };
+            tell(&done, Completion::Joined(joining, moved)).await;
+        });
+    }
+
+    /// Makes sure that a fence that begins from now on kills whoever asks.
+    fn register(&self, requester: Requester, resource: Name) -> Result<Joining, JoinError> {
+        // Gone: nobody hears the answer.
+        let connected = self.clients.get(requester.client).ok_or(Refusal::NotArmed)?;
+        let Peer { uid, process, .. } = connected.peer;
+        if connected.joining {
+            // There is one process to a connection; a flood of these makes no flood of threads.
+            return Err(JoinError::Busy);
+        }
+        let configured = self.plans.config.resources.get(&resource).ok_or(Refusal::UnknownResource)?;
+        if !configured.join.as_ref().is_some_and(|join| join.uid.contains(&uid)) {
+            return Err(Refusal::NotAllowed { uid }.into());
+        }
+        let (token, _) = self.valid_lease(&resource)?;
+        let process = process.ok_or(JoinError::Invisible)?;
+        let process = killable(process, uid)?;
+        let taken = self.runs.programs.containment.register(&resource, process);
+        let new = taken.map_err(JoinError::containment)?;
+        Ok(Joining { requester, resource, process, new, token })
+    }
+
+    pub(super) fn joined(&mut self, joining: Joining, moved: Result<(), JoinError>) {
+        let Joining { requester, resource, process, new, token } = joining;
+        if let Some(connected) = self.clients.get_mut(requester.client) {
+            connected.joining = false;
+        }
+        if let Err(error) = moved {
+            if new {
+                self.runs.programs.containment.unregister(&resource, process);
+            }
+            return self.reply(requester, &error.into());
+        }
+        let reply = match self.valid_lease(&resource) {
+            Ok((armed, deadline)) if armed == token => {
+                info!(ticket = %resource, token = token.0, pid = process.pid, "a process has joined");
+                Reply::Joined(self.terms(&resource, token, deadline))
+            }
+            // The fence that has ended the tenure it was registered for kills it, or has.
+            Ok((armed, _)) => Reply::refused(Refusal::ArmedOtherwise { armed }),
+            Err(refusal) => Reply::refused(refusal),
+        };
+        self.reply(requester, &reply);
+    }
+
+    /// Token and deadline under which something may be started now.
+    fn valid_lease(&self, resource: &Name) -> Result<(Token, Deadline), Refusal> {
+        let view = self.pump.view(resource).ok_or(Refusal::UnknownResource)?;
+        match view.state {
+            ResourceState::Armed { activity: Activity::Stopping | Activity::Stopped, .. } => {
+                Err(Refusal::Stopping)
+            }
+            // The loop has not got to it yet.
+            ResourceState::Armed { token, deadline, .. } if deadline.has_passed(leases::now()) => {
+                Err(Refusal::BeingFenced { fencing: token })
+            }
+            ResourceState::Armed { token, deadline, .. } => Ok((token, deadline)),
+            ResourceState::Fencing { token, .. } => Err(Refusal::BeingFenced { fencing: token }),
+            ResourceState::Unarmed | ResourceState::Arming { .. } => Err(Refusal::NotArmed),
+        }
+    }
+
+    fn terms(&self, resource: &Name, token: Token, deadline: Deadline) -> Joined {
+        let reason = Reason::new("join").expect("a word is a reason");
+        let known = Environment { site: self.site.get(), reason, deadline };
+        let mark = self.runs.programs.containment.mark_of_joined(resource);
+        let environment: BTreeMap<String, String> = variables(resource, token, &known)
+            .into_iter()
+            .chain([(sitegate_host::sweep::MARK_VARIABLE.to_owned(), mark)])
+            .collect();
+        Joined { token, deadline, environment }
+    }
+
+    /// What `stop` has to do beside its program: those that have joined, and how long they may take to end.
+    pub(super) fn joined_processes(&self, resource: &Name) -> JoinedProcesses {
+        let join = self.plans.config.resources.get(resource).and_then(|configured| configured.join.as_ref());
+        // Who may join may have been taken out of the file since.
+        let within = join.map_or(Duration::ZERO, |join| join.within);
+        JoinedProcesses { processes: self.runs.programs.containment.joined(resource), within }
+    }
+}
+
+/// Reloads.
+impl Core {
+    /// Puts another configuration in force, and reports the differences. After an error nothing has changed.
+    pub(super) fn reload(&mut self, new: Config) -> Result<Report, NeedsRestart> {
+        let changes = self.plans.replace(&mut self.pump, new)?;
+        if let Some(site) = &self.plans.config.site {
+            self.site.set(site.clone());
+        }
+        self.resources_changed();
+        let report = self.plans.report(&self.pump, changes);
+        if !report.changes.is_empty() {
+            self.tell_of_reload();
+        }
+        Ok(report)
+    }
+
+    /// Puts the deferred changes in force that fit `leases`.
+    fn allow(&mut self, leases: &[Allowance]) -> Report {
+        let armed = leases.iter().filter_map(|(name, token, ms)| {
+            let name = Name::new(name).ok()?;
+            let state = self.pump.view(&name)?.state;
+            matches!(state, State::Armed { token: armed, .. } if armed.0 == *token)
+                .then(|| (name, Duration::from_millis(*ms)))
+        });
+        let changes = self.take_up_deferred(&armed.collect());
+        self.plans.report(&self.pump, changes)
+    }
+
+    fn take_up_deferred(&mut self, allowed: &Allowed) -> Changes {
+        let Some(changes) = self.plans.take_up_deferred(&mut self.pump, allowed) else {
+            return Changes::default();
+        };
+        self.resources_changed();
+        self.tell_of_reload();
+        changes
+    }
+
+    fn resources_changed(&self) {
+        raise_open_files(&self.plans.config);
+        self.clusters.set_tickets(&self.plans.config);
+    }
+
+    /// Those who watch learn what can be armed now, and how long fencing it takes.
+    fn tell_of_reload(&mut self) {
+        match reloaded_line(&self.status_source().status()) {
+            Ok(line) => self.tell_watchers(&line),
+            Err(error) => warn!("cannot tell clients of the reload: {error}"),
+        }
+    }
+
+    /// Only clients that may arm and fence may reload. Users who may only join a resource may not.
+    pub(super) fn reload_request(&mut self, client: ClientId, request: &reload::Request) {
+        let Some(connected) = self.clients.get_mut(client) else { return };
+        let outcome = match request {
+            _ if connected.peer.rights != Rights::Everything => Outcome::Forbidden {
+                why: format!("user {} may not reload sitegate-fenced", connected.peer.uid),
+            },
+            reload::Request::Reload {} if connected.reloading => {
+                Outcome::Refused { why: "a reload is already under way on this connection".to_owned() }
+            }
+            reload::Request::Reload {} => {
+                connected.reloading = true;
+                return self.plans.reloads_asked.push(client);
+            }
+            reload::Request::Allow { leases } => Outcome::Reloaded(self.allow(leases)),
+        };
+        self.answer_reload(client, &outcome);
+    }
+
+    pub(super) fn answer_reload(&mut self, client: ClientId, outcome: &Outcome) {
+        if let Ok(line) = serde_json::to_string(outcome) {
+            self.send(client, line + "\n");
+        }
+        self.close_if_finished(client);
+    }
+}
+
+fn reply_of(requester: Requester, answer: FenceReply) -> Reply {
+    match answer {
+        FenceReply::Armed(deadline) => {
+            Reply::Armed { deadline, nothing_to_start: requester.nothing_to_start }
+        }
+        FenceReply::Extended(extended) => {
+            let refused = extended.refused.into_iter().map(|(resource, token, refusal)| {
+                let why = refusal.to_string();
+                NotExtended { resource, token, refusal, why }
+            });
+            let (cohorts, unknown) = (extended.cohorts, extended.unknown);
+            Reply::Extended(Extended { refused: refused.collect(), cohorts, unknown })
+        }
+        FenceReply::Started(failed) => Reply::Started { failed },
+        FenceReply::Stopped(failed) => Reply::Stopped { failed },
+        FenceReply::Receipt(receipt) => Reply::Receipt(receipt),
+        FenceReply::Refused(refusal) => Reply::refused(refusal),
+        FenceReply::Failed(why) => Reply::Error { why },
+    }
+}
+
+#[cfg(test)]
+mod tests;

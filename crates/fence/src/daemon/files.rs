@@ -1,11 +1,7 @@
 //! Corrects the modes of files that an earlier release created under its umask.
 
-use std::path::Path;
-
+use sitegate_fence_config::Config;
 use sitegate_host::modes::{PRIVATE_FILE, PUBLIC_DIRECTORY, PUBLIC_FILE, correct, correct_directory};
-
-use crate::config::Config;
-use crate::systemd::ticket;
 
 /// The files by name, because the configured directories may also hold files that are not ours.
 const PUBLIC_IN_RUNTIME_DIR: [&str; 6] =
@@ -23,7 +19,4 @@ pub(super) fn correct_modes(config: &Config) {
         names.iter().for_each(|name| correct(&directory.join(name), mode));
     }
     correct_directory(&config.runtime_dir.join("leases.d"), PUBLIC_DIRECTORY, PUBLIC_FILE);
-    if config.resources.values().any(|resource| !resource.units().is_empty()) {
-        correct_directory(Path::new(ticket::DIRECTORY), PUBLIC_DIRECTORY, PUBLIC_FILE);
-    }
 }

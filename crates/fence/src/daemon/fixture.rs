@@ -4,65 +4,74 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use sitegate_backend::cluster::ClusterSetup;
+use sitegate_backend::leases;
 use sitegate_deadman::{Deadman, Leases};
 use sitegate_fence_client::wire::{Name, Reason, Token};
+use sitegate_fence_config::{ContainmentChoice, parse};
 use sitegate_host::diagnostic::Source;
 use sitegate_sans_io::FencePump;
 use sitegate_sans_io::fence::ClientId;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::access::{Peer, Rights};
-use super::asker::Asker;
+use super::clients::Clients;
+use super::clusters::Clusters;
+use super::completion::{COMPLETIONS_MAX, Completion};
+use super::connection::{Line, OUT_BYTES_MAX, Outbox};
 use super::core::{Core, Writers};
-use super::ends::{Done, ENDS_MAX};
 use super::history::History;
-use super::looks::Looks;
 use super::machine::Machine;
-use super::part::Part;
+use super::node_role::NodeRole;
 use super::plans::Plans;
-use super::readers::Readers;
+use super::queries::Queries;
+use super::requester::Requester;
 use super::runs::Runs;
-use super::session::{Line, OUT_BYTES_MAX, Outbox};
-use super::sessions::Sessions;
 use super::site_name::SiteName;
-use crate::config::{Config, ContainmentChoice};
+use super::status_checks::StatusChecks;
 use crate::containment::Containment;
 use crate::journal::Journal;
-use crate::leases;
-use crate::pacemaker::Cluster;
 use crate::programs::{Places, Programs};
 use crate::publisher::Publisher;
 use crate::reboot::Restarter;
 use crate::records::Records;
 use crate::store::Store;
-use crate::watchdog::Guard;
+use crate::watchdog::WatchdogControl;
 
-pub(super) fn core(dir: &Path, text: &str, restarter: Restarter) -> (Core, mpsc::Receiver<Done>) {
-    let config = Config::from_source(&Source::new("fenced.toml", text)).unwrap();
+pub(super) fn core(dir: &Path, text: &str, restarter: Restarter) -> (Core, mpsc::Receiver<Completion>) {
+    let config = parse(&Source::new("fenced.toml", text), &crate::backends::registry()).unwrap();
     let schedules =
         config.resources.iter().map(|(n, r)| (n.clone(), r.plan.schedule(config.kill_within))).collect();
     let deadman = Deadman::recover(leases::now(), 1, schedules, [].into(), &Leases::new());
     let containment = Containment::set_up(&ContainmentChoice::Tree, dir, dir).unwrap();
     let (leases, kill_within) = (dir.join(leases::FILE_NAME), config.kill_within);
-    let cluster = Cluster::start(leases.clone(), config.roster.clone(), "acme", true, Box::new(|_| {}));
+    let setup = ClusterSetup {
+        config_file: dir.join("fenced.toml"),
+        leases: leases.clone(),
+        roster: config.roster.clone(),
+        is_seat: true,
+        notify: Arc::new(|_| {}),
+    };
+    let clusters = Clusters::join(&config.backends, &setup);
     let programs = Programs { containment, leases, kill_within, places: Places::default() };
-    let (done, ends) = mpsc::channel(ENDS_MAX);
+    let (done, ends) = mpsc::channel(COMPLETIONS_MAX);
     let core = Core {
         pump: FencePump::new(deadman),
-        sessions: Sessions::new(),
-        readers: Readers::default(),
+        clients: Clients::new(),
+        queries: Queries::default(),
         history: History::new([]),
         runs: Runs::new(programs, done),
         records: Records::new(),
-        looks: Looks::new(),
+        status_checks: StatusChecks::new(),
+        testing: Arc::new(Semaphore::new(1)),
         machine: Machine {
             boot_id: "this boot".to_owned(),
             restarted: BTreeMap::new(),
             restarter,
-            part: Part::read(dir, dir, &config.roster).unwrap(),
+            role: NodeRole::read(dir, dir, &config.roster).unwrap(),
         },
-        cluster,
-        watchdog: Guard::new(dir, "this boot", config.watchdog.clone()),
+        clusters,
+        watchdog: WatchdogControl::new(dir, "this boot", config.watchdog.clone()),
         site: SiteName::new(None, dir),
         plans: Plans::new(config),
     };
@@ -78,13 +87,13 @@ pub(super) fn writers(dir: &Path, journal: Journal) -> Writers {
 pub(super) fn connect(core: &mut Core, client: ClientId) -> mpsc::Receiver<Line> {
     let (outbox, told) = Outbox::new(Arc::new(Semaphore::new(OUT_BYTES_MAX)));
     let peer = Peer { uid: 0, process: None, rights: Rights::Everything };
-    core.sessions.connected(client, peer, outbox, oneshot::channel().0);
+    core.clients.connected(client, peer, outbox, oneshot::channel().0);
     told
 }
 
 /// Somebody orders a fence.
 pub(super) fn fence(core: &mut Core, resource: &Name, token: Token) {
-    let nobody = Asker::new(ClientId(0), None);
+    let nobody = Requester::new(ClientId(0), None);
     core.pump.fence(leases::now(), nobody, resource.clone(), token, Reason::not_receipted());
 }
 

@@ -16,7 +16,7 @@ const EVENTS_MAX: usize = 1000;
 pub(super) struct History {
     entries: VecDeque<HistoryEntry>,
     /// What the log does not say yet.
-    unsaid: Vec<Notice>,
+    unlogged: Vec<Notice>,
 }
 
 impl History {
@@ -25,12 +25,12 @@ impl History {
             unix_ms: receipt.proof.unix_ms,
             event: Notice::Receipt(receipt),
         };
-        Self { entries: receipts.into_iter().map(entry).collect(), unsaid: Vec::new() }
+        Self { entries: receipts.into_iter().map(entry).collect(), unlogged: Vec::new() }
     }
 
     /// Notes an event, also for the log.
     pub(super) fn note(&mut self, notice: &Notice) {
-        self.unsaid.push(notice.clone());
+        self.unlogged.push(notice.clone());
         self.entries.push_back(HistoryEntry { unix_ms: unix_ms(), event: notice.clone() });
         if self.entries.len() > EVENTS_MAX {
             self.entries.pop_front();
@@ -39,7 +39,7 @@ impl History {
 
     /// Writes what was noted to the log: the same about many resources is one line.
     pub(super) fn log(&mut self) {
-        for (notice, others) in lines(&take(&mut self.unsaid)) {
+        for (notice, others) in lines(&take(&mut self.unlogged)) {
             log(notice, &others);
         }
     }

@@ -1,11 +1,9 @@
 //! The socket: made at the start, or, where that fails while something is armed, as soon as it can be made.
 
-use std::fs;
-use std::io;
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
-use std::thread;
 use std::time::Duration;
+use std::{fs, io, thread};
 
 use sitegate_host::modes;
 use tokio::net::{UnixListener, UnixStream};
@@ -15,8 +13,8 @@ use tracing::info;
 
 use super::access::{Gate, admit_users};
 use super::admission::accept;
+use super::connection::FromClient;
 use super::error::DaemonError;
-use super::session::FromClient;
 
 /// How long to wait before trying again to make a socket.
 const TRY_AGAIN: Duration = Duration::from_secs(1);

@@ -1,11 +1,15 @@
 //! The machine as a whole: its part in the cluster, restarting it, and whether that has happened.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use sitegate_backend::{BackendError, BoxFuture, RebootMethod};
 use sitegate_fence_client::wire::{Name, Receipt, Token};
 
-use super::part::Part;
+use super::node_role::NodeRole;
 use crate::reboot::Restarter;
+use crate::records::Records;
+use crate::watchdog::WatchdogControl;
 
 #[derive(Debug)]
 pub(super) struct Machine {
@@ -13,10 +17,15 @@ pub(super) struct Machine {
     /// Tokens that were armed in an earlier boot of the machine, and have had no receipt since.
     pub(super) restarted: BTreeMap<Name, Token>,
     pub(super) restarter: Restarter,
-    pub(super) part: Part,
+    pub(super) role: NodeRole,
 }
 
 impl Machine {
+    /// Whether the machine has restarted since `resource` was armed under `token`.
+    pub(super) fn has_restarted(&self, resource: &Name, token: Token) -> bool {
+        self.restarted.get(resource) == Some(&token)
+    }
+
     /// It may have been started in this boot: a restart before that proves nothing any more.
     pub(super) fn started(&mut self, resource: &Name) {
         self.restarted.remove(resource);
@@ -25,5 +34,31 @@ impl Machine {
     /// What is found running under the same token from now on was started after the machine had restarted.
     pub(super) fn receipted(&mut self, receipt: &Receipt) {
         self.restarted.retain(|resource, token| *resource != receipt.resource || *token > receipt.token);
+    }
+}
+
+/// What a level that ends the machine is given.
+pub(super) struct Switches<'a> {
+    pub(super) records: &'a Records,
+    pub(super) restarter: &'a Restarter,
+    pub(super) watchdog: &'a mut WatchdogControl,
+}
+
+impl sitegate_backend::Machine for Switches<'_> {
+    fn reboot(
+        &self,
+        resource: &Name,
+        method: RebootMethod,
+        record_within: Duration,
+    ) -> BoxFuture<BackendError> {
+        let (recorded, restarter) = (self.records.recorded(resource, record_within), self.restarter.clone());
+        Box::pin(async move {
+            recorded.await;
+            BackendError::other(restarter.restart(method).await)
+        })
+    }
+
+    fn trip_watchdog(&mut self, resource: Name) {
+        self.watchdog.trip(resource);
     }
 }

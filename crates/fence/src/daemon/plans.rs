@@ -1,24 +1,34 @@
-//! What is in force, plan by plan, and what a reload has brought that cannot be yet.
+//! The plans in force, and the changes to them that have to wait.
+//!
+//! Other sites take a ticket over after its lease's `acquire-after`, and rely on the fence plan being over by then. This daemon does
+//! not know `acquire-after`. So a change that makes fencing an armed resource take longer is deferred until the lease ends, or until
+//! `sitegated` states that the lease leaves enough time.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
+use sitegate_backend::{on_thread, with_causes};
+use sitegate_deadman::State;
 use sitegate_fence_client::wire::{Name, Receipt};
+use sitegate_fence_config::{Config, Hook, Join, Limits, Plan, ROSTER_TABLE, Resource};
+use sitegate_host::reload::{Changes, Report, list, period};
 use sitegate_sans_io::fence::ClientId;
-use tracing::warn;
+use tracing::{info, warn};
 
-use crate::aside::aside;
-use crate::config::deferred::{Deferred, Limits};
-use crate::config::{Config, Resource, accepted};
-use crate::plan::Plan;
-use crate::store::with_causes;
+use super::bound::{Allowed, Bound};
+use super::deferred::Deferred;
+use super::pump::{Pump, is_unarmed};
+use super::removed::is_removed;
+use crate::accepted;
 
 #[derive(Debug)]
 pub(super) struct Plans {
     pub(super) config: Config,
     /// What a reload has brought that cannot be in force yet.
-    pub(super) coming: BTreeMap<Name, Coming>,
+    pub(super) deferred: BTreeMap<Name, Pending>,
     /// The last receipts of resources that are not in `fenced.toml`, should they come back.
     pub(super) forgotten: BTreeMap<Name, Arc<Receipt>>,
     /// The file's limits, if a start had to keep the earlier ones.
@@ -35,7 +45,7 @@ impl Plans {
     pub(super) fn new(config: Config) -> Self {
         Self {
             config,
-            coming: BTreeMap::new(),
+            deferred: BTreeMap::new(),
             forgotten: BTreeMap::new(),
             deferred_limits: None,
             earlier: Vec::new(),
@@ -44,10 +54,184 @@ impl Plans {
         }
     }
 
+    /// Takes another configuration, and reports the differences.
+    ///
+    /// # Errors
+    /// What a running daemon cannot change; then nothing has changed.
+    pub(super) fn replace(&mut self, pump: &mut Pump, new: Config) -> Result<Changes, NeedsRestart> {
+        let limits = new.limits();
+        needs_restart(&self.config, &new, self.deferred_limits.as_ref() == Some(&limits))?;
+        self.deferred_limits.take_if(|deferred| *deferred != limits);
+        let (mut changes, old) = (Changes::default(), &mut self.config);
+        changes.compare(["", "", "allow-uid"], &old.allow_uid, &new.allow_uid, |uids| list(uids));
+        changes.compare(["", "", "site"], &old.site, &new.site, |site| list(site));
+        changes.compare_log(&old.log, &new.log);
+        let old_text = mem::replace(&mut old.text, new.text);
+        (old.level_spans, old.allow_uid, old.join_uid) = (new.level_spans, new.allow_uid, new.join_uid);
+        (old.log, old.site) = (new.log, new.site);
+        self.take_resources(pump, new.resources, &mut changes);
+        self.take_up(pump, &Allowed::new(), &mut changes);
+        self.note_origins(old_text);
+        self.keep();
+        Ok(changes)
+    }
+
+    /// Puts the deferred changes in force that need not wait any more; `None` if all still must.
+    pub(super) fn take_up_deferred(&mut self, pump: &mut Pump, allowed: &Allowed) -> Option<Changes> {
+        let (mut changes, before) = (Changes::default(), self.deferred.len());
+        self.take_up(pump, allowed, &mut changes);
+        (self.deferred.len() < before).then(|| {
+            self.forget_origins();
+            self.keep();
+            info!("deferred changes are now in force: {}", list(changes.clone().finish()));
+            changes
+        })
+    }
+
+    fn take_resources(&mut self, pump: &Pump, new: BTreeMap<Name, Resource>, changes: &mut Changes) {
+        let kill_within = self.config.kill_within;
+        // What an earlier reload has deferred is no longer wanted, unless this one says so too.
+        self.deferred.clear();
+        for (name, resource) in self.config.resources.iter().filter(|(name, _)| !new.contains_key(*name)) {
+            let note = (!is_unarmed(pump, name)).then_some("keeps its fence plan until it has been fenced");
+            changes.add(
+                ["resource", name.as_str(), ""],
+                Some(show_plan(&resource.plan, kill_within)),
+                None,
+                note,
+            );
+            self.deferred.insert(name.clone(), Pending::Gone);
+        }
+        for (name, resource) in new {
+            let Some(current) = self.config.resources.get_mut(&name) else {
+                self.deferred.insert(name, Pending::New(Box::new(resource)));
+                continue;
+            };
+            let key = |field| ["resource", name.as_str(), field];
+            let hook = |hook: &Option<Box<Hook>>| list(hook.as_deref().map(show_hook));
+            let join = |join: &Join| format!("uid {} within {}", list(&join.uid), period(&join.within));
+            changes.compare(key("start"), &current.start, &resource.start, hook);
+            changes.compare(key("stop"), &current.stop, &resource.stop, hook);
+            changes.compare(key("status"), &current.status, &resource.status, hook);
+            changes.compare(key("join"), &current.join, &resource.join, |found| list(found.iter().map(join)));
+            (current.start, current.stop) = (resource.start, resource.stop);
+            (current.status, current.join) = (resource.status, resource.join);
+            if current.plan != resource.plan {
+                self.deferred.insert(name, Pending::Plan(resource.plan));
+            }
+        }
+    }
+
+    fn take_up(&mut self, pump: &mut Pump, allowed: &Allowed, changes: &mut Changes) {
+        let mut bound = Bound::new(&self.config, pump, allowed);
+        for (name, deferred) in mem::take(&mut self.deferred) {
+            if let Err(deferred) =
+                self.take_up_one(pump, &name, deferred, allowed.get(&name), &mut bound, changes)
+            {
+                self.deferred.insert(name, deferred);
+            }
+        }
+    }
+
+    /// Gives `deferred` back if it has to wait.
+    fn take_up_one(
+        &mut self,
+        pump: &mut Pump,
+        name: &Name,
+        deferred: Pending,
+        allowed: Option<&Duration>,
+        bound: &mut Bound,
+        changes: &mut Changes,
+    ) -> Result<(), Pending> {
+        let kill_within = self.config.kill_within;
+        match deferred {
+            Pending::New(resource) => {
+                if !bound.admits(&self.config, &resource.plan, 1) {
+                    return Err(Pending::New(resource));
+                }
+                changes.add(
+                    ["resource", name.as_str(), ""],
+                    None,
+                    Some(show_plan(&resource.plan, kill_within)),
+                    None,
+                );
+                bound.add(resource.plan.levels_within(kill_within), 1);
+                let receipt = self.forgotten.remove(name);
+                pump.add(name.clone(), resource.plan.schedule(kill_within), receipt);
+                self.config.resources.insert(name.clone(), *resource);
+            }
+            Pending::Gone => {
+                let Ok(receipt) = pump.remove(name) else { return Err(deferred) };
+                self.config.resources.remove(name);
+                self.forgotten.extend(receipt.map(|receipt| (name.clone(), receipt)));
+            }
+            Pending::Plan(plan) => {
+                let keeps = bound.admits(&self.config, &plan, 0);
+                let is_fencing =
+                    pump.view(name).is_some_and(|view| matches!(view.state, State::Fencing { .. }));
+                let Some(current) = self.config.resources.get_mut(name) else { return Ok(()) };
+                let (old, new) = (current.plan.within(kill_within), plan.within(kill_within));
+                let is_no_longer = new <= old || is_removed(&current.plan);
+                let armed_too = is_no_longer || allowed.is_some_and(|allowed| new <= *allowed);
+                // Replacing a plan whose levels have all failed matters more than any time limit.
+                if !(keeps || is_no_longer || is_fencing)
+                    || pump.reschedule(name, &plan.schedule(kill_within), armed_too).is_err()
+                {
+                    return Err(Pending::Plan(plan));
+                }
+                let [old, new] = [&current.plan, &plan].map(|plan| show_plan(plan, kill_within));
+                changes.differs(["resource", name.as_str(), "fence"], old, new, None);
+                bound.add(plan.levels_within(kill_within), 0);
+                current.plan = plan;
+            }
+        }
+        Ok(())
+    }
+
+    /// `changes`, and all that is deferred.
+    pub(super) fn report(&self, pump: &Pump, changes: Changes) -> Report {
+        const OWN_LEASE: &str =
+            "waits until the running lease ends, or its acquire-after is known to cover the longer plan";
+        const OTHER_LEASES: &str =
+            "would delay fencing of armed tickets; waits until their acquire-after is known to cover that";
+        const RESTART: &str =
+            "would slow down fencing; restart sitegate-fenced while no ticket is armed here";
+        let (config, mut pending) = (&self.config, Changes::default());
+        let show = |plan| show_plan(plan, config.kill_within);
+        for (name, deferred) in &self.deferred {
+            let key = |field| ["resource", name.as_str(), field];
+            match (deferred, config.resources.get(name)) {
+                (Pending::New(resource), _) => {
+                    pending.add(key(""), None, Some(show(&resource.plan)), Some(OTHER_LEASES));
+                }
+                (Pending::Plan(plan), Some(old)) => {
+                    let why = if is_unarmed(pump, name) { OTHER_LEASES } else { OWN_LEASE };
+                    pending.differs(key("fence"), show(&old.plan), show(plan), Some(why));
+                }
+                _ => {}
+            }
+        }
+        if let Some(new) = &self.deferred_limits {
+            let [old, new] = [&config.limits(), new].map(|limits| {
+                let watchdog = list(limits.watchdog.iter().map(|(_, timeout)| period(timeout)));
+                [period(&limits.kill_within), limits.concurrency.to_string(), watchdog]
+            });
+            for ((field, old), new) in
+                ["kill-within", "concurrency", "watchdog.timeout"].into_iter().zip(old).zip(new)
+            {
+                if old != new {
+                    pending.differs(["", "", field], old, new, Some(RESTART));
+                }
+            }
+        }
+        let waits_for_leases = self.deferred.values().any(|deferred| !matches!(deferred, Pending::Gone));
+        Report { changes: changes.finish(), pending: pending.finish(), waits_for_leases }
+    }
+
     /// Notes which resources keep their plan of `old_text`, the file that has just been replaced.
     pub(super) fn note_origins(&mut self, old_text: String) {
         let is_noted = |name: &&Name| self.earlier.iter().any(|(_, names)| names.contains(*name));
-        let names = self.coming.keys().filter(|name| !is_noted(name)).cloned().collect();
+        let names = self.deferred.keys().filter(|name| !is_noted(name)).cloned().collect();
         self.earlier.push((old_text, names));
         self.forget_origins();
     }
@@ -55,21 +239,21 @@ impl Plans {
     /// Forgets the earlier files that no plan in force comes from.
     pub(super) fn forget_origins(&mut self) {
         self.earlier.retain_mut(|(_, names)| {
-            names.retain(|name| matches!(self.coming.get(name), Some(Coming::Plan(_) | Coming::Gone)));
+            names.retain(|name| matches!(self.deferred.get(name), Some(Pending::Plan(_) | Pending::Gone)));
             !names.is_empty()
         });
     }
 
     /// Records what is in force for the next start. The runtime directory may hang, so a thread of its own writes.
     pub(super) fn keep(&self) {
-        if let Err(error) = aside("accepted", self.keeper()) {
+        if let Err(error) = on_thread("accepted", self.keeper()) {
             warn!("a restart would find an earlier configuration in force: cannot start a thread: {error}");
         }
     }
 
     /// The work of [`keep`](Self::keep). It does nothing if a later call has overtaken it.
     pub(super) fn keeper(&self) -> impl FnOnce() + Send + 'static {
-        let absent = self.coming.iter().filter(|(_, coming)| matches!(coming, Coming::New(_)));
+        let absent = self.deferred.iter().filter(|(_, deferred)| matches!(deferred, Pending::New(_)));
         let deferred = Deferred {
             limits: self.deferred_limits.as_ref().map(|_| self.config.limits()),
             earlier: self.earlier.clone(),
@@ -92,8 +276,44 @@ impl Plans {
 
 /// What a resource will be once that is possible.
 #[derive(Debug)]
-pub(super) enum Coming {
+pub(super) enum Pending {
     New(Box<Resource>),
     Plan(Plan),
     Gone,
 }
+
+/// Arguments and options may hold passwords, and are left out.
+fn show_plan(plan: &Plan, kill_within: Duration) -> String {
+    let levels = plan
+        .levels
+        .iter()
+        .map(|level| format!("{} {}", level.driver.descriptor().name, period(&level.within)));
+    format!("{} (worst case {})", list(levels), period(&plan.within(kill_within)))
+}
+
+fn show_hook(hook: &Hook) -> String {
+    format!("{} within {}", hook.driver.subject(), period(&hook.within))
+}
+
+/// Refuses what a running daemon cannot change, or what would make every fence at once take longer than was counted with.
+fn needs_restart(old: &Config, new: &Config, limits_are_deferred: bool) -> Result<(), NeedsRestart> {
+    let differs = [
+        ("state-dir", old.state_dir != new.state_dir),
+        ("runtime-dir", old.runtime_dir != new.runtime_dir),
+        ("socket", old.socket != new.socket),
+        ("concurrency", old.concurrency != new.concurrency && !limits_are_deferred),
+        ("kill-within", old.kill_within != new.kill_within && !limits_are_deferred),
+        ("status-every", old.status_every != new.status_every),
+        ("containment or cgroup-parent", old.containment != new.containment),
+        ("watchdog", old.watchdog != new.watchdog && !limits_are_deferred),
+        (ROSTER_TABLE, old.roster != new.roster),
+        ("log format", old.log.format != new.log.format),
+    ];
+    let what: Vec<&str> = differs.iter().filter(|(_, differs)| *differs).map(|(what, _)| *what).collect();
+    if what.is_empty() { Ok(()) } else { Err(NeedsRestart(what)) }
+}
+
+/// The settings that a reload would change and cannot.
+#[derive(Debug, thiserror::Error)]
+#[error("error: a reload cannot change: {}\nhint: restart sitegate-fenced; that fences nothing", .0.join(", "))]
+pub(super) struct NeedsRestart(Vec<&'static str>);

@@ -4,32 +4,33 @@ use std::future::pending;
 use std::mem;
 use std::path::{Path, PathBuf};
 
-use sitegate_host::diagnostic::Diagnostic;
+use sitegate_backend::{Findings, Registry, on_thread, with_causes};
+use sitegate_fence_config::Config;
+use sitegate_host::diagnostic::{ConfigError, Diagnostic};
 use sitegate_host::log::LogFilter;
-use sitegate_host::reload::{Outcome, Report, Request, list};
+use sitegate_host::reload::{Outcome, Report, list};
 use sitegate_host::service::ServiceManager;
 use sitegate_sans_io::fence::ClientId;
 use tokio::sync::oneshot;
 use tracing::{error, info, warn};
 
-use super::access::{Access, Rights};
+use super::access::Access;
 use super::core::Core;
-use crate::aside::aside;
-use crate::config::{Config, Findings};
-use crate::store::with_causes;
+use super::plans::NeedsRestart;
 
 /// Reads the file again, aside: it may lie on a file system that hangs, and fencing must not wait for that.
 #[derive(Debug)]
 pub(super) struct Reread {
     path: PathBuf,
-    reading: Option<oneshot::Receiver<Result<Config, String>>>,
+    backends: Registry,
+    reading: Option<oneshot::Receiver<Result<Config, ReloadError>>>,
     /// Asked for while it was being read: what is read then may be older than that.
     again: bool,
 }
 
 impl Reread {
-    pub(super) fn new(path: &Path) -> Self {
-        Self { path: path.to_path_buf(), reading: None, again: false }
+    pub(super) fn new(path: &Path, backends: Registry) -> Self {
+        Self { path: path.to_path_buf(), backends, reading: None, again: false }
     }
 
     pub(super) fn begin(&mut self) {
@@ -37,26 +38,42 @@ impl Reread {
             self.again = true;
             return;
         }
-        let path = self.path.clone();
-        let reading = aside("reload", move || read(&path)).unwrap_or_else(|error| {
+        let (path, backends) = (self.path.clone(), self.backends.clone());
+        let reading = on_thread("reload", move || read(&path, &backends)).unwrap_or_else(|error| {
             let (tell, told) = oneshot::channel();
             // The other end is here.
-            let _ = tell.send(Err(format!("cannot start a thread: {error}")));
+            let _ = tell.send(Err(ReloadError::Thread(error)));
             told
         });
         self.reading = Some(reading);
     }
 
     /// What was read, or everything that is wrong with it; waits for ever while nothing is being read. Safe to cancel.
-    pub(super) async fn done(&mut self) -> Result<Config, String> {
+    pub(super) async fn done(&mut self) -> Result<Config, ReloadError> {
         let Some(reading) = &mut self.reading else { return pending().await };
         let read = reading.await;
         self.reading = None;
         if std::mem::take(&mut self.again) {
             self.begin();
         }
-        read.unwrap_or_else(|_| Err("the thread that read it has ended".to_owned()))
+        read.unwrap_or_else(|_| Err(ReloadError::ThreadEnded))
     }
+}
+
+/// Why a reload has changed nothing.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ReloadError {
+    #[error("{0}")]
+    Invalid(ConfigError),
+    /// The file is valid, and does not fit this host.
+    #[error("{}", .0.join("\n"))]
+    Unusable(Vec<String>),
+    #[error(transparent)]
+    NeedsRestart(#[from] NeedsRestart),
+    #[error("cannot start a thread: {0}")]
+    Thread(std::io::Error),
+    #[error("the thread that read it has ended")]
+    ThreadEnded,
 }
 
 /// What carries a reload out.
@@ -87,8 +104,8 @@ impl Reloader {
     }
 
     /// Takes what was read, if it is right and can be taken; else all stays as it was.
-    pub(super) fn reload(&mut self, core: &mut Core, read: Result<Config, String>) {
-        let outcome = match read.and_then(|new| core.reload(new)) {
+    pub(super) fn reload(&mut self, core: &mut Core, read: Result<Config, ReloadError>) {
+        let outcome = match read.and_then(|new| Ok(core.reload(new)?)) {
             Ok(report) => {
                 self.filter.change(&core.plans.config.log);
                 self.access.change(&core.plans.config);
@@ -102,44 +119,16 @@ impl Reloader {
             }
             Err(why) => {
                 error!("not reloaded, all stays as it was:\n{why}");
-                Outcome::Refused { why }
+                Outcome::Refused { why: why.to_string() }
             }
         };
         for client in mem::replace(&mut self.waiting, mem::take(&mut self.next)) {
-            if let Some(connected) = core.sessions.get_mut(client) {
+            if let Some(connected) = core.clients.get_mut(client) {
                 connected.reloading = false;
             }
             core.answer_reload(client, &outcome);
         }
         self.manager.ready();
-    }
-}
-
-impl Core {
-    /// Only clients that may arm and fence may reload. Users who may only join a resource may not.
-    pub(super) fn reload_request(&mut self, client: ClientId, request: &Request) {
-        let Some(connected) = self.sessions.get_mut(client) else { return };
-        let outcome = match request {
-            _ if connected.peer.rights != Rights::Everything => Outcome::Forbidden {
-                why: format!("user {} may not reload sitegate-fenced", connected.peer.uid),
-            },
-            Request::Reload {} if connected.reloading => {
-                Outcome::Refused { why: "a reload is already under way on this connection".to_owned() }
-            }
-            Request::Reload {} => {
-                connected.reloading = true;
-                return self.plans.reloads_asked.push(client);
-            }
-            Request::Allow { leases } => Outcome::Reloaded(self.allow(leases)),
-        };
-        self.answer_reload(client, &outcome);
-    }
-
-    fn answer_reload(&mut self, client: ClientId, outcome: &Outcome) {
-        if let Ok(line) = serde_json::to_string(outcome) {
-            self.send(client, line + "\n");
-        }
-        self.let_go(client);
     }
 }
 
@@ -158,25 +147,26 @@ fn unquoted(finding: Diagnostic) -> String {
 }
 
 /// A file is taken only if `--check` finds nothing wrong with it. Its warnings are only told.
-fn read(path: &Path) -> Result<Config, String> {
-    let config = Config::load(path).map_err(|error| error.without_text().to_string())?;
+fn read(path: &Path, backends: &Registry) -> Result<Config, ReloadError> {
+    let config = sitegate_fence_config::load(path, backends)
+        .map_err(|error| ReloadError::Invalid(error.without_text()))?;
     let unusable = config.unusable_programs();
     let mut problems: Vec<String> =
         unusable.iter().map(|(name, why)| format!("resource {name}: {}", with_causes(why))).collect();
     let Findings { errors, warnings } = config.findings(path);
     problems.extend(errors.into_iter().map(unquoted));
     warnings.into_iter().map(unquoted).for_each(|warning| warn!("{warning}"));
-    if problems.is_empty() { Ok(config) } else { Err(problems.join("\n")) }
+    if problems.is_empty() { Ok(config) } else { Err(ReloadError::Unusable(problems)) }
 }
 
 /// Looks for what is wrong with the configuration that was started with, aside: nothing waits for that, and it only warns.
 pub(super) fn look_for_findings(config: &Config, path: &Path) {
     let (config, path) = (config.clone(), path.to_path_buf());
-    let looking = aside("findings", move || {
+    let looking = on_thread("findings", move || {
         let Findings { errors, warnings } = config.findings(&path);
         errors.into_iter().chain(warnings).map(unquoted).for_each(|finding| warn!("{finding}"));
     });
     if let Err(error) = looking {
-        warn!("fence agents are not checked: cannot start a thread: {error}");
+        warn!("the levels are not checked: cannot start a thread: {error}");
     }
 }

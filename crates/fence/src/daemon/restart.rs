@@ -6,11 +6,11 @@ use std::mem;
 use std::path::Path;
 
 use sitegate_fence_client::wire::Name;
+use sitegate_fence_config::{Config, Limits};
 use tracing::{error, warn};
 
-use super::plans::{Coming, Plans};
-use crate::config::Config;
-use crate::config::deferred::Limits;
+use super::deferred::in_force_before;
+use super::plans::{Pending, Plans};
 
 /// The plans to start with. `config` was read from `path`, and `open` are the resources that are armed or being fenced.
 pub(super) fn plans_at_start(config: Config, path: &Path, open: &BTreeSet<Name>) -> Plans {
@@ -18,7 +18,7 @@ pub(super) fn plans_at_start(config: Config, path: &Path, open: &BTreeSet<Name>)
     if open.is_empty() {
         return plans;
     }
-    match plans.config.in_force_before(path) {
+    match in_force_before(&plans.config, path) {
         Ok(None) => {}
         Ok(Some((before, deferred))) => {
             keep_limits(&mut plans, &before);
@@ -60,10 +60,12 @@ fn keep_plans(plans: &mut Plans, mut before: Config, open: &BTreeSet<Name>) {
     for (name, mut resource) in mem::take(&mut plans.config.resources) {
         match before.resources.remove(&name) {
             Some(old) if resource.plan.within(kill_within) > old.plan.within(kill_within) => {
-                plans.coming.insert(name.clone(), Coming::Plan(mem::replace(&mut resource.plan, old.plan)));
+                plans
+                    .deferred
+                    .insert(name.clone(), Pending::Plan(mem::replace(&mut resource.plan, old.plan)));
             }
             None if !open.contains(&name) => {
-                plans.coming.insert(name, Coming::New(Box::new(resource)));
+                plans.deferred.insert(name, Pending::New(Box::new(resource)));
                 continue;
             }
             _ => {}
@@ -71,7 +73,7 @@ fn keep_plans(plans: &mut Plans, mut before: Config, open: &BTreeSet<Name>) {
         plans.config.resources.insert(name, resource);
     }
     for (name, resource) in before.resources.into_iter().filter(|(name, _)| open.contains(name)) {
-        plans.coming.insert(name.clone(), Coming::Gone);
+        plans.deferred.insert(name.clone(), Pending::Gone);
         plans.config.resources.insert(name, resource);
     }
     plans.note_origins(before.text);

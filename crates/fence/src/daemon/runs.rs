@@ -1,23 +1,36 @@
-//! Programs and kills that run.
+//! Carries out the deadman's orders: kills, hooks and levels. Each runs in a task of its own, and reports its end to the loop.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use sitegate_backend::program::Role;
+use sitegate_backend::{BackendError, Machine, Presence, Verb, leases};
 use sitegate_deadman::RunId;
+use sitegate_fence_client::wire::{Deadline, Name, Proof, Reason, Token};
+use sitegate_fence_config::{Hook, Level, Resource};
+use sitegate_host::clock::{boot_ns, unix_ms};
+use sitegate_host::sweep::Swept;
+use sitegate_sans_io::fence::End;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
-use super::ends::Done;
+use super::completion::{Completion, tell};
+use super::joined::JoinedProcesses;
+use super::launcher::Launcher;
 use crate::programs::Programs;
 
+/// Which part of a level's limit `status` may take after it.
+const STATUS_SHARE: u32 = 4;
 /// How many `start` and `stop` programs run at once; more would only get in each other's way. Plans have their own bound.
 const PROGRAMS_AT_ONCE: usize = 64;
 
-/// What a resource may have beside its plan.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Program {
-    Start,
-    Stop,
+/// What a hook or level is run for.
+pub(super) struct Job<'a> {
+    pub(super) run: RunId,
+    pub(super) name: Name,
+    pub(super) resource: &'a Resource,
+    pub(super) token: Token,
+    pub(super) site: Option<Name>,
 }
 
 #[derive(Debug)]
@@ -25,20 +38,109 @@ pub(super) struct Runs {
     pub(super) programs: Programs,
     cancels: HashMap<RunId, oneshot::Sender<()>>,
     /// Where to tell of the end.
-    pub(super) done: mpsc::Sender<Done>,
-    pub(super) room: Arc<Semaphore>,
+    pub(super) done: mpsc::Sender<Completion>,
+    room: Arc<Semaphore>,
 }
 
 impl Runs {
-    pub(super) fn new(programs: Programs, done: mpsc::Sender<Done>) -> Self {
+    pub(super) fn new(programs: Programs, done: mpsc::Sender<Completion>) -> Self {
         Self { programs, cancels: HashMap::new(), done, room: Arc::new(Semaphore::new(PROGRAMS_AT_ONCE)) }
     }
 
-    /// Begins a run that can be given up: then the other end gets word.
-    pub(super) fn begin(&mut self, run: RunId) -> oneshot::Receiver<()> {
-        let (cancel, cancelled) = oneshot::channel();
+    pub(super) fn launcher(&self, site: Option<Name>) -> Launcher {
+        Launcher { programs: Arc::new(self.programs.clone()), site }
+    }
+
+    pub(super) fn kill(&self, run: RunId, resource: Name, until: Deadline) {
+        let left = until.remaining(leases::now());
+        let within = for_sweeper(Duration::from_nanos(left.as_nanos()));
+        let (containment, done) = (self.programs.containment.clone(), self.done.clone());
+        tokio::spawn(async move {
+            let killed = containment.kill(&resource, None, within).await;
+            let result = killed.map(|swept| proof(killed_text(swept))).map_err(|left| left.to_string());
+            tell(&done, Completion::Run { resource, run, end: End::Kill(result) }).await;
+        });
+    }
+
+    pub(super) fn start(&mut self, job: Job<'_>, hook: &Hook, deadline: Deadline) {
+        self.hook(job, hook, deadline, None);
+    }
+
+    /// Runs the `stop` hook, if there is one, and then ends the processes that have joined.
+    pub(super) fn stop(&mut self, job: Job<'_>, deadline: Deadline, joined: JoinedProcesses) {
+        if let Some(hook) = &job.resource.stop {
+            return self.hook(job, hook, deadline, Some(joined));
+        }
+        let (Job { run, name, .. }, done) = (job, self.done.clone());
+        tokio::spawn(async move {
+            let end = End::Stop(joined.terminate().await);
+            tell(&done, Completion::Run { resource: name, run, end }).await;
+        });
+    }
+
+    /// Runs a hook: `stop` if there are `joined` processes to end after it, otherwise `start`.
+    fn hook(&mut self, job: Job<'_>, hook: &Hook, deadline: Deadline, joined: Option<JoinedProcesses>) {
+        let Job { run, name, resource, token, site } = job;
+        let (verb, role, end): (_, _, fn(_) -> _) = match joined {
+            None => (Verb::Start, Role::Start, End::Start),
+            Some(_) => (Verb::Stop, Role::Stop, End::Stop),
+        };
+        let driver = hook.driver.with_levels(&mut resource.plan.drivers());
+        let (mut attempt, cancel) = self.launcher(site).attempt(verb, name.clone(), run.0, role, hook.within);
+        (attempt.token, attempt.environment.deadline) = (token, deadline);
         self.cancels.insert(run, cancel);
-        cancelled
+        let room = (driver.programs_at_once() > 0).then(|| Arc::clone(&self.room));
+        let done = self.done.clone();
+        tokio::spawn(async move {
+            let result = tokio::select! {
+                // The semaphore is never closed.
+                place = async { room?.acquire_owned().await.ok() } => {
+                    let result = if verb == Verb::Start { driver.start(attempt) } else { driver.stop(attempt) }.await;
+                    drop(place);
+                    and_end(result.map_err(|error| error.to_string()), joined).await
+                }
+                _ = &mut attempt.cancel => Err("was given up before its turn".to_owned()),
+            };
+            tell(&done, Completion::Run { resource: name, run, end: end(result) }).await;
+        });
+    }
+
+    /// Runs level `number` of the plan, counted from 0. `has_restarted`: the machine has restarted since the token was armed.
+    pub(super) fn level(
+        &mut self,
+        job: Job<'_>,
+        number: usize,
+        reason: Reason,
+        has_restarted: bool,
+        machine: &mut dyn Machine,
+    ) {
+        let Job { run, name, resource, token, site } = job;
+        let (Level { driver, within }, launcher) = (&resource.plan.levels[number], self.launcher(site));
+        // What `status` has found running is checked again, to catch a level that reports success and stops nothing.
+        let status = (reason == Reason::stray())
+            .then(|| launcher.status(&name, resource, boot_ns(), *within / STATUS_SHARE));
+        let fence = if driver.descriptor().restarts_machine() && has_restarted {
+            // Another restart would prove no more, and the next start would ask for one again, without end.
+            Box::pin(std::future::ready(restarted(resource.plan.spans_cluster())))
+        } else {
+            let (mut attempt, cancel) =
+                launcher.attempt(Verb::Fence, name.clone(), run.0, Role::Level(run.0), *within);
+            (attempt.token, attempt.environment.reason) = (token, reason);
+            self.cancels.insert(run, cancel);
+            driver.fence(attempt, machine)
+        };
+        let done = self.done.clone();
+        tokio::spawn(async move {
+            let mut fenced = fence.await.map_err(|error| error.to_string());
+            // A status that fails or is late counts for the level.
+            if let (Ok(_), Some(Some(status))) = (&fenced, status)
+                && matches!(status.await, Ok(Presence::Running))
+            {
+                fenced =
+                    Err("it reported success, but `status` says that the resource still runs".to_owned());
+            }
+            tell(&done, Completion::Run { resource: name, run, end: End::Level(fenced.map(proof)) }).await;
+        });
     }
 
     pub(super) fn give_up(&mut self, run: RunId) {
@@ -55,4 +157,147 @@ impl Runs {
 /// the next step begins.
 pub(super) fn for_sweeper(kill_within: Duration) -> Duration {
     kill_within * 4 / 5
+}
+
+fn killed_text(Swept { processes }: Swept) -> String {
+    match processes {
+        0 => "no process is left of what was started".to_owned(),
+        1 => "1 process was killed, and none is left".to_owned(),
+        n => format!("{n} processes were killed, and none is left"),
+    }
+}
+
+fn proof(what: String) -> Proof {
+    Proof { what, unix_ms: unix_ms() }
+}
+
+/// After its program, what has joined has to end. Who gives that up fences, which ends it as well.
+async fn and_end(
+    result: Result<(), String>,
+    joined_processes: Option<JoinedProcesses>,
+) -> Result<(), String> {
+    let Some(joined_processes) = joined_processes else { return result };
+    let ended = joined_processes.terminate().await;
+    result.and(ended)
+}
+
+/// A restart of this machine proves nothing of other nodes.
+fn restarted(spans_cluster: bool) -> Result<String, BackendError> {
+    if spans_cluster {
+        Err(BackendError::other(
+            "this machine has restarted since it was armed, and only the cluster manager can tell what runs on other nodes: start it here",
+        ))
+    } else {
+        Ok("the machine has restarted since it was armed".to_owned())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read;
+    use std::sync::mpsc::channel;
+
+    use sitegate_fence_client::wire::Notice;
+
+    use tokio::sync::mpsc::Receiver;
+
+    use super::super::core::{Core, Writers};
+    use super::super::fixture::{core, fence, publish, writers};
+    use super::super::pump::is_unarmed;
+    use super::*;
+    use crate::journal::{Journal, Loaded};
+    use crate::reboot::Restarter;
+
+    /// How long a busy machine may take.
+    const SOON: Duration = Duration::from_secs(30);
+    /// How long what must not happen is given to happen.
+    const A_WHILE: Duration = Duration::from_millis(100);
+
+    const RESTARTS: &str = "[resource.db]\nfence = [{ driver = \"reboot\", within = \"1h\" }]\n";
+
+    #[tokio::test]
+    async fn the_machine_is_not_restarted_before_the_disk_knows_why() {
+        let dir = tempfile::tempdir().unwrap();
+        let (tried, tries) = channel();
+        let restarter = Restarter::start(move |_| {
+            tried.send(()).unwrap();
+            "it failed".to_owned()
+        });
+        let (mut core, mut ends) = core(dir.path(), RESTARTS, restarter.unwrap());
+        let (journal, mut disk) = Journal::on_hanging_disk(dir.path());
+        let mut writers = writers(dir.path(), journal);
+        fence(&mut core, &Name::new("db").unwrap(), Token(7));
+        publish(&mut core, &mut writers).await;
+        // The kill that every plan begins with; then comes the level.
+        core.done(ends.recv().await.unwrap());
+        core.carry_out(&writers);
+        tokio::task::yield_now().await;
+        assert!(tries.recv_timeout(A_WHILE).is_err(), "the disk does not know yet");
+        std::thread::spawn(move || disk.read_to_end(&mut Vec::new()));
+        core.written(writers.store.outcomes.recv().await.unwrap());
+        let end = ends.recv().await.unwrap();
+        assert!(matches!(end, Completion::Run { end: End::Level(Err(why)), .. } if why == "it failed"));
+        tries.recv_timeout(SOON).unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_restart_proves_nothing_of_other_nodes() {
+        let dir = tempfile::tempdir().unwrap();
+        let (tried, tries) = channel();
+        let restarter = Restarter::start(move |_| {
+            tried.send(()).unwrap();
+            "it failed".to_owned()
+        });
+        let text = "[resource.db]\nfence = [{ driver = \"pacemaker\", ticket = \"db\", within = \"1ms\" }, { driver = \"reboot\" }]\n";
+        let (mut core, mut ends) = core(dir.path(), text, restarter.unwrap());
+        let journal = Journal::begin(dir.path(), &Loaded::empty(), "this boot").unwrap();
+        let mut writers = writers(dir.path(), journal);
+        let db = Name::new("db").unwrap();
+        core.machine.restarted.insert(db.clone(), Token(7));
+        fence(&mut core, &db, Token(7));
+        let failed = |core: &Core| {
+            core.history.of(None, None).iter().any(|e| matches!(e.event, Notice::FenceFailed { .. }))
+        };
+        while !failed(&core) {
+            assert!(!is_unarmed(&core.pump, &db), "there is a receipt, and another node may run it");
+            turn(&mut core, &mut writers, &mut ends).await;
+        }
+        assert!(tries.try_recv().is_err(), "it has restarted since that was armed");
+    }
+
+    /// Waits for the next thing that happens, and does what it leads to.
+    async fn turn(core: &mut Core, writers: &mut Writers, ends: &mut Receiver<Completion>) {
+        core.carry_out(writers);
+        tokio::select! {
+            end = ends.recv() => core.done(end.unwrap()),
+            outcome = writers.store.outcomes.recv() => core.written(outcome.unwrap()),
+            outcome = writers.publisher.outcomes.recv() => core.published(outcome.unwrap()),
+        }
+        core.carry_out(writers);
+    }
+
+    #[tokio::test]
+    async fn a_restart_ends_nothing_that_was_started_after_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let (tried, tries) = channel();
+        let restarter = Restarter::start(move |_| {
+            tried.send(()).unwrap();
+            "it failed".to_owned()
+        });
+        let (mut core, mut ends) = core(dir.path(), RESTARTS, restarter.unwrap());
+        let journal = Journal::begin(dir.path(), &Loaded::empty(), "this boot").unwrap();
+        let mut writers = writers(dir.path(), journal);
+        let db = Name::new("db").unwrap();
+        core.machine.restarted.insert(db.clone(), Token(7));
+        fence(&mut core, &db, Token(7));
+        while !is_unarmed(&core.pump, &db) {
+            turn(&mut core, &mut writers, &mut ends).await;
+        }
+        assert!(tries.try_recv().is_err(), "it has restarted since that was armed");
+        assert!(core.pump.stray(leases::now(), &db), "somebody starts it by hand");
+        while tries.try_recv().is_err() {
+            assert!(!is_unarmed(&core.pump, &db), "there is a receipt, and it runs");
+            turn(&mut core, &mut writers, &mut ends).await;
+        }
+    }
 }

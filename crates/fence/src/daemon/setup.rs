@@ -3,66 +3,67 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
-use rustix::process::{Resource as Limit, Rlimit, getrlimit, setrlimit};
+use sitegate_backend::cluster::{ClusterSetup, Notify};
+use sitegate_backend::{leases, with_causes};
+use sitegate_deadman::{Deadman, Leases, Record, State};
 use sitegate_fence_client::wire::{Name, Receipt, Token};
+use sitegate_fence_config::{Config, ContainmentChoice, Resource};
 use sitegate_host::clock::boot_id;
 use sitegate_host::durable::DurableError;
 use sitegate_host::lock::{LockError, LockFile};
 use sitegate_host::modes::{self, PRIVATE_DIRECTORY, PUBLIC_DIRECTORY};
 use sitegate_host::spawn::check_kernel;
 use sitegate_sans_io::FencePump;
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
 use tracing::{error, info, warn};
 
+use super::clients::Clients;
+use super::clusters::Clusters;
+use super::completion::{COMPLETIONS_MAX, Completion};
 use super::core::{Core, Writers};
-use super::ends::{Done, ENDS_MAX};
 use super::error::DaemonError;
 use super::files::correct_modes;
 use super::history::History;
-use super::looks::Looks;
 use super::machine::Machine;
-use super::part::{Part, restarted};
-use super::readers::Readers;
+use super::node_role::{NodeRole, restarted};
+use super::open_files::raise_open_files;
+use super::queries::Queries;
 use super::restart::plans_at_start;
 use super::runs::{Runs, for_sweeper};
-use super::sessions::Sessions;
 use super::site_name::SiteName;
-use crate::config::{Config, ContainmentChoice, Resource};
+use super::status_checks::StatusChecks;
 use crate::containment::{Containment, ContainmentError};
-use crate::drivers::AnyDriver;
 use crate::guard::LOCK_FILE;
 use crate::journal::{self, Journal, Loaded};
-use crate::leases;
-use crate::pacemaker::{Cluster, Tell, cfg_name};
-use crate::plan::{Level, Plan};
 use crate::programs::{Places, Programs};
 use crate::publisher::Publisher;
 use crate::reboot::{Restarter, restart_machine};
 use crate::records::Records;
-use crate::store::{Store, with_causes};
-use crate::watchdog::Guard;
-use sitegate_deadman::{Deadman, Leases, Record, State};
+use crate::store::Store;
+use crate::watchdog::WatchdogControl;
 
 pub(super) fn set_up(
     config: Config,
     path: &Path,
-) -> Result<(Locks, Core, Writers, mpsc::Receiver<Done>), DaemonError> {
+) -> Result<(Locks, Core, Writers, mpsc::Receiver<Completion>), DaemonError> {
     crate::guard::relieve_stand_in(&config.runtime_dir);
     let runtime = take(&config.runtime_dir, PUBLIC_DIRECTORY)?;
     correct_modes(&config);
+    for backend in config.backends.entries().filter(|backend| config.uses(backend.descriptor().name)) {
+        backend.prepare();
+    }
     for (resource, problem) in config.unusable_programs() {
         warn!(ticket = %resource, "{}", with_causes(&problem));
     }
     let boot_id = boot_id().map_err(DaemonError::machine("read the boot id"))?;
-    let mut part = Part::read(&config.runtime_dir, &config.state_dir, &config.roster)?;
+    let mut role = NodeRole::read(&config.runtime_dir, &config.state_dir, &config.roster)?;
     let leases_file = config.runtime_dir.join(leases::FILE_NAME);
     let leases = leases::read(&leases_file, &boot_id).unwrap_or_else(|error| {
         error!("what was armed is fenced, since the leases cannot be read: {}", with_causes(&error));
         Leases::new()
     });
-    let Opened { lock, loaded, journal } = open_state(&config, &leases, &boot_id, &mut part)?;
+    let Opened { lock, loaded, journal } = open_state(&config, &leases, &boot_id, &mut role)?;
     let open = loaded.records.iter().filter(|(_, record)| record.open.is_some());
     let open: BTreeSet<Name> = open.map(|(name, _)| name.clone()).collect();
     let containment = contain(&config, !open.is_empty())?;
@@ -70,7 +71,7 @@ pub(super) fn set_up(
 
     let store_failed = journal.as_ref().err().cloned();
     let mut restarted = restarted(&loaded.boots, &boot_id);
-    restarted.append(&mut part.restarted);
+    restarted.append(&mut role.restarted);
     let mut plans = plans_at_start(config, path, &open);
     let (records, forgotten) = known_records(loaded.records, &mut plans.config.resources);
     plans.forgotten = forgotten;
@@ -95,24 +96,32 @@ pub(super) fn set_up(
     let store = Store::start(journal).map_err(thread())?;
     let publisher = Publisher::start(leases_file.clone(), boot_id.clone()).map_err(thread())?;
     let restarter = Restarter::start(restart_machine).map_err(thread())?;
-    let (done, ends) = mpsc::channel(ENDS_MAX);
+    let (done, ends) = mpsc::channel(COMPLETIONS_MAX);
     let told = done.clone();
-    let tell: Tell = Box::new(move |seen| {
+    let notify: Notify = Arc::new(move |event| {
         // The queue is full of ends: it is told again at the next look.
-        let _ = told.try_send(Done::Told(seen));
+        let _ = told.try_send(Completion::Cluster(event));
     });
-    let cluster = Cluster::start(leases_file, config.roster.clone(), &cfg_name(path), part.is_seat, tell);
-    let watchdog = Guard::new(&config.runtime_dir, &boot_id, config.watchdog.clone());
+    let setup = ClusterSetup {
+        config_file: path.to_path_buf(),
+        leases: leases_file,
+        roster: config.roster.clone(),
+        is_seat: role.is_seat,
+        notify,
+    };
+    let clusters = Clusters::join(&config.backends, &setup);
+    let watchdog = WatchdogControl::new(&config.runtime_dir, &boot_id, config.watchdog.clone());
     let mut core = Core {
         pump,
-        sessions: Sessions::new(),
-        readers: Readers::default(),
+        clients: Clients::new(),
+        queries: Queries::default(),
         history: History::new(loaded.receipts),
         runs: Runs::new(programs, done),
         records: Records::new(),
-        looks: Looks::new(),
-        machine: Machine { boot_id, restarted, restarter, part },
-        cluster,
+        status_checks: StatusChecks::new(),
+        testing: Arc::new(Semaphore::new(1)),
+        machine: Machine { boot_id, restarted, restarter, role },
+        clusters,
         watchdog,
         site: SiteName::new(config.site.clone(), &config.state_dir),
         plans,
@@ -121,10 +130,10 @@ pub(super) fn set_up(
         core.watchdog.try_out().map_err(|why| DaemonError::Watchdog { why })?;
     }
     core.resume_watchdog(&leases);
-    core.cluster.of_site(core.site.get());
-    core.cluster.watch(core.plans.config.pacemaker_tickets());
+    core.clusters.set_site(core.site.get().as_ref());
+    core.clusters.set_tickets(&core.plans.config);
     for (name, view) in core.pump.deadman().views() {
-        core.cluster.opened(name, token_of(&view.state));
+        core.clusters.set_token(name, token_of(&view.state));
     }
     Ok((Locks { _state: lock, _runtime: runtime }, core, Writers { store, publisher }, ends))
 }
@@ -161,7 +170,7 @@ fn open_state(
     config: &Config,
     leases: &Leases,
     boot_id: &str,
-    part: &mut Part,
+    role: &mut NodeRole,
 ) -> Result<Opened, DaemonError> {
     let mut trouble: Option<DaemonError> = None;
     let lock = match take(&config.state_dir, PRIVATE_DIRECTORY) {
@@ -179,12 +188,12 @@ fn open_state(
     });
     amend(&mut loaded, config, leases);
     if config.roster.is_shared() {
-        part.rejoin(&mut loaded, leases, boot_id);
+        role.rejoin(&mut loaded, leases, boot_id);
     }
-    part.amend(&mut loaded);
+    role.amend(&mut loaded);
     let journal = match trouble {
         None => Journal::begin(&config.state_dir, &loaded, boot_id)
-            .and_then(|journal| part.amended().map(|()| journal))
+            .and_then(|journal| role.amended().map(|()| journal))
             .map_err(DaemonError::from),
         Some(error) => Err(error),
     };
@@ -292,51 +301,11 @@ fn known_records(
                 continue;
             }
             error!(ticket = %name, "was armed or being fenced, and is no longer in fenced.toml: put it back and reload");
-            let level = Level { driver: AnyDriver::Removed, within: REMOVED_WITHIN };
-            resources.insert(
-                name.clone(),
-                Resource {
-                    start: None,
-                    stop: None,
-                    status: None,
-                    join: None,
-                    plan: Plan { levels: vec![level] },
-                },
-            );
+            resources.insert(name.clone(), super::removed::resource());
         }
         known.insert(name, record);
     }
     (known, forgotten)
-}
-
-/// A level that only says that it fails needs no time; this is how long saying so may take.
-const REMOVED_WITHIN: Duration = Duration::from_secs(1);
-
-/// Descriptors that a started resource costs: two pipes and the process.
-const FILES_PER_RESOURCE: u64 = 3;
-/// Descriptors that a program of a plan costs while it runs: the same, and what it reads.
-const FILES_PER_PROGRAM: u64 = 4;
-/// Descriptors for everything else: clients, hooks, files.
-const FILES_BESIDE: u64 = 512;
-
-/// Sees to enough descriptors, as far as the hard limit allows.
-pub(super) fn raise_open_files(config: &Config) {
-    let plans = config.concurrency.get().min(config.resources.len());
-    let programs = config.resources.values().map(|r| r.plan.programs_at_once()).max().unwrap_or_default();
-    let needed = FILES_BESIDE
-        + FILES_PER_RESOURCE * config.resources.len() as u64
-        + FILES_PER_PROGRAM * (plans * programs) as u64;
-    let Rlimit { current, maximum } = getrlimit(Limit::Nofile);
-    if current.is_some_and(|current| current < needed) {
-        let raised = maximum.map_or(needed, |maximum| maximum.min(needed));
-        if let Err(error) = setrlimit(Limit::Nofile, Rlimit { current: Some(raised), maximum }) {
-            warn!("cannot raise the limit of open files to {raised}: {error}");
-        } else if raised < needed {
-            warn!(
-                "only {raised} files may be open, {needed} would be needed to start all resources: raise LimitNOFILE"
-            );
-        }
-    }
 }
 
 #[cfg(test)]
@@ -347,7 +316,7 @@ mod tests {
     use sitegate_host::diagnostic::Source;
 
     use super::*;
-    use crate::leases::fixture::lease;
+    use sitegate_backend::leases::fixture::lease;
 
     fn name(name: &str) -> Name {
         Name::new(name).unwrap()
@@ -355,7 +324,8 @@ mod tests {
 
     fn config() -> Config {
         let text = "[resource.a]\nfence = []\nunfenced = true\n[resource.b]\nfence = []\nunfenced = true\n";
-        Config::from_source(&Source::new("fenced.toml", text)).unwrap()
+        sitegate_fence_config::parse(&Source::new("fenced.toml", text), &sitegate_drivers::registry())
+            .unwrap()
     }
 
     fn loaded(records: &[(&str, Option<Token>)], corrupt: bool) -> Loaded {
@@ -398,9 +368,9 @@ mod tests {
         // Where the new journal would be written first.
         fs::create_dir(path.with_extension("new")).unwrap();
         for (boot, has_restarted) in [("the first boot", false), ("the second", true), ("the third", true)] {
-            let mut part = Part::read(dir.path(), dir.path(), &config.roster).unwrap();
+            let mut role = NodeRole::read(dir.path(), dir.path(), &config.roster).unwrap();
             let Opened { loaded, journal, .. } =
-                open_state(&config, &Leases::new(), boot, &mut part).unwrap();
+                open_state(&config, &Leases::new(), boot, &mut role).unwrap();
             assert!(journal.is_err() && loaded.corrupt.is_some());
             assert!(loaded.records.values().all(|record| record.open.is_some()));
             let restarted = restarted(&loaded.boots, boot);
@@ -422,7 +392,7 @@ mod tests {
         let state = loaded(&[("gone", Some(Token(5))), ("over", None), ("a", None)], false);
         let (known, _) = known_records(state.records, &mut resources);
         assert_eq!(known.keys().collect::<Vec<_>>(), [&name("a"), &name("gone")]);
-        assert_eq!(resources[&name("gone")].plan.levels[0].driver, AnyDriver::Removed);
+        assert!(super::super::removed::is_removed(&resources[&name("gone")].plan));
         assert!(!resources.contains_key(&name("over")));
     }
 

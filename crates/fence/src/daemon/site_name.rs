@@ -3,13 +3,11 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use sitegate_backend::{on_thread, with_causes};
 use sitegate_fence_client::wire::Name;
 use sitegate_host::durable;
 use tokio::sync::Semaphore;
 use tracing::warn;
-
-use crate::aside::aside;
-use crate::store::with_causes;
 
 /// The file in the state directory with the site's name, as the last client told it: what is fenced before one connects
 /// is told it too.
@@ -44,7 +42,7 @@ impl SiteName {
         let Ok(place) = Arc::clone(&self.remembering).try_acquire_owned() else { return };
         let file = state_dir.join(FILE_NAME);
         let text = format!("{name}\n");
-        let begun = aside("site", move || {
+        let begun = on_thread("site", move || {
             if let Err(error) = durable::write(&file, text.as_bytes()) {
                 warn!("cannot remember the site's name: {}", with_causes(&error));
             }

@@ -1,23 +1,35 @@
-//! How everything stands, for clients.
+//! The daemon's status, for clients.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::mem;
 use std::time::Duration;
 
+use sitegate_backend::leases;
+use sitegate_deadman::{State, View};
 use sitegate_fence_client::request::PROTOCOL_VERSION;
 use sitegate_fence_client::status::{Deadlines, PlanStatus, ResourceStatus, Status, Watched};
 use sitegate_fence_client::wire::{Boot, Deadline, Name, Raw};
+use sitegate_fence_config::Config;
 
-use super::core::Core;
-use crate::config::Config;
-use crate::leases;
-use sitegate_deadman::{State, View};
+use super::machine::Machine;
+use super::pump::Pump;
+use super::site_name::SiteName;
 
-impl Core {
+/// The parts of the daemon that a status is made from.
+pub(super) struct StatusSource<'a> {
+    pub(super) pump: &'a Pump,
+    pub(super) config: &'a Config,
+    pub(super) machine: &'a Machine,
+    pub(super) site: &'a SiteName,
+    /// The name of the kind of containment.
+    pub(super) containment: &'a str,
+}
+
+impl StatusSource<'_> {
     pub(super) fn status(&self) -> Status {
-        let all = self.plans.config.all_fenced_within(None);
-        let roster = &self.plans.config.roster;
+        let all = self.config.all_fenced_within(None);
+        let roster = &self.config.roster;
         let resources = self.pump.deadman().views().map(|(name, view)| self.resource(name, view, all));
         Status {
             protocol: PROTOCOL_VERSION,
@@ -26,9 +38,9 @@ impl Core {
             now: leases::now(),
             revision: self.deadlines().revision,
             site: self.site.get(),
-            containment: self.runs.programs.containment.name().to_owned(),
-            concurrency: self.plans.config.concurrency.get(),
-            deputy: !self.machine.part.is_seat,
+            containment: self.containment.to_owned(),
+            concurrency: self.config.concurrency.get(),
+            deputy: !self.machine.role.is_seat,
             node: roster.is_shared().then(|| roster.here.clone()),
             nodes: roster.nodes.clone(),
             store_failed: self.pump.store_failed().cloned(),
@@ -41,13 +53,13 @@ impl Core {
         const SHARED: Deadline = Deadline { boot: Boot(0), raw: Raw(0) };
         let (mut hasher, mut cohorts) = (DefaultHasher::new(), BTreeMap::new());
         let deadman = self.pump.deadman();
-        self.machine.part.is_seat.hash(&mut hasher);
+        self.machine.role.is_seat.hash(&mut hasher);
         for (name, View { mut state, .. }) in deadman.views() {
             let cohort = deadman.cohort_of(name);
             if let (State::Armed { deadline, .. }, Some(id)) = (&mut state, cohort) {
                 cohorts.insert(id, mem::replace(deadline, SHARED));
             }
-            let spans_cluster = self.plans.config.resources[name].plan.spans_cluster();
+            let spans_cluster = self.config.resources[name].plan.spans_cluster();
             (name, state, cohort, spans_cluster).hash(&mut hasher);
         }
         let (boot_id, now, revision) = (self.machine.boot_id.clone(), leases::now(), hasher.finish());
@@ -56,8 +68,8 @@ impl Core {
 
     /// One resource, if there is such.
     pub(super) fn watched(&self, name: &Name) -> Option<Watched> {
-        let resource = self.resource(name, self.pump.view(name)?, self.plans.config.all_fenced_within(None));
-        let join = self.plans.config.resources[name].join.as_ref();
+        let resource = self.resource(name, self.pump.view(name)?, self.config.all_fenced_within(None));
+        let join = self.config.resources[name].join.as_ref();
         Some(Watched {
             now: leases::now(),
             resource,
@@ -71,7 +83,7 @@ impl Core {
             cohort: self.pump.deadman().cohort_of(name),
             state: view.state,
             receipt: view.receipt.cloned(),
-            plan: plan(&self.plans.config, name, all),
+            plan: plan(self.config, name, all),
         }
     }
 }
@@ -79,7 +91,7 @@ impl Core {
 fn plan(config: &Config, name: &Name, all: Duration) -> PlanStatus {
     let resource = &config.resources[name];
     PlanStatus {
-        levels: resource.plan.levels.iter().map(|level| level.driver.name().to_owned()).collect(),
+        levels: resource.plan.levels.iter().map(|level| level.driver.descriptor().name.to_owned()).collect(),
         within_ms: milliseconds(config.plan_within(&resource.plan)),
         within_all_ms: milliseconds(all),
         certain: resource.plan.certain(),

@@ -11,6 +11,8 @@ use std::os::unix::fs::OpenOptionsExt;
 
 use rustix::fs::OFlags;
 use rustix::process::geteuid;
+use sitegate_backend::on_thread;
+use sitegate_backend::program::Role;
 use sitegate_host::few::few;
 use sitegate_host::output::Collector;
 use sitegate_host::process::{self, Environment, Process};
@@ -19,15 +21,14 @@ use tokio::net::unix::pipe;
 use tracing::warn;
 
 use super::Programs;
-use crate::aside::aside;
-use crate::containment::{Containment, Role};
-use crate::keeper::{Errand, PROCESS_NAME};
+use crate::containment::Containment;
+use crate::keeper::{Invocation, PROCESS_NAME};
 
 impl Programs {
     /// Logs that output from now on. Searches on a thread, because reading /proc can hang.
     pub(crate) fn follow_inherited(&self) {
         let containment = self.containment.clone();
-        let search = aside("keepers", move || inherited(&containment));
+        let search = on_thread("keepers", move || inherited(&containment));
         tokio::spawn(async move {
             match async { search?.await.map_err(io::Error::other)? }.await {
                 Ok(found) => follow(found),
@@ -39,12 +40,12 @@ impl Programs {
     }
 }
 
-fn follow(found: Vec<(Errand, io::Result<File>)>) {
+fn follow(found: Vec<(Invocation, io::Result<File>)>) {
     if !found.is_empty() {
-        let resources = few(found.iter().map(|(errand, _)| &errand.resource));
+        let resources = few(found.iter().map(|(invocation, _)| &invocation.resource));
         warn!("output that was written while sitegate-fenced was not running is lost, for: {resources}");
     }
-    for (Errand { resource, argv, .. }, output) in found {
+    for (Invocation { resource, argv, .. }, output) in found {
         match output.and_then(pipe::Receiver::from_file) {
             Ok(mut output) => {
                 let collector = Collector::new(resource.as_str(), &argv[0].to_string_lossy());
@@ -58,25 +59,26 @@ fn follow(found: Vec<(Errand, io::Result<File>)>) {
 }
 
 /// The keepers of `start` that are older than this daemon, each with its output.
-fn inherited(containment: &Containment) -> io::Result<Vec<(Errand, io::Result<File>)>> {
+fn inherited(containment: &Containment) -> io::Result<Vec<(Invocation, io::Result<File>)>> {
     let own = i32::try_from(std::process::id()).map_err(io::Error::other)?;
     let others = process::all()?.into_iter().filter(|stat| stat.parent != own);
     let keepers =
-        others.filter_map(|stat| Some((start_errand(stat.process, containment)?, stat.process.pid)));
+        others.filter_map(|stat| Some((start_invocation(stat.process, containment)?, stat.process.pid)));
     let nonblocking = OFlags::NONBLOCK.bits().cast_signed();
     let open = |pid| File::options().read(true).custom_flags(nonblocking).open(format!("/proc/{pid}/fd/2"));
-    Ok(keepers.map(|(errand, pid)| (errand, open(pid))).collect())
+    Ok(keepers.map(|(invocation, pid)| (invocation, open(pid))).collect())
 }
 
 /// Any user can give a process a keeper's name and mark, so its owner counts too.
-fn start_errand(Process { pid, .. }: Process, containment: &Containment) -> Option<Errand> {
+fn start_invocation(Process { pid, .. }: Process, containment: &Containment) -> Option<Invocation> {
     if process::name(pid).as_bytes() != PROCESS_NAME.to_bytes() || process::user(pid)? != geteuid().as_raw() {
         return None;
     }
     let command_line = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
     // After the program and its subcommand.
     let arguments = command_line.split(|byte| *byte == 0).skip(2);
-    let errand = Errand::from_arguments(arguments.map(|argument| OsStr::from_bytes(argument).to_owned()))?;
-    let mark = containment.mark(&errand.resource, Some(&Role::Start.name()));
-    (process::environment(pid, MARK_VARIABLE) == Environment::Has(mark.into_bytes())).then_some(errand)
+    let invocation =
+        Invocation::from_arguments(arguments.map(|argument| OsStr::from_bytes(argument).to_owned()))?;
+    let mark = containment.mark(&invocation.resource, Some(&Role::Start.name()));
+    (process::environment(pid, MARK_VARIABLE) == Environment::Has(mark.into_bytes())).then_some(invocation)
 }

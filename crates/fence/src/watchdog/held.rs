@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use sitegate_watchdog::{Watchdog, describe};
+use sitegate_backend::{WatchdogConfig, with_causes};
 use tracing::error;
 
-use crate::config::machine::WatchdogConfig;
-use crate::store::with_causes;
+use crate::watchdog::device::{Watchdog, describe};
 
 /// The shortest timeout that any device has.
 const SECOND: Duration = Duration::from_secs(1);

@@ -3,10 +3,8 @@
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
+use sitegate_backend::{WatchdogConfig, with_causes};
 use sitegate_host::durable;
-
-use crate::config::machine::WatchdogConfig;
-use crate::store::with_causes;
 
 const FILE_NAME: &str = "watchdog-1.json";
 const MODE: u32 = 0o600;

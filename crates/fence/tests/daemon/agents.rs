@@ -6,14 +6,14 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sitegate_fence::agent::Agent;
-use sitegate_fence::agent::off::Case;
-use sitegate_fence::agent::trial::try_out;
-use sitegate_fence::config::ContainmentChoice;
+use sitegate_drivers::agent::Agent;
+use sitegate_fence::backends::agent::off::Case;
+use sitegate_fence::backends::agent::trial::try_out;
 use sitegate_fence::containment::Containment;
 use sitegate_fence::programs;
 use sitegate_fence_client::status::Found;
 use sitegate_fence_client::wire::{Incarnation, Notice, Receipt, Token};
+use sitegate_fence_config::ContainmentChoice;
 use tokio::sync::oneshot;
 
 use crate::contained;
@@ -302,9 +302,10 @@ fn trial(
         retry_after: Duration::from_secs(1),
         attempt_within: Duration::from_secs(1),
     };
-    let environment = programs::Environment { site: None, reason: revoked(), deadline: ahead(60_000) };
+    let environment =
+        sitegate_backend::program::Environment { site: None, reason: revoked(), deadline: ahead(60_000) };
     let case = Case { resource: db(), token: Token(0), run: 1, environment };
-    try_out(Arc::new(agent), case, false, within, programs, cancel)
+    try_out(Arc::new(agent), case, false, within, std::sync::Arc::new(programs), cancel)
 }
 
 #[tokio::test]

@@ -10,7 +10,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use rustix::process::geteuid;
-use sitegate_fence::leases::now;
+use sitegate_backend::leases::now;
 use sitegate_fence_client::request::{FromDaemon, Reply, parse_from_daemon};
 use sitegate_fence_client::status::ResourceState;
 use sitegate_fence_client::wire::{Incarnation, Notice, Refusal, Token};
@@ -176,12 +176,10 @@ contained! {
     }
 
     /// As on most sites: the daemon runs as root, and the command as a user who may do nothing else with the ticket.
+    #[ignore = "needs root: runs a process as another user"]
     async fn a_user_who_is_listed_may_join_and_do_nothing_else(site) {
         const NOBODY: u32 = 65_534;
-        if !geteuid().is_root() {
-            eprintln!("skipped: only root can be another user");
-            return;
-        }
+        assert!(geteuid().is_root(), "only root can be another user");
         let mut site = site;
         configure_for(&site, NOBODY, "10s", "exit 0");
         let (client, _events) = site.up().await;

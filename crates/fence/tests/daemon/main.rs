@@ -1,11 +1,12 @@
 //! The real daemon, as an ordinary user, in temporary directories. Every test that kills or keeps processes runs twice: with
-//! process trees, and with control groups where this machine lets us use them.
+//! process trees, and, as root with `--include-ignored`, with control groups.
 
 mod agents;
 mod bad_input;
 mod cohorts;
 mod disk;
 mod fencing;
+
 mod joins;
 mod programs;
 mod reload;
@@ -18,7 +19,7 @@ mod units;
 mod unstarted;
 mod watchdog;
 
-/// Makes two tests of an async function: `tree` and `cgroup`.
+/// Makes two tests of an async function: `tree`, which gets its attributes, and `cgroup`.
 macro_rules! contained {
     ($($(#[$attribute:meta])* async fn $name:ident($site:ident) $body:block)*) => {$(
         mod $name {
@@ -26,7 +27,7 @@ macro_rules! contained {
             use super::*;
 
             async fn run(containment: &str) {
-                let Some($site) = crate::site::Site::with(containment) else { return };
+                let $site = crate::site::Site::with(containment);
                 $body
             }
 
@@ -36,8 +37,8 @@ macro_rules! contained {
                 run("tree").await;
             }
 
-            $(#[$attribute])*
             #[tokio::test]
+            #[ignore = "needs root: a writable control group"]
             async fn cgroup() {
                 run("cgroup").await;
             }

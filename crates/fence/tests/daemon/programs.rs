@@ -5,8 +5,8 @@ use std::os::unix::fs::symlink;
 use std::process::Command;
 
 use rustix::process::Signal;
+use sitegate_backend::leases::Published;
 use sitegate_deadman::{Lease, Leases};
-use sitegate_fence::leases::Published;
 use sitegate_fence_client::status::ResourceState;
 use sitegate_fence_client::wire::{Activity, Boot, Deadline, Incarnation, Notice, Raw, Token};
 use sitegate_host::clock::boot_id;

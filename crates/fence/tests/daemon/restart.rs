@@ -49,7 +49,7 @@ contained! {
         let deadline = extend(&client, Token(10), 50).await;
         site.crash();
         drop((client, events));
-        eventually("the deadline passes", || deadline.has_passed(sitegate_fence::leases::now())).await;
+        eventually("the deadline passes", || deadline.has_passed(sitegate_backend::leases::now())).await;
         let (client, _events) = site.up().await;
         let receipt = client.fence(db(), Token(10), revoked()).await.unwrap();
         // Its own fence may have begun before the crash; either way it was not this order.
@@ -248,7 +248,7 @@ async fn a_daemon_frozen_past_the_deadline_fences_when_it_thaws() {
     let (client, mut events) = site.running(Token(10)).await;
     let deadline = extend(&client, Token(10), 100).await;
     signal(site.daemon_pid(), Signal::STOP);
-    eventually("the deadline passes", || deadline.has_passed(sitegate_fence::leases::now())).await;
+    eventually("the deadline passes", || deadline.has_passed(sitegate_backend::leases::now())).await;
     signal(site.daemon_pid(), Signal::CONT);
     let receipt = receipt(&mut events).await;
     assert_eq!(receipt.reason.as_str(), "deadline");

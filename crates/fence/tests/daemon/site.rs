@@ -9,9 +9,8 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
-use sitegate_fence::leases::now;
-use sitegate_fence_client::wire::Extension;
-use sitegate_fence_client::wire::{Deadline, Incarnation, Notice, Receipt, Refusal, Span, Token};
+use sitegate_backend::leases::now;
+use sitegate_fence_client::wire::{Deadline, Extension, Incarnation, Notice, Receipt, Refusal, Span, Token};
 use sitegate_fence_client::{Client, Event, Events};
 use sitegate_host::cgroup::Cgroup;
 use sitegate_host::sweep::{Sweeper, Target};
@@ -38,19 +37,16 @@ pub(crate) fn signal(pid: i32, signal: Signal) {
 }
 
 impl Site {
-    /// A site whose daemon contains like this; `None` if this machine does not let it.
-    pub(crate) fn with(containment: &str) -> Option<Self> {
-        if containment == "cgroup" && Cgroup::own().is_none_or(|own| own.usable().is_err()) {
-            eprintln!("skipped: no writable control group here");
-            return None;
-        }
-        let dir = tempfile::tempdir().unwrap();
-        Some(Self { dir, containment: containment.to_owned(), daemon: None })
+    /// A site whose daemon contains like this. Fails if this machine does not let it.
+    pub(crate) fn with(containment: &str) -> Self {
+        let has_cgroup = || Cgroup::own().is_some_and(|own| own.usable().is_ok());
+        assert!(containment != "cgroup" || has_cgroup(), "there is no writable control group here");
+        Self { dir: tempfile::tempdir().unwrap(), containment: containment.to_owned(), daemon: None }
     }
 
     /// A site with process trees.
     pub(crate) fn new() -> Self {
-        Self::with("tree").unwrap()
+        Self::with("tree")
     }
 
     pub(crate) fn containment(&self) -> &str {

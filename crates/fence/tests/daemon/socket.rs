@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use sitegate_fence::leases::now;
+use sitegate_backend::leases::now;
 use sitegate_fence_client::request::LINE_BYTES_MAX;
 use sitegate_fence_client::wire::Token;
 

@@ -1,0 +1,102 @@
+//! What a back end does.
+
+use std::future::ready;
+use std::sync::Arc;
+
+use sitegate_fence_client::status::Found;
+
+use crate::attempt::Attempt;
+use crate::check::{CheckContext, Findings, LevelSpans, Usage};
+use crate::cluster::{Cluster, ClusterSetup};
+use crate::error::BackendError;
+use crate::machine::Machine;
+use crate::program::{BoxFuture, Exited};
+use crate::settings::Settings;
+use crate::verb::{NOT_RUNNING, Verb};
+
+/// Starts, stops, watches and fences what a ticket gates.
+///
+/// The methods that return a future run on the thread that enforces deadlines, and neither they nor their futures may block. A future
+/// is run to its end, which must come within [`Attempt::within`] and soon after [`Attempt::cancel`].
+///
+/// Every operation must be idempotent, and `fence` must be harmless when nothing runs.
+pub trait Backend: Send + Sync + 'static {
+    /// What one of its hooks or levels says.
+    type Settings: Settings;
+
+    /// Starts the resource, and ends when it is up.
+    fn start(&self, _hook: &Self::Settings, _attempt: Attempt) -> Outcome<()> {
+        unsupported::<Self::Settings, _>(Verb::Start)
+    }
+
+    /// Stops the resource gracefully, and fails if it still runs.
+    fn stop(&self, _hook: &Self::Settings, _attempt: Attempt) -> Outcome<()> {
+        unsupported::<Self::Settings, _>(Verb::Stop)
+    }
+
+    /// Tells whether the resource runs, and fails if that is not known.
+    fn status(&self, _hook: &Self::Settings, _attempt: Attempt) -> Outcome<Presence> {
+        unsupported::<Self::Settings, _>(Verb::Status)
+    }
+
+    /// Makes certain that the resource does not run, and returns the proof as a sentence for the receipt. Another site starts the
+    /// resource on the strength of this success.
+    fn fence(&self, level: &Self::Settings, attempt: Attempt, machine: &mut dyn Machine) -> Outcome<String>;
+
+    /// Finds out whether [`fence`](Self::fence) would work, and fences nothing: `sitegate fence test`.
+    fn test(&self, level: &Self::Settings, attempt: Attempt) -> BoxFuture<Found>;
+
+    /// Checks its levels against this host. An error refuses a reload. May block for some seconds; never runs in the daemon's loop.
+    fn check(&self, _levels: &[(&LevelSpans, &Self::Settings)], _context: CheckContext<'_>) -> Findings {
+        Findings::default()
+    }
+
+    /// Warnings about the service that it drives, for `sitegate check` and `sitegate-fenced --check`. May block for some seconds.
+    /// Called even if nothing uses the back end.
+    fn warnings(&self, _usages: &[Usage<'_, Self::Settings>], _context: CheckContext<'_>) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Prepares this host when the daemon starts, if the configuration uses the back end.
+    fn prepare(&self) {}
+
+    /// Starts the tasks that follow its cluster, if it has one. Called once, in the daemon's runtime, before any hook or level.
+    /// A reload may add the first ticket later, so the tasks must idle while they have none.
+    fn join_cluster(&self, _setup: &ClusterSetup) -> Option<Arc<dyn Cluster>> {
+        None
+    }
+}
+
+/// The work of an operation.
+pub type Outcome<T> = BoxFuture<Result<T, BackendError>>;
+
+/// What a `status` hook has found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Presence {
+    /// Some of the resource runs, or is about to.
+    Running,
+    /// None of it runs.
+    Stopped,
+}
+
+pub(crate) fn unsupported<S: Settings, T: Send + 'static>(verb: Verb) -> Outcome<T> {
+    Box::pin(ready(Err(BackendError::Unsupported { backend: S::DESCRIPTOR.name, verb })))
+}
+
+impl TryFrom<Exited> for Presence {
+    type Error = BackendError;
+
+    /// Reads the exit code of a status program.
+    fn try_from(exited: Exited) -> Result<Self, BackendError> {
+        match exited.code {
+            0 => Ok(Self::Running),
+            code if code == i32::from(NOT_RUNNING) => Ok(Self::Stopped),
+            _ => Err(BackendError::Exited(exited)),
+        }
+    }
+}
+
+/// The result of a test, from what a fence would do or why it would fail.
+pub fn found(tested: Result<String, impl std::fmt::Display>) -> Found {
+    tested.map_or_else(|why| Found::Failed { why: why.to_string() }, |what| Found::Ready { what })
+}

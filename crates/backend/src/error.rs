@@ -1,0 +1,38 @@
+//! Why an operation of a back end has failed.
+
+use std::error::Error;
+
+use crate::program::{Exited, ProgramError};
+use crate::verb::Verb;
+
+/// Why a hook or level has failed. The text goes into the log and into replies, without the error's sources.
+#[derive(Debug, thiserror::Error)]
+pub enum BackendError {
+    /// Its program did not run to its end.
+    #[error(transparent)]
+    Program(#[from] ProgramError),
+    /// Its program exited with a code that means failure.
+    #[error("{0}")]
+    Exited(Exited),
+    /// The daemon has cancelled the attempt.
+    #[error("was given up")]
+    Cancelled,
+    /// The back end lacks the operation, or this program has only its settings.
+    #[error("driver \"{backend}\" cannot {verb} here")]
+    Unsupported {
+        /// The back end's name.
+        backend: &'static str,
+        /// The operation.
+        verb: Verb,
+    },
+    /// An error of the back end's own type.
+    #[error(transparent)]
+    Other(Box<dyn Error + Send + Sync>),
+}
+
+impl BackendError {
+    /// Wraps an error of the back end's own type.
+    pub fn other(error: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
+        Self::Other(error.into())
+    }
+}

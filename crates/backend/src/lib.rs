@@ -1,0 +1,42 @@
+//! The seam between the fence daemon and what a ticket gates.
+//!
+//! A back end is one module with two types. Its [`Settings`] are what a hook or level in `fenced.toml` says, and read their own
+//! [`Keys`]. Its [`Backend`] acts on them: start, stop, status, fence and check. One line adds it to a [`Registry`].
+//!
+//! The two are apart because `sitegated` validates `fenced.toml` and runs nothing: it registers only the settings of a back end that
+//! needs a large library.
+//!
+//! The configuration and the daemon know back ends only as [`Driver`]s and [`Cluster`]s.
+
+mod attempt;
+mod backend;
+mod causes;
+mod check;
+pub mod cluster;
+mod driver;
+mod error;
+mod keys;
+pub mod leases;
+mod machine;
+pub mod program;
+mod registry;
+mod settings;
+mod thread;
+mod value;
+mod verb;
+
+pub use attempt::Attempt;
+pub use backend::{Backend, Outcome, Presence, found};
+pub use causes::with_causes;
+pub use check::{CheckContext, Findings, LevelSpans, Usage};
+pub use cluster::{Cluster, Roster};
+pub use driver::{AnyDriver, Driver, Entry};
+pub use error::BackendError;
+pub use keys::{Keys, Reported, limit};
+pub use machine::{Machine, RebootMethod, WatchdogConfig};
+pub use program::BoxFuture;
+pub use registry::Registry;
+pub use settings::{Descriptor, Effect, HookSyntax, Reach, Settings};
+pub use thread::on_thread;
+pub use value::Table;
+pub use verb::{NOT_RUNNING, Verb, report_by};

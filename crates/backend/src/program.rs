@@ -1,0 +1,100 @@
+//! Programs that a back end has the daemon run: contained, limited in time, and with their output logged.
+
+use std::collections::BTreeMap;
+use std::pin::Pin;
+use std::process::Stdio;
+use std::time::Duration;
+use std::{fmt, io};
+
+use sitegate_fence_client::wire::{Deadline, Name, Reason, Token};
+use sitegate_host::spawn;
+use tokio::sync::oneshot;
+
+mod exit;
+mod role;
+
+pub use exit::{Abort, Exited, ProgramError};
+pub use role::{LEVEL_PREFIX, Role};
+
+/// The program that runs, as whoever runs it sees itself; also when its file has been replaced by an upgrade.
+pub const OWN_PROGRAM: &str = "/proc/self/exe";
+
+/// Work that borrows nothing, so that it can run in a task of its own.
+pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+
+/// Runs programs in the daemon's containment.
+pub trait Runner: fmt::Debug + Send + Sync {
+    /// Runs a program to its end or its limit, or until `cancel` is sent or dropped. Nothing of it is left afterwards, except what a
+    /// successful `start` has started. The future must be run to its end, because it does the killing.
+    fn run(&self, run: Run, cancel: oneshot::Receiver<()>) -> BoxFuture<Result<Exited, ProgramError>>;
+}
+
+/// One run of a program.
+#[derive(Clone, Debug)]
+pub struct Run {
+    /// Whose.
+    pub resource: Name,
+    /// The token it runs for.
+    pub token: Token,
+    /// What it is.
+    pub role: Role,
+    /// Program and arguments.
+    pub command: Vec<String>,
+    /// What it reads on stdin, and its own variables.
+    pub input: Input,
+    /// What the log calls it.
+    pub shown: String,
+    /// How long it may take.
+    pub within: Duration,
+    /// What it finds in its environment.
+    pub environment: Environment,
+}
+
+/// What a program reads on stdin, and extra variables for its environment. Both may hold secrets: nothing shows them.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Input {
+    bytes: Vec<u8>,
+    variables: BTreeMap<String, String>,
+}
+
+impl Input {
+    /// These bytes and variables. The variables cannot override those that sitegate sets for every program.
+    #[must_use]
+    pub fn new(bytes: Vec<u8>, variables: BTreeMap<String, String>) -> Self {
+        Self { bytes, variables }
+    }
+
+    /// Whether the program reads anything on stdin.
+    #[must_use]
+    pub fn has_bytes(&self) -> bool {
+        !self.bytes.is_empty()
+    }
+
+    /// The extra variables.
+    #[must_use]
+    pub fn variables(&self) -> &BTreeMap<String, String> {
+        &self.variables
+    }
+
+    /// Its standard input.
+    pub fn stdin(&self) -> io::Result<Stdio> {
+        if self.bytes.is_empty() { Ok(Stdio::null()) } else { spawn::input(&self.bytes) }
+    }
+}
+
+impl fmt::Debug for Input {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Input({} bytes)", self.bytes.len())
+    }
+}
+
+/// What a program finds in its environment beside the resource and the token.
+#[derive(Clone, Debug)]
+pub struct Environment {
+    /// The site, if it is known: `SITEGATE_SITE`.
+    pub site: Option<Name>,
+    /// Why it is run: `SITEGATE_REASON`.
+    pub reason: Reason,
+    /// For `start` and `stop` the tenure's deadline, for a level its own limit: `SITEGATE_DEADLINE`.
+    pub deadline: Deadline,
+}

@@ -1,0 +1,119 @@
+//! The back end `command`: programs, which have succeeded if they exit with 0.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use sitegate_backend::{
+    Attempt, Backend, BoxFuture, Descriptor, HookSyntax, Keys, Machine, Outcome, Presence, Reach, Reported,
+    Settings,
+};
+use sitegate_fence_client::status::Found;
+use sitegate_host::diagnostic::Spanned;
+use sitegate_host::spawn::inspect;
+
+/// The program of a hook or level.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Command {
+    /// Absolute path and arguments; at least the path.
+    pub command: Vec<String>,
+    /// The program that checks whether it would work, and fences nothing.
+    pub check: Option<Vec<String>>,
+}
+
+impl Settings for Command {
+    const DESCRIPTOR: Descriptor = Descriptor {
+        hook: Some(HookSyntax { key: "command", example: "[\"/path\", …]" }),
+        reach: Reach::Contained,
+        ..Descriptor::new("command", &["command", "check"])
+    };
+
+    fn level(keys: &mut Keys<'_>, within: Option<Duration>) -> Result<(Self, Duration), Reported> {
+        let (Some(command), Some(within)) = (keys.get("command")?, within) else {
+            let hint = "write { driver = \"command\", command = [\"/path\", …], within = \"8s\" }";
+            return Err(keys.refuse("driver \"command\" needs `command` and `within`", hint));
+        };
+        let check = keys.get("check")?.map(|check| checked(check, keys)).transpose();
+        Ok((Self { command: checked(command, keys)?, check: check? }, within))
+    }
+
+    fn hook(keys: &mut Keys<'_>) -> Result<Self, Reported> {
+        Ok(Self { command: checked(keys.require("command")?, keys)?, check: None })
+    }
+
+    /// Arguments may hold passwords.
+    fn subject(&self) -> String {
+        self.command[0].clone()
+    }
+
+    fn programs(&self) -> Vec<PathBuf> {
+        [&self.command].into_iter().chain(&self.check).map(|command| PathBuf::from(&command[0])).collect()
+    }
+
+    fn programs_at_once(&self) -> usize {
+        1
+    }
+}
+
+/// A command that begins with an absolute path.
+fn checked(command: Spanned<Vec<String>>, keys: &mut Keys<'_>) -> Result<Vec<String>, Reported> {
+    let (at, command) = (command.span(), command.into_inner());
+    let Some(program) = command.first() else {
+        return Err(keys.problem(at, "an empty command", "write [\"/path/to/program\", \"argument\", …]"));
+    };
+    if !program.starts_with('/') {
+        // Whatever follows a space was meant as arguments, which may be passwords.
+        let cause = format!("\"{}\" is not an absolute path", program.split(' ').next().unwrap_or_default());
+        keys.problem(at.clone(), cause, "write the program's path from / on; there is no shell and no PATH");
+    }
+    if command.iter().any(|argument| argument.contains('\0')) {
+        keys.problem(at, "a NUL character in a command", "remove it");
+    }
+    Ok(command)
+}
+
+/// Runs the programs.
+#[derive(Debug)]
+pub struct CommandBackend;
+
+impl Backend for CommandBackend {
+    type Settings = Command;
+
+    fn start(&self, hook: &Command, attempt: Attempt) -> Outcome<()> {
+        let run = attempt.succeed(hook.command.clone(), hook.subject());
+        Box::pin(async { run.await.map(drop) })
+    }
+
+    fn stop(&self, hook: &Command, attempt: Attempt) -> Outcome<()> {
+        // The program knows its job, and the attempt its role.
+        self.start(hook, attempt)
+    }
+
+    fn status(&self, hook: &Command, attempt: Attempt) -> Outcome<Presence> {
+        let run = attempt.exit(hook.command.clone(), hook.subject());
+        Box::pin(async { run.await?.try_into() })
+    }
+
+    fn fence(&self, level: &Command, attempt: Attempt, _machine: &mut dyn Machine) -> Outcome<String> {
+        let proof = format!("{} exited with 0", level.subject());
+        let run = attempt.succeed(level.command.clone(), level.subject());
+        Box::pin(async { run.await.map(|_| proof) })
+    }
+
+    fn test(&self, level: &Command, attempt: Attempt) -> BoxFuture<Found> {
+        let (program, check) = (level.subject(), level.check.clone());
+        Box::pin(async move {
+            let Some(check) = check else {
+                let what =
+                    format!("{program} can be run; what it does, no check tells: give the level a `check`");
+                return match inspect(program.as_ref()) {
+                    Ok(()) => Found::Untested { what },
+                    Err(error) => Found::Failed { why: error.to_string() },
+                };
+            };
+            match attempt.succeed(check.clone(), check[0].clone()).await {
+                Ok(_) => Found::Ready { what: format!("{} exited with 0", check[0]) },
+                Err(why) => Found::Failed { why: format!("{} {why}", check[0]) },
+            }
+        })
+    }
+}

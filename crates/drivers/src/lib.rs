@@ -1,0 +1,47 @@
+//! The registry of sitegate's back ends, and the keys that each has in `fenced.toml`.
+//!
+//! `sitegated` links this package to validate the file, so it must stay free of large libraries. A back end that needs none is one
+//! module here and one line in [`registry`]. Any other keeps only its settings here, and `sitegate_fence::backends` adds the rest.
+
+use sitegate_backend::Registry;
+
+pub mod agent;
+pub mod command;
+pub mod pacemaker;
+pub mod reboot;
+pub mod systemd;
+pub mod watchdog;
+
+/// Every back end that `fenced.toml` may name.
+#[must_use]
+pub fn registry() -> Registry {
+    Registry::default()
+        .with(command::CommandBackend)
+        .with_settings::<agent::Agent>()
+        .with_settings::<systemd::Systemd>()
+        .with_settings::<pacemaker::Pacemaker>()
+        .with(reboot::RebootBackend)
+        .with_settings::<watchdog::Watchdog>()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn each_key_of_a_hook_selects_one_back_end() {
+        let mut seen = BTreeSet::from(["within"]);
+        for syntax in registry().entries().filter_map(|backend| backend.descriptor().hook) {
+            assert!(seen.insert(syntax.key), "`{}` is taken", syntax.key);
+        }
+    }
+
+    #[test]
+    fn no_back_end_claims_a_key_that_every_level_has() {
+        for backend in registry().entries().map(sitegate_backend::Entry::descriptor) {
+            assert!(!backend.level_keys.iter().any(|key| matches!(*key, "driver" | "within")), "{backend:?}");
+        }
+    }
+}

@@ -1,0 +1,52 @@
+//! The keys of the back end `pacemaker`, which the package `sitegate-pacemaker` implements.
+
+use std::time::Duration;
+
+use sitegate_backend::{Descriptor, HookSyntax, Keys, Reach, Reported, Settings};
+use sitegate_fence_client::wire::Name;
+use sitegate_host::diagnostic::Spanned;
+
+/// A ticket in Pacemaker, and what counts as proof that its resources have stopped.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Pacemaker {
+    /// Its name in Pacemaker.
+    pub ticket: Name,
+    /// Whether the resources' agents on this node are asked too.
+    pub probe: bool,
+    /// Whether the ticket counts as fenced if it gates no resource.
+    pub allow_empty: bool,
+}
+
+impl Settings for Pacemaker {
+    const DESCRIPTOR: Descriptor = Descriptor {
+        hook: Some(HookSyntax { key: "pacemaker", example: "\"TICKET\"" }),
+        reach: Reach::Cluster,
+        ..Descriptor::new("pacemaker", &["ticket", "probe", "allow-empty"])
+    };
+
+    fn level(keys: &mut Keys<'_>, within: Option<Duration>) -> Result<(Self, Duration), Reported> {
+        let (Some(ticket), Some(within)) = (keys.get("ticket")?, within) else {
+            let hint = "write { driver = \"pacemaker\", ticket = \"TICKET\", within = \"20s\" }";
+            return Err(keys.refuse("driver \"pacemaker\" needs `ticket` and `within`", hint));
+        };
+        let probe = keys.get("probe")?.is_some_and(Spanned::into_inner);
+        let allow_empty = keys.get("allow-empty")?.is_some_and(Spanned::into_inner);
+        Ok((Self { ticket: ticket.into_inner(), probe, allow_empty }, within))
+    }
+
+    fn hook(keys: &mut Keys<'_>) -> Result<Self, Reported> {
+        Ok(Self { ticket: keys.require("pacemaker")?.into_inner(), probe: false, allow_empty: false })
+    }
+
+    fn subject(&self) -> String {
+        format!("ticket {}", self.ticket)
+    }
+
+    fn level_example(&self) -> String {
+        format!("driver = \"pacemaker\", ticket = \"{}\", within = \"20s\"", self.ticket)
+    }
+
+    fn cluster_ticket(&self) -> Option<&Name> {
+        Some(&self.ticket)
+    }
+}

@@ -1,0 +1,35 @@
+//! The keys of the back end `watchdog`, which `sitegate_fence::backends::watchdog` implements.
+
+use std::time::Duration;
+
+use sitegate_backend::{Descriptor, Effect, Keys, Reported, Settings, WatchdogConfig};
+
+/// Which watchdog.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Watchdog {
+    /// `[watchdog]`.
+    pub config: WatchdogConfig,
+}
+
+impl Settings for Watchdog {
+    const DESCRIPTOR: Descriptor =
+        Descriptor { effect: Effect::TripsWatchdog, ..Descriptor::new("watchdog", &[]) };
+
+    fn level(keys: &mut Keys<'_>, within: Option<Duration>) -> Result<(Self, Duration), Reported> {
+        let Some(config) = keys.watchdog().cloned() else {
+            let hint = "add [watchdog] with device = \"/dev/watchdog\" and timeout = \"10s\"";
+            return Err(keys.refuse("driver \"watchdog\" without a watchdog", hint));
+        };
+        let least = config.within();
+        let within = within.unwrap_or(least);
+        if within < least {
+            let hint = format!("leave `within` out, or write {} s or more", least.as_secs());
+            keys.refuse("the level would be over before the watchdog has reset the machine", hint);
+        }
+        Ok((Self { config }, within))
+    }
+
+    fn subject(&self) -> String {
+        self.config.device.display().to_string()
+    }
+}

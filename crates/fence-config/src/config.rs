@@ -1,0 +1,244 @@
+//! The configuration as a whole, and how long fencing may take by it.
+
+use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use sitegate_backend::{CheckContext, Findings, LevelSpans, Registry, Roster, Usage, WatchdogConfig};
+use sitegate_fence_client::wire::Name;
+use sitegate_host::diagnostic::Source;
+use sitegate_host::log::Log;
+use sitegate_host::spawn::{SpawnError, inspect};
+
+use crate::plan::Plan;
+use crate::resource::Resource;
+
+/// Where `sitegate-fenced` looks for its configuration unless told otherwise.
+pub const DEFAULT_PATH: &str = "/etc/sitegate/fenced.toml";
+pub(crate) const DEFAULT_STATE_DIR: &str = "/var/lib/sitegate-fenced";
+/// The runtime directory unless the file names another.
+pub const DEFAULT_RUNTIME_DIR: &str = "/run/sitegate-fenced";
+/// The socket's name in the runtime directory.
+pub(crate) const SOCKET_NAME: &str = "fenced.sock";
+/// The longest path of a Unix socket, in bytes: `sun_path` of unix(7) without its end.
+pub(crate) const SOCKET_PATH_BYTES_MAX: usize = 107;
+pub(crate) const DEFAULT_LOG_FILTER: &str = "info";
+/// How many plans run their levels at once: enough for most sites to fence everything in one go, few enough not to starve
+/// a small machine of processes.
+pub(crate) const DEFAULT_CONCURRENCY: NonZeroUsize = NonZeroUsize::new(32).unwrap();
+/// Often enough that nothing runs twice for long, rare enough not to be seen in the load.
+pub(crate) const DEFAULT_STATUS_EVERY: Duration = Duration::from_secs(60);
+/// How long killing a resource's processes may take each time. They die within milliseconds unless the kernel is stuck in
+/// I/O; then it is the plan's turn.
+pub(crate) const DEFAULT_KILL_WITHIN: Duration = Duration::from_millis(500);
+
+/// The configuration of the fence daemon.
+#[derive(Clone, Debug)]
+pub struct Config {
+    /// What must survive a reboot lies here: what is armed, and receipts.
+    pub state_dir: PathBuf,
+    /// What must not survive one lies here: leases, the socket.
+    pub runtime_dir: PathBuf,
+    /// Where clients connect.
+    pub socket: PathBuf,
+    /// The site's name for programs; else the first client to say hello tells it.
+    pub site: Option<Name>,
+    /// How many plans run their levels at once.
+    pub concurrency: NonZeroUsize,
+    /// How long killing a resource's processes may take, each time.
+    pub kill_within: Duration,
+    /// Users beside root and the daemon's own that may connect.
+    pub allow_uid: Vec<u32>,
+    /// Users who may join a resource, of all resources that the file has.
+    pub join_uid: Vec<u32>,
+    /// How often it is looked whether something runs that is not armed.
+    pub status_every: Duration,
+    /// How what is started is held together.
+    pub containment: ContainmentChoice,
+    /// What resets the machine when nothing else ends.
+    pub watchdog: Option<WatchdogConfig>,
+    /// Whose fence daemons keep the deadlines of a cluster's tickets.
+    pub roster: Roster,
+    /// The log.
+    pub log: Log,
+    /// The resources.
+    pub resources: BTreeMap<Name, Resource>,
+    /// Where the levels of all plans stand in the file.
+    pub level_spans: Vec<LevelSpans>,
+    /// The file that says all this.
+    pub text: String,
+    /// The back ends that the file was read with.
+    pub backends: Registry,
+}
+
+/// How what `start` starts is held together, so that all of it can be killed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ContainmentChoice {
+    /// Control groups where they are writable, else process trees.
+    Auto,
+    /// Control groups, below this one or below the daemon's own; without them the daemon does not start.
+    Cgroup(Option<PathBuf>),
+    /// Process trees.
+    Tree,
+}
+
+/// The settings that bear on the worst case of every plan. Only a restart changes them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Limits {
+    /// `kill-within`.
+    pub kill_within: Duration,
+    /// `concurrency`.
+    pub concurrency: NonZeroUsize,
+    /// The watchdog's device and timeout.
+    pub watchdog: Option<(PathBuf, Duration)>,
+}
+
+impl Config {
+    /// Each resource in the cluster of `backend`, with its ticket's name there.
+    #[must_use]
+    pub fn cluster_tickets(&self, backend: &str) -> BTreeMap<Name, Name> {
+        let ticket = |name: &Name| self.cluster_ticket(name).filter(|(owner, _)| *owner == backend);
+        self.resources.keys().filter_map(|name| Some((name.clone(), ticket(name)?.1.clone()))).collect()
+    }
+
+    /// The back end in whose cluster `resource` runs, if any, and the ticket's name there.
+    #[must_use]
+    pub fn cluster_ticket(&self, resource: &Name) -> Option<(&'static str, &Name)> {
+        self.resources.get(resource)?.cluster_tickets().next()
+    }
+
+    /// Whether a hook or level uses `backend`.
+    #[must_use]
+    pub fn uses(&self, backend: &str) -> bool {
+        self.resources.values().flat_map(Resource::drivers).any(|driver| driver.descriptor().name == backend)
+    }
+
+    /// The settings that only a restart changes.
+    #[must_use]
+    pub fn limits(&self) -> Limits {
+        let watchdog = self.watchdog.clone().map(|watchdog| (watchdog.device, watchdog.timeout));
+        Limits { kill_within: self.kill_within, concurrency: self.concurrency, watchdog }
+    }
+
+    /// Replaces the settings that only a restart changes.
+    pub fn set_limits(&mut self, limits: Limits) {
+        (self.kill_within, self.concurrency) = (limits.kill_within, limits.concurrency);
+        self.watchdog = limits.watchdog.map(|(device, timeout)| WatchdogConfig { device, timeout });
+    }
+
+    /// The longest that fencing `resource` takes if nothing else is fenced meanwhile; `None` if there is none of that name.
+    #[must_use]
+    pub fn fenced_within(&self, resource: &Name) -> Option<Duration> {
+        Some(self.plan_within(&self.resources.get(resource)?.plan))
+    }
+
+    /// The longest that `plan` takes if nothing else is fenced meanwhile, including a reset by the watchdog.
+    #[must_use]
+    pub fn plan_within(&self, plan: &Plan) -> Duration {
+        plan.within(self.kill_within) + self.net(std::iter::once(plan))
+    }
+
+    /// What the watchdog takes to end the machine once a plan should have been over and is not. Nothing where each of `plans` has
+    /// that for its last level.
+    fn net<'a>(&self, mut plans: impl Iterator<Item = &'a Plan>) -> Duration {
+        match &self.watchdog {
+            Some(watchdog) if plans.any(|plan| !plan.ends_in_watchdog()) => watchdog.within(),
+            _ => Duration::ZERO,
+        }
+    }
+
+    /// The longest that fencing any of `count` resources takes if all of them are fenced at once, whichever they are: what
+    /// acquire-after has to leave room for (design of the inequality: `docs/fencing.md`). Of all resources if `None`.
+    #[must_use]
+    pub fn all_fenced_within(&self, count: Option<usize>) -> Duration {
+        let count = count.unwrap_or(self.resources.len());
+        self.all_within(self.longest_levels(), count)
+    }
+
+    /// The same for `count` resources whose plans' levels take at most `longest`.
+    #[must_use]
+    pub fn all_within(&self, longest: Duration, count: usize) -> Duration {
+        self.all_over_within(longest, count)
+            + self.net(self.resources.values().map(|resource| &resource.plan))
+    }
+
+    /// The same until all plans should be over, before the watchdog's turn.
+    fn all_over_within(&self, longest: Duration, count: usize) -> Duration {
+        let turns = u32::try_from(count.div_ceil(self.concurrency.get())).unwrap_or(u32::MAX);
+        self.kill_within + longest.saturating_mul(turns)
+    }
+
+    /// How long after its begin any fence should be over, whatever else is fenced.
+    #[must_use]
+    pub fn over_within(&self) -> Duration {
+        self.all_over_within(self.longest_levels(), self.resources.len())
+    }
+
+    /// How long into a fence the watchdog may be petted, so that its reset comes within
+    /// [`all_fenced_within`](Self::all_fenced_within).
+    #[must_use]
+    pub fn petted_for(&self) -> Duration {
+        self.all_fenced_within(None)
+            .saturating_sub(self.watchdog.as_ref().map_or(Duration::ZERO, WatchdogConfig::within))
+    }
+
+    /// The longest that the levels of any plan take.
+    #[must_use]
+    pub fn longest_levels(&self) -> Duration {
+        self.resources.values().map(|r| r.plan.levels_within(self.kill_within)).max().unwrap_or_default()
+    }
+
+    /// The programs that could not be run as things stand on this machine, with the resource they are for.
+    #[must_use]
+    pub fn unusable_programs(&self) -> Vec<(Name, SpawnError)> {
+        let mut unusable = Vec::new();
+        for (name, resource) in &self.resources {
+            let problems = resource
+                .drivers()
+                .flat_map(|driver| driver.programs())
+                .filter_map(|program| inspect(&program).err());
+            unusable.extend(problems.map(|problem| (name.clone(), problem)));
+        }
+        unusable
+    }
+
+    /// What drivers find wrong with their levels, in a configuration that was read from `file`, by asking programs and reading files:
+    /// a fence agent, say, does not know an option. Blocks, at most some ten seconds where no file system hangs. A program that is not
+    /// there is among [`unusable_programs`](Self::unusable_programs), and not found here again.
+    #[must_use]
+    pub fn findings(&self, file: &Path) -> Findings {
+        let source = Source::new(file, self.text.as_str());
+        let levels = self.level_spans.iter().filter_map(|spans| {
+            let plan = &self.resources.get(&spans.resource)?.plan;
+            Some((spans, &plan.levels.get(spans.number - 1)?.driver))
+        });
+        let (levels, mut findings) = (levels.collect::<Vec<_>>(), Findings::default());
+        for backend in self.backends.entries() {
+            findings.append(backend.check(&levels, self.context(&source)));
+        }
+        findings
+    }
+
+    /// What the back ends warn of after asking the services that they drive. Blocks for some seconds at most.
+    #[must_use]
+    pub fn warnings(&self, file: &Path) -> Vec<String> {
+        let source = Source::new(file, self.text.as_str());
+        let mut usages = Vec::new();
+        for (resource, configured) in &self.resources {
+            let hooks = configured.hooks().map(|hook| (&hook.driver, None));
+            let levels = configured.plan.levels.iter().map(|level| (&level.driver, Some(level.within)));
+            usages.extend(hooks.chain(levels).map(|(settings, level_within)| Usage {
+                resource,
+                settings,
+                level_within,
+            }));
+        }
+        self.backends.entries().flat_map(|backend| backend.warnings(&usages, self.context(&source))).collect()
+    }
+
+    fn context<'a>(&'a self, source: &'a Source) -> CheckContext<'a> {
+        CheckContext { source, roster: &self.roster, watchdog: self.watchdog.as_ref() }
+    }
+}

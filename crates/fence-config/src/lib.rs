@@ -1,0 +1,16 @@
+//! `fenced.toml`, parsed into a [`Config`] that cannot be wrong, and how long fencing takes by it.
+//!
+//! This package names no back end. Each reads its own keys, through the [`Registry`](sitegate_backend::Registry) that is passed in.
+
+mod config;
+mod driver_keys;
+mod parse;
+mod plan;
+mod resource;
+#[cfg(test)]
+mod tests;
+
+pub use config::{Config, ContainmentChoice, DEFAULT_PATH, DEFAULT_RUNTIME_DIR, Limits};
+pub use parse::{ROSTER_TABLE, load, parse};
+pub use plan::{Level, Plan};
+pub use resource::{Hook, Join, Resource};

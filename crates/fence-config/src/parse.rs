@@ -1,0 +1,414 @@
+//! `fenced.toml` as it is written, and the checks that turn it into [`Config`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroUsize;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde::Deserialize;
+use sitegate_backend::cluster::host_name;
+use sitegate_backend::{Driver, Entry, Keys, LevelSpans, Reach, Registry, Roster, Table, WatchdogConfig};
+use sitegate_fence_client::wire::Name;
+use sitegate_host::diagnostic::{ConfigError, Diagnostic, List, Period, Problems, Source, Spanned};
+use sitegate_host::instance::default_path;
+use sitegate_host::log::{Log, LogFormat, parse_filter};
+
+use crate::config::{
+    Config, ContainmentChoice, DEFAULT_CONCURRENCY, DEFAULT_KILL_WITHIN, DEFAULT_LOG_FILTER,
+    DEFAULT_RUNTIME_DIR, DEFAULT_STATE_DIR, DEFAULT_STATUS_EVERY, SOCKET_NAME, SOCKET_PATH_BYTES_MAX,
+};
+use crate::driver_keys;
+use crate::plan::{Level, Plan};
+use crate::resource::{DEFAULT_JOIN_WITHIN, Hook, Join, Resource};
+
+/// The table with the nodes that keep deadlines.
+pub const ROSTER_TABLE: &str = "pacemaker";
+const DEFAULT_WATCHDOG: &str = "/dev/watchdog";
+/// Shorter, and a daemon that pets it every fourth of it has no time to be busy.
+const WATCHDOG_TIMEOUT_MIN: Duration = Duration::from_secs(2);
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+struct RawConfig {
+    state_dir: Option<PathBuf>,
+    runtime_dir: Option<PathBuf>,
+    socket: Option<Spanned<PathBuf>>,
+    site: Option<Name>,
+    concurrency: Option<NonZeroUsize>,
+    kill_within: Option<Spanned<Period>>,
+    status_every: Option<Spanned<Period>>,
+    allow_uid: Option<List<u32>>,
+    containment: Option<Spanned<RawContainment>>,
+    cgroup_parent: Option<Spanned<PathBuf>>,
+    watchdog: Option<RawWatchdog>,
+    /// Named after the first cluster manager; another one adds its name as an alias.
+    #[serde(rename = "pacemaker")]
+    roster: Option<RawRoster>,
+    #[serde(default)]
+    log: RawLog,
+    #[serde(default)]
+    resource: BTreeMap<Name, Spanned<RawResource>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+struct RawLog {
+    #[serde(default)]
+    format: LogFormat,
+    filter: Option<Spanned<String>>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+struct RawWatchdog {
+    device: Option<PathBuf>,
+    timeout: Spanned<Period>,
+}
+
+#[derive(Clone, Copy, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum RawContainment {
+    Auto,
+    Cgroup,
+    Tree,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+struct RawResource {
+    start: Option<Spanned<Table>>,
+    stop: Option<Spanned<Table>>,
+    status: Option<Spanned<Table>>,
+    join: Option<Spanned<RawJoin>>,
+    fence: Spanned<Vec<Spanned<Table>>>,
+    unfenced: Option<Spanned<bool>>,
+    last_level_may_fail: Option<Spanned<bool>>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+struct RawJoin {
+    uid: List<u32>,
+    within: Option<Spanned<Period>>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+struct RawRoster {
+    nodes: List<String>,
+    node: Option<String>,
+}
+
+/// Reads and checks a file.
+///
+/// # Errors
+/// Everything that is wrong with it, each with line, cause and fix.
+pub fn load(path: &Path, backends: &Registry) -> Result<Config, ConfigError> {
+    parse(&Source::read(path)?, backends)
+}
+
+/// Checks a file that has been read.
+///
+/// # Errors
+/// As [`load`].
+pub fn parse(source: &Source, backends: &Registry) -> Result<Config, ConfigError> {
+    let raw: RawConfig = source.parse()?;
+    let mut check =
+        Check { source, backends, problems: Problems::new(), watchdog: None, level_spans: Vec::new() };
+    let base = source.file().parent().unwrap_or(Path::new(""));
+    let state_dir = base.join(raw.state_dir.unwrap_or_else(|| default_path(DEFAULT_STATE_DIR, base)));
+    let runtime_dir = base.join(raw.runtime_dir.unwrap_or_else(|| default_path(DEFAULT_RUNTIME_DIR, base)));
+    let socket = check.socket(base, raw.socket, runtime_dir.join(SOCKET_NAME));
+    let log = check.log(raw.log);
+    let watchdog = raw.watchdog.map(|raw| check.watchdog(base, raw));
+    check.watchdog.clone_from(&watchdog);
+    let kill_within = raw.kill_within.map_or(DEFAULT_KILL_WITHIN, |within| check.limit(&within));
+    let status_every = raw.status_every.map_or(DEFAULT_STATUS_EVERY, |every| check.status_every(&every));
+    let containment = check.containment(raw.containment, raw.cgroup_parent);
+    if raw.resource.is_empty() {
+        let nothing = Diagnostic::of_file(source.file(), "no resource: there is nothing to fence");
+        check.problems.add(nothing.hint("add a [resource.NAME] for each ticket that this site may hold"));
+    }
+    let resources = raw.resource.into_iter();
+    let resources: BTreeMap<Name, Resource> =
+        resources.map(|(name, raw)| (name.clone(), check.resource(&name, raw))).collect();
+    check.tickets(&resources);
+    let roster = raw.roster.map(|roster| check.roster(roster, &resources)).unwrap_or_default();
+    let config = Config {
+        state_dir,
+        runtime_dir,
+        socket,
+        site: raw.site,
+        concurrency: raw.concurrency.unwrap_or(DEFAULT_CONCURRENCY),
+        kill_within,
+        allow_uid: raw.allow_uid.map(List::into_items).unwrap_or_default(),
+        join_uid: join_users(&resources),
+        status_every,
+        containment,
+        watchdog,
+        roster,
+        log,
+        resources,
+        level_spans: check.level_spans,
+        text: source.text().to_owned(),
+        backends: backends.clone(),
+    };
+    check.problems.finish(Some(config))
+}
+
+/// All users who may join a resource.
+fn join_users(resources: &BTreeMap<Name, Resource>) -> Vec<u32> {
+    let joins = resources.values().filter_map(|resource| resource.join.as_ref());
+    let users: BTreeSet<u32> = joins.flat_map(|join| join.uid.iter().copied()).collect();
+    users.into_iter().collect()
+}
+
+/// Checks what the types alone cannot, and collects every problem.
+struct Check<'a> {
+    source: &'a Source,
+    backends: &'a Registry,
+    problems: Problems,
+    /// For the levels that rely on it.
+    watchdog: Option<WatchdogConfig>,
+    /// The places of the levels read so far.
+    level_spans: Vec<LevelSpans>,
+}
+
+impl Check<'_> {
+    fn problem(&mut self, span: Range<usize>, cause: impl Into<String>, hint: impl Into<String>) {
+        self.problems.add(Diagnostic::at(self.source, span, cause).hint(hint));
+    }
+
+    fn limit(&mut self, within: &Spanned<Period>) -> Duration {
+        sitegate_backend::limit(within, self.source, &mut self.problems)
+    }
+
+    fn socket(&mut self, base: &Path, written: Option<Spanned<PathBuf>>, default: PathBuf) -> PathBuf {
+        let at = written.as_ref().map(Spanned::span);
+        let socket = written.map_or(default, |written| base.join(written.into_inner()));
+        let length = socket.as_os_str().len();
+        if length > SOCKET_PATH_BYTES_MAX {
+            let cause = format!(
+                "{} is {length} bytes long; the path of a socket has at most {SOCKET_PATH_BYTES_MAX}",
+                socket.display()
+            );
+            let diagnostic = match at {
+                Some(at) => Diagnostic::at(self.source, at, cause),
+                None => Diagnostic::of_file(self.source.file(), cause),
+            };
+            self.problems.add(diagnostic.hint("set `socket` to a shorter path, in /run say"));
+        }
+        socket
+    }
+
+    fn log(&mut self, raw: RawLog) -> Log {
+        if let Some(filter) = &raw.filter
+            && let Err(error) = parse_filter(filter.get_ref())
+        {
+            let hint = "write a level (error, warn, info, debug, trace), or per module as in \"info,sitegate_fence=debug\"";
+            self.problem(filter.span(), format!("not a log filter: {error}"), hint);
+        }
+        let filter = raw.filter.map_or_else(|| DEFAULT_LOG_FILTER.to_owned(), Spanned::into_inner);
+        Log { format: raw.format, filter }
+    }
+
+    fn watchdog(&mut self, base: &Path, raw: RawWatchdog) -> WatchdogConfig {
+        let timeout = raw.timeout.get_ref().get();
+        if timeout < WATCHDOG_TIMEOUT_MIN || timeout.subsec_nanos() != 0 {
+            let cause = "a watchdog's time-out is a number of whole seconds, at least 2";
+            self.problem(raw.timeout.span(), cause, "write one that the device takes, such as \"10s\"");
+        }
+        let device = raw.device.unwrap_or_else(|| DEFAULT_WATCHDOG.into());
+        WatchdogConfig { device: base.join(device), timeout }
+    }
+
+    fn status_every(&mut self, every: &Spanned<Period>) -> Duration {
+        const LEAST: Duration = Duration::from_secs(1);
+        if every.get_ref().get() < LEAST {
+            let cause = "the status programs would run all the time";
+            self.problem(every.span(), cause, "write one second or more");
+        }
+        every.get_ref().get()
+    }
+
+    fn containment(
+        &mut self,
+        choice: Option<Spanned<RawContainment>>,
+        parent: Option<Spanned<PathBuf>>,
+    ) -> ContainmentChoice {
+        let parent_at = parent.as_ref().map(Spanned::span);
+        let parent = parent.map(|parent| self.cgroup(parent));
+        match (choice.map(Spanned::into_inner), parent) {
+            (None | Some(RawContainment::Cgroup), Some(parent)) => ContainmentChoice::Cgroup(Some(parent)),
+            (Some(RawContainment::Cgroup), None) => ContainmentChoice::Cgroup(None),
+            (None | Some(RawContainment::Auto), None) => ContainmentChoice::Auto,
+            (Some(RawContainment::Tree), None) => ContainmentChoice::Tree,
+            (Some(RawContainment::Auto | RawContainment::Tree), Some(_)) => {
+                let hint = "remove it, or write containment = \"cgroup\"";
+                self.problem(parent_at.unwrap_or_default(), "`cgroup-parent` without control groups", hint);
+                ContainmentChoice::Tree
+            }
+        }
+    }
+
+    fn cgroup(&mut self, parent: Spanned<PathBuf>) -> PathBuf {
+        if !parent.get_ref().is_absolute() {
+            let cause = format!("\"{}\" is not an absolute path", parent.get_ref().display());
+            self.problem(parent.span(), cause, "write it from / on, as in \"/sys/fs/cgroup/sitegate\"");
+        }
+        parent.into_inner()
+    }
+
+    fn resource(&mut self, name: &Name, raw: Spanned<RawResource>) -> Resource {
+        let raw = raw.into_inner();
+        let fence_at = raw.fence.span();
+        let written = (1..).zip(raw.fence.get_ref());
+        let levels: Vec<(Range<usize>, Level)> =
+            written.filter_map(|(n, l)| Some((l.span(), self.level((name, n), l)?))).collect();
+        // A level that cannot be read is a problem already, and what follows from its absence would mislead.
+        let is_complete = levels.len() == raw.fence.get_ref().len();
+        let unfenced = raw.unfenced.as_ref().is_some_and(|u| *u.get_ref());
+        match (levels.last(), raw.unfenced) {
+            _ if !is_complete => {}
+            (None, _) if !unfenced => self.problem(
+                fence_at,
+                "an empty `fence`: when the ticket is lost, only the resource's own processes are killed",
+                "add a level, or say that this is meant with unfenced = true",
+            ),
+            (Some(_), Some(says)) if unfenced => {
+                self.problem(says.span(), "`unfenced` with fence levels", "remove one of the two");
+            }
+            (Some((at, last)), _) => self.last_level(at.clone(), last, raw.last_level_may_fail.as_ref()),
+            (None, _) => {}
+        }
+        let plan = Plan { levels: levels.into_iter().map(|(_, level)| level).collect() };
+        let start = raw.start.and_then(|hook| self.start(&hook, is_complete.then_some(&plan)));
+        let (stop, status) =
+            (raw.stop.and_then(|hook| self.hook(&hook)), raw.status.and_then(|hook| self.hook(&hook)));
+        let join = raw.join.map(|join| self.join(join));
+        // Boxed, since thousands of resources may have none.
+        let [start, stop, status] = [start, stop, status].map(|hook| hook.map(Box::new));
+        Resource { start, stop, status, join, plan }
+    }
+
+    /// When the last level fails too, the other site still acquires, and both run.
+    fn last_level(&mut self, at: Range<usize>, last: &Level, may_fail: Option<&Spanned<bool>>) {
+        if last.driver.descriptor().restarts_machine() || may_fail.is_some_and(|may| *may.get_ref()) {
+            return;
+        }
+        let cause = format!(
+            "the last level, driver \"{}\", can fail, and then nothing is left to try",
+            last.driver.descriptor().name
+        );
+        let hint = "end the list with { driver = \"reboot\" }, or set last-level-may-fail = true if the ticket's takeover is \
+                    \"confirmed\" or you accept that both sites may run";
+        self.problem(at, cause, hint);
+    }
+
+    /// Level `number` of `resource`, counted from 1; `None` if it has a problem.
+    fn level(&mut self, (resource, number): (&Name, usize), table: &Spanned<Table>) -> Option<Level> {
+        let mut keys = Keys::new(table, self.source, self.watchdog.as_ref(), &mut self.problems);
+        let level = driver_keys::level(table.get_ref(), &mut keys, self.backends).ok()?;
+        let keys = keys.spans(level.driver.descriptor().level_keys);
+        self.level_spans.push(LevelSpans { resource: resource.clone(), number, whole: table.span(), keys });
+        Some(level)
+    }
+
+    fn hook(&mut self, table: &Spanned<Table>) -> Option<Hook> {
+        let mut keys = Keys::new(table, self.source, self.watchdog.as_ref(), &mut self.problems);
+        driver_keys::hook(table.get_ref(), &mut keys, self.backends).ok()
+    }
+
+    /// A `start` hook, checked against the plan that has to stop what it starts.
+    fn start(&mut self, table: &Spanned<Table>, plan: Option<&Plan>) -> Option<Hook> {
+        let hook = self.hook(table)?;
+        if plan.is_some_and(|plan| !is_stopped(plan, &hook.driver)) {
+            let mut keys = Keys::new(table, self.source, None, &mut self.problems);
+            let at = keys.span(hook.driver.descriptor().hook.map_or("within", |syntax| syntax.key));
+            let cause =
+                format!("{} is started, and `fence` does not begin with stopping it", hook.driver.subject());
+            keys.problem(
+                at,
+                cause,
+                format!("add {{ {} }} to `fence`, before all others", hook.driver.level_example()),
+            );
+        }
+        Some(hook)
+    }
+
+    fn join(&mut self, raw: Spanned<RawJoin>) -> Join {
+        let at = raw.span();
+        let RawJoin { uid, within } = raw.into_inner();
+        let uid = uid.into_items();
+        if uid.is_empty() {
+            self.problem(at, "`join` that lets nobody join", "list user ids in `uid`, or remove it");
+        }
+        Join { uid, within: within.map_or(DEFAULT_JOIN_WITHIN, |within| self.limit(&within)) }
+    }
+
+    /// Resources and a cluster's tickets pair one to one. Otherwise a lost resource would stop what another one still holds.
+    fn tickets(&mut self, resources: &BTreeMap<Name, Resource>) {
+        let mut owners = BTreeMap::new();
+        let mut problem = |cause: String, hint: &str| {
+            self.problems.add(Diagnostic::of_file(self.source.file(), cause).hint(hint));
+        };
+        for (name, resource) in resources {
+            let tickets: BTreeSet<_> = resource.cluster_tickets().collect();
+            if tickets.len() > 1 {
+                let cause = format!("resource {name} names more than one ticket of a cluster");
+                problem(cause, "write the same ticket in its hooks and levels");
+            }
+            for (backend, ticket) in tickets {
+                if let Some(other) = owners.insert((backend, ticket), name) {
+                    let cause =
+                        format!("ticket {ticket} of {backend} belongs to two resources, {other} and {name}");
+                    problem(cause, "give each a ticket of its own, with its own constraints in the cluster");
+                }
+            }
+        }
+    }
+
+    fn roster(&mut self, raw: RawRoster, resources: &BTreeMap<Name, Resource>) -> Roster {
+        let good = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
+        for node in raw.nodes.get_ref() {
+            if node.get_ref().is_empty() || !node.get_ref().chars().all(good) {
+                self.problem(
+                    node.span(),
+                    "not the name of a node",
+                    "write the names that the cluster manager lists",
+                );
+            }
+        }
+        let descriptors = self.backends.entries().map(Entry::descriptor);
+        let levels: Vec<String> = descriptors
+            .filter(|backend| backend.reach == Reach::Cluster)
+            .map(|backend| format!("{{ driver = \"{}\", … }}", backend.name))
+            .collect();
+        // Its receipts would say nothing of the other nodes.
+        for (name, _) in resources.iter().filter(|(_, resource)| !resource.plan.spans_cluster()) {
+            let cause = format!("{name} may run on any of these nodes, and its plan fences this one alone");
+            self.problem(
+                raw.nodes.span(),
+                cause,
+                format!("add a level {} to its `fence`", levels.join(" or ")),
+            );
+        }
+        Roster { nodes: raw.nodes.into_items(), here: raw.node.unwrap_or_else(host_name) }
+    }
+}
+
+/// Whether what `started` starts is stopped before any other level can have succeeded: by the daemon's kill, by the first level
+/// that can fail, or, if it runs on this host, by a plan that only ends the machine.
+fn is_stopped(plan: &Plan, started: &Driver) -> bool {
+    let first = plan.drivers().find(|level| !level.descriptor().restarts_machine());
+    match (started.descriptor().reach, first) {
+        (Reach::Contained, _) => true,
+        (_, Some(level)) => {
+            level.descriptor() == started.descriptor() && level.subject() == started.subject()
+        }
+        (Reach::Host, None) => !plan.levels.is_empty(),
+        // The other nodes of the cluster go on.
+        (Reach::Cluster, None) => false,
+    }
+}

@@ -1,0 +1,77 @@
+//! What fencing a resource means: levels, tried in order until one succeeds.
+
+use std::time::Duration;
+
+use sitegate_backend::{Driver, Effect, Reach};
+use sitegate_deadman::Schedule;
+use sitegate_host::clock::duration_ns;
+
+/// The levels of a resource's fence, in the order in which they are tried. None if the resource is `unfenced`: then its
+/// processes are killed, and that is all.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Plan {
+    /// The levels.
+    pub levels: Vec<Level>,
+}
+
+/// One level of a plan.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Level {
+    /// What does it.
+    pub driver: Driver,
+    /// How long it may take before the next level has its turn.
+    pub within: Duration,
+}
+
+impl Plan {
+    /// The drivers of the levels.
+    pub fn drivers(&self) -> impl Iterator<Item = &Driver> {
+        self.levels.iter().map(|level| &level.driver)
+    }
+
+    /// The longest that the levels take from the first one's begin until the last one has succeeded and nothing is left, or
+    /// has failed. After each the resource's processes are killed again, or what is left of a level that overran.
+    #[must_use]
+    pub fn levels_within(&self, kill_within: Duration) -> Duration {
+        self.levels.iter().map(|level| level.within + kill_within).sum()
+    }
+
+    /// The longest that the whole plan takes if nothing else is fenced meanwhile.
+    #[must_use]
+    pub fn within(&self, kill_within: Duration) -> Duration {
+        kill_within + self.levels_within(kill_within)
+    }
+
+    /// Whether the last level cannot fail.
+    #[must_use]
+    pub fn certain(&self) -> bool {
+        self.levels.last().is_some_and(|level| level.driver.descriptor().restarts_machine())
+    }
+
+    /// Whether what it stops may run on other nodes of a cluster.
+    #[must_use]
+    pub fn spans_cluster(&self) -> bool {
+        self.levels.iter().any(|level| level.driver.descriptor().reach == Reach::Cluster)
+    }
+
+    /// Whether the last level is the watchdog's.
+    #[must_use]
+    pub fn ends_in_watchdog(&self) -> bool {
+        self.levels.last().is_some_and(|level| level.driver.descriptor().effect == Effect::TripsWatchdog)
+    }
+
+    /// The most programs that a level of it runs at once.
+    #[must_use]
+    pub fn programs_at_once(&self) -> usize {
+        self.levels.iter().map(|level| level.driver.programs_at_once()).max().unwrap_or_default()
+    }
+
+    /// What the deadman needs of it.
+    #[must_use]
+    pub fn schedule(&self, kill_within: Duration) -> Schedule {
+        Schedule {
+            kill_within_ns: duration_ns(kill_within),
+            level_within_ns: self.levels.iter().map(|level| duration_ns(level.within)).collect(),
+        }
+    }
+}

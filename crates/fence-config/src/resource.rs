@@ -1,0 +1,61 @@
+//! A resource: how it is started, stopped, looked at, joined and fenced.
+
+use std::time::Duration;
+
+use sitegate_backend::Driver;
+use sitegate_fence_client::wire::Name;
+
+use crate::plan::Plan;
+
+/// How long what has joined may take to end after SIGTERM, as service managers leave it.
+pub(crate) const DEFAULT_JOIN_WITHIN: Duration = Duration::from_secs(10);
+
+/// A resource.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Resource {
+    /// Starts it.
+    pub start: Option<Box<Hook>>,
+    /// Stops it gracefully.
+    pub stop: Option<Box<Hook>>,
+    /// Tells whether it runs here: exits with 0 if so, with 3 if not.
+    pub status: Option<Box<Hook>>,
+    /// Who may join it.
+    pub join: Option<Join>,
+    /// Makes certain that it no longer runs.
+    pub plan: Plan,
+}
+
+/// Who may join a resource: have a process of theirs fenced with it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Join {
+    /// These users; nobody else, not even root.
+    pub uid: Vec<u32>,
+    /// How long what has joined may take to end once it was asked to.
+    pub within: Duration,
+}
+
+/// What starts, stops or tells of a resource, with its time limit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Hook {
+    /// What does it.
+    pub driver: Driver,
+    /// How long it may take.
+    pub within: Duration,
+}
+
+impl Resource {
+    /// The hooks that it has.
+    pub fn hooks(&self) -> impl Iterator<Item = &Hook> {
+        [&self.start, &self.stop, &self.status].into_iter().filter_map(Option::as_deref)
+    }
+
+    /// The drivers of its hooks, then those of its levels.
+    pub fn drivers(&self) -> impl Iterator<Item = &Driver> {
+        self.hooks().map(|hook| &hook.driver).chain(self.plan.drivers())
+    }
+
+    /// The tickets in a cluster that its hooks and levels name, each with the back end's name. In a valid file all are the same.
+    pub(crate) fn cluster_tickets(&self) -> impl Iterator<Item = (&'static str, &Name)> {
+        self.drivers().filter_map(|driver| Some((driver.descriptor().name, driver.cluster_ticket()?)))
+    }
+}

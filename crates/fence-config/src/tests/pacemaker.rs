@@ -1,0 +1,54 @@
+use sitegate_drivers::pacemaker::Pacemaker;
+
+use super::*;
+
+const LEVEL: &str = "{ driver = \"pacemaker\", ticket = \"ticket-A\", within = \"20s\" }";
+const START: &str = "start = { pacemaker = \"ticket-A\", within = \"60s\" }";
+
+fn with(resources: &str) -> Result<Config, ConfigError> {
+    load(&format!("[resource.db]\nlast-level-may-fail = true\n{resources}\n"))
+}
+
+#[test]
+fn reads_tickets_of_pacemaker() {
+    let config = with(&format!("{START}\nfence = [{LEVEL}]")).unwrap();
+    let (resource, ticket) = (&config.resources[&db()], Name::new("ticket-A").unwrap());
+    let settings = Pacemaker { ticket: ticket.clone(), probe: false, allow_empty: false };
+    assert_eq!(resource.start.as_ref().unwrap().driver.settings(), Some(&settings));
+    assert_eq!(levels(&resource.plan.levels), [(settings, Duration::from_secs(20))]);
+    assert_eq!(config.cluster_tickets("pacemaker"), [(db(), ticket)].into());
+}
+
+#[test]
+fn says_what_is_wrong_with_tickets_of_pacemaker() {
+    let other = LEVEL.replace("ticket-A", "ticket-B");
+    for (resources, cause) in [
+        (format!("{START}\nfence = [{other}]"), "does not begin with stopping it"),
+        (format!("{START}\nfence = [{{ driver = \"reboot\" }}]"), "does not begin with stopping it"),
+        (format!("{START}\nfence = [{LEVEL}, {other}]"), "more than one ticket"),
+        (
+            format!("fence = [{LEVEL}]\n[resource.web]\nlast-level-may-fail = true\nfence = [{LEVEL}]"),
+            "two resources, db and web",
+        ),
+        ("fence = [{ driver = \"pacemaker\", within = \"8s\" }]".to_owned(), "needs `ticket` and `within`"),
+    ] {
+        let error = with(&resources).unwrap_err().to_string();
+        assert!(error.contains(cause), "{resources}\n\n{error}");
+    }
+}
+
+#[test]
+fn reads_who_keeps_the_deadlines() {
+    let plan = format!("fence = [{LEVEL}]");
+    let roster = |text: &str| with(&format!("{plan}\n[pacemaker]\n{text}"));
+    let found = roster("nodes = [\"a.example\", \"b\"]\nnode = \"b\"").unwrap().roster;
+    assert_eq!((found.nodes.len(), found.here.as_str(), found.is_shared()), (2, "b", true));
+    assert!(!with(&plan).unwrap().roster.is_shared());
+    for (text, cause) in [
+        ("nodes = [\"a b\"]", "not the name of a node"),
+        ("nodes = [\"a\"]\n[resource.x]\nfence = [{ driver = \"reboot\" }]", "fences this one alone"),
+    ] {
+        let error = roster(text).unwrap_err().to_string();
+        assert!(error.contains(cause), "{error}");
+    }
+}

@@ -1,0 +1,18 @@
+//! The back ends that the fence daemon runs.
+
+use sitegate_backend::Registry;
+
+pub mod agent;
+pub mod systemd;
+mod watchdog;
+
+/// [`sitegate_drivers::registry`], completed by the back ends of which it has only the settings. Each call makes new back ends, so a
+/// daemon calls it once.
+#[must_use]
+pub fn registry() -> Registry {
+    sitegate_drivers::registry()
+        .with(agent::AgentBackend)
+        .with(systemd::SystemdBackend)
+        .with(sitegate_pacemaker::PacemakerBackend::default())
+        .with(watchdog::WatchdogBackend)
+}

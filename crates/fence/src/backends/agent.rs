@@ -1,0 +1,56 @@
+//! Fence agents of ClusterLabs (docs/fencing.md, "Fence agents").
+//!
+//! An agent is a program that reads options as `key=value` lines on stdin, one of them the `action`, and answers by its exit
+//! code: [FenceAgentAPI.md](https://github.com/ClusterLabs/fence-agents/blob/main/doc/FenceAgentAPI.md). [`off`] is the level:
+//! `off` of all plugs at once, believed only when `status` says so. [`trial`] asks the agent without fencing anything; `check.rs`
+//! compares a configuration with what agents say of themselves.
+
+use std::sync::Arc;
+
+use sitegate_backend::{
+    Attempt, Backend, BackendError, BoxFuture, CheckContext, Findings, LevelSpans, Machine, Outcome,
+};
+use sitegate_drivers::agent::Agent;
+use sitegate_fence_client::status::Found;
+
+mod action;
+mod check;
+#[cfg(test)]
+mod fixture;
+mod here;
+mod metadata;
+pub mod off;
+mod options;
+pub mod trial;
+
+pub(super) struct AgentBackend;
+
+impl Backend for AgentBackend {
+    type Settings = Agent;
+
+    fn fence(&self, level: &Agent, attempt: Attempt, _machine: &mut dyn Machine) -> Outcome<String> {
+        let (agent, case) = (Arc::new(level.clone()), case(&attempt));
+        let Attempt { within, programs, cancel, .. } = attempt;
+        Box::pin(async move {
+            off::switch_off(agent, case, within, programs, cancel).await.map_err(BackendError::other)
+        })
+    }
+
+    fn test(&self, level: &Agent, attempt: Attempt) -> BoxFuture<Found> {
+        let (agent, case) = (Arc::new(level.clone()), case(&attempt));
+        let Attempt { is_armed, within, programs, cancel, .. } = attempt;
+        Box::pin(async move {
+            let plugs = trial::try_out(agent, case, is_armed, within, programs, cancel).await;
+            plugs.map_or_else(|why| Found::Failed { why }, trial::worst)
+        })
+    }
+
+    fn check(&self, levels: &[(&LevelSpans, &Agent)], context: CheckContext<'_>) -> Findings {
+        check::check(levels, context.source)
+    }
+}
+
+fn case(attempt: &Attempt) -> off::Case {
+    let Attempt { resource, token, run, environment, .. } = attempt;
+    off::Case { resource: resource.clone(), token: *token, run: *run, environment: environment.clone() }
+}

@@ -1,0 +1,129 @@
+//! Units of systemd that run only with a ticket (docs/fencing.md, "systemd units").
+//!
+//! Everything that speaks to systemd does so in a process of its own, `sitegate-fenced systemd …`, run and killed as any other
+//! program of a resource: no bus that hangs, and no library that speaks to it, comes near the loop that fences. `members.rs` says
+//! which units belong, `manager.rs` is the way to systemd, `stop.rs`, `start.rs` and `look.rs` are what is done with both.
+//! `teardown.rs`, `ledger.rs` and `defects.rs` decide whether units that are down are proven stopped.
+
+use std::ffi::OsString;
+use std::path::Path;
+use std::process::ExitCode;
+
+mod call;
+mod check;
+mod defects;
+mod groups;
+mod inspect;
+mod ledger;
+mod manager;
+mod members;
+mod properties;
+mod shutdown;
+mod start;
+mod stop;
+mod teardown;
+mod ticket;
+mod version;
+
+use call::Call;
+pub use call::SUBCOMMAND;
+
+use sitegate_backend::program::Exited;
+use sitegate_backend::{
+    Attempt, Backend, BackendError, BoxFuture, CheckContext, Machine, NOT_RUNNING, Outcome, Presence, Usage,
+    Verb, found, report_by,
+};
+use sitegate_drivers::systemd::Systemd;
+use sitegate_fence_client::status::Found;
+use sitegate_host::modes::{PUBLIC_DIRECTORY, PUBLIC_FILE, correct_directory};
+
+pub(super) struct SystemdBackend;
+
+impl Backend for SystemdBackend {
+    type Settings = Systemd;
+
+    fn start(&self, hook: &Systemd, attempt: Attempt) -> Outcome<()> {
+        let done = succeed(Verb::Start, hook, attempt);
+        Box::pin(async { done.await.map(drop) })
+    }
+
+    fn stop(&self, hook: &Systemd, attempt: Attempt) -> Outcome<()> {
+        let done = succeed(Verb::Stop, hook, attempt);
+        Box::pin(async { done.await.map(drop) })
+    }
+
+    fn status(&self, hook: &Systemd, attempt: Attempt) -> Outcome<Presence> {
+        let call = Call::new(Verb::Status, &attempt.resource, hook, attempt.within);
+        Box::pin(async move { attempt.exit(call.command(), call.shown()).await?.try_into() })
+    }
+
+    fn fence(&self, level: &Systemd, attempt: Attempt, _machine: &mut dyn Machine) -> Outcome<String> {
+        let done = succeed(Verb::Fence, level, attempt);
+        Box::pin(async { Ok(done.await?.tail) })
+    }
+
+    fn test(&self, level: &Systemd, attempt: Attempt) -> BoxFuture<Found> {
+        let done = succeed(Verb::Test, level, attempt);
+        Box::pin(async { found(done.await.map(|exited| exited.tail)) })
+    }
+
+    fn warnings(&self, usages: &[Usage<'_, Systemd>], _context: CheckContext<'_>) -> Vec<String> {
+        check::warnings(usages)
+    }
+
+    /// An earlier release created these files under its umask.
+    fn prepare(&self) {
+        correct_directory(Path::new(ticket::DIRECTORY), PUBLIC_DIRECTORY, PUBLIC_FILE);
+    }
+}
+
+/// Has a process of its own talk to systemd; that process calls [`run`].
+fn succeed(
+    verb: Verb,
+    settings: &Systemd,
+    attempt: Attempt,
+) -> impl Future<Output = Result<Exited, BackendError>> + use<> {
+    let call = Call::new(verb, &attempt.resource, settings, attempt.within);
+    attempt.succeed(call.command(), call.shown())
+}
+
+/// Does what the arguments (those after the subcommand) say, and prints one line: what was done, or why it was not.
+#[must_use]
+pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
+    let Some(call) = Call::from_arguments(arguments) else {
+        eprintln!("sitegate-fenced systemd: this is for sitegate-fenced itself");
+        return ExitCode::from(2);
+    };
+    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+        Ok(runtime) => runtime,
+        Err(error) => {
+            println!("cannot make a runtime: {error}");
+            return ExitCode::FAILURE;
+        }
+    };
+    let (tickets, until) = (Path::new(ticket::DIRECTORY), report_by(call.within));
+    let done = runtime.block_on(async {
+        match call.verb {
+            Verb::Start => start::start(&call, tickets, until).await,
+            Verb::Stop => stop::stop(&call, tickets, until).await,
+            Verb::Fence => stop::fence(&call, tickets, until).await,
+            Verb::Test => inspect::test(&call, tickets, until).await,
+            Verb::Status => match inspect::running(&call, tickets, until).await {
+                Ok(None) => return Err(ExitCode::from(NOT_RUNNING)),
+                Ok(Some(what)) => Ok(what),
+                Err(why) => Err(why),
+            },
+        }
+        .map_err(|why| {
+            println!("{why}");
+            ExitCode::FAILURE
+        })
+    });
+    match done {
+        Ok(what) => {
+            println!("{what}");
+            ExitCode::SUCCESS
+        }
+        Err(code) => code,
+    }
+}

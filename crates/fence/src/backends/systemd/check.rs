@@ -1,0 +1,81 @@
+//! Whether systemd's version is supported, and whether the units that a configuration names are there, and run only with their tickets.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::thread;
+use std::time::Duration;
+
+use sitegate_backend::{Usage, Verb};
+use sitegate_drivers::systemd::Systemd;
+use tokio::time::{Instant, timeout_at};
+
+use super::call::Call;
+use super::inspect::forecast;
+use super::{manager, ticket, version};
+
+/// How long systemd may take to answer all of it.
+const WITHIN: Duration = Duration::from_secs(3);
+/// Exists if systemd is this host's init (`sd_booted(3)`).
+const BOOTED: &str = "/run/systemd/system";
+
+/// Asks systemd about all units of a configuration; blocks, for at most some three seconds. Without units and without a
+/// running systemd, nobody is asked.
+pub(super) fn warnings(usages: &[Usage<'_, Systemd>]) -> Vec<String> {
+    let calls = calls(usages);
+    if calls.is_empty() && !Path::new(BOOTED).exists() {
+        return Vec::new();
+    }
+    // A thread of its own, since the caller's may be one of a runtime.
+    let asked = thread::scope(|scope| {
+        let asking = thread::Builder::new().name("systemd".to_owned()).spawn_scoped(scope, || ask(&calls));
+        asking.map(|thread| {
+            thread.join().unwrap_or_else(|_| vec!["systemd was misunderstood: this is a bug".to_owned()])
+        })
+    });
+    asked.unwrap_or_else(|error| {
+        vec![format!("units of systemd are not checked: cannot start a thread: {error}")]
+    })
+}
+
+/// One call for each unit of each resource, with the `kill-is-enough` of the unit's first level.
+fn calls(usages: &[Usage<'_, Systemd>]) -> Vec<Call> {
+    let (levels, hooks): (Vec<_>, Vec<_>) = usages.iter().partition(|usage| usage.level_within.is_some());
+    let mut calls = BTreeMap::new();
+    for Usage { resource, settings, .. } in levels.into_iter().chain(hooks) {
+        calls
+            .entry((resource, &settings.unit))
+            .or_insert_with(|| Call::new(Verb::Test, resource, settings, WITHIN));
+    }
+    calls.into_values().collect()
+}
+
+fn ask(calls: &[Call]) -> Vec<String> {
+    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+        Ok(runtime) => runtime,
+        Err(error) => return vec![format!("units of systemd are not checked: {error}")],
+    };
+    runtime.block_on(async {
+        let until = Instant::now() + WITHIN;
+        // If systemd cannot be reached, the first unit reports that.
+        let version = timeout_at(until, manager::version()).await.ok().flatten();
+        let mut warnings = Vec::from_iter(version.and_then(|version| match version {
+            Ok(version) => version::warning_of(&version),
+            Err(why) => Some(format!("cannot read systemd's version: {why}")),
+        }));
+        for call in calls {
+            let forecast = match forecast(call, Path::new(ticket::DIRECTORY), until).await {
+                Ok(forecast) => forecast,
+                Err(why) => {
+                    warnings.push(format!("units of systemd are not checked: {why}"));
+                    return warnings;
+                }
+            };
+            let errors =
+                forecast.errors.into_iter().map(|why| format!("a `systemd` level would fail: {why}"));
+            warnings.extend(
+                errors.chain(forecast.warnings).map(|what| format!("resource {}: {what}", call.resource)),
+            );
+        }
+        warnings
+    })
+}

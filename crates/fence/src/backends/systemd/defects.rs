@@ -1,0 +1,113 @@
+//! What is wrong with the units of a ticket: what makes the level fail, and what deserves a warning.
+
+use sitegate_drivers::systemd::kind;
+
+use super::members::{Snapshot, Unit};
+
+const IF_ENOUGH: &str =
+    "if ending its processes is all that it takes, list it in the level's `kill-is-enough`";
+
+/// Why stopping the units that were found proves nothing. `has_started`: the ticket is known to have started a unit, which
+/// systemd may have unloaded since.
+pub(super) fn unknown(Snapshot { root, found, table }: &Snapshot, has_started: bool) -> Vec<String> {
+    let unit = &table[root];
+    if !unit.is_loaded() {
+        let hint = if unit.load == "masked" {
+            "unmask it"
+        } else if root.starts_with("sitegate-ticket@") {
+            "install sitegate-ticket@.target in /etc/systemd/system, and systemctl daemon-reload"
+        } else {
+            "correct its name in fenced.toml, or install it"
+        };
+        return vec![format!("systemd has no usable unit {root} ({}): {hint}", unit.load)];
+    }
+    let broken = joined(root, found.all.iter().map(|name| &table[name]), unit)
+        .filter(|unit| !unit.is_loaded() && unit.load != "masked");
+    let mut unknown: Vec<String> = broken
+        .map(|Unit { id, load, .. }| {
+            format!("{root} starts {id}, which systemd cannot load ({load}): correct the name, or remove the dependency")
+        })
+        .collect();
+    if !has_started && !found.all.iter().any(|name| kind(name) != "target" && table[name].is_loaded()) {
+        unknown.push(format!(
+            "no unit belongs to {root}: correct its name, or run systemctl add-wants {root} UNIT"
+        ));
+    }
+    unknown
+}
+
+/// The units that the root starts, if it is a target. Services often want units that are not installed.
+fn joined<'a>(
+    name: &'a str,
+    units: impl Iterator<Item = &'a Unit>,
+    root: &'a Unit,
+) -> impl Iterator<Item = &'a Unit> {
+    units.filter(move |unit| kind(name) == "target" && root.pulls.contains(&unit.id))
+}
+
+/// Says that a unit is tied to the ticket, and that the level does not stop it.
+pub(super) fn skipped(unit: &Unit) -> String {
+    let by: Vec<&str> = unit.pulled_by.iter().map(String::as_str).collect();
+    format!(
+        "{} is tied to the ticket but shared with the rest of the machine (started by {}), so the level does not stop it: \
+         let only the ticket start it, or remove the dependency",
+        unit.id,
+        by.join(", ")
+    )
+}
+
+/// Why a fence of the running units would fail.
+pub(super) fn errors(snapshot @ Snapshot { found, table, .. }: &Snapshot) -> Vec<String> {
+    let lazy = found.all.iter().filter(|name| table[*name].teardown.detaches).map(|name| {
+        format!(
+            "{name} is unmounted lazily, which does not stop writes to it: use a mount without LazyUnmount= or an automount; \
+             if only the ticket's units use it, list it in the level's `kill-is-enough`"
+        )
+    });
+    let skipped = found.skipped.iter().map(|name| skipped(&table[name]));
+    unknown(snapshot, false).into_iter().chain(skipped).chain(lazy).collect()
+}
+
+/// What may let a unit run without its ticket, or make the level fail in some cases.
+pub(super) fn warnings(Snapshot { root, found, table }: &Snapshot) -> Vec<String> {
+    let otherwise = found.started_otherwise(table).into_iter().map(|(unit, by)| {
+        let by = by.join(", ");
+        format!("{unit} is started by {by} too, at boot say, without its ticket: systemctl disable it there")
+    });
+    let units = || found.all.iter().map(|name| &table[name]);
+    let masked = joined(root, units(), &table[root]).filter(|unit| unit.load == "masked");
+    let masked = masked.map(|unit| format!("{} is masked, so the ticket does not start it", unit.id));
+    otherwise.chain(masked).chain(units().flat_map(of_service)).collect()
+}
+
+fn of_service(Unit { id, teardown, .. }: &Unit) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if kind(id) != "service" {
+        return warnings;
+    }
+    if teardown.may_be_skipped() && !teardown.remains {
+        warnings.push(format!(
+            "if {id} crashes, systemd skips its ExecStop= and the level fails: clean up in ExecStopPost= instead; {IF_ENOUGH}"
+        ));
+    }
+    if teardown.remains && teardown.commands.is_empty() {
+        warnings.push(format!(
+            "{id} has RemainAfterExit=yes and no ExecStop=, so nothing undoes what it sets up: add one; {IF_ENOUGH}"
+        ));
+    }
+    if teardown.forgets_failure && teardown.is_needed() {
+        warnings.push(format!(
+            "{id} has CollectMode=inactive-or-failed, so the level fails if somebody else has stopped it: remove the setting"
+        ));
+    }
+    if let Some(mode) = teardown.weak_kill_mode.as_ref().filter(|_| teardown.commands.is_empty()) {
+        warnings.push(format!(
+            "{id} has KillMode={mode} and no ExecStop=: the level kills its control group, but nothing that it has started \
+             elsewhere, such as a container; {IF_ENOUGH}"
+        ));
+    }
+    warnings
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,101 @@
+//! Looking at a unit and what belongs to it, without changing anything.
+
+use std::path::Path;
+
+use tokio::time::{Instant, timeout_at};
+
+use super::call::Call;
+use super::defects;
+use super::groups::populated;
+use super::ledger::Ledger;
+use super::manager::{Manager, SILENT};
+use super::members::{Snapshot, Unit};
+
+/// What of it runs or is about to, if anything does.
+///
+/// # Errors
+/// Why that is not known.
+pub(super) async fn running(call: &Call, tickets: &Path, until: Instant) -> Result<Option<String>, String> {
+    let mut ledger = Ledger::load(tickets, &call.resource)?;
+    let snapshot = snapshot(call, &ledger, until).await?;
+    let Snapshot { found, table, .. } = &snapshot;
+    for name in &found.all {
+        let unit = &table[name];
+        if runs(unit)? {
+            return Ok(Some(format!("{name} is {} ({})", unit.active, unit.sub)));
+        }
+    }
+    let mut unknown = defects::unknown(&snapshot, ledger.has_workload());
+    let skipped = found.skipped.iter().map(|name| &table[name]).filter(|unit| !unit.is_down());
+    unknown.extend(skipped.map(defects::skipped));
+    unknown.extend(unproven(&snapshot, &mut ledger));
+    if unknown.is_empty() { Ok(None) } else { Err(unknown.join("; ")) }
+}
+
+fn runs(unit: &Unit) -> Result<bool, String> {
+    Ok(!unit.is_down() || !unit.cgroup.is_empty() && populated(&unit.cgroup)?)
+}
+
+/// The units that are down without proof.
+fn unproven(Snapshot { found, table, .. }: &Snapshot, ledger: &mut Ledger) -> Vec<String> {
+    let down = found.all.iter().filter(|name| table[*name].is_down());
+    down.filter_map(|name| ledger.settle(name, &table[name]).err()).collect()
+}
+
+/// What a fence would do as things stand.
+#[derive(Debug)]
+pub(super) struct Forecast {
+    snapshot: Snapshot,
+    /// Why it would fail.
+    pub(super) errors: Vec<String>,
+    pub(super) warnings: Vec<String>,
+}
+
+/// # Errors
+/// Why systemd or the ledger cannot be read.
+pub(super) async fn forecast(call: &Call, tickets: &Path, until: Instant) -> Result<Forecast, String> {
+    let mut ledger = Ledger::load(tickets, &call.resource)?;
+    let snapshot = snapshot(call, &ledger, until).await?;
+    let mut errors = defects::errors(&snapshot);
+    errors.extend(unproven(&snapshot, &mut ledger));
+    errors.extend(snapshot.table.values().find_map(|unit| runs(unit).err()));
+    let mut warnings = defects::warnings(&snapshot);
+    let strangers = call
+        .kill_is_enough
+        .iter()
+        .filter(|unit| !snapshot.found.all.iter().any(|name| name == unit.as_str()));
+    warnings.extend(
+        strangers
+            .map(|unit| format!("`kill-is-enough` lists {unit}, which does not belong to {}", call.unit)),
+    );
+    Ok(Forecast { snapshot, errors, warnings })
+}
+
+/// What a fence would stop and kill.
+///
+/// # Errors
+/// Why it would fail.
+pub(super) async fn test(call: &Call, tickets: &Path, until: Instant) -> Result<String, String> {
+    let Forecast { snapshot: Snapshot { found, table, .. }, errors, warnings } =
+        forecast(call, tickets, until).await?;
+    if !errors.is_empty() {
+        return Err(errors.join("; "));
+    }
+    let mut said = vec![format!("would stop and kill {}", found.all.join(", "))];
+    let awaited: Vec<&str> =
+        found.all.iter().filter(|name| table[*name].teardown.is_needed()).map(String::as_str).collect();
+    if !awaited.is_empty() {
+        said.push(format!("the stop commands of {} must succeed within the limit", awaited.join(", ")));
+    }
+    said.extend(warnings.iter().map(|warning| format!("WARNING: {warning}")));
+    Ok(said.join("; "))
+}
+
+async fn snapshot(call: &Call, ledger: &Ledger, until: Instant) -> Result<Snapshot, String> {
+    let snapshot = async {
+        let manager = Manager::connect(call).await?;
+        manager.check_groups().await?;
+        manager.snapshot(&ledger.open()).await
+    };
+    timeout_at(until, snapshot).await.unwrap_or_else(|_| Err(SILENT.to_owned()))
+}

@@ -1,0 +1,179 @@
+//! The way to systemd: its D-Bus interface, by the system's message bus.
+//!
+//! `systemctl` of root has another way, straight to PID 1 (`/run/systemd/private`), which does not need the bus. It is not for
+//! others to use, and PID 1 signs what it answers there with a name that zbus, to the letter of the specification, refuses.
+
+use std::collections::BTreeSet;
+
+use zbus::connection::Builder;
+use zbus::{Connection, Error, Message, OwnedObjectPath, OwnedVariant};
+
+use super::call::Call;
+use super::groups::populated;
+use super::members::{Snapshot, Table, Unit, members};
+use super::properties::{Properties, text};
+use super::teardown::Teardown;
+
+const DESTINATION: &str = "org.freedesktop.systemd1";
+const PATH: &str = "/org/freedesktop/systemd1";
+const INTERFACE: &str = "org.freedesktop.systemd1.Manager";
+const PROPERTIES: &str = "org.freedesktop.DBus.Properties";
+/// A job that is queued gives way to this one.
+const REPLACE: &str = "replace";
+/// The number of SIGKILL, as systemd takes it.
+const SIGKILL: i32 = 9;
+
+/// A connection to systemd, for one call. What it is asked takes as long as systemd takes: the caller limits that.
+#[derive(Debug)]
+pub(super) struct Manager<'a> {
+    connection: Connection,
+    call: &'a Call,
+    /// The units that this connection keeps loaded.
+    kept: BTreeSet<String>,
+}
+
+async fn connect(bus: Builder<'_>) -> Result<Connection, String> {
+    bus.build().await.map_err(|error| {
+        format!("cannot reach systemd over the system's message bus: {error}; is dbus.service (or dbus-broker.service) up?")
+    })
+}
+
+/// systemd's version, as it reports it; `None` if the message bus cannot be reached.
+pub(super) async fn version() -> Option<Result<String, String>> {
+    let connection = connect(Builder::system()).await.ok()?;
+    let property = (INTERFACE, "Version");
+    let answer = connection.call_method(Some(DESTINATION), PATH, Some(PROPERTIES), "Get", &property).await;
+    Some(answer.map_err(|error| in_words(&error)).and_then(|answer| {
+        let value: OwnedVariant = answer.body().deserialize().map_err(|error| error.to_string())?;
+        text(&value).ok_or_else(|| "it is not a string".to_owned())
+    }))
+}
+
+impl<'a> Manager<'a> {
+    /// Connects.
+    ///
+    /// # Errors
+    /// Why not, as a sentence.
+    pub(super) async fn connect(call: &'a Call) -> Result<Self, String> {
+        Ok(Self { connection: connect(Builder::system()).await?, call, kept: BTreeSet::new() })
+    }
+
+    pub(super) async fn ask<B>(&self, method: &str, body: &B) -> Result<Message, String>
+    where
+        B: serde::Serialize + zbus::DynamicType,
+    {
+        let answer =
+            self.connection.call_method(Some(DESTINATION), PATH, Some(INTERFACE), method, body).await;
+        answer.map_err(|error| format!("{method}: {}", in_words(&error)))
+    }
+
+    /// What systemd says of a unit, also of one that does not exist.
+    pub(super) async fn unit(&self, name: &str) -> Result<Unit, String> {
+        let loaded = self.ask("LoadUnit", &(name,)).await?;
+        let path: OwnedObjectPath =
+            loaded.body().deserialize().map_err(|error| format!("{name}: {error}"))?;
+        // Of all its interfaces: the control group is a service's or a mount's.
+        let all = ("",);
+        let answer =
+            self.connection.call_method(Some(DESTINATION), &path, Some(PROPERTIES), "GetAll", &all).await;
+        let answer = answer.map_err(|error| format!("{name}: {}", in_words(&error)))?;
+        let properties = Properties(answer.body().deserialize().map_err(|error| format!("{name}: {error}"))?);
+        let mut unit =
+            properties.unit().ok_or_else(|| format!("{name}: systemd does not describe it as a unit"))?;
+        if self.call.kill_is_enough.iter().any(|listed| listed.as_str() == unit.id) {
+            unit.teardown = Teardown { kill_is_enough: true, ..Teardown::default() };
+        }
+        Ok(unit)
+    }
+
+    /// Checks that this process sees the control groups that systemd names. Elsewhere each of them would look empty.
+    pub(super) async fn check_groups(&self) -> Result<(), String> {
+        let own = self.unit("init.scope").await?.cgroup;
+        let seen = !own.is_empty() && populated(&own)?;
+        seen.then_some(()).ok_or_else(|| {
+            "systemd's control groups are not visible here: it must use cgroup v2, and sitegate-fenced must share its cgroup \
+             namespace"
+                .to_owned()
+        })
+    }
+
+    /// What belongs to the call's unit, and what systemd says of each; the root has its own name where it was an alias. `started`
+    /// are the units that the ticket has started earlier.
+    pub(super) async fn snapshot(&self, started: &[String]) -> Result<Snapshot, String> {
+        let unit = self.unit(self.call.unit.as_str()).await?;
+        let root = unit.id.clone();
+        let mut table = Table::from([(root.clone(), unit)]);
+        loop {
+            let found = members(&root, started, &table);
+            if found.unread.is_empty() {
+                return Ok(Snapshot { root, found, table });
+            }
+            for name in found.unread {
+                let unit = self.unit(&name).await?;
+                table.insert(name, unit);
+            }
+        }
+    }
+
+    /// Queues its start.
+    pub(super) async fn start(&self, name: &str) -> Result<(), String> {
+        self.ask("StartUnit", &(name, REPLACE)).await.map(drop)
+    }
+
+    /// Queues its stop, and takes what else is queued for it out of the queue.
+    pub(super) async fn stop(&self, name: &str) -> Result<(), String> {
+        self.ask("StopUnit", &(name, REPLACE)).await.map(drop)
+    }
+
+    /// Forgets that it has failed, and how often it was started.
+    pub(super) async fn reset(&self, name: &str) -> Result<(), String> {
+        self.ask("ResetFailedUnit", &(name,)).await.map(drop)
+    }
+
+    /// Kills its `main` process, or `all` its processes that systemd knows of.
+    pub(super) async fn kill(&self, name: &str, whom: &str) -> Result<(), String> {
+        self.ask("KillUnit", &(name, whom, SIGKILL)).await.map(drop)
+    }
+
+    /// Keeps systemd from unloading it once it is down, and from forgetting how it stopped, while this connection lasts.
+    pub(super) async fn keep_loaded(&mut self, name: &str) {
+        // A refusal must not keep the unit from being stopped; the next round asks again.
+        if !self.kept.contains(name) && self.ask("RefUnit", &(name,)).await.is_ok() {
+            self.kept.insert(name.to_owned());
+        }
+    }
+}
+
+/// For when a limit is over and nothing was answered.
+pub(super) const SILENT: &str =
+    "systemd does not answer: it hangs, or is busy; look at its own log (journalctl _PID=1)";
+
+/// The text that systemd gives, without the name of the error.
+fn in_words(error: &Error) -> String {
+    match error {
+        Error::MethodError(name, text, _) => text.clone().unwrap_or_else(|| name.to_string()),
+        other => other.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tokio::time::{Instant, timeout_at};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_socket_that_nobody_serves_is_an_error_and_a_silent_one_is_not_waited_for_for_ever() {
+        let dir = tempfile::tempdir().unwrap();
+        let socket = dir.path().join("bus");
+        let address = format!("unix:path={}", socket.display());
+        let bus = || connect(Builder::address(address.as_str()));
+        let error = bus().await.unwrap_err();
+        assert!(error.contains("is dbus.service"), "{error}");
+        let _silent = std::os::unix::net::UnixListener::bind(&socket).unwrap();
+        let until = Instant::now() + Duration::from_millis(100);
+        assert!(timeout_at(until, bus()).await.is_err());
+    }
+}

@@ -1,0 +1,178 @@
+//! Which units belong to one that a ticket gates: they are stopped and killed with it (docs/fencing.md, "Which units belong").
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use sitegate_drivers::systemd::{is_special, is_systemds, kind};
+
+use super::teardown::Teardown;
+
+/// What systemd says of a unit, as far as it matters here.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Unit {
+    /// Its name; others are aliases.
+    pub(super) id: String,
+    /// `LoadState`.
+    pub(super) load: String,
+    /// `ActiveState`.
+    pub(super) active: String,
+    /// `SubState`.
+    pub(super) sub: String,
+    /// The number of the job that is queued for it, or 0.
+    pub(super) job: u32,
+    /// Its control group, below the mount point; empty if it has none.
+    pub(super) cgroup: String,
+    /// The command that systemd is running for it, beside its main process, or 0.
+    pub(super) control_pid: u32,
+    /// What it starts: `Wants=` and the like, and what it activates.
+    pub(super) pulls: BTreeSet<String>,
+    /// What it activates, as a socket, timer, path or automount.
+    pub(super) triggers: BTreeSet<String>,
+    /// What starts it.
+    pub(super) pulled_by: BTreeSet<String>,
+    /// What systemd stops when it is stopped.
+    pub(super) stops: BTreeSet<String>,
+    pub(super) teardown: Teardown,
+}
+
+impl Unit {
+    /// Whether systemd has its unit file, and so knows what it depends on and how to stop it.
+    pub(super) fn is_loaded(&self) -> bool {
+        self.load == "loaded"
+    }
+
+    /// Whether it does not run. A state that is not known here counts as running.
+    pub(super) fn is_inactive(&self) -> bool {
+        matches!(self.active.as_str(), "inactive" | "failed")
+    }
+
+    /// Whether it neither runs nor is about to.
+    pub(super) fn is_down(&self) -> bool {
+        self.is_inactive() && self.job == 0
+    }
+}
+
+/// Units by name.
+pub(super) type Table = BTreeMap<String, Unit>;
+
+/// What was found at a look.
+#[derive(Debug)]
+pub(super) struct Snapshot {
+    pub(super) root: String,
+    pub(super) found: Members,
+    pub(super) table: Table,
+}
+
+/// What belongs, as far as the table tells.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Members {
+    /// The units, each behind one that it belongs for.
+    pub(super) all: Vec<String>,
+    /// Units that were tied to the ticket, and do not belong because the rest of the machine uses them too.
+    pub(super) skipped: BTreeSet<String>,
+    /// Those of whom the table has to tell more.
+    pub(super) unread: BTreeSet<String>,
+    /// The targets that units join: the root, and the targets that have joined one of these.
+    gates: BTreeSet<String>,
+}
+
+/// What belongs to `root`:
+///
+/// 1. `root` itself;
+/// 2. what systemd stops with a unit that belongs (`BindsTo=`, `Requires=`, `PartOf=` and the like on it), and what such a unit
+///    activates;
+/// 3. what `root` starts, if it is a target, and what the targets among those start: how units join it (`WantedBy=`); not slices;
+/// 4. services, sockets, timers, paths and targets that a unit that belongs starts, if nothing that does not belong starts them too;
+/// 5. what was `started` with the ticket, and has lost its dependency on it since.
+///
+/// Never those of [`is_special`]. A target under 3, and a unit of [`is_systemds`] under 2 or 3, is skipped if something that does
+/// not belong starts it too.
+pub(super) fn members(root: &str, started: &[String], table: &Table) -> Members {
+    let gates = BTreeSet::from_iter((kind(root) == "target").then(|| root.to_owned()));
+    let mut found = Members { all: vec![root.to_owned()], gates, ..Members::default() };
+    loop {
+        let gates = found.gates.len();
+        let mut more: BTreeSet<String> =
+            found.all.clone().iter().flat_map(|name| found.more(name, table)).collect();
+        if more.is_empty() && gates == found.gates.len() {
+            // What a member still starts has become shared, and stays so.
+            let is_pulled = |name: &String| {
+                found.all.iter().filter_map(|by| table.get(by)).any(|by| by.pulls.contains(name))
+            };
+            more.extend(started.iter().filter(|name| found.is_new(name) && !is_pulled(name)).cloned());
+            if more.is_empty() || !found.unread.is_empty() {
+                found.skipped.retain(|name| !found.all.contains(name));
+                return found;
+            }
+        }
+        found.all.extend(more);
+    }
+}
+
+impl Members {
+    /// What belongs for `name`, and is not known to.
+    fn more(&mut self, name: &str, table: &Table) -> Vec<String> {
+        let Some(unit) = self.read(name, table) else { return Vec::new() };
+        let is_gate = self.gates.contains(name);
+        let mut more = Vec::new();
+        for other in unit.stops.union(&unit.pulls) {
+            let joins = is_gate && unit.pulls.contains(other);
+            if joins && kind(other) == "target" && self.all.contains(other) {
+                self.gates.insert(other.clone());
+            }
+            if joins && other == "machines.target" {
+                // The one special target that starts workloads: all containers that are enabled.
+                self.read(other, table);
+                self.skipped.insert(other.clone());
+            }
+            if !self.is_new(other) || kind(other) == "slice" {
+                continue;
+            }
+            let is_bound = unit.stops.contains(other) || unit.triggers.contains(other);
+            let belongs = if !is_bound && !joins {
+                // Not mounts: whatever uses a path starts those below it.
+                matches!(kind(other), "service" | "socket" | "timer" | "path" | "target")
+                    && !is_systemds(other)
+                    && self.is_its_own(other, table)
+            } else if is_systemds(other) || !is_bound && kind(other) == "target" {
+                // Another ticket's target is stopped by that ticket.
+                if !other.starts_with("sitegate-ticket@") {
+                    self.skipped.insert(other.clone());
+                }
+                self.is_its_own(other, table)
+            } else {
+                true
+            };
+            more.extend(belongs.then(|| other.clone()));
+        }
+        more
+    }
+
+    fn read<'a>(&mut self, name: &str, table: &'a Table) -> Option<&'a Unit> {
+        if !table.contains_key(name) {
+            self.unread.insert(name.to_owned());
+        }
+        table.get(name)
+    }
+
+    fn is_new(&self, name: &str) -> bool {
+        !is_special(name) && !self.all.iter().any(|known| known == name)
+    }
+
+    /// Whether it is started by what belongs and by nothing else.
+    fn is_its_own(&mut self, name: &str, table: &Table) -> bool {
+        self.read(name, table).is_some_and(|unit| unit.pulled_by.iter().all(|by| self.all.contains(by)))
+    }
+
+    /// The units that something else would start, without the ticket, with what that is.
+    pub(super) fn started_otherwise(&self, table: &Table) -> Vec<(String, Vec<String>)> {
+        let others = |name: &String| {
+            let by = table.get(name).into_iter().flat_map(|unit| &unit.pulled_by);
+            by.filter(|by| !self.all.contains(by)).cloned().collect::<Vec<_>>()
+        };
+        let all = self.all.iter().map(|name| (name.clone(), others(name)));
+        all.filter(|(_, others)| !others.is_empty()).collect()
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests;

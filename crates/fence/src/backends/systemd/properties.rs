@@ -1,0 +1,219 @@
+//! A unit, read from its D-Bus properties (org.freedesktop.systemd1(5)). A property that a proof depends on has no default.
+
+use std::collections::{BTreeSet, HashMap};
+
+use sitegate_drivers::systemd::kind;
+use zbus::{OwnedVariant, Variant};
+
+use super::members::Unit;
+use super::teardown::{Outcome, StopCommand, Teardown};
+
+/// Properties that name what a unit starts, what starts it, and what systemd stops with it; see `unit_atoms` in systemd's
+/// `unit-dependency-atom.c`. Older versions lack some, and have nothing in their place.
+const PULLS: [&str; 5] = ["Requires", "Wants", "BindsTo", "Upholds", "Triggers"];
+const PULLED_BY: [&str; 5] = ["RequiredBy", "WantedBy", "BoundBy", "UpheldBy", "TriggeredBy"];
+const STOPS: [&str; 5] = ["RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf", "PropagatesStopTo"];
+/// Commands that may set something up.
+const START_COMMANDS: [&str; 4] = ["ExecStartPre", "ExecStart", "ExecStartPost", "ExecReload"];
+/// `CLD_EXITED` of waitid(2): the process was not ended by a signal.
+const EXITED: i32 = 1;
+
+/// The properties of all interfaces of one unit.
+#[derive(Debug)]
+pub(super) struct Properties(pub(super) HashMap<String, OwnedVariant>);
+
+impl Properties {
+    /// The unit; `None` if a property is missing or has an unknown type.
+    pub(super) fn unit(&self) -> Option<Unit> {
+        let id = self.text("Id")?;
+        let has_processes = matches!(kind(&id), "service" | "socket" | "mount" | "swap" | "scope");
+        let Variant::U32(job) = fields(self.get("Job")?)?.first()? else { return None };
+        Some(Unit {
+            load: self.text("LoadState")?,
+            active: self.text("ActiveState")?,
+            sub: self.text("SubState")?,
+            job: *job,
+            cgroup: self.text("ControlGroup").or_else(|| (!has_processes).then(String::new))?,
+            control_pid: self.get("ControlPID").and_then(|pid| u32::try_from(pid).ok()).unwrap_or(0),
+            pulls: self.names(&PULLS),
+            triggers: self.names(&["Triggers"]),
+            pulled_by: self.names(&PULLED_BY),
+            stops: self.names(&STOPS),
+            teardown: self.teardown(kind(&id))?,
+            id,
+        })
+    }
+
+    fn teardown(&self, kind: &str) -> Option<Teardown> {
+        let (settings, timeout): (&[&'static str], _) = match kind {
+            "service" => (&["ExecStop", "ExecStopPost"], "TimeoutStopUSec"),
+            "socket" => (&["ExecStopPre", "ExecStopPost"], "TimeoutUSec"),
+            _ => (&[], ""),
+        };
+        let mut commands = Vec::new();
+        for &setting in settings {
+            let timeout_us = u64::try_from(self.get(timeout)?).ok()?;
+            for command in self.commands(setting)? {
+                let outcome = command.outcome(timeout_us, &self.success_codes());
+                commands.push(StopCommand { setting, program: command.program, outcome });
+            }
+        }
+        let mut starts = START_COMMANDS.iter().filter_map(|setting| self.commands(setting)).flatten();
+        let is = |name| self.get(name) == Some(&Variant::Bool(true));
+        Some(Teardown {
+            commands,
+            has_started: starts.any(|command| command.began_us != 0),
+            failure: self
+                .text("Result")
+                .filter(|result| !matches!(result.as_str(), "success" | "exec-condition")),
+            forgets_failure: self.text("CollectMode").is_some_and(|mode| mode != "inactive"),
+            remains: is("RemainAfterExit"),
+            weak_kill_mode: self
+                .text("KillMode")
+                .filter(|mode| !matches!(mode.as_str(), "control-group" | "mixed")),
+            detaches: kind == "automount" || is("LazyUnmount"),
+            kill_is_enough: false,
+        })
+    }
+
+    fn get(&self, name: &str) -> Option<&Variant<'static>> {
+        self.0.get(name).map(|value| &**value)
+    }
+
+    fn text(&self, name: &str) -> Option<String> {
+        text(self.get(name)?)
+    }
+
+    fn names(&self, of: &[&str]) -> BTreeSet<String> {
+        of.iter().filter_map(|name| elements(self.get(name)?)).flatten().filter_map(text).collect()
+    }
+
+    fn commands(&self, setting: &str) -> Option<Vec<Command>> {
+        elements(self.get(setting)?)?.map(Command::read).collect()
+    }
+
+    /// The exit codes of `SuccessExitStatus=`.
+    fn success_codes(&self) -> Vec<i32> {
+        let codes = self.get("SuccessExitStatus").and_then(|both| elements(fields(both)?.first()?));
+        codes.into_iter().flatten().filter_map(|code| i32::try_from(code).ok()).collect()
+    }
+}
+
+/// A command of a unit, and its last run.
+#[derive(Debug)]
+struct Command {
+    program: String,
+    /// It has the prefix `-`.
+    may_fail: bool,
+    /// On the monotonic clock; 0 if systemd has no record.
+    began_us: u64,
+    ended_us: u64,
+    /// `si_code` and `si_status` of waitid(2).
+    code: i32,
+    status: i32,
+}
+
+impl Command {
+    fn read(value: &Variant<'_>) -> Option<Self> {
+        let [program, _, may_fail, _, began, _, ended, _, code, status] = fields(value)? else { return None };
+        Some(Self {
+            program: text(program)?,
+            may_fail: may_fail.try_into().ok()?,
+            began_us: began.try_into().ok()?,
+            ended_us: ended.try_into().ok()?,
+            code: code.try_into().ok()?,
+            status: status.try_into().ok()?,
+        })
+    }
+
+    /// The prefix `-` excuses an exit code, but not a command that was cut short.
+    fn outcome(&self, timeout_us: u64, success_codes: &[i32]) -> Outcome {
+        let Self { may_fail, began_us, ended_us, code, status, .. } = *self;
+        if ended_us == 0 {
+            Outcome::Unrecorded
+        } else if began_us != 0 && timeout_us != 0 && ended_us.saturating_sub(began_us) >= timeout_us {
+            Outcome::Failed("timed out".to_owned())
+        } else if code != EXITED {
+            Outcome::Failed(format!("was killed by signal {status}"))
+        } else if status == 0 || may_fail || success_codes.contains(&status) {
+            Outcome::Succeeded
+        } else {
+            Outcome::Failed(format!("exited with code {status}"))
+        }
+    }
+}
+
+pub(super) fn text(value: &Variant<'_>) -> Option<String> {
+    <&str>::try_from(value).ok().map(str::to_owned)
+}
+
+fn fields<'a, 'v>(value: &'a Variant<'v>) -> Option<&'a [Variant<'v>]> {
+    let Variant::Structure(structure) = value else { return None };
+    Some(structure.fields())
+}
+
+fn elements<'a, 'v>(value: &'a Variant<'v>) -> Option<impl Iterator<Item = &'a Variant<'v>>> {
+    let Variant::Array(array) = value else { return None };
+    Some(array.iter())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    type Run = (&'static str, Vec<&'static str>, bool, u64, u64, u64, u64, u32, i32, i32);
+
+    fn service(stop: Vec<Run>) -> Properties {
+        let path = zbus::ObjectPath::try_from("/").unwrap();
+        let all = [
+            ("Id", Variant::from("a.service")),
+            ("LoadState", Variant::from("loaded")),
+            ("ActiveState", Variant::from("active")),
+            ("SubState", Variant::from("running")),
+            ("ControlGroup", Variant::from("")),
+            ("Job", Variant::from((7_u32, path))),
+            ("TimeoutStopUSec", Variant::from(100_u64)),
+            ("ExecStop", Variant::from(stop)),
+            ("ExecStopPost", Variant::from(Vec::<Run>::new())),
+            ("Wants", Variant::from(vec!["b.service", "c.service"])),
+            ("BoundBy", Variant::from(vec!["d.service"])),
+            ("SuccessExitStatus", Variant::from((vec![5_i32], Vec::<i32>::new()))),
+        ];
+        Properties(all.map(|(name, value)| (name.to_owned(), OwnedVariant::try_from(value).unwrap())).into())
+    }
+
+    #[test]
+    fn a_unit_is_read_from_its_properties() {
+        let unit = service(vec![]).unit().unwrap();
+        assert_eq!((unit.job, unit.teardown), (7, Teardown::default()));
+        assert_eq!(unit.pulls, BTreeSet::from(["b.service", "c.service"].map(str::to_owned)));
+        assert_eq!(unit.stops, BTreeSet::from(["d.service".to_owned()]));
+        assert_eq!(unit.stops, unit.pulled_by);
+    }
+
+    #[test]
+    fn a_missing_property_is_not_taken_for_an_empty_one() {
+        for name in ["Job", "ActiveState", "ControlGroup", "ExecStop", "ExecStopPost"] {
+            let mut properties = service(vec![]);
+            properties.0.remove(name);
+            assert_eq!(properties.unit(), None, "{name}");
+        }
+    }
+
+    #[test]
+    fn a_stop_command_has_succeeded_if_it_exited_in_time_with_an_accepted_code() {
+        let failed = |how: &str| Outcome::Failed(how.to_owned());
+        for (may_fail, ended_us, code, status, outcome) in [
+            (false, 0, 0, 0, Outcome::Unrecorded),
+            (false, 20, EXITED, 0, Outcome::Succeeded),
+            (false, 20, EXITED, 5, Outcome::Succeeded),
+            (true, 20, EXITED, 1, Outcome::Succeeded),
+            (false, 20, EXITED, 1, failed("exited with code 1")),
+            (true, 20, 2, 9, failed("was killed by signal 9")),
+            (true, 110, EXITED, 0, failed("timed out")),
+        ] {
+            let run = ("/sbin/ip", vec!["ip"], may_fail, 0, 10, 0, ended_us, 42, code, status);
+            assert_eq!(service(vec![run]).unit().unwrap().teardown.commands[0].outcome, outcome);
+        }
+    }
+}

@@ -1,0 +1,356 @@
+//! Stopping a unit and all that belongs to it, gracefully or not.
+//!
+//! A fence goes in rounds, each of which can follow on any other: what belongs is looked up again, its stop queued (which takes a
+//! queued start out of the queue, and ends automatic restarts), and what is left in the control groups killed, except for stop
+//! commands. A control group that was seen once stays in view, as systemd no longer tells it when the unit is down. Only when
+//! nothing is left in two rounds running it is over: PID 1 takes what waits on its connections in turn, so whatever a `start` that
+//! was killed had still sent, it has seen before it answered the second. It has succeeded if the ledger then has proof for each unit.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::time::Duration;
+
+use sitegate_backend::{Verb, with_causes};
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::call::{Call, POLL};
+use super::groups::{self, at, populated};
+use super::ledger::Ledger;
+use super::manager::{Manager, SILENT};
+use super::members::{Snapshot, Table, Unit};
+use super::{defects, ticket};
+
+mod kill;
+
+use kill::{Kill, Phase};
+
+/// How many rounds in a row have to find nothing.
+const QUIET_ROUNDS: u32 = 2;
+/// How long systemd may give no answer: longer than it takes to re-execute itself, or the bus to be restarted; short enough that
+/// what may take minutes to stop does not wait for nothing.
+const SILENCE_MAX: Duration = Duration::from_secs(10);
+
+/// Stops it as its units say, and kills nothing. The ticket's file goes last: `ExecStop=` may want the token.
+///
+/// # Errors
+/// What still runs at the end of the limit, or why that is not known.
+pub(super) async fn stop(call: &Call, tickets: &Path, until: Instant) -> Result<String, String> {
+    let members = Stopping::new(call, tickets).carry_through(until).await?;
+    ticket::release(tickets, &call.resource).map_err(|error| with_causes(&error))?;
+    Ok(format!("stopped {members}"))
+}
+
+/// Makes certain that nothing of it runs, or is about to. Without the ticket's file nothing starts again, but systemd cannot run
+/// a stop command either if the file is the unit's `EnvironmentFile=`: so the file is there only while such commands are due.
+///
+/// # Errors
+/// What still runs at the end of the limit, or why that is not known.
+pub(super) async fn fence(call: &Call, tickets: &Path, until: Instant) -> Result<String, String> {
+    let mut stopping = Stopping::new(call, tickets);
+    if !stopping.ledger.owes_teardown() {
+        // Each round does this again, and reports a failure.
+        let _ = ticket::withdraw(tickets, &call.resource);
+    }
+    let members = stopping.carry_through(until).await.inspect_err(|_| {
+        // The level has failed already.
+        let _ = ticket::withdraw(tickets, &call.resource);
+    })?;
+    ticket::release(tickets, &call.resource).map_err(|error| with_causes(&error))?;
+    Ok(format!(
+        "{members}: systemd says that all are down with no job queued and no stop command failed, and their control groups are empty"
+    ))
+}
+
+/// A unit on its way down.
+#[derive(Debug)]
+struct Stopping<'a> {
+    call: &'a Call,
+    tickets: &'a Path,
+    began: Instant,
+    ledger: Ledger,
+    /// Why the ledger could not be read. What systemd knows of is stopped all the same.
+    ledger_error: Option<String>,
+    /// All that was found to belong, in any round.
+    seen: Vec<String>,
+    /// All control groups that any of it had.
+    groups: BTreeMap<String, BTreeSet<String>>,
+}
+
+/// What a round has found.
+#[derive(Debug, Default)]
+struct Round {
+    /// What may still go away.
+    left: Vec<String>,
+    /// Why there will be no proof even then.
+    unproven: Vec<String>,
+}
+
+impl<'a> Stopping<'a> {
+    fn new(call: &'a Call, tickets: &'a Path) -> Self {
+        let loaded = Ledger::load(tickets, &call.resource);
+        let ledger_error = loaded.as_ref().err().cloned();
+        let (began, ledger) = (Instant::now(), loaded.unwrap_or_default());
+        Self { call, tickets, began, ledger, ledger_error, seen: Vec::new(), groups: BTreeMap::new() }
+    }
+
+    /// Rounds until nothing is left; gives what is stopped then.
+    async fn carry_through(&mut self, until: Instant) -> Result<String, String> {
+        let (mut manager, mut quiet, mut why) = (None, 0, None);
+        let mut answered = Instant::now();
+        while Instant::now() < until.min(answered + SILENCE_MAX) {
+            let round = async {
+                let mut connected = match manager.take() {
+                    Some(connected) => connected,
+                    None => Manager::connect(self.call).await?,
+                };
+                // A connection that fails is not used again.
+                let round = self.round(&mut connected).await?;
+                manager = Some(connected);
+                Ok::<_, String>(round)
+            };
+            let ended = timeout_at(until.min(answered + SILENCE_MAX), round).await;
+            if matches!(ended, Ok(Ok(_))) {
+                answered = Instant::now();
+            }
+            match ended {
+                Err(_) => {
+                    return Err(why.map_or_else(|| SILENT.to_owned(), |why| format!("{why}; then {SILENT}")));
+                }
+                Ok(Err(failed)) => (quiet, why) = (0, Some(failed)),
+                Ok(Ok(Round { left, unproven })) if left.is_empty() => {
+                    quiet += 1;
+                    if quiet == QUIET_ROUNDS {
+                        return if unproven.is_empty() {
+                            Ok(self.seen.join(", "))
+                        } else {
+                            Err(unproven.join("; "))
+                        };
+                    }
+                }
+                Ok(Ok(Round { left, unproven })) => {
+                    (quiet, why) = (0, Some([left, unproven].concat().join("; ")));
+                }
+            }
+            sleep(POLL).await;
+        }
+        Err(why.unwrap_or_else(|| SILENT.to_owned()))
+    }
+
+    /// Looks, queues stops, kills, and tells what is left.
+    async fn round(&mut self, manager: &mut Manager<'_>) -> Result<Round, String> {
+        let snapshot = self.snapshot(manager).await?;
+        let table = &snapshot.table;
+        let up: Vec<&Unit> =
+            self.seen.iter().map(|name| &table[name]).filter(|unit| !unit.is_down()).collect();
+        for unit in &up {
+            self.ledger.observe(unit);
+            if unit.teardown.is_needed() {
+                manager.keep_loaded(&unit.id).await;
+            }
+        }
+        // Saved before systemd can forget anything, and again below, where a failure counts.
+        let _ = self.save();
+        let (is_fence, phase) =
+            (self.call.verb == Verb::Fence, Phase::after(self.began.elapsed(), self.call.within));
+        let mut round = Round::default();
+        if is_fence {
+            let is_due = up.iter().any(|unit| !unit.teardown.commands.is_empty());
+            let change = if is_due { ticket::restore } else { ticket::withdraw };
+            round
+                .left
+                .extend(change(self.tickets, &self.call.resource).err().map(|error| with_causes(&error)));
+        }
+        let waiting = if phase == Phase::Patient { waiting_for_starts(&up) } else { BTreeSet::new() };
+        let mut refused = Vec::new();
+        for unit in up.iter().filter(|unit| !waiting.contains(&unit.id)) {
+            // Some may only be stopped with others (RefuseManualStop=), and the next round shows whether that worked.
+            refused.extend(manager.stop(&unit.id).await.err());
+        }
+        super::shutdown::unblock(manager, &up).await;
+        if is_fence {
+            for name in self.groups.keys().filter(|name| !waiting.contains(*name)) {
+                self.kill(manager, name, Kill::of(&table[name], phase)).await?;
+            }
+        }
+        self.judge(manager, &snapshot, &mut round).await;
+        if !round.left.is_empty() {
+            round.left.extend(refused);
+        }
+        Ok(round)
+    }
+
+    /// What is seen now, and what was seen before.
+    async fn snapshot(&mut self, manager: &Manager<'_>) -> Result<Snapshot, String> {
+        let mut snapshot = manager.snapshot(&self.ledger.open()).await?;
+        for name in &snapshot.found.all {
+            if !self.seen.contains(name) {
+                self.seen.push(name.clone());
+            }
+        }
+        for name in &self.seen {
+            if !snapshot.table.contains_key(name) {
+                snapshot.table.insert(name.clone(), manager.unit(name).await?);
+            }
+            let Unit { cgroup, .. } = &snapshot.table[name];
+            if !matches!(cgroup.as_str(), "" | "/") {
+                self.groups.entry(name.clone()).or_default().insert(cgroup.clone());
+            }
+        }
+        Ok(snapshot)
+    }
+
+    /// By systemd, which knows a main process wherever it is, and by the kernel, which lets nobody get away by forking. Whether
+    /// it has helped is seen in the control groups.
+    async fn kill(&self, manager: &Manager<'_>, name: &str, kill: Kill) -> Result<(), String> {
+        let full: Vec<&String> =
+            self.groups[name].iter().filter(|group| populated(group) != Ok(false)).collect();
+        match kill {
+            _ if full.is_empty() => {}
+            Kill::Nothing => {}
+            Kill::All => {
+                let _ = manager.kill(name, "all").await;
+                for group in full {
+                    let _ = at(group).map(|group| group.kill());
+                }
+            }
+            Kill::AllButStopCommand => {
+                // Listed before systemd is asked, so that a stop command that starts later is not on the list.
+                let processes: Vec<_> = full.into_iter().flat_map(|group| groups::processes(group)).collect();
+                groups::kill_except(&processes, kill::stop_command(&manager.unit(name).await?));
+                let _ = manager.kill(name, "main").await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Settles the units that are gone, and reports the others.
+    async fn judge(&mut self, manager: &Manager<'_>, snapshot: &Snapshot, round: &mut Round) {
+        let Snapshot { found, table, .. } = snapshot;
+        for name in &self.seen {
+            let unit = &table[name];
+            if let Some(left) = left(name, table, &self.groups, populated) {
+                round.left.push(left);
+            } else if let Err(why) = self.ledger.settle(name, unit) {
+                round.unproven.push(why);
+            } else if unit.teardown.is_needed() && unit.teardown.failure.is_some() {
+                // A daemon-reload would erase the proof and leave the failure, which would fail the next fence.
+                let _ = manager.reset(name).await;
+            }
+        }
+        for unit in found.skipped.iter().map(|name| &table[name]).filter(|unit| !unit.is_down()) {
+            // systemd may be stopping it by its own dependencies.
+            let list = if unit.job == 0 { &mut round.unproven } else { &mut round.left };
+            list.push(defects::skipped(unit));
+        }
+        round.unproven.extend(defects::unknown(snapshot, self.ledger.has_workload()));
+        round.unproven.extend(self.save().err());
+        round.unproven.extend(manager.check_groups().await.err());
+    }
+
+    fn save(&mut self) -> Result<(), String> {
+        self.ledger_error.clone().map_or_else(|| self.ledger.save(), Err)
+    }
+}
+
+/// The units not to stop yet: those that would skip their stop commands because they are starting or reloading, and all whose stop
+/// systemd would pass on to them.
+fn waiting_for_starts(up: &[&Unit]) -> BTreeSet<String> {
+    let is_busy = |unit: &Unit| {
+        matches!(unit.active.as_str(), "activating" | "reloading" | "refreshing")
+            && !unit.sub.contains("auto-restart")
+    };
+    let mut waiting = BTreeSet::new();
+    loop {
+        let waits = |unit: &&&Unit| {
+            unit.teardown.may_be_skipped() && is_busy(unit) || !unit.stops.is_disjoint(&waiting)
+        };
+        let more: BTreeSet<String> = up.iter().filter(waits).map(|unit| unit.id.clone()).collect();
+        if more == waiting {
+            return waiting;
+        }
+        waiting = more;
+    }
+}
+
+/// Says that a unit is not down, or that one of its control groups is not known to be empty.
+fn left(
+    name: &str,
+    table: &Table,
+    groups: &BTreeMap<String, BTreeSet<String>>,
+    populated: impl Fn(&str) -> Result<bool, String>,
+) -> Option<String> {
+    let Unit { active, sub, job, .. } = &table[name];
+    let group = groups.get(name).into_iter().flatten().find_map(|group| match populated(group) {
+        Ok(false) => None,
+        Ok(true) => Some(format!("has processes in {group}")),
+        Err(why) => Some(why),
+    });
+    let state = (!table[name].is_down()).then(|| match job {
+        0 => format!("is {active} ({sub})"),
+        job => format!("is {active} ({sub}), job {job} is queued"),
+    });
+    let what: Vec<String> = state.into_iter().chain(group).collect();
+    (!what.is_empty()).then(|| format!("{name} {}", what.join(" and ")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::members::tests::{ROOT, table};
+    use super::super::teardown::Outcome;
+    use super::super::teardown::tests::with;
+    use super::*;
+
+    #[test]
+    fn no_stop_reaches_a_unit_with_stop_commands_while_it_starts() {
+        let mut table = table(
+            "vip.service: requires link.service
+             link.service: binds-to sitegate-ticket@db.target
+             web.service: binds-to sitegate-ticket@db.target",
+        );
+        table.get_mut("vip.service").unwrap().teardown = with("ExecStop", Outcome::Unrecorded);
+        let all = ["link.service", ROOT, "vip.service"];
+        for (active, sub, waiting) in [
+            ("activating", "start", &all[..]),
+            ("reloading", "reload", &all),
+            ("activating", "auto-restart", &[]),
+        ] {
+            table.values_mut().for_each(|unit| (unit.active, unit.sub) = (active.to_owned(), sub.to_owned()));
+            assert_eq!(Vec::from_iter(waiting_for_starts(&Vec::from_iter(table.values()))), waiting);
+        }
+    }
+
+    #[test]
+    fn nothing_is_down_that_runs_waits_or_has_processes() {
+        let unit = |active: &str, job| Unit {
+            active: active.to_owned(),
+            sub: "x".to_owned(),
+            job,
+            ..Unit::default()
+        };
+        let names = ["a", "b", "c", "d", "e"].map(str::to_owned);
+        let units = [
+            unit("inactive", 0),
+            unit("active", 0),
+            unit("failed", 7),
+            unit("failed", 0),
+            unit("inactive", 0),
+        ];
+        let table: Table = names.iter().cloned().zip(units).collect();
+        let groups =
+            ["a", "d", "e"].map(|name| (name.to_owned(), BTreeSet::from([format!("/{name}")]))).into();
+        let populated = |group: &str| match group {
+            "/a" => Ok(false),
+            "/d" => Ok(true),
+            _ => Err("cannot be read".to_owned()),
+        };
+        assert_eq!(
+            names.iter().filter_map(|name| left(name, &table, &groups, populated)).collect::<Vec<_>>(),
+            [
+                "b is active (x)",
+                "c is failed (x), job 7 is queued",
+                "d has processes in /d",
+                "e cannot be read"
+            ]
+        );
+    }
+}

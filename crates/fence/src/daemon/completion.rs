@@ -1,0 +1,51 @@
+//! The results of tasks and threads, on their way back to the loop.
+
+use sitegate_backend::cluster::ClusterEvent;
+use sitegate_backend::{BackendError, Presence};
+use sitegate_deadman::RunId;
+use sitegate_fence_client::status::TestedResource;
+use sitegate_fence_client::wire::{Name, Token};
+use sitegate_host::process::Process;
+use sitegate_sans_io::fence::End;
+use tokio::sync::mpsc;
+
+use super::joined::JoinError;
+use super::requester::Requester;
+
+/// How many ends of programs and kills may wait for the loop, which takes all that wait in one turn. Whoever comes to a full
+/// queue waits for that turn.
+pub(super) const COMPLETIONS_MAX: usize = 1024;
+
+/// The result of work outside the loop.
+#[derive(Debug)]
+pub(super) enum Completion {
+    /// The end of something that the deadman has ordered.
+    Run { resource: Name, run: RunId, end: End },
+    /// The end of a `status` hook.
+    Status { resource: Name, run: RunId, found: Result<Presence, BackendError> },
+    /// Something was observed in a cluster.
+    Cluster(ClusterEvent),
+    /// The end of moving a process in.
+    Joined(Joining, Result<(), JoinError>),
+    /// The end of a test.
+    Tested(Requester, Vec<TestedResource>),
+    /// Answers to these readers are written down.
+    Read(Vec<Requester>, Vec<String>),
+}
+
+/// A process on its way into a resource.
+#[derive(Clone, Debug)]
+pub(super) struct Joining {
+    pub(super) requester: Requester,
+    pub(super) resource: Name,
+    pub(super) process: Process,
+    /// Whether it did not belong to it before.
+    pub(super) new: bool,
+    pub(super) token: Token,
+}
+
+/// Waits for a place, if all are taken, until the loop has looked: nothing that ended is forgotten.
+pub(super) async fn tell(done: &mpsc::Sender<Completion>, end: Completion) {
+    // The other end goes only when the daemon ends.
+    let _ = done.send(end).await;
+}

@@ -1,0 +1,67 @@
+//! Where the configuration in force differs from the accepted file, because a longer fence plan had to wait. It is kept in the runtime
+//! directory, so that a restart puts nothing in force that a reload would not.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+use sitegate_fence_client::wire::Name;
+use sitegate_fence_config::{Config, Limits};
+use sitegate_host::diagnostic::Source;
+use sitegate_host::durable::{self, DurableError};
+use sitegate_host::modes::PRIVATE_FILE;
+
+/// Private, like the accepted file: commands may hold passwords.
+const FILE_NAME: &str = "deferred.json";
+
+/// What is in force in place of parts of the accepted file.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Deferred {
+    /// The limits in force, if they are not the file's.
+    pub(super) limits: Option<Limits>,
+    /// Earlier versions of the file, each with the resources that still have its plan.
+    pub(super) earlier: Vec<(String, BTreeSet<Name>)>,
+    /// Resources of the file that are not in force.
+    pub(super) absent: Vec<Name>,
+}
+
+impl Deferred {
+    fn is_empty(&self) -> bool {
+        self.limits.is_none() && self.earlier.is_empty() && self.absent.is_empty()
+    }
+
+    pub(super) fn keep(&self, runtime_dir: &Path) -> Result<(), DurableError> {
+        let path = runtime_dir.join(FILE_NAME);
+        if self.is_empty() && !path.exists() {
+            return Ok(());
+        }
+        let text =
+            serde_json::to_vec(self).map_err(|error| DurableError::on("write", &path)(error.into()))?;
+        durable::replace_with_mode(&path, &text, PRIVATE_FILE)
+    }
+}
+
+/// The configuration that was in force before this start, and the earlier files that some of its plans come from. `None` if
+/// it is the same as `config`, which was read from `path`, or if no daemon has run since the boot.
+pub(super) fn in_force_before(config: &Config, path: &Path) -> Result<Option<(Config, Deferred)>, String> {
+    let read = |name| durable::read(&config.runtime_dir.join(name)).map_err(|error| error.to_string());
+    let parse = |text: &str| {
+        sitegate_fence_config::parse(&Source::new(path, text), &config.backends)
+            .map_err(|error| error.to_string())
+    };
+    let Some(text) = read(crate::accepted::FILE_NAME)? else { return Ok(None) };
+    let deferred = read(FILE_NAME)?.map(|text| serde_json::from_slice::<Deferred>(&text)).transpose();
+    let deferred = deferred.map_err(|error| format!("{FILE_NAME}: {error}"))?.unwrap_or_default();
+    if text == config.text.as_bytes() && deferred.is_empty() {
+        return Ok(None);
+    }
+    let mut before = parse(&String::from_utf8_lossy(&text))?;
+    deferred.limits.iter().for_each(|limits| before.set_limits(limits.clone()));
+    deferred.absent.iter().for_each(|name| drop(before.resources.remove(name)));
+    for (text, names) in &deferred.earlier {
+        let mut resources: BTreeMap<_, _> = parse(text)?.resources;
+        resources.retain(|name, _| names.contains(name));
+        before.resources.append(&mut resources);
+    }
+    Ok(Some((before, deferred)))
+}

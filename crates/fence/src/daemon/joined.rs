@@ -1,0 +1,114 @@
+//! Processes that join a resource: which may, and how they are ended when the resource is stopped.
+
+use std::collections::BTreeSet;
+use std::error::Error;
+use std::io;
+use std::time::{Duration, Instant};
+
+use sitegate_backend::with_causes;
+use sitegate_fence_client::request::Reply;
+use sitegate_fence_client::wire::Refusal;
+use sitegate_host::process::{self, Process};
+use tracing::warn;
+
+/// Why a process does not join.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum JoinError {
+    #[error("{0}")]
+    Refused(Refusal),
+    #[error("it is joining already")]
+    Busy,
+    #[error("it cannot be seen from here")]
+    Invisible,
+    #[error("it has ended; the process that connects is the one that joins")]
+    Ended,
+    #[error("it does not run as the user that connected")]
+    OtherUser,
+    #[error("sitegate-fenced may not kill it: that takes root")]
+    Unkillable,
+    #[error("sitegate-fenced descends from it, and would be killed with it")]
+    Ancestor,
+    #[error("{0}")]
+    Hold(io::Error),
+    #[error("cannot start a thread: {0}")]
+    Thread(io::Error),
+    #[error("{}", with_causes(&**.0))]
+    Containment(Box<dyn Error + Send + Sync>),
+}
+
+impl JoinError {
+    pub(super) fn containment(error: impl Error + Send + Sync + 'static) -> Self {
+        Self::Containment(Box::new(error))
+    }
+}
+
+impl From<Refusal> for JoinError {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal)
+    }
+}
+
+impl From<JoinError> for Reply {
+    fn from(error: JoinError) -> Self {
+        match error {
+            JoinError::Refused(refusal) => Self::refused(refusal),
+            error => Self::Error { why: format!("the process cannot join: {error}") },
+        }
+    }
+}
+
+/// The process, if it is still the one that connected and can be killed from here.
+pub(super) fn killable(process: Process, uid: u32) -> Result<Process, JoinError> {
+    // Held, so that nobody else can get its pid while it is checked.
+    let _held = process::hold(process).map_err(JoinError::Hold)?.ok_or(JoinError::Ended)?;
+    if process::user(process.pid) != Some(uid) {
+        return Err(JoinError::OtherUser);
+    }
+    if !process::may_signal(process.pid) {
+        return Err(JoinError::Unkillable);
+    }
+    if process::is_above_us(process.pid) {
+        return Err(JoinError::Ancestor);
+    }
+    Ok(process)
+}
+
+/// Interval between checks whether they have ended.
+const POLL: Duration = Duration::from_millis(20);
+
+/// Asking what has joined to end.
+#[derive(Debug)]
+pub(super) struct JoinedProcesses {
+    pub(super) processes: BTreeSet<Process>,
+    pub(super) within: Duration,
+}
+
+impl JoinedProcesses {
+    /// Asks all, and waits until they have ended.
+    ///
+    /// # Errors
+    /// Which have not in time, as a sentence.
+    pub(super) async fn terminate(mut self) -> Result<(), String> {
+        for process in &self.processes {
+            if let Err(error) = process::ask_to_end(*process) {
+                warn!(pid = process.pid, "cannot send SIGTERM to what has joined: {error}");
+            }
+        }
+        let until = Instant::now() + self.within;
+        loop {
+            self.processes.retain(|process| {
+                process::stat(process.pid).is_some_and(|stat| stat.process == *process && stat.alive())
+            });
+            let Some(first) = self.processes.first() else { return Ok(()) };
+            if Instant::now() >= until {
+                let (count, name) = (self.processes.len(), process::name(first.pid));
+                let within = self.within.as_millis();
+                return Err(format!(
+                    "{count} that have joined did not end within {within} ms of SIGTERM, {} ({name}) first",
+                    first.pid
+                ));
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! Prepares the attempts that back ends carry out.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use sitegate_backend::program::{Environment, Role, Runner};
+use sitegate_backend::{Attempt, BackendError, Presence, Verb, leases};
+use sitegate_fence_client::wire::{Name, Reason, Token};
+use sitegate_fence_config::Resource;
+use tokio::sync::oneshot;
+
+use crate::programs::limit_from;
+
+/// What all attempts have in common.
+#[derive(Clone, Debug)]
+pub(super) struct Launcher {
+    pub(super) programs: Arc<dyn Runner>,
+    pub(super) site: Option<Name>,
+}
+
+impl Launcher {
+    /// An attempt under token 0, whose reason is `verb` and whose deadline is `within` from now. Sending or dropping the sender
+    /// cancels it.
+    pub(super) fn attempt(
+        &self,
+        verb: Verb,
+        resource: Name,
+        run: u64,
+        role: Role,
+        within: Duration,
+    ) -> (Attempt, oneshot::Sender<()>) {
+        let reason = Reason::new(verb.name()).expect("a word is a reason");
+        let environment =
+            Environment { site: self.site.clone(), reason, deadline: limit_from(leases::now(), within) };
+        let (sender, cancel) = oneshot::channel();
+        let attempt = Attempt {
+            resource,
+            token: Token(0),
+            run,
+            role,
+            within,
+            environment,
+            is_armed: false,
+            host_is_armed: false,
+            programs: Arc::clone(&self.programs),
+            cancel,
+        };
+        (attempt, sender)
+    }
+
+    /// A run of the `status` hook, if `resource` has one, limited to `within_max`. Nothing runs until the future is polled.
+    pub(super) fn status(
+        &self,
+        name: &Name,
+        resource: &Resource,
+        run: u64,
+        within_max: Duration,
+    ) -> Option<impl Future<Output = Result<Presence, BackendError>> + Send + use<>> {
+        let hook = resource.status.as_ref()?;
+        let driver = hook.driver.with_levels(&mut resource.plan.drivers());
+        let (attempt, cancel) =
+            self.attempt(Verb::Status, name.clone(), run, Role::trial(run, 0), hook.within.min(within_max));
+        Some(async move {
+            let _never_cancelled = cancel;
+            driver.status(attempt).await
+        })
+    }
+}

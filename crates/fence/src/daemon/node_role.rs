@@ -1,0 +1,185 @@
+//! Which role this node has in a cluster of several: it is the *seat* if `sitegated` runs on it, and then speaks for the whole cluster; or a
+//! deputy, whose receipts hold for this node alone.
+//!
+//! It takes the other role by executing itself again, as after any restart. Receipts that it gave as a deputy are void from then on.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use sitegate_backend::program::OWN_PROGRAM;
+use sitegate_backend::{Roster, with_causes};
+use sitegate_deadman::Leases;
+use sitegate_fence_client::wire::{Name, Token};
+use sitegate_host::durable::{self, DurableError};
+use sitegate_mutant::planted;
+use tracing::{error, info, warn};
+
+use crate::journal::{Boots, Loaded};
+
+/// The file in the runtime directory that says that this node is the seat: no reboot survives it.
+const SEAT_FILE: &str = "seat";
+/// The file in the state directory that says that a deputy may have given receipts.
+const DEPUTY_FILE: &str = "deputy";
+/// The file in the runtime directory with the tokens that were armed before this machine restarted.
+const RESTARTED_FILE: &str = "restarted";
+
+/// What this node is, in this process.
+#[derive(Debug)]
+pub(super) struct NodeRole {
+    runtime_dir: PathBuf,
+    state_dir: PathBuf,
+    pub(super) is_seat: bool,
+    /// Tokens that were armed before this machine restarted, and not since.
+    pub(super) restarted: BTreeMap<Name, Token>,
+    /// What it is to be in the next one, which is begun as soon as that costs nothing.
+    pub(super) next: Option<bool>,
+}
+
+impl NodeRole {
+    /// As it was left. Who is alone is the seat.
+    pub(super) fn read(runtime_dir: &Path, state_dir: &Path, roster: &Roster) -> Result<Self, DurableError> {
+        let restarted = durable::read(&runtime_dir.join(RESTARTED_FILE))?.unwrap_or_default();
+        let restarted = String::from_utf8_lossy(&restarted).lines().filter_map(parse).collect();
+        let is_seat = !roster.is_shared() || durable::read(&runtime_dir.join(SEAT_FILE))?.is_some();
+        let (runtime_dir, state_dir) = (runtime_dir.to_path_buf(), state_dir.to_path_buf());
+        Ok(Self { runtime_dir, state_dir, is_seat, restarted, next: None })
+    }
+
+    /// What a deputy has proven was proven for its node alone: a seat drops that.
+    pub(super) fn amend(&self, loaded: &mut Loaded) {
+        if self.is_seat && self.state_dir.join(DEPUTY_FILE).exists() && !planted!(NodeSpeaksForCluster) {
+            loaded.records.values_mut().for_each(|record| record.receipt = None);
+        }
+    }
+
+    /// What was amended is on the disk.
+    pub(super) fn amended(&self) -> Result<(), DurableError> {
+        let file = self.state_dir.join(DEPUTY_FILE);
+        match (self.is_seat, file.exists()) {
+            (true, true) => remove(&file),
+            (false, false) => durable::write(&file, b""),
+            _ => Ok(()),
+        }
+    }
+
+    /// A node of a cluster that has restarted has nothing left to fence: nothing runs here, and the tenure may well go on elsewhere in the
+    /// cluster. It is armed for that again, under the same token, as soon as the seat has answered; and the seat has it fenced if it is over,
+    /// for which this machine need not restart once more.
+    pub(super) fn rejoin(&mut self, loaded: &mut Loaded, leases: &Leases, boot_id: &str) {
+        for (name, token) in restarted(&loaded.boots, boot_id) {
+            if leases.contains_key(&name) {
+                continue;
+            }
+            info!(ticket = %name, "was armed before this machine restarted; its deadline is kept again once the seat has told it");
+            loaded.boots.remove(&name);
+            if let Some(record) = loaded.records.get_mut(&name) {
+                record.open = None;
+            }
+            self.restarted.insert(name, token);
+        }
+        self.restarted.retain(|name, _| !loaded.boots.contains_key(name) && !leases.contains_key(name));
+        let text: String = self.restarted.iter().map(|(name, token)| format!("{name} {token}\n")).collect();
+        if let Err(error) = durable::write(&self.runtime_dir.join(RESTARTED_FILE), text.as_bytes()) {
+            warn!("this machine may be restarted once more than it has to be: {}", with_causes(&error));
+        }
+    }
+
+    /// Starts anew with the other part. Comes back only if that fails.
+    pub(super) fn change(&self) {
+        let Some(seat) = self.next else { return };
+        let file = self.runtime_dir.join(SEAT_FILE);
+        let written = if seat { durable::write(&file, b"") } else { remove(&file) };
+        if let Err(error) = written {
+            error!("cannot write down whether sitegated runs here: {}", with_causes(&error));
+        }
+        let why = Command::new(OWN_PROGRAM).arg0("sitegate-fenced").args(std::env::args_os().skip(1)).exec();
+        error!("cannot start anew: {why}");
+    }
+}
+
+fn remove(file: &Path) -> Result<(), DurableError> {
+    fs::remove_file(file).map_err(DurableError::on("remove", file))
+}
+
+/// A line of the file with what was armed before.
+fn parse(line: &str) -> Option<(Name, Token)> {
+    let (name, token) = line.split_once(' ')?;
+    Some((Name::new(name).ok()?, token.parse().ok()?))
+}
+
+/// The open tokens of earlier boots: for them the machine has restarted, which is all that the driver `reboot` can do.
+pub(super) fn restarted(boots: &Boots, boot_id: &str) -> BTreeMap<Name, Token> {
+    let earlier = boots.iter().filter(|(_, (_, boot))| **boot != *boot_id);
+    earlier.map(|(name, (token, _))| (name.clone(), *token)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use sitegate_deadman::Record;
+    use sitegate_fence_client::wire::{Activity, Boot, Deadline, Now, Proof, Raw, Reason, Receipt};
+
+    use super::*;
+    use sitegate_backend::leases::fixture::lease;
+
+    fn db() -> Name {
+        Name::new("db").unwrap()
+    }
+
+    /// Armed in the last boot, and fenced once before.
+    fn loaded() -> Loaded {
+        let proof = Proof { what: "done".to_owned(), unix_ms: 0 };
+        let (reason, then) = (Reason::new("release").unwrap(), Now { boot: Boot(1), raw: Raw(1) });
+        let receipt =
+            Receipt { resource: db(), token: Token(5), reason, level: None, proof, began: then, ended: then };
+        let record = Record { open: Some(Token(7)), receipt: Some(Arc::new(receipt)) };
+        let boots = [(db(), (Token(7), "the last".into()))].into();
+        Loaded { records: [(db(), record)].into(), boots, ..Loaded::empty() }
+    }
+
+    fn role(dir: &Path) -> NodeRole {
+        let roster = Roster { nodes: vec!["a".to_owned(), "b".to_owned()], here: "a".to_owned() };
+        NodeRole::read(dir, dir, &roster).unwrap()
+    }
+
+    #[test]
+    fn a_node_forgets_what_was_armed_before_it_restarted_but_not_that_it_has() {
+        let dir = tempfile::tempdir().unwrap();
+        let (mut state, mut first) = (loaded(), role(dir.path()));
+        first.rejoin(&mut state, &Leases::new(), "this boot");
+        assert_eq!((state.records[&db()].open, &first.restarted), (None, &[(db(), Token(7))].into()));
+        assert_eq!(role(dir.path()).restarted, first.restarted, "known to the next process of this boot");
+
+        let armed = Deadline { boot: Boot(9), raw: Raw(9) };
+        let leases = [(db(), lease(Token(7), Activity::Idle, armed))].into();
+        let (mut state, mut again) = (loaded(), role(dir.path()));
+        again.rejoin(&mut state, &leases, "this boot");
+        assert_eq!(
+            (state.records[&db()].open, again.restarted.len()),
+            (Some(Token(7)), 0),
+            "armed again since"
+        );
+    }
+
+    #[test]
+    fn a_seat_drops_what_a_deputy_has_proven() {
+        let dir = tempfile::tempdir().unwrap();
+        let deputy = role(dir.path());
+        assert!(!deputy.is_seat);
+        deputy.amended().unwrap();
+        durable::write(&dir.path().join(SEAT_FILE), b"").unwrap();
+        // Where it is alone now, too.
+        let alone = NodeRole::read(dir.path(), dir.path(), &Roster::default()).unwrap();
+        for (seat, dropped) in [(alone, true), (role(dir.path()), false)] {
+            let mut state = loaded();
+            assert!(seat.is_seat);
+            seat.amend(&mut state);
+            assert_eq!(state.records[&db()].receipt.is_none(), dropped);
+            seat.amended().unwrap();
+        }
+    }
+}

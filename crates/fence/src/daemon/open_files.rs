@@ -1,0 +1,32 @@
+//! The daemon's limit of open files.
+
+use rustix::process::{Resource as Limit, Rlimit, getrlimit, setrlimit};
+use sitegate_fence_config::Config;
+use tracing::warn;
+
+/// Descriptors that a started resource costs: two pipes and the process.
+const FILES_PER_RESOURCE: u64 = 3;
+/// Descriptors that a program of a plan costs while it runs: the same, and what it reads.
+const FILES_PER_PROGRAM: u64 = 4;
+/// Descriptors for everything else: clients, hooks, files.
+const FILES_BESIDE: u64 = 512;
+
+/// Sees to enough descriptors, as far as the hard limit allows.
+pub(super) fn raise_open_files(config: &Config) {
+    let plans = config.concurrency.get().min(config.resources.len());
+    let programs = config.resources.values().map(|r| r.plan.programs_at_once()).max().unwrap_or_default();
+    let needed = FILES_BESIDE
+        + FILES_PER_RESOURCE * config.resources.len() as u64
+        + FILES_PER_PROGRAM * (plans * programs) as u64;
+    let Rlimit { current, maximum } = getrlimit(Limit::Nofile);
+    if current.is_some_and(|current| current < needed) {
+        let raised = maximum.map_or(needed, |maximum| maximum.min(needed));
+        if let Err(error) = setrlimit(Limit::Nofile, Rlimit { current: Some(raised), maximum }) {
+            warn!("cannot raise the limit of open files to {raised}: {error}");
+        } else if raised < needed {
+            warn!(
+                "only {raised} files may be open, {needed} would be needed to start all resources: raise LimitNOFILE"
+            );
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! Finds resources that run although nothing is armed: enabled at boot, or started by hand (docs/fencing.md, "Resources that run
+//! without a ticket").
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use sitegate_backend::{BackendError, Presence, leases};
+use sitegate_deadman::RunId;
+use sitegate_fence_client::wire::Name;
+use sitegate_fence_config::Config;
+use sitegate_host::clock::boot_ns;
+use tokio::sync::{Semaphore, mpsc};
+use tracing::{error, warn};
+
+use super::completion::{Completion, tell};
+use super::launcher::Launcher;
+use super::pump::{Pump, is_unarmed};
+
+/// How many `status` hooks run at once.
+const AT_ONCE: usize = 8;
+
+#[derive(Debug)]
+pub(super) struct StatusChecks {
+    room: Arc<Semaphore>,
+    /// The check of each resource whose result still counts.
+    under_way: BTreeMap<Name, RunId>,
+}
+
+impl StatusChecks {
+    pub(super) fn new() -> Self {
+        Self { room: Arc::new(Semaphore::new(AT_ONCE)), under_way: BTreeMap::new() }
+    }
+
+    /// Runs the `status` hook of each resource that is neither armed nor being checked.
+    pub(super) fn begin(
+        &mut self,
+        config: &Config,
+        pump: &Pump,
+        launcher: &Launcher,
+        done: &mpsc::Sender<Completion>,
+    ) {
+        for (name, resource) in config.resources.iter().filter(|(_, resource)| resource.status.is_some()) {
+            if self.under_way.contains_key(name) || !is_unarmed(pump, name) {
+                continue;
+            }
+            // Far from the numbers that the deadman counts.
+            let run = RunId(boot_ns());
+            let Some(status) = launcher.status(name, resource, run.0, Duration::MAX) else { continue };
+            self.under_way.insert(name.clone(), run);
+            let (resource, room, done) = (name.clone(), Arc::clone(&self.room), done.clone());
+            tokio::spawn(async move {
+                // The semaphore is never closed.
+                let place = room.acquire().await;
+                let found = status.await;
+                drop(place);
+                tell(&done, Completion::Status { resource, run, found }).await;
+            });
+        }
+    }
+
+    /// Voids the check under way: a client arms or fences the resource, and the check may see the effects of that.
+    pub(super) fn forget(&mut self, resource: &Name) {
+        self.under_way.remove(resource);
+    }
+
+    /// Has the resource fenced if the check has found it running.
+    pub(super) fn end(
+        &mut self,
+        pump: &mut Pump,
+        resource: &Name,
+        run: RunId,
+        found: Result<Presence, BackendError>,
+    ) {
+        if self.under_way.get(resource) != Some(&run) {
+            return;
+        }
+        self.under_way.remove(resource);
+        match found {
+            Ok(Presence::Running) if pump.stray(leases::now(), resource) => error!(
+                ticket = %resource,
+                "RUNS HERE WITHOUT ITS TICKET, and is fenced: is it enabled at boot, or was it started by hand?"
+            ),
+            Ok(_) => {}
+            Err(why) => {
+                warn!(ticket = %resource, "whether it runs without its ticket is not known: status {why}");
+            }
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! This site's attributes of tickets, in their `ticket_state`: for agents and people who ask `crm_ticket`.
+//!
+//! Merged into the CIB, as `crm_ticket` does not: that writes back the whole state as it has read it, also a grant that was revoked meanwhile.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use sitegate_fence_client::wire::{Name, is_foreign};
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+use tracing::warn;
+
+use crate::cib::{ATTRIBUTE_NAMES, TicketState};
+use crate::tools::Tools;
+
+/// The least time between two writes. Each has Pacemaker think about all tickets again, and no proof is had meanwhile.
+const PAUSE: Duration = Duration::from_secs(5);
+/// How often the CIB is read without news: a cluster that was down as a whole has forgotten all.
+const LOOK_AGAIN: Duration = Duration::from_secs(60);
+/// About the most bytes in one write, so that it stays below the 128 KiB that Pacemaker's daemons send uncompressed.
+const BYTES_MAX: usize = 100 * 1024;
+/// How many names a ticket may have had.
+const NAMES_MAX: usize = 64;
+
+type Attributes = BTreeMap<String, String>;
+
+/// Writes attributes into the CIB.
+#[derive(Clone, Debug)]
+pub(crate) struct AttributeWriter(watch::Sender<BTreeMap<Name, Attributes>>);
+
+impl AttributeWriter {
+    pub(crate) fn start(tools: Tools) -> Self {
+        let (sender, wanted) = watch::channel(BTreeMap::new());
+        tokio::spawn(write(tools, wanted));
+        Self(sender)
+    }
+
+    /// From now on these are the attributes of `ticket`.
+    pub(crate) fn set(&self, ticket: Name, attributes: Attributes) {
+        self.0.send_if_modified(|all| all.insert(ticket, attributes.clone()) != Some(attributes));
+    }
+}
+
+async fn write(tools: Tools, mut wanted: watch::Receiver<BTreeMap<Name, Attributes>>) {
+    let (mut is_done, mut failing) = (true, false);
+    loop {
+        if is_done && matches!(timeout(LOOK_AGAIN, wanted.changed()).await, Ok(Err(_))) {
+            return;
+        }
+        let now = wanted.borrow_and_update().clone();
+        if now.is_empty() {
+            continue;
+        }
+        let written = write_some(&tools, &now).await;
+        if let (Err(why), false) = (&written, failing) {
+            warn!(why, "Pacemaker does not take the attributes of tickets");
+        }
+        failing = written.is_err();
+        is_done = written == Ok(true);
+        sleep(PAUSE).await;
+    }
+}
+
+/// Writes what differs from the CIB, as much of it as one write takes. True if that was all.
+async fn write_some(tools: &Tools, wanted: &BTreeMap<Name, Attributes>) -> Result<bool, String> {
+    let there = tools.tickets().await?;
+    let nothing = TicketState::default();
+    let stored = |ticket: &Name| &there.get(ticket.as_str()).unwrap_or(&nothing).attributes;
+    let mut states = wanted.iter().filter_map(|(ticket, of)| state(ticket, of, stored(ticket)));
+    let mut some = String::new();
+    while some.len() < BYTES_MAX {
+        let Some(state) = states.next() else { break };
+        some += &state;
+    }
+    if !some.is_empty() {
+        let xml = format!("<cib><status><tickets>{some}</tickets></status></cib>");
+        tools.modify("/cib", &xml, None).await?;
+    }
+    Ok(states.next().is_none())
+}
+
+/// What has to be merged into a `ticket_state`, if anything. Nothing can be taken away like that: a deleted attribute is left empty.
+fn state(ticket: &Name, wanted: &Attributes, there: &Attributes) -> Option<String> {
+    let mut all: Attributes = there.keys().map(|name| (name.clone(), String::new())).collect();
+    for (name, value) in wanted.iter().filter(|(name, value)| !is_foreign(name) && survives(name, value)) {
+        if all.len() < NAMES_MAX || all.contains_key(name) {
+            all.insert(name.clone(), value.replace(is_no_xml, "\u{fffd}"));
+        }
+    }
+    all.retain(|name, _| !is_foreign(name));
+    if all == *there {
+        return None;
+    }
+    let names: Vec<&str> = all.keys().map(String::as_str).collect();
+    let mut state = format!("<ticket_state id=\"{ticket}\" {ATTRIBUTE_NAMES}=\"{}\"", names.join(" "));
+    for (name, value) in &all {
+        let value = crate::xml::escaped(value);
+        // A String takes all.
+        let _ = write!(state, " {name}=\"{value}\"");
+    }
+    Some(state + "/>")
+}
+
+/// Whether the CIB stores the attribute as it is. Members refuse all others, but an earlier release may have accepted them.
+fn survives(name: &str, value: &str) -> bool {
+    let is_increment =
+        value.strip_prefix(name).is_some_and(|rest| matches!(rest.get(..2), Some("++" | "+=")));
+    name != "xmlns" && !is_increment
+}
+
+fn is_no_xml(c: char) -> bool {
+    c.is_control() || matches!(c, '\u{fffe}' | '\u{ffff}')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cib::parse_tickets;
+
+    fn said<const N: usize>(attributes: [(&str, &str); N]) -> Attributes {
+        attributes.map(|(name, value)| (name.to_owned(), value.to_owned())).into()
+    }
+
+    fn merged(wanted: &Attributes, there: &Attributes) -> Option<Attributes> {
+        let state = state(&Name::new("db").unwrap(), wanted, there)?;
+        let tickets = parse_tickets(&format!("<tickets>{state}</tickets>")).unwrap();
+        assert!(!tickets["db"].granted, "{state}");
+        Some(tickets["db"].attributes.clone())
+    }
+
+    #[test]
+    fn what_is_written_is_what_is_read() {
+        let strange = said([("a", "a \"b\" <c> & 'd' &amp;"), ("b", "\u{1}\u{ffff}"), ("c", " ")]);
+        let written = merged(&strange, &said([])).unwrap();
+        assert_eq!(written, said([("a", "a \"b\" <c> & 'd' &amp;"), ("b", "\u{fffd}\u{fffd}"), ("c", " ")]));
+        assert_eq!(merged(&strange, &written), None, "nothing is left to write");
+    }
+
+    #[test]
+    fn what_is_not_said_any_more_is_left_empty() {
+        let there = said([("lag", "3"), ("replica", "ok")]);
+        assert_eq!(merged(&said([("lag", "4")]), &there), Some(said([("lag", "4"), ("replica", "")])));
+        assert_eq!(merged(&said([]), &said([("lag", "")])), None);
+    }
+
+    #[test]
+    fn what_pacemaker_would_evaluate_is_not_written() {
+        let wanted = said([("build", "build++"), ("lag", "lag+=5"), ("xmlns", "urn:x")]);
+        assert_eq!(merged(&wanted, &said([("lag", "3")])), Some(said([("lag", "")])));
+    }
+
+    #[test]
+    fn no_name_grants_anything() {
+        let bad = said([("granted", "true"), ("x granted", "true"), ("x=\"\" granted", "true")]);
+        assert_eq!(merged(&bad, &said([])), None);
+        assert_eq!(merged(&said([("a", "1"), ("granted", "true")]), &bad), Some(said([("a", "1")])));
+    }
+
+    #[test]
+    fn names_are_bounded() {
+        let many = |from: usize| (from..from + 50).map(|i| (format!("job-{i}"), "1".to_owned())).collect();
+        let first: Attributes = merged(&many(0), &said([])).unwrap();
+        let second = merged(&many(50), &first).unwrap();
+        assert_eq!((second.len(), second["job-0"].as_str()), (NAMES_MAX, ""));
+    }
+}

@@ -1,0 +1,101 @@
+//! Pacemaker as a [`Backend`].
+
+use std::sync::{Arc, OnceLock};
+
+use sitegate_backend::cluster::ClusterSetup;
+use sitegate_backend::{
+    Attempt, Backend, BackendError, BoxFuture, CheckContext, Cluster, Machine, Outcome, Presence, Usage,
+    found, report_by,
+};
+use sitegate_drivers::pacemaker::Pacemaker;
+use sitegate_fence_client::status::Found;
+use sitegate_fence_client::wire::{Name, Reason};
+use tokio::time::Instant;
+
+use crate::cfg_name::cfg_name;
+use crate::check;
+use crate::cluster::{PacemakerCluster, ProofRules, Tenure};
+
+/// Grants and revokes tickets in the CIB of the cluster that this host is a node of.
+#[derive(Debug, Default)]
+pub struct PacemakerBackend {
+    /// Set when the daemon starts.
+    cluster: OnceLock<Arc<PacemakerCluster>>,
+}
+
+impl Backend for PacemakerBackend {
+    type Settings = Pacemaker;
+
+    fn start(&self, hook: &Pacemaker, attempt: Attempt) -> Outcome<()> {
+        let (resource, site) = (attempt.resource.clone(), attempt.environment.site.clone());
+        self.operation(hook, attempt, |cluster, tenure, until| async move {
+            cluster.grant(&tenure, &resource, site.as_ref().map_or("", Name::as_str), until).await.map(drop)
+        })
+    }
+
+    fn stop(&self, hook: &Pacemaker, attempt: Attempt) -> Outcome<()> {
+        self.operation(hook, attempt, |cluster, tenure, until| async move {
+            cluster.stop(&tenure, until).await.map(drop)
+        })
+    }
+
+    fn status(&self, hook: &Pacemaker, attempt: Attempt) -> Outcome<Presence> {
+        self.operation(hook, attempt, |cluster, tenure, until| async move {
+            let running = cluster.running(&tenure.ticket, until).await?;
+            Ok(running.map_or(Presence::Stopped, |_| Presence::Running))
+        })
+    }
+
+    fn fence(&self, level: &Pacemaker, attempt: Attempt, _machine: &mut dyn Machine) -> Outcome<String> {
+        let (rules, stray) = (rules(level), attempt.environment.reason == Reason::stray());
+        self.operation(level, attempt, move |cluster, tenure, until| async move {
+            cluster.level(tenure, rules, stray, until).await
+        })
+    }
+
+    fn test(&self, level: &Pacemaker, attempt: Attempt) -> BoxFuture<Found> {
+        let rules = rules(level);
+        let test = self.operation(level, attempt, move |cluster, tenure, until| async move {
+            cluster.test(&tenure.ticket, rules, until).await
+        });
+        Box::pin(async { found(test.await) })
+    }
+
+    fn warnings(&self, usages: &[Usage<'_, Pacemaker>], context: CheckContext<'_>) -> Vec<String> {
+        check::warnings(usages, context.roster)
+    }
+
+    fn join_cluster(&self, setup: &ClusterSetup) -> Option<Arc<dyn Cluster>> {
+        let start = || Arc::new(PacemakerCluster::start(setup, &cfg_name(&setup.config_file)));
+        Some(self.cluster.get_or_init(start).clone())
+    }
+}
+
+impl PacemakerBackend {
+    /// Runs `work` until it ends or the attempt is cancelled. Dropping the work kills the tools that it waits for.
+    fn operation<T, F>(
+        &self,
+        settings: &Pacemaker,
+        attempt: Attempt,
+        work: impl FnOnce(Arc<PacemakerCluster>, Tenure, Instant) -> F + Send + 'static,
+    ) -> Outcome<T>
+    where
+        F: Future<Output = Result<T, String>> + Send,
+    {
+        let Attempt { token, within, cancel, .. } = attempt;
+        let (cluster, tenure) =
+            (self.cluster.get().cloned(), Tenure { ticket: settings.ticket.clone(), token });
+        Box::pin(async move {
+            let cluster = cluster
+                .ok_or_else(|| BackendError::other("the daemon has not joined the cluster: this is a bug"))?;
+            tokio::select! {
+                done = work(cluster, tenure, report_by(within)) => done.map_err(BackendError::other),
+                _ = cancel => Err(BackendError::Cancelled),
+            }
+        })
+    }
+}
+
+fn rules(level: &Pacemaker) -> ProofRules {
+    ProofRules { probe: level.probe, allow_empty: level.allow_empty }
+}

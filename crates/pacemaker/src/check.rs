@@ -1,0 +1,259 @@
+//! What in a cluster's configuration would keep a ticket from gating, or a fence from succeeding, with the lines that mend it.
+
+use std::collections::BTreeMap;
+use std::thread;
+use std::time::Duration;
+
+use sitegate_backend::{Roster, Usage};
+use sitegate_drivers::pacemaker::Pacemaker;
+use sitegate_fence_client::wire::Name;
+use sitegate_host::few::few;
+
+use crate::agents::Agent;
+use crate::cib::Cib;
+use crate::constraints::{Constraint, Gated, READY};
+use crate::stops::Stops;
+use crate::tools::Tools;
+use crate::version;
+
+/// Asks the cluster about all tickets of a configuration; blocks, for at most some five seconds. Without any, nobody is asked.
+pub(crate) fn warnings(usages: &[Usage<'_, Pacemaker>], roster: &Roster) -> Vec<String> {
+    let tickets: BTreeMap<Name, Name> =
+        usages.iter().map(|usage| (usage.resource.clone(), usage.settings.ticket.clone())).collect();
+    if tickets.is_empty() {
+        return Vec::new();
+    }
+    let mut unsupported = None;
+    let ask = || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let tools = Tools::default();
+        let (version, text) = runtime.map_err(|error| error.to_string())?.block_on(async {
+            tokio::join!(tools.stdout("cibadmin", &["--version"]), tools.stdout("cibadmin", &["-Q"]))
+        });
+        // The version is known even while the cluster is down.
+        unsupported = version.ok().and_then(|version| version::warning_of(&version));
+        Cib::parse_with(&text?, Stops::new)
+    };
+    // A thread of its own, since the caller's may be one of a runtime.
+    let asked = thread::scope(|scope| scope.spawn(ask).join());
+    let (cib, stops) = match asked.unwrap_or_else(|_| Err("it was misunderstood: this is a bug".to_owned())) {
+        Ok(read) => read,
+        Err(why) => {
+            return unsupported
+                .into_iter()
+                .chain([format!("tickets of Pacemaker are not checked: {why}")])
+                .collect();
+        }
+    };
+    // Reversed, so that the first level of a resource is the one that stays.
+    let limits: BTreeMap<&Name, Duration> =
+        usages.iter().rev().filter_map(|usage| Some((usage.resource, usage.level_within?))).collect();
+    let level_of = |resource: &Name| limits.get(resource).copied();
+    let of_one = |(resource, ticket): (&Name, &Name)| {
+        let mut found = of_ticket(&cib, ticket);
+        found.extend(level_of(resource).and_then(|level| too_slow(&cib, &stops, ticket, level)));
+        found.extend(unready(&cib, ticket).filter(|_| roster.is_shared()));
+        found.into_iter().map(|what| format!("resource {resource}: {what}")).collect::<Vec<_>>()
+    };
+    let levels =
+        tickets.iter().filter_map(|(resource, ticket)| Some((resource, ticket, level_of(resource)?)));
+    unsupported
+        .into_iter()
+        .chain(of_cluster(&cib))
+        .chain(without_probes(&cib))
+        .chain(unseen_remotes(&cib))
+        .chain(nodes(&cib, roster))
+        .chain(tickets.iter().flat_map(of_one))
+        .chain(together(&cib, &stops, levels))
+        .collect()
+}
+
+fn of_cluster(cib: &Cib) -> Option<String> {
+    cib.fencing_disabled_by.map(|property| {
+        format!("stonith is off in this cluster: a node that fails or is cut off is never known to be down, so the level `pacemaker` fails and \
+         the next one has its turn: configure fence devices, then `pcs property set {property}=true` or \
+         `crm configure property {property}=true`")
+    })
+}
+
+/// A node without a fence daemon keeps no deadline.
+fn nodes(cib: &Cib, roster: &Roster) -> Option<String> {
+    let names = || cib.nodes.iter().filter(|node| !node.remote).map(|node| &node.name);
+    let without: Vec<&str> =
+        names().filter(|name| !roster.nodes.contains(name)).map(String::as_str).collect();
+    (names().count() > 1 && !without.is_empty()).then(|| {
+        format!(
+            "no fence daemon is known to keep the deadlines on {}: if the node that has sitegated dies while another one runs what the tickets gate, \
+             that goes on, and another site starts it as well: see docs/pacemaker.md, `Clusters of several nodes`",
+            without.join(", ")
+        )
+    })
+}
+
+/// A node that has just joined the cluster keeps no deadline yet.
+fn unready(cib: &Cib, ticket: &Name) -> Option<String> {
+    let gates = &cib.gated.get(ticket.as_str())?.gates;
+    let free = gates.primitives.keys().filter(|id| cib.waiting.of(id).is_none());
+    let free: Vec<&str> = free.map(String::as_str).collect();
+    let first = free.first()?;
+    if !cib.has_ready_node() {
+        return Some(format!(
+            "Pacemaker may start {} on a node that does not keep the deadlines yet, and no node says that it does: is the agent ocf:sitegate:site \
+             of this version installed, and does it run? Then look here again",
+            free.join(", ")
+        ));
+    }
+    Some(format!(
+        "Pacemaker may start {} on a node that does not keep the deadlines yet: `pcs constraint location {first} rule score=-INFINITY not_defined {READY}` \
+         or `crm configure location {first}-ready {first} rule -inf: not_defined {READY}`; if it is in a group or a clone, for that one; \
+         with `role=Promoted` or `$role=Promoted` before the score if only that role needs the ticket",
+        free.join(", ")
+    ))
+}
+
+/// What would keep the ticket from gating its resources, or a fence from proving that they are stopped.
+pub(crate) fn of_ticket(cib: &Cib, ticket: &Name) -> Vec<String> {
+    let Some(Gated { gates, constraints }) = cib.gated.get(ticket.as_str()) else {
+        return vec![format!(
+            "ticket {ticket} gates nothing: no constraint in the cluster names it: `pcs constraint ticket add {ticket} RESOURCE loss-policy=stop` \
+             or `crm configure rsc_ticket {ticket}-req {ticket}: RESOURCE loss-policy=stop`. Until then the level `pacemaker` fails, \
+             unless it has `allow-empty = true`"
+        )];
+    };
+    let mut warnings = Vec::new();
+    for constraint @ Constraint { id, loss_policy, unresolved, ineffective } in constraints {
+        warnings.extend((loss_policy == "freeze").then(|| freezes(ticket, constraint)));
+        warnings.extend(unresolved.iter().map(|why| {
+            format!("cannot tell what constraint {id} gates: {why}. The level `pacemaker` fails until you correct or delete the constraint")
+        }));
+        warnings.extend(ineffective.iter().map(|why| {
+            format!("constraint {id} may leave resources running without ticket {ticket}: {why}. Correct it with `pcs cluster edit` or `crm configure edit {id}`")
+        }));
+    }
+    warnings.extend(gates.primitives.keys().filter_map(|id| {
+        let why = match cib.agents.get(id)? {
+            Agent::Unsupported(class) => format!("it is of class {class}"),
+            Agent::Bundled(bundle) if !gates.bundles.contains(bundle) => {
+                format!("the containers of bundle {bundle} keep running without the ticket")
+            }
+            _ => return None,
+        };
+        Some(format!("{id} cannot be probed: {why}. The level `pacemaker` fails with `probe = true`, in maintenance mode, and while {id} is unmanaged"))
+    }));
+    warnings
+}
+
+/// `level`: the limit of the level that has Pacemaker stop the ticket's resources.
+fn too_slow(cib: &Cib, stops: &Stops, ticket: &Name, level: Duration) -> Option<String> {
+    let (time, id) = stops.slowest(cib.gated.get(ticket.as_str())?).filter(|(time, _)| *time > level)?;
+    let (stop, level) = (time.as_millis().div_ceil(1000), level.as_secs());
+    Some(format!(
+        "{id} may take {stop} s to stop, counting its demotion and the resources that must stop first, but the level `pacemaker` allows only {level} s \
+         before the next level runs. Raise the level's `within`, or lower the timeouts: `pcs resource update {id} op stop timeout=…` or `crm configure edit {id}`"
+    ))
+}
+
+fn unseen_remotes(cib: &Cib) -> Option<String> {
+    let remotes =
+        cib.agents.iter().filter(|(_, agent)| **agent == Agent::Remote).map(|(name, _)| name.as_str());
+    let unseen: Vec<&str> = remotes.filter(|name| !cib.nodes.iter().any(|node| node.name == *name)).collect();
+    (!unseen.is_empty()).then(|| {
+        format!(
+            "the cluster has no record of the remote nodes {}: while `crm_mon` shows one as unclean, the level `pacemaker` fails. Connect or delete them",
+            unseen.join(", ")
+        )
+    })
+}
+
+fn without_probes(cib: &Cib) -> Option<String> {
+    cib.skips_probes.then(|| {
+        "enable-startup-probes is off in this cluster: Pacemaker shows a running resource as stopped once its history is lost, and the level \
+         `pacemaker` can probe only its own node. Turn it on: `pcs property set enable-startup-probes=true`"
+            .to_owned()
+    })
+}
+
+/// What Pacemaker stops for one ticket holds up the proof of all that are lost with it: it is idle only after that. `levels`: resources, with
+/// their tickets and the limits of their levels `pacemaker`.
+fn together<'t>(
+    cib: &Cib,
+    stops: &Stops,
+    levels: impl Iterator<Item = (&'t Name, &'t Name, Duration)> + Clone,
+) -> Option<String> {
+    let gates = |ticket: &Name| cib.gated.get(ticket.as_str()).map(|gated| &gated.gates);
+    let (timeout, id) =
+        levels.clone().filter_map(|(_, ticket, _)| stops.slowest(cib.gated.get(ticket.as_str())?)).max()?;
+    // Its own ticket has a warning of its own.
+    let others = |ticket| {
+        gates(ticket).is_none_or(|gates| !gates.primitives.contains_key(id) && !gates.bundles.contains(id))
+    };
+    let short = levels.filter(|(_, ticket, level)| *level < timeout && others(ticket));
+    let short: Vec<&Name> = short.map(|(resource, ..)| resource).collect();
+    let stop = timeout.as_secs();
+    (!short.is_empty()).then(|| {
+        format!(
+            "{id} may take {stop} s to stop. Pacemaker does nothing else meanwhile, so tickets that are lost with it are proven only then: the level \
+             `pacemaker` of {} is shorter, and the next level would have its turn. Raise `within` there to {stop}s or more, or lower the stop of {id}",
+            few(short.iter())
+        )
+    })
+}
+
+fn freezes(ticket: &Name, Constraint { id, .. }: &Constraint) -> String {
+    format!(
+        "constraint {id} leaves running what it gates when ticket {ticket} is lost (loss-policy freeze), so the level `pacemaker` fails: \
+         `pcs constraint ticket remove {ticket} RESOURCE` and add it anew with loss-policy=stop, or `crm configure edit {id}`"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::CIB;
+
+    #[test]
+    fn says_what_keeps_a_ticket_from_gating() {
+        let (cib, stops) = Cib::parse_with(CIB, Stops::new).unwrap();
+        let found = |ticket: &str| of_ticket(&cib, &Name::new(ticket).unwrap());
+        let slow = |level| too_slow(&cib, &stops, &Name::new("U").unwrap(), Duration::from_secs(level));
+        assert!(of_cluster(&cib).unwrap().contains("stonith-enabled=true"));
+        assert!(found("none")[0].contains("pcs constraint ticket add none"));
+        assert!(found("T")[0].contains("constraint s2"));
+        assert_eq!((found("U"), slow(20)), (Vec::new(), None));
+        assert!(slow(19).unwrap().contains("r_tag may take 20 s"));
+        let [t, u] = ["T", "U"].map(|name| Name::new(name).unwrap());
+        let with =
+            |level| together(&cib, &stops, [(&u, &u, level), (&t, &t, Duration::from_secs(40))].into_iter());
+        assert_eq!(with(Duration::from_secs(40)), None);
+        assert!(with(Duration::from_secs(39)).unwrap().contains("`pacemaker` of U is shorter"));
+        assert!(unready(&cib, &Name::new("U").unwrap()).unwrap().contains("is the agent"));
+        let mut ready = cib;
+        (ready.nodes[0].online, ready.nodes[0].ready) = (true, true);
+        assert!(unready(&ready, &Name::new("U").unwrap()).unwrap().contains("location r_tag rule"));
+        ready.waiting = ready.gated["U"].gates.clone();
+        assert_eq!(unready(&ready, &Name::new("U").unwrap()), None);
+    }
+
+    #[test]
+    fn warns_of_what_would_fail_a_fence() {
+        for (from, to, warning) in [
+            ("rsc=\"mytag\"", "rsc=\"gone\"", "cannot tell what constraint s3 gates"),
+            ("rsc=\"mytag\"", "rsc=\"mytag\" rsc-role=\"Promoted\"", "not promotable"),
+            ("id=\"r_tag\" class=\"ocf\"", "id=\"r_tag\" class=\"nagios\"", "r_tag cannot be probed"),
+        ] {
+            let cib = Cib::parse(&CIB.replace(from, to)).unwrap();
+            assert!(of_ticket(&cib, &Name::new("U").unwrap())[0].contains(warning), "{warning}");
+        }
+        let renamed = Cib::parse(&CIB.replace("stonith-enabled", "fencing-enabled")).unwrap();
+        assert!(of_cluster(&renamed).unwrap().contains("set fencing-enabled=true"));
+        let mut cib = Cib::parse(CIB).unwrap();
+        assert_eq!(unseen_remotes(&cib), None);
+        cib.agents.insert("far".to_owned(), Agent::Remote);
+        assert!(unseen_remotes(&cib).unwrap().contains("remote nodes far"));
+        assert_eq!(without_probes(&Cib::parse(CIB).unwrap()), None);
+        assert!(
+            without_probes(&Cib::parse(&CIB.replace("stonith-enabled", "enable-startup-probes")).unwrap())
+                .is_some()
+        );
+    }
+}

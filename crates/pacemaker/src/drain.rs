@@ -1,0 +1,236 @@
+//! A node that is about to stop its Pacemaker: whether the site goes down with it, and proof that nothing gated runs on it any more.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use sitegate_backend::{Settings, with_causes};
+use sitegate_drivers::pacemaker::Pacemaker;
+use sitegate_fence_config::Config;
+use sitegate_host::durable;
+use tokio::time::{Instant, sleep};
+
+use crate::gates::Gates;
+use crate::probe::probe_all;
+use crate::proof::{Scope, is_proven, is_unwatched};
+use crate::tools::Tools;
+use crate::view::View;
+use crate::xml;
+
+/// The transient node attribute of a node that is about to stop.
+const LEAVING: &str = "sitegate-leaving";
+/// Interval between looks at the cluster.
+const POLL: Duration = Duration::from_millis(200);
+/// How long a cluster that is idle may go on running something gated on a node in standby.
+const STUCK_AFTER: Duration = Duration::from_secs(15);
+/// The most elements, attributes and texts in the status of the nodes.
+const ELEMENTS_MAX: u32 = 1_000_000;
+
+/// In the runtime directory. Written once the drain is proven, and removed before Pacemaker starts.
+pub(crate) const FILE_NAME: &str = "drained";
+const PROOF: &str = "Pacemaker proved that nothing gated ran on this node before it was stopped here, and it has not been started since";
+/// The exit code of Pacemaker's tools if it is not running (`CRM_EX_DISCONNECT`).
+const NOT_CONNECTED: i32 = 102;
+
+/// This node of a Pacemaker cluster.
+#[derive(Debug)]
+pub struct Node<'a> {
+    config: &'a Config,
+    tools: Tools,
+}
+
+impl<'a> Node<'a> {
+    /// The node that `config` is for, unless no ticket there is a ticket of Pacemaker.
+    #[must_use]
+    pub fn of(config: &'a Config) -> Option<Self> {
+        (!config.cluster_tickets(Pacemaker::DESCRIPTOR.name).is_empty())
+            .then(|| Self { config, tools: Tools::default() })
+    }
+
+    /// Whether Pacemaker is certainly not running here.
+    pub async fn is_stopped(&self) -> bool {
+        is_stopped(&self.tools).await
+    }
+
+    /// Whether Pacemaker is stopped here, and this node was drained before.
+    pub async fn is_drained(&self) -> bool {
+        is_drained(&self.file(), &self.tools).await
+    }
+
+    /// Whether the cluster is in maintenance mode, in which stopping Pacemaker stops no resource.
+    pub async fn is_in_maintenance(&self) -> bool {
+        let query = ["--type", "crm_config", "--name", "maintenance-mode", "--query", "--quiet"];
+        let value = self.tools.stdout("crm_attribute", &query).await.unwrap_or_default();
+        matches!(value.trim().to_lowercase().as_str(), "true" | "yes" | "y" | "on" | "1")
+    }
+
+    /// Announces that this node leaves, and tells whether the site goes down with it. Each node reads only after its own
+    /// announcement is in the CIB, so of nodes that leave together at least one sees that nobody stays.
+    ///
+    /// # Errors
+    /// Pacemaker does not answer by `until`.
+    pub async fn is_last(&self, until: Instant) -> Result<bool, String> {
+        self.set(LEAVING, "1").await?;
+        let here = self.tools.node().await?;
+        loop {
+            let what = ["-1", "--output-as=xml", "--include=none,nodes,attributes"];
+            if let Some(count) = Count::of(&self.tools.stdout("crm_mon", &what).await?, &here)? {
+                return Ok(count.staying == 0 || self.loses_quorum(count.leaving).await);
+            }
+            if Instant::now() >= until {
+                return Err(format!("the node attribute {LEAVING} has not reached the CIB"));
+            }
+            sleep(POLL).await;
+        }
+    }
+
+    /// Whether the cluster has no quorum without `leaving` nodes of one vote each.
+    async fn loses_quorum(&self, leaving: usize) -> bool {
+        let status = self.tools.stdout("corosync-quorumtool", &["-s"]).await.unwrap_or_default();
+        let number = |label: &str| -> Option<usize> {
+            status.lines().find_map(|line| line.strip_prefix(label))?.split_whitespace().next()?.parse().ok()
+        };
+        number("Total votes:").zip(number("Quorum:")).is_some_and(|(votes, quorum)| votes < quorum + leaving)
+    }
+
+    /// Puts this node in standby until its Pacemaker restarts, waits for proof that nothing gated runs here, and records it.
+    ///
+    /// # Errors
+    /// What still runs, or why that is unknown.
+    pub async fn drain(&self, until: Instant) -> Result<(), String> {
+        self.set("standby", "on").await?;
+        let mut progress = Instant::now();
+        loop {
+            let view = View::take(&self.tools).await;
+            if view.as_ref().is_ok_and(|view| view.busy.is_some()) {
+                progress = Instant::now();
+            }
+            let proven = match view {
+                Ok(view) => self.prove(&view).await,
+                Err(why) => Err(why),
+            };
+            match proven {
+                Ok(()) => return durable::replace(&self.file(), b"").map_err(|error| with_causes(&error)),
+                Err(why) if Instant::now() >= until.min(progress + STUCK_AFTER) => return Err(why),
+                Err(_) => sleep(POLL).await,
+            }
+        }
+    }
+
+    async fn prove(&self, view: &View) -> Result<(), String> {
+        // Otherwise something could start here after the proof.
+        let standby =
+            format!("//node_state[@uname='{}']//nvpair[@name='standby' and @value='on']", view.here);
+        let found = self.tools.stdout("cibadmin", &["-Q", "-A", &standby]).await;
+        found.map_err(|_| "this node is not in standby".to_owned())?;
+        let view = &View::take(&self.tools).await?;
+        let mut gates = Gates::default();
+        for ticket in self.config.cluster_tickets(Pacemaker::DESCRIPTOR.name).values() {
+            let of_ticket = view.gates_of(ticket);
+            is_proven(view, ticket, &of_ticket, Scope::Here)?;
+            gates.join(&of_ticket);
+        }
+        if is_unwatched(view, &gates) { probe_all(&self.tools, view, &gates).await } else { Ok(()) }
+    }
+
+    /// Withdraws the proof, and takes this node out of the standby of a drain if Pacemaker is still running.
+    ///
+    /// # Errors
+    /// The proof cannot be removed.
+    pub async fn undrain(&self) -> std::io::Result<()> {
+        if self.file().exists() {
+            std::fs::remove_file(self.file())?;
+        }
+        let query = ["--lifetime", "reboot", "--name", LEAVING, "--query"];
+        if self.tools.stdout("crm_attribute", &query).await.is_ok() {
+            for name in ["standby", LEAVING] {
+                // A Pacemaker that has stopped meanwhile has forgotten both.
+                let _ = self
+                    .tools
+                    .stdout("crm_attribute", &["--lifetime", "reboot", "--name", name, "--delete"])
+                    .await;
+            }
+        }
+        Ok(())
+    }
+
+    async fn set(&self, name: &str, value: &str) -> Result<(), String> {
+        let update = ["--lifetime", "reboot", "--name", name, "--update", value];
+        self.tools.stdout("crm_attribute", &update).await.map(drop)
+    }
+
+    fn file(&self) -> PathBuf {
+        self.config.runtime_dir.join(FILE_NAME)
+    }
+}
+
+/// The cluster nodes that are online.
+#[derive(Debug, PartialEq, Eq)]
+struct Count {
+    /// Those that are about to stop.
+    leaving: usize,
+    /// Those that can go on running resources.
+    staying: usize,
+}
+
+impl Count {
+    /// From the XML of `crm_mon`; `None` until it shows that `here` is leaving.
+    fn of(status: &str, here: &str) -> Result<Option<Self>, String> {
+        let document =
+            xml::document(status, ELEMENTS_MAX).map_err(|why| format!("cannot parse crm_mon: {why}"))?;
+        let announced =
+            document.descendants().filter(|attribute| attribute.attribute("name") == Some(LEAVING));
+        let announced: Vec<&str> =
+            announced.filter_map(|attribute| attribute.parent()?.attribute("name")).collect();
+        let mut count = Self { leaving: 0, staying: 0 };
+        for node in document.descendants().filter(|node| node.attribute("type") == Some("member")) {
+            let is = |flag| node.attribute(flag) == Some("true");
+            let leaves =
+                is("shutdown") || node.attribute("name").is_some_and(|name| announced.contains(&name));
+            count.leaving += usize::from(is("online") && leaves);
+            count.staying += usize::from(is("online") && !leaves && !is("standby"));
+        }
+        Ok(announced.contains(&here).then_some(count))
+    }
+}
+
+/// Whether Pacemaker is certainly not running on this node. A Pacemaker that hangs counts as running.
+async fn is_stopped(tools: &Tools) -> bool {
+    tools.run("cibadmin", &["-Q", "-n"], "").await.is_ok_and(|said| said.code == Some(NOT_CONNECTED))
+}
+
+/// Whether [`PROOF`] is true now.
+async fn is_drained(file: &Path, tools: &Tools) -> bool {
+    file.exists() && is_stopped(tools).await
+}
+
+/// Waits until [`PROOF`] is true, and returns it.
+pub(crate) async fn drained_proof(file: &Path, tools: &Tools) -> &'static str {
+    while !is_drained(file, tools).await {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    PROOF
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_online_node_that_can_run_resources_stays() {
+        let status = |flags: &str| {
+            format!(
+                r#"<r><nodes><node name="a" type="member" online="true"/><node name="b" type="member" {flags}/></nodes>
+                <node_attributes><node name="a"><attribute name="{LEAVING}" value="1"/></node></node_attributes></r>"#
+            )
+        };
+        for (flags, leaving, staying) in [
+            (r#"online="true""#, 1, 1),
+            (r#"online="false""#, 1, 0),
+            (r#"online="true" standby="true""#, 1, 0),
+            (r#"online="true" shutdown="true""#, 2, 0),
+        ] {
+            assert_eq!(Count::of(&status(flags), "a"), Ok(Some(Count { leaving, staying })), "{flags}");
+        }
+        assert_eq!(Count::of(&status(""), "b"), Ok(None), "b has not announced itself yet");
+    }
+}

@@ -1,0 +1,45 @@
+//! The back end for Pacemaker, where a ticket gates resources of a cluster (docs/pacemaker.md).
+//!
+//! A grant, a stop and a fence are written into the cluster's CIB, and Pacemaker acts on them. A fence is over when everything that
+//! Pacemaker knows proves that nothing runs any more. Every call to Pacemaker is a process with a time limit.
+//!
+//! | Job | Modules |
+//! |---|---|
+//! | the operations | `backend`, `cluster`, `check`, [`drain`] |
+//! | calling Pacemaker | `tools`, `turns`, [`while_armed`] |
+//! | reading the cluster | `view`, `cib`, `index`, `constraints`, `gates`, `agents`, `stops`, [`xml`] |
+//! | judging what was read | `proof`, `probe`, `started`, `reconcile` |
+//! | writing the CIB | `change`, `writer`, `attributes`, `cfg_name` |
+//! | correcting the CIB | `watch` |
+//! | commands for people and hooks | [`commands`] |
+
+mod agents;
+mod attributes;
+mod backend;
+mod cfg_name;
+mod change;
+mod check;
+mod cib;
+mod cluster;
+pub mod commands;
+mod constraints;
+pub mod drain;
+#[cfg(test)]
+mod fixture;
+mod gates;
+mod index;
+mod probe;
+mod proof;
+mod reconcile;
+mod started;
+mod stops;
+mod tools;
+mod turns;
+mod version;
+mod view;
+mod watch;
+pub mod while_armed;
+mod writer;
+pub mod xml;
+
+pub use backend::PacemakerBackend;

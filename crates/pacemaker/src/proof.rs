@@ -1,0 +1,342 @@
+//! Whether nothing that a ticket gates runs any more, by all that Pacemaker knows.
+//!
+//! `crm_mon` alone does not tell: with stonith off a node that is cut off, and an unmanaged resource on a node that has left in
+//! order, are shown as stopped while they run.
+
+use sitegate_fence_client::wire::{Name, Token};
+use sitegate_mutant::planted;
+
+use crate::cib::NodeState;
+use crate::gates::{Gate, Gates, primitive_of};
+use crate::view::{Resource, View};
+
+/// Where nothing may run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scope {
+    /// On no node of the cluster.
+    Cluster,
+    /// On this one.
+    Here,
+}
+
+/// Succeeds if all that `ticket` gates is known, and none of it runs in `scope`.
+pub(crate) fn is_proven(view: &View, ticket: &Name, gates: &Gates, scope: Scope) -> Result<(), String> {
+    view.understands(ticket)?;
+    nothing_runs(view, gates, scope)
+}
+
+/// An empty set proves nothing: a constraint may be missing or misspelt, and its resource runs without the ticket.
+pub(crate) fn gates_something(ticket: &Name, gates: &Gates, allow_empty: bool) -> Result<(), String> {
+    if gates.is_empty() && !allow_empty {
+        return Err(format!(
+            "ticket {ticket} gates nothing, so revoking it proves nothing: add a ticket constraint, or set `allow-empty = true` in the level"
+        ));
+    }
+    Ok(())
+}
+
+/// Whether nothing of `gates` runs in `scope`, or is about to.
+///
+/// # Errors
+/// What still runs, or why that is not known.
+fn nothing_runs(view: &View, gates: &Gates, scope: Scope) -> Result<(), String> {
+    if !view.cib.has_quorum {
+        return Err("this part of the cluster has no quorum".to_owned());
+    }
+    if let Some(busy) = view.busy.as_ref().filter(|_| !planted!(ProvenWhileBusy)) {
+        return Err(busy.clone());
+    }
+    let here = &view.here;
+    if !view.cib.nodes.iter().any(|state| state.name == *here) {
+        return Err(format!("this node, {here}, is not in the CIB"));
+    }
+    let in_scope = |node: &str| scope == Scope::Cluster || node == here;
+    for state in view.cib.nodes.iter().filter(|state| state.remote || in_scope(&state.name)) {
+        let down = is_down(view, state)?;
+        history(state, gates, down)?;
+    }
+    let unlisted = |name: &str| !view.cib.nodes.iter().any(|state| state.name == name);
+    if let Some(member) = view.members.iter().find(|member| member.unclean && unlisted(&member.name)) {
+        return Err(format!("node {} is unclean, and the CIB has no record of what ran there", member.name));
+    }
+    omitted(view, gates, &in_scope)?;
+    // Remote nodes have no fence daemon of their own: each of the others answers for them.
+    let remote = |node: &str| view.cib.nodes.iter().any(|state| state.remote && state.name == node);
+    let in_scope = |node: &String| in_scope(node) || remote(node);
+    view.resources.iter().try_for_each(|resource| is_stopped(resource, gates, &in_scope))
+}
+
+/// The status leaves out resources that Pacemaker rejects as invalid, and some deleted ones. Only their history can show that they are stopped.
+fn omitted(view: &View, gates: &Gates, in_scope: &dyn Fn(&str) -> bool) -> Result<(), String> {
+    let is_shown = |id: &str| view.resources.iter().any(|resource| primitive_of(&resource.id) == id);
+    for id in gates.primitives.keys().filter(|id| !is_shown(id)) {
+        let nodes = view.cib.nodes.iter().filter(|state| state.remote || in_scope(&state.name));
+        let histories =
+            nodes.flat_map(|state| &state.history).filter(|history| primitive_of(&history.resource) == id);
+        // Pacemaker erases the history of a deleted resource once that has stopped.
+        let stopped =
+            histories.map(|history| history.stopped).min().unwrap_or(!view.cib.agents.contains_key(id));
+        if !stopped {
+            return Err(format!(
+                "{id} is missing from the cluster's status, and no stop is recorded: `crm_verify -LV` shows whether it is invalid"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Whether a node is down for certain, or is up and in touch.
+fn is_down(view: &View, state: &NodeState) -> Result<bool, String> {
+    let name = &state.name;
+    let Some(member) = view.members.iter().find(|member| member.name == *name) else {
+        if state.remote {
+            return Ok(true);
+        }
+        return Err(format!("node {name} is in the CIB, and not in the cluster's status"));
+    };
+    match (member.online, member.unclean, member.pending) {
+        (true, false, false) => Ok(false),
+        (false, false, _) if state.expected_down || state.remote => Ok(true),
+        _ if planted!(LostNodeIsDown) => Ok(true),
+        _ => Err(format!(
+            "node {name} is not accounted for: it is {}, and has neither left in order nor been fenced",
+            if member.unclean {
+                "unclean"
+            } else if member.pending {
+                "joining"
+            } else {
+                "offline"
+            }
+        )),
+    }
+}
+
+/// The status shows neither what is under way, nor what ran on a node that has left.
+fn history(state: &NodeState, gates: &Gates, down: bool) -> Result<(), String> {
+    for history in &state.history {
+        if gates.of(&history.resource).is_none() {
+            continue;
+        }
+        let (id, node) = (&history.resource, &state.name);
+        if let Some(operation) = &history.pending {
+            return Err(format!("{operation} of {id} is under way on {node}"));
+        }
+        if let Some(operation) = &history.failed {
+            return Err(format!(
+                "{operation} of {id} has failed on {node}; once nothing of it runs there, `crm_resource --cleanup --resource {id}` clears that"
+            ));
+        }
+        if down && !history.stopped {
+            return Err(format!("{id} was left running on {node} when that node left"));
+        }
+    }
+    Ok(())
+}
+
+fn is_stopped(resource: &Resource, gates: &Gates, in_scope: &dyn Fn(&String) -> bool) -> Result<(), String> {
+    let Some(gate) = gates.of(&resource.id) else { return Ok(()) };
+    let elsewhere = !resource.on.is_empty() && !resource.on.iter().any(in_scope);
+    let stopped = !resource.active && resource.on.is_empty() && resource.role == "Stopped";
+    // After a demotion that failed it is shown as unpromoted, too.
+    let demoted = gate == Gate::Promoted
+        && matches!(resource.role.as_str(), "Unpromoted" | "Slave")
+        && !resource.failed
+        && !resource.blocked;
+    if elsewhere || stopped || demoted { Ok(()) } else { Err(shown(resource)) }
+}
+
+/// Whether somebody may have started what is shown as stopped: Pacemaker does not look after it.
+pub(crate) fn is_unwatched(view: &View, gates: &Gates) -> bool {
+    view.cib.skips_probes
+        || view.members.iter().any(|member| member.maintenance && member.name == view.here)
+        || view.resources.iter().any(|resource| !resource.managed && gates.of(&resource.id).is_some())
+}
+
+/// Whether a resource does what needs its ticket.
+pub(crate) fn runs(resource: &Resource, gates: &Gates) -> bool {
+    gates.of(&resource.id).is_some_and(|gate| match gate {
+        Gate::Running => resource.active,
+        // An unknown role may be a promoted one.
+        Gate::Promoted => {
+            resource.active
+                && !matches!(
+                    resource.role.as_str(),
+                    "Unpromoted" | "Slave" | "Started" | "Starting" | "Stopping"
+                )
+        }
+    })
+}
+
+/// Where a resource runs, and what keeps Pacemaker from stopping it.
+pub(crate) fn shown(resource: &Resource) -> String {
+    let Resource { id, role, failed, blocked, managed, on, .. } = resource;
+    let notes = [(*failed, ", failed"), (*blocked, ", blocked"), (!managed, ", unmanaged")];
+    let notes: String = notes.into_iter().filter(|(is, _)| *is).map(|(_, note)| note).collect();
+    format!(
+        "{id} is {role} on {}{notes}",
+        if on.is_empty() { "no known node".to_owned() } else { on.join(", ") }
+    )
+}
+
+/// What a fence has proven, and for what.
+#[derive(Debug)]
+pub(crate) struct Proven {
+    pub(crate) gates: Gates,
+    /// Of the constraints that name the ticket now.
+    pub(crate) policies: Vec<String>,
+}
+
+impl Proven {
+    /// As a sentence for a receipt.
+    pub(crate) fn sentence(&self, ticket: &Name, token: Token, scope: Scope) -> String {
+        let gates = listed(&self.gates);
+        let place = match scope {
+            Scope::Cluster => "on all nodes",
+            Scope::Here => "on this node",
+        };
+        format!(
+            "ticket {ticket} is revoked up to token {token}; Pacemaker has stopped all that it gates, {gates}, {place}, and has nothing under way"
+        )
+    }
+}
+
+/// What the constraints that name a ticket now do when it is lost.
+pub(crate) fn policies(view: &View, ticket: &Name) -> Vec<String> {
+    let constraints = view.cib.gated.get(ticket.as_str()).into_iter().flat_map(|gated| &gated.constraints);
+    constraints.map(|constraint| constraint.loss_policy.clone()).collect()
+}
+
+pub(crate) fn listed(gates: &Gates) -> String {
+    if gates.is_empty() { "nothing".to_owned() } else { gates.to_string().replace(' ', ", ") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::stopped;
+
+    fn why(change: impl FnOnce(&mut View), scope: Scope) -> String {
+        let (mut view, gates) = stopped();
+        nothing_runs(&view, &gates, scope).unwrap();
+        change(&mut view);
+        nothing_runs(&view, &gates, scope).err().unwrap_or_default()
+    }
+
+    fn cluster(change: impl FnOnce(&mut View)) -> String {
+        why(change, Scope::Cluster)
+    }
+
+    #[test]
+    fn nothing_is_stopped_that_may_run() {
+        assert!(cluster(|view| view.cib.has_quorum = false).contains("quorum"));
+        assert!(cluster(|view| view.busy = Some("busy".to_owned())).contains("busy"));
+        assert!(cluster(|view| view.members.truncate(1)).contains("not in the cluster's status"));
+        assert!(cluster(|view| view.members[1].unclean = true).contains("unclean"));
+        assert!(cluster(|view| view.members[1].pending = true).contains("joining"));
+        assert!(cluster(|view| view.members[1].online = false).contains("offline"));
+        let pending = cluster(|view| view.cib.nodes[0].history[0].pending = Some("start".to_owned()));
+        assert_eq!(pending, "start of db is under way on paris1");
+        let failed = cluster(|view| view.cib.nodes[1].history[0].failed = Some("demote".to_owned()));
+        assert!(failed.starts_with("demote of db has failed on paris2"), "{failed}");
+        let runs = cluster(|view| {
+            view.resources[0].active = true;
+            view.resources[0].role = "Started".to_owned();
+            view.resources[0].on = vec!["paris2".to_owned()];
+            view.resources[0].managed = false;
+        });
+        assert_eq!(runs, "db is Started on paris2, unmanaged");
+    }
+
+    #[test]
+    fn a_node_that_has_left_must_have_stopped_first() {
+        let leave = |view: &mut View| {
+            view.members[1].online = false;
+            view.cib.nodes[1].expected_down = true;
+        };
+        assert_eq!(cluster(leave), "");
+        let left = |view: &mut View| {
+            leave(view);
+            view.cib.nodes[1].history[0].stopped = false;
+        };
+        assert!(cluster(left).contains("left running on paris2"));
+    }
+
+    #[test]
+    fn one_node_answers_for_itself() {
+        assert_eq!(why(|view| view.members[1].unclean = true, Scope::Here), "");
+        let elsewhere = |view: &mut View| {
+            view.resources[0].active = true;
+            view.resources[0].on = vec!["paris2".to_owned()];
+        };
+        assert_eq!(why(elsewhere, Scope::Here), "");
+        let there = |here: &str| {
+            let here = here.to_owned();
+            why(
+                |view| {
+                    elsewhere(view);
+                    view.here = here;
+                },
+                Scope::Here,
+            )
+        };
+        assert_eq!(there("paris2"), "db is Stopped on paris2");
+        assert_eq!(there("paris3"), "this node, paris3, is not in the CIB");
+    }
+
+    #[test]
+    fn what_is_shown_as_unpromoted_after_a_failure_may_still_be_promoted() {
+        let (mut view, _) = stopped();
+        let gates = Gates::parse("db:promoted");
+        let db = &mut view.resources[0];
+        (db.active, db.role, db.on) = (true, "Unpromoted".to_owned(), vec!["paris1".to_owned()]);
+        assert_eq!(nothing_runs(&view, &gates, Scope::Cluster), Ok(()));
+        view.resources[0].failed = true;
+        let why = nothing_runs(&view, &gates, Scope::Cluster).unwrap_err();
+        assert_eq!(why, "db is Unpromoted on paris1, failed");
+    }
+
+    #[test]
+    fn what_the_status_omits_or_names_strangely_is_not_stopped() {
+        assert!(cluster(|view| view.resources[0].role = "Unknown".to_owned()).contains("db is Unknown"));
+        assert_eq!(cluster(|view| view.resources.clear()), "");
+        let running = cluster(|view| {
+            view.resources.clear();
+            view.cib.nodes[1].history[0].stopped = false;
+        });
+        let invalid = cluster(|view| {
+            view.resources.clear();
+            view.cib.nodes.iter_mut().for_each(|node| node.history.clear());
+            view.cib.agents.insert("db".to_owned(), crate::agents::Agent::Script);
+        });
+        assert!(running.contains("missing from") && invalid.contains("missing from"));
+        let unlisted = cluster(|view| {
+            view.cib.nodes.truncate(1);
+            view.members[1].unclean = true;
+        });
+        assert!(unlisted.contains("paris2 is unclean"));
+    }
+
+    #[test]
+    fn an_empty_set_is_proof_only_if_the_level_allows_it() {
+        let (ticket, empty) = (Name::new("T").unwrap(), Gates::default());
+        assert!(gates_something(&ticket, &empty, false).unwrap_err().contains("gates nothing"));
+        assert_eq!(gates_something(&ticket, &empty, true), Ok(()));
+        assert_eq!(gates_something(&ticket, &stopped().1, false), Ok(()));
+    }
+
+    #[test]
+    fn an_unknown_role_may_be_promoted() {
+        let db = Resource { active: true, role: "Leader".to_owned(), ..stopped().0.resources.remove(0) };
+        assert!(runs(&db, &Gates::parse("db:promoted")));
+    }
+
+    #[test]
+    fn a_node_that_pacemaker_does_not_check_is_probed() {
+        let (mut view, gates) = stopped();
+        assert!(!is_unwatched(&view, &gates));
+        view.members[0].maintenance = true;
+        assert!(is_unwatched(&view, &gates));
+        (view.members[0].maintenance, view.cib.skips_probes) = (false, true);
+        assert!(is_unwatched(&view, &gates));
+    }
+}

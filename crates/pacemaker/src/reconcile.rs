@@ -1,0 +1,130 @@
+//! Compares the tickets in the CIB with what is armed here.
+
+use std::collections::BTreeMap;
+
+use sitegate_fence_client::wire::{Name, Token};
+use sitegate_mutant::planted;
+
+use crate::change::{Change, What};
+use crate::cib::{TicketState, Tickets};
+
+/// What is known here.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Known {
+    /// The site's name, for people.
+    pub(crate) site: Option<Name>,
+    /// Each resource with its ticket.
+    pub(crate) tickets: BTreeMap<Name, Name>,
+    /// Under which token resources are armed, or being fenced.
+    pub(crate) open: BTreeMap<Name, Token>,
+    /// How often any of it has changed.
+    pub(crate) changes: u64,
+}
+
+/// What is open here, and was revoked under that very token. While it is being stopped or fenced here that is as it should be.
+pub(crate) fn taken(known: &Known, states: &Tickets) -> Vec<(Name, Token)> {
+    let is_taken = |(resource, token): &(&Name, &Token)| {
+        let state = known.tickets.get(*resource).and_then(|ticket| states.get(ticket.as_str()));
+        state.is_some_and(|state| !state.granted && state.revoked.is_some_and(|up_to| up_to >= token.0))
+    };
+    known.open.iter().filter(is_taken).map(|(resource, token)| (resource.clone(), *token)).collect()
+}
+
+/// What is open here, and the CIB does not know of any tenure: each resource with its ticket.
+pub(crate) fn forgotten(known: &Known, states: &Tickets) -> Vec<(Name, Name, Token)> {
+    let is_blank = |ticket: &Name| states.get(ticket.as_str()).is_none_or(TicketState::is_blank);
+    let open = known.open.iter().filter_map(|(resource, token)| {
+        let ticket = known.tickets.get(resource).filter(|ticket| is_blank(ticket))?;
+        Some((resource.clone(), ticket.clone(), *token))
+    });
+    open.collect()
+}
+
+/// A grant that is not open here.
+#[derive(Debug)]
+pub(crate) struct Stray {
+    pub(crate) resource: Name,
+    pub(crate) change: Change,
+    /// It was revoked, or never granted by sitegate.
+    pub(crate) by_hand: bool,
+}
+
+/// Which grants are to be taken back; and those that are open, with what is told of their leases.
+pub(crate) fn judge(known: &Known, states: &Tickets) -> (Vec<Stray>, Vec<(Name, Change, u64)>) {
+    let (mut strays, mut held) = (Vec::new(), Vec::new());
+    for (resource, ticket) in &known.tickets {
+        let Some(state) = states.get(ticket.as_str()).filter(|state| state.granted) else { continue };
+        // Without one the grant is older than any of ours.
+        let token = Token(state.token.unwrap_or(0));
+        let change = Change { ticket: ticket.clone(), token, what: What::Revoke };
+        let by_hand = state.token.is_none() || state.revoked >= state.token;
+        if known.open.get(resource) == Some(&token) && !by_hand {
+            held.push((resource.clone(), change, state.expires));
+        } else if !planted!(CibBelieved) {
+            strays.push(Stray { resource: resource.clone(), change, by_hand });
+        }
+    }
+    (strays, held)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn name(name: &str) -> Name {
+        Name::new(name).unwrap()
+    }
+
+    #[test]
+    fn what_is_granted_and_not_open_here_is_taken_back() {
+        let state = |token, revoked| TicketState { granted: true, token, revoked, ..TicketState::default() };
+        let states = Tickets::from([
+            ("held".to_owned(), state(Some(7), Some(5))),
+            ("older".to_owned(), state(Some(6), None)),
+            ("by-hand".to_owned(), state(None, None)),
+            ("again".to_owned(), state(Some(7), Some(7))),
+            ("others".to_owned(), state(None, None)),
+            ("revoked".to_owned(), TicketState { granted: false, ..state(Some(7), None) }),
+        ]);
+        let tickets =
+            ["held", "older", "by-hand", "again", "revoked"].map(|ticket| (name(ticket), name(ticket)));
+        let open = ["held", "older", "again"].map(|resource| (name(resource), Token(7)));
+        let (strays, held) =
+            judge(&Known { tickets: tickets.into(), open: open.into(), changes: 0, site: None }, &states);
+        let strays: Vec<_> =
+            strays.iter().map(|s| (s.change.ticket.as_str(), s.change.token.0, s.by_hand)).collect();
+        assert_eq!(strays, [("again", 7, true), ("by-hand", 0, true), ("older", 6, false)]);
+        assert_eq!(held.len(), 1);
+        let revoked = TicketState { revoked: Some(7), ..TicketState::default() };
+        let known = Known {
+            tickets: [(name("db"), name("T"))].into(),
+            open: [(name("db"), Token(7))].into(),
+            changes: 0,
+            site: None,
+        };
+        assert_eq!(
+            taken(&known, &Tickets::from([("T".to_owned(), revoked.clone())])),
+            [(name("db"), Token(7))]
+        );
+        let older = TicketState { revoked: Some(5), ..revoked };
+        assert_eq!(taken(&known, &Tickets::from([("T".to_owned(), older)])), []);
+    }
+    #[test]
+    fn what_the_cib_has_forgotten_is_known_here() {
+        let known = Known {
+            tickets: ["gone", "blank", "held", "by-hand"].map(|ticket| (name(ticket), name(ticket))).into(),
+            open: ["gone", "blank", "held", "by-hand"].map(|resource| (name(resource), Token(7))).into(),
+            ..Known::default()
+        };
+        let states = Tickets::from([
+            (
+                "blank".to_owned(),
+                TicketState { armed: [("b".to_owned(), 7)].into(), ..TicketState::default() },
+            ),
+            ("held".to_owned(), TicketState { granted: true, token: Some(7), ..TicketState::default() }),
+            ("by-hand".to_owned(), TicketState { token: Some(7), ..TicketState::default() }),
+        ]);
+        let names: Vec<_> = forgotten(&known, &states).into_iter().map(|(resource, ..)| resource).collect();
+        assert_eq!(names, [name("blank"), name("gone")]);
+    }
+}

@@ -1,0 +1,270 @@
+//! The tools of Pacemaker, each run as a process of its own, with a limit: one that hangs is killed, and holds up nobody else.
+
+use std::ffi::OsString;
+use std::fs::File;
+use std::io::{self, Read, Seek};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use rustix::fs::{MemfdFlags, memfd_create};
+use sitegate_backend::program::OWN_PROGRAM;
+use sitegate_backend::{on_thread, with_causes};
+use sitegate_host::spawn::{Running, SpawnError, base_environment, input};
+use tokio::runtime::Handle;
+use tokio::time::timeout;
+
+use crate::cib::{Cib, Tickets, Version, parse_tickets, parse_version};
+use crate::while_armed::{Armed, TIMED_OUT};
+
+/// Where they are, in Debian, in RHEL and in SLES.
+const DIRECTORY: &str = "/usr/sbin";
+/// How long one may take. They take some 20 ms; with a frozen CIB manager or DC they hang.
+const WITHIN: Duration = Duration::from_secs(5);
+/// The most that one may say, in bytes.
+const BYTES_MAX: u64 = 256 * 1024 * 1024;
+/// What `cibadmin` exits with if nothing is where it should be (`CRM_EX_NOSUCH`).
+const NO_SUCH: i32 = 105;
+
+#[derive(Clone, Debug)]
+pub(crate) struct Tools {
+    directory: PathBuf,
+    within: Duration,
+}
+
+/// What a tool has written, and how it has ended.
+#[derive(Debug)]
+pub(crate) struct Output {
+    pub(crate) code: Option<i32>,
+    out: String,
+    errors: String,
+}
+
+impl Default for Tools {
+    fn default() -> Self {
+        Self { directory: DIRECTORY.into(), within: WITHIN }
+    }
+}
+
+impl Tools {
+    /// The whole CIB, from this node's copy.
+    pub(crate) async fn cib(&self) -> Result<Cib, String> {
+        parse_on_thread(self.stdout("cibadmin", &["-Q"]).await?, Cib::parse).await
+    }
+
+    /// The same from the copy of the node that decides: only what stands there has any effect.
+    ///
+    /// Pacemaker 3.0.2 deprecates `-N` without a replacement, which is why `check` warns of later series.
+    pub(crate) async fn cib_of(&self, dc: &str) -> Result<Cib, String> {
+        parse_on_thread(self.stdout("cibadmin", &["-Q", "-N", dc]).await?, Cib::parse).await
+    }
+
+    /// The name of this node.
+    pub(crate) async fn node(&self) -> Result<String, String> {
+        Ok(self.stdout("crm_node", &["-n"]).await?.trim().to_owned())
+    }
+
+    /// What any change of the CIB raises, in this node's copy.
+    pub(crate) async fn version(&self) -> Result<Version, String> {
+        parse_version(&self.stdout("cibadmin", &["-Q", "-n"]).await?)
+    }
+
+    /// The states of all tickets, from this node's copy.
+    pub(crate) async fn tickets(&self) -> Result<Tickets, String> {
+        let output = self.run("cibadmin", &["-Q", "-A", "/cib/status/tickets"], "").await?;
+        match output.code {
+            Some(NO_SUCH) => Ok(Tickets::new()),
+            _ => parse_on_thread(output.success("cibadmin")?, parse_tickets).await,
+        }
+    }
+
+    /// Merges `xml` into what `xpath` finds, if anything, as long as what `armed` names is armed. False if it finds nothing.
+    pub(crate) async fn modify(&self, xpath: &str, xml: &str, armed: Option<&Armed>) -> Result<bool, String> {
+        let (tool, arguments) = ("cibadmin", ["-M", "-A", xpath, "-p"]);
+        let output = match armed {
+            None => self.run(tool, &arguments, xml).await?,
+            Some(armed) => {
+                let program = self.directory.join(tool).into_os_string();
+                let mut argv = vec!["sitegate-fenced".into()];
+                argv.extend(armed.arguments().into_iter().chain([program]).chain(arguments.map(Into::into)));
+                self.execute(tool, OWN_PROGRAM.into(), argv, xml).await?
+            }
+        };
+        match output.code {
+            Some(NO_SUCH) => Ok(false),
+            Some(TIMED_OUT) if armed.is_some() => {
+                Err(format!("{tool} did not answer until a lease was over, and was killed"))
+            }
+            _ => output.success("cibadmin").map(|_| true),
+        }
+    }
+
+    /// The standard output of a tool that has to succeed.
+    pub(crate) async fn stdout(&self, tool: &'static str, arguments: &[&str]) -> Result<String, String> {
+        self.run(tool, arguments, "").await?.success(tool)
+    }
+
+    pub(crate) async fn run(
+        &self,
+        tool: &'static str,
+        arguments: &[&str],
+        stdin: &str,
+    ) -> Result<Output, String> {
+        let argv = [tool].iter().chain(arguments).map(Into::into).collect();
+        self.execute(tool, self.directory.join(tool), argv, stdin).await
+    }
+
+    /// Whoever gives up waiting has it killed.
+    async fn execute(
+        &self,
+        tool: &'static str,
+        program: PathBuf,
+        argv: Vec<OsString>,
+        stdin: &str,
+    ) -> Result<Output, String> {
+        let (stdin, runtime) = (stdin.to_owned(), Handle::current());
+        // Aside, as exec waits for the disk, and no deadline does.
+        let begun = on_thread("pacemaker", move || {
+            let _runtime = runtime.enter();
+            begin(&program, &argv, &stdin)
+        });
+        let begun = begun.map_err(|error| format!("cannot start a thread: {error}"))?;
+        let output = timeout(self.within, begun).await;
+        let output = output.map_err(|_| format!("{tool} cannot be started: the disk does not answer"))?;
+        let output = output.unwrap_or_else(|_| Err(format!("{tool} was not started: this is a bug")))?;
+        output.end(tool, self.within).await
+    }
+}
+
+impl Output {
+    pub(crate) fn success(self, tool: &str) -> Result<String, String> {
+        match self.code {
+            Some(0) => Ok(self.out),
+            Some(code) => Err(format!("{tool} exited with code {code}: {}", self.why())),
+            None => Err(format!("{tool} was killed")),
+        }
+    }
+
+    fn why(&self) -> &str {
+        let written = if self.errors.trim().is_empty() { &self.out } else { &self.errors };
+        written.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("it does not say why").trim()
+    }
+}
+
+/// A tool that runs. It writes into memory, so that it never waits for a reader.
+struct ToolRun {
+    /// None once it has ended.
+    running: Option<Running>,
+    runtime: Handle,
+    out: File,
+    errors: File,
+}
+
+fn begin(program: &Path, argv: &[OsString], stdin: &str) -> Result<ToolRun, String> {
+    let machine = |error: io::Error| format!("{} cannot be run: {error}", program.display());
+    let memory = || Ok(File::from(memfd_create("output", MemfdFlags::CLOEXEC)?));
+    let (out, errors) = (memory().map_err(machine)?, memory().map_err(machine)?);
+    let (for_out, for_errors) = (out.try_clone().map_err(machine)?, errors.try_clone().map_err(machine)?);
+    let mut environment = base_environment();
+    environment.insert("LC_ALL".to_owned(), "C".to_owned());
+    // crm_simulate copies the CIB there, and a unit with ProtectSystem=strict can write to nothing else.
+    environment.insert("CIB_shadow_dir".to_owned(), "/dev/shm".to_owned());
+    let stdin = input(stdin.as_bytes()).map_err(machine)?;
+    let running = Running::spawn(program, argv, environment, stdin, for_out.into(), for_errors.into());
+    let running = running.map_err(|error| match error {
+        SpawnError::Missing(program) => {
+            format!(
+                "{} does not exist: install Pacemaker's command line tools (pacemaker-cli-utils)",
+                program.display()
+            )
+        }
+        error => with_causes(&error),
+    })?;
+    Ok(ToolRun { running: Some(running), runtime: Handle::current(), out, errors })
+}
+
+impl ToolRun {
+    async fn end(mut self, tool: &'static str, within: Duration) -> Result<Output, String> {
+        if let Some(running) = &self.running
+            && timeout(within, running.ended()).await.is_err()
+        {
+            return Err(format!("{tool} did not answer within {} ms", within.as_millis()));
+        }
+        let status = self.running.take().map(Running::reap).transpose();
+        let status = status.map_err(|error| format!("{tool}: {error}"))?;
+        let code = status.and_then(|status| status.code());
+        Ok(Output { code, out: read(&mut self.out, tool)?, errors: read(&mut self.errors, tool)? })
+    }
+}
+
+impl Drop for ToolRun {
+    fn drop(&mut self) {
+        if let Some(running) = self.running.take() {
+            running.kill_group();
+            self.runtime.spawn(running.reap_when_ended());
+        }
+    }
+}
+
+fn read(from: &mut File, tool: &str) -> Result<String, String> {
+    let wrong = |error: io::Error| format!("what {tool} says cannot be read: {error}");
+    let length = from.metadata().map_err(wrong)?.len();
+    if length > BYTES_MAX {
+        return Err(format!("{tool} says more than {BYTES_MAX} bytes"));
+    }
+    from.rewind().map_err(wrong)?;
+    let mut text = String::new();
+    from.read_to_string(&mut text).map_err(wrong)?;
+    Ok(text)
+}
+
+/// Parses what a tool has said, on a thread of its own: a large cluster takes some ten milliseconds, for which no deadline waits.
+pub(crate) async fn parse_on_thread<T: Send + 'static>(
+    output: String,
+    parse: fn(&str) -> Result<T, String>,
+) -> Result<T, String> {
+    let parsed = on_thread("pacemaker", move || parse(&output))
+        .map_err(|error| format!("cannot start a thread: {error}"))?;
+    parsed.await.unwrap_or_else(|_| Err("what Pacemaker says was misunderstood: this is a bug".to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use sitegate_test_support::programs;
+
+    use super::*;
+
+    /// Real tools are in the lab; these end in ways that take a broken cluster there.
+    async fn tickets(body: &str) -> Result<Tickets, String> {
+        let dir = tempfile::tempdir().unwrap();
+        programs::script(&dir.path().join("cibadmin"), body);
+        let tools = Tools { directory: dir.path().to_path_buf(), within: Duration::from_secs(30) };
+        tools.tickets().await
+    }
+
+    #[tokio::test]
+    async fn a_tool_that_fails_says_why() {
+        assert_eq!(tickets("exit 105").await.unwrap(), Tickets::new());
+        assert!(tickets("echo '<tickets>'").await.is_err());
+        let refused = tickets("echo first; echo 'Connection refused' >&2; exit 102").await.unwrap_err();
+        assert_eq!(refused, "cibadmin exited with code 102: Connection refused");
+        assert_eq!(tickets("kill -9 $$").await.unwrap_err(), "cibadmin was killed");
+        let nowhere = Tools { directory: "/nowhere".into(), within: WITHIN };
+        assert!(nowhere.cib().await.unwrap_err().contains("install"));
+    }
+
+    #[tokio::test]
+    async fn a_tool_that_hangs_is_killed() {
+        let dir = tempfile::tempdir().unwrap();
+        let pid = dir.path().join("pid");
+        programs::script(&dir.path().join("cibadmin"), &format!("echo $$ > {}; sleep 1000", pid.display()));
+        let tools = Tools { directory: dir.path().to_path_buf(), within: Duration::from_secs(1) };
+        assert!(tools.cib().await.unwrap_err().contains("did not answer within 1000 ms"));
+        let pid: u32 = std::fs::read_to_string(&pid).unwrap().trim().parse().unwrap();
+        let ended = async {
+            while std::path::Path::new(&format!("/proc/{pid}")).exists() {
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+        };
+        timeout(Duration::from_secs(30), ended).await.unwrap();
+    }
+}

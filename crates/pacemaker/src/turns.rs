@@ -1,0 +1,53 @@
+//! One after the other, as long as none hangs.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+/// How long the next one waits: what speaks to Pacemaker takes some 50 to 200 ms.
+const PATIENCE: Duration = Duration::from_millis(500);
+
+/// Lets work begin when the work before it has ended, or takes long, but only so many at once.
+#[derive(Debug)]
+pub(crate) struct Turns {
+    room: Arc<Semaphore>,
+}
+
+impl Turns {
+    pub(crate) fn new(at_once: usize) -> Self {
+        Self { room: Arc::new(Semaphore::new(at_once)) }
+    }
+
+    /// Begins `work` and comes back when the next one may begin.
+    pub(crate) async fn take(&self, work: impl Future<Output = ()> + Send + 'static) {
+        // It is never closed.
+        let place = Arc::clone(&self.room).acquire_owned().await;
+        let ended = tokio::spawn(async move {
+            work.await;
+            drop(place);
+        });
+        let _ = timeout(PATIENCE, ended).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+
+    use tokio::sync::mpsc::unbounded_channel;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn who_hangs_holds_up_nobody_unless_there_are_too_many() {
+        let turns = Turns::new(2);
+        let (done, mut told) = unbounded_channel();
+        turns.take(pending()).await;
+        turns.take(async move { done.send(()).unwrap() }).await;
+        assert_eq!(told.try_recv(), Ok(()));
+        turns.take(pending()).await;
+        assert!(timeout(Duration::from_millis(50), turns.take(async {})).await.is_err());
+    }
+}

@@ -1,0 +1,231 @@
+//! A look at the whole cluster: the CIB, and what Pacemaker concludes from it, while nothing is under way.
+
+use std::sync::Arc;
+
+use roxmltree::Node;
+use sitegate_fence_client::wire::Name;
+use tokio::sync::{mpsc, oneshot};
+use tokio::try_join;
+
+use crate::cib::{Cib, Epoch, parse_version};
+use crate::gates::Gates;
+use crate::tools::{Tools, parse_on_thread};
+use crate::turns::Turns;
+use crate::xml;
+
+/// The most elements, attributes and texts in status.
+const NODES_MAX: u32 = 20_000_000;
+
+#[derive(Clone, Debug)]
+pub(crate) struct View {
+    /// The name of this node. Asked each time: nobody tells if the cluster gives it another one.
+    pub(crate) here: String,
+    pub(crate) cib: Cib,
+    /// Why this may be about to change, if so: something is under way that was decided earlier.
+    pub(crate) busy: Option<String>,
+    pub(crate) members: Vec<Member>,
+    pub(crate) resources: Vec<Resource>,
+}
+
+/// A node of the cluster, remote and guest nodes included.
+#[derive(Clone, Debug)]
+pub(crate) struct Member {
+    pub(crate) name: String,
+    pub(crate) online: bool,
+    pub(crate) unclean: bool,
+    pub(crate) pending: bool,
+    pub(crate) maintenance: bool,
+}
+
+/// A resource as Pacemaker sees it; each instance of a clone is one.
+#[derive(Clone, Debug)]
+pub(crate) struct Resource {
+    pub(crate) id: String,
+    /// As `class:provider:type`.
+    pub(crate) agent: String,
+    /// The id and the image of the bundle that it is a part of.
+    pub(crate) bundle: Option<(String, String)>,
+    pub(crate) role: String,
+    pub(crate) active: bool,
+    pub(crate) failed: bool,
+    pub(crate) blocked: bool,
+    pub(crate) managed: bool,
+    pub(crate) on: Vec<String>,
+}
+
+impl View {
+    /// Looks. What this node sees must be what the DC sees, before the DC is asked whether it is idle and afterwards, and it must be idle before
+    /// the status is read and after it: then no start is under way that was decided earlier. The history alone does not tell
+    /// (`record-pending=false`).
+    pub(crate) async fn take(tools: &Tools) -> Result<Self, String> {
+        let (here, cib) = try_join!(tools.node(), tools.cib())?;
+        let dc = cib.dc.clone().ok_or("the cluster has no designated controller (DC) now")?;
+        let mut busy = tools.why_unsettled(&dc, cib.epoch).await?;
+        let (members, resources) = parse_on_thread(tools.status().await?, parse).await?;
+        if busy.is_none() {
+            busy = tools.why_unsettled(&dc, cib.epoch).await?;
+        }
+        Ok(Self { here, cib, busy, members, resources })
+    }
+
+    /// What a ticket gates now, and what it gated when it was granted.
+    pub(crate) fn gates_of(&self, ticket: &Name) -> Gates {
+        let now = self.cib.gated.get(ticket.as_str()).map(|gated| gated.gates.clone());
+        let mut gates = now.unwrap_or_default();
+        if let Some(state) = self.cib.tickets.get(ticket.as_str()) {
+            gates.join(&state.gates);
+        }
+        gates
+    }
+
+    /// Fails if a constraint names `ticket` and its resources are not known.
+    pub(crate) fn understands(&self, ticket: &Name) -> Result<(), String> {
+        let mut constraints =
+            self.cib.gated.get(ticket.as_str()).into_iter().flat_map(|gated| &gated.constraints);
+        let unresolved =
+            constraints.find_map(|constraint| Some((&constraint.id, constraint.unresolved.as_ref()?)));
+        unresolved.map_or(Ok(()), |(id, why)| Err(format!("cannot tell what constraint {id} gates: {why}")))
+    }
+}
+
+impl Tools {
+    /// A revoke raises the epoch, so a DC with the same one has it.
+    async fn why_unsettled(&self, dc: &str, epoch: Epoch) -> Result<Option<String>, String> {
+        let of_dc = self.stdout("cibadmin", &["-Q", "-n", "-N", dc]).await?;
+        if parse_version(&of_dc)?.0 != epoch {
+            return Ok(Some("the configuration has just changed".to_owned()));
+        }
+        let state = self.stdout("crmadmin", &["-S", dc]).await?;
+        Ok((!state.contains("S_IDLE")).then(|| format!("the DC is busy: {}", state.trim())))
+    }
+
+    async fn status(&self) -> Result<String, String> {
+        let what = ["-1", "-r", "--output-as=xml", "--include=none,nodes,resources"];
+        self.stdout("crm_mon", &what).await
+    }
+}
+
+fn parse(text: &str) -> Result<(Vec<Member>, Vec<Resource>), String> {
+    let document =
+        xml::document(text, NODES_MAX).map_err(|why| format!("crm_mon cannot be understood: {why}"))?;
+    let root = document.root_element();
+    let is = |node: Node<'_, '_>, attribute: &str| match node.attribute(attribute) {
+        Some("true") => Ok(true),
+        Some("false") => Ok(false),
+        // The only one that crm_mon's schema has as optional.
+        None if attribute == "blocked" => Ok(false),
+        _ => Err(format!(
+            "crm_mon cannot be understood: `{attribute}` of a {} is neither true nor false",
+            node.tag_name().name()
+        )),
+    };
+    let name = |node: Node<'_, '_>, attribute: &str| node.attribute(attribute).unwrap_or_default().to_owned();
+    let under = |tag: &'static str| root.children().filter(move |node| node.has_tag_name(tag));
+    let members = under("nodes").flat_map(|nodes| nodes.children()).filter(|node| node.has_tag_name("node"));
+    let members = members.map(|node| {
+        Ok(Member {
+            name: name(node, "name"),
+            online: is(node, "online")?,
+            unclean: is(node, "unclean")?,
+            pending: is(node, "pending")?,
+            maintenance: is(node, "maintenance")?,
+        })
+    });
+    let resources =
+        under("resources").flat_map(|all| all.descendants()).filter(|node| node.has_tag_name("resource"));
+    let resources = resources.map(|node| {
+        Ok(Resource {
+            id: name(node, "id"),
+            agent: name(node, "resource_agent"),
+            bundle: node
+                .ancestors()
+                .find(|around| around.has_tag_name("bundle"))
+                .map(|bundle| (name(bundle, "id"), name(bundle, "image"))),
+            role: name(node, "role"),
+            active: is(node, "active")?,
+            failed: is(node, "failed")?,
+            blocked: is(node, "blocked")?,
+            managed: is(node, "managed")?,
+            on: node.children().filter_map(|on| Some(on.attribute("name")?.to_owned())).collect(),
+        })
+    });
+    Ok((members.collect::<Result<_, String>>()?, resources.collect::<Result<_, String>>()?))
+}
+
+/// What came of a look.
+pub(crate) type Viewed = Result<Arc<View>, String>;
+
+/// Looks for all who ask: one look at a time as long as none hangs, begun after it was asked for.
+#[derive(Clone, Debug)]
+pub(crate) struct Viewer {
+    asked: mpsc::Sender<oneshot::Sender<Viewed>>,
+}
+
+/// How many may wait for a look.
+const WAITING_MAX: usize = 1024;
+/// How many looks may hang before others have to wait.
+const LOOKS_AT_ONCE: usize = 4;
+
+impl Viewer {
+    pub(crate) fn start(tools: Tools) -> Self {
+        let (asked, mut asking) = mpsc::channel::<oneshot::Sender<Viewed>>(WAITING_MAX);
+        tokio::spawn(async move {
+            let turns = Turns::new(LOOKS_AT_ONCE);
+            while let Some(first) = asking.recv().await {
+                let mut all = vec![first];
+                while let Ok(next) = asking.try_recv() {
+                    all.push(next);
+                }
+                let tools = tools.clone();
+                let look = async move {
+                    let seen = View::take(&tools).await.map(Arc::new);
+                    for one in all {
+                        // Who has given up does not care.
+                        let _ = one.send(seen.clone());
+                    }
+                };
+                turns.take(look).await;
+            }
+        });
+        Self { asked }
+    }
+
+    pub(crate) async fn look(&self) -> Viewed {
+        let (answer, seen) = oneshot::channel();
+        let gone = || "the task that looks at Pacemaker has ended: this is a bug".to_owned();
+        self.asked.send(answer).await.map_err(|_| gone())?;
+        seen.await.unwrap_or_else(|_| Err(gone()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::STATUS;
+
+    #[test]
+    fn reads_what_crm_mon_2_1_5_writes() {
+        let (members, resources) = parse(STATUS).unwrap();
+        assert!(members.iter().all(|member| member.online && !member.unclean && !member.pending));
+        let promoted: Vec<&Resource> =
+            resources.iter().filter(|resource| resource.role == "Promoted").collect();
+        assert_eq!((promoted[0].id.as_str(), promoted[0].on[0].as_str()), ("r_db", "paris2"));
+        assert_eq!(resources.iter().filter(|resource| resource.id == "r_c").count(), 2);
+    }
+
+    #[test]
+    fn a_state_that_is_missing_or_unknown_is_an_error() {
+        for (known, unknown) in [(" active=\"true\"", ""), ("unclean=\"false\"", "unclean=\"maybe\"")] {
+            assert!(parse(&STATUS.replace(known, unknown)).unwrap_err().contains("neither true nor false"));
+        }
+    }
+
+    #[test]
+    fn an_unresolved_constraint_is_not_understood() {
+        let ((mut view, _), ticket) = (crate::fixture::stopped(), Name::new("U").unwrap());
+        view.cib = Cib::parse(crate::fixture::CIB).unwrap();
+        assert_eq!(view.understands(&ticket), Ok(()));
+        view.cib = Cib::parse(&crate::fixture::CIB.replace("rsc=\"mytag\"", "rsc=\"gone\"")).unwrap();
+        assert!(view.understands(&ticket).unwrap_err().contains("constraint s3"));
+    }
+}

@@ -1,0 +1,257 @@
+//! The CIB is not believed: what is granted there and not armed here is taken back within two seconds. A half of a split cluster brings it
+//! back, or a restored CIB, or somebody with `crm_ticket -g`.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use sitegate_backend::cluster::{ClusterEvent, Notify};
+use sitegate_fence_client::wire::{Activity, Name, Token};
+use sitegate_host::clock::unix_ms;
+use tokio::sync::watch::{Receiver, Sender, channel};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, MissedTickBehavior, interval};
+use tracing::{error, info, warn};
+
+use crate::change::{Change, What};
+use crate::cib::{Tickets, Version};
+use crate::gates::Gates;
+use crate::reconcile::{Known, Stray, forgotten, judge, taken};
+use crate::tools::Tools;
+use crate::writer::{Unwritten, Writer, Written, expires_at, read_leases};
+
+const EVERY: Duration = Duration::from_secs(1);
+/// `expires` in the CIB is for people and for tools that show it. It is told anew when less than this is left, but not more often: each write
+/// has Pacemaker think anew.
+const RENEW_AT: Duration = Duration::from_secs(10);
+
+/// Says what is known here.
+#[derive(Clone, Debug)]
+pub(crate) struct Watch {
+    known: Sender<Known>,
+}
+
+impl Watch {
+    pub(crate) fn start(
+        tools: Tools,
+        writer: Writer,
+        leases: PathBuf,
+        is_seat: bool,
+        notify: Notify,
+    ) -> Self {
+        let (known, watched) = channel(Known::default());
+        let watcher =
+            Watcher { tools, writer, leases, is_seat, notify, seen: None, renewed: None, trouble: None };
+        tokio::spawn(watcher.run(watched));
+        Self { known }
+    }
+
+    pub(crate) fn set_tickets(&self, tickets: BTreeMap<Name, Name>) {
+        self.known.send_modify(|known| {
+            known.tickets = tickets;
+            known.changes += 1;
+        });
+    }
+
+    pub(crate) fn set_site(&self, site: Option<Name>) {
+        self.known.send_modify(|known| known.site = site);
+    }
+
+    pub(crate) fn set_token(&self, resource: &Name, token: Option<Token>) {
+        self.known.send_if_modified(|known| {
+            let changed = match token {
+                Some(token) => known.open.insert(resource.clone(), token) != Some(token),
+                None => known.open.remove(resource).is_some(),
+            };
+            known.changes += u64::from(changed);
+            changed
+        });
+    }
+}
+
+struct Watcher {
+    tools: Tools,
+    writer: Writer,
+    leases: PathBuf,
+    /// Else another node grants the tickets, and this one says there that it keeps their deadlines.
+    is_seat: bool,
+    notify: Notify,
+    /// Which CIB was looked at last, after how many changes here, and when what is told of a lease there is over first. As long as nothing
+    /// changes there is nothing to see.
+    seen: Option<(Version, u64, u64)>,
+    /// When leases were told last.
+    renewed: Option<Instant>,
+    /// Why Pacemaker cannot be asked, so that it is logged once.
+    trouble: Option<String>,
+}
+
+impl Watcher {
+    async fn run(mut self, mut watched: Receiver<Known>) {
+        let mut ticks = interval(EVERY);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        while watched.wait_for(|known| !known.tickets.is_empty()).await.is_ok() {
+            tokio::select! {
+                _ = ticks.tick() => {}
+                // A grant waits for it.
+                _ = watched.changed(), if !self.is_seat => {}
+            }
+            let looked = self.look_if_changed(&watched).await;
+            self.log_trouble(looked.err());
+        }
+    }
+
+    async fn look_if_changed(&mut self, watched: &Receiver<Known>) -> Result<(), String> {
+        let (version, changes) = (self.tools.version().await?, watched.borrow().changes);
+        let soon = unix_ms() / 1000 + RENEW_AT.as_secs();
+        if self
+            .seen
+            .is_some_and(|(seen, after, expires)| (seen, after) == (version, changes) && expires >= soon)
+        {
+            return Ok(());
+        }
+        self.seen = None;
+        let expires = self.look(watched).await?;
+        self.seen = Some((version, changes, expires));
+        Ok(())
+    }
+
+    /// Gives when what is told of a lease is over first.
+    async fn look(&mut self, watched: &Receiver<Known>) -> Result<u64, String> {
+        let states = self.tools.tickets().await?;
+        // Read after the CIB: what was granted there by then is open here by now, if it is ours.
+        let known = watched.borrow().clone();
+        let (mut strays, held) = judge(&known, &states);
+        let mut over = u64::MAX;
+        strays.iter().for_each(|stray| (self.notify)(ClusterEvent::Granted(stray.resource.clone())));
+        if !self.is_seat && !strays.is_empty() {
+            // As long as the seat lives, it watches over them.
+            let (cib, now) = (self.tools.cib().await?, unix_ms() / 1000);
+            let state = |stray: &Stray| &states[stray.change.ticket.as_str()];
+            over = strays.iter().map(|stray| state(stray).expires).min().unwrap_or(over);
+            strays.retain(|stray| stray.by_hand || cib.is_over(state(stray), now));
+        }
+        // All at once: that is one write.
+        let mut writes = JoinSet::new();
+        for Stray { change, by_hand, .. } in strays {
+            let writer = self.writer.clone();
+            writes.spawn(async move { (writer.write(change.clone(), None).await, change.ticket, by_hand) });
+        }
+        while let Some(written) = writes.join_next().await {
+            match written {
+                Ok((Ok(Written::Now), ticket, by_hand)) => complain(&ticket, by_hand),
+                Ok((Err(Unwritten::Failed(why)), ..)) => return Err(why),
+                // Revoked before, or a later tenure has begun meanwhile.
+                _ => {}
+            }
+        }
+        if !self.is_seat {
+            self.confirm(&known, &states).await?;
+            return Ok(over);
+        }
+        let taken = taken(&known, &states);
+        if !taken.is_empty() {
+            (self.notify)(ClusterEvent::Revoked(taken));
+            // Looked at again, until it is over.
+            return Ok(0);
+        }
+        let forgotten = forgotten(&known, &states);
+        if !forgotten.is_empty() {
+            self.grant_again(forgotten, &known).await?;
+            return Ok(0);
+        }
+        self.renew(&held).await?;
+        Ok(held.iter().map(|(.., expires)| *expires).min().unwrap_or(u64::MAX))
+    }
+
+    /// Has the cluster go on with what was started, after it has lost its memory.
+    async fn grant_again(&self, forgotten: Vec<(Name, Name, Token)>, known: &Known) -> Result<(), String> {
+        let leases = read_leases(&self.leases).await?;
+        let is_started = |resource: &Name, token: Token| {
+            let lease = leases.get(resource).filter(|lease| lease.token == token);
+            lease.is_some_and(|lease| lease.activity == Activity::Started)
+        };
+        let owner = known.site.as_ref().map_or("", Name::as_str);
+        let mut writes = JoinSet::new();
+        for (resource, ticket, token) in forgotten {
+            if is_started(&resource, token) {
+                let (owner, node, gates) = (owner.to_owned(), String::new(), Gates::default());
+                let what = What::Grant { owner, node, expires: 0, gates, again: true };
+                let (writer, change) = (self.writer.clone(), Change { ticket: ticket.clone(), token, what });
+                writes.spawn(async move { (writer.write(change, Some(&resource)).await, ticket) });
+            }
+        }
+        for (written, ticket) in writes.join_all().await {
+            match written {
+                Ok(_) => {
+                    warn!(%ticket, "PACEMAKER HAD FORGOTTEN IT, and has it granted again: was it crm_ticket --cleanup, or did all of its nodes restart?");
+                }
+                Err(Unwritten::Failed(why)) => return Err(why),
+                Err(Unwritten::Barred(_)) => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Says of all that is armed here that it is.
+    async fn confirm(&self, known: &Known, states: &Tickets) -> Result<(), String> {
+        let me = self.tools.node().await?;
+        let mut writes = JoinSet::new();
+        for (resource, token) in &known.open {
+            let Some(ticket) = known.tickets.get(resource) else { continue };
+            let confirmed = states.get(ticket.as_str()).and_then(|state| state.armed.get(&me));
+            if confirmed != Some(&token.0) {
+                let change =
+                    Change { ticket: ticket.clone(), token: *token, what: What::Armed { node: me.clone() } };
+                let (writer, resource) = (self.writer.clone(), resource.clone());
+                writes.spawn(async move { writer.write(change, Some(&resource)).await });
+            }
+        }
+        match writes.join_all().await.into_iter().find_map(Result::err) {
+            Some(Unwritten::Failed(why)) => Err(why),
+            // What is revoked needs no deadline any more.
+            _ => Ok(()),
+        }
+    }
+
+    /// Tells until when the leases are good now, if any is about to seem over.
+    async fn renew(&mut self, held: &[(Name, Change, u64)]) -> Result<(), String> {
+        let soon = unix_ms() / 1000 + RENEW_AT.as_secs();
+        let is_due = held.iter().any(|(.., expires)| *expires < soon);
+        if !is_due || self.renewed.is_some_and(|at| at.elapsed() < RENEW_AT) {
+            return Ok(());
+        }
+        let (leases, node) = (read_leases(&self.leases).await?, self.tools.node().await?);
+        let mut writes = JoinSet::new();
+        for (resource, change, _) in held {
+            let Some(lease) = leases.get(resource) else { continue };
+            let (writer, mut change) = (self.writer.clone(), change.clone());
+            change.what =
+                What::Renew { node: node.clone(), expires: expires_at(lease), gates: Gates::default() };
+            writes.spawn(async move { writer.write(change, None).await });
+        }
+        // One that fails is due again the next time.
+        if writes.join_all().await.iter().all(Result::is_ok) {
+            self.renewed = Some(Instant::now());
+        }
+        Ok(())
+    }
+
+    fn log_trouble(&mut self, trouble: Option<String>) {
+        match (&self.trouble, &trouble) {
+            (None, Some(why)) => {
+                warn!("cannot see whether tickets are granted in Pacemaker's CIB without sitegate: {why}");
+            }
+            (Some(_), None) => info!("Pacemaker's CIB can be read again"),
+            _ => {}
+        }
+        self.trouble = trouble;
+    }
+}
+
+fn complain(ticket: &Name, by_hand: bool) {
+    if by_hand {
+        error!(%ticket, "WAS GRANTED IN PACEMAKER'S CIB AND NOT BY SITEGATE, and is revoked: was it crm_ticket -g, or a restored CIB?");
+    } else {
+        error!(%ticket, "WAS STILL GRANTED IN PACEMAKER'S CIB, with nothing armed here, and is revoked: did this node fail, or was half of the cluster cut off?");
+    }
+}

@@ -1,0 +1,300 @@
+//! One process at a time for all that is to be written, as long as Pacemaker answers. One that hangs holds up only what it carries.
+//!
+//! A grant is written by a process that is killed when its lease is over, or when whoever wanted it has given up (`while_armed.rs`).
+
+use std::future::poll_fn;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::Poll;
+use std::time::Duration;
+
+use sitegate_backend::{Roster, leases, on_thread};
+use sitegate_deadman::{Lease, Leases, may_exec};
+use sitegate_fence_client::wire::{Name, Token};
+use sitegate_host::clock::{boot_id, unix_ms};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::sleep;
+
+use crate::change::{Change, What, write};
+use crate::cib::Cib;
+use crate::tools::Tools;
+use crate::turns::Turns;
+use crate::while_armed::Armed;
+
+/// How long to wait for more after the first: what is lost at one moment is revoked by one write.
+const GATHER: Duration = Duration::from_millis(20);
+/// How often to wait so long, if more come each time.
+const GATHERS_MAX: u32 = 10;
+/// About the most bytes in one write, before what it gates is filled in, so that it stays below the 128 KiB that Pacemaker's daemons send uncompressed: a thousand revokes.
+const BYTES_MAX: usize = 100 * 1024;
+/// How often a write is tried anew at once because another node's was faster.
+const TRIES: u32 = 5;
+/// How many writes may hang before others have to wait.
+const WRITES_AT_ONCE: usize = 8;
+/// How many changes may wait for their write.
+const WAITING_MAX: usize = 4096;
+
+/// When a change came into the CIB.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Written {
+    Now,
+    /// It stood there already.
+    Before,
+}
+
+/// Why a change was not written.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Unwritten {
+    /// It must not be any more: something later has happened.
+    Barred(String),
+    /// It could not be, this time.
+    Failed(String),
+}
+
+/// Something to write, and who waits for it.
+#[derive(Debug)]
+struct Request {
+    change: Change,
+    /// The resource that has to be armed under the token when it is written.
+    armed: Option<Name>,
+    answer: oneshot::Sender<Result<Written, Unwritten>>,
+}
+
+/// Writes into the CIB.
+#[derive(Clone, Debug)]
+pub(crate) struct Writer {
+    wanted: mpsc::Sender<Request>,
+}
+
+impl Writer {
+    pub(crate) fn start(tools: Tools, leases: PathBuf, roster: Roster, cfg_name: Arc<str>) -> Self {
+        let (wanted, mut waiting) = mpsc::channel::<Request>(WAITING_MAX);
+        let batches = BatchWriter { tools, leases, roster, cfg_name, writes: Arc::default() };
+        tokio::spawn(async move {
+            let turns = Turns::new(WRITES_AT_ONCE);
+            while let Some(first) = waiting.recv().await {
+                gather(&waiting).await;
+                let (mut bytes, mut batch) = (first.change.bytes(), vec![first]);
+                while bytes < BYTES_MAX
+                    && let Ok(next) = waiting.try_recv()
+                {
+                    bytes += next.change.bytes();
+                    batch.push(next);
+                }
+                // What takes away does not wait for a lease, and comes first.
+                let (rest, armed): (Vec<Request>, Vec<_>) =
+                    batch.into_iter().partition(|one| one.armed.is_none());
+                for batch in [rest, armed].into_iter().filter(|batch| !batch.is_empty()) {
+                    let batches = batches.clone();
+                    turns.take(async move { batches.write(batch).await }).await;
+                }
+            }
+        });
+        Self { wanted }
+    }
+
+    /// Writes `change` on its condition, and only while `armed`, if that is given, is armed under its token. A grant is read back.
+    pub(crate) async fn write(&self, change: Change, armed: Option<&Name>) -> Result<Written, Unwritten> {
+        let (answer, written) = oneshot::channel();
+        let gone =
+            || Unwritten::Failed("the task that writes to Pacemaker has ended: this is a bug".to_owned());
+        let wanted = Request { change, armed: armed.cloned(), answer };
+        self.wanted.send(wanted).await.map_err(|_| gone())?;
+        written.await.unwrap_or_else(|_| Err(gone()))
+    }
+}
+
+/// Waits for those that come with the first one, until no more do.
+async fn gather(waiting: &mpsc::Receiver<Request>) {
+    let mut come = 0;
+    for _ in 0..GATHERS_MAX {
+        sleep(GATHER).await;
+        if waiting.len() == come {
+            return;
+        }
+        come = waiting.len();
+    }
+}
+
+#[derive(Clone, Debug)]
+struct BatchWriter {
+    tools: Tools,
+    leases: PathBuf,
+    roster: Roster,
+    /// Written as `booth-cfg-name`.
+    cfg_name: Arc<str>,
+    /// So many so far: no two have the same mark.
+    writes: Arc<AtomicU64>,
+}
+
+impl BatchWriter {
+    async fn write(&self, mut batch: Vec<Request>) {
+        for _ in 0..TRIES {
+            batch = self.try_to_write(batch).await;
+            if batch.is_empty() {
+                return;
+            }
+        }
+        refuse(batch, &Unwritten::Failed("the CIB changed again before each attempt to write".to_owned()));
+    }
+
+    /// Gives back what has to be tried anew: another write has come between.
+    async fn try_to_write(&self, batch: Vec<Request>) -> Vec<Request> {
+        // Who has given up is not waited for.
+        let batch: Vec<Request> = batch.into_iter().filter(|wanted| !wanted.answer.is_closed()).collect();
+        let cib = match self.tools.cib().await {
+            Ok(cib) => cib,
+            Err(why) => return refuse(batch, &Unwritten::Failed(why)),
+        };
+        let mut batch = self.still_wanted(batch, &cib).await;
+        let changes: Vec<Change> = batch.iter().map(|wanted| wanted.change.clone()).collect();
+        if changes.is_empty() {
+            return batch;
+        }
+        let (now, writes) = (unix_ms(), self.writes.fetch_add(1, Ordering::Relaxed));
+        let mark = format!("{now}-{}-{writes}", std::process::id());
+        let (xpath, xml) =
+            write(&changes, cib.mark.as_deref(), cib.epoch.1, &mark, now / 1000, &self.cfg_name);
+        let armed = armed(&batch).map(|all| Armed { leases: self.leases.clone(), all });
+        let written = tokio::select! {
+            written = self.tools.modify(&xpath, &xml, armed.as_ref()) => written,
+            // A fence has begun: what is on its way to Pacemaker must not arrive after it.
+            () = given_up(&mut batch) => Err("another grant of the same write was given up".to_owned()),
+        };
+        match written {
+            Ok(true) => self.read_back(batch, cib.dc.as_deref()).await,
+            Ok(false) => return batch,
+            Err(why) => return refuse(batch, &Unwritten::Failed(why)),
+        }
+        Vec::new()
+    }
+
+    /// Those that have not been done and that nothing has overtaken, grants with what they gate. The leases are read last.
+    async fn still_wanted(&self, batch: Vec<Request>, cib: &Cib) -> Vec<Request> {
+        let grants = batch.iter().any(|wanted| wanted.armed.is_some());
+        let me = if grants { self.tools.node().await.unwrap_or_default() } else { String::new() };
+        // Without leases nothing is granted.
+        let leases = if grants { read_leases(&self.leases).await.unwrap_or_default() } else { Leases::new() };
+        let mut wanted = Vec::new();
+        for mut one in batch {
+            let ticket = one.change.ticket.as_str();
+            let state = cib.tickets.get(ticket);
+            if one.change.is_done(state) {
+                // Who has given up does not care.
+                let _ = one.answer.send(Ok(Written::Before));
+                continue;
+            }
+            let barred = one.armed.as_ref().and_then(|resource| {
+                let barred = may_exec(&leases, resource, one.change.token, leases::now()).err();
+                barred.map(|barred| barred.to_string())
+            });
+            if let Some(why) = one.change.overtaken(state).or(barred) {
+                refuse([one], &Unwritten::Barred(why));
+                continue;
+            }
+            if let What::Grant { .. } = one.change.what
+                && let Some(node) = self.unarmed(cib, &me, &one.change)
+            {
+                let why = format!(
+                    "node {node} is online and does not keep the deadline yet: does sitegate-deputy run there?"
+                );
+                refuse([one], &Unwritten::Failed(why));
+                continue;
+            }
+            if let What::Grant { gates, .. } | What::Renew { gates, .. } = &mut one.change.what {
+                cib.gated.get(ticket).into_iter().for_each(|gated| gates.join(&gated.gates));
+            }
+            if let (What::Renew { gates, .. }, Some(state)) = (&mut one.change.what, state) {
+                // What ran under the ticket may go on without a constraint, if somebody has removed that.
+                gates.join(&state.gates);
+            }
+            if let (What::Grant { node, expires, .. }, Some(resource)) = (&mut one.change.what, &one.armed) {
+                node.clone_from(&me);
+                *expires = leases.get(resource).map(expires_at).unwrap_or_default();
+            }
+            wanted.push(one);
+        }
+        wanted
+    }
+
+    /// A node that could run what is granted, and would not take it away at the deadline.
+    fn unarmed(&self, cib: &Cib, me: &str, grant: &Change) -> Option<&String> {
+        let armed = cib.tickets.get(grant.ticket.as_str()).map(|state| &state.armed);
+        let is_armed = |node: &String| armed.and_then(|armed| armed.get(node)) == Some(&grant.token.0);
+        self.roster.nodes.iter().find(|node| *node != me && cib.is_online(node) && !is_armed(node))
+    }
+
+    /// `cibadmin` reports success also with a frozen DC and without quorum.
+    async fn read_back(&self, batch: Vec<Request>, dc: Option<&str>) {
+        let grants = batch.iter().any(|wanted| matches!(wanted.change.what, What::Grant { .. }));
+        let cib = match dc {
+            Some(dc) if grants => self.tools.cib_of(dc).await.map(Some),
+            None if grants => Err("the cluster has no designated controller (DC) now".to_owned()),
+            _ => Ok(None),
+        };
+        for Request { change, answer, .. } in batch {
+            let result = match (&change.what, &cib) {
+                (What::Grant { .. }, Err(why)) => Err(Unwritten::Failed(why.clone())),
+                (What::Grant { .. }, Ok(Some(cib))) => is_granted(cib, &change).map_err(Unwritten::Failed),
+                _ => Ok(()),
+            };
+            let result = result.map(|()| Written::Now);
+            // Who has given up does not care.
+            let _ = answer.send(result);
+        }
+    }
+}
+
+/// What has to be armed as long as `batch` is being written, if anything.
+fn armed(batch: &[Request]) -> Option<Vec<(Name, Token)>> {
+    let all = batch.iter().filter_map(|one| Some((one.armed.clone()?, one.change.token)));
+    Some(all.collect::<Vec<_>>()).filter(|all| !all.is_empty())
+}
+
+/// Comes back when somebody does not wait any more for what has to be armed.
+async fn given_up(batch: &mut [Request]) {
+    poll_fn(|context| {
+        // All are asked, so that each can wake this.
+        let gone = batch.iter_mut().filter(|one| one.armed.is_some());
+        let gone = gone.filter_map(|one| one.answer.poll_closed(context).is_ready().then_some(())).count();
+        if gone > 0 { Poll::Ready(()) } else { Poll::Pending }
+    })
+    .await;
+}
+
+/// The leases of this boot, read aside.
+pub(crate) async fn read_leases(path: &Path) -> Result<Leases, String> {
+    let path = path.to_path_buf();
+    let read = on_thread("pacemaker", move || {
+        let boot = boot_id().map_err(|error| format!("cannot read the boot id: {error}"))?;
+        leases::read(&path, &boot).map_err(|error| format!("cannot read the leases: {error}"))
+    });
+    let read = read.map_err(|error| format!("cannot start a thread: {error}"))?;
+    read.await.unwrap_or_else(|_| Err("the leases were not read: this is a bug".to_owned()))
+}
+
+/// When a lease is over, in Unix seconds, as far as it is known now.
+pub(crate) fn expires_at(lease: &Lease) -> u64 {
+    (unix_ms() + lease.deadline.remaining(leases::now()).as_nanos() / 1_000_000) / 1000
+}
+
+fn is_granted(cib: &Cib, change: &Change) -> Result<(), String> {
+    let state = cib.tickets.get(change.ticket.as_str());
+    if !cib.has_quorum {
+        Err("this part of the cluster has no quorum: nothing would start".to_owned())
+    } else if state.is_some_and(|state| state.granted && state.token == Some(change.token.0)) {
+        Ok(())
+    } else {
+        Err("cibadmin reported success, but the CIB does not have the grant".to_owned())
+    }
+}
+
+/// Nothing of it is left to be tried.
+fn refuse(batch: impl IntoIterator<Item = Request>, why: &Unwritten) -> Vec<Request> {
+    for wanted in batch {
+        // Who has given up does not care.
+        let _ = wanted.answer.send(Err(why.clone()));
+    }
+    Vec::new()
+}

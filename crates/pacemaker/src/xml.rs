@@ -1,0 +1,92 @@
+//! XML from Pacemaker and from fence agents, read with bounds.
+
+use roxmltree::{Document, ParsingOptions};
+
+/// How deep elements may lie: twice as deep as the deepest that fence agents and Pacemaker write.
+const DEPTH_MAX: usize = 32;
+
+/// A document of at most `nodes_max` elements, attributes and texts, so that a million bytes do not become a hundred millions.
+///
+/// # Errors
+/// Why it cannot be used, as a sentence.
+pub fn document(text: &str, nodes_max: u32) -> Result<Document<'_>, String> {
+    shallow(text)?;
+    let options = ParsingOptions { allow_dtd: false, nodes_limit: nodes_max, ..ParsingOptions::default() };
+    Document::parse_with_options(text, options).map_err(|error| error.to_string())
+}
+
+/// `text` as the value of an attribute in double quotes.
+pub fn escaped(text: &str) -> String {
+    text.replace('&', "&amp;").replace('<', "&lt;").replace('"', "&quot;")
+}
+
+/// The parser calls itself for each element in an element: nothing is parsed that could exhaust the stack.
+fn shallow(text: &str) -> Result<(), String> {
+    let (mut depth, mut rest) = (0_usize, text);
+    while let Some((_, markup)) = rest.split_once('<') {
+        let opaque = OPAQUE.iter().find_map(|(open, close)| Some((markup.strip_prefix(open)?, close)));
+        if let Some((content, close)) = opaque {
+            rest = content.split_once(close).map_or("", |(_, after)| after);
+            continue;
+        }
+        let tag;
+        (tag, rest) = markup.split_at(tag_length(markup));
+        if tag.starts_with('/') {
+            depth = depth.saturating_sub(1);
+        } else if !tag.ends_with('/') {
+            depth += 1;
+        }
+        if depth > DEPTH_MAX {
+            return Err(format!("elements lie deeper than {DEPTH_MAX}"));
+        }
+    }
+    Ok(())
+}
+
+/// The delimiters of comments, CDATA sections and processing instructions, whose content is not markup.
+const OPAQUE: [(&str, &str); 3] = [("!--", "-->"), ("![CDATA[", "]]>"), ("?", "?>")];
+
+/// The number of bytes before the `>` that ends a tag. A `>` in an attribute value does not end it.
+fn tag_length(markup: &str) -> usize {
+    let mut quote = None;
+    let end = markup.bytes().position(|byte| {
+        match quote {
+            None if matches!(byte, b'"' | b'\'') => quote = Some(byte),
+            Some(open) if open == byte => quote = None,
+            _ => {}
+        }
+        quote.is_none() && byte == b'>'
+    });
+    end.unwrap_or(markup.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_elements_count_towards_the_depth() {
+        for flat in
+            ["<!-- Ann's <ann@example.com> -->", "<![CDATA[<a><b>]]>", "<?note <a> ?>", "<b c='>' d=\"'>\"/>"]
+        {
+            let text = format!("<a>{}</a>", flat.repeat(100));
+            assert_eq!(document(&text, 1000).err(), None, "{flat}");
+        }
+    }
+
+    #[test]
+    fn nothing_hides_the_depth() {
+        for open in [
+            "<a>",
+            "<a><!-- </a> -->",
+            "<a><!--></a>-->",
+            "<a><![CDATA[</a>]]>",
+            "<a><?note </a> ?>",
+            "<a b='/>'>",
+        ] {
+            let nested = |depth| open.repeat(depth) + &"</a>".repeat(depth);
+            assert_eq!(document(&nested(DEPTH_MAX), 1000).err(), None, "{open}");
+            assert!(document(&nested(DEPTH_MAX + 1), 1000).unwrap_err().contains("deeper"), "{open}");
+        }
+    }
+}
