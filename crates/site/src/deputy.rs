@@ -5,18 +5,18 @@
 //! this node armed, extended and fenced likewise. If the seat dies, this node's deadlines pass too, unless `sitegated` is started on another
 //! node in time. On the seat itself there is nothing to do.
 
-use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use clap::Parser;
 use sitegate_fence_client::Client;
 use sitegate_fence_client::status::{Deadlines, Status};
 use sitegate_fence_client::wire::{Boot, Extension, Incarnation, Now, Raw, Reason};
 use sitegate_host::clock::{boot_ns, raw_ns};
-use sitegate_host::{durable, errln, log, modes, outln};
+use sitegate_host::{durable, errln, log, modes};
 use sitegate_member::config::{Configuration, DIRECTORY_DEFAULT, Local, directory_of};
 use sitegate_member::net::Resolver;
 use sitegate_member::older::mark_older;
@@ -29,33 +29,39 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tracing::{error, info, warn};
 
+mod cluster;
+mod error;
 #[cfg(test)]
 mod fixture;
 mod follow;
 mod line;
 mod orders;
+pub mod pacemaker;
 mod reload;
 mod successor;
 mod vouch;
 
+pub use cluster::{Cluster, Topic};
+use error::DeputyError;
 use line::Line;
 use orders::{Orders, Renewal, is_in_step, orders, time_left};
 use successor::succeed;
 use vouch::Voucher;
 
-const HELP: &str = "\
-sitegate-deputy: keeps the deadlines of a site's tickets on a node of its cluster while sitegated runs on another one
+const AFTER_HELP: &str = "\
+It runs on every node, and waits while sitegated runs on the same one. It needs sitegate-fenced there, with the same fenced.toml on all \
+nodes. On SIGHUP or `sitegate reload` it reads its configuration again.
 
-Usage: sitegate-deputy [--config DIRECTORY]
+Exit codes: 1 could not start; 2 wrong command line; 3 wrong configuration.";
 
-  -c, --config DIRECTORY  where formation.toml and member.toml of the site are [default: /etc/sitegate]
-  -h, --help              show this
-  -V, --version           show the version
-
-It runs on every node, and waits while sitegated runs on the same one. It needs sitegate-fenced there, with the same fenced.toml on all nodes.
-On SIGHUP or `sitegate reload` it reads its configuration again.
-Exit codes: 1 could not start; 2 wrong command line; 3 wrong configuration.
-";
+/// Keeps the deadlines of a site's tickets on a node of its cluster while sitegated runs on another one
+#[derive(Debug, Parser)]
+#[command(name = "sitegate-deputy", bin_name = "sitegate-deputy", version, after_help = AFTER_HELP)]
+struct Arguments {
+    /// The directory with the site's formation.toml and member.toml
+    #[arg(short, long, value_name = "DIRECTORY", default_value = DIRECTORY_DEFAULT, allow_hyphen_values = true)]
+    config: PathBuf,
+}
 
 /// The shortest and the longest pause between questions; half a heartbeat is between them.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
@@ -70,26 +76,9 @@ const ADDRESSES_FILE: &str = "deputy-addresses.json";
 
 /// Does what the command line says; as a daemon, for ever.
 #[must_use]
-pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
-    let words: Vec<String> = words.map(|word| word.to_string_lossy().into_owned()).collect();
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    let directory = match words[..] {
-        [] => DIRECTORY_DEFAULT,
-        ["-c" | "--config", directory] => directory,
-        ["-h" | "--help"] => {
-            outln!("{}", HELP.trim_end());
-            return ExitCode::SUCCESS;
-        }
-        ["-V" | "--version"] => {
-            outln!("sitegate-deputy {}", env!("CARGO_PKG_VERSION"));
-            return ExitCode::SUCCESS;
-        }
-        _ => {
-            errln!("error: unknown arguments\nhint: sitegate-deputy --help shows what there is");
-            return ExitCode::from(2);
-        }
-    };
-    let directory = directory_of(Path::new(directory));
+pub fn main(cluster: impl Cluster) -> ExitCode {
+    let arguments = Arguments::parse();
+    let directory = directory_of(&arguments.config);
     let configuration = match Configuration::load(directory) {
         Ok(configuration) => configuration,
         Err(error) => {
@@ -103,7 +92,7 @@ pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
         errln!("error: there is no thread for the log, or no runtime");
         return ExitCode::FAILURE;
     };
-    match runtime.block_on(serve(directory, configuration, logging.filter())) {
+    match runtime.block_on(serve(&cluster, directory, configuration, logging.filter())) {
         Ok(never) => never,
         Err(error) => {
             error!("{error}");
@@ -124,15 +113,16 @@ struct Lasting {
 
 /// Keeps the deadlines, and starts over with the new configuration after each reload.
 async fn serve(
+    cluster: &impl Cluster,
     directory: &Path,
     configuration: Configuration,
     filter: log::LogFilter,
-) -> Result<ExitCode, String> {
+) -> Result<ExitCode, DeputyError> {
     let resolver = Resolver::for_daemon(configuration.local.state_dir.join(ADDRESSES_FILE));
     let line = Line::new(directory, &configuration, &resolver)?;
     let (sender, mut current) = watch::channel(configuration);
     let reloader = reload::Reloader::new(directory, sender.clone(), filter, resolver.clone());
-    tokio::spawn(reloader.map_err(|error| format!("cannot handle SIGHUP: {error}"))?.serve());
+    tokio::spawn(reloader.map_err(DeputyError::Signal)?.serve());
     let mut lasting =
         Lasting { resolver, line, successor: JoinSet::new(), current: sender, stores: Arc::default() };
     loop {
@@ -141,19 +131,19 @@ async fn serve(
         if !lasting.line.reload(&configuration)? {
             lasting.successor = JoinSet::new();
         }
-        keep(directory, &configuration, &mut current, &mut lasting).await?;
+        keep(cluster, directory, &configuration, &mut current, &mut lasting).await?;
     }
 }
 
 /// Asks and does likewise, until the next reload.
-async fn keep(
+async fn keep<C: Cluster>(
+    cluster: &C,
     directory: &Path,
     configuration: &Configuration,
     reloads: &mut watch::Receiver<Configuration>,
     Lasting { resolver, line, successor, current, stores }: &mut Lasting,
-) -> Result<(), String> {
-    let drift = Drift::from_ppm(configuration.formation.max_clock_drift.ppm())
-        .ok_or("max-clock-drift is out of range")?;
+) -> Result<(), DeputyError> {
+    let drift = Drift::from_ppm(configuration.formation.max_clock_drift.ppm()).ok_or(DeputyError::Drift)?;
     let mut ticks = interval((configuration.formation.heartbeat / 2).clamp(PAUSE_MIN, PAUSE_MAX));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut trouble, mut fenced): (Repeats, Option<Client>) = (Repeats::default(), None);
@@ -164,7 +154,7 @@ async fn keep(
     let mut in_step = InStep { file: local.runtime_dir.join("in-step"), is_so: false };
     let (heard, heard_at) = watch::channel(None);
     let mut voucher = JoinSet::new();
-    voucher.spawn(Voucher::new(configuration, drift, heard_at).vouch());
+    voucher.spawn(Voucher::new(cluster.clone(), configuration, drift, heard_at).vouch());
     loop {
         // Between two turns: a question that is cut short takes its connection with it.
         tokio::select! {
@@ -176,15 +166,14 @@ async fn keep(
         let turn = async {
             let client = match fenced.take() {
                 Some(client) => client,
-                None => Client::open(&configuration.local.fence_socket).await.map_err(|e| e.to_string())?,
+                None => Client::open(&configuration.local.fence_socket).await?,
             };
-            let deadlines = client.deadlines().await.map_err(|error| error.to_string())?;
-            let mine =
-                here.renew(&deadlines, async || client.status().await.map_err(|e| e.to_string())).await?;
+            let deadlines = client.deadlines().await?;
+            let mine = here.renew(&deadlines, async || Ok(client.status().await?)).await?;
             // What is told counts from here on, however long that takes.
             let asked = now();
             let Some(node) = mine.node.as_deref() else {
-                return Err("fenced.toml has no `nodes` in [pacemaker], so sitegate-fenced takes itself for the only one of its site".to_owned());
+                return Err(DeputyError::NoRoster(C::TABLE));
             };
             if successor.is_empty() {
                 let line = Line::new(directory, configuration, resolver)?;
@@ -194,7 +183,7 @@ async fn keep(
                 successor.spawn(follow::follow(directory.to_path_buf(), line, current.clone()));
             }
             let deadlines = line.deadlines(node, in_step.is_so).await?;
-            let seat = there.renew(&deadlines, async || line.status().await).await?;
+            let seat = there.renew(&deadlines, async || Ok(line.status().await?)).await?;
             heard.send_replace(Some(Instant::now()));
             if seat.boot_id == mine.boot_id {
                 // It is this node.
@@ -212,17 +201,18 @@ async fn keep(
                 in_step.tell(is_in_step(seat, mine));
                 carry_out(&client, orders, &mut under_way).await?;
             } else if UnixStream::connect(&local.socket).await.is_ok() {
-                return Err("sitegated runs here, and on another node as well".to_owned());
+                return Err(DeputyError::TwoSeats);
             } else {
                 info!("sitegated runs on another node now");
-                client.seat(false).await.map_err(|error| error.to_string())?;
+                client.seat(false).await?;
                 return Ok(());
             }
             fenced = Some(client);
-            Ok::<(), String>(())
+            Ok::<(), DeputyError>(())
         };
         let ended = timeout(ANSWER_WITHIN, turn).await;
-        let why = ended.unwrap_or_else(|_| Err(format!("no answer within {ANSWER_WITHIN:?}"))).err();
+        let why =
+            ended.unwrap_or(Err(DeputyError::TimedOut(ANSWER_WITHIN))).err().map(|error| error.to_string());
         if why.is_some() {
             (here, there) = (Known::default(), Known::default());
             line.hang_up();
@@ -238,13 +228,13 @@ async fn heed_seat(
     local: &Local,
     stores: &Arc<Mutex<()>>,
     under_way: &mut JoinSet<()>,
-) -> Result<(), String> {
+) -> Result<(), DeputyError> {
     if !line.is_new || !line.votes().await? {
         return Ok(());
     }
     line.is_new = false;
     // Should this node have been the seat for a moment, its fence daemon may wait to become one.
-    client.seat(false).await.map_err(|error| error.to_string())?;
+    client.seat(false).await?;
     match line.life().await {
         // Aside: the disk may hang.
         Ok(life) => {
@@ -265,8 +255,8 @@ impl Known {
     async fn renew(
         &mut self,
         deadlines: &Deadlines,
-        whole: impl AsyncFnOnce() -> Result<Status, String>,
-    ) -> Result<&Status, String> {
+        whole: impl AsyncFnOnce() -> Result<Status, DeputyError>,
+    ) -> Result<&Status, DeputyError> {
         let known = self.0.take().and_then(|mut status| status.take_over(deadlines).then_some(status));
         let status = match known {
             Some(status) => status,
@@ -286,14 +276,14 @@ fn outlive(local: &Local, life: Incarnation, stores: &Mutex<()>) {
 }
 
 /// A file that is written again and again as long as this node's fence daemon keeps the same deadlines as the seat's: then `sitegated` can go
-/// on here (`conf/pacemaker/site`).
+/// on here .
 struct InStep {
     file: PathBuf,
     is_so: bool,
 }
 
 impl InStep {
-    /// As far as that can be written down: else Pacemaker prefers other nodes.
+    /// As far as that can be written down: else the cluster manager prefers other nodes.
     fn tell(&mut self, is_so: bool) {
         self.is_so = is_so;
         if is_so {
@@ -312,15 +302,15 @@ impl InStep {
     }
 }
 
-async fn carry_out(client: &Client, orders: Orders, under_way: &mut JoinSet<()>) -> Result<(), String> {
+async fn carry_out(client: &Client, orders: Orders, under_way: &mut JoinSet<()>) -> Result<(), DeputyError> {
     for (incarnation, renewals) in orders.extend {
         // What is refused is seen at the next look.
         let set = renewals.iter().map(Renewal::request).collect();
-        let extended = client.extend(incarnation, set).await.map_err(|error| error.to_string())?;
+        let extended = client.extend(incarnation, set).await?;
         let is_left = |renewal: &&Renewal| renewal.cohort.is_some_and(|id| extended.unknown.contains(&id));
         let by_name: Vec<Extension> = renewals.iter().filter(is_left).map(Renewal::by_name).collect();
         if !by_name.is_empty() {
-            client.extend(incarnation, by_name).await.map_err(|error| error.to_string())?;
+            client.extend(incarnation, by_name).await?;
         }
     }
     for (name, token, deadline, incarnation) in orders.arm {
@@ -360,5 +350,24 @@ fn tell(trouble: &mut Repeats, why: Option<String>) {
         }
         None if trouble.succeeded() > 0 => info!("this node hears from the seat again"),
         None => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reads_the_command_line() {
+        let parsed =
+            |line: &str| Arguments::try_parse_from(["exe"].into_iter().chain(line.split_whitespace()));
+        for (line, directory) in [("", DIRECTORY_DEFAULT), ("-c /x", "/x"), ("--config /x", "/x")] {
+            assert_eq!(parsed(line).unwrap().config, Path::new(directory));
+        }
+        for (line, code) in
+            [("-h", 0), ("--help", 0), ("-V", 0), ("--version", 0), ("-c", 2), ("/x", 2), ("--check", 2)]
+        {
+            assert_eq!(parsed(line).unwrap_err().exit_code(), code, "{line}");
+        }
     }
 }

@@ -3,8 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::LazyLock;
 use std::time::Duration;
 
+use sitegate_backend::{Entry, Reach};
 use sitegate_fence_client::status::{ResourceStatus, Status};
 use sitegate_fence_client::wire::Name;
 use sitegate_member::settings::Fencing;
@@ -12,12 +14,16 @@ use sitegate_member::site::{Deputies, PlanReport};
 
 /// Carries a [`PlanReport`]. A header, because the last release refuses query parameters that it does not know.
 pub(crate) const HEADER: &str = "sitegate-plans";
-/// The driver of a level that spans the nodes of a cluster.
-pub(crate) const PACEMAKER: &str = "pacemaker";
+/// The drivers whose resources may run on any node of a cluster.
+static CLUSTER_DRIVERS: LazyLock<Vec<&str>> = LazyLock::new(|| {
+    let backends = sitegate_drivers::registry();
+    let descriptors = backends.entries().map(Entry::descriptor);
+    descriptors.filter(|backend| backend.reach == Reach::Cluster).map(|backend| backend.name).collect()
+});
 
 /// Whether what its plan fences may run on any node of the cluster.
 pub(crate) fn spans_cluster(resource: &&ResourceStatus) -> bool {
-    resource.plan.levels.iter().any(|level| level == PACEMAKER)
+    resource.plan.levels.iter().any(|level| CLUSTER_DRIVERS.contains(&level.as_str()))
 }
 
 fn worst_cases(status: &Status) -> BTreeMap<&Name, Duration> {

@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    sitegate_site::deputy::main(std::env::args_os().skip(1))
+    sitegate_site::deputy::main(sitegate_site::deputy::pacemaker::Pacemaker)
 }

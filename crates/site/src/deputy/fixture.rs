@@ -3,6 +3,9 @@
 use sitegate_fence_client::status::{PlanStatus, ResourceState, ResourceStatus, Status};
 use sitegate_fence_client::wire::{Activity, Boot, Deadline, Incarnation, Name, Now, Raw, Token};
 
+/// A driver whose resources may run on any node.
+pub(super) const CLUSTER_LEVEL: &str = "pacemaker";
+
 pub(super) fn status(now: Now, state: ResourceState, level: &str) -> Status {
     let plan = PlanStatus {
         levels: vec![level.to_owned()],

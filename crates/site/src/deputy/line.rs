@@ -19,6 +19,8 @@ use sitegate_member::peers::Pace;
 use sitegate_member::site::{SeatChain, WayToSeat};
 use tokio::time::sleep;
 
+use super::error::SeatError;
+
 /// The longest answer, in bytes: the status of 10 000 tickets is a fifth of this.
 const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 
@@ -45,10 +47,10 @@ impl Line {
         directory: &Path,
         configuration: &Configuration,
         resolver: &Resolver,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, SeatError> {
         Ok(Self {
             directory: directory.to_path_buf(),
-            way: WayToSeat::of(configuration)?,
+            way: WayToSeat::of(configuration).map_err(SeatError::connect)?,
             resolver: resolver.clone(),
             connection: None,
             answer_within: Pace::of(&configuration.formation).unanswered_max,
@@ -58,7 +60,7 @@ impl Line {
     }
 
     /// Takes on a new configuration. Hangs up only if that no longer trusts the seat; returns whether a connection is left.
-    pub(super) fn reload(&mut self, configuration: &Configuration) -> Result<bool, String> {
+    pub(super) fn reload(&mut self, configuration: &Configuration) -> Result<bool, SeatError> {
         let new = Self::new(&self.directory, configuration, &self.resolver)?;
         let connection = self.connection.take().filter(|open| new.way.trusts(&open.chain));
         *self = Self { connection, ..new };
@@ -66,59 +68,59 @@ impl Line {
     }
 
     /// The deadlines at the seat. It hears which node asks, and whether that is `in_step` with what it was told last.
-    pub(super) async fn deadlines(&mut self, node: &str, in_step: bool) -> Result<Deadlines, String> {
+    pub(super) async fn deadlines(&mut self, node: &str, in_step: bool) -> Result<Deadlines, SeatError> {
         self.ask(&format!("/v1/fence/deadlines?node={node}&in-step={in_step}")).await
     }
 
     /// How the seat's fence daemon stands.
-    pub(super) async fn status(&mut self) -> Result<Status, String> {
+    pub(super) async fn status(&mut self) -> Result<Status, SeatError> {
         self.ask("/v1/fence/status").await
     }
 
     /// How much time the leases leave for fencing.
-    pub(super) async fn allowances(&mut self) -> Result<Vec<sitegate_host::reload::Allowance>, String> {
+    pub(super) async fn allowances(&mut self) -> Result<Vec<sitegate_host::reload::Allowance>, SeatError> {
         self.ask("/v1/fence/allowances").await
     }
 
     /// What the quorum has committed, unless that still has this `tag`.
-    pub(super) async fn committed(&mut self, tag: &str) -> Result<Option<Committed>, String> {
+    pub(super) async fn committed(&mut self, tag: &str) -> Result<Option<Committed>, SeatError> {
         self.ask(&format!("/v1/site/committed?tag={tag}")).await
     }
 
-    async fn ask<T: DeserializeOwned>(&mut self, path: &str) -> Result<T, String> {
+    async fn ask<T: DeserializeOwned>(&mut self, path: &str) -> Result<T, SeatError> {
         let body = self.ask_for_bytes(path, self.answer_within).await?;
-        serde_json::from_slice(&body).map_err(|error| format!("the seat's answer is not understood: {error}"))
+        serde_json::from_slice(&body).map_err(SeatError::Malformed)
     }
 
-    async fn ask_for_bytes(&mut self, path: &str, within: Duration) -> Result<Bytes, String> {
+    async fn ask_for_bytes(&mut self, path: &str, within: Duration) -> Result<Bytes, SeatError> {
         let (code, body) = self.get(path, within).await?;
         if code.is_success() {
             Ok(body)
         } else {
-            Err(format!("the seat answered {code}: {}", String::from_utf8_lossy(&body)))
+            Err(SeatError::Refused { code, body: String::from_utf8_lossy(&body).into_owned() })
         }
     }
 
     /// The seat's store, once it is handed over to `node`.
-    pub(super) async fn store(&mut self, node: &str) -> Result<Bytes, String> {
+    pub(super) async fn store(&mut self, node: &str) -> Result<Bytes, SeatError> {
         // The seat holds this question back on purpose.
         self.ask_for_bytes(&format!("/v1/site/store?node={node}"), Duration::MAX).await
     }
 
     /// Whether the seat's member votes.
-    pub(super) async fn votes(&mut self) -> Result<bool, String> {
+    pub(super) async fn votes(&mut self) -> Result<bool, SeatError> {
         Ok(self.get("/healthz", self.answer_within).await?.0.is_success())
     }
 
     /// Which life the seat's member is in.
-    pub(super) async fn life(&mut self) -> Result<Incarnation, String> {
+    pub(super) async fn life(&mut self) -> Result<Incarnation, SeatError> {
         let identity: SiteIdentity = self.ask("/v1/site/identity").await?;
         Ok(Incarnation(identity.incarnation))
     }
 
     /// Asks on the open connection. If that does not begin to answer `within` this time, asks on a new one too, and keeps the one
     /// that answers first.
-    async fn get(&mut self, path: &str, within: Duration) -> Result<(StatusCode, Bytes), String> {
+    async fn get(&mut self, path: &str, within: Duration) -> Result<(StatusCode, Bytes), SeatError> {
         let plans = self.plans.clone();
         let open = self.connection.take().filter(|open| open.sender.is_ready());
         let delay = open.is_some().then_some(within);
@@ -137,21 +139,21 @@ impl Line {
         };
         let code = answer.status();
         let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await;
-        let body = body.map_err(|error| format!("the seat broke off its answer: {error}"))?.to_bytes();
+        let body = body.map_err(SeatError::Body)?.to_bytes();
         self.connection = Some(connection);
         Ok((code, body))
     }
 
-    async fn connect(&mut self) -> Result<Connection, String> {
+    async fn connect(&mut self) -> Result<Connection, SeatError> {
         // Certificates and addresses may have been replaced; files that are wrong now leave it at the old ones.
         if let Ok(Ok(found)) = Configuration::load(&self.directory).map(|found| WayToSeat::of(&found)) {
             self.way = found;
         }
         self.is_new = true;
-        let stream = self.way.call(&self.resolver).await?;
+        let stream = self.way.call(&self.resolver).await.map_err(SeatError::connect)?;
         let chain = SeatChain::of(&stream);
         let (sender, connection) =
-            http1::handshake(TokioIo::new(stream)).await.map_err(|error| error.to_string())?;
+            http1::handshake(TokioIo::new(stream)).await.map_err(SeatError::connect)?;
         // Ends with the connection; what it has to say comes out of the requests as well.
         tokio::spawn(async move { connection.await.ok() });
         Ok(Connection { sender, chain })
@@ -168,13 +170,13 @@ impl Connection {
         mut self,
         path: &str,
         plans: Option<&str>,
-    ) -> Result<(Self, Response<Incoming>), String> {
+    ) -> Result<(Self, Response<Incoming>), SeatError> {
         let mut request = Request::get(path).header(HOST, "sitegate.invalid");
         if let Some(plans) = plans {
             request = request.header(crate::plans::HEADER, plans);
         }
-        let request = request.body(Empty::new()).map_err(|error| error.to_string())?;
-        let answer = self.sender.send_request(request).await.map_err(|error| format!("the seat: {error}"))?;
+        let request = request.body(Empty::new())?;
+        let answer = self.sender.send_request(request).await.map_err(SeatError::Request)?;
         Ok((self, answer))
     }
 }

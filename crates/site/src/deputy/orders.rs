@@ -106,8 +106,8 @@ mod tests {
     use sitegate_fence_client::wire::Span;
 
     use super::*;
+    use crate::deputy::fixture::CLUSTER_LEVEL;
     use crate::deputy::fixture::{armed, at, status};
-    use crate::plans::PACEMAKER;
 
     const PPM: u64 = 1000;
 
@@ -123,19 +123,19 @@ mod tests {
         let db = Name::new("db").unwrap();
         let (new, old) = (armed(7, deadline), armed(5, deadline));
         assert_eq!(
-            done(new.clone(), ResourceState::Unarmed, PACEMAKER).arm,
+            done(new.clone(), ResourceState::Unarmed, CLUSTER_LEVEL).arm,
             [(db.clone(), Token(7), mine, Incarnation(1))]
         );
-        let extended = done(new.clone(), new.clone(), PACEMAKER).extend;
+        let extended = done(new.clone(), new.clone(), CLUSTER_LEVEL).extend;
         assert_eq!(extended[&Incarnation(1)][0].deadline, mine);
-        assert_eq!(done(new.clone(), old, PACEMAKER).fence, [(db.clone(), Token(5))]);
-        assert_eq!(done(ResourceState::Unarmed, new.clone(), PACEMAKER).fence, [(db, Token(7))]);
+        assert_eq!(done(new.clone(), old, CLUSTER_LEVEL).fence, [(db.clone(), Token(5))]);
+        assert_eq!(done(ResourceState::Unarmed, new.clone(), CLUSTER_LEVEL).fence, [(db, Token(7))]);
         for (here, in_step) in [
             (armed(7, deadline), true),
             (armed(5, deadline), false),
             (ResourceState::Arming { token: Token(7) }, false),
         ] {
-            let of = |state| status(at(0), state, PACEMAKER);
+            let of = |state| status(at(0), state, CLUSTER_LEVEL);
             assert_eq!(is_in_step(&of(armed(7, deadline)), &of(here.clone())), in_step, "{here:?}");
         }
         // It runs at the seat alone.
@@ -146,7 +146,7 @@ mod tests {
     fn those_that_share_a_deadline_there_are_set_by_one_number_here() {
         let deadline = Deadline::after(at(50), Span::from_nanos(2002));
         let of = |cohorts: [Option<u64>; 3]| {
-            let mut status = status(at(50), armed(7, deadline), PACEMAKER);
+            let mut status = status(at(50), armed(7, deadline), CLUSTER_LEVEL);
             let one = status.resources.remove(0);
             status.resources = cohorts
                 .into_iter()
@@ -191,8 +191,8 @@ mod tests {
             // Ticks for a million ns.
             let (theirs, ours) = (1_000_000 - PPM + draw(2 * PPM + 1), 1_000_000 - PPM + draw(2 * PPM + 1));
             let (left, way) = (draw(60_000_000_000), draw(5_000_000_000));
-            let seat = status(at(7), armed(7, Deadline::after(at(7), Span::from_nanos(left))), PACEMAKER);
-            let here = status(at(0), ResourceState::Unarmed, PACEMAKER);
+            let seat = status(at(7), armed(7, Deadline::after(at(7), Span::from_nanos(left))), CLUSTER_LEVEL);
+            let here = status(at(0), ResourceState::Unarmed, CLUSTER_LEVEL);
             let orders = orders(at(0), &seat, &here, Drift::from_ppm(1000).unwrap());
             let (.., deadline, _) = &orders.arm[0];
             let in_truth = |ns: u64, rate: u64| u128::from(ns) * 1_000_000 / u128::from(rate);

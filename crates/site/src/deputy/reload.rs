@@ -94,7 +94,7 @@ impl Reloader {
 
     fn take(&self, new: Configuration) -> Result<Report, String> {
         // The certificates must be usable.
-        Line::new(&self.directory, &new, &self.resolver)?;
+        Line::new(&self.directory, &new, &self.resolver).map_err(|error| error.to_string())?;
         let old = self.configuration.borrow().clone();
         let (o, n) = (&old.local, &new.local);
         if (&o.name, &o.state_dir, &o.runtime_dir, &o.socket, &o.fence_socket, &o.log.format)
@@ -118,10 +118,12 @@ impl Reloader {
     /// Tells this node's fence daemon how much time the leases leave, as the active node knows them.
     async fn allow(&self) -> Result<Outcome, String> {
         let configuration = self.configuration.borrow().clone();
-        let mut line = Line::new(&self.directory, &configuration, &self.resolver)?;
+        let mut line =
+            Line::new(&self.directory, &configuration, &self.resolver).map_err(|error| error.to_string())?;
         let leases = timeout(LINE_WITHIN, line.allowances())
             .await
-            .map_err(|_| "the active node does not answer")??;
+            .map_err(|_| "the active node does not answer")?
+            .map_err(|error| error.to_string())?;
         Ok(ask(&configuration.local.fence_socket, &Request::Allow { leases }).await)
     }
 }

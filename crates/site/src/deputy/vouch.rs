@@ -7,7 +7,6 @@
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::PathBuf;
-use std::process::Output;
 use std::time::Duration;
 
 use sitegate_fence_client::Client;
@@ -17,20 +16,14 @@ use sitegate_member::config::Configuration;
 use sitegate_mutant::planted;
 use sitegate_protocol::Drift;
 use sitegate_sans_io::deputy::deadline;
-use tokio::process::Command;
 use tokio::sync::watch::Receiver;
-use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval};
 use tracing::{info, warn};
 
+use super::cluster::{Cluster, Topic};
+use super::error::DeputyError;
 use crate::plans::spans_cluster;
 
-/// Attributes of nodes that are private: they go from node to node, and never into the CIB.
-const ASKED: &str = "sitegate-asked";
-const VOUCHED: &str = "sitegate-vouched";
-/// How many tenures a node vouches for: some 60 KB, where Pacemaker's daemons take 128 KiB.
-const TENURES_MAX: usize = 2000;
-/// How long the cluster may take for one.
-const TOOL_WITHIN: Duration = Duration::from_secs(2);
 /// The shortest and the longest pause between looks; an eighth of the shortest lease is between them.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
@@ -61,9 +54,9 @@ fn hash(name: &Name, token: Token) -> u64 {
 }
 
 /// The answer to all `questions`, of nodes that tell them apart by when they have asked.
-fn answer(questions: &BTreeMap<String, u64>, mine: &Status) -> String {
+fn answer(questions: &BTreeMap<String, u64>, mine: &Status, leases_max: usize) -> String {
     let to: Vec<String> = questions.iter().map(|(node, asked)| format!("{node}={asked}")).collect();
-    let left = kept(mine).take(TENURES_MAX);
+    let left = kept(mine).take(leases_max);
     let left: Vec<String> =
         left.map(|(name, token, _, left)| format!("{:x}={}", hash(name, token), left.as_nanos())).collect();
     format!("{};{}", to.join(" "), left.join(" "))
@@ -99,7 +92,8 @@ fn extensions(asked: Now, left: &Left, mine: &Status, drift: Drift) -> BTreeMap<
     extensions
 }
 
-pub(super) struct Voucher {
+pub(super) struct Voucher<C> {
+    cluster: C,
     fence_socket: PathBuf,
     every: Duration,
     drift: Drift,
@@ -112,10 +106,16 @@ pub(super) struct Voucher {
     is_vouched_for: bool,
 }
 
-impl Voucher {
-    pub(super) fn new(configuration: &Configuration, drift: Drift, heard: Receiver<Option<Instant>>) -> Self {
+impl<C: Cluster> Voucher<C> {
+    pub(super) fn new(
+        cluster: C,
+        configuration: &Configuration,
+        drift: Drift,
+        heard: Receiver<Option<Instant>>,
+    ) -> Self {
         let shortest = configuration.formation.tickets.values().map(|terms| terms.expire).min();
         Self {
+            cluster,
             fence_socket: configuration.local.fence_socket.clone(),
             every: shortest.map_or(PAUSE_MAX, |expire| (expire / 8).clamp(PAUSE_MIN, PAUSE_MAX)),
             drift,
@@ -133,7 +133,7 @@ impl Voucher {
         let mut trouble = None;
         loop {
             ticks.tick().await;
-            let why = self.turn().await.err();
+            let why = self.turn().await.err().map(|error| error.to_string());
             if let Some(why) = why.as_ref().filter(|why| trouble.as_ref() != Some(*why)) {
                 warn!("the nodes of this cluster cannot vouch for each other: {why}");
             }
@@ -145,34 +145,35 @@ impl Voucher {
         self.heard.borrow().is_some_and(|at| at.elapsed() < PATIENCE * self.every)
     }
 
-    async fn turn(&mut self) -> Result<(), String> {
-        let mut questions = attributes(ASKED).await?;
+    async fn turn(&mut self) -> Result<(), DeputyError> {
+        let mut questions = self.cluster.read(Topic::Question).await.map_err(DeputyError::cluster)?;
         if questions.is_empty() && self.hears_seat() {
             return Ok(());
         }
-        let client = Client::open(&self.fence_socket).await.map_err(|error| error.to_string())?;
-        let mine = client.status().await.map_err(|error| error.to_string())?;
+        let client = Client::open(&self.fence_socket).await?;
+        let mine = client.status().await?;
         let Some(me) = mine.node.as_deref() else { return Ok(()) };
         if !self.hears_seat() {
             return if mine.deputy { self.ask(&client, me, &mine).await } else { Ok(()) };
         }
         (self.asked, self.is_vouched_for) = (None, false);
         if questions.remove(me).is_some() {
-            tell(&["--name", ASKED, "--delete"]).await?;
+            self.cluster.withdraw(Topic::Question).await.map_err(DeputyError::cluster)?;
         }
         let questions = questions.into_iter().filter_map(|(node, asked)| Some((node, asked.parse().ok()?)));
         let questions: BTreeMap<String, u64> = questions.collect();
         if questions != self.answered {
-            tell(&["--name", VOUCHED, "--update", &answer(&questions, &mine)]).await?;
+            let answer = answer(&questions, &mine, C::LEASES_MAX);
+            self.cluster.publish(Topic::Answer, &answer).await.map_err(DeputyError::cluster)?;
             self.answered = questions;
         }
         Ok(())
     }
 
     /// Takes what others have answered, and asks anew.
-    async fn ask(&mut self, client: &Client, me: &str, mine: &Status) -> Result<(), String> {
+    async fn ask(&mut self, client: &Client, me: &str, mine: &Status) -> Result<(), DeputyError> {
         if let Some(asked) = self.asked {
-            let answers = attributes(VOUCHED).await?;
+            let answers = self.cluster.read(Topic::Answer).await.map_err(DeputyError::cluster)?;
             let left = answers.values().find_map(|answer| answered(answer, me, asked.boot.0));
             let waits =
                 Duration::from_nanos(mine.now.boot.since(asked.boot).as_nanos()) < PATIENCE * self.every;
@@ -188,16 +189,19 @@ impl Voucher {
             return Ok(());
         }
         self.asked = Some(mine.now);
-        tell(&["--name", ASKED, "--update", &mine.now.boot.0.to_string()]).await
+        self.cluster
+            .publish(Topic::Question, &mine.now.boot.0.to_string())
+            .await
+            .map_err(DeputyError::cluster)
     }
 
     async fn renew(
         &mut self,
         client: &Client,
         all: BTreeMap<Incarnation, Vec<Extension>>,
-    ) -> Result<(), String> {
+    ) -> Result<(), DeputyError> {
         for (incarnation, extensions) in all {
-            client.extend(incarnation, extensions).await.map_err(|error| error.to_string())?;
+            client.extend(incarnation, extensions).await?;
             if !self.is_vouched_for {
                 info!("this node does not hear the seat, and another one vouches for the leases");
             }
@@ -207,36 +211,9 @@ impl Voucher {
     }
 }
 
-/// An attribute of all nodes that have it, by node.
-async fn attributes(name: &str) -> Result<BTreeMap<String, String>, String> {
-    // It fails also where no node has it.
-    let output = attrd(&["--name", name, "--query", "--all"]).await?;
-    Ok(String::from_utf8_lossy(&output.stdout).lines().filter_map(parse).collect())
-}
-
-/// As `name="sitegate-asked" host="paris1" value="57"`. One that was deleted is there, and empty.
-fn parse(line: &str) -> Option<(String, String)> {
-    let quoted = |key: &str| Some(line.split_once(&format!(" {key}=\""))?.1.split_once('"')?.0.to_owned());
-    Some((quoted("host")?, quoted("value").filter(|value| !value.is_empty())?))
-}
-
-async fn tell(arguments: &[&str]) -> Result<(), String> {
-    let output = attrd(arguments).await?;
-    if output.status.success() {
-        return Ok(());
-    }
-    Err(String::from_utf8_lossy(&output.stderr).trim().to_owned())
-}
-
-async fn attrd(arguments: &[&str]) -> Result<Output, String> {
-    let mut command = Command::new("attrd_updater");
-    let output = command.arg("--private").args(arguments).kill_on_drop(true).output();
-    let output = timeout(TOOL_WITHIN, output).await.map_err(|_| "attrd_updater does not end".to_owned())?;
-    output.map_err(|error| format!("cannot run attrd_updater: {error}"))
-}
-
 #[cfg(test)]
 mod tests {
+    use crate::deputy::fixture::CLUSTER_LEVEL;
     use sitegate_fence_client::wire::Deadline;
 
     use super::*;
@@ -247,14 +224,14 @@ mod tests {
     /// A node at this time, with a deadline for a token.
     fn node(now_s: u64, token: u64, until_s: u64) -> Status {
         let deadline = Deadline::after(at(0), Span::from_secs(until_s));
-        status(at(now_s * SECOND), armed(token, deadline), "pacemaker")
+        status(at(now_s * SECOND), armed(token, deadline), CLUSTER_LEVEL)
     }
 
     /// What the node that asked at 50 s makes of the answer of another one.
     fn extended(answering: &Status) -> Vec<Extension> {
         let asked = at(50 * SECOND);
         let questions = [("paris2".to_owned(), asked.boot.0), ("paris3".to_owned(), 7)].into();
-        let text = answer(&questions, answering);
+        let text = answer(&questions, answering, usize::MAX);
         assert_eq!((answered(&text, "paris1", asked.boot.0), answered(&text, "paris2", 51)), (None, None));
         let left = answered(&text, "paris2", asked.boot.0).unwrap();
         let drift = Drift::from_ppm(1000).unwrap();
@@ -269,16 +246,6 @@ mod tests {
         let latest = Deadline::after(at(50 * SECOND), Span::from_secs(5));
         assert!(extension.deadline.no_later_than(latest) && latest.remaining(at(54 * SECOND)) > Span::ZERO);
         assert_eq!(extended(&node(900, 8, 905)), []);
-        assert_eq!(extended(&status(at(0), ResourceState::Unarmed, "pacemaker")), []);
-    }
-
-    #[test]
-    fn attributes_are_read_as_pacemaker_prints_them() {
-        let line = |value| format!("name=\"{ASKED}\" host=\"paris2\" value=\"{value}\"");
-        assert_eq!(parse(&line("57")), Some(("paris2".to_owned(), "57".to_owned())));
-        assert_eq!((parse(&line("")), parse("attribute does not exist")), (None, None));
-        for odd in ["", ";", "paris2=5", "paris2=5;x=1", "paris2=5;=", "paris2=5;5=x"] {
-            assert!(answered(odd, "paris2", 5).is_none_or(|left| left.is_empty()), "{odd}");
-        }
+        assert_eq!(extended(&status(at(0), ResourceState::Unarmed, CLUSTER_LEVEL)), []);
     }
 }

@@ -1,0 +1,63 @@
+//! Why a step of the deputy has failed.
+
+use std::error::Error;
+use std::fmt::Display;
+use std::io;
+use std::time::Duration;
+
+use hyper::StatusCode;
+use sitegate_fence_client::ClientError;
+
+/// Logged, and the step is tried again. Only an error at the start or after a reload ends the deputy.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum DeputyError {
+    #[error(transparent)]
+    Seat(#[from] SeatError),
+    /// The fence daemon of this node.
+    #[error(transparent)]
+    Fence(#[from] ClientError),
+    #[error(transparent)]
+    Cluster(Box<dyn Error + Send + Sync>),
+    #[error(
+        "fenced.toml has no `nodes` in [{0}], so sitegate-fenced takes itself for the only one of its site"
+    )]
+    NoRoster(&'static str),
+    #[error("sitegated runs here, and on another node as well")]
+    TwoSeats,
+    #[error("no answer within {0:?}")]
+    TimedOut(Duration),
+    #[error("max-clock-drift is out of range")]
+    Drift,
+    #[error("cannot handle SIGHUP: {0}")]
+    Signal(io::Error),
+}
+
+impl DeputyError {
+    pub(super) fn cluster(error: impl Error + Send + Sync + 'static) -> Self {
+        Self::Cluster(Box::new(error))
+    }
+}
+
+/// Why the seat has given no usable answer.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum SeatError {
+    /// This node's certificates cannot be used, or no connection was made.
+    #[error("{0}")]
+    Connect(String),
+    #[error(transparent)]
+    BadRequest(#[from] hyper::http::Error),
+    #[error("the seat: {0}")]
+    Request(hyper::Error),
+    #[error("the seat broke off its answer: {0}")]
+    Body(Box<dyn Error + Send + Sync>),
+    #[error("the seat answered {code}: {body}")]
+    Refused { code: StatusCode, body: String },
+    #[error("the seat's answer is not understood: {0}")]
+    Malformed(serde_json::Error),
+}
+
+impl SeatError {
+    pub(super) fn connect(why: impl Display) -> Self {
+        Self::Connect(why.to_string())
+    }
+}

@@ -1,0 +1,93 @@
+//! A deputy's cluster under Pacemaker. Messages are private node attributes, which go from node to node and never into the CIB.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::process::Output;
+use std::time::Duration;
+
+use tokio::process::Command;
+use tokio::time::timeout;
+
+use super::cluster::{Cluster, Topic};
+
+/// How long one call may take.
+const TOOL_WITHIN: Duration = Duration::from_secs(2);
+
+/// The Pacemaker cluster that this host is a node of.
+#[derive(Clone, Copy, Debug)]
+pub struct Pacemaker;
+
+/// Why `attrd_updater` has failed.
+#[derive(Debug, thiserror::Error)]
+pub enum AttrdError {
+    /// It cannot be started.
+    #[error("cannot run attrd_updater: {0}")]
+    Spawn(io::Error),
+    /// It was killed at its time limit.
+    #[error("attrd_updater does not end")]
+    TimedOut,
+    /// It exited with a failure, and this message.
+    #[error("{0}")]
+    Refused(String),
+}
+
+impl Cluster for Pacemaker {
+    type Error = AttrdError;
+
+    const TABLE: &'static str = "pacemaker";
+
+    /// Some 60 KB, where Pacemaker's daemons take 128 KiB.
+    const LEASES_MAX: usize = 2000;
+
+    async fn read(&self, topic: Topic) -> Result<BTreeMap<String, String>, AttrdError> {
+        // The exit code is ignored: the query also fails if no node has the attribute.
+        let output = attrd(topic, &["--query", "--all"]).await?;
+        Ok(String::from_utf8_lossy(&output.stdout).lines().filter_map(parse).collect())
+    }
+
+    async fn publish(&self, topic: Topic, value: &str) -> Result<(), AttrdError> {
+        succeeded(&attrd(topic, &["--update", value]).await?)
+    }
+
+    async fn withdraw(&self, topic: Topic) -> Result<(), AttrdError> {
+        succeeded(&attrd(topic, &["--delete"]).await?)
+    }
+}
+
+async fn attrd(topic: Topic, arguments: &[&str]) -> Result<Output, AttrdError> {
+    let name = match topic {
+        Topic::Question => "sitegate-asked",
+        Topic::Answer => "sitegate-vouched",
+    };
+    let mut command = Command::new("attrd_updater");
+    let output = command.args(["--private", "--name", name]).args(arguments).kill_on_drop(true).output();
+    timeout(TOOL_WITHIN, output).await.map_err(|_| AttrdError::TimedOut)?.map_err(AttrdError::Spawn)
+}
+
+fn succeeded(output: &Output) -> Result<(), AttrdError> {
+    if output.status.success() {
+        return Ok(());
+    }
+    Err(AttrdError::Refused(String::from_utf8_lossy(&output.stderr).trim().to_owned()))
+}
+
+/// As `name="sitegate-asked" host="paris1" value="57"`. One that was deleted is there, and empty.
+fn parse(line: &str) -> Option<(String, String)> {
+    let quoted = |key: &str| Some(line.split_once(&format!(" {key}=\""))?.1.split_once('"')?.0.to_owned());
+    Some((quoted("host")?, quoted("value").filter(|value| !value.is_empty())?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn attributes_are_read_as_pacemaker_prints_them() {
+        let line = |value| format!("name=\"{ASKED}\" host=\"paris2\" value=\"{value}\"");
+        assert_eq!(parse(&line("57")), Some(("paris2".to_owned(), "57".to_owned())));
+        assert_eq!((parse(&line("")), parse("attribute does not exist")), (None, None));
+        for odd in ["", ";", "paris2=5", "paris2=5;x=1", "paris2=5;=", "paris2=5;5=x"] {
+            assert!(answered(odd, "paris2", 5).is_none_or(|left| left.is_empty()), "{odd}");
+        }
+    }
+}
