@@ -75,16 +75,29 @@ pub enum LeaseError {
     Garbled,
 }
 
+/// Why a program may not be executed.
+#[derive(Debug, thiserror::Error)]
+pub enum NotLeased {
+    /// The leases of this boot cannot be told from older ones.
+    #[error("cannot read the boot id: {0}")]
+    BootId(std::io::Error),
+    /// The leases cannot be read.
+    #[error("cannot tell whether it is armed: {0}")]
+    Unreadable(LeaseError),
+    /// No lease stands under this token.
+    #[error("{0}")]
+    Barred(sitegate_deadman::Barred),
+}
+
 /// Whether a program of (`resource`, `token`) may be executed now.
 ///
 /// # Errors
-/// Why not, as a sentence.
-pub fn may_exec(path: &Path, resource: &Name, token: Token) -> Result<(), String> {
-    let boot_id = boot_id().map_err(|error| format!("cannot read the boot id: {error}"))?;
-    let lease = read_one(path, &boot_id, resource)
-        .map_err(|error| format!("cannot tell whether it is armed: {error}"))?;
+/// [`NotLeased`].
+pub fn may_exec(path: &Path, resource: &Name, token: Token) -> Result<(), NotLeased> {
+    let boot_id = boot_id().map_err(NotLeased::BootId)?;
+    let lease = read_one(path, &boot_id, resource).map_err(NotLeased::Unreadable)?;
     let leases = lease.into_iter().collect();
-    sitegate_deadman::may_exec(&leases, resource, token, now()).map_err(|barred| barred.to_string())
+    sitegate_deadman::may_exec(&leases, resource, token, now()).map_err(NotLeased::Barred)
 }
 
 fn read_one(path: &Path, boot_id: &str, resource: &Name) -> Result<Option<(Name, Lease)>, LeaseError> {
@@ -191,7 +204,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join(FILE_NAME);
         let boot = boot_id().unwrap();
-        let check = |token| may_exec(&path, &name("db"), token);
+        let check = |token| may_exec(&path, &name("db"), token).map_err(|why| why.to_string());
         assert!(check(Token(259)).unwrap_err().contains("not armed"));
         let ahead = now().after(Span::from_nanos(3_600_000_000_000));
         let leases = Leases::from([(name("db"), lease(Token(259), Activity::Idle, ahead))]);

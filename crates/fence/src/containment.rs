@@ -4,30 +4,29 @@
 //! Groups and marks are nested: `<state directory>/<resource>/<role>`. A fence kills all of a resource, programs of an earlier
 //! daemon included; a run that overran is killed alone.
 
-use std::collections::BTreeMap;
-use std::io;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
+use std::{fs, io};
 
-use sitegate_backend::program::{OWN_PROGRAM, Role};
+use sitegate_backend::program::{LEVEL_PREFIX, OWN_PROGRAM, Role};
 use sitegate_deadman::Changes;
 use sitegate_fence_client::wire::Name;
 use sitegate_fence_config::ContainmentChoice;
 use sitegate_host::cgroup::{Cgroup, Killer};
 use sitegate_host::durable::{self, DurableError};
-use sitegate_host::sweep::{MARK_VARIABLE, Sweeper};
+use sitegate_host::process::{self, Environment, Process};
+use sitegate_host::sweep::{MARK_VARIABLE, NotSwept, Sweeper, Swept, Target};
 use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
 
 use crate::keeper::Invocation;
-use crate::strike::Striker;
+use crate::strike::{Striker, Striking};
 
 mod id;
 mod joined;
-mod joining;
-mod kill;
-
 mod starter;
 
 use id::{own_id, publish};
@@ -42,6 +41,14 @@ use starter::{Job, Starter};
 const ID_FILE: &str = "containment-id";
 /// The file in the runtime directory that lists below which groups earlier daemons of this boot have put things.
 const PARENTS_FILE: &str = "cgroup-parents";
+/// How often to look at what a kill waits for, which is mostly over.
+const KILL_POLL: Duration = Duration::from_millis(1);
+/// Which share of a kill's time a strike may take beyond it.
+const STRIKE_SHARE: u32 = 8;
+const STARTING: &str = "the kernel has not yet come back from starting one more program";
+const STRIKING: &str = "they may be, but the kernel has not yet come back from the strike at the deadline";
+/// The role that joined processes play, beside `start` and the others.
+const JOIN_ROLE: &str = "join";
 
 /// Runs programs under keepers and kills them.
 #[derive(Clone, Debug)]
@@ -133,8 +140,8 @@ impl Containment {
         if self.parent.is_some() { "cgroup" } else { "tree" }
     }
 
-    /// Runs an errand under a keeper, in the role `role` of its resource, unless `cancel` comes before its turn, or that does not
-    /// come `within` that time; tells whether `cancel` came while it was being started. The keeper passes `stdin` on if the errand says so. Not to be dropped before it ends.
+    /// Runs an invocation under a keeper, in the role `role` of its resource, unless `cancel` comes before its turn, or that does not
+    /// come `within` that time; tells whether `cancel` came while it was being started. The keeper passes `stdin` on if the invocation says so. Not to be dropped before it ends.
     ///
     /// # Errors
     /// [`StartError`]; what happens to the program, the keeper reports.
@@ -198,6 +205,149 @@ impl Containment {
         let (id, resource) = (&self.id, resource.file_name());
         role.map_or_else(|| format!("{id}/{resource}"), |role| format!("{id}/{resource}/{role}"))
     }
+
+    /// Kills all that was run for a resource, in one role or in all, and waits until nothing is left.
+    ///
+    /// # Errors
+    /// [`NotSwept`] with what is left after `within`.
+    pub async fn kill(
+        &self,
+        resource: &Name,
+        role: Option<&str>,
+        within: Duration,
+    ) -> Result<Swept, NotSwept> {
+        let group = |parent: &Cgroup| {
+            let all = parent.child(&resource.file_name());
+            role.map_or(all.clone(), |role| all.child(role))
+        };
+        let cgroups = self.parents.iter().map(group).collect();
+        // Joined processes belong to no role that is killed alone.
+        let processes = if role.is_none() { self.joined.of(resource) } else { BTreeSet::new() };
+        let target = Target { mark: self.mark(resource, role), cgroups, processes: processes.clone() };
+        if role.is_some() {
+            return self.sweeper.kill(target, within).await;
+        }
+        let until = Instant::now() + within;
+        let swept = self.sweep(resource, &target, until).await;
+        // It is over by now, unless the kernel hangs in it: that gets a little longer. What has not begun is called off.
+        let left = left_until(until).max(within / STRIKE_SHARE);
+        let struck = wait_until(left, || self.is_struck(resource)).await;
+        let swept =
+            swept.and_then(|swept| struck.map(|()| swept).map_err(|()| NotSwept(STRIKING.to_owned())))?;
+        self.joined.forget(resource, &processes);
+        Ok(swept)
+    }
+
+    /// Kills what is there, and what was just being started then. What begins later finds no lease.
+    async fn sweep(&self, resource: &Name, target: &Target, until: Instant) -> Result<Swept, NotSwept> {
+        let being_started = self.being_started(resource);
+        let kill = |within| self.sweeper.kill_before(Some(LEVEL_PREFIX), target.clone(), within);
+        let swept = kill(left_until(until)).await?;
+        if being_started == [None, None] {
+            return Ok(swept);
+        }
+        let is_over = || {
+            let now = self.being_started(resource);
+            (0..now.len()).all(|i| being_started[i].is_none() || now[i] != being_started[i])
+        };
+        let started = wait_until(left_until(until), is_over).await;
+        let left = left_until(until);
+        // Later, another kill would meet what the plan has begun meanwhile.
+        if started.is_err() || left.is_zero() {
+            return Err(NotSwept(STARTING.to_owned()));
+        }
+        let again = kill(left).await?;
+        Ok(Swept { processes: swept.processes + again.processes })
+    }
+
+    fn being_started(&self, resource: &Name) -> [Option<u64>; 2] {
+        [&self.of_plans, &self.of_others].map(|starter| starter.under_way(resource))
+    }
+
+    /// Whether no strike can come any more, and hit what the next tenure starts.
+    fn is_struck(&self, resource: &Name) -> bool {
+        match self.striker.settle(resource) {
+            Ok(Some(late_ns @ 1..)) => {
+                tracing::info!(ticket = %resource, late_us = late_ns / 1000, "was struck after its deadline");
+                true
+            }
+            // Nothing was, or that was ordered before the deadline.
+            Ok(None | Some(0)) => true,
+            Err(Striking) => false,
+        }
+    }
+
+    /// Registers a process as one that belongs to `resource`: every kill that begins from now on ends it, with what descends from
+    /// it. False if it belonged to it before. Waits for nothing; [`move_in`](Self::move_in) has to follow.
+    ///
+    /// # Errors
+    /// [`JoinError`]; then it does not belong to it.
+    pub fn register(&self, resource: &Name, process: Process) -> Result<bool, JoinError> {
+        self.joined.add(resource, process)
+    }
+
+    /// The file name of another resource that a process belongs to, by its mark or its control group: what joins leaves both.
+    fn of_another(&self, resource: &Name, process: Process) -> Option<String> {
+        let mark = match process::environment(process.pid, MARK_VARIABLE) {
+            Environment::Has(mark) => String::from_utf8_lossy(&mark).into_owned(),
+            Environment::Lacks | Environment::InExec | Environment::Hidden | Environment::Unreadable => {
+                String::new()
+            }
+        };
+        let group = fs::read_to_string(format!("/proc/{}/cgroup", process.pid)).unwrap_or_default();
+        let of =
+            [(mark.as_str(), format!("{}/", self.id)), (group.as_str(), format!("/sitegate-{}/", self.id))];
+        let mut owners = of.iter().filter_map(|(text, before)| {
+            text.lines().find_map(|line| line.split_once(before.as_str())?.1.split('/').next())
+        });
+        owners.find(|owner| *owner != resource.file_name()).map(str::to_owned)
+    }
+
+    /// It has not joined after all.
+    pub fn unregister(&self, resource: &Name, process: Process) {
+        self.joined.forget(resource, &BTreeSet::from([process]));
+    }
+
+    /// Lets a process that is [registered](Self::register) join: makes sure that it is no other resource's, writes it down, and moves
+    /// it to where what it starts stays with it. May take as long as its own memory and the runtime directory do.
+    ///
+    /// # Errors
+    /// [`JoinError`]; then it is to be [unregistered](Self::unregister).
+    pub fn move_in(&self, resource: &Name, process: Process) -> Result<(), JoinError> {
+        if let Some(other) = self.of_another(resource, process) {
+            return Err(JoinError::Elsewhere(other));
+        }
+        self.joined.save().map_err(JoinError::File)?;
+        let Some(parent) = &self.parent else { return Ok(()) };
+        let group = parent.child(&resource.file_name()).child(JOIN_ROLE);
+        let moved = group.create().and_then(|()| group.take_in(process.pid));
+        moved.map_err(|source| JoinError::Cgroup { group: group.path().to_path_buf(), source })
+    }
+
+    /// Those that have joined and may still run.
+    #[must_use]
+    pub fn joined(&self, resource: &Name) -> BTreeSet<Process> {
+        self.joined.of(resource)
+    }
+
+    /// What the descendants of such a process should bear in their environment.
+    #[must_use]
+    pub fn mark_of_joined(&self, resource: &Name) -> String {
+        self.mark(resource, Some(JOIN_ROLE))
+    }
+}
+
+fn left_until(until: Instant) -> Duration {
+    until.saturating_duration_since(Instant::now())
+}
+
+async fn wait_until(within: Duration, is_over: impl Fn() -> bool) -> Result<(), ()> {
+    let over = async {
+        while !is_over() {
+            sleep(KILL_POLL).await;
+        }
+    };
+    timeout(within, over).await.map_err(|_elapsed| ())
 }
 
 /// Adds `parent` to the places where groups may be, and gives all of them.
@@ -217,7 +367,7 @@ fn remember_parent(file: &Path, parent: Option<&Cgroup>) -> Result<Vec<Cgroup>, 
 
 #[cfg(test)]
 mod tests {
-    use std::{fs, slice};
+    use std::slice;
 
     use super::*;
 
@@ -248,5 +398,23 @@ mod tests {
         assert!(error.contains("Delegate=yes"), "{error}");
         let tree = Containment::set_up(&ContainmentChoice::Tree, dir.path(), dir.path()).unwrap();
         assert_eq!(tree.name(), "tree");
+    }
+
+    #[tokio::test]
+    async fn a_kill_of_all_waits_for_what_is_just_being_started() {
+        let dir = tempfile::tempdir().unwrap();
+        let tree = Containment::set_up(&ContainmentChoice::Tree, dir.path(), dir.path()).unwrap();
+        let [db, web] = ["db", "web"].map(|name| Name::new(name).unwrap());
+        let hangs = Containment { of_others: Arc::new(Starter::hanging(&db)), ..tree };
+        let marked = |resource: &Name| {
+            let mark = hangs.mark(resource, Some("start"));
+            std::process::Command::new("/bin/sleep").arg("600").env(MARK_VARIABLE, mark).spawn().unwrap()
+        };
+        let (mut of_db, mut of_web) = (marked(&db), marked(&web));
+        let error = hangs.kill(&db, None, Duration::from_secs(5)).await.unwrap_err();
+        assert_eq!(error.0, STARTING);
+        assert!(!of_db.wait().unwrap().success(), "what was there is killed first");
+        hangs.kill(&web, None, Duration::from_secs(30)).await.unwrap();
+        of_web.wait().unwrap();
     }
 }

@@ -70,7 +70,7 @@ pub use error::DaemonError;
 /// # Errors
 /// [`DaemonError`].
 pub async fn run(config: Config, path: &Path, filter: LogFilter) -> Result<(), DaemonError> {
-    // Where it has started itself anew, as another part of its cluster, it would be listed as `exe`.
+    // Where it has started itself again, as another role of its cluster, it would be listed as `exe`.
     let _ = rustix::thread::set_name(c"sitegate-fenced");
     let (locks, mut core, mut writers, mut done) = setup::set_up(config, path)?;
     // Held until the process ends, since its threads may be in the middle of a kill.

@@ -80,7 +80,7 @@ fn begin(invocation: &Invocation) -> Result<(Child, PipeReader), Report> {
     }
     if let Some(Lease { leases, resource, token }) = &invocation.lease {
         // From here to the program's death, a fence finds us.
-        may_exec(leases, resource, *token).map_err(Report::Refused)?;
+        may_exec(leases, resource, *token).map_err(|why| Report::Refused(why.to_string()))?;
     }
     let (output, stdout) = io::pipe().map_err(|e| not_started("cannot make a pipe", &e))?;
     let stderr = stdout.try_clone().map_err(|e| not_started("cannot make a pipe", &e))?;

@@ -25,6 +25,7 @@ mod places;
 
 use ending::Ending;
 
+pub(crate) use inherited::follow_inherited;
 pub use places::Places;
 
 /// Runs programs, contained.

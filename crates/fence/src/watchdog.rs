@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use sitegate_backend::{WatchdogConfig, with_causes};
@@ -18,7 +19,7 @@ pub mod device;
 mod held;
 pub(crate) mod record;
 
-use device::describe;
+use device::{WatchdogError, describe};
 use held::Held;
 use record::Record;
 
@@ -60,7 +61,9 @@ impl WatchdogControl {
                 .is_ok_and(|earlier| found.as_ref().is_some_and(|found| found.id == earlier.id))
         });
         let adopt = |earlier| {
-            Held::open(earlier).inspect_err(|why| error!("cannot stop the previous watchdog: {why}")).ok()
+            Held::open(earlier)
+                .inspect_err(|why| error!("cannot stop the previous watchdog: {}", with_causes(why)))
+                .ok()
         };
         Self {
             config,
@@ -80,9 +83,9 @@ impl WatchdogControl {
     ///
     /// # Errors
     /// Why it cannot be used.
-    pub fn try_out(&mut self) -> Result<(), String> {
+    pub fn try_out(&mut self) -> Result<(), Arc<WatchdogError>> {
         let Some(config) = &self.config else { return Ok(()) };
-        if describe(&config.device).map_err(|error| with_causes(&error))?.stoppable != Some(true) {
+        if describe(&config.device)?.stoppable != Some(true) {
             info!(
                 "{} may be impossible to stop (nowayout): it is started when a ticket is armed",
                 config.device.display()
@@ -111,7 +114,7 @@ impl WatchdogControl {
     ///
     /// # Errors
     /// Why it cannot be relied on: then nothing may be armed.
-    pub fn ensure_running(&mut self) -> Result<(), String> {
+    pub fn ensure_running(&mut self) -> Result<(), Arc<WatchdogError>> {
         if self.abandoned {
             // The device is running, and opening it would postpone the reset.
             return Ok(());
@@ -187,14 +190,14 @@ impl WatchdogControl {
         self.fences.values().copied().fold(self.armed, u64::min)
     }
 
-    fn open(&mut self) -> Result<(), String> {
+    fn open(&mut self) -> Result<(), Arc<WatchdogError>> {
         let Some(config) = self.config.as_ref().filter(|_| self.device.is_none()) else { return Ok(()) };
         let held = Held::open(config)?;
         match &held.flaw {
             None => {
                 info!(device = %config.device.display(), timeout_s = held.timeout.as_secs(), "the watchdog is running");
             }
-            Some(flaw) => error!("THE WATCHDOG IS UNRELIABLE: {flaw}"),
+            Some(flaw) => error!("THE WATCHDOG IS UNRELIABLE: {}", with_causes(flaw)),
         }
         (self.device, self.running) = (Some(held), true);
         self.save();
@@ -211,7 +214,7 @@ impl WatchdogControl {
         if !(overdue && self.running)
             && let Err(why) = self.open()
         {
-            error!("NO WATCHDOG although something is armed: {why}");
+            error!("NO WATCHDOG although something is armed: {}", with_causes(&why));
         }
         let until_reset =
             Duration::from_nanos(cutoff.saturating_add(duration_ns(timeout)).saturating_sub(now));
@@ -244,7 +247,10 @@ impl WatchdogControl {
         if self.running
             && let Err(why) = self.open()
         {
-            return error!("the watchdog is running and can be neither stopped nor petted: {why}");
+            return error!(
+                "the watchdog is running and can be neither stopped nor petted: {}",
+                with_causes(&why)
+            );
         }
         self.device = self.device.take().and_then(Held::stop);
         self.running = self.device.is_some();
@@ -258,7 +264,7 @@ impl WatchdogControl {
         let record = Record { boot_id: self.saved.boot_id.clone(), cutoff_ns, running };
         if record != self.saved {
             if let Err(why) = record.write(&self.runtime_dir) {
-                error!("cannot record the state of the watchdog: {why}");
+                error!("cannot record the state of the watchdog: {}", with_causes(&why));
                 return false;
             }
             self.saved = record;

@@ -12,6 +12,7 @@ use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 use crate::cib::{ATTRIBUTE_NAMES, TicketState};
+use crate::error::ToolError;
 use crate::tools::Tools;
 
 /// The least time between two writes. Each has Pacemaker think about all tickets again, and no proof is had meanwhile.
@@ -54,16 +55,16 @@ async fn write(tools: Tools, mut wanted: watch::Receiver<BTreeMap<Name, Attribut
         }
         let written = write_some(&tools, &now).await;
         if let (Err(why), false) = (&written, failing) {
-            warn!(why, "Pacemaker does not take the attributes of tickets");
+            warn!(why = why.to_string(), "Pacemaker does not take the attributes of tickets");
         }
         failing = written.is_err();
-        is_done = written == Ok(true);
+        is_done = matches!(written, Ok(true));
         sleep(PAUSE).await;
     }
 }
 
 /// Writes what differs from the CIB, as much of it as one write takes. True if that was all.
-async fn write_some(tools: &Tools, wanted: &BTreeMap<Name, Attributes>) -> Result<bool, String> {
+async fn write_some(tools: &Tools, wanted: &BTreeMap<Name, Attributes>) -> Result<bool, ToolError> {
     let there = tools.tickets().await?;
     let nothing = TicketState::default();
     let stored = |ticket: &Name| &there.get(ticket.as_str()).unwrap_or(&nothing).attributes;

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use crate::cfg_name::cfg_name;
 use crate::check;
 use crate::cluster::{PacemakerCluster, ProofRules, Tenure};
+use crate::error::PacemakerError;
 
 /// Grants and revokes tickets in the CIB of the cluster that this host is a node of.
 #[derive(Debug, Default)]
@@ -80,7 +81,7 @@ impl PacemakerBackend {
         work: impl FnOnce(Arc<PacemakerCluster>, Tenure, Instant) -> F + Send + 'static,
     ) -> Outcome<T>
     where
-        F: Future<Output = Result<T, String>> + Send,
+        F: Future<Output = Result<T, PacemakerError>> + Send,
     {
         let Attempt { token, within, cancel, .. } = attempt;
         let (cluster, tenure) =

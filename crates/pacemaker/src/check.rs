@@ -12,6 +12,7 @@ use sitegate_host::few::few;
 use crate::agents::Agent;
 use crate::cib::Cib;
 use crate::constraints::{Constraint, Gated, READY};
+use crate::error::ToolError;
 use crate::stops::Stops;
 use crate::tools::Tools;
 use crate::version;
@@ -27,16 +28,17 @@ pub(crate) fn warnings(usages: &[Usage<'_, Pacemaker>], roster: &Roster) -> Vec<
     let ask = || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let tools = Tools::default();
-        let (version, text) = runtime.map_err(|error| error.to_string())?.block_on(async {
-            tokio::join!(tools.stdout("cibadmin", &["--version"]), tools.stdout("cibadmin", &["-Q"]))
-        });
+        let (version, text) =
+            runtime.map_err(|error| ToolError::host("cannot make a runtime", error))?.block_on(async {
+                tokio::join!(tools.stdout("cibadmin", &["--version"]), tools.stdout("cibadmin", &["-Q"]))
+            });
         // The version is known even while the cluster is down.
         unsupported = version.ok().and_then(|version| version::warning_of(&version));
         Cib::parse_with(&text?, Stops::new)
     };
     // A thread of its own, since the caller's may be one of a runtime.
     let asked = thread::scope(|scope| scope.spawn(ask).join());
-    let (cib, stops) = match asked.unwrap_or_else(|_| Err("it was misunderstood: this is a bug".to_owned())) {
+    let (cib, stops) = match asked.unwrap_or(Err(ToolError::Bug("it was misunderstood"))) {
         Ok(read) => read,
         Err(why) => {
             return unsupported

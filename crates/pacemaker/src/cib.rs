@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use roxmltree::Node;
+use roxmltree::{Document, Node};
 
 use crate::agents::{Agent, agents};
 use crate::constraints::{Gated, READY, gated, waiting};
+use crate::error::ToolError;
 use crate::gates::Gates;
 use crate::index::{Index, children, is_true};
 use crate::xml;
@@ -125,19 +126,18 @@ impl Cib {
         self.nodes.iter().any(|node| node.name == name && node.online)
     }
 
-    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str) -> Result<Self, ToolError> {
         Self::parse_with(text, |_| ()).map(|(cib, ())| cib)
     }
 
     /// Also returns what `more` reads from the configuration.
-    pub(crate) fn parse_with<T>(text: &str, more: fn(&Index<'_, '_>) -> T) -> Result<(Self, T), String> {
-        let document =
-            xml::document(text, NODES_MAX).map_err(|why| format!("the CIB cannot be read: {why}"))?;
+    pub(crate) fn parse_with<T>(text: &str, more: fn(&Index<'_, '_>) -> T) -> Result<(Self, T), ToolError> {
+        let document = document(text)?;
         let cib = document.root_element();
         let child = |path: &[&str]| {
             path.iter().try_fold(cib, |node, tag| node.children().find(|n| n.has_tag_name(*tag)))
         };
-        let configuration = child(&["configuration"]).ok_or("the CIB has no configuration")?;
+        let configuration = child(&["configuration"]).ok_or(ToolError::NoConfiguration)?;
         let index = Index::new(configuration);
         let nodes = child(&["configuration", "nodes"]);
         let named: BTreeMap<&str, &str> = nodes
@@ -181,15 +181,19 @@ impl Cib {
 }
 
 /// Of its root element alone.
-pub(crate) fn parse_version(text: &str) -> Result<Version, String> {
-    let document = xml::document(text, NODES_MAX)?;
+pub(crate) fn parse_version(text: &str) -> Result<Version, ToolError> {
+    let document = document(text)?;
     let cib = document.root_element();
     Ok((epoch(cib), number(cib, "num_updates").unwrap_or(0)))
 }
 
 /// Of the element `tickets` alone.
-pub(crate) fn parse_tickets(text: &str) -> Result<Tickets, String> {
-    Ok(tickets(xml::document(text, NODES_MAX)?.root_element()))
+pub(crate) fn parse_tickets(text: &str) -> Result<Tickets, ToolError> {
+    Ok(tickets(document(text)?.root_element()))
+}
+
+fn document(text: &str) -> Result<Document<'_>, ToolError> {
+    xml::document(text, NODES_MAX).map_err(|why| ToolError::Xml("the CIB cannot be read", why))
 }
 
 fn number<T: std::str::FromStr>(node: Node<'_, '_>, attribute: &str) -> Option<T> {
@@ -313,7 +317,7 @@ mod tests {
     #[test]
     fn a_garbled_cib_is_no_cib() {
         assert!(Cib::parse("<cib").is_err());
-        assert!(Cib::parse("<cib/>").unwrap_err().contains("no configuration"));
+        assert!(Cib::parse("<cib/>").unwrap_err().to_string().contains("no configuration"));
     }
 
     #[test]

@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::attributes::AttributeWriter;
 use crate::change::{Change, What};
+use crate::error::PacemakerError;
 use crate::gates::Gates;
 use crate::probe::probe_all;
 use crate::proof::{Proven, Scope, gates_something, is_proven, is_unwatched, listed, policies, runs, shown};
@@ -25,8 +26,6 @@ use crate::{check, drain};
 
 /// How long to wait before looking again at what is on its way.
 const POLL: Duration = Duration::from_millis(50);
-/// What is said if not even the first answer has come.
-const SILENT: &str = "Pacemaker gives no answer";
 
 /// The cluster that this host is a node of.
 #[derive(Debug)]
@@ -96,7 +95,7 @@ impl PacemakerCluster {
         mut rules: ProofRules,
         stray: bool,
         until: Instant,
-    ) -> Result<String, String> {
+    ) -> Result<String, PacemakerError> {
         let revoke = async {
             if stray {
                 tenure.token = self.newest(&tenure, until).await?;
@@ -121,7 +120,7 @@ impl PacemakerCluster {
         resource: &Name,
         owner: &str,
         until: Instant,
-    ) -> Result<String, String> {
+    ) -> Result<String, PacemakerError> {
         let (owner, node) = (owner.to_owned(), String::new());
         let grant = What::Grant { owner, node, expires: 0, gates: Gates::default(), again: false };
         within(until, async |why| {
@@ -129,8 +128,8 @@ impl PacemakerCluster {
             loop {
                 match started(&*self.look(why).await, &tenure.ticket, tenure.token) {
                     Started::Up(what) => return Ok(what),
-                    Started::Failed(what) => return Err(what),
-                    Started::Coming(what) => *why = what,
+                    Started::Failed(what) => return Err(PacemakerError::NotStarted(what)),
+                    Started::Coming(what) => *why = PacemakerError::NotStarted(what),
                 }
                 sleep(POLL).await;
             }
@@ -139,7 +138,7 @@ impl PacemakerCluster {
     }
 
     /// Has the cluster stop what the ticket gates in order, and takes the ticket away when that is done.
-    pub(crate) async fn stop(&self, tenure: &Tenure, until: Instant) -> Result<String, String> {
+    pub(crate) async fn stop(&self, tenure: &Tenure, until: Instant) -> Result<String, PacemakerError> {
         within(until, async |why| {
             self.write(tenure, What::Standby, None, why).await?;
             let mut gates = Gates::default();
@@ -148,7 +147,7 @@ impl PacemakerCluster {
                 gates.join(&view.gates_of(&tenure.ticket));
                 match is_proven(&view, &tenure.ticket, &gates, Scope::Cluster) {
                     Ok(()) => break,
-                    Err(what) => *why = what,
+                    Err(what) => *why = what.into(),
                 }
                 sleep(POLL).await;
             }
@@ -165,11 +164,11 @@ impl PacemakerCluster {
         scope: Scope,
         rules: ProofRules,
         until: Instant,
-    ) -> Result<Proven, String> {
+    ) -> Result<Proven, PacemakerError> {
         within(until, async |why| {
             let (mut gates, mut probed) = (Gates::default(), None);
             match self.write(tenure, What::Revoke, None, why).await {
-                // Granted anew: only after proof for all nodes that this tenure was over.
+                // Granted again: only after proof for all nodes that this tenure was over.
                 Err(_) if self.is_deputy => return Ok(Proven { gates, policies: Vec::new() }),
                 written => written?,
             }
@@ -178,7 +177,7 @@ impl PacemakerCluster {
                 gates.join(&view.gates_of(&tenure.ticket));
                 if view.cib.tickets.get(tenure.ticket.as_str()).is_some_and(|state| state.granted) {
                     // By hand, or by a half of the cluster that has come back.
-                    "the ticket is granted in the CIB again".clone_into(why);
+                    *why = PacemakerError::GrantedAgain;
                     self.write(tenure, What::Revoke, None, why).await?;
                     continue;
                 }
@@ -193,9 +192,9 @@ impl PacemakerCluster {
                 match quiet {
                     Ok(()) => match probe_all(&self.tools, &view, &gates).await {
                         Ok(()) => probed = Some(view.cib.epoch),
-                        Err(what) => *why = what,
+                        Err(what) => *why = what.into(),
                     },
-                    Err(what) => *why = what,
+                    Err(what) => *why = what.into(),
                 }
                 sleep(POLL).await;
             }
@@ -204,7 +203,11 @@ impl PacemakerCluster {
     }
 
     /// What of the ticket's resources runs, or is allowed to; nothing if none does.
-    pub(crate) async fn running(&self, ticket: &Name, until: Instant) -> Result<Option<String>, String> {
+    pub(crate) async fn running(
+        &self,
+        ticket: &Name,
+        until: Instant,
+    ) -> Result<Option<String>, PacemakerError> {
         within(until, async |_| {
             let view = self.viewer.look().await?;
             if let Some(state) = view.cib.tickets.get(ticket.as_str()).filter(|state| state.granted) {
@@ -214,8 +217,10 @@ impl PacemakerCluster {
             }
             let gates = view.gates_of(ticket);
             let running = view.resources.iter().find(|resource| runs(resource, &gates));
-            running
-                .map_or_else(|| view.understands(ticket).map(|()| None), |resource| Ok(Some(shown(resource))))
+            if running.is_none() {
+                view.understands(ticket)?;
+            }
+            Ok(running.map(shown))
         })
         .await
     }
@@ -226,7 +231,7 @@ impl PacemakerCluster {
         ticket: &Name,
         rules: ProofRules,
         until: Instant,
-    ) -> Result<String, String> {
+    ) -> Result<String, PacemakerError> {
         within(until, async |_| {
             let view = self.viewer.look().await?;
             view.understands(ticket)?;
@@ -243,7 +248,7 @@ impl PacemakerCluster {
     }
 
     /// The token that the ticket is granted under, if that is later.
-    async fn newest(&self, tenure: &Tenure, until: Instant) -> Result<Token, String> {
+    async fn newest(&self, tenure: &Tenure, until: Instant) -> Result<Token, PacemakerError> {
         within(until, async |why| {
             let view = self.look(why).await;
             let state = view.cib.tickets.get(tenure.ticket.as_str());
@@ -259,25 +264,25 @@ impl PacemakerCluster {
         tenure: &Tenure,
         what: What,
         armed: Option<&Name>,
-        why: &mut String,
-    ) -> Result<(), String> {
+        why: &mut PacemakerError,
+    ) -> Result<(), PacemakerError> {
         let change = Change { ticket: tenure.ticket.clone(), token: tenure.token, what };
         loop {
             match self.writer.write(change.clone(), armed).await {
                 Ok(_) => return Ok(()),
-                Err(Unwritten::Barred(what)) => return Err(what),
-                Err(Unwritten::Failed(what)) => *why = what,
+                Err(Unwritten::Barred(what)) => return Err(PacemakerError::Overtaken(what)),
+                Err(Unwritten::Failed(what)) => *why = what.into(),
             }
             sleep(POLL).await;
         }
     }
 
     /// Looks until something is seen.
-    async fn look(&self, why: &mut String) -> Arc<View> {
+    async fn look(&self, why: &mut PacemakerError) -> Arc<View> {
         loop {
             match self.viewer.look().await {
                 Ok(view) => return view,
-                Err(what) => *why = what,
+                Err(what) => *why = what.into(),
             }
             sleep(POLL).await;
         }
@@ -287,9 +292,9 @@ impl PacemakerCluster {
 /// Does `work`, which says by its argument what it waits for; that is the reason if it does not end in time.
 async fn within<T>(
     until: Instant,
-    work: impl AsyncFnOnce(&mut String) -> Result<T, String>,
-) -> Result<T, String> {
-    let mut why = SILENT.to_owned();
+    work: impl AsyncFnOnce(&mut PacemakerError) -> Result<T, PacemakerError>,
+) -> Result<T, PacemakerError> {
+    let mut why = PacemakerError::Silent;
     let done = timeout_at(until, work(&mut why)).await;
     done.unwrap_or(Err(why))
 }

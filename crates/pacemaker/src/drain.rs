@@ -3,12 +3,13 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use sitegate_backend::{Settings, with_causes};
+use sitegate_backend::Settings;
 use sitegate_drivers::pacemaker::Pacemaker;
 use sitegate_fence_config::Config;
 use sitegate_host::durable;
 use tokio::time::{Instant, sleep};
 
+use crate::error::{PacemakerError, ToolError};
 use crate::gates::Gates;
 use crate::probe::probe_all;
 use crate::proof::{Scope, is_proven, is_unwatched};
@@ -68,7 +69,7 @@ impl<'a> Node<'a> {
     ///
     /// # Errors
     /// Pacemaker does not answer by `until`.
-    pub async fn is_last(&self, until: Instant) -> Result<bool, String> {
+    pub async fn is_last(&self, until: Instant) -> Result<bool, PacemakerError> {
         self.set(LEAVING, "1").await?;
         let here = self.tools.node().await?;
         loop {
@@ -77,7 +78,7 @@ impl<'a> Node<'a> {
                 return Ok(count.staying == 0 || self.loses_quorum(count.leaving).await);
             }
             if Instant::now() >= until {
-                return Err(format!("the node attribute {LEAVING} has not reached the CIB"));
+                return Err(PacemakerError::NotAnnounced(LEAVING));
             }
             sleep(POLL).await;
         }
@@ -96,7 +97,7 @@ impl<'a> Node<'a> {
     ///
     /// # Errors
     /// What still runs, or why that is unknown.
-    pub async fn drain(&self, until: Instant) -> Result<(), String> {
+    pub async fn drain(&self, until: Instant) -> Result<(), PacemakerError> {
         self.set("standby", "on").await?;
         let mut progress = Instant::now();
         loop {
@@ -106,22 +107,22 @@ impl<'a> Node<'a> {
             }
             let proven = match view {
                 Ok(view) => self.prove(&view).await,
-                Err(why) => Err(why),
+                Err(why) => Err(why.into()),
             };
             match proven {
-                Ok(()) => return durable::replace(&self.file(), b"").map_err(|error| with_causes(&error)),
+                Ok(()) => return durable::replace(&self.file(), b"").map_err(PacemakerError::Record),
                 Err(why) if Instant::now() >= until.min(progress + STUCK_AFTER) => return Err(why),
                 Err(_) => sleep(POLL).await,
             }
         }
     }
 
-    async fn prove(&self, view: &View) -> Result<(), String> {
+    async fn prove(&self, view: &View) -> Result<(), PacemakerError> {
         // Otherwise something could start here after the proof.
         let standby =
             format!("//node_state[@uname='{}']//nvpair[@name='standby' and @value='on']", view.here);
         let found = self.tools.stdout("cibadmin", &["-Q", "-A", &standby]).await;
-        found.map_err(|_| "this node is not in standby".to_owned())?;
+        found.map_err(|_| PacemakerError::NotInStandby)?;
         let view = &View::take(&self.tools).await?;
         let mut gates = Gates::default();
         for ticket in self.config.cluster_tickets(Pacemaker::DESCRIPTOR.name).values() {
@@ -129,7 +130,10 @@ impl<'a> Node<'a> {
             is_proven(view, ticket, &of_ticket, Scope::Here)?;
             gates.join(&of_ticket);
         }
-        if is_unwatched(view, &gates) { probe_all(&self.tools, view, &gates).await } else { Ok(()) }
+        if is_unwatched(view, &gates) {
+            probe_all(&self.tools, view, &gates).await?;
+        }
+        Ok(())
     }
 
     /// Withdraws the proof, and takes this node out of the standby of a drain if Pacemaker is still running.
@@ -153,7 +157,7 @@ impl<'a> Node<'a> {
         Ok(())
     }
 
-    async fn set(&self, name: &str, value: &str) -> Result<(), String> {
+    async fn set(&self, name: &str, value: &str) -> Result<(), ToolError> {
         let update = ["--lifetime", "reboot", "--name", name, "--update", value];
         self.tools.stdout("crm_attribute", &update).await.map(drop)
     }
@@ -174,9 +178,9 @@ struct Count {
 
 impl Count {
     /// From the XML of `crm_mon`; `None` until it shows that `here` is leaving.
-    fn of(status: &str, here: &str) -> Result<Option<Self>, String> {
+    fn of(status: &str, here: &str) -> Result<Option<Self>, ToolError> {
         let document =
-            xml::document(status, ELEMENTS_MAX).map_err(|why| format!("cannot parse crm_mon: {why}"))?;
+            xml::document(status, ELEMENTS_MAX).map_err(|why| ToolError::Xml("cannot parse crm_mon", why))?;
         let announced =
             document.descendants().filter(|attribute| attribute.attribute("name") == Some(LEAVING));
         let announced: Vec<&str> =
@@ -229,8 +233,8 @@ mod tests {
             (r#"online="true" standby="true""#, 1, 0),
             (r#"online="true" shutdown="true""#, 2, 0),
         ] {
-            assert_eq!(Count::of(&status(flags), "a"), Ok(Some(Count { leaving, staying })), "{flags}");
+            assert_eq!(Count::of(&status(flags), "a").unwrap(), Some(Count { leaving, staying }), "{flags}");
         }
-        assert_eq!(Count::of(&status(""), "b"), Ok(None), "b has not announced itself yet");
+        assert_eq!(Count::of(&status(""), "b").unwrap(), None, "b has not announced itself yet");
     }
 }

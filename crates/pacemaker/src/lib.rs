@@ -24,6 +24,7 @@ mod cluster;
 pub mod commands;
 mod constraints;
 pub mod drain;
+mod error;
 #[cfg(test)]
 mod fixture;
 mod gates;
@@ -43,3 +44,4 @@ mod writer;
 pub mod xml;
 
 pub use backend::PacemakerBackend;
+pub use error::PacemakerError;

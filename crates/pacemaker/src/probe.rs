@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::agents::Agent;
+use crate::error::ProbeError;
 use crate::gates::{Gate, Gates, primitive_of};
 use crate::tools::Tools;
 use crate::view::{Resource, View};
@@ -19,7 +20,7 @@ const SYSTEMCTL: &str = "/bin/systemctl";
 const IP: &str = "/sbin/ip";
 
 /// Asks the agents of all resources whether they run on this node: the only way to see what was started by hand.
-pub(crate) async fn probe_all(tools: &Tools, view: &View, gates: &Gates) -> Result<(), String> {
+pub(crate) async fn probe_all(tools: &Tools, view: &View, gates: &Gates) -> Result<(), ProbeError> {
     // Each instance of a unique clone has an id of its own; those of other clones share one.
     let mut probed = BTreeSet::new();
     for Resource { id, .. } in &view.resources {
@@ -36,9 +37,10 @@ pub(crate) async fn probe_all(tools: &Tools, view: &View, gates: &Gates) -> Resu
             }
             Some(Agent::Unit(unit)) => probe_unit(tools, id, unit).await?,
             Some(Agent::Unsupported(class)) => {
-                return Err(format!(
-                    "whether {id} runs is not known: resources of class {class} cannot be probed"
-                ));
+                return Err(ProbeError::Unknown {
+                    id: id.clone(),
+                    why: format!("resources of class {class} cannot be probed"),
+                });
             }
         }
     }
@@ -65,7 +67,10 @@ pub(crate) async fn probe_all(tools: &Tools, view: &View, gates: &Gates) -> Resu
             Part::Address(address) => {
                 if !tools.stdout(IP, &["-oneline", "address", "show", "to", address]).await?.trim().is_empty()
                 {
-                    return Err(format!("{id} runs on this node: it has the address {address}"));
+                    return Err(ProbeError::Runs {
+                        id: id.to_owned(),
+                        evidence: format!("it has the address {address}"),
+                    });
                 }
             }
         }
@@ -81,7 +86,7 @@ enum Part<'v> {
 }
 
 /// The containers and addresses of bundles that must not run here. A resource inside a bundle is down only if all of the containers are.
-fn bundle_parts<'v>(view: &'v View, gates: &Gates) -> Result<Vec<(&'v str, Part<'v>)>, String> {
+fn bundle_parts<'v>(view: &'v View, gates: &Gates) -> Result<Vec<(&'v str, Part<'v>)>, ProbeError> {
     let around = gates.primitives.keys().filter_map(|id| match view.cib.agents.get(id) {
         Some(Agent::Bundled(bundle)) => Some(bundle),
         _ => None,
@@ -100,34 +105,44 @@ fn bundle_parts<'v>(view: &'v View, gates: &Gates) -> Result<Vec<(&'v str, Part<
                 parts.push((id.as_str(), Part::Container { agent, image }));
             }
             ("IPaddr2", Some(address)) => parts.push((id.as_str(), Part::Address(address))),
-            _ => return Err(format!("whether {id} runs is not known: {agent} cannot be probed in a bundle")),
+            _ => {
+                return Err(ProbeError::Unknown {
+                    id: id.clone(),
+                    why: format!("{agent} cannot be probed in a bundle"),
+                });
+            }
         }
     }
     Ok(parts)
 }
 
 /// Judges the exit code of an agent's monitor action.
-fn is_down(id: &str, code: Option<i32>) -> Result<(), String> {
+fn is_down(id: &str, code: Option<i32>) -> Result<(), ProbeError> {
     match code {
         Some(AGENT_NOT_RUNNING | AGENT_NOT_INSTALLED) => Ok(()),
-        Some(code @ (0 | AGENT_PROMOTED)) => {
-            Err(format!("{id} runs on this node: its agent's monitor exits with code {code}"))
-        }
+        Some(code @ (0 | AGENT_PROMOTED)) => Err(ProbeError::Runs {
+            id: id.to_owned(),
+            evidence: format!("its agent's monitor exits with code {code}"),
+        }),
         code => {
             let end = code.map_or("was killed".to_owned(), |code| format!("exited with code {code}"));
-            Err(format!("whether {id} runs is not known: crm_resource {end}"))
+            Err(ProbeError::Unknown { id: id.to_owned(), why: format!("crm_resource {end}") })
         }
     }
 }
 
-async fn probe_unit(tools: &Tools, id: &str, unit: &str) -> Result<(), String> {
+async fn probe_unit(tools: &Tools, id: &str, unit: &str) -> Result<(), ProbeError> {
     let properties = "--property=ActiveState,Job,ControlGroup,TasksCurrent,RemainAfterExit";
     let shown = tools.stdout(SYSTEMCTL, &["show", properties, "--", unit]).await;
-    let shown = shown.map_err(|why| format!("whether {id} runs is not known: {why}"))?;
-    unit_is_down(&shown).map_err(|state| format!("{id} may run on this node: {unit} {state}"))
+    let shown = shown.map_err(|why| ProbeError::Unknown { id: id.to_owned(), why: why.to_string() })?;
+    unit_is_down(&shown).map_err(|state| ProbeError::UnitNotDown {
+        id: id.to_owned(),
+        unit: unit.to_owned(),
+        state,
+    })
 }
 
-/// Judges the output of `systemctl show`.
+/// Judges the output of `systemctl show`. The error is the unit's state.
 fn unit_is_down(shown: &str) -> Result<(), String> {
     let value = |name: &str| {
         shown.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('=')).unwrap_or_default()
@@ -190,6 +205,6 @@ mod tests {
             bundle_parts(&view, &gates).unwrap().into_iter().map(|(_, part)| part).collect();
         assert_eq!(parts, [Part::Container { agent: "podman", image: "pg" }, Part::Address("192.0.2.1")]);
         view.resources[2].agent = "ocf:heartbeat:novelty".to_owned();
-        assert!(bundle_parts(&view, &gates).unwrap_err().contains("cannot be probed"));
+        assert!(bundle_parts(&view, &gates).unwrap_err().to_string().contains("cannot be probed"));
     }
 }

@@ -7,6 +7,7 @@ use sitegate_fence_client::wire::{Name, Token};
 use sitegate_mutant::planted;
 
 use crate::cib::NodeState;
+use crate::error::Unproven;
 use crate::gates::{Gate, Gates, primitive_of};
 use crate::view::{Resource, View};
 
@@ -20,17 +21,15 @@ pub(crate) enum Scope {
 }
 
 /// Succeeds if all that `ticket` gates is known, and none of it runs in `scope`.
-pub(crate) fn is_proven(view: &View, ticket: &Name, gates: &Gates, scope: Scope) -> Result<(), String> {
+pub(crate) fn is_proven(view: &View, ticket: &Name, gates: &Gates, scope: Scope) -> Result<(), Unproven> {
     view.understands(ticket)?;
     nothing_runs(view, gates, scope)
 }
 
 /// An empty set proves nothing: a constraint may be missing or misspelt, and its resource runs without the ticket.
-pub(crate) fn gates_something(ticket: &Name, gates: &Gates, allow_empty: bool) -> Result<(), String> {
+pub(crate) fn gates_something(ticket: &Name, gates: &Gates, allow_empty: bool) -> Result<(), Unproven> {
     if gates.is_empty() && !allow_empty {
-        return Err(format!(
-            "ticket {ticket} gates nothing, so revoking it proves nothing: add a ticket constraint, or set `allow-empty = true` in the level"
-        ));
+        return Err(Unproven::GatesNothing(ticket.clone()));
     }
     Ok(())
 }
@@ -39,16 +38,16 @@ pub(crate) fn gates_something(ticket: &Name, gates: &Gates, allow_empty: bool) -
 ///
 /// # Errors
 /// What still runs, or why that is not known.
-fn nothing_runs(view: &View, gates: &Gates, scope: Scope) -> Result<(), String> {
+fn nothing_runs(view: &View, gates: &Gates, scope: Scope) -> Result<(), Unproven> {
     if !view.cib.has_quorum {
-        return Err("this part of the cluster has no quorum".to_owned());
+        return Err(Unproven::NoQuorum);
     }
     if let Some(busy) = view.busy.as_ref().filter(|_| !planted!(ProvenWhileBusy)) {
-        return Err(busy.clone());
+        return Err(Unproven::Busy(busy.clone()));
     }
     let here = &view.here;
     if !view.cib.nodes.iter().any(|state| state.name == *here) {
-        return Err(format!("this node, {here}, is not in the CIB"));
+        return Err(Unproven::NotInCib(here.clone()));
     }
     let in_scope = |node: &str| scope == Scope::Cluster || node == here;
     for state in view.cib.nodes.iter().filter(|state| state.remote || in_scope(&state.name)) {
@@ -57,7 +56,7 @@ fn nothing_runs(view: &View, gates: &Gates, scope: Scope) -> Result<(), String> 
     }
     let unlisted = |name: &str| !view.cib.nodes.iter().any(|state| state.name == name);
     if let Some(member) = view.members.iter().find(|member| member.unclean && unlisted(&member.name)) {
-        return Err(format!("node {} is unclean, and the CIB has no record of what ran there", member.name));
+        return Err(Unproven::UncleanWithoutHistory(member.name.clone()));
     }
     omitted(view, gates, &in_scope)?;
     // Remote nodes have no fence daemon of their own: each of the others answers for them.
@@ -67,7 +66,7 @@ fn nothing_runs(view: &View, gates: &Gates, scope: Scope) -> Result<(), String> 
 }
 
 /// The status leaves out resources that Pacemaker rejects as invalid, and some deleted ones. Only their history can show that they are stopped.
-fn omitted(view: &View, gates: &Gates, in_scope: &dyn Fn(&str) -> bool) -> Result<(), String> {
+fn omitted(view: &View, gates: &Gates, in_scope: &dyn Fn(&str) -> bool) -> Result<(), Unproven> {
     let is_shown = |id: &str| view.resources.iter().any(|resource| primitive_of(&resource.id) == id);
     for id in gates.primitives.keys().filter(|id| !is_shown(id)) {
         let nodes = view.cib.nodes.iter().filter(|state| state.remote || in_scope(&state.name));
@@ -77,63 +76,71 @@ fn omitted(view: &View, gates: &Gates, in_scope: &dyn Fn(&str) -> bool) -> Resul
         let stopped =
             histories.map(|history| history.stopped).min().unwrap_or(!view.cib.agents.contains_key(id));
         if !stopped {
-            return Err(format!(
-                "{id} is missing from the cluster's status, and no stop is recorded: `crm_verify -LV` shows whether it is invalid"
-            ));
+            return Err(Unproven::ResourceNotInStatus(id.clone()));
         }
     }
     Ok(())
 }
 
 /// Whether a node is down for certain, or is up and in touch.
-fn is_down(view: &View, state: &NodeState) -> Result<bool, String> {
+fn is_down(view: &View, state: &NodeState) -> Result<bool, Unproven> {
     let name = &state.name;
     let Some(member) = view.members.iter().find(|member| member.name == *name) else {
         if state.remote {
             return Ok(true);
         }
-        return Err(format!("node {name} is in the CIB, and not in the cluster's status"));
+        return Err(Unproven::NodeNotInStatus(name.clone()));
     };
     match (member.online, member.unclean, member.pending) {
         (true, false, false) => Ok(false),
         (false, false, _) if state.expected_down || state.remote => Ok(true),
         _ if planted!(LostNodeIsDown) => Ok(true),
-        _ => Err(format!(
-            "node {name} is not accounted for: it is {}, and has neither left in order nor been fenced",
-            if member.unclean {
+        _ => Err(Unproven::NodeLost {
+            node: name.clone(),
+            state: if member.unclean {
                 "unclean"
             } else if member.pending {
                 "joining"
             } else {
                 "offline"
-            }
-        )),
+            },
+        }),
     }
 }
 
 /// The status shows neither what is under way, nor what ran on a node that has left.
-fn history(state: &NodeState, gates: &Gates, down: bool) -> Result<(), String> {
+fn history(state: &NodeState, gates: &Gates, down: bool) -> Result<(), Unproven> {
     for history in &state.history {
         if gates.of(&history.resource).is_none() {
             continue;
         }
         let (id, node) = (&history.resource, &state.name);
         if let Some(operation) = &history.pending {
-            return Err(format!("{operation} of {id} is under way on {node}"));
+            return Err(Unproven::Pending {
+                operation: operation.clone(),
+                id: id.clone(),
+                node: node.clone(),
+            });
         }
         if let Some(operation) = &history.failed {
-            return Err(format!(
-                "{operation} of {id} has failed on {node}; once nothing of it runs there, `crm_resource --cleanup --resource {id}` clears that"
-            ));
+            return Err(Unproven::Failed {
+                operation: operation.clone(),
+                id: id.clone(),
+                node: node.clone(),
+            });
         }
         if down && !history.stopped {
-            return Err(format!("{id} was left running on {node} when that node left"));
+            return Err(Unproven::LeftRunning { id: id.clone(), node: node.clone() });
         }
     }
     Ok(())
 }
 
-fn is_stopped(resource: &Resource, gates: &Gates, in_scope: &dyn Fn(&String) -> bool) -> Result<(), String> {
+fn is_stopped(
+    resource: &Resource,
+    gates: &Gates,
+    in_scope: &dyn Fn(&String) -> bool,
+) -> Result<(), Unproven> {
     let Some(gate) = gates.of(&resource.id) else { return Ok(()) };
     let elsewhere = !resource.on.is_empty() && !resource.on.iter().any(in_scope);
     let stopped = !resource.active && resource.on.is_empty() && resource.role == "Stopped";
@@ -142,7 +149,7 @@ fn is_stopped(resource: &Resource, gates: &Gates, in_scope: &dyn Fn(&String) -> 
         && matches!(resource.role.as_str(), "Unpromoted" | "Slave")
         && !resource.failed
         && !resource.blocked;
-    if elsewhere || stopped || demoted { Ok(()) } else { Err(shown(resource)) }
+    if elsewhere || stopped || demoted { Ok(()) } else { Err(Unproven::Runs(shown(resource))) }
 }
 
 /// Whether somebody may have started what is shown as stopped: Pacemaker does not look after it.
@@ -219,7 +226,7 @@ mod tests {
         let (mut view, gates) = stopped();
         nothing_runs(&view, &gates, scope).unwrap();
         change(&mut view);
-        nothing_runs(&view, &gates, scope).err().unwrap_or_default()
+        nothing_runs(&view, &gates, scope).err().map(|why| why.to_string()).unwrap_or_default()
     }
 
     fn cluster(change: impl FnOnce(&mut View)) -> String {
@@ -291,7 +298,7 @@ mod tests {
         (db.active, db.role, db.on) = (true, "Unpromoted".to_owned(), vec!["paris1".to_owned()]);
         assert_eq!(nothing_runs(&view, &gates, Scope::Cluster), Ok(()));
         view.resources[0].failed = true;
-        let why = nothing_runs(&view, &gates, Scope::Cluster).unwrap_err();
+        let why = nothing_runs(&view, &gates, Scope::Cluster).unwrap_err().to_string();
         assert_eq!(why, "db is Unpromoted on paris1, failed");
     }
 
@@ -319,7 +326,7 @@ mod tests {
     #[test]
     fn an_empty_set_is_proof_only_if_the_level_allows_it() {
         let (ticket, empty) = (Name::new("T").unwrap(), Gates::default());
-        assert!(gates_something(&ticket, &empty, false).unwrap_err().contains("gates nothing"));
+        assert!(gates_something(&ticket, &empty, false).unwrap_err().to_string().contains("gates nothing"));
         assert_eq!(gates_something(&ticket, &empty, true), Ok(()));
         assert_eq!(gates_something(&ticket, &stopped().1, false), Ok(()));
     }

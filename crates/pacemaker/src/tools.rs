@@ -7,13 +7,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rustix::fs::{MemfdFlags, memfd_create};
+use sitegate_backend::on_thread;
 use sitegate_backend::program::OWN_PROGRAM;
-use sitegate_backend::{on_thread, with_causes};
 use sitegate_host::spawn::{Running, SpawnError, base_environment, input};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
 use crate::cib::{Cib, Tickets, Version, parse_tickets, parse_version};
+use crate::error::ToolError;
 use crate::while_armed::{Armed, TIMED_OUT};
 
 /// Where they are, in Debian, in RHEL and in SLES.
@@ -47,29 +48,29 @@ impl Default for Tools {
 
 impl Tools {
     /// The whole CIB, from this node's copy.
-    pub(crate) async fn cib(&self) -> Result<Cib, String> {
+    pub(crate) async fn cib(&self) -> Result<Cib, ToolError> {
         parse_on_thread(self.stdout("cibadmin", &["-Q"]).await?, Cib::parse).await
     }
 
     /// The same from the copy of the node that decides: only what stands there has any effect.
     ///
     /// Pacemaker 3.0.2 deprecates `-N` without a replacement, which is why `check` warns of later series.
-    pub(crate) async fn cib_of(&self, dc: &str) -> Result<Cib, String> {
+    pub(crate) async fn cib_of(&self, dc: &str) -> Result<Cib, ToolError> {
         parse_on_thread(self.stdout("cibadmin", &["-Q", "-N", dc]).await?, Cib::parse).await
     }
 
     /// The name of this node.
-    pub(crate) async fn node(&self) -> Result<String, String> {
+    pub(crate) async fn node(&self) -> Result<String, ToolError> {
         Ok(self.stdout("crm_node", &["-n"]).await?.trim().to_owned())
     }
 
     /// What any change of the CIB raises, in this node's copy.
-    pub(crate) async fn version(&self) -> Result<Version, String> {
+    pub(crate) async fn version(&self) -> Result<Version, ToolError> {
         parse_version(&self.stdout("cibadmin", &["-Q", "-n"]).await?)
     }
 
     /// The states of all tickets, from this node's copy.
-    pub(crate) async fn tickets(&self) -> Result<Tickets, String> {
+    pub(crate) async fn tickets(&self) -> Result<Tickets, ToolError> {
         let output = self.run("cibadmin", &["-Q", "-A", "/cib/status/tickets"], "").await?;
         match output.code {
             Some(NO_SUCH) => Ok(Tickets::new()),
@@ -78,7 +79,12 @@ impl Tools {
     }
 
     /// Merges `xml` into what `xpath` finds, if anything, as long as what `armed` names is armed. False if it finds nothing.
-    pub(crate) async fn modify(&self, xpath: &str, xml: &str, armed: Option<&Armed>) -> Result<bool, String> {
+    pub(crate) async fn modify(
+        &self,
+        xpath: &str,
+        xml: &str,
+        armed: Option<&Armed>,
+    ) -> Result<bool, ToolError> {
         let (tool, arguments) = ("cibadmin", ["-M", "-A", xpath, "-p"]);
         let output = match armed {
             None => self.run(tool, &arguments, xml).await?,
@@ -91,15 +97,13 @@ impl Tools {
         };
         match output.code {
             Some(NO_SUCH) => Ok(false),
-            Some(TIMED_OUT) if armed.is_some() => {
-                Err(format!("{tool} did not answer until a lease was over, and was killed"))
-            }
+            Some(TIMED_OUT) if armed.is_some() => Err(ToolError::LeaseOver(tool)),
             _ => output.success("cibadmin").map(|_| true),
         }
     }
 
     /// The standard output of a tool that has to succeed.
-    pub(crate) async fn stdout(&self, tool: &'static str, arguments: &[&str]) -> Result<String, String> {
+    pub(crate) async fn stdout(&self, tool: &'static str, arguments: &[&str]) -> Result<String, ToolError> {
         self.run(tool, arguments, "").await?.success(tool)
     }
 
@@ -108,7 +112,7 @@ impl Tools {
         tool: &'static str,
         arguments: &[&str],
         stdin: &str,
-    ) -> Result<Output, String> {
+    ) -> Result<Output, ToolError> {
         let argv = [tool].iter().chain(arguments).map(Into::into).collect();
         self.execute(tool, self.directory.join(tool), argv, stdin).await
     }
@@ -120,27 +124,27 @@ impl Tools {
         program: PathBuf,
         argv: Vec<OsString>,
         stdin: &str,
-    ) -> Result<Output, String> {
+    ) -> Result<Output, ToolError> {
         let (stdin, runtime) = (stdin.to_owned(), Handle::current());
-        // Aside, as exec waits for the disk, and no deadline does.
+        // On a thread, as exec waits for the disk, and no deadline does.
         let begun = on_thread("pacemaker", move || {
             let _runtime = runtime.enter();
             begin(&program, &argv, &stdin)
         });
-        let begun = begun.map_err(|error| format!("cannot start a thread: {error}"))?;
+        let begun = begun.map_err(ToolError::thread)?;
         let output = timeout(self.within, begun).await;
-        let output = output.map_err(|_| format!("{tool} cannot be started: the disk does not answer"))?;
-        let output = output.unwrap_or_else(|_| Err(format!("{tool} was not started: this is a bug")))?;
+        let output = output.map_err(|_| ToolError::DiskHangs(tool))?;
+        let output = output.unwrap_or(Err(ToolError::Bug("a tool was not started")))?;
         output.end(tool, self.within).await
     }
 }
 
 impl Output {
-    pub(crate) fn success(self, tool: &str) -> Result<String, String> {
+    pub(crate) fn success(self, tool: &'static str) -> Result<String, ToolError> {
         match self.code {
             Some(0) => Ok(self.out),
-            Some(code) => Err(format!("{tool} exited with code {code}: {}", self.why())),
-            None => Err(format!("{tool} was killed")),
+            Some(code) => Err(ToolError::Exited { tool, code, message: self.why().to_owned() }),
+            None => Err(ToolError::Killed(tool)),
         }
     }
 
@@ -159,8 +163,8 @@ struct ToolRun {
     errors: File,
 }
 
-fn begin(program: &Path, argv: &[OsString], stdin: &str) -> Result<ToolRun, String> {
-    let machine = |error: io::Error| format!("{} cannot be run: {error}", program.display());
+fn begin(program: &Path, argv: &[OsString], stdin: &str) -> Result<ToolRun, ToolError> {
+    let machine = |error: io::Error| ToolError::host(format!("{} cannot be run", program.display()), error);
     let memory = || Ok(File::from(memfd_create("output", MemfdFlags::CLOEXEC)?));
     let (out, errors) = (memory().map_err(machine)?, memory().map_err(machine)?);
     let (for_out, for_errors) = (out.try_clone().map_err(machine)?, errors.try_clone().map_err(machine)?);
@@ -171,26 +175,21 @@ fn begin(program: &Path, argv: &[OsString], stdin: &str) -> Result<ToolRun, Stri
     let stdin = input(stdin.as_bytes()).map_err(machine)?;
     let running = Running::spawn(program, argv, environment, stdin, for_out.into(), for_errors.into());
     let running = running.map_err(|error| match error {
-        SpawnError::Missing(program) => {
-            format!(
-                "{} does not exist: install Pacemaker's command line tools (pacemaker-cli-utils)",
-                program.display()
-            )
-        }
-        error => with_causes(&error),
+        SpawnError::Missing(program) => ToolError::NotInstalled(program),
+        error => ToolError::Spawn(error.into()),
     })?;
     Ok(ToolRun { running: Some(running), runtime: Handle::current(), out, errors })
 }
 
 impl ToolRun {
-    async fn end(mut self, tool: &'static str, within: Duration) -> Result<Output, String> {
+    async fn end(mut self, tool: &'static str, within: Duration) -> Result<Output, ToolError> {
         if let Some(running) = &self.running
             && timeout(within, running.ended()).await.is_err()
         {
-            return Err(format!("{tool} did not answer within {} ms", within.as_millis()));
+            return Err(ToolError::TimedOut { tool, within });
         }
         let status = self.running.take().map(Running::reap).transpose();
-        let status = status.map_err(|error| format!("{tool}: {error}"))?;
+        let status = status.map_err(|error| ToolError::host(tool, error))?;
         let code = status.and_then(|status| status.code());
         Ok(Output { code, out: read(&mut self.out, tool)?, errors: read(&mut self.errors, tool)? })
     }
@@ -205,11 +204,11 @@ impl Drop for ToolRun {
     }
 }
 
-fn read(from: &mut File, tool: &str) -> Result<String, String> {
-    let wrong = |error: io::Error| format!("what {tool} says cannot be read: {error}");
+fn read(from: &mut File, tool: &'static str) -> Result<String, ToolError> {
+    let wrong = |error: io::Error| ToolError::host(format!("what {tool} says cannot be read"), error);
     let length = from.metadata().map_err(wrong)?.len();
     if length > BYTES_MAX {
-        return Err(format!("{tool} says more than {BYTES_MAX} bytes"));
+        return Err(ToolError::TooLong { tool, bytes_max: BYTES_MAX });
     }
     from.rewind().map_err(wrong)?;
     let mut text = String::new();
@@ -220,11 +219,10 @@ fn read(from: &mut File, tool: &str) -> Result<String, String> {
 /// Parses what a tool has said, on a thread of its own: a large cluster takes some ten milliseconds, for which no deadline waits.
 pub(crate) async fn parse_on_thread<T: Send + 'static>(
     output: String,
-    parse: fn(&str) -> Result<T, String>,
-) -> Result<T, String> {
-    let parsed = on_thread("pacemaker", move || parse(&output))
-        .map_err(|error| format!("cannot start a thread: {error}"))?;
-    parsed.await.unwrap_or_else(|_| Err("what Pacemaker says was misunderstood: this is a bug".to_owned()))
+    parse: fn(&str) -> Result<T, ToolError>,
+) -> Result<T, ToolError> {
+    let parsed = on_thread("pacemaker", move || parse(&output)).map_err(ToolError::thread)?;
+    parsed.await.unwrap_or(Err(ToolError::Bug("what Pacemaker says was misunderstood")))
 }
 
 #[cfg(test)]
@@ -234,7 +232,7 @@ mod tests {
     use super::*;
 
     /// Real tools are in the lab; these end in ways that take a broken cluster there.
-    async fn tickets(body: &str) -> Result<Tickets, String> {
+    async fn tickets(body: &str) -> Result<Tickets, ToolError> {
         let dir = tempfile::tempdir().unwrap();
         programs::script(&dir.path().join("cibadmin"), body);
         let tools = Tools { directory: dir.path().to_path_buf(), within: Duration::from_secs(30) };
@@ -245,11 +243,12 @@ mod tests {
     async fn a_tool_that_fails_says_why() {
         assert_eq!(tickets("exit 105").await.unwrap(), Tickets::new());
         assert!(tickets("echo '<tickets>'").await.is_err());
-        let refused = tickets("echo first; echo 'Connection refused' >&2; exit 102").await.unwrap_err();
+        let refused =
+            tickets("echo first; echo 'Connection refused' >&2; exit 102").await.unwrap_err().to_string();
         assert_eq!(refused, "cibadmin exited with code 102: Connection refused");
-        assert_eq!(tickets("kill -9 $$").await.unwrap_err(), "cibadmin was killed");
+        assert_eq!(tickets("kill -9 $$").await.unwrap_err().to_string(), "cibadmin was killed");
         let nowhere = Tools { directory: "/nowhere".into(), within: WITHIN };
-        assert!(nowhere.cib().await.unwrap_err().contains("install"));
+        assert!(nowhere.cib().await.unwrap_err().to_string().contains("install"));
     }
 
     #[tokio::test]
@@ -258,7 +257,7 @@ mod tests {
         let pid = dir.path().join("pid");
         programs::script(&dir.path().join("cibadmin"), &format!("echo $$ > {}; sleep 1000", pid.display()));
         let tools = Tools { directory: dir.path().to_path_buf(), within: Duration::from_secs(1) };
-        assert!(tools.cib().await.unwrap_err().contains("did not answer within 1000 ms"));
+        assert!(tools.cib().await.unwrap_err().to_string().contains("did not answer within 1000 ms"));
         let pid: u32 = std::fs::read_to_string(&pid).unwrap().trim().parse().unwrap();
         let ended = async {
             while std::path::Path::new(&format!("/proc/{pid}")).exists() {

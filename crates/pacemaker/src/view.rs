@@ -8,6 +8,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::try_join;
 
 use crate::cib::{Cib, Epoch, parse_version};
+use crate::error::{ToolError, Unproven};
 use crate::gates::Gates;
 use crate::tools::{Tools, parse_on_thread};
 use crate::turns::Turns;
@@ -57,13 +58,13 @@ impl View {
     /// Looks. What this node sees must be what the DC sees, before the DC is asked whether it is idle and afterwards, and it must be idle before
     /// the status is read and after it: then no start is under way that was decided earlier. The history alone does not tell
     /// (`record-pending=false`).
-    pub(crate) async fn take(tools: &Tools) -> Result<Self, String> {
+    pub(crate) async fn take(tools: &Tools) -> Result<Self, ToolError> {
         let (here, cib) = try_join!(tools.node(), tools.cib())?;
-        let dc = cib.dc.clone().ok_or("the cluster has no designated controller (DC) now")?;
-        let mut busy = tools.why_unsettled(&dc, cib.epoch).await?;
-        let (members, resources) = parse_on_thread(tools.status().await?, parse).await?;
+        let dc = cib.dc.clone().ok_or(ToolError::NoController)?;
+        let mut busy = why_unsettled(tools, &dc, cib.epoch).await?;
+        let (members, resources) = parse_on_thread(status(tools).await?, parse).await?;
         if busy.is_none() {
-            busy = tools.why_unsettled(&dc, cib.epoch).await?;
+            busy = why_unsettled(tools, &dc, cib.epoch).await?;
         }
         Ok(Self { here, cib, busy, members, resources })
     }
@@ -79,45 +80,45 @@ impl View {
     }
 
     /// Fails if a constraint names `ticket` and its resources are not known.
-    pub(crate) fn understands(&self, ticket: &Name) -> Result<(), String> {
+    pub(crate) fn understands(&self, ticket: &Name) -> Result<(), Unproven> {
         let mut constraints =
             self.cib.gated.get(ticket.as_str()).into_iter().flat_map(|gated| &gated.constraints);
         let unresolved =
             constraints.find_map(|constraint| Some((&constraint.id, constraint.unresolved.as_ref()?)));
-        unresolved.map_or(Ok(()), |(id, why)| Err(format!("cannot tell what constraint {id} gates: {why}")))
+        unresolved.map_or(Ok(()), |(id, why)| {
+            Err(Unproven::Unresolved { constraint: id.clone(), why: why.clone() })
+        })
     }
 }
 
-impl Tools {
-    /// A revoke raises the epoch, so a DC with the same one has it.
-    async fn why_unsettled(&self, dc: &str, epoch: Epoch) -> Result<Option<String>, String> {
-        let of_dc = self.stdout("cibadmin", &["-Q", "-n", "-N", dc]).await?;
-        if parse_version(&of_dc)?.0 != epoch {
-            return Ok(Some("the configuration has just changed".to_owned()));
-        }
-        let state = self.stdout("crmadmin", &["-S", dc]).await?;
-        Ok((!state.contains("S_IDLE")).then(|| format!("the DC is busy: {}", state.trim())))
+/// A revoke raises the epoch, so a DC with the same one has it.
+async fn why_unsettled(tools: &Tools, dc: &str, epoch: Epoch) -> Result<Option<String>, ToolError> {
+    let of_dc = tools.stdout("cibadmin", &["-Q", "-n", "-N", dc]).await?;
+    if parse_version(&of_dc)?.0 != epoch {
+        return Ok(Some("the configuration has just changed".to_owned()));
     }
-
-    async fn status(&self) -> Result<String, String> {
-        let what = ["-1", "-r", "--output-as=xml", "--include=none,nodes,resources"];
-        self.stdout("crm_mon", &what).await
-    }
+    let state = tools.stdout("crmadmin", &["-S", dc]).await?;
+    Ok((!state.contains("S_IDLE")).then(|| format!("the DC is busy: {}", state.trim())))
 }
 
-fn parse(text: &str) -> Result<(Vec<Member>, Vec<Resource>), String> {
+async fn status(tools: &Tools) -> Result<String, ToolError> {
+    let what = ["-1", "-r", "--output-as=xml", "--include=none,nodes,resources"];
+    tools.stdout("crm_mon", &what).await
+}
+
+fn parse(text: &str) -> Result<(Vec<Member>, Vec<Resource>), ToolError> {
     let document =
-        xml::document(text, NODES_MAX).map_err(|why| format!("crm_mon cannot be understood: {why}"))?;
+        xml::document(text, NODES_MAX).map_err(|why| ToolError::Xml("crm_mon cannot be understood", why))?;
     let root = document.root_element();
     let is = |node: Node<'_, '_>, attribute: &str| match node.attribute(attribute) {
         Some("true") => Ok(true),
         Some("false") => Ok(false),
         // The only one that crm_mon's schema has as optional.
         None if attribute == "blocked" => Ok(false),
-        _ => Err(format!(
-            "crm_mon cannot be understood: `{attribute}` of a {} is neither true nor false",
-            node.tag_name().name()
-        )),
+        _ => Err(ToolError::NotBoolean {
+            attribute: attribute.to_owned(),
+            element: node.tag_name().name().to_owned(),
+        }),
     };
     let name = |node: Node<'_, '_>, attribute: &str| node.attribute(attribute).unwrap_or_default().to_owned();
     let under = |tag: &'static str| root.children().filter(move |node| node.has_tag_name(tag));
@@ -149,11 +150,11 @@ fn parse(text: &str) -> Result<(Vec<Member>, Vec<Resource>), String> {
             on: node.children().filter_map(|on| Some(on.attribute("name")?.to_owned())).collect(),
         })
     });
-    Ok((members.collect::<Result<_, String>>()?, resources.collect::<Result<_, String>>()?))
+    Ok((members.collect::<Result<_, ToolError>>()?, resources.collect::<Result<_, ToolError>>()?))
 }
 
 /// What came of a look.
-pub(crate) type Viewed = Result<Arc<View>, String>;
+pub(crate) type Viewed = Result<Arc<View>, ToolError>;
 
 /// Looks for all who ask: one look at a time as long as none hangs, begun after it was asked for.
 #[derive(Clone, Debug)]
@@ -192,7 +193,7 @@ impl Viewer {
 
     pub(crate) async fn look(&self) -> Viewed {
         let (answer, seen) = oneshot::channel();
-        let gone = || "the task that looks at Pacemaker has ended: this is a bug".to_owned();
+        let gone = || ToolError::Bug("the task that looks at Pacemaker has ended");
         self.asked.send(answer).await.map_err(|_| gone())?;
         seen.await.unwrap_or_else(|_| Err(gone()))
     }
@@ -216,7 +217,12 @@ mod tests {
     #[test]
     fn a_state_that_is_missing_or_unknown_is_an_error() {
         for (known, unknown) in [(" active=\"true\"", ""), ("unclean=\"false\"", "unclean=\"maybe\"")] {
-            assert!(parse(&STATUS.replace(known, unknown)).unwrap_err().contains("neither true nor false"));
+            assert!(
+                parse(&STATUS.replace(known, unknown))
+                    .unwrap_err()
+                    .to_string()
+                    .contains("neither true nor false")
+            );
         }
     }
 
@@ -226,6 +232,6 @@ mod tests {
         view.cib = Cib::parse(crate::fixture::CIB).unwrap();
         assert_eq!(view.understands(&ticket), Ok(()));
         view.cib = Cib::parse(&crate::fixture::CIB.replace("rsc=\"mytag\"", "rsc=\"gone\"")).unwrap();
-        assert!(view.understands(&ticket).unwrap_err().contains("constraint s3"));
+        assert!(view.understands(&ticket).unwrap_err().to_string().contains("constraint s3"));
     }
 }

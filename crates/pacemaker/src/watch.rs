@@ -15,14 +15,15 @@ use tracing::{error, info, warn};
 
 use crate::change::{Change, What};
 use crate::cib::{Tickets, Version};
+use crate::error::WriteError;
 use crate::gates::Gates;
 use crate::reconcile::{Known, Stray, forgotten, judge, taken};
 use crate::tools::Tools;
 use crate::writer::{Unwritten, Writer, Written, expires_at, read_leases};
 
 const EVERY: Duration = Duration::from_secs(1);
-/// `expires` in the CIB is for people and for tools that show it. It is told anew when less than this is left, but not more often: each write
-/// has Pacemaker think anew.
+/// `expires` in the CIB is for people and for tools that show it. It is told again when less than this is left, but not more often: each write
+/// has Pacemaker think again.
 const RENEW_AT: Duration = Duration::from_secs(10);
 
 /// Says what is known here.
@@ -82,7 +83,7 @@ struct Watcher {
     /// When leases were told last.
     renewed: Option<Instant>,
     /// Why Pacemaker cannot be asked, so that it is logged once.
-    trouble: Option<String>,
+    trouble: Option<WriteError>,
 }
 
 impl Watcher {
@@ -100,7 +101,7 @@ impl Watcher {
         }
     }
 
-    async fn look_if_changed(&mut self, watched: &Receiver<Known>) -> Result<(), String> {
+    async fn look_if_changed(&mut self, watched: &Receiver<Known>) -> Result<(), WriteError> {
         let (version, changes) = (self.tools.version().await?, watched.borrow().changes);
         let soon = unix_ms() / 1000 + RENEW_AT.as_secs();
         if self
@@ -116,7 +117,7 @@ impl Watcher {
     }
 
     /// Gives when what is told of a lease is over first.
-    async fn look(&mut self, watched: &Receiver<Known>) -> Result<u64, String> {
+    async fn look(&mut self, watched: &Receiver<Known>) -> Result<u64, WriteError> {
         let states = self.tools.tickets().await?;
         // Read after the CIB: what was granted there by then is open here by now, if it is ours.
         let known = watched.borrow().clone();
@@ -164,7 +165,11 @@ impl Watcher {
     }
 
     /// Has the cluster go on with what was started, after it has lost its memory.
-    async fn grant_again(&self, forgotten: Vec<(Name, Name, Token)>, known: &Known) -> Result<(), String> {
+    async fn grant_again(
+        &self,
+        forgotten: Vec<(Name, Name, Token)>,
+        known: &Known,
+    ) -> Result<(), WriteError> {
         let leases = read_leases(&self.leases).await?;
         let is_started = |resource: &Name, token: Token| {
             let lease = leases.get(resource).filter(|lease| lease.token == token);
@@ -193,7 +198,7 @@ impl Watcher {
     }
 
     /// Says of all that is armed here that it is.
-    async fn confirm(&self, known: &Known, states: &Tickets) -> Result<(), String> {
+    async fn confirm(&self, known: &Known, states: &Tickets) -> Result<(), WriteError> {
         let me = self.tools.node().await?;
         let mut writes = JoinSet::new();
         for (resource, token) in &known.open {
@@ -214,7 +219,7 @@ impl Watcher {
     }
 
     /// Tells until when the leases are good now, if any is about to seem over.
-    async fn renew(&mut self, held: &[(Name, Change, u64)]) -> Result<(), String> {
+    async fn renew(&mut self, held: &[(Name, Change, u64)]) -> Result<(), WriteError> {
         let soon = unix_ms() / 1000 + RENEW_AT.as_secs();
         let is_due = held.iter().any(|(.., expires)| *expires < soon);
         if !is_due || self.renewed.is_some_and(|at| at.elapsed() < RENEW_AT) {
@@ -236,7 +241,7 @@ impl Watcher {
         Ok(())
     }
 
-    fn log_trouble(&mut self, trouble: Option<String>) {
+    fn log_trouble(&mut self, trouble: Option<WriteError>) {
         match (&self.trouble, &trouble) {
             (None, Some(why)) => {
                 warn!("cannot see whether tickets are granted in Pacemaker's CIB without sitegate: {why}");

@@ -18,6 +18,7 @@ use tokio::time::sleep;
 
 use crate::change::{Change, What, write};
 use crate::cib::Cib;
+use crate::error::{ToolError, WriteError};
 use crate::tools::Tools;
 use crate::turns::Turns;
 use crate::while_armed::Armed;
@@ -28,7 +29,7 @@ const GATHER: Duration = Duration::from_millis(20);
 const GATHERS_MAX: u32 = 10;
 /// About the most bytes in one write, before what it gates is filled in, so that it stays below the 128 KiB that Pacemaker's daemons send uncompressed: a thousand revokes.
 const BYTES_MAX: usize = 100 * 1024;
-/// How often a write is tried anew at once because another node's was faster.
+/// How often a write is tried again at once because another node's was faster.
 const TRIES: u32 = 5;
 /// How many writes may hang before others have to wait.
 const WRITES_AT_ONCE: usize = 8;
@@ -44,12 +45,12 @@ pub(crate) enum Written {
 }
 
 /// Why a change was not written.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub(crate) enum Unwritten {
     /// It must not be any more: something later has happened.
     Barred(String),
     /// It could not be, this time.
-    Failed(String),
+    Failed(WriteError),
 }
 
 /// Something to write, and who waits for it.
@@ -97,8 +98,7 @@ impl Writer {
     /// Writes `change` on its condition, and only while `armed`, if that is given, is armed under its token. A grant is read back.
     pub(crate) async fn write(&self, change: Change, armed: Option<&Name>) -> Result<Written, Unwritten> {
         let (answer, written) = oneshot::channel();
-        let gone =
-            || Unwritten::Failed("the task that writes to Pacemaker has ended: this is a bug".to_owned());
+        let gone = || Unwritten::Failed(ToolError::Bug("the task that writes to Pacemaker has ended").into());
         let wanted = Request { change, armed: armed.cloned(), answer };
         self.wanted.send(wanted).await.map_err(|_| gone())?;
         written.await.unwrap_or_else(|_| Err(gone()))
@@ -136,16 +136,16 @@ impl BatchWriter {
                 return;
             }
         }
-        refuse(batch, &Unwritten::Failed("the CIB changed again before each attempt to write".to_owned()));
+        refuse(batch, &Unwritten::Failed(WriteError::Conflict));
     }
 
-    /// Gives back what has to be tried anew: another write has come between.
+    /// Gives back what has to be tried again: another write has come between.
     async fn try_to_write(&self, batch: Vec<Request>) -> Vec<Request> {
         // Who has given up is not waited for.
         let batch: Vec<Request> = batch.into_iter().filter(|wanted| !wanted.answer.is_closed()).collect();
         let cib = match self.tools.cib().await {
             Ok(cib) => cib,
-            Err(why) => return refuse(batch, &Unwritten::Failed(why)),
+            Err(why) => return refuse(batch, &Unwritten::Failed(why.into())),
         };
         let mut batch = self.still_wanted(batch, &cib).await;
         let changes: Vec<Change> = batch.iter().map(|wanted| wanted.change.clone()).collect();
@@ -158,9 +158,9 @@ impl BatchWriter {
             write(&changes, cib.mark.as_deref(), cib.epoch.1, &mark, now / 1000, &self.cfg_name);
         let armed = armed(&batch).map(|all| Armed { leases: self.leases.clone(), all });
         let written = tokio::select! {
-            written = self.tools.modify(&xpath, &xml, armed.as_ref()) => written,
+            written = self.tools.modify(&xpath, &xml, armed.as_ref()) => written.map_err(WriteError::Tool),
             // A fence has begun: what is on its way to Pacemaker must not arrive after it.
-            () = given_up(&mut batch) => Err("another grant of the same write was given up".to_owned()),
+            () = given_up(&mut batch) => Err(WriteError::BatchCancelled),
         };
         match written {
             Ok(true) => self.read_back(batch, cib.dc.as_deref()).await,
@@ -196,9 +196,7 @@ impl BatchWriter {
             if let What::Grant { .. } = one.change.what
                 && let Some(node) = self.unarmed(cib, &me, &one.change)
             {
-                let why = format!(
-                    "node {node} is online and does not keep the deadline yet: does sitegate-deputy run there?"
-                );
+                let why = WriteError::NodeUnarmed(node.clone());
                 refuse([one], &Unwritten::Failed(why));
                 continue;
             }
@@ -230,12 +228,12 @@ impl BatchWriter {
         let grants = batch.iter().any(|wanted| matches!(wanted.change.what, What::Grant { .. }));
         let cib = match dc {
             Some(dc) if grants => self.tools.cib_of(dc).await.map(Some),
-            None if grants => Err("the cluster has no designated controller (DC) now".to_owned()),
+            None if grants => Err(ToolError::NoController),
             _ => Ok(None),
         };
         for Request { change, answer, .. } in batch {
             let result = match (&change.what, &cib) {
-                (What::Grant { .. }, Err(why)) => Err(Unwritten::Failed(why.clone())),
+                (What::Grant { .. }, Err(why)) => Err(Unwritten::Failed(why.clone().into())),
                 (What::Grant { .. }, Ok(Some(cib))) => is_granted(cib, &change).map_err(Unwritten::Failed),
                 _ => Ok(()),
             };
@@ -263,15 +261,15 @@ async fn given_up(batch: &mut [Request]) {
     .await;
 }
 
-/// The leases of this boot, read aside.
-pub(crate) async fn read_leases(path: &Path) -> Result<Leases, String> {
+/// The leases of this boot, read on a thread of their own.
+pub(crate) async fn read_leases(path: &Path) -> Result<Leases, ToolError> {
     let path = path.to_path_buf();
     let read = on_thread("pacemaker", move || {
-        let boot = boot_id().map_err(|error| format!("cannot read the boot id: {error}"))?;
-        leases::read(&path, &boot).map_err(|error| format!("cannot read the leases: {error}"))
+        let boot = boot_id().map_err(|error| ToolError::host("cannot read the boot id", error))?;
+        leases::read(&path, &boot).map_err(|error| ToolError::host("cannot read the leases", error))
     });
-    let read = read.map_err(|error| format!("cannot start a thread: {error}"))?;
-    read.await.unwrap_or_else(|_| Err("the leases were not read: this is a bug".to_owned()))
+    let read = read.map_err(ToolError::thread)?;
+    read.await.unwrap_or(Err(ToolError::Bug("the leases were not read")))
 }
 
 /// When a lease is over, in Unix seconds, as far as it is known now.
@@ -279,14 +277,14 @@ pub(crate) fn expires_at(lease: &Lease) -> u64 {
     (unix_ms() + lease.deadline.remaining(leases::now()).as_nanos() / 1_000_000) / 1000
 }
 
-fn is_granted(cib: &Cib, change: &Change) -> Result<(), String> {
+fn is_granted(cib: &Cib, change: &Change) -> Result<(), WriteError> {
     let state = cib.tickets.get(change.ticket.as_str());
     if !cib.has_quorum {
-        Err("this part of the cluster has no quorum: nothing would start".to_owned())
+        Err(WriteError::NoQuorum)
     } else if state.is_some_and(|state| state.granted && state.token == Some(change.token.0)) {
         Ok(())
     } else {
-        Err("cibadmin reported success, but the CIB does not have the grant".to_owned())
+        Err(WriteError::Lost)
     }
 }
 

@@ -5,14 +5,22 @@ use roxmltree::{Document, ParsingOptions};
 /// How deep elements may lie: twice as deep as the deepest that fence agents and Pacemaker write.
 const DEPTH_MAX: usize = 32;
 
+/// Why a document cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum XmlError {
+    /// It could exhaust the parser's stack.
+    #[error("elements lie deeper than {DEPTH_MAX}")]
+    TooDeep,
+    /// It is not well formed, has a DTD, or is too large.
+    #[error("{0}")]
+    Syntax(roxmltree::Error),
+}
+
 /// A document of at most `nodes_max` elements, attributes and texts, so that a million bytes do not become a hundred millions.
-///
-/// # Errors
-/// Why it cannot be used, as a sentence.
-pub fn document(text: &str, nodes_max: u32) -> Result<Document<'_>, String> {
+pub fn document(text: &str, nodes_max: u32) -> Result<Document<'_>, XmlError> {
     shallow(text)?;
     let options = ParsingOptions { allow_dtd: false, nodes_limit: nodes_max, ..ParsingOptions::default() };
-    Document::parse_with_options(text, options).map_err(|error| error.to_string())
+    Document::parse_with_options(text, options).map_err(XmlError::Syntax)
 }
 
 /// `text` as the value of an attribute in double quotes.
@@ -21,7 +29,7 @@ pub fn escaped(text: &str) -> String {
 }
 
 /// The parser calls itself for each element in an element: nothing is parsed that could exhaust the stack.
-fn shallow(text: &str) -> Result<(), String> {
+fn shallow(text: &str) -> Result<(), XmlError> {
     let (mut depth, mut rest) = (0_usize, text);
     while let Some((_, markup)) = rest.split_once('<') {
         let opaque = OPAQUE.iter().find_map(|(open, close)| Some((markup.strip_prefix(open)?, close)));
@@ -37,7 +45,7 @@ fn shallow(text: &str) -> Result<(), String> {
             depth += 1;
         }
         if depth > DEPTH_MAX {
-            return Err(format!("elements lie deeper than {DEPTH_MAX}"));
+            return Err(XmlError::TooDeep);
         }
     }
     Ok(())
@@ -86,7 +94,10 @@ mod tests {
         ] {
             let nested = |depth| open.repeat(depth) + &"</a>".repeat(depth);
             assert_eq!(document(&nested(DEPTH_MAX), 1000).err(), None, "{open}");
-            assert!(document(&nested(DEPTH_MAX + 1), 1000).unwrap_err().contains("deeper"), "{open}");
+            assert!(
+                document(&nested(DEPTH_MAX + 1), 1000).unwrap_err().to_string().contains("deeper"),
+                "{open}"
+            );
         }
     }
 }

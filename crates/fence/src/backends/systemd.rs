@@ -12,6 +12,7 @@ use std::process::ExitCode;
 mod call;
 mod check;
 mod defects;
+mod error;
 mod groups;
 mod inspect;
 mod ledger;

@@ -60,7 +60,7 @@ pub(super) struct Job {
     /// How long it may take, which is how long it is waited for here too.
     pub(super) within: Duration,
     pub(super) keeper: PathBuf,
-    /// The errand's arguments.
+    /// The invocation's arguments.
     pub(super) arguments: Vec<OsString>,
     /// Where it is to go, which may have to be made.
     pub(super) group: Option<Cgroup>,

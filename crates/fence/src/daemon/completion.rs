@@ -9,7 +9,7 @@ use sitegate_host::process::Process;
 use sitegate_sans_io::fence::End;
 use tokio::sync::mpsc;
 
-use super::joined::JoinError;
+use super::joined::NotJoined;
 use super::requester::Requester;
 
 /// How many ends of programs and kills may wait for the loop, which takes all that wait in one turn. Whoever comes to a full
@@ -26,7 +26,7 @@ pub(super) enum Completion {
     /// Something was observed in a cluster.
     Cluster(ClusterEvent),
     /// The end of moving a process in.
-    Joined(Joining, Result<(), JoinError>),
+    Joined(Joining, Result<(), NotJoined>),
     /// The end of a test.
     Tested(Requester, Vec<TestedResource>),
     /// Answers to these readers are written down.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use sitegate_backend::cluster::ClusterEvent;
 use sitegate_backend::program::Environment;
-use sitegate_backend::{leases, on_thread};
+use sitegate_backend::{leases, on_thread, with_causes};
 use sitegate_deadman::{Leases, Order, State};
 use sitegate_fence_client::request::{Reply, Request, event_line, reloaded_line, reply_line};
 use sitegate_fence_client::status::{Extended, Joined, NotExtended, ResourceState, TestedResource};
@@ -15,7 +15,6 @@ use sitegate_fence_client::wire::{
 };
 use sitegate_fence_config::Config;
 use sitegate_host::few::few;
-
 use sitegate_host::reload::{self as reload, Allowance, Changes, Outcome, Report};
 use sitegate_sans_io::fence::{ClientId, End, FenceAction, FenceReply};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -28,7 +27,7 @@ use super::clusters::Clusters;
 use super::completion::{Completion, Joining, tell};
 use super::connection::FromClient;
 use super::history::{History, is_news};
-use super::joined::{JoinError, JoinedProcesses, killable};
+use super::joined::{JoinedProcesses, NotJoined, killable};
 use super::machine::{Machine, Switches};
 use super::open_files::raise_open_files;
 use super::plan_test::test_plans;
@@ -88,7 +87,7 @@ impl Core {
         pump::is_idle(&self.pump)
     }
 
-    /// Whether it is to take its other part now, in the next process.
+    /// Whether it is to take its other role now, in the next process.
     pub(super) fn must_reexec(&self) -> bool {
         self.machine.role.next.is_some() && self.pump.is_settled()
     }
@@ -368,7 +367,7 @@ impl Core {
             Request::Arm { resource, token, deadline, incarnation } => {
                 self.hold_strike(&resource);
                 if let Err(why) = self.watchdog.ensure_running() {
-                    let why = format!("nothing can be armed without the watchdog: {why}");
+                    let why = format!("nothing can be armed without the watchdog: {}", with_causes(&why));
                     return self.reply(requester, &Reply::Error { why });
                 }
                 let requester =
@@ -640,35 +639,35 @@ impl Core {
         tokio::spawn(async move {
             let Joining { resource, process, .. } = joining.clone();
             let moved = match on_thread("join", move || containment.move_in(&resource, process)) {
-                Ok(moved) => moved.await.map_or(Ok(()), |moved| moved.map_err(JoinError::containment)),
-                Err(error) => Err(JoinError::Thread(error)),
+                Ok(moved) => moved.await.map_or(Ok(()), |moved| moved.map_err(NotJoined::Containment)),
+                Err(error) => Err(NotJoined::Thread(error)),
             };
             tell(&done, Completion::Joined(joining, moved)).await;
         });
     }
 
     /// Makes sure that a fence that begins from now on kills whoever asks.
-    fn register(&self, requester: Requester, resource: Name) -> Result<Joining, JoinError> {
+    fn register(&self, requester: Requester, resource: Name) -> Result<Joining, NotJoined> {
         // Gone: nobody hears the answer.
         let connected = self.clients.get(requester.client).ok_or(Refusal::NotArmed)?;
         let Peer { uid, process, .. } = connected.peer;
         if connected.joining {
             // There is one process to a connection; a flood of these makes no flood of threads.
-            return Err(JoinError::Busy);
+            return Err(NotJoined::Busy);
         }
         let configured = self.plans.config.resources.get(&resource).ok_or(Refusal::UnknownResource)?;
         if !configured.join.as_ref().is_some_and(|join| join.uid.contains(&uid)) {
             return Err(Refusal::NotAllowed { uid }.into());
         }
         let (token, _) = self.valid_lease(&resource)?;
-        let process = process.ok_or(JoinError::Invisible)?;
+        let process = process.ok_or(NotJoined::Invisible)?;
         let process = killable(process, uid)?;
         let taken = self.runs.programs.containment.register(&resource, process);
-        let new = taken.map_err(JoinError::containment)?;
+        let new = taken.map_err(NotJoined::Containment)?;
         Ok(Joining { requester, resource, process, new, token })
     }
 
-    pub(super) fn joined(&mut self, joining: Joining, moved: Result<(), JoinError>) {
+    pub(super) fn joined(&mut self, joining: Joining, moved: Result<(), NotJoined>) {
         let Joining { requester, resource, process, new, token } = joining;
         if let Some(connected) = self.clients.get_mut(requester.client) {
             connected.joining = false;

@@ -2,12 +2,14 @@
 
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use sitegate_host::durable::DurableError;
 use sitegate_host::lock::LockError;
 use sitegate_host::spawn::KernelError;
 
 use crate::containment::ContainmentError;
+use crate::watchdog::device::WatchdogError;
 
 /// Why the daemon could not start, or could not go on.
 #[derive(Debug, thiserror::Error)]
@@ -25,11 +27,8 @@ pub enum DaemonError {
     #[error(transparent)]
     Kernel(#[from] KernelError),
     /// The watchdog cannot be used.
-    #[error("{why}")]
-    Watchdog {
-        /// Why.
-        why: String,
-    },
+    #[error(transparent)]
+    Watchdog(Arc<WatchdogError>),
     /// The socket cannot be made.
     #[error("cannot listen on {}", path.display())]
     Socket {

@@ -1,7 +1,6 @@
 //! Processes that join a resource: which may, and how they are ended when the resource is stopped.
 
 use std::collections::BTreeSet;
-use std::error::Error;
 use std::io;
 use std::time::{Duration, Instant};
 
@@ -11,9 +10,11 @@ use sitegate_fence_client::wire::Refusal;
 use sitegate_host::process::{self, Process};
 use tracing::warn;
 
+use crate::containment::JoinError;
+
 /// Why a process does not join.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum JoinError {
+pub(super) enum NotJoined {
     #[error("{0}")]
     Refused(Refusal),
     #[error("it is joining already")]
@@ -32,43 +33,37 @@ pub(super) enum JoinError {
     Hold(io::Error),
     #[error("cannot start a thread: {0}")]
     Thread(io::Error),
-    #[error("{}", with_causes(&**.0))]
-    Containment(Box<dyn Error + Send + Sync>),
+    #[error("{}", with_causes(.0))]
+    Containment(JoinError),
 }
 
-impl JoinError {
-    pub(super) fn containment(error: impl Error + Send + Sync + 'static) -> Self {
-        Self::Containment(Box::new(error))
-    }
-}
-
-impl From<Refusal> for JoinError {
+impl From<Refusal> for NotJoined {
     fn from(refusal: Refusal) -> Self {
         Self::Refused(refusal)
     }
 }
 
-impl From<JoinError> for Reply {
-    fn from(error: JoinError) -> Self {
+impl From<NotJoined> for Reply {
+    fn from(error: NotJoined) -> Self {
         match error {
-            JoinError::Refused(refusal) => Self::refused(refusal),
+            NotJoined::Refused(refusal) => Self::refused(refusal),
             error => Self::Error { why: format!("the process cannot join: {error}") },
         }
     }
 }
 
 /// The process, if it is still the one that connected and can be killed from here.
-pub(super) fn killable(process: Process, uid: u32) -> Result<Process, JoinError> {
+pub(super) fn killable(process: Process, uid: u32) -> Result<Process, NotJoined> {
     // Held, so that nobody else can get its pid while it is checked.
-    let _held = process::hold(process).map_err(JoinError::Hold)?.ok_or(JoinError::Ended)?;
+    let _held = process::hold(process).map_err(NotJoined::Hold)?.ok_or(NotJoined::Ended)?;
     if process::user(process.pid) != Some(uid) {
-        return Err(JoinError::OtherUser);
+        return Err(NotJoined::OtherUser);
     }
     if !process::may_signal(process.pid) {
-        return Err(JoinError::Unkillable);
+        return Err(NotJoined::Unkillable);
     }
     if process::is_above_us(process.pid) {
-        return Err(JoinError::Ancestor);
+        return Err(NotJoined::Ancestor);
     }
     Ok(process)
 }

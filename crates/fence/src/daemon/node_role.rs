@@ -87,7 +87,7 @@ impl NodeRole {
         }
     }
 
-    /// Starts anew with the other part. Comes back only if that fails.
+    /// Starts again with the other role. Comes back only if that fails.
     pub(super) fn change(&self) {
         let Some(seat) = self.next else { return };
         let file = self.runtime_dir.join(SEAT_FILE);

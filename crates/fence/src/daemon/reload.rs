@@ -18,7 +18,7 @@ use super::access::Access;
 use super::core::Core;
 use super::plans::NeedsRestart;
 
-/// Reads the file again, aside: it may lie on a file system that hangs, and fencing must not wait for that.
+/// Reads the file again on a thread of its own: it may lie on a file system that hangs, and fencing must not wait for that.
 #[derive(Debug)]
 pub(super) struct Reread {
     path: PathBuf,
@@ -159,7 +159,7 @@ fn read(path: &Path, backends: &Registry) -> Result<Config, ReloadError> {
     if problems.is_empty() { Ok(config) } else { Err(ReloadError::Unusable(problems)) }
 }
 
-/// Looks for what is wrong with the configuration that was started with, aside: nothing waits for that, and it only warns.
+/// Looks for what is wrong with the configuration that was started with on a thread of its own: nothing waits for that, and it only warns.
 pub(super) fn look_for_findings(config: &Config, path: &Path) {
     let (config, path) = (config.clone(), path.to_path_buf());
     let looking = on_thread("findings", move || {

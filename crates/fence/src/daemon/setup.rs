@@ -91,7 +91,7 @@ pub(super) fn set_up(
     raise_open_files(config);
     let (kill_within, places) = (for_sweeper(config.kill_within), Places::default());
     let programs = Programs { containment, leases: leases_file.clone(), kill_within, places };
-    programs.follow_inherited();
+    crate::programs::follow_inherited(programs.containment.clone());
     let thread = || DaemonError::machine("start a thread");
     let store = Store::start(journal).map_err(thread())?;
     let publisher = Publisher::start(leases_file.clone(), boot_id.clone()).map_err(thread())?;
@@ -127,7 +127,7 @@ pub(super) fn set_up(
         plans,
     };
     if core.is_idle() {
-        core.watchdog.try_out().map_err(|why| DaemonError::Watchdog { why })?;
+        core.watchdog.try_out().map_err(DaemonError::Watchdog)?;
     }
     core.resume_watchdog(&leases);
     core.clusters.set_site(core.site.get().as_ref());

@@ -20,24 +20,20 @@ use sitegate_host::sweep::MARK_VARIABLE;
 use tokio::net::unix::pipe;
 use tracing::warn;
 
-use super::Programs;
 use crate::containment::Containment;
 use crate::keeper::{Invocation, PROCESS_NAME};
 
-impl Programs {
-    /// Logs that output from now on. Searches on a thread, because reading /proc can hang.
-    pub(crate) fn follow_inherited(&self) {
-        let containment = self.containment.clone();
-        let search = on_thread("keepers", move || inherited(&containment));
-        tokio::spawn(async move {
-            match async { search?.await.map_err(io::Error::other)? }.await {
-                Ok(found) => follow(found),
-                Err(error) => {
-                    warn!("the output of programs that were started before this restart is lost: {error}");
-                }
+/// Logs that output from now on. Searches on a thread, because reading /proc can hang.
+pub(crate) fn follow_inherited(containment: Containment) {
+    let search = on_thread("keepers", move || inherited(&containment));
+    tokio::spawn(async move {
+        match async { search?.await.map_err(io::Error::other)? }.await {
+            Ok(found) => follow(found),
+            Err(error) => {
+                warn!("the output of programs that were started before this restart is lost: {error}");
             }
-        });
-    }
+        }
+    });
 }
 
 fn follow(found: Vec<(Invocation, io::Result<File>)>) {

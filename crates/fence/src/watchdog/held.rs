@@ -1,11 +1,12 @@
 //! A watchdog device that this daemon has open.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use sitegate_backend::{WatchdogConfig, with_causes};
+use sitegate_backend::WatchdogConfig;
 use tracing::error;
 
-use crate::watchdog::device::{Watchdog, describe};
+use crate::watchdog::device::{Watchdog, WatchdogError, describe};
 
 /// The shortest timeout that any device has.
 const SECOND: Duration = Duration::from_secs(1);
@@ -16,7 +17,7 @@ pub(super) struct Held {
     device: Watchdog,
     pub(super) config: WatchdogConfig,
     /// Why nothing may be armed with this device. It stays open all the same: it may protect what is armed already, or be unstoppable.
-    pub(super) flaw: Option<String>,
+    pub(super) flaw: Option<Arc<WatchdogError>>,
     /// The timeout that was last requested.
     asked: Duration,
     /// The timeout in force, or a lower bound of it.
@@ -26,11 +27,12 @@ pub(super) struct Held {
 }
 
 impl Held {
-    pub(super) fn open(config: &WatchdogConfig) -> Result<Self, String> {
-        let device = Watchdog::open(&config.device).map_err(|error| with_causes(&error))?;
+    pub(super) fn open(config: &WatchdogConfig) -> Result<Self, WatchdogError> {
+        let device = Watchdog::open(&config.device)?;
         let timeout = device.set_timeout(config.timeout);
-        let flaw = device.verify().as_ref().and(timeout.as_ref()).err().map(|error| with_causes(error));
-        let timeout = timeout.unwrap_or(SECOND);
+        let (timeout, refused) =
+            timeout.map_or_else(|error| (SECOND, Some(error)), |timeout| (timeout, None));
+        let flaw = device.verify().err().or(refused).map(Arc::new);
         Ok(Self { device, config: config.clone(), flaw, asked: config.timeout, timeout, guarding: false })
     }
 

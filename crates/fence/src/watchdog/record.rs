@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
-use sitegate_backend::{WatchdogConfig, with_causes};
-use sitegate_host::durable;
+use sitegate_backend::WatchdogConfig;
+use sitegate_host::durable::{self, DurableError};
 
 const FILE_NAME: &str = "watchdog-1.json";
 const MODE: u32 = 0o600;
@@ -30,9 +30,10 @@ impl Record {
         })
     }
 
-    pub(super) fn write(&self, runtime_dir: &Path) -> Result<(), String> {
-        let bytes = serde_json::to_vec(self).map_err(|error| error.to_string())?;
-        durable::replace_with_mode(&runtime_dir.join(FILE_NAME), &bytes, MODE)
-            .map_err(|error| with_causes(&error))
+    pub(super) fn write(&self, runtime_dir: &Path) -> Result<(), DurableError> {
+        let path = runtime_dir.join(FILE_NAME);
+        let bytes =
+            serde_json::to_vec(self).map_err(|error| DurableError::on("write", &path)(error.into()))?;
+        durable::replace_with_mode(&path, &bytes, MODE)
     }
 }

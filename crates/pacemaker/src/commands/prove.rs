@@ -14,6 +14,7 @@ use sitegate_fence_client::wire::{Name, Token};
 use tokio::time::Instant;
 
 use crate::cluster::{PacemakerCluster, ProofRules, Tenure};
+use crate::error::PacemakerError;
 use crate::gates::Gate;
 use crate::proof::{Proven, Scope};
 
@@ -67,7 +68,9 @@ pub fn run(arguments: &Arguments) -> ExitCode {
             let report = json!({ "proven": true, "took_ms": took_ms, "gated": gates, "loss": policies });
             (report, ExitCode::SUCCESS)
         }
-        Err(why) => (json!({ "proven": false, "why": why, "took_ms": took_ms }), ExitCode::FAILURE),
+        Err(why) => {
+            (json!({ "proven": false, "why": why.to_string(), "took_ms": took_ms }), ExitCode::FAILURE)
+        }
     };
     println!("{report}");
     code
@@ -80,7 +83,7 @@ fn shown(gate: Gate) -> &'static str {
     }
 }
 
-async fn prove(arguments: &Arguments) -> Result<Proven, String> {
+async fn prove(arguments: &Arguments) -> Result<Proven, PacemakerError> {
     let &Arguments { ref ticket, token, within, node_only, probe, allow_empty } = arguments;
     let until = Instant::now() + within;
     // No lease is asked for: nothing is granted.

@@ -42,7 +42,7 @@ pub fn run() -> ExitCode {
         return ExitCode::FAILURE;
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let asked = runtime.map_err(|error| error.to_string()).and_then(|runtime| runtime.block_on(ask(&wanted)));
+    let asked = runtime.map_err(Box::from).and_then(|runtime| runtime.block_on(ask(&wanted)));
     match asked {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {
@@ -77,18 +77,18 @@ fn ids(line: &str) -> Option<(u32, u32)> {
     (name == USER).then_some((uid.parse().ok()?, gid.parse().ok()?))
 }
 
-async fn ask(wanted: &[String]) -> Result<(), String> {
+async fn ask(wanted: &[String]) -> Result<(), Box<dyn std::error::Error>> {
     let tools = Tools::default();
     let text = tools.stdout("cibadmin", &["-Q"]).await?;
     let cib = Cib::parse(&text)?;
     if !cib.has_quorum {
-        return Err("this part of the cluster has no quorum: nothing would start".to_owned());
+        return Err("this part of the cluster has no quorum: nothing would start".into());
     }
     // Granting them all does no harm: what matters is what becomes of those that were asked for.
     let granted = with_grants(&text, cib.gated.keys())?;
     let simulated = tools.run("crm_simulate", &["--xml-pipe", "-S", "--output-as=xml"], &granted).await?;
     let found = resources(&simulated.success("crm_simulate")?)?;
-    wanted.iter().try_for_each(|id| could_run(id, &found, &cib))
+    Ok(wanted.iter().try_for_each(|id| could_run(id, &found, &cib))?)
 }
 
 /// A copy of the CIB in which `tickets` are granted and not on standby, as after a grant by sitegate.

@@ -1,12 +1,12 @@
 //! A deputy's cluster under Pacemaker. Messages are private node attributes, which go from node to node and never into the CIB.
 
-use std::collections::BTreeMap;
-use std::io;
-use std::process::Output;
-use std::time::Duration;
+use std::{io};
+use std::collections::{BTreeMap};
+use std::process::{Output};
+use std::time::{Duration};
 
-use tokio::process::Command;
-use tokio::time::timeout;
+use tokio::process::{Command};
+use tokio::time::{timeout};
 
 use super::cluster::{Cluster, Topic};
 

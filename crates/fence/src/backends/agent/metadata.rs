@@ -59,7 +59,7 @@ impl Metadata {
     }
 
     fn parse(text: &str) -> Result<Self, String> {
-        let document = xml::document(text, NODES_MAX)?;
+        let document = xml::document(text, NODES_MAX).map_err(|error| error.to_string())?;
         let root = document.root_element();
         if !root.has_tag_name("resource-agent") {
             return Err(format!("it begins with <{}>", root.tag_name().name()));

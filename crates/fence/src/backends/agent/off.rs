@@ -45,7 +45,7 @@ pub async fn switch_off(
     cancel: oneshot::Receiver<()>,
 ) -> Result<String, String> {
     let proof = proof(&agent);
-    let runs = Runs::new(agent, case, within, programs, Role::part);
+    let runs = AgentRuns::new(agent, case, within, programs, Role::part);
     all_plugs(runs, cancel, |runs, plug| async move { runs.off_for_certain(plug.as_deref()).await })
         .await
         .map(|_| proof)
@@ -68,9 +68,9 @@ fn proof(agent: &Agent) -> String {
 /// # Errors
 /// The failures, if any failed.
 pub(super) async fn all_plugs<T, F>(
-    runs: Runs,
+    runs: AgentRuns,
     mut cancel: oneshot::Receiver<()>,
-    work: impl Fn(Arc<Runs>, Option<String>) -> F,
+    work: impl Fn(Arc<AgentRuns>, Option<String>) -> F,
 ) -> Result<Vec<T>, String>
 where
     T: Send + 'static,
@@ -115,7 +115,7 @@ where
 
 /// All runs of an agent that belong together.
 #[derive(Debug)]
-pub(super) struct Runs {
+pub(super) struct AgentRuns {
     pub(super) agent: Arc<Agent>,
     case: Case,
     programs: Arc<dyn Runner>,
@@ -129,7 +129,7 @@ pub(super) struct Runs {
     cancelled: watch::Receiver<()>,
 }
 
-impl Runs {
+impl AgentRuns {
     pub(super) fn new(
         agent: Arc<Agent>,
         case: Case,

@@ -9,7 +9,7 @@ use sitegate_fence_client::status::Found;
 use tokio::sync::oneshot;
 
 use super::action::Action;
-use super::off::{Case, Runs, all_plugs};
+use super::off::{AgentRuns, Case, all_plugs};
 
 /// Asks the agent once for the `status` of each plug, all at once, and switches nothing. Only "on" shows that the agent reaches the
 /// plug, and "off" is wrong while the ticket is `armed` here.
@@ -26,11 +26,11 @@ pub async fn try_out(
     programs: Arc<dyn Runner>,
     cancel: oneshot::Receiver<()>,
 ) -> Result<Vec<Found>, String> {
-    let runs = Runs::new(agent, case, within, programs, Role::trial);
+    let runs = AgentRuns::new(agent, case, within, programs, Role::trial);
     all_plugs(runs, cancel, |runs, plug| async move { Ok(ask(&runs, plug.as_deref(), armed).await) }).await
 }
 
-async fn ask(runs: &Runs, plug: Option<&str>, armed: bool) -> Found {
+async fn ask(runs: &AgentRuns, plug: Option<&str>, armed: bool) -> Found {
     let shown = runs.shown(plug);
     match runs.run(Action::Status, plug, runs.left()).await {
         Ok(Exited { code: Action::IS_ON, .. }) => Found::Ready { what: format!("{shown}: status says on") },

@@ -7,13 +7,17 @@ use rustix::process::Signal;
 use sitegate_host::cgroup::Cgroup;
 use sitegate_host::process::{self, Stat};
 
+use super::error::SystemdError;
+
 pub(super) fn at(group: &str) -> Option<Cgroup> {
     Cgroup::of(Path::new(group))
 }
 
-pub(super) fn populated(group: &str) -> Result<bool, String> {
-    let cgroup = at(group).ok_or("no control groups of version 2 are mounted")?;
-    cgroup.populated().map_err(|error| format!("{}: {error}", cgroup.path().display()))
+pub(super) fn populated(group: &str) -> Result<bool, SystemdError> {
+    let cgroup = at(group).ok_or(SystemdError::NoCgroups)?;
+    cgroup
+        .populated()
+        .map_err(|error| SystemdError::Cgroup { path: cgroup.path().into(), error: error.into() })
 }
 
 /// The processes in a group and below it, as far as they can be read.

@@ -6,16 +6,21 @@ use tokio::time::{Instant, timeout_at};
 
 use super::call::Call;
 use super::defects;
+use super::error::SystemdError;
 use super::groups::populated;
 use super::ledger::Ledger;
-use super::manager::{Manager, SILENT};
+use super::manager::Manager;
 use super::members::{Snapshot, Unit};
 
 /// What of it runs or is about to, if anything does.
 ///
 /// # Errors
 /// Why that is not known.
-pub(super) async fn running(call: &Call, tickets: &Path, until: Instant) -> Result<Option<String>, String> {
+pub(super) async fn running(
+    call: &Call,
+    tickets: &Path,
+    until: Instant,
+) -> Result<Option<String>, SystemdError> {
     let mut ledger = Ledger::load(tickets, &call.resource)?;
     let snapshot = snapshot(call, &ledger, until).await?;
     let Snapshot { found, table, .. } = &snapshot;
@@ -29,10 +34,10 @@ pub(super) async fn running(call: &Call, tickets: &Path, until: Instant) -> Resu
     let skipped = found.skipped.iter().map(|name| &table[name]).filter(|unit| !unit.is_down());
     unknown.extend(skipped.map(defects::skipped));
     unknown.extend(unproven(&snapshot, &mut ledger));
-    if unknown.is_empty() { Ok(None) } else { Err(unknown.join("; ")) }
+    if unknown.is_empty() { Ok(None) } else { Err(SystemdError::Units(unknown)) }
 }
 
-fn runs(unit: &Unit) -> Result<bool, String> {
+fn runs(unit: &Unit) -> Result<bool, SystemdError> {
     Ok(!unit.is_down() || !unit.cgroup.is_empty() && populated(&unit.cgroup)?)
 }
 
@@ -53,12 +58,12 @@ pub(super) struct Forecast {
 
 /// # Errors
 /// Why systemd or the ledger cannot be read.
-pub(super) async fn forecast(call: &Call, tickets: &Path, until: Instant) -> Result<Forecast, String> {
+pub(super) async fn forecast(call: &Call, tickets: &Path, until: Instant) -> Result<Forecast, SystemdError> {
     let mut ledger = Ledger::load(tickets, &call.resource)?;
     let snapshot = snapshot(call, &ledger, until).await?;
     let mut errors = defects::errors(&snapshot);
     errors.extend(unproven(&snapshot, &mut ledger));
-    errors.extend(snapshot.table.values().find_map(|unit| runs(unit).err()));
+    errors.extend(snapshot.table.values().find_map(|unit| runs(unit).err()).map(|error| error.to_string()));
     let mut warnings = defects::warnings(&snapshot);
     let strangers = call
         .kill_is_enough
@@ -75,11 +80,11 @@ pub(super) async fn forecast(call: &Call, tickets: &Path, until: Instant) -> Res
 ///
 /// # Errors
 /// Why it would fail.
-pub(super) async fn test(call: &Call, tickets: &Path, until: Instant) -> Result<String, String> {
+pub(super) async fn test(call: &Call, tickets: &Path, until: Instant) -> Result<String, SystemdError> {
     let Forecast { snapshot: Snapshot { found, table, .. }, errors, warnings } =
         forecast(call, tickets, until).await?;
     if !errors.is_empty() {
-        return Err(errors.join("; "));
+        return Err(SystemdError::Units(errors));
     }
     let mut said = vec![format!("would stop and kill {}", found.all.join(", "))];
     let awaited: Vec<&str> =
@@ -91,11 +96,11 @@ pub(super) async fn test(call: &Call, tickets: &Path, until: Instant) -> Result<
     Ok(said.join("; "))
 }
 
-async fn snapshot(call: &Call, ledger: &Ledger, until: Instant) -> Result<Snapshot, String> {
+async fn snapshot(call: &Call, ledger: &Ledger, until: Instant) -> Result<Snapshot, SystemdError> {
     let snapshot = async {
         let manager = Manager::connect(call).await?;
         manager.check_groups().await?;
         manager.snapshot(&ledger.open()).await
     };
-    timeout_at(until, snapshot).await.unwrap_or_else(|_| Err(SILENT.to_owned()))
+    timeout_at(until, snapshot).await.unwrap_or(Err(SystemdError::Silent))
 }

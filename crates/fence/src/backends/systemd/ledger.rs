@@ -9,11 +9,11 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use sitegate_backend::with_causes;
 use sitegate_drivers::systemd::kind;
 use sitegate_fence_client::wire::Name;
 use sitegate_host::durable::{self, DurableError};
 
+use super::error::SystemdError;
 use super::members::Unit;
 use super::ticket;
 
@@ -60,21 +60,21 @@ impl Ledger {
     /// Reads the entries of `ticket`.
     ///
     /// # Errors
-    /// Why they cannot be read, as a sentence.
-    pub(super) fn load(tickets: &Path, ticket: &Name) -> Result<Self, String> {
+    /// The directory cannot be read.
+    pub(super) fn load(tickets: &Path, ticket: &Name) -> Result<Self, SystemdError> {
         let directory = tickets.join(format!("{}.units", ticket::instance(ticket)));
-        let entries =
-            read(&directory).map_err(|error| format!("cannot read {}: {error}", directory.display()))?;
+        let entries = read(&directory)
+            .map_err(|error| SystemdError::Ledger { path: directory.clone(), error: error.into() })?;
         Ok(Self { directory, saved: entries.clone(), entries })
     }
 
     /// Writes what has changed.
     ///
     /// # Errors
-    /// Why not, as a sentence; the next call tries again.
-    pub(super) fn save(&mut self) -> Result<(), String> {
+    /// A file cannot be written; the next call tries again.
+    pub(super) fn save(&mut self) -> Result<(), SystemdError> {
         if self.entries != self.saved {
-            self.write().map_err(|error| with_causes(&error))?;
+            self.write()?;
             self.saved.clone_from(&self.entries);
         }
         Ok(())

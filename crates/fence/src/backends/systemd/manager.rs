@@ -9,6 +9,7 @@ use zbus::connection::Builder;
 use zbus::{Connection, Error, Message, OwnedObjectPath, OwnedVariant};
 
 use super::call::Call;
+use super::error::SystemdError;
 use super::groups::populated;
 use super::members::{Snapshot, Table, Unit, members};
 use super::properties::{Properties, text};
@@ -32,10 +33,8 @@ pub(super) struct Manager<'a> {
     kept: BTreeSet<String>,
 }
 
-async fn connect(bus: Builder<'_>) -> Result<Connection, String> {
-    bus.build().await.map_err(|error| {
-        format!("cannot reach systemd over the system's message bus: {error}; is dbus.service (or dbus-broker.service) up?")
-    })
+async fn connect(bus: Builder<'_>) -> Result<Connection, SystemdError> {
+    bus.build().await.map_err(|error| SystemdError::Connect(error.into()))
 }
 
 /// systemd's version, as it reports it; `None` if the message bus cannot be reached.
@@ -51,35 +50,34 @@ pub(super) async fn version() -> Option<Result<String, String>> {
 
 impl<'a> Manager<'a> {
     /// Connects.
-    ///
-    /// # Errors
-    /// Why not, as a sentence.
-    pub(super) async fn connect(call: &'a Call) -> Result<Self, String> {
+    pub(super) async fn connect(call: &'a Call) -> Result<Self, SystemdError> {
         Ok(Self { connection: connect(Builder::system()).await?, call, kept: BTreeSet::new() })
     }
 
-    pub(super) async fn ask<B>(&self, method: &str, body: &B) -> Result<Message, String>
+    pub(super) async fn ask<B>(&self, method: &str, body: &B) -> Result<Message, SystemdError>
     where
         B: serde::Serialize + zbus::DynamicType,
     {
         let answer =
             self.connection.call_method(Some(DESTINATION), PATH, Some(INTERFACE), method, body).await;
-        answer.map_err(|error| format!("{method}: {}", in_words(&error)))
+        answer.map_err(|error| SystemdError::call(method, in_words(&error)))
     }
 
     /// What systemd says of a unit, also of one that does not exist.
-    pub(super) async fn unit(&self, name: &str) -> Result<Unit, String> {
+    pub(super) async fn unit(&self, name: &str) -> Result<Unit, SystemdError> {
         let loaded = self.ask("LoadUnit", &(name,)).await?;
         let path: OwnedObjectPath =
-            loaded.body().deserialize().map_err(|error| format!("{name}: {error}"))?;
+            loaded.body().deserialize().map_err(|error| SystemdError::call(name, error))?;
         // Of all its interfaces: the control group is a service's or a mount's.
         let all = ("",);
         let answer =
             self.connection.call_method(Some(DESTINATION), &path, Some(PROPERTIES), "GetAll", &all).await;
-        let answer = answer.map_err(|error| format!("{name}: {}", in_words(&error)))?;
-        let properties = Properties(answer.body().deserialize().map_err(|error| format!("{name}: {error}"))?);
-        let mut unit =
-            properties.unit().ok_or_else(|| format!("{name}: systemd does not describe it as a unit"))?;
+        let answer = answer.map_err(|error| SystemdError::call(name, in_words(&error)))?;
+        let properties =
+            Properties(answer.body().deserialize().map_err(|error| SystemdError::call(name, error))?);
+        let mut unit = properties
+            .unit()
+            .ok_or_else(|| SystemdError::call(name, "systemd does not describe it as a unit"))?;
         if self.call.kill_is_enough.iter().any(|listed| listed.as_str() == unit.id) {
             unit.teardown = Teardown { kill_is_enough: true, ..Teardown::default() };
         }
@@ -87,19 +85,15 @@ impl<'a> Manager<'a> {
     }
 
     /// Checks that this process sees the control groups that systemd names. Elsewhere each of them would look empty.
-    pub(super) async fn check_groups(&self) -> Result<(), String> {
+    pub(super) async fn check_groups(&self) -> Result<(), SystemdError> {
         let own = self.unit("init.scope").await?.cgroup;
         let seen = !own.is_empty() && populated(&own)?;
-        seen.then_some(()).ok_or_else(|| {
-            "systemd's control groups are not visible here: it must use cgroup v2, and sitegate-fenced must share its cgroup \
-             namespace"
-                .to_owned()
-        })
+        seen.then_some(()).ok_or(SystemdError::CgroupsInvisible)
     }
 
     /// What belongs to the call's unit, and what systemd says of each; the root has its own name where it was an alias. `started`
     /// are the units that the ticket has started earlier.
-    pub(super) async fn snapshot(&self, started: &[String]) -> Result<Snapshot, String> {
+    pub(super) async fn snapshot(&self, started: &[String]) -> Result<Snapshot, SystemdError> {
         let unit = self.unit(self.call.unit.as_str()).await?;
         let root = unit.id.clone();
         let mut table = Table::from([(root.clone(), unit)]);
@@ -116,22 +110,22 @@ impl<'a> Manager<'a> {
     }
 
     /// Queues its start.
-    pub(super) async fn start(&self, name: &str) -> Result<(), String> {
+    pub(super) async fn start(&self, name: &str) -> Result<(), SystemdError> {
         self.ask("StartUnit", &(name, REPLACE)).await.map(drop)
     }
 
     /// Queues its stop, and takes what else is queued for it out of the queue.
-    pub(super) async fn stop(&self, name: &str) -> Result<(), String> {
+    pub(super) async fn stop(&self, name: &str) -> Result<(), SystemdError> {
         self.ask("StopUnit", &(name, REPLACE)).await.map(drop)
     }
 
     /// Forgets that it has failed, and how often it was started.
-    pub(super) async fn reset(&self, name: &str) -> Result<(), String> {
+    pub(super) async fn reset(&self, name: &str) -> Result<(), SystemdError> {
         self.ask("ResetFailedUnit", &(name,)).await.map(drop)
     }
 
     /// Kills its `main` process, or `all` its processes that systemd knows of.
-    pub(super) async fn kill(&self, name: &str, whom: &str) -> Result<(), String> {
+    pub(super) async fn kill(&self, name: &str, whom: &str) -> Result<(), SystemdError> {
         self.ask("KillUnit", &(name, whom, SIGKILL)).await.map(drop)
     }
 
@@ -143,10 +137,6 @@ impl<'a> Manager<'a> {
         }
     }
 }
-
-/// For when a limit is over and nothing was answered.
-pub(super) const SILENT: &str =
-    "systemd does not answer: it hangs, or is busy; look at its own log (journalctl _PID=1)";
 
 /// The text that systemd gives, without the name of the error.
 fn in_words(error: &Error) -> String {
@@ -170,7 +160,7 @@ mod tests {
         let socket = dir.path().join("bus");
         let address = format!("unix:path={}", socket.display());
         let bus = || connect(Builder::address(address.as_str()));
-        let error = bus().await.unwrap_err();
+        let error = bus().await.unwrap_err().to_string();
         assert!(error.contains("is dbus.service"), "{error}");
         let _silent = std::os::unix::net::UnixListener::bind(&socket).unwrap();
         let until = Instant::now() + Duration::from_millis(100);

@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
-use sitegate_backend::with_causes;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::call::{Call, POLL};
+use super::error::SystemdError;
 use super::ledger::Ledger;
-use super::manager::{Manager, SILENT};
+use super::manager::Manager;
 use super::members::Snapshot;
 use super::ticket;
 
@@ -15,10 +15,10 @@ use super::ticket;
 ///
 /// # Errors
 /// What has failed, or is not up at the end of the limit.
-pub(super) async fn start(call: &Call, tickets: &Path, until: Instant) -> Result<String, String> {
+pub(super) async fn start(call: &Call, tickets: &Path, until: Instant) -> Result<String, SystemdError> {
     let told = |name: &str| std::env::var(name).unwrap_or_default();
     let held = ticket::hold(tickets, &call.resource, &told("SITEGATE_TOKEN"), &told("SITEGATE_SITE"));
-    held.map_err(|error| with_causes(&error))?;
+    held?;
     let mut ledger = Ledger::load(tickets, &call.resource)?;
     let begun = async {
         let manager = Manager::connect(call).await?;
@@ -32,16 +32,16 @@ pub(super) async fn start(call: &Call, tickets: &Path, until: Instant) -> Result
         }
         manager.start(call.unit.as_str()).await.map(|()| manager)
     };
-    let manager = timeout_at(until, begun).await.unwrap_or_else(|_| Err(SILENT.to_owned()))?;
-    let mut why = SILENT.to_owned();
+    let manager = timeout_at(until, begun).await.unwrap_or(Err(SystemdError::Silent))?;
+    let mut why = SystemdError::Silent;
     while let Ok(snapshot) = timeout_at(until, manager.snapshot(&[])).await {
         let snapshot = snapshot?;
         snapshot.found.all.iter().for_each(|name| ledger.observe(&snapshot.table[name]));
         ledger.save()?;
         match judge(&snapshot) {
             Start::Up(units) => return Ok(format!("started {}", units.join(", "))),
-            Start::Failed(failed) => return Err(failed),
-            Start::Coming(coming) => why = coming,
+            Start::Failed(failed) => return Err(SystemdError::Units(vec![failed])),
+            Start::Coming(coming) => why = SystemdError::Units(vec![coming]),
         }
         if Instant::now() + POLL >= until {
             break;

@@ -14,9 +14,10 @@ use sitegate_backend::{Verb, with_causes};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::call::{Call, POLL};
+use super::error::SystemdError;
 use super::groups::{self, at, populated};
 use super::ledger::Ledger;
-use super::manager::{Manager, SILENT};
+use super::manager::Manager;
 use super::members::{Snapshot, Table, Unit};
 use super::{defects, ticket};
 
@@ -34,9 +35,9 @@ const SILENCE_MAX: Duration = Duration::from_secs(10);
 ///
 /// # Errors
 /// What still runs at the end of the limit, or why that is not known.
-pub(super) async fn stop(call: &Call, tickets: &Path, until: Instant) -> Result<String, String> {
+pub(super) async fn stop(call: &Call, tickets: &Path, until: Instant) -> Result<String, SystemdError> {
     let members = Stopping::new(call, tickets).carry_through(until).await?;
-    ticket::release(tickets, &call.resource).map_err(|error| with_causes(&error))?;
+    ticket::release(tickets, &call.resource)?;
     Ok(format!("stopped {members}"))
 }
 
@@ -45,7 +46,7 @@ pub(super) async fn stop(call: &Call, tickets: &Path, until: Instant) -> Result<
 ///
 /// # Errors
 /// What still runs at the end of the limit, or why that is not known.
-pub(super) async fn fence(call: &Call, tickets: &Path, until: Instant) -> Result<String, String> {
+pub(super) async fn fence(call: &Call, tickets: &Path, until: Instant) -> Result<String, SystemdError> {
     let mut stopping = Stopping::new(call, tickets);
     if !stopping.ledger.owes_teardown() {
         // Each round does this again, and reports a failure.
@@ -55,7 +56,7 @@ pub(super) async fn fence(call: &Call, tickets: &Path, until: Instant) -> Result
         // The level has failed already.
         let _ = ticket::withdraw(tickets, &call.resource);
     })?;
-    ticket::release(tickets, &call.resource).map_err(|error| with_causes(&error))?;
+    ticket::release(tickets, &call.resource)?;
     Ok(format!(
         "{members}: systemd says that all are down with no job queued and no stop command failed, and their control groups are empty"
     ))
@@ -69,7 +70,7 @@ struct Stopping<'a> {
     began: Instant,
     ledger: Ledger,
     /// Why the ledger could not be read. What systemd knows of is stopped all the same.
-    ledger_error: Option<String>,
+    ledger_error: Option<SystemdError>,
     /// All that was found to belong, in any round.
     seen: Vec<String>,
     /// All control groups that any of it had.
@@ -94,7 +95,7 @@ impl<'a> Stopping<'a> {
     }
 
     /// Rounds until nothing is left; gives what is stopped then.
-    async fn carry_through(&mut self, until: Instant) -> Result<String, String> {
+    async fn carry_through(&mut self, until: Instant) -> Result<String, SystemdError> {
         let (mut manager, mut quiet, mut why) = (None, 0, None);
         let mut answered = Instant::now();
         while Instant::now() < until.min(answered + SILENCE_MAX) {
@@ -106,7 +107,7 @@ impl<'a> Stopping<'a> {
                 // A connection that fails is not used again.
                 let round = self.round(&mut connected).await?;
                 manager = Some(connected);
-                Ok::<_, String>(round)
+                Ok::<_, SystemdError>(round)
             };
             let ended = timeout_at(until.min(answered + SILENCE_MAX), round).await;
             if matches!(ended, Ok(Ok(_))) {
@@ -114,7 +115,9 @@ impl<'a> Stopping<'a> {
             }
             match ended {
                 Err(_) => {
-                    return Err(why.map_or_else(|| SILENT.to_owned(), |why| format!("{why}; then {SILENT}")));
+                    return Err(
+                        why.map_or(SystemdError::Silent, |why| SystemdError::FellSilent(Box::new(why)))
+                    );
                 }
                 Ok(Err(failed)) => (quiet, why) = (0, Some(failed)),
                 Ok(Ok(Round { left, unproven })) if left.is_empty() => {
@@ -123,21 +126,21 @@ impl<'a> Stopping<'a> {
                         return if unproven.is_empty() {
                             Ok(self.seen.join(", "))
                         } else {
-                            Err(unproven.join("; "))
+                            Err(SystemdError::Units(unproven))
                         };
                     }
                 }
                 Ok(Ok(Round { left, unproven })) => {
-                    (quiet, why) = (0, Some([left, unproven].concat().join("; ")));
+                    (quiet, why) = (0, Some(SystemdError::Units([left, unproven].concat())));
                 }
             }
             sleep(POLL).await;
         }
-        Err(why.unwrap_or_else(|| SILENT.to_owned()))
+        Err(why.unwrap_or(SystemdError::Silent))
     }
 
     /// Looks, queues stops, kills, and tells what is left.
-    async fn round(&mut self, manager: &mut Manager<'_>) -> Result<Round, String> {
+    async fn round(&mut self, manager: &mut Manager<'_>) -> Result<Round, SystemdError> {
         let snapshot = self.snapshot(manager).await?;
         let table = &snapshot.table;
         let up: Vec<&Unit> =
@@ -164,7 +167,7 @@ impl<'a> Stopping<'a> {
         let mut refused = Vec::new();
         for unit in up.iter().filter(|unit| !waiting.contains(&unit.id)) {
             // Some may only be stopped with others (RefuseManualStop=), and the next round shows whether that worked.
-            refused.extend(manager.stop(&unit.id).await.err());
+            refused.extend(manager.stop(&unit.id).await.err().map(|error| error.to_string()));
         }
         super::shutdown::unblock(manager, &up).await;
         if is_fence {
@@ -180,7 +183,7 @@ impl<'a> Stopping<'a> {
     }
 
     /// What is seen now, and what was seen before.
-    async fn snapshot(&mut self, manager: &Manager<'_>) -> Result<Snapshot, String> {
+    async fn snapshot(&mut self, manager: &Manager<'_>) -> Result<Snapshot, SystemdError> {
         let mut snapshot = manager.snapshot(&self.ledger.open()).await?;
         for name in &snapshot.found.all {
             if !self.seen.contains(name) {
@@ -201,9 +204,9 @@ impl<'a> Stopping<'a> {
 
     /// By systemd, which knows a main process wherever it is, and by the kernel, which lets nobody get away by forking. Whether
     /// it has helped is seen in the control groups.
-    async fn kill(&self, manager: &Manager<'_>, name: &str, kill: Kill) -> Result<(), String> {
+    async fn kill(&self, manager: &Manager<'_>, name: &str, kill: Kill) -> Result<(), SystemdError> {
         let full: Vec<&String> =
-            self.groups[name].iter().filter(|group| populated(group) != Ok(false)).collect();
+            self.groups[name].iter().filter(|group| !matches!(populated(group), Ok(false))).collect();
         match kill {
             _ if full.is_empty() => {}
             Kill::Nothing => {}
@@ -243,11 +246,11 @@ impl<'a> Stopping<'a> {
             list.push(defects::skipped(unit));
         }
         round.unproven.extend(defects::unknown(snapshot, self.ledger.has_workload()));
-        round.unproven.extend(self.save().err());
-        round.unproven.extend(manager.check_groups().await.err());
+        round.unproven.extend(self.save().err().map(|error| error.to_string()));
+        round.unproven.extend(manager.check_groups().await.err().map(|error| error.to_string()));
     }
 
-    fn save(&mut self) -> Result<(), String> {
+    fn save(&mut self) -> Result<(), SystemdError> {
         self.ledger_error.clone().map_or_else(|| self.ledger.save(), Err)
     }
 }
@@ -277,13 +280,13 @@ fn left(
     name: &str,
     table: &Table,
     groups: &BTreeMap<String, BTreeSet<String>>,
-    populated: impl Fn(&str) -> Result<bool, String>,
+    populated: impl Fn(&str) -> Result<bool, SystemdError>,
 ) -> Option<String> {
     let Unit { active, sub, job, .. } = &table[name];
     let group = groups.get(name).into_iter().flatten().find_map(|group| match populated(group) {
         Ok(false) => None,
         Ok(true) => Some(format!("has processes in {group}")),
-        Err(why) => Some(why),
+        Err(why) => Some(why.to_string()),
     });
     let state = (!table[name].is_down()).then(|| match job {
         0 => format!("is {active} ({sub})"),
@@ -341,7 +344,7 @@ mod tests {
         let populated = |group: &str| match group {
             "/a" => Ok(false),
             "/d" => Ok(true),
-            _ => Err("cannot be read".to_owned()),
+            _ => Err(SystemdError::Units(vec!["cannot be read".to_owned()])),
         };
         assert_eq!(
             names.iter().filter_map(|name| left(name, &table, &groups, populated)).collect::<Vec<_>>(),

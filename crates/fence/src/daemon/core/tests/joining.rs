@@ -1,3 +1,5 @@
+//! Processes that join a resource.
+
 use std::process::{Child, Command};
 use std::sync::Arc;
 
@@ -6,6 +8,7 @@ use sitegate_backend::leases::fixture::lease;
 use sitegate_deadman::{Deadman, Leases, Record};
 use sitegate_fence_client::request::Request;
 use sitegate_fence_client::wire::Span;
+use sitegate_host::process;
 use sitegate_sans_io::FencePump;
 use sitegate_sans_io::fence::{ClientId, End};
 use tokio::sync::{Semaphore, oneshot};
@@ -101,10 +104,11 @@ async fn what_has_joined_once_is_not_struck_out_by_joining_again() {
     let client = ClientId(1);
     let (mut child, mut said) = connected(&mut core, client);
     let requester = Requester::new(client, None);
-    let full = "there is no room";
-    for (outcome, answer) in
-        [(Ok(()), "\"reply\":\"joined\""), (Err(JoinError::containment(std::io::Error::other(full))), full)]
-    {
+    let other = "another-resource";
+    for (outcome, answer) in [
+        (Ok(()), "\"reply\":\"joined\""),
+        (Err(NotJoined::Containment(crate::containment::JoinError::Elsewhere(other.to_owned()))), other),
+    ] {
         core.join(requester, db());
         core.join(requester, db());
         assert!(said().contains("it is joining already"));

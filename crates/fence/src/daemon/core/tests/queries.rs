@@ -1,3 +1,5 @@
+//! Queries for status and history.
+
 use std::sync::Arc;
 
 use sitegate_sans_io::fence::ClientId;
