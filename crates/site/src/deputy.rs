@@ -5,27 +5,27 @@
 //! this node armed, extended and fenced likewise. If the seat dies, this node's deadlines pass too, unless `sitegated` is started on another
 //! node in time. On the seat itself there is nothing to do.
 
-use std::{fs};
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{ExitCode};
+use std::process::ExitCode;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration};
+use std::time::Duration;
 
-use clap::{Parser};
-use sitegate_fence_client::{Client};
+use clap::Parser;
+use sitegate_fence_client::Client;
 use sitegate_fence_client::status::{Deadlines, Status};
 use sitegate_fence_client::wire::{Boot, Extension, Incarnation, Now, Raw, Reason};
-use sitegate_host::{durable, errln, log, modes};
 use sitegate_host::clock::{boot_ns, raw_ns};
+use sitegate_host::{durable, errln, log, modes};
 use sitegate_member::config::{Configuration, DIRECTORY_DEFAULT, Local, directory_of};
-use sitegate_member::net::{Resolver};
-use sitegate_member::older::{mark_older};
+use sitegate_member::net::Resolver;
+use sitegate_member::older::mark_older;
 use sitegate_member::repeats::{Repeats, Tally};
-use sitegate_member::store::{withdraw_proof};
-use sitegate_protocol::{Drift};
-use tokio::net::{UnixStream};
-use tokio::sync::{watch};
-use tokio::task::{JoinSet};
+use sitegate_member::store::withdraw_proof;
+use sitegate_protocol::Drift;
+use tokio::net::UnixStream;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tracing::{error, info, warn};
 
@@ -76,7 +76,7 @@ const ADDRESSES_FILE: &str = "deputy-addresses.json";
 
 /// Does what the command line says; as a daemon, for ever.
 #[must_use]
-pub fn main(cluster: impl Cluster) -> ExitCode {
+pub fn main(cluster: &impl Cluster) -> ExitCode {
     let arguments = Arguments::parse();
     let directory = directory_of(&arguments.config);
     let configuration = match Configuration::load(directory) {
@@ -92,7 +92,7 @@ pub fn main(cluster: impl Cluster) -> ExitCode {
         errln!("error: there is no thread for the log, or no runtime");
         return ExitCode::FAILURE;
     };
-    match runtime.block_on(serve(&cluster, directory, configuration, logging.filter())) {
+    match runtime.block_on(serve(cluster, directory, configuration, logging.filter())) {
         Ok(never) => never,
         Err(error) => {
             error!("{error}");

@@ -1,15 +1,15 @@
 //! The fence plans in force at all nodes of a site. A node may have missed a reload, so each deputy compares its plans with those of the
 //! active node, and sends the result with its requests.
 
-use std::collections::{BTreeMap};
+use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::sync::{LazyLock};
-use std::time::{Duration};
+use std::sync::LazyLock;
+use std::time::Duration;
 
 use sitegate_backend::{Entry, Reach};
 use sitegate_fence_client::status::{ResourceStatus, Status};
-use sitegate_fence_client::wire::{Name};
-use sitegate_member::settings::{Fencing};
+use sitegate_fence_client::wire::Name;
+use sitegate_member::settings::Fencing;
 use sitegate_member::site::{Deputies, PlanReport};
 
 /// Carries a [`PlanReport`]. A header, because the last release refuses query parameters that it does not know.

@@ -3,8 +3,8 @@
 //! The manager also decides where `sitegated` runs. For that its agent reads the file `in-step` in the runtime directory, which is
 //! rewritten while this node keeps the same deadlines as the seat.
 
-use std::collections::{BTreeMap};
-use std::error::{Error};
+use std::collections::BTreeMap;
+use std::error::Error;
 
 /// Messages between the nodes of a cluster, by which they vouch for each other's leases.
 ///

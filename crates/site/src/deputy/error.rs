@@ -1,12 +1,12 @@
 //! Why a step of the deputy has failed.
 
-use std::{io};
-use std::error::{Error};
-use std::fmt::{Display};
-use std::time::{Duration};
+use std::error::Error;
+use std::fmt::Display;
+use std::io;
+use std::time::Duration;
 
-use hyper::{StatusCode};
-use sitegate_fence_client::{ClientError};
+use hyper::StatusCode;
+use sitegate_fence_client::ClientError;
 
 /// Logged, and the step is tried again. Only an error at the start or after a reload ends the deputy.
 #[derive(Debug, thiserror::Error)]

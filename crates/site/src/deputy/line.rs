@@ -1,25 +1,25 @@
 //! The line to the seat: its API, over mutual TLS with the site's own certificate.
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration};
+use std::time::Duration;
 
 use http_body_util::{BodyExt, Empty, Limited};
-use hyper::{Request, Response, StatusCode};
 use hyper::body::{Bytes, Incoming};
-use hyper::client::conn::http1::{SendRequest, self};
-use hyper::header::{HOST};
-use hyper_util::rt::{TokioIo};
-use serde::de::{DeserializeOwned};
+use hyper::client::conn::http1::{self, SendRequest};
+use hyper::header::HOST;
+use hyper::{Request, Response, StatusCode};
+use hyper_util::rt::TokioIo;
+use serde::de::DeserializeOwned;
 use sitegate_fence_client::status::{Deadlines, Status};
-use sitegate_fence_client::wire::{Incarnation};
+use sitegate_fence_client::wire::Incarnation;
 use sitegate_member::config::{Committed, Configuration};
-use sitegate_member::init::{SiteIdentity};
-use sitegate_member::net::{Resolver};
-use sitegate_member::peers::{Pace};
+use sitegate_member::init::SiteIdentity;
+use sitegate_member::net::Resolver;
+use sitegate_member::peers::Pace;
 use sitegate_member::site::{SeatChain, WayToSeat};
-use tokio::time::{sleep};
+use tokio::time::sleep;
 
-use super::error::{SeatError};
+use super::error::SeatError;
 
 /// The longest answer, in bytes: the status of 10 000 tickets is a fifth of this.
 const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;

@@ -1,15 +1,15 @@
 //! What this node's fence daemon is to do, by how the seat's stands. No I/O.
 
 use std::collections::{BTreeMap, HashMap};
-use std::time::{Duration};
+use std::time::Duration;
 
 use sitegate_fence_client::status::{ResourceState, ResourceStatus, Status};
 use sitegate_fence_client::wire::{CohortId, Deadline, Extension, Incarnation, Name, Now, Token, Whose};
-use sitegate_mutant::{planted};
-use sitegate_protocol::{Drift};
-use sitegate_sans_io::deputy::{deadline};
+use sitegate_mutant::planted;
+use sitegate_protocol::Drift;
+use sitegate_sans_io::deputy::deadline;
 
-use crate::plans::{spans_cluster};
+use crate::plans::spans_cluster;
 
 /// What to do.
 #[derive(Debug, Default, PartialEq, Eq)]

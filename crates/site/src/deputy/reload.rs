@@ -1,22 +1,22 @@
 //! Reloads the deputy, on SIGHUP or on a request at its socket. Only its own user may connect.
 
-use std::{fs, io};
 use std::path::{Path, PathBuf};
-use std::time::{Duration};
+use std::time::Duration;
+use std::{fs, io};
 
-use sitegate_host::log::{LogFilter};
-use sitegate_host::modes::{PRIVATE_FILE, PUBLIC_DIRECTORY, self};
+use sitegate_host::log::LogFilter;
+use sitegate_host::modes::{self, PRIVATE_FILE, PUBLIC_DIRECTORY};
 use sitegate_host::reload::{Changes, DEPUTY_SOCKET, Outcome, Report, Request, ask, list};
 use sitegate_member::config::{Configuration, compare_formations, compare_tls};
-use sitegate_member::net::{Resolver};
+use sitegate_member::net::Resolver;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use tokio::sync::{watch};
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::{error, info, warn};
 
-use super::line::{Line};
+use super::line::Line;
 
 /// The longest request, in bytes.
 const REQUEST_BYTES_MAX: u64 = 1024;

@@ -4,25 +4,25 @@
 //! Who hears the seat answers, from the deadlines that it keeps itself, and the answer counts from the question. So no deadline is later than
 //! the seat's. A node that was cut off from its cluster hears nobody, and fences.
 
-use std::collections::{BTreeMap};
+use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::path::{PathBuf};
-use std::time::{Duration};
+use std::path::PathBuf;
+use std::time::Duration;
 
-use sitegate_fence_client::{Client};
+use sitegate_fence_client::Client;
 use sitegate_fence_client::status::{ResourceState, Status};
 use sitegate_fence_client::wire::{Extension, Incarnation, Name, Now, Span, Token, Whose};
-use sitegate_member::config::{Configuration};
-use sitegate_mutant::{planted};
-use sitegate_protocol::{Drift};
-use sitegate_sans_io::deputy::{deadline};
-use tokio::sync::watch::{Receiver};
+use sitegate_member::config::Configuration;
+use sitegate_mutant::planted;
+use sitegate_protocol::Drift;
+use sitegate_sans_io::deputy::deadline;
+use tokio::sync::watch::Receiver;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tracing::{info, warn};
 
-use crate::plans::{spans_cluster};
 use super::cluster::{Cluster, Topic};
-use super::error::{DeputyError};
+use super::error::DeputyError;
+use crate::plans::spans_cluster;
 
 /// The shortest and the longest pause between looks; an eighth of the shortest lease is between them.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
@@ -247,5 +247,12 @@ mod tests {
         assert!(extension.deadline.no_later_than(latest) && latest.remaining(at(54 * SECOND)) > Span::ZERO);
         assert_eq!(extended(&node(900, 8, 905)), []);
         assert_eq!(extended(&status(at(0), ResourceState::Unarmed, CLUSTER_LEVEL)), []);
+    }
+
+    #[test]
+    fn a_malformed_answer_extends_nothing() {
+        for odd in ["", ";", "paris2=5", "paris2=5;x=1", "paris2=5;=", "paris2=5;5=x"] {
+            assert!(answered(odd, "paris2", 5).is_none_or(|left| left.is_empty()), "{odd}");
+        }
     }
 }
