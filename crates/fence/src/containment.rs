@@ -400,21 +400,25 @@ mod tests {
         assert_eq!(tree.name(), "tree");
     }
 
-    #[tokio::test]
-    async fn a_kill_of_all_waits_for_what_is_just_being_started() {
-        let dir = tempfile::tempdir().unwrap();
-        let tree = Containment::set_up(&ContainmentChoice::Tree, dir.path(), dir.path()).unwrap();
-        let [db, web] = ["db", "web"].map(|name| Name::new(name).unwrap());
-        let hangs = Containment { of_others: Arc::new(Starter::hanging(&db)), ..tree };
-        let marked = |resource: &Name| {
-            let mark = hangs.mark(resource, Some("start"));
-            std::process::Command::new("/bin/sleep").arg("600").env(MARK_VARIABLE, mark).spawn().unwrap()
-        };
-        let (mut of_db, mut of_web) = (marked(&db), marked(&web));
-        let error = hangs.kill(&db, None, Duration::from_secs(5)).await.unwrap_err();
-        assert_eq!(error.0, STARTING);
-        assert!(!of_db.wait().unwrap().success(), "what was there is killed first");
-        hangs.kill(&web, None, Duration::from_secs(30)).await.unwrap();
-        of_web.wait().unwrap();
+    mod slow {
+        use super::*;
+
+        #[tokio::test]
+        async fn a_kill_of_all_waits_for_what_is_just_being_started() {
+            let dir = tempfile::tempdir().unwrap();
+            let tree = Containment::set_up(&ContainmentChoice::Tree, dir.path(), dir.path()).unwrap();
+            let [db, web] = ["db", "web"].map(|name| Name::new(name).unwrap());
+            let hangs = Containment { of_others: Arc::new(Starter::hanging(&db)), ..tree };
+            let marked = |resource: &Name| {
+                let mark = hangs.mark(resource, Some("start"));
+                std::process::Command::new("/bin/sleep").arg("600").env(MARK_VARIABLE, mark).spawn().unwrap()
+            };
+            let (mut of_db, mut of_web) = (marked(&db), marked(&web));
+            let error = hangs.kill(&db, None, Duration::from_secs(5)).await.unwrap_err();
+            assert_eq!(error.0, STARTING);
+            assert!(!of_db.wait().unwrap().success(), "what was there is killed first");
+            hangs.kill(&web, None, Duration::from_secs(30)).await.unwrap();
+            of_web.wait().unwrap();
+        }
     }
 }

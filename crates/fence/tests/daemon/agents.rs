@@ -83,21 +83,6 @@ contained! {
         assert_eq!(calls, ["off a", "off b", "status a", "status b"]);
     }
 
-    async fn one_that_hangs_is_killed_and_tried_again(site) {
-        let mut site = site;
-        let agent = agent(
-            &site,
-            "off) [ ! -e $D/left ] || exit 0; trap '' TERM INT HUP\n\
-             setsid sleep 3600 & echo $! > $D/left; sleep 3600 ;;\nstatus) exit 2 ;;",
-        );
-        configure(&site, &agent, "attempt-within = \"6s\", within = \"60s\"");
-        let receipt = fenced(&mut site).await;
-        assert_eq!(receipt.level, Some(1));
-        assert_eq!(calls(&site), ["off", "off", "status"]);
-        assert!(!is_alive(site.pid("left").unwrap()));
-        assert!(site.text("log").contains("took longer than its limit of 6000 ms and was killed"));
-    }
-
     async fn a_trial_that_is_given_up_leaves_nothing(site) {
         let agent = agent(&site, "status) setsid sleep 3600 & echo $! > $D/left; sleep 3600 ;;");
         let (go_on, cancel) = oneshot::channel();
@@ -131,46 +116,6 @@ async fn what_fails_is_done_again_until_the_status_says_off() {
     ] {
         assert!(log.contains(said), "{said}");
     }
-}
-
-#[tokio::test]
-async fn a_liar_gets_no_receipt() {
-    let mut site = Site::new();
-    let agent = agent(&site, "off | status) exit 0 ;;");
-    configure(&site, &agent, "plugs = [\"a\"], within = \"6s\"");
-    let why = failure(&mut site).await;
-    assert!(why.contains("off succeeded, but status says that it is still on"), "{why}");
-    assert!(calls(&site).iter().filter(|call| *call == "off a").count() > 1, "{:?}", calls(&site));
-}
-
-#[tokio::test]
-async fn one_plug_that_stays_on_is_enough_to_fail() {
-    let mut site = Site::new();
-    let agent = agent(&site, "off) ;; status) [ $plug = b ] || exit 2 ;;");
-    configure(&site, &agent, "plugs = [\"a\", \"b\"], within = \"6s\"");
-    let why = failure(&mut site).await;
-    assert!(why.contains(&format!("{agent} b: off succeeded, but")) && !why.contains(" a: "), "{why}");
-}
-
-#[tokio::test]
-async fn a_status_of_off_without_a_successful_off_is_no_proof() {
-    let mut site = Site::new();
-    let agent = agent(&site, "off) exit 1 ;; status) exit 2 ;;");
-    configure(&site, &agent, "within = \"6s\"");
-    let why = failure(&mut site).await;
-    assert!(why.contains("off exited with code 1") && why.contains("given up after"), "{why}");
-    assert!(calls(&site).iter().all(|call| call == "off"), "{:?}", calls(&site));
-}
-
-#[tokio::test]
-async fn a_flood_holds_up_nothing() {
-    let mut site = Site::new();
-    let agent = agent(&site, "off) yes flood | head -c 20000000 ;;\nstatus) exit 2 ;;");
-    configure(&site, &agent, "within = \"60s\"");
-    assert_eq!(fenced(&mut site).await.level, Some(1));
-    eventually("the rest is counted", || site.text("log").contains("wrote more than is logged")).await;
-    let log = site.text("log").len();
-    assert!(log < 200_000, "{log} bytes");
 }
 
 #[tokio::test]
@@ -308,34 +253,96 @@ fn trial(
     try_out(Arc::new(agent), case, false, within, std::sync::Arc::new(programs), cancel)
 }
 
-#[tokio::test]
-async fn a_trial_asks_once_and_switches_nothing() {
-    let site = Site::new();
-    let agent = agent(
-        &site,
-        "status) case $plug in on) ;; off) exit 2 ;; bad) echo 'no such plug' >&2; exit 1 ;; slow) sleep 3600 ;; esac ;;",
-    );
-    let (_go_on, cancel) = oneshot::channel();
-    let told =
-        trial(&site, &agent, &["on", "off", "bad", "slow"], Duration::from_secs(5), cancel).await.unwrap();
-    assert_eq!(told[0], Found::Ready { what: format!("{agent} on: status says on") });
-    assert!(matches!(&told[1], Found::Untested { what } if what.contains("WARNING: status says off")));
-    let why = format!("{agent} bad: status exited with code 1; it wrote: no such plug");
-    assert_eq!(told[2], Found::Failed { why });
-    assert!(matches!(&told[3], Found::Failed { why } if why.contains("took longer than its limit")));
-    let (_go_on, cancel) = oneshot::channel();
-    let told = trial(&site, &agent, &[], SOON, cancel).await.unwrap();
-    assert_eq!(told, [Found::Ready { what: format!("{agent}: status says on") }]);
-    let mut calls = calls(&site);
-    calls.sort();
-    assert_eq!(calls, ["status", "status bad", "status off", "status on", "status slow"]);
-}
-
 impl Site {
     fn choice(&self) -> ContainmentChoice {
         match self.containment() {
             "tree" => ContainmentChoice::Tree,
             _ => ContainmentChoice::Cgroup(None),
+        }
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_flood_holds_up_nothing() {
+        let mut site = Site::new();
+        let agent = agent(&site, "off) yes flood | head -c 20000000 ;;\nstatus) exit 2 ;;");
+        configure(&site, &agent, "within = \"60s\"");
+        assert_eq!(fenced(&mut site).await.level, Some(1));
+        eventually("the rest is counted", || site.text("log").contains("wrote more than is logged")).await;
+        let log = site.text("log").len();
+        assert!(log < 200_000, "{log} bytes");
+    }
+
+    #[tokio::test]
+    async fn a_liar_gets_no_receipt() {
+        let mut site = Site::new();
+        let agent = agent(&site, "off | status) exit 0 ;;");
+        configure(&site, &agent, "plugs = [\"a\"], within = \"6s\"");
+        let why = failure(&mut site).await;
+        assert!(why.contains("off succeeded, but status says that it is still on"), "{why}");
+        assert!(calls(&site).iter().filter(|call| *call == "off a").count() > 1, "{:?}", calls(&site));
+    }
+
+    #[tokio::test]
+    async fn a_status_of_off_without_a_successful_off_is_no_proof() {
+        let mut site = Site::new();
+        let agent = agent(&site, "off) exit 1 ;; status) exit 2 ;;");
+        configure(&site, &agent, "within = \"6s\"");
+        let why = failure(&mut site).await;
+        assert!(why.contains("off exited with code 1") && why.contains("given up after"), "{why}");
+        assert!(calls(&site).iter().all(|call| call == "off"), "{:?}", calls(&site));
+    }
+
+    #[tokio::test]
+    async fn a_trial_asks_once_and_switches_nothing() {
+        let site = Site::new();
+        let agent = agent(
+            &site,
+            "status) case $plug in on) ;; off) exit 2 ;; bad) echo 'no such plug' >&2; exit 1 ;; slow) sleep 3600 ;; esac ;;",
+        );
+        let (_go_on, cancel) = oneshot::channel();
+        let told = trial(&site, &agent, &["on", "off", "bad", "slow"], Duration::from_secs(5), cancel)
+            .await
+            .unwrap();
+        assert_eq!(told[0], Found::Ready { what: format!("{agent} on: status says on") });
+        assert!(matches!(&told[1], Found::Untested { what } if what.contains("WARNING: status says off")));
+        let why = format!("{agent} bad: status exited with code 1; it wrote: no such plug");
+        assert_eq!(told[2], Found::Failed { why });
+        assert!(matches!(&told[3], Found::Failed { why } if why.contains("took longer than its limit")));
+        let (_go_on, cancel) = oneshot::channel();
+        let told = trial(&site, &agent, &[], SOON, cancel).await.unwrap();
+        assert_eq!(told, [Found::Ready { what: format!("{agent}: status says on") }]);
+        let mut calls = calls(&site);
+        calls.sort();
+        assert_eq!(calls, ["status", "status bad", "status off", "status on", "status slow"]);
+    }
+
+    #[tokio::test]
+    async fn one_plug_that_stays_on_is_enough_to_fail() {
+        let mut site = Site::new();
+        let agent = agent(&site, "off) ;; status) [ $plug = b ] || exit 2 ;;");
+        configure(&site, &agent, "plugs = [\"a\", \"b\"], within = \"6s\"");
+        let why = failure(&mut site).await;
+        assert!(why.contains(&format!("{agent} b: off succeeded, but")) && !why.contains(" a: "), "{why}");
+    }
+
+    contained! {
+        async fn one_that_hangs_is_killed_and_tried_again(site) {
+            let mut site = site;
+            let agent = agent(
+                &site,
+                "off) [ ! -e $D/left ] || exit 0; trap '' TERM INT HUP\n\
+                 setsid sleep 3600 & echo $! > $D/left; sleep 3600 ;;\nstatus) exit 2 ;;",
+            );
+            configure(&site, &agent, "attempt-within = \"6s\", within = \"60s\"");
+            let receipt = fenced(&mut site).await;
+            assert_eq!(receipt.level, Some(1));
+            assert_eq!(calls(&site), ["off", "off", "status"]);
+            assert!(!is_alive(site.pid("left").unwrap()));
+            assert!(site.text("log").contains("took longer than its limit of 6000 ms and was killed"));
         }
     }
 }

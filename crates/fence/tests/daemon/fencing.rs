@@ -98,54 +98,6 @@ contained! {
             assert!(is_alive(site.pid(spared).unwrap()), "{spared}");
         }
     }
-
-    async fn a_level_that_fails_gives_way_to_the_next(site) {
-        let mut site = site;
-        let first = site.script("first", "echo trouble >&2; exit 3");
-        // Ignores everything but the kill that comes with its limit, and tries to leave something behind.
-        let second = site.script("second", "trap '' TERM INT HUP; setsid sleep 3600 & echo $! > $D/left; sleep 3600");
-        let third = site.script("third", "exit 0");
-        site.configure(&format!(
-            "[resource.db]\nlast-level-may-fail = true\nfence = [\n\
-             {{ driver = \"command\", command = [\"{first}\"], within = \"60s\" }},\n\
-             {{ driver = \"command\", command = [\"/nonexistent/fence\"], within = \"60s\" }},\n\
-             {{ driver = \"command\", command = [\"{second}\"], within = \"3s\" }},\n\
-             {{ driver = \"command\", command = [\"{third}\"], within = \"60s\" }},\n]\n"
-        ));
-        let (client, mut events) = site.up().await;
-        let receipt = client.fence(db(), Token(1), revoked()).await.unwrap();
-        assert_eq!(receipt.level, Some(4));
-        let mut failed = Vec::new();
-        while failed.len() < 3 {
-            if let Notice::LevelFailed { level, why, .. } = next(&mut events).await {
-                failed.push((level, why));
-            }
-        }
-        assert_eq!(failed[0], (1, "exited with code 3; it wrote: trouble".to_owned()));
-        assert!(failed[1].1.contains("/nonexistent/fence does not exist"), "{failed:?}");
-        assert!(failed[2].1.contains("limit of 3000 ms"), "{failed:?}");
-        assert!(!is_alive(site.pid("left").unwrap()), "a level is killed with all it started");
-    }
-}
-
-#[tokio::test]
-async fn a_plan_whose_levels_all_fail_starts_over_until_one_succeeds() {
-    let mut site = Site::new();
-    site.configure_db("exit 0", "exit 0", "test -e $D/mended");
-    let (client, mut events) = site.up().await;
-    let fence = tokio::spawn({
-        let client = client.clone();
-        async move { client.fence(db(), Token(5), revoked()).await }
-    });
-    loop {
-        if let Notice::FenceFailed { rounds: 2, .. } = next(&mut events).await {
-            break;
-        }
-    }
-    let refused = client.arm(db(), Token(6), ahead(FAR_MS), Incarnation(1)).await.unwrap_err();
-    assert!(matches!(refused, ClientError::Refused(Refusal::BeingFenced { fencing: Token(5) })), "{refused}");
-    fs::write(site.path("mended"), "").unwrap();
-    assert_eq!(fence.await.unwrap().unwrap().token, Token(5));
 }
 
 #[tokio::test]
@@ -208,45 +160,6 @@ async fn tokens_and_incarnations_are_checked() {
 }
 
 #[tokio::test]
-async fn many_resources_share_lines_syncs_and_looks() {
-    const COUNT: usize = 300;
-    let mut site = Site::new();
-    let level = site.script("level", "exit 0");
-    let resources: Vec<_> = (0..COUNT).map(|i| name(&format!("t{i}"))).collect();
-    let tables: String = resources
-        .iter()
-        .map(|r| {
-            format!(
-                "[resource.{r}]\nlast-level-may-fail = true\n\
-                 fence = [{{ driver = \"command\", command = [\"{level}\"], within = \"60s\" }}]\n"
-            )
-        })
-        .collect();
-    site.configure(&tables);
-    let (client, mut events) = site.up().await;
-    let mut arming = tokio::task::JoinSet::new();
-    for resource in resources.clone() {
-        let client = client.clone();
-        arming.spawn(async move { client.arm(resource, Token(9), ahead(FAR_MS), Incarnation(1)).await });
-    }
-    while let Some(armed) = arming.join_next().await {
-        armed.unwrap().unwrap();
-    }
-    let all = |token| resources.iter().map(|r| (r.clone(), token)).collect::<Vec<_>>();
-    let wrong =
-        client.extend(Incarnation(1), vec![Extension::each(ahead(FAR_MS), all(Token(8)))]).await.unwrap();
-    assert_eq!(wrong.refused.len(), COUNT);
-    let right =
-        client.extend(Incarnation(1), vec![Extension::each(ahead(300), all(Token(9)))]).await.unwrap();
-    assert_eq!(right.refused, []);
-    for _ in 0..COUNT {
-        receipt(&mut events).await;
-    }
-    let status = client.status().await.unwrap();
-    assert!(status.resources.iter().all(|r| r.state == ResourceState::Unarmed && r.receipt.is_some()));
-}
-
-#[tokio::test]
 async fn a_client_that_goes_changes_nothing() {
     let mut site = Site::new();
     site.configure_db(START, "exit 0", "exit 0");
@@ -287,4 +200,100 @@ async fn without_its_runtime_directory_it_extends_nothing_but_still_fences() {
     extend(&client, Token(5), FAR_MS).await;
     client.start(db(), Token(5)).await.unwrap().unwrap();
     eventually("it runs again", || site.pid("pid").is_some_and(|new| new != pid && is_alive(new))).await;
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_plan_whose_levels_all_fail_starts_over_until_one_succeeds() {
+        let mut site = Site::new();
+        site.configure_db("exit 0", "exit 0", "test -e $D/mended");
+        let (client, mut events) = site.up().await;
+        let fence = tokio::spawn({
+            let client = client.clone();
+            async move { client.fence(db(), Token(5), revoked()).await }
+        });
+        loop {
+            if let Notice::FenceFailed { rounds: 2, .. } = next(&mut events).await {
+                break;
+            }
+        }
+        let refused = client.arm(db(), Token(6), ahead(FAR_MS), Incarnation(1)).await.unwrap_err();
+        assert!(
+            matches!(refused, ClientError::Refused(Refusal::BeingFenced { fencing: Token(5) })),
+            "{refused}"
+        );
+        fs::write(site.path("mended"), "").unwrap();
+        assert_eq!(fence.await.unwrap().unwrap().token, Token(5));
+    }
+
+    #[tokio::test]
+    async fn many_resources_share_lines_syncs_and_looks() {
+        const COUNT: usize = 300;
+        let mut site = Site::new();
+        let level = site.script("level", "exit 0");
+        let resources: Vec<_> = (0..COUNT).map(|i| name(&format!("t{i}"))).collect();
+        let tables: String = resources
+            .iter()
+            .map(|r| {
+                format!(
+                    "[resource.{r}]\nlast-level-may-fail = true\n\
+                 fence = [{{ driver = \"command\", command = [\"{level}\"], within = \"60s\" }}]\n"
+                )
+            })
+            .collect();
+        site.configure(&tables);
+        let (client, mut events) = site.up().await;
+        let mut arming = tokio::task::JoinSet::new();
+        for resource in resources.clone() {
+            let client = client.clone();
+            arming.spawn(async move { client.arm(resource, Token(9), ahead(FAR_MS), Incarnation(1)).await });
+        }
+        while let Some(armed) = arming.join_next().await {
+            armed.unwrap().unwrap();
+        }
+        let all = |token| resources.iter().map(|r| (r.clone(), token)).collect::<Vec<_>>();
+        let wrong =
+            client.extend(Incarnation(1), vec![Extension::each(ahead(FAR_MS), all(Token(8)))]).await.unwrap();
+        assert_eq!(wrong.refused.len(), COUNT);
+        let right =
+            client.extend(Incarnation(1), vec![Extension::each(ahead(300), all(Token(9)))]).await.unwrap();
+        assert_eq!(right.refused, []);
+        for _ in 0..COUNT {
+            receipt(&mut events).await;
+        }
+        let status = client.status().await.unwrap();
+        assert!(status.resources.iter().all(|r| r.state == ResourceState::Unarmed && r.receipt.is_some()));
+    }
+
+    contained! {
+        async fn a_level_that_fails_gives_way_to_the_next(site) {
+            let mut site = site;
+            let first = site.script("first", "echo trouble >&2; exit 3");
+            // Ignores everything but the kill that comes with its limit, and tries to leave something behind.
+            let second = site.script("second", "trap '' TERM INT HUP; setsid sleep 3600 & echo $! > $D/left; sleep 3600");
+            let third = site.script("third", "exit 0");
+            site.configure(&format!(
+                "[resource.db]\nlast-level-may-fail = true\nfence = [\n\
+                 {{ driver = \"command\", command = [\"{first}\"], within = \"60s\" }},\n\
+                 {{ driver = \"command\", command = [\"/nonexistent/fence\"], within = \"60s\" }},\n\
+                 {{ driver = \"command\", command = [\"{second}\"], within = \"3s\" }},\n\
+                 {{ driver = \"command\", command = [\"{third}\"], within = \"60s\" }},\n]\n"
+            ));
+            let (client, mut events) = site.up().await;
+            let receipt = client.fence(db(), Token(1), revoked()).await.unwrap();
+            assert_eq!(receipt.level, Some(4));
+            let mut failed = Vec::new();
+            while failed.len() < 3 {
+                if let Notice::LevelFailed { level, why, .. } = next(&mut events).await {
+                    failed.push((level, why));
+                }
+            }
+            assert_eq!(failed[0], (1, "exited with code 3; it wrote: trouble".to_owned()));
+            assert!(failed[1].1.contains("/nonexistent/fence does not exist"), "{failed:?}");
+            assert!(failed[2].1.contains("limit of 3000 ms"), "{failed:?}");
+            assert!(!is_alive(site.pid("left").unwrap()), "a level is killed with all it started");
+        }
+    }
 }

@@ -298,30 +298,6 @@ async fn what_belongs_to_one_ticket_cannot_join_another() {
     assert!(site.text("said").contains("it belongs to web already"), "{}", site.text("said"));
 }
 
-/// Whoever has come to join when the fence began is dead when there is a receipt, or was refused. Nothing in what they become tells
-/// that they belong to anything.
-#[tokio::test]
-async fn nothing_that_joins_escapes_a_fence_that_begins_meanwhile() {
-    let mut site = Site::new();
-    configure(&site, "10s", "exit 0");
-    let (client, mut events) = site.up().await;
-    for token in (1..6).map(Token) {
-        client.arm(db(), token, ahead(FAR_MS), Incarnation(1)).await.unwrap();
-        let coming: Vec<Beginning> =
-            (0..12).map(|_| Joiner::begin(&site, "exec env -i /bin/sleep 3600")).collect();
-        let until = std::time::Instant::now() + Duration::from_millis(20 * token.0);
-        eventually("some are on their way", || std::time::Instant::now() >= until).await;
-        client.fence(db(), token, revoked()).await.unwrap();
-        assert_eq!(receipt(&mut events).await.token, token);
-        for joiner in coming.into_iter().filter_map(Beginning::told) {
-            match &joiner.told {
-                Reply::Joined(_) => assert!(!is_alive(joiner.pid()), "it has escaped"),
-                _ => drop(joiner.refused()),
-            }
-        }
-    }
-}
-
 #[tokio::test]
 async fn who_watches_a_resource_is_told_its_deadlines() {
     let mut site = Site::new();
@@ -347,4 +323,32 @@ async fn who_watches_a_resource_is_told_its_deadlines() {
     // Who watches everything is not told of renewals.
     assert!(matches!(next(&mut events).await, Notice::Armed { .. }));
     assert!(matches!(next(&mut events).await, Notice::Fencing { .. }));
+}
+
+mod slow {
+    use super::*;
+
+    /// Whoever has come to join when the fence began is dead when there is a receipt, or was refused. Nothing in what they become tells
+    /// that they belong to anything.
+    #[tokio::test]
+    async fn nothing_that_joins_escapes_a_fence_that_begins_meanwhile() {
+        let mut site = Site::new();
+        configure(&site, "10s", "exit 0");
+        let (client, mut events) = site.up().await;
+        for token in (1..6).map(Token) {
+            client.arm(db(), token, ahead(FAR_MS), Incarnation(1)).await.unwrap();
+            let coming: Vec<Beginning> =
+                (0..12).map(|_| Joiner::begin(&site, "exec env -i /bin/sleep 3600")).collect();
+            let until = std::time::Instant::now() + Duration::from_millis(20 * token.0);
+            eventually("some are on their way", || std::time::Instant::now() >= until).await;
+            client.fence(db(), token, revoked()).await.unwrap();
+            assert_eq!(receipt(&mut events).await.token, token);
+            for joiner in coming.into_iter().filter_map(Beginning::told) {
+                match &joiner.told {
+                    Reply::Joined(_) => assert!(!is_alive(joiner.pid()), "it has escaped"),
+                    _ => drop(joiner.refused()),
+                }
+            }
+        }
+    }
 }

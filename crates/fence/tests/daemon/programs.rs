@@ -15,24 +15,6 @@ use crate::contained;
 use crate::site::{FAR_MS, Site, ahead, db, eventually, is_alive, next, revoked, signal};
 
 contained! {
-    async fn a_start_that_hangs_is_killed_with_its_whole_tree(site) {
-        let mut site = site;
-        let start = site.script("start", "trap '' TERM; setsid sleep 3600 & echo $! > $D/pid; sleep 3600");
-        let level = site.script("level", "exit 0");
-        site.configure(&format!(
-            "[resource.db]\nlast-level-may-fail = true\n\
-             start = {{ command = [\"{start}\"], within = \"3s\" }}\n\
-             fence = [{{ driver = \"command\", command = [\"{level}\"], within = \"60s\" }}]\n"
-        ));
-        let (client, _events) = site.up().await;
-        client.arm(db(), Token(1), ahead(FAR_MS), Incarnation(1)).await.unwrap();
-        let why = client.start(db(), Token(1)).await.unwrap().unwrap_err();
-        assert!(why.contains("limit of 3000 ms"), "{why}");
-        assert!(!is_alive(site.pid("pid").unwrap()));
-        let status = client.status().await.unwrap();
-        assert!(matches!(&status.resources[0].state, ResourceState::Armed { activity: Activity::Failed(_), .. }));
-    }
-
     async fn output_is_logged_again_after_a_restart(site) {
         let mut site = site;
         let service = "(while [ ! -e $D/go ]; do sleep 0.1; done; while :; do echo still serving; sleep 0.1; done) &";
@@ -196,21 +178,6 @@ async fn a_flood_of_short_lines_is_no_flood_of_log() {
     assert!(log.len() < 200_000, "{} bytes of log", log.len());
 }
 
-#[tokio::test]
-async fn a_frozen_daemon_does_not_stop_what_talks_to_it() {
-    let mut site = Site::new();
-    let start =
-        "setsid sh -c 'while :; do head -c 2000 /dev/zero; echo x >> $0/lines; sleep 0.005; done' $D &";
-    site.configure_db(start, "exit 0", "exit 0");
-    let (client, _events) = site.running(Token(1)).await;
-    signal(site.daemon_pid(), Signal::STOP);
-    let lines = site.text("lines").len();
-    // Far more than the pipes hold.
-    eventually("it goes on", || site.text("lines").len() > lines + 2 * 100).await;
-    signal(site.daemon_pid(), Signal::CONT);
-    client.fence(db(), Token(1), revoked()).await.unwrap();
-}
-
 /// A keeper started late, or frozen on its way: it looks at the lease itself, at the last moment.
 #[tokio::test]
 async fn a_keeper_starts_nothing_without_a_lease() {
@@ -237,4 +204,43 @@ async fn a_keeper_starts_nothing_without_a_lease() {
     assert_eq!(site.text("ran"), "");
     assert_eq!(keeper(Token(5)), "exited 0\n");
     assert_eq!(site.text("ran"), "ran\n");
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_frozen_daemon_does_not_stop_what_talks_to_it() {
+        let mut site = Site::new();
+        let start =
+            "setsid sh -c 'while :; do head -c 2000 /dev/zero; echo x >> $0/lines; sleep 0.005; done' $D &";
+        site.configure_db(start, "exit 0", "exit 0");
+        let (client, _events) = site.running(Token(1)).await;
+        signal(site.daemon_pid(), Signal::STOP);
+        let lines = site.text("lines").len();
+        // Far more than the pipes hold.
+        eventually("it goes on", || site.text("lines").len() > lines + 2 * 100).await;
+        signal(site.daemon_pid(), Signal::CONT);
+        client.fence(db(), Token(1), revoked()).await.unwrap();
+    }
+
+    contained! {
+        async fn a_start_that_hangs_is_killed_with_its_whole_tree(site) {
+            let mut site = site;
+            let start = site.script("start", "trap '' TERM; setsid sleep 3600 & echo $! > $D/pid; sleep 3600");
+            let level = site.script("level", "exit 0");
+            site.configure(&format!(
+                "[resource.db]\nlast-level-may-fail = true\n\
+                 start = {{ command = [\"{start}\"], within = \"3s\" }}\n\
+                 fence = [{{ driver = \"command\", command = [\"{level}\"], within = \"60s\" }}]\n"
+            ));
+            let (client, _events) = site.up().await;
+            client.arm(db(), Token(1), ahead(FAR_MS), Incarnation(1)).await.unwrap();
+            let why = client.start(db(), Token(1)).await.unwrap().unwrap_err();
+            assert!(why.contains("limit of 3000 ms"), "{why}");
+            assert!(!is_alive(site.pid("pid").unwrap()));
+            let status = client.status().await.unwrap();
+            assert!(matches!(&status.resources[0].state, ResourceState::Armed { activity: Activity::Failed(_), .. }));
+        }
+    }
 }

@@ -160,22 +160,6 @@ async fn what_would_make_fencing_all_take_longer_waits_until_nothing_is_armed() 
 }
 
 #[tokio::test]
-async fn a_plan_that_fails_is_replaced_between_two_rounds() {
-    let mut site = Site::new();
-    site.configure_db("exit 0", "exit 0", "exit 1");
-    let (client, mut events) = site.up().await;
-    let fence = tokio::spawn({
-        let client = client.clone();
-        async move { client.fence(db(), Token(5), revoked()).await }
-    });
-    while !matches!(next(&mut events).await, Notice::FenceFailed { .. }) {}
-    site.configure(&table(&site, "db", "better", "70s"));
-    site.reload().await;
-    assert_eq!(fence.await.unwrap().unwrap().token, Token(5));
-    assert_eq!(site.text("levels"), "better\n");
-}
-
-#[tokio::test]
 async fn a_resource_that_is_taken_out_keeps_its_plan_until_it_is_fenced_and_its_token_for_ever() {
     let mut site = Site::new();
     let both = || {
@@ -323,5 +307,25 @@ async fn a_refused_file_is_not_quoted_in_the_log() {
         site.configure(&format!("[resource.db]\nlast-level-may-fail = true\nfence = [{level}]\n"));
         let said = site.reload().await;
         assert!(said.contains("not reloaded") && !said.contains("hunter2"), "{said}");
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_plan_that_fails_is_replaced_between_two_rounds() {
+        let mut site = Site::new();
+        site.configure_db("exit 0", "exit 0", "exit 1");
+        let (client, mut events) = site.up().await;
+        let fence = tokio::spawn({
+            let client = client.clone();
+            async move { client.fence(db(), Token(5), revoked()).await }
+        });
+        while !matches!(next(&mut events).await, Notice::FenceFailed { .. }) {}
+        site.configure(&table(&site, "db", "better", "70s"));
+        site.reload().await;
+        assert_eq!(fence.await.unwrap().unwrap().token, Token(5));
+        assert_eq!(site.text("levels"), "better\n");
     }
 }

@@ -153,33 +153,6 @@ async fn a_lost_journal_does_not_lose_a_tenure() {
 }
 
 #[tokio::test]
-async fn a_wrong_configuration_does_not_lose_a_deadline() {
-    let mut site = Site::new();
-    site.configure_db("setsid sleep 3600 & echo $! > $D/pid", "exit 0", "exit 0");
-    drop(site.running(Token(10)).await);
-    assert_eq!(site.path("run/accepted.toml").metadata().unwrap().mode() & 0o077, 0);
-    assert!(site.terminate().success());
-    let right = site.text("fenced.toml");
-    let mut complaints = 0;
-    for wrong in [right.replace("[resource.db]", "[resource.db"), right.replace("within", "withn")] {
-        fs::write(site.path("fenced.toml"), wrong).unwrap();
-        drop(site.up().await);
-        let said = || site.text("log").matches("THE CONFIGURATION IS WRONG").count();
-        eventually("the log says so", || said() > complaints).await;
-        complaints = said();
-        assert!(site.reload().await.contains("not reloaded"));
-        assert!(is_alive(site.pid("pid").unwrap()));
-        assert!(site.terminate().success());
-    }
-    let (client, mut events) = site.up().await;
-    extend(&client, Token(10), 100).await;
-    assert_eq!(receipt(&mut events).await.level, Some(1), "fenced by the plan that was in force");
-    assert!(!is_alive(site.pid("pid").unwrap()));
-    assert!(site.terminate().success());
-    assert_eq!(site.fails().0, 3, "with nothing armed it has to be corrected first");
-}
-
-#[tokio::test]
 async fn a_damaged_journal_fences_everything_that_is_not_provably_armed() {
     let mut site = Site::new();
     site.configure_db("setsid sleep 3600 & echo $! > $D/pid", "exit 0", "exit 0");
@@ -329,4 +302,35 @@ async fn a_lost_state_directory_does_not_keep_it_from_fencing() {
     fs::rename(site.path("away"), site.path("state")).unwrap();
     let (client, _events) = site.up().await;
     assert_eq!(client.fence(db(), Token(10), revoked()).await.unwrap().token, Token(10));
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_wrong_configuration_does_not_lose_a_deadline() {
+        let mut site = Site::new();
+        site.configure_db("setsid sleep 3600 & echo $! > $D/pid", "exit 0", "exit 0");
+        drop(site.running(Token(10)).await);
+        assert_eq!(site.path("run/accepted.toml").metadata().unwrap().mode() & 0o077, 0);
+        assert!(site.terminate().success());
+        let right = site.text("fenced.toml");
+        let mut complaints = 0;
+        for wrong in [right.replace("[resource.db]", "[resource.db"), right.replace("within", "withn")] {
+            fs::write(site.path("fenced.toml"), wrong).unwrap();
+            drop(site.up().await);
+            let said = || site.text("log").matches("THE CONFIGURATION IS WRONG").count();
+            eventually("the log says so", || said() > complaints).await;
+            complaints = said();
+            assert!(site.reload().await.contains("not reloaded"));
+            assert!(is_alive(site.pid("pid").unwrap()));
+            assert!(site.terminate().success());
+        }
+        let (client, mut events) = site.up().await;
+        extend(&client, Token(10), 100).await;
+        assert_eq!(receipt(&mut events).await.level, Some(1), "fenced by the plan that was in force");
+        assert!(!is_alive(site.pid("pid").unwrap()));
+        assert!(site.terminate().success());
+        assert_eq!(site.fails().0, 3, "with nothing armed it has to be corrected first");
+    }
 }

@@ -25,24 +25,6 @@ impl Site {
 }
 
 #[tokio::test]
-async fn a_socket_that_cannot_be_made_does_not_keep_it_from_fencing() {
-    let mut site = Site::new();
-    site.configure_db(RUNS, "exit 0", "echo > $D/fenced");
-    let (client, _events) = site.running(Token(10)).await;
-    let deadline = extend(&client, Token(10), 500).await;
-    site.crash();
-    fs::remove_file(site.socket()).unwrap();
-    fs::create_dir(site.socket()).unwrap();
-    site.begin();
-    eventually("it says so", || site.text("log").contains("NOBODY CAN CONNECT")).await;
-    eventually("it is fenced all the same", || site.text("fenced") == "\n").await;
-    assert!(deadline.has_passed(now()) && !is_alive(site.pid("pid").unwrap()));
-    fs::remove_dir(site.socket()).unwrap();
-    let (client, _events) = site.connect().await;
-    assert_eq!(client.fence(db(), Token(10), revoked()).await.unwrap().token, Token(10));
-}
-
-#[tokio::test]
 async fn nothing_but_a_left_over_socket_is_removed() {
     let site = Site::new();
     site.configure_db("exit 0", "exit 0", "exit 0");
@@ -93,26 +75,6 @@ async fn control_groups_that_are_gone_do_not_keep_it_from_fencing() {
     );
 }
 
-#[tokio::test]
-async fn a_client_that_does_not_read_is_told_by_the_end_of_its_connection() {
-    let mut site = Site::new();
-    site.configure_db(RUNS, "exit 0", "exit 0");
-    drop(site.up().await);
-    let stream = UnixStream::connect(site.socket()).unwrap();
-    let asks = {
-        let mut stream = stream.try_clone().unwrap();
-        // Each line is answered at once, and more of them than may wait to be read.
-        let lines = "{\"op\":\"start\",\"resource\":\"db\",\"token\":1}\n".repeat(1000);
-        std::thread::spawn(move || while stream.write_all(lines.as_bytes()).is_ok() {})
-    };
-    eventually("it is cut off", || site.text("log").contains("it does not read what it is told")).await;
-    stream.set_read_timeout(Some(SOON)).unwrap();
-    // What was under way still comes, then the end: closed, or reset with what it asked unread.
-    let ended = io::copy(&mut &stream, &mut io::sink());
-    assert!(!matches!(&ended, Err(error) if error.kind() == io::ErrorKind::WouldBlock), "it stays connected");
-    asks.join().unwrap();
-}
-
 /// How much time of a processor a thread of the daemon has used, by its name; in ticks of 10 ms.
 fn used(site: &Site, thread: &str) -> u64 {
     let tasks = fs::read_dir(format!("/proc/{}/task", site.daemon_pid())).unwrap();
@@ -125,44 +87,89 @@ fn used(site: &Site, thread: &str) -> u64 {
     fields[11..13].iter().map(|ticks| ticks.parse::<u64>().unwrap()).sum()
 }
 
-#[tokio::test]
-async fn a_client_that_floods_takes_nothing_from_another() {
-    let mut site = Site::new();
-    site.configure_db(RUNS, "exit 0", "exit 0");
-    let (client, mut events) = site.running(Token(4)).await;
-    let stream = UnixStream::connect(site.socket()).unwrap();
-    let sent = Arc::new(AtomicUsize::new(0));
-    // Long lines that take their time to be understood, if at all; what is answered is read, so that it is not cut off.
-    let flood = {
-        let (mut stream, sent) = (stream.try_clone().unwrap(), Arc::clone(&sent));
-        let line = format!("{{\"op\":\"none\",\"of\":[{}[]]}}\n", "[],".repeat(LINE_BYTES_MAX / 4));
-        std::thread::spawn(move || {
-            while stream.write_all(line.as_bytes()).is_ok() {
-                sent.fetch_add(1, Ordering::Relaxed);
-            }
-        })
-    };
-    let reads = {
-        let stream = stream.try_clone().unwrap();
-        std::thread::spawn(move || io::copy(&mut &stream, &mut io::sink()))
-    };
-    let sent = || sent.load(Ordering::Relaxed);
-    eventually("the flood runs", || sent() > 3).await;
-    for _ in 0..20 {
-        extend(&client, Token(4), FAR_MS).await;
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_client_that_does_not_read_is_told_by_the_end_of_its_connection() {
+        let mut site = Site::new();
+        site.configure_db(RUNS, "exit 0", "exit 0");
+        drop(site.up().await);
+        let stream = UnixStream::connect(site.socket()).unwrap();
+        let asks = {
+            let mut stream = stream.try_clone().unwrap();
+            // Each line is answered at once, and more of them than may wait to be read.
+            let lines = "{\"op\":\"start\",\"resource\":\"db\",\"token\":1}\n".repeat(1000);
+            std::thread::spawn(move || while stream.write_all(lines.as_bytes()).is_ok() {})
+        };
+        eventually("it is cut off", || site.text("log").contains("it does not read what it is told")).await;
+        stream.set_read_timeout(Some(SOON)).unwrap();
+        // What was under way still comes, then the end: closed, or reset with what it asked unread.
+        let ended = io::copy(&mut &stream, &mut io::sink());
+        assert!(
+            !matches!(&ended, Err(error) if error.kind() == io::ErrorKind::WouldBlock),
+            "it stays connected"
+        );
+        asks.join().unwrap();
     }
-    // It may take a while to be heard, beside such a neighbour; the deadline does not.
-    extend(&client, Token(4), 5_000).await;
-    receipt(&mut events).await;
-    assert!(!is_alive(site.pid("pid").unwrap()));
-    let at_the_receipt = sent();
-    client.status().await.unwrap();
-    eventually("the flood still runs", || sent() > at_the_receipt).await;
-    // The thread that fences has nothing to do with it.
-    eventually("the flood costs something", || used(&site, "clients") > 50).await;
-    let fencing = used(&site, "sitegate-fenced");
-    assert!(fencing < used(&site, "clients") / 2, "{fencing}");
-    let _ = stream.shutdown(Shutdown::Both);
-    flood.join().unwrap();
-    let _ = reads.join().unwrap();
+
+    #[tokio::test]
+    async fn a_client_that_floods_takes_nothing_from_another() {
+        let mut site = Site::new();
+        site.configure_db(RUNS, "exit 0", "exit 0");
+        let (client, mut events) = site.running(Token(4)).await;
+        let stream = UnixStream::connect(site.socket()).unwrap();
+        let sent = Arc::new(AtomicUsize::new(0));
+        // Long lines that take their time to be understood, if at all; what is answered is read, so that it is not cut off.
+        let flood = {
+            let (mut stream, sent) = (stream.try_clone().unwrap(), Arc::clone(&sent));
+            let line = format!("{{\"op\":\"none\",\"of\":[{}[]]}}\n", "[],".repeat(LINE_BYTES_MAX / 4));
+            std::thread::spawn(move || {
+                while stream.write_all(line.as_bytes()).is_ok() {
+                    sent.fetch_add(1, Ordering::Relaxed);
+                }
+            })
+        };
+        let reads = {
+            let stream = stream.try_clone().unwrap();
+            std::thread::spawn(move || io::copy(&mut &stream, &mut io::sink()))
+        };
+        let sent = || sent.load(Ordering::Relaxed);
+        eventually("the flood runs", || sent() > 3).await;
+        for _ in 0..20 {
+            extend(&client, Token(4), FAR_MS).await;
+        }
+        // It may take a while to be heard, beside such a neighbour; the deadline does not.
+        extend(&client, Token(4), 5_000).await;
+        receipt(&mut events).await;
+        assert!(!is_alive(site.pid("pid").unwrap()));
+        let at_the_receipt = sent();
+        client.status().await.unwrap();
+        eventually("the flood still runs", || sent() > at_the_receipt).await;
+        // The thread that fences has nothing to do with it.
+        eventually("the flood costs something", || used(&site, "clients") > 50).await;
+        let fencing = used(&site, "sitegate-fenced");
+        assert!(fencing < used(&site, "clients") / 2, "{fencing}");
+        let _ = stream.shutdown(Shutdown::Both);
+        flood.join().unwrap();
+        let _ = reads.join().unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_socket_that_cannot_be_made_does_not_keep_it_from_fencing() {
+        let mut site = Site::new();
+        site.configure_db(RUNS, "exit 0", "echo > $D/fenced");
+        let (client, _events) = site.running(Token(10)).await;
+        let deadline = extend(&client, Token(10), 500).await;
+        site.crash();
+        fs::remove_file(site.socket()).unwrap();
+        fs::create_dir(site.socket()).unwrap();
+        site.begin();
+        eventually("it says so", || site.text("log").contains("NOBODY CAN CONNECT")).await;
+        eventually("it is fenced all the same", || site.text("fenced") == "\n").await;
+        assert!(deadline.has_passed(now()) && !is_alive(site.pid("pid").unwrap()));
+        fs::remove_dir(site.socket()).unwrap();
+        let (client, _events) = site.connect().await;
+        assert_eq!(client.fence(db(), Token(10), revoked()).await.unwrap().token, Token(10));
+    }
 }

@@ -27,21 +27,6 @@ async fn looked_again(site: &Site) {
 }
 
 #[tokio::test]
-async fn what_runs_without_being_armed_is_fenced() {
-    let mut site = Site::new();
-    configure(&site);
-    let (client, mut events) = site.up().await;
-    looked_again(&site).await;
-    std::fs::write(site.path("running"), "").unwrap();
-    let Notice::Fencing { reason, .. } = next(&mut events).await else { panic!("nothing else happens") };
-    assert_eq!(reason, Reason::stray());
-    assert_eq!(receipt(&mut events).await.token, Token(0));
-    assert!(!site.path("running").exists());
-    assert!(site.text("log").contains("RUNS HERE WITHOUT ITS TICKET"));
-    client.arm(db(), Token(1), ahead(FAR_MS), Incarnation(1)).await.unwrap();
-}
-
-#[tokio::test]
 async fn a_level_that_reports_success_and_stops_nothing_is_found_out() {
     let mut site = Site::new();
     configure(&site);
@@ -55,21 +40,40 @@ async fn a_level_that_reports_success_and_stops_nothing_is_found_out() {
     assert!(site.text("log").contains("`status` says that the resource still runs"), "{}", site.text("log"));
 }
 
-#[tokio::test]
-async fn what_is_armed_may_run_and_what_cannot_be_told_is_left_alone() {
-    let mut site = Site::new();
-    configure(&site);
-    std::fs::write(site.path("ill"), "").unwrap();
-    std::fs::write(site.path("running"), "").unwrap();
-    let (client, mut events) = site.up().await;
-    looked_again(&site).await;
-    assert!(site.text("log").contains("status exited with code 5"), "{}", site.text("log"));
-    client.arm(db(), Token(1), ahead(FAR_MS), Incarnation(1)).await.unwrap();
-    std::fs::remove_file(site.path("ill")).unwrap();
-    assert!(matches!(next(&mut events).await, Notice::Armed { .. }));
-    let before = looks(&site);
-    // One look may have been under way.
-    tokio::time::sleep(std::time::Duration::from_millis(2500)).await;
-    assert!(looks(&site) <= before + 1, "nobody looks while it is armed");
-    assert!(site.path("running").exists());
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn what_is_armed_may_run_and_what_cannot_be_told_is_left_alone() {
+        let mut site = Site::new();
+        configure(&site);
+        std::fs::write(site.path("ill"), "").unwrap();
+        std::fs::write(site.path("running"), "").unwrap();
+        let (client, mut events) = site.up().await;
+        looked_again(&site).await;
+        assert!(site.text("log").contains("status exited with code 5"), "{}", site.text("log"));
+        client.arm(db(), Token(1), ahead(FAR_MS), Incarnation(1)).await.unwrap();
+        std::fs::remove_file(site.path("ill")).unwrap();
+        assert!(matches!(next(&mut events).await, Notice::Armed { .. }));
+        let before = looks(&site);
+        // One look may have been under way.
+        tokio::time::sleep(std::time::Duration::from_millis(2500)).await;
+        assert!(looks(&site) <= before + 1, "nobody looks while it is armed");
+        assert!(site.path("running").exists());
+    }
+
+    #[tokio::test]
+    async fn what_runs_without_being_armed_is_fenced() {
+        let mut site = Site::new();
+        configure(&site);
+        let (client, mut events) = site.up().await;
+        looked_again(&site).await;
+        std::fs::write(site.path("running"), "").unwrap();
+        let Notice::Fencing { reason, .. } = next(&mut events).await else { panic!("nothing else happens") };
+        assert_eq!(reason, Reason::stray());
+        assert_eq!(receipt(&mut events).await.token, Token(0));
+        assert!(!site.path("running").exists());
+        assert!(site.text("log").contains("RUNS HERE WITHOUT ITS TICKET"));
+        client.arm(db(), Token(1), ahead(FAR_MS), Incarnation(1)).await.unwrap();
+    }
 }

@@ -80,30 +80,6 @@ async fn it_counts_as_long_as_something_is_armed() {
 }
 
 #[tokio::test]
-async fn a_level_that_leaves_it_to_the_watchdog_pets_it_no_more() {
-    let mut site = Site::new();
-    let level = site.script("level", "exit 1");
-    let first = format!("{{ driver = \"command\", command = [\"{level}\"], within = \"60s\" }}");
-    configure(&site, &format!("{first}, {{ driver = \"watchdog\" }}"));
-    let mut device = Device::at(&site);
-    let (client, _events) = site.up().await;
-    client.arm(db(), Token(1), ahead(FAR_MS), Incarnation(1)).await.unwrap();
-    eventually("it is petted", || device.told().contains(&PET)).await;
-    extend(&client, Token(1), 200).await;
-    eventually("the level has begun", || site.text("log").contains("NO LONGER PETTED")).await;
-    device.told();
-    // A whole time-out, after which a device would have reset the machine.
-    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
-    assert!(device.told().is_empty());
-    assert!(!site.terminate().success() || site.text("log").contains("THE WATCHDOG KEEPS RUNNING"));
-    assert!(device.told().is_empty(), "not stopped at the end either");
-    // The next daemon finds the fence open, and goes on so.
-    site.up().await;
-    eventually("the level has begun again", || site.text("log").matches("NO LONGER PETTED").count() > 1)
-        .await;
-}
-
-#[tokio::test]
 async fn nothing_is_armed_without_it() {
     let mut site = Site::new();
     configure(&site, "{ driver = \"watchdog\" }");
@@ -120,4 +96,32 @@ async fn nothing_is_armed_without_it() {
     );
     let _device = Device::open(&site);
     client.arm(db(), Token(1), ahead(FAR_MS), Incarnation(1)).await.unwrap();
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_level_that_leaves_it_to_the_watchdog_pets_it_no_more() {
+        let mut site = Site::new();
+        let level = site.script("level", "exit 1");
+        let first = format!("{{ driver = \"command\", command = [\"{level}\"], within = \"60s\" }}");
+        configure(&site, &format!("{first}, {{ driver = \"watchdog\" }}"));
+        let mut device = Device::at(&site);
+        let (client, _events) = site.up().await;
+        client.arm(db(), Token(1), ahead(FAR_MS), Incarnation(1)).await.unwrap();
+        eventually("it is petted", || device.told().contains(&PET)).await;
+        extend(&client, Token(1), 200).await;
+        eventually("the level has begun", || site.text("log").contains("NO LONGER PETTED")).await;
+        device.told();
+        // A whole time-out, after which a device would have reset the machine.
+        tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+        assert!(device.told().is_empty());
+        assert!(!site.terminate().success() || site.text("log").contains("THE WATCHDOG KEEPS RUNNING"));
+        assert!(device.told().is_empty(), "not stopped at the end either");
+        // The next daemon finds the fence open, and goes on so.
+        site.up().await;
+        eventually("the level has begun again", || site.text("log").matches("NO LONGER PETTED").count() > 1)
+            .await;
+    }
 }

@@ -74,26 +74,30 @@ fn sectors_of_a_batch_that_are_missing_cost_no_other() {
     assert!(tried > 5, "{tried}");
 }
 
-/// In the newest batch, or at the end of the one before, it cannot be told from a crash while that was written: it counts as
-/// torn, and what the leases in the runtime directory know of is armed all the same. Everywhere else it is corrupt, and
-/// everything is fenced; or harmless, as a digit of a checksum in capitals is.
-#[test]
-fn a_bit_that_rots_is_noticed_wherever_it_is() {
-    let history = history();
-    let [.., before_both, before, last] = &history[..] else { unreachable!("there are some") };
-    let newest = before.bytes.len();
-    for at in 0..last.bytes.len() {
-        let mut bytes = last.bytes.clone();
-        bytes[at] ^= 1 << (at % 8);
-        let loaded = parse(&bytes);
-        let harmless = !loaded.torn && knows(&loaded, last);
-        if loaded.corrupt.is_some() || harmless && at < newest {
-            continue;
-        }
-        if at + 1 == newest {
-            assert!(loaded.torn && knows(&loaded, before_both), "between the newest two");
-        } else {
-            assert!(at >= newest && (harmless || loaded.torn && knows(&loaded, before)), "byte {at}");
+mod slow {
+    use super::*;
+
+    /// In the newest batch, or at the end of the one before, it cannot be told from a crash while that was written: it counts as
+    /// torn, and what the leases in the runtime directory know of is armed all the same. Everywhere else it is corrupt, and
+    /// everything is fenced; or harmless, as a digit of a checksum in capitals is.
+    #[test]
+    fn a_bit_that_rots_is_noticed_wherever_it_is() {
+        let history = history();
+        let [.., before_both, before, last] = &history[..] else { unreachable!("there are some") };
+        let newest = before.bytes.len();
+        for at in 0..last.bytes.len() {
+            let mut bytes = last.bytes.clone();
+            bytes[at] ^= 1 << (at % 8);
+            let loaded = parse(&bytes);
+            let harmless = !loaded.torn && knows(&loaded, last);
+            if loaded.corrupt.is_some() || harmless && at < newest {
+                continue;
+            }
+            if at + 1 == newest {
+                assert!(loaded.torn && knows(&loaded, before_both), "between the newest two");
+            } else {
+                assert!(at >= newest && (harmless || loaded.torn && knows(&loaded, before)), "byte {at}");
+            }
         }
     }
 }
