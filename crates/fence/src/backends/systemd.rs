@@ -2,7 +2,7 @@
 //!
 //! Everything that speaks to systemd does so in a process of its own, `sitegate-fenced systemd …`, run and killed as any other
 //! program of a resource: no bus that hangs, and no library that speaks to it, comes near the loop that fences. `members.rs` says
-//! which units belong, `manager.rs` is the way to systemd, `stop.rs`, `start.rs` and `look.rs` are what is done with both.
+//! which units belong, `manager.rs` is the way to systemd, `stop.rs`, `start.rs` and `inspect.rs` are what is done with both.
 //! `teardown.rs`, `ledger.rs` and `defects.rs` decide whether units that are down are proven stopped.
 
 use std::ffi::OsString;
