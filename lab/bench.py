@@ -7,7 +7,7 @@ again, the holder is killed, then the arbitrator. A second formation with short 
 A third one commits a configuration and gains an arbitrator.
 It fails only if a ticket is lost, or not taken over and fenced exactly once. With 10 000 tickets it says which goals are met.
 
-usage: bench.py [--programs DIRECTORY] [--simulator PROGRAM] [--booth DIRECTORY] [--tickets N …] [--prefix TEXT] [--idle S]
+usage: bench.py [--programs DIRECTORY] [--booth DIRECTORY] [--tickets N …] [--prefix TEXT] [--idle S]
                 [--readers-for S] [--json] [--write FILE]
 """
 
@@ -19,7 +19,6 @@ import os
 import platform
 import signal
 import socket
-import subprocess
 import sys
 import tempfile
 import time
@@ -88,8 +87,6 @@ ROWS = {
     "published_ms": f"{FENCE_READERS} readers of sitegate-fenced: latest deadline, ms after its heartbeat left",
     "apply_s": "`config apply` that changes every ticket: s",
     "add_s": "`member add` of an arbitrator, until it votes: s",
-    "simulator": "simulator, three members, seed 1: events/s",
-    "simulator_messages": "the same run: messages/s, of which one event has up to 1024",
 }
 
 
@@ -107,16 +104,7 @@ def measure(programs, tickets, options, say):
         read_by_many(crowd, options, found, say)
     with tempfile.TemporaryDirectory(prefix="sitegate-bench.") as ground:
         found.update(changed(Crowd(programs, ground, ticket_names(tickets, options.prefix), **LONG), say))
-    return found | simulate(options.simulator, tickets, say)
-
-
-def simulate(simulator, tickets, say):
-    if simulator is None:
-        return {"simulator": None, "simulator_messages": None}
-    say("simulating")
-    told = subprocess.check_output([simulator, "--seed", "1", "--members", "3", "--tickets", str(tickets), "--json"])
-    run = json.loads(told)
-    return {"simulator": run["events_per_second_per_core"], "simulator_messages": run["messages"] / run["wall_seconds"]}
+    return found
 
 
 def with_tickets(crowd, options, found, say):
@@ -411,7 +399,6 @@ def write(path, text):
 def main():
     parser = argparse.ArgumentParser(description=__doc__.split("\n\n")[0])
     parser.add_argument("--programs", default="target/release", help="the directory with all programs (default: %(default)s)")
-    parser.add_argument("--simulator", metavar="PROGRAM", help="measure this sitegate-simulator, too")
     parser.add_argument("--booth", type=Path, metavar="DIRECTORY",
                         help="measure the boothd there, too, with up to 100 tickets; as root. lab/get_booth.sh fetches one")
     parser.add_argument("--tickets", type=int, nargs="+", default=[1, 100, 1000, 10000], help="(default: 1 100 1000 10000)")

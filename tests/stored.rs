@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::{Value, json};
-use sitegate_fence::{journal, leases};
+use sitegate_backend::leases;
+use sitegate_fence::journal;
 use sitegate_fence_client::status::{ResourceState, Status};
 use sitegate_member::config::Configuration;
 use sitegate_member::store::{self, Owner};

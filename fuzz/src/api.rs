@@ -11,7 +11,7 @@ use sitegate_member::driver::{Driver, Parts};
 use sitegate_member::journal::Journal;
 use sitegate_member::peers::{Inbox, Peers};
 use sitegate_member::service::Service;
-use sitegate_member::store::{Loaded, Owner, RunRecord, Store};
+use sitegate_member::store::{Loaded, Owner, CommitProof, Store};
 use sitegate_protocol::{Identity, Nonce, Start};
 use tempfile::TempDir;
 
@@ -57,7 +57,7 @@ fn api(directory: &TempDir) -> Api {
     let parts = Parts {
         durable,
         store,
-        proof: RunRecord::open(directory.path(), "boot", Identity(7)).expect("there is room for it"),
+        proof: CommitProof::open(directory.path(), "boot", Identity(7)).expect("there is room for it"),
         start: Start { nonce: Nonce(1), seed: 1, lsn, proven: true },
         shared: Arc::clone(&shared),
         peers: Arc::clone(&peers),

@@ -1,6 +1,5 @@
 //! All three configuration files. Each parser gets each text.
 
-use sitegate_fence::config::Config;
 use sitegate_host::diagnostic::{ConfigError, Source};
 use sitegate_member::config::{Configuration, Formation, FormationDigest, Local};
 use sitegate_member::settings::settings;
@@ -25,7 +24,7 @@ pub fn run(input: &[u8]) {
         Ok(local) => assert!(acme.member(&local.name).is_some(), "it is one of us"),
         Err(error) => in_words(&error),
     }
-    match Config::from_source(&Source::new("fenced.toml", text)) {
+    match sitegate_fence_config::parse(&Source::new("fenced.toml", text), &sitegate_drivers::registry()) {
         Ok(config) => {
             for name in config.resources.keys() {
                 assert!(config.fenced_within(name) <= Some(config.all_fenced_within(None)));

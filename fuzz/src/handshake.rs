@@ -20,7 +20,7 @@ pub fn run(input: &[u8]) {
     let shaken = async { shake_hands(tls, greet(fixture::one_way(input)).await?).await };
     match fixture::block_on(shaken) {
         Ok((_, peer, service)) => panic!("{} got in for {service:?} with nothing but bytes", peer.principal),
-        Err(why) => assert!(!why.is_empty(), "the log has to say something"),
+        Err(why) => assert!(!why.to_string().is_empty(), "the log has to say something"),
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 
 use redb::backends::InMemoryBackend;
 use redb::{Database, StorageBackend, TableDefinition};
-use sitegate_member::store::{DATABASE_OFFSET, Loaded, OpenError, Owner, Store};
+use sitegate_member::store::{Loaded, OpenError, Owner, Store};
 use sitegate_member::wire::encode;
 use sitegate_protocol::{
     Ballot, Durable, Identity, Key, Lsn, MemberId, Record, Register, Store as _, TicketName,
@@ -24,6 +24,7 @@ pub fn run(input: &[u8]) {
             // Nobody has committed anything to it: whatever it is, it ends in a result.
             let _ = Store::open_backend(memory(file), &owner());
         }
+        Some((3, edits)) => migrated(edits),
         Some((_, records)) => written(records),
     }
 }
@@ -66,18 +67,29 @@ fn records(commit: u64) -> [Record; 2] {
     [Record::Register(Key::Ownership(ticket), register), Record::Met(met, Identity(commit.into()))]
 }
 
-/// Each four bytes of `edits` change one byte of a good store: where, three bytes, and by which bits.
-///
-/// An older commit is not lost silently: the count of commits tells it, and whoever has no proof of the newest looks for
-/// witnesses before it votes.
-fn damaged(edits: &[u8]) {
-    let Good { file, history } = good();
-    let mut file = file.clone();
+/// Each four bytes of `edits` change one byte of `file`: where, three bytes, and by which bits.
+fn edited(file: &[u8], edits: &[u8]) -> Vec<u8> {
+    let mut file = file.to_vec();
     for edit in edits.chunks_exact(4) {
         let at = u32::from_le_bytes([edit[0], edit[1], edit[2], 0]) as usize % file.len();
         file[at] ^= edit[3];
     }
-    match Store::open_backend(memory(&file), &owner()) {
+    file
+}
+
+/// A damaged store of format 3, which has a write-ahead log, is migrated or refused.
+fn migrated(edits: &[u8]) {
+    let file = edited(include_bytes!("../../crates/member/tests/stores/format-3.redb"), edits);
+    if let Err(error) = Store::open_copy(&file, InMemoryBackend::new(), &owner()) {
+        refused(&error);
+    }
+}
+
+/// An older commit is not lost silently: the count of commits tells it, and whoever has no proof of the newest looks for
+/// witnesses before it votes.
+fn damaged(edits: &[u8]) {
+    let Good { file, history } = good();
+    match Store::open_backend(memory(&edited(file, edits)), &owner()) {
         Ok(Loaded { durable, lsn: Lsn(lsn), .. }) => {
             let then = usize::try_from(lsn).ok().and_then(|lsn| history.get(lsn));
             assert_eq!(Some(&durable), then, "a store that nobody has committed, as commit {lsn}");
@@ -88,10 +100,10 @@ fn damaged(edits: &[u8]) {
 
 /// Each entry: table, length of the key, length of the value, key, value. All of it is in a good database.
 fn written(mut entries: &[u8]) {
-    let disk = std::sync::Arc::new(InMemoryBackend::new());
-    let loaded = Store::in_backend(Shared(disk.clone()), &owner(), Identity(7)).expect("memory takes it");
+    let made = std::sync::Arc::new(InMemoryBackend::new());
+    let loaded = Store::in_backend(Shared(made.clone()), &owner(), Identity(7)).expect("memory takes it");
     drop(loaded);
-    let disk = std::sync::Arc::new(memory(&contents(&disk)[DATABASE_OFFSET..]));
+    let disk = std::sync::Arc::new(memory(&contents(&made)));
     let database = Database::builder().create_with_backend(Shared(disk.clone())).expect("it was good");
     let transaction = database.begin_write().expect("memory takes it");
     while let [table, key, value, rest @ ..] = entries {
@@ -173,13 +185,13 @@ pub fn seeds() -> Vec<(String, Vec<u8>)> {
     let mut seeds = vec![("good".to_owned(), vec![0])];
     let database =
         [("magic", 3), ("flags", 9), ("geometry", 14), ("slot-0", 80), ("slot-1", 210), ("page", 5000)];
-    let front = [("front", 3), ("wal", 4 * 4096 + 20), ("wal-newest", 13 * 4096 + 20)];
-    for (name, at) in database.map(|(name, at)| (name, DATABASE_OFFSET + at)).into_iter().chain(front) {
-        let [low, middle, high, ..] = at.to_le_bytes();
-        seeds.push((format!("edit-{name}"), vec![0, low, middle, high, 1]));
+    let log = [("front", 3), ("wal", 4 * 4096 + 20), ("wal-newest", 13 * 4096 + 20)];
+    for (kind, (name, at)) in database.map(|edit| (0, edit)).into_iter().chain(log.map(|edit| (3, edit))) {
+        let [low, middle, high, _] = u32::to_le_bytes(at);
+        seeds.push((format!("edit-{name}"), vec![kind, low, middle, high, 1]));
     }
     seeds.push(("file-none".into(), b"\x01no store".to_vec()));
-    seeds.push(("file-header".into(), [&[1], &good().file[DATABASE_OFFSET..][..320]].concat()));
+    seeds.push(("file-header".into(), [&[1], &good().file[..320]].concat()));
     for record in [&records(1)[..], &[Record::Touch, Record::Life(member(2), None)]].concat() {
         let (key, value) = (encode(&record.slot()), encode(&record));
         let length = |bytes: &[u8]| u8::try_from(bytes.len()).expect("it is short");

@@ -31,13 +31,7 @@ fn python(script: &str, profile: &str, arguments: Vec<OsString>) -> Result<(), E
 }
 
 pub(crate) fn bench(arguments: Vec<OsString>) -> Result<(), Error> {
-    const SIMULATOR: &str = "sitegate-simulator";
-    let simulator = build("sim", ["--package", SIMULATOR, "--bin", SIMULATOR])?.join(SIMULATOR);
-    python(
-        "lab/bench.py",
-        "dist",
-        ["--simulator".into(), simulator.into()].into_iter().chain(arguments).collect(),
-    )
+    python("lab/bench.py", "dist", arguments)
 }
 
 /// The directory with all programs, built in that profile.

@@ -73,13 +73,6 @@ fn parse_fenced(source: &Source) -> Result<FenceConfig, ConfigError> {
     sitegate_fence_config::parse(source, &registry())
 }
 
-// BRIDGE: src/cli/host.rs and tests/check.rs call `check_on_host(path, &sitegate_fence::backends::registry())`.
-/// [`check_on_host`] with the fence daemon's back ends.
-#[cfg(feature = "default")]
-pub fn check_host(path: &Path) -> Result<Checked, ConfigError> {
-    check_on_host(path, &sitegate_fence::backends::registry())
-}
-
 /// [`check`] on the host itself, where `backends` ask the services that they drive. Waits some seconds at most for their answers.
 pub fn check_on_host(path: &Path, backends: &Registry) -> Result<Checked, ConfigError> {
     let files = Files::load(path, backends)?;

@@ -206,7 +206,7 @@ impl Check<'_> {
         if let Some(filter) = &raw.filter
             && let Err(error) = parse_filter(filter.get_ref())
         {
-            let hint = "write a level (error, warn, info, debug, trace), or per module as in \"info,sitegate_fence=debug\"";
+            let hint = "write a level (error, warn, info, debug, trace), or per module as in \"info,sitegate_pacemaker=debug\"";
             self.problem(filter.span(), format!("not a log filter: {error}"), hint);
         }
         let filter = raw.filter.map_or_else(|| DEFAULT_LOG_FILTER.to_owned(), Spanned::into_inner);

@@ -15,7 +15,7 @@ use sitegate_backend::program::{LEVEL_PREFIX, OWN_PROGRAM, Role};
 use sitegate_deadman::Changes;
 use sitegate_fence_client::wire::Name;
 use sitegate_fence_config::ContainmentChoice;
-use sitegate_host::cgroup::{Cgroup, Killer};
+use sitegate_host::cgroup::{Cgroup, Killer, ProbeError};
 use sitegate_host::durable::{self, DurableError};
 use sitegate_host::process::{self, Environment, Process};
 use sitegate_host::sweep::{MARK_VARIABLE, NotSwept, Sweeper, Swept, Target};
@@ -76,7 +76,7 @@ pub enum ContainmentError {
         /// Where.
         parent: PathBuf,
         /// Why not.
-        why: String,
+        why: ProbeError,
     },
     /// Control groups were asked for and there are none.
     #[error("no control groups of version 2 are mounted: mount them or set containment = \"tree\"")]
@@ -102,7 +102,7 @@ impl Containment {
         let id = own_id(&state_dir.join(ID_FILE), &runtime_dir.join(ID_FILE))?;
         let parent = match choice {
             ContainmentChoice::Tree => None,
-            ContainmentChoice::Auto => Cgroup::own().filter(|own| match own.usable() {
+            ContainmentChoice::Auto => Cgroup::own().filter(|own| match own.probe() {
                 Ok(()) => true,
                 Err(why) => {
                     tracing::info!("no control groups here, using process trees: {why}");
@@ -113,7 +113,7 @@ impl Containment {
                 let below = below.as_ref().map(Cgroup::at).or_else(Cgroup::own);
                 let below = below.ok_or(ContainmentError::NoCgroups)?;
                 let parent = below.path().to_path_buf();
-                below.usable().map_err(|why| ContainmentError::Cgroup { parent, why })?;
+                below.probe().map_err(|why| ContainmentError::Cgroup { parent, why })?;
                 Some(below)
             }
         };

@@ -12,7 +12,6 @@
 
 pub mod accepted;
 pub mod backends;
-mod bridge;
 pub mod containment;
 pub mod daemon;
 pub mod guard;
@@ -25,6 +24,3 @@ mod records;
 pub mod store;
 pub mod strike;
 pub mod watchdog;
-
-// BRIDGE: remove with bridge.rs.
-pub use bridge::{config, leases, pacemaker};

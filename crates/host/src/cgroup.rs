@@ -65,12 +65,6 @@ impl Cgroup {
         if can_kill { Ok(()) } else { Err(ProbeError::KillUnsupported) }
     }
 
-    // BRIDGE: call `probe` in the package `fence` (containment, daemon tests), and keep its `ProbeError` in `ContainmentError::Cgroup`.
-    #[doc(hidden)]
-    pub fn usable(&self) -> Result<(), String> {
-        self.probe().map_err(|error| error.to_string())
-    }
-
     /// Makes it and all above it that is missing.
     ///
     /// # Errors

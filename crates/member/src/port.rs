@@ -75,15 +75,6 @@ pub enum HandshakeError {
     TimedOut,
 }
 
-// BRIDGE: in crates/fuzzing/src/handshake.rs, write `why.to_string().is_empty()`; then remove this block.
-impl HandshakeError {
-    /// Whether its text is empty.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.to_string().is_empty()
-    }
-}
-
 /// Listens as the configuration says.
 ///
 /// # Errors

@@ -36,10 +36,3 @@ pub use error::{CommitError, CreateError, OpenError};
 pub use file::FaultPoint;
 pub use layout::FORMAT_VERSION;
 pub use owner::Owner;
-
-// BRIDGE: use the new names in crates/fuzzing/src/api.rs and crates/site/src/deputy.rs; then remove this line.
-pub use commit_proof::{CommitProof as RunRecord, withdraw_commit_proof as withdraw_proof};
-
-// BRIDGE: in crates/fuzzing/src/store.rs, drop `DATABASE_OFFSET` and the seeds in `front`; then remove this constant.
-/// Where the database begins in a store's file, in bytes.
-pub const DATABASE_OFFSET: usize = 0;

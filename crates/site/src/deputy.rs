@@ -21,7 +21,7 @@ use sitegate_member::config::{Configuration, DIRECTORY_DEFAULT, Local, directory
 use sitegate_member::net::Resolver;
 use sitegate_member::older::mark_older;
 use sitegate_member::repeats::{Repeats, Tally};
-use sitegate_member::store::withdraw_proof;
+use sitegate_member::store::withdraw_commit_proof;
 use sitegate_protocol::Drift;
 use tokio::net::UnixStream;
 use tokio::sync::watch;
@@ -269,7 +269,7 @@ impl Known {
 /// Should sitegated come back to this node, its disk is an older one.
 fn outlive(local: &Local, life: Incarnation, stores: &Mutex<()>) {
     let _alone = stores.lock();
-    withdraw_proof(&local.runtime_dir);
+    withdraw_commit_proof(&local.runtime_dir);
     if let Err(error) = mark_older(&local.state_dir, life) {
         warn!("cannot write down that the store here is an older one: {error}");
     }

@@ -39,7 +39,7 @@ pub(crate) fn signal(pid: i32, signal: Signal) {
 impl Site {
     /// A site whose daemon contains like this. Fails if this machine does not let it.
     pub(crate) fn with(containment: &str) -> Self {
-        let has_cgroup = || Cgroup::own().is_some_and(|own| own.usable().is_ok());
+        let has_cgroup = || Cgroup::own().is_some_and(|own| own.probe().is_ok());
         assert!(containment != "cgroup" || has_cgroup(), "there is no writable control group here");
         Self { dir: tempfile::tempdir().unwrap(), containment: containment.to_owned(), daemon: None }
     }
