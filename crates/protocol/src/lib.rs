@@ -10,9 +10,8 @@
 //! holder has stopped, and fenced, before a majority can agree on anybody else. Why that is enough, under loss, delay,
 //! duplication, reordering, crashes and clocks that are off by ρ, is proved in `docs/dev/protocol.md`.
 //!
-//! Where to look: [`Register`] is the acceptor in forty lines; `member/proposer.rs` a round; `member/heartbeat.rs` and
-//! `mirror.rs` the heartbeats that renew all tickets at once; `member/site.rs` a site's dealings with one ticket;
-//! `member/recovery.rs` what a member does that may have forgotten.
+//! Where to look: [`Register`] is the acceptor in forty lines; `member.rs` hands each event to the parts that it
+//! concerns. Those lie under `member/` by subject: `consensus`, `leases`, `membership`, `manual` and `commands`.
 
 #![no_std]
 #![forbid(unsafe_code)]

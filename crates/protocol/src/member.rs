@@ -1,87 +1,88 @@
 //! The member: all of the protocol behind `handle`.
 
-mod acceptor;
-mod birth;
-mod carry_over;
-mod changes;
-mod claims;
-mod cohort;
 mod commands;
 mod conditions;
+mod consensus;
 mod context;
-mod countdown;
-mod errands;
-mod extension;
-mod fence_events;
-mod fence_line;
-mod frame;
-mod heartbeat;
-mod identity;
-mod inspect;
-mod lease;
-mod listing;
-mod locals;
+mod leases;
 mod manual;
 mod membership;
 mod memory;
 mod outbox;
 mod peers;
-mod proposer;
-mod pulse;
-mod purge;
-mod recovery;
-mod report;
-mod round;
-mod rounds;
-mod sharing;
-mod silence;
-mod site;
-mod speech;
 mod standing;
-mod survey;
-mod sync;
-mod tenure;
-mod ticket;
-mod tickets;
+mod status;
 
-mod votes;
-mod witnesses;
+pub use self::context::{ATTRIBUTE_REGISTERS_MAX, REGISTERS_MAX};
 
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use sitegate_mutant::planted;
+use sitegate_types::{Boot, Deadline, Now, Span, Timeouts, Timers};
 
-use crate::command::{Caller, Command, CommandId, Reply};
-use crate::durable::{Durable, Duty};
-use crate::event::Event;
-use crate::frame::Header;
-use crate::ids::{Ballot, Incarnation, Life, Lsn, MemberId, Nonce};
+use self::commands::Commands;
+use self::consensus::acceptor::Acceptor;
+use self::consensus::compare;
+use self::consensus::proposer::{Choice, Proposer, Refused};
+use self::consensus::round::{self, Aim, Decision, Found, Knowledge, Promised, Promises, Round};
+use self::consensus::votes::Votes;
+use self::context::Context;
+use self::leases::cohort::Cohorts;
+use self::leases::deadlines;
+use self::leases::fence_link::FenceLink;
+use self::leases::heartbeats::Heartbeats;
+use self::leases::renewer::Renewer;
+use self::leases::silence::{self, Silences};
+use self::leases::site::Site;
+use self::leases::tenure::Progress;
+use self::leases::ticket::{Local, Locals, Readiness, Stage, State, Waiter};
+use self::manual::claims;
+use self::manual::relay::Relay;
+use self::manual::site::ManualSite;
+use self::manual::state::{ManualStage, Requester};
+use self::membership::carry_over::CarryOver;
+use self::membership::changes::Changes;
+use self::membership::identity::{self, changed};
+use self::membership::sender::{self, Sender};
+use self::membership::witnesses::PageOutcome;
+use self::membership::{bootstrap, purge, recovery, survey, unfinished};
+use self::memory::Memory;
+use self::outbox::Outbox;
+use self::peers::Peers;
+use self::standing::Standing;
+use crate::command::{Caller, Command, CommandId, CommandRefusal, Errand, Reply};
+use crate::digest::Digest;
+use crate::durable::{Durable, Duty, Record};
+use crate::event::{CheckId, CheckResult, Event};
+use crate::frame::{Header, ValidFrame};
+use crate::ids::{Ballot, Epoch, Identity, Incarnation, Life, Lsn, MemberId, Nonce, TicketName, Token};
+use crate::invariant::{Broken, supports_whom_it_promised};
+use crate::key::Key;
+use crate::membership::{Identities, MemberStatus, Membership};
+use crate::message::{Body, RequestId, Sureness};
 use crate::mirror::Mirror;
-use crate::note::Note;
+use crate::note::{Bar, Note};
+use crate::order::{FenceEvent, FenceReason, FenceReport, Order, Tickets};
+use crate::ownership::{Ownership, Tenancy};
+use crate::refusal::Refusal;
+use crate::register::{Accepted, Register};
 use crate::rng::Rng;
 use crate::settings::{SLICE, Settings};
 use crate::step::Step;
+use crate::support::Page;
 use crate::timer::Timer;
+use crate::touched::Touched;
 use crate::value::Value;
-use sitegate_types::{Now, Timeouts, Timers};
+use crate::view::{LeaseView, TicketView, View};
 
-use acceptor::Acceptor;
-use carry_over::CarryOver;
-use changes::Changes;
-use cohort::Cohorts;
-use commands::Commands;
-use context::Context;
-pub use context::{ATTRIBUTE_REGISTERS_MAX, REGISTERS_MAX};
-use errands::Errands;
-use fence_line::FenceLine;
-use locals::Locals;
-use memory::Memory;
-use outbox::Outbox;
-use peers::Peers;
-use proposer::Proposer;
-use pulse::Pulse;
-use silence::Silences;
-use standing::Standing;
+/// Requests of one ticket that wait here; one a member and command is enough.
+const WAITERS_MAX: usize = 64;
+
+/// Questions that wait for one check; one a member is enough.
+const ASKERS_MAX: usize = 32;
 
 /// One member of the formation: a site or an arbitrator. It hands each event to the parts that it concerns; each of them owns its
 /// state, and is handed the context that all share.
@@ -101,11 +102,11 @@ pub struct Member {
     acceptor: Acceptor,
     proposer: Proposer,
     tickets: Locals,
-    fence: FenceLine,
-    pulse: Pulse,
+    fence: FenceLink,
+    heartbeats: Heartbeats,
     silences: Silences,
     commands: Commands,
-    errands: Errands,
+    relay: Relay,
     changes: Changes,
     carry_over: CarryOver,
 }
@@ -160,11 +161,11 @@ impl Member {
             acceptor: Acceptor::start(&cx, now),
             proposer: Proposer::default(),
             tickets: Locals::default(),
-            fence: FenceLine::default(),
-            pulse: Pulse::new(now, &cx.settings),
+            fence: FenceLink::default(),
+            heartbeats: Heartbeats::new(now, &cx.settings),
             silences: Silences::default(),
             commands: Commands::default(),
-            errands: Errands::default(),
+            relay: Relay::default(),
             changes: Changes::default(),
             carry_over: CarryOver::Idle,
             cx,
@@ -190,14 +191,14 @@ impl Member {
         let own = cx.memory.own();
         match (&own.formation, own.duty) {
             _ if cx.is_retired() => self.retire(),
-            (None, _) => cx.begin_birth(now),
+            (None, _) => bootstrap::begin(cx, now),
             (Some(formation), _) if formation.of.get(&me) != Some(&own.identity) => {
                 cx.standing = Standing::Quarantined;
                 cx.note(Note::Quarantined);
                 cx.timers.set_boot(Timer::Standing, now.boot);
             }
             (Some(_), Duty::None) if proven || planted!(ProofNotAsked) => self.begin_voting(now),
-            _ => self.begin_recovery(now),
+            _ => recovery::begin(&mut self.cx, now),
         }
     }
 
@@ -214,7 +215,7 @@ impl Member {
             Event::Command(id, command, caller) => self.on_command(now, id, command, caller),
             Event::Abandon(id) => {
                 self.commands.abandon(id);
-                self.errands.abandon(id);
+                self.relay.abandon(id);
                 self.changes.abandon(id);
             }
             Event::Checked(ticket, check, result) => self.on_checked(now, &ticket, check, result),
@@ -227,7 +228,7 @@ impl Member {
             Event::Reload(settings) => self.on_reload(now, settings),
             Event::Departing(departing) => self.on_departing(now, departing),
             Event::Suspect if self.cx.standing == Standing::Retired => {}
-            Event::Suspect => self.on_suspicion(),
+            Event::Suspect => recovery::on_suspicion(&mut self.cx),
             Event::Membership(membership) => self.on_epoch(now, Ballot::ZERO, &Value::Membership(membership)),
         }
         // What timers lead to may rest on a commit that still runs: a prompt event runs none.
@@ -240,9 +241,9 @@ impl Member {
 
     fn on_reload(&mut self, now: Now, settings: Arc<Settings>) {
         let before = self.cx.known_tickets();
-        self.pulse.reload(&settings);
+        self.heartbeats.reload(&settings);
         self.cx.settings = Settings::of_store(settings, self.cx.memory.durable());
-        self.pulse.hasten(&mut self.cx, None);
+        self.heartbeats.hasten(&mut self.cx, None);
         for ticket in before.iter().chain(&self.cx.known_tickets()) {
             self.tickets.touched.add(ticket); // what this site can run may be more or less
         }
@@ -271,10 +272,10 @@ impl Member {
         let (me, mut left) = (self.cx.me(), if timers { SLICE } else { 0 });
         for _ in 0..PASSES_MAX {
             while let Some(body) = self.cx.out.next_to_self() {
-                self.mirror_accepts(now, me, core::slice::from_ref(&body));
+                self.renewer().mirror_accepts(now, me, core::slice::from_ref(&body));
                 self.on_body(now, me, self.cx.life.nonce, body);
             }
-            self.look_at_unsupported(now);
+            self.silences.look_at_unsupported(&mut self.cx, &mut self.acceptor, now);
             let due = self.cx.timers.take_due(now, left);
             if due.is_empty() {
                 break;
@@ -288,31 +289,34 @@ impl Member {
 
     fn on_timer(&mut self, now: Now, timer: Timer) {
         match timer {
-            Timer::Heartbeat => self.beat(now),
+            Timer::Heartbeat => self.renewer().beat(now),
             Timer::Standing => self.on_standing_timer(now),
             Timer::Commands => self.commands.drive_all(&mut self.cx, &mut self.proposer, &self.tickets, now),
-            Timer::Errands => self.errands.run(&mut self.cx, now),
+            Timer::Relay => self.relay.run(&mut self.cx, now),
             Timer::Changes => self.drive_changes(now),
             Timer::CarryOver => {
                 self.carry_over.ask(&mut self.cx, now);
                 self.drive_carry_over(now);
             }
-            Timer::Unfinished => self.complete_unfinished(now),
+            Timer::Unfinished => unfinished::complete(&mut self.cx, &mut self.proposer, now),
             Timer::Round(key) => self.repeat_round(now, &key),
             Timer::Ticket(ticket) => self.drive(now, &ticket),
             Timer::Parked(ticket) => self.answer_parked(now, &ticket),
-            Timer::Cohort(id) => self.cx.on_cohort_timer(now, id),
+            Timer::Cohort(id) => deadlines::on_cohort_timer(&mut self.cx, now, id),
             Timer::Silence(site) => self.on_silence_timer(now, site),
         }
     }
 
     fn on_standing_timer(&mut self, now: Now) {
-        match &self.cx.standing {
-            Standing::Unborn(_) => self.cx.ask_birth(now),
-            Standing::Recovering(_) => self.ask_recovery(now),
-            Standing::Settling { since } => self.finish_settling(now, *since),
-            Standing::Quarantined => self.cx.knock(now),
-            Standing::Voting | Standing::Retired | Standing::Over => {}
+        let may_vote = match self.cx.standing {
+            Standing::Bootstrapping(_) => return bootstrap::ask(&mut self.cx, now),
+            Standing::Recovering(_) => recovery::ask(&mut self.cx, &mut self.acceptor, now),
+            Standing::Settling { since } => recovery::finish_settling(&mut self.cx, now, since),
+            Standing::Quarantined => return identity::announce(&mut self.cx, now),
+            Standing::Voting | Standing::Retired | Standing::Over => false,
+        };
+        if may_vote {
+            self.begin_voting(now);
         }
     }
 
@@ -327,10 +331,142 @@ impl Member {
         self.drive_all(now);
     }
 
+    // Frames.
+
+    fn on_frame(&mut self, now: Now, frame: ValidFrame) {
+        let (header, mut bodies) = frame.into_parts();
+        if self.cx.standing == Standing::Retired {
+            return;
+        }
+        let brings_members = bodies.iter().any(|body| matches!(body, Body::Membership { .. }));
+        let sender = sender::classify(&mut self.cx, &mut self.acceptor, now, &header, brings_members);
+        let addressed = header.to == Some(self.cx.life.nonce) || planted!(ReplyToAnother);
+        let (from, nonce) = (header.from, header.life.nonce);
+        if !addressed {
+            bodies.retain(|body| !body.is_reply());
+        }
+        match sender {
+            Sender::Ignored => {}
+            Sender::Outsider => {
+                bodies.retain(|body| {
+                    matches!(body, Body::Epoch { .. } | Body::Membership { .. } | Body::RolledBack { .. })
+                });
+                for body in bodies {
+                    self.on_body(now, from, nonce, body);
+                }
+            }
+            Sender::Member => {
+                sender::on_header(&mut self.cx, &mut self.acceptor, now, &header);
+                self.commands.heard(&mut self.cx, from);
+                self.renewer().mirror_accepts(now, from, &bodies);
+                for body in bodies {
+                    self.on_body(now, from, nonce, body);
+                }
+            }
+        }
+    }
+
+    fn on_body(&mut self, now: Now, from: MemberId, nonce: Nonce, body: Body) {
+        match body {
+            Body::Epoch { ballot, identities } => self.on_epoch(now, ballot, &Value::Identities(identities)),
+            Body::Membership { ballot, membership } => {
+                self.on_epoch(now, ballot, &Value::Membership(membership));
+            }
+            Body::Survey { asked, purged } => self.on_survey(now, from, nonce, asked, &purged),
+            Body::Surveyed { asked, report } => {
+                self.changes.survey.answered(from, nonce, asked, report);
+                self.cx.timers.set_boot(Timer::Changes, now.boot);
+            }
+            Body::RolledBack { incarnation, lsn } => recovery::on_rolled_back(&mut self.cx, incarnation, lsn),
+            Body::Meet { ask } => self.on_meet(now, from, nonce, ask),
+            Body::Met { ask, identities, born } => self.on_met(now, from, ask, &identities, born),
+            Body::RecoverAsk { after } => recovery::on_ask(&mut self.cx, from, nonce, after),
+            Body::RecoverPage { after, registers, last, sureness } => {
+                let end = last.then_some(sureness);
+                self.on_recover_page(now, from, nonce, after.as_ref(), registers, end);
+            }
+            body if self.cx.votes() => self.on_voter_body(now, from, nonce, body),
+            body if planted!(OutsiderCounted) && self.cx.standing == Standing::Quarantined => {
+                self.on_voter_body(now, from, nonce, body);
+            }
+            _ => {}
+        }
+    }
+
+    fn on_voter_body(&mut self, now: Now, from: MemberId, nonce: Nonce, body: Body) {
+        let cx = &mut self.cx;
+        match body {
+            Body::Prepare { key, ballot, rank } => {
+                if let Key::Ownership(ticket) = &key {
+                    self.answer_parked(now, ticket); // its timer may be due: those who have waited come first
+                }
+                self.acceptor.on_prepare(&mut self.cx, now, from, nonce, key, ballot, rank);
+            }
+            Body::Accept { key, ballot, value, attempt, wish } => {
+                if self.acceptor.on_accept(cx, now, from, nonce, &key, ballot, &value, attempt, wish) {
+                    self.look_again(now, &key, Some(from));
+                }
+            }
+            Body::Chosen { key, ballot, value } => self.on_chosen(now, &key, ballot, &value),
+            Body::Promise { key, ballot, accepted, context } => {
+                self.on_promise(now, from, nonce, &key, ballot, accepted.map(|accepted| *accepted), context);
+            }
+            Body::Nack { key, ballot, promised } => self.on_nack(now, from, &key, ballot, promised),
+            Body::Leased { ticket, ballot, holder, remaining } => {
+                self.on_leased(now, from, ticket, ballot, holder, remaining);
+            }
+            Body::Accepted { key, ballot, attempt } => {
+                self.on_accepted(now, from, nonce, &key, ballot, attempt);
+            }
+            Body::Heartbeat { seq } => self.acceptor.on_heartbeat(cx, now, from, nonce, seq),
+            Body::Ack { seq, support, chosen, clock } => {
+                self.renewer().on_ack(now, from, seq, support, chosen, clock);
+            }
+            Body::Ping { seq } => cx.reply(from, nonce, Body::Pong { seq }),
+            Body::Pong { seq } => self.renewer().on_pong(now, from, seq),
+            Body::ListAsk { seq, after } => self.acceptor.on_list_ask(cx, now, from, nonce, seq, after),
+            Body::Listing { seq, entries, support, last, .. } => {
+                self.renewer().on_listing(now, from, seq, Page { entries, digest: Digest(support), last });
+            }
+            Body::Compare { after, entries, last } => self.on_compare(now, from, after, &entries, last),
+            Body::Want { keys } => compare::on_want(cx, from, &keys),
+            Body::Settle { ticket, id } => self.on_settle(now, from, nonce, &ticket, id),
+            Body::Settled { ticket, id, ownership, intent } => {
+                if !self.told_manual(now, from, &ticket, id, &ownership, intent.is_some()) {
+                    let cx = &mut self.cx;
+                    self.commands.on_settled(cx, now, &ticket, id, ownership, intent.as_deref());
+                }
+            }
+            Body::Willing { ticket, id } => self.on_willing(now, from, nonce, &ticket, id),
+            Body::Willingness { ticket, id, refusal } => {
+                self.on_willingness(now, from, &ticket, id, refusal);
+            }
+            Body::HeardAsk { site, id } => self.commands.on_heard_ask(cx, from, nonce, site, id),
+            Body::Heard { id } => self.commands.on_heard(cx, id),
+            Body::Forgo { tickets } => self.acceptor.on_forgo(from, &tickets),
+            Body::Turn { id, turn } => self.relay.on_turn(cx, now, from, id, turn),
+            Body::Entrust { ticket, id, errand, turn } => {
+                self.on_entrust(now, (from, nonce, id), &ticket, errand, turn);
+            }
+            Body::Entrusted { id, reply } => self.on_entrusted(now, from, id, reply),
+            Body::Epoch { .. }
+            | Body::Membership { .. }
+            | Body::Survey { .. }
+            | Body::Surveyed { .. }
+            | Body::RolledBack { .. }
+            | Body::Meet { .. }
+            | Body::Met { .. }
+            | Body::RecoverAsk { .. }
+            | Body::RecoverPage { .. } => {}
+        }
+    }
+
+    // Commands.
+
     fn on_command(&mut self, now: Now, id: CommandId, command: Command, caller: Caller) {
         if let Command::Members(request) = command {
             self.changes.accept(&mut self.cx, now, id, *request, caller);
-        } else if !self.on_manual_command(now, id, &command, &caller) {
+        } else if !self.relay.accept(&mut self.cx, now, id, &command, &caller) {
             self.on_quorum_command(now, id, command, caller);
         }
     }
@@ -342,13 +478,910 @@ impl Member {
         }
     }
 
+    /// A site has said what became of an errand.
+    fn on_entrusted(&mut self, now: Now, from: MemberId, id: RequestId, reply: Reply) {
+        if let Some((id, command, caller)) = self.relay.on_entrusted(&mut self.cx, now, from, id, reply) {
+            self.on_quorum_command(now, id, command, caller);
+        }
+    }
+
+    // Consensus: what the rounds of this member propose, and what follows when they end.
+
+    #[expect(clippy::too_many_arguments, reason = "they are the message")]
+    fn on_promise(
+        &mut self,
+        now: Now,
+        from: MemberId,
+        nonce: Nonce,
+        key: &Key,
+        ballot: Ballot,
+        accepted: Option<Accepted>,
+        context: Vec<(Key, Accepted)>,
+    ) {
+        if self.proposer.promised(from, key, ballot, Promised { nonce, accepted, context }) {
+            self.try_propose(now, key);
+        }
+    }
+
+    fn try_propose(&mut self, now: Now, key: &Key) {
+        let readmitted = if *key == Key::Identities { self.commands.readmission_target() } else { None };
+        let outsiders: Vec<MemberId> = readmitted.into_iter().collect();
+        let Some((round, promises)) = self.proposer.take_promised(&self.cx, key, &outsiders) else { return };
+        match self.decide(now, key, &round, &promises) {
+            Decision::Propose(value, wish) => {
+                if let (Key::Ownership(ticket), Aim::Acquire) = (key, round.aim) {
+                    self.tickets.or_default(ticket).never_armed = Some(round.ballot.token());
+                }
+                self.proposer.propose(&mut self.cx, now, key, round, value, wish);
+            }
+            Decision::Abandon => {
+                self.proposer.abandon(&mut self.cx, now, key);
+                self.round_ended(now, key);
+            }
+        }
+    }
+
+    fn decide(&mut self, now: Now, key: &Key, round: &Round, promises: &Promises) -> Decision {
+        let found = promises.found(&self.cx, key);
+        let mut wish = None;
+        let value = match key {
+            Key::Ownership(ticket) => {
+                let known = self.proposer.knowledge(&self.cx, ticket, round, promises, found);
+                let value = self.decide_ownership(now, ticket, round, &known).map(Value::Ownership);
+                round::remind_of_wishes(&mut self.cx, ticket, promises);
+                wish = known.wish;
+                value
+            }
+            Key::Intent(ticket) => {
+                let ownership = promises.found_related(&self.cx, &Key::Ownership(ticket.clone()));
+                let intent = self.commands.intent(&mut self.cx, round.aim, &found, &ownership);
+                intent.map(|intent| Value::Intent(Arc::new(intent)))
+            }
+            Key::Standby(_) => self.commands.standby(&self.cx, round.aim, &found).map(Value::Standby),
+            Key::Attributes(..) => {
+                let attributes = self.commands.attributes(&mut self.cx, round.aim, &found);
+                attributes.map(Value::Attributes)
+            }
+            // There are no rounds about what a site says for itself.
+            Key::Claim(..) => None,
+            Key::Identities => self.next_members(round.aim, &found),
+            Key::Configuration(_) => {
+                self.commands.revision(&mut self.cx, key, round.aim, &found).map(Value::Configuration)
+            }
+        };
+        value.map_or(Decision::Abandon, |value| Decision::Propose(value, wish))
+    }
+
+    fn decide_ownership(
+        &mut self,
+        now: Now,
+        ticket: &TicketName,
+        round: &Round,
+        known: &Knowledge,
+    ) -> Option<Ownership> {
+        if self.site().0.completes_wish(now, ticket, round, known) {
+            return None;
+        }
+        // Chosen wishes that the quorum knows and this site does not.
+        let me = self.cx.me();
+        let said = (&known.attributes, Key::Attributes(ticket.clone(), me));
+        for (wish, key) in known.wishes(ticket, me).into_iter().chain([said]) {
+            if let Some(accepted) = wish.accepted.as_ref().filter(|_| wish.chosen) {
+                self.learn_found(now, &key, accepted.ballot, &accepted.value);
+            }
+        }
+        let (mut site, tickets) = self.site();
+        site.claim(now, ticket, tickets.or_default(ticket), round, known)
+    }
+
+    fn on_accepted(
+        &mut self,
+        now: Now,
+        from: MemberId,
+        nonce: Nonce,
+        key: &Key,
+        ballot: Ballot,
+        attempt: u32,
+    ) {
+        if self.proposer.voted(from, nonce, key, ballot, attempt) {
+            self.try_choose(now, key);
+        } else {
+            self.renewer().late_vote(now, from, nonce, key, ballot, attempt);
+        }
+    }
+
+    fn try_choose(&mut self, now: Now, key: &Key) {
+        let proposed = self.proposer.round(key).and_then(Round::proposed);
+        let outsiders = proposed.map(|value| identity::replaced_by(&self.cx, value)).unwrap_or_default();
+        let Some(choice) = self.proposer.take_chosen(&mut self.cx, key, &outsiders) else { return };
+        self.cx.memory.mark_chosen(key, choice.ballot);
+        // A tenure is announced once the fence daemon is armed for it.
+        let held = choice.value.ownership().and_then(Ownership::held);
+        let own_tenure = held.is_some_and(|t| t.site == self.cx.me());
+        if !own_tenure {
+            self.cx.announce(key);
+        }
+        let refused_with = choice.refused_with;
+        self.on_own_choice(now, key, choice);
+        if let (Some(seen), Key::Ownership(ticket), true) = (refused_with, key, own_tenure) {
+            self.win_over(now, ticket, seen);
+        }
+    }
+
+    /// Somebody has promised a higher ballot than the one with which this site has just got its ticket: a candidate that parks at
+    /// the others. It supports nothing at that ballot, so that the ticket would hang on fewer for as long as the candidate
+    /// tries. The next proposal wins it over, if it is above.
+    fn win_over(&mut self, now: Now, ticket: &TicketName, seen: Ballot) {
+        self.proposer.outbid(&self.cx, now, &Key::Ownership(ticket.clone()), seen);
+        self.ownership_round_ended(now, ticket);
+    }
+
+    fn on_own_choice(&mut self, now: Now, key: &Key, choice: Choice) {
+        let Choice { ballot, aim, value, votes, .. } = choice;
+        if let (Key::Ownership(ticket), Value::Ownership(ownership)) = (key, &value) {
+            self.ownership_chosen(now, ticket, ballot, aim, ownership, votes);
+            self.answer_parked(now, ticket);
+            return self.commands.soon(&mut self.cx, now);
+        }
+        self.value_chosen(now, key, &value);
+        if let Aim::Command(id) | Aim::Grant(id) = aim {
+            self.commands.written(&mut self.cx, now, id, key);
+        }
+    }
+
+    fn on_nack(&mut self, now: Now, from: MemberId, key: &Key, ballot: Ballot, promised: Ballot) {
+        match self.proposer.refused(&self.cx, from, key, ballot, promised) {
+            Refused::Late => self.late_nack(now, key, ballot, promised),
+            Refused::Bearable => {}
+            Refused::Lost => self.fail_round(now, key),
+        }
+    }
+
+    /// One that refuses what has been chosen without it.
+    fn late_nack(&mut self, now: Now, key: &Key, ballot: Ballot, promised: Ballot) {
+        let Key::Ownership(ticket) = key else { return };
+        let tenure = self.tickets.get(ticket).and_then(|local| local.state.tenure());
+        if promised > ballot && tenure.is_some_and(|tenure| tenure.ballot == ballot) {
+            self.win_over(now, ticket, promised);
+        }
+    }
+
+    fn on_leased(
+        &mut self,
+        now: Now,
+        from: MemberId,
+        ticket: TicketName,
+        ballot: Ballot,
+        holder: MemberId,
+        remaining: Span,
+    ) {
+        let key = Key::Ownership(ticket);
+        if self.proposer.leased(&self.cx, now, from, &key, ballot, holder, remaining) {
+            self.fail_round(now, &key);
+        }
+    }
+
+    fn repeat_round(&mut self, now: Now, key: &Key) {
+        if !self.proposer.repeat(&mut self.cx, now, key, self.heartbeats.is_barred()) {
+            self.fail_round(now, key);
+        }
+    }
+
+    fn fail_round(&mut self, now: Now, key: &Key) {
+        self.proposer.lose(&mut self.cx, now, key);
+        self.round_ended(now, key);
+    }
+
+    /// A round of this member has ended without a choice of its own.
+    fn round_ended(&mut self, now: Now, key: &Key) {
+        if let Key::Ownership(ticket) = key {
+            return self.ownership_round_ended(now, ticket);
+        }
+        // Looks again at what needs the register, once lost rounds allow another.
+        let at = self.proposer.contended_until(key).max(now.boot);
+        self.commands.look_at(&mut self.cx, at);
+        if self.cx.is_site() {
+            let tickets = key.ticket().map_or_else(|| self.cx.known_tickets(), |t| alloc::vec![t.clone()]);
+            for ticket in tickets {
+                self.cx.timers.set_boot(Timer::Ticket(ticket), at);
+            }
+        }
+    }
+
+    /// The guard of `ticket` may have ended, or been lifted.
+    fn answer_parked(&mut self, now: Now, ticket: &TicketName) {
+        if let Some(candidate) = self.acceptor.answer_parked(&mut self.cx, now, ticket) {
+            self.proposer.give_way(&self.cx, now, &Key::Ownership(ticket.clone()), candidate);
+        }
+    }
+
+    // Consensus: values that are chosen.
+
+    fn on_chosen(&mut self, now: Now, key: &Key, ballot: Ballot, value: &Value) {
+        if self.cx.leaps(key, ballot) || !self.cx.may_open(key) {
+            return;
+        }
+        let mut register = self.cx.memory.register(key).cloned().unwrap_or_default();
+        let learnt = register.learn(ballot, value);
+        if learnt {
+            self.acceptor.register_changed(&mut self.cx, key, register, Some(now));
+        }
+        if self.cx.memory.mark_chosen(key, ballot) || (learnt && matches!(key, Key::Claim(..))) {
+            self.value_chosen(now, key, value);
+        }
+    }
+
+    fn on_compare(
+        &mut self,
+        now: Now,
+        from: MemberId,
+        after: Option<Key>,
+        entries: &[(Key, Ballot)],
+        last: bool,
+    ) {
+        for wish in compare::on_page(&mut self.cx, from, after, entries, last) {
+            if !planted!(WishForgotten) {
+                self.proposer.begin(&mut self.cx, now, &wish, 0, Aim::Complete);
+            }
+        }
+    }
+
+    /// Takes over a value that a quorum of promises has shown to be chosen.
+    fn learn_found(&mut self, now: Now, key: &Key, ballot: Ballot, value: &Value) {
+        if self.cx.memory.accepted(key).is_none_or(|a| a.ballot <= ballot) {
+            self.on_chosen(now, key, ballot, value);
+        }
+    }
+
+    /// News about a register: acts on it.
+    fn value_chosen(&mut self, now: Now, key: &Key, value: &Value) {
+        match (key, value) {
+            (Key::Intent(ticket), Value::Intent(intent)) => {
+                self.cx.note(Note::Intent(ticket.clone(), Arc::clone(intent)));
+            }
+            (Key::Standby(site), Value::Standby(standby)) => {
+                self.cx.note(Note::Standby(*site, standby.mode));
+            }
+            (Key::Claim(ticket, _), Value::Claim(_)) => claims::note_if_twice(&mut self.cx, ticket),
+            (Key::Configuration(0), Value::Configuration(revision)) => {
+                self.cx.note(Note::Configured(Arc::clone(revision)));
+            }
+            (Key::Identities, _) => {
+                let ballot = self.cx.memory.chosen_at(key).unwrap_or(Ballot::ZERO);
+                self.on_epoch(now, ballot, value);
+            }
+            _ => {}
+        }
+        self.look_again(now, key, None);
+        self.commands.soon(&mut self.cx, now);
+    }
+
+    /// After a register has a new accepted value: parked candidates may go on, and this site may have to act.
+    fn look_again(&mut self, now: Now, key: &Key, proposer: Option<MemberId>) {
+        let me = self.cx.me();
+        if let Some(ticket) = key.ticket() {
+            self.answer_parked(now, ticket);
+            if proposer != Some(me) {
+                self.cx.drive_soon(now, ticket);
+            }
+        } else if *key == Key::Standby(me) {
+            self.cx.drive_all_soon(now);
+        } else if matches!(key, Key::Identities | Key::Configuration(0)) {
+            unfinished::watch(&mut self.cx, now);
+        }
+    }
+
+    // Leases: this site's tickets.
+
+    /// This site, and the tickets that it may look at one at a time.
+    fn site(&mut self) -> (Site<'_>, &mut Locals) {
+        let site = Site {
+            cx: &mut self.cx,
+            acceptor: &self.acceptor,
+            proposer: &mut self.proposer,
+            heartbeats: &self.heartbeats,
+            fence_up: self.fence.is_up(),
+        };
+        (site, &mut self.tickets)
+    }
+
+    /// This site as it treats manual tickets, and the tickets that it may look at one at a time.
+    fn manual_site(&mut self) -> (ManualSite<'_>, &mut Locals) {
+        let site =
+            ManualSite { cx: &mut self.cx, proposer: &mut self.proposer, fence_up: self.fence.is_up() };
+        (site, &mut self.tickets)
+    }
+
+    /// The parts that renew this site's leases.
+    fn renewer(&mut self) -> Renewer<'_> {
+        Renewer {
+            cx: &mut self.cx,
+            tickets: &mut self.tickets,
+            fence: &mut self.fence,
+            heartbeats: &mut self.heartbeats,
+            proposer: &self.proposer,
+        }
+    }
+
+    fn on_departing(&mut self, now: Now, departing: bool) {
+        if core::mem::replace(&mut self.cx.departing, departing) != departing {
+            self.drive_all(now);
+        }
+    }
+
+    fn drive_all(&mut self, now: Now) {
+        self.drive_each(now, &self.cx.known_tickets());
+    }
+
+    /// More than a slice are left to the timers, which run a slice at a time.
+    fn drive_each(&mut self, now: Now, tickets: &[TicketName]) {
+        for ticket in tickets {
+            if tickets.len() <= SLICE || !self.can_wait(ticket) {
+                self.drive(now, ticket);
+            } else {
+                self.cx.drive_soon(now, ticket);
+            }
+        }
+    }
+
+    /// Not where a command or a vote could begin a tenure before what the fence daemon has reported is taken up.
+    fn can_wait(&self, ticket: &TicketName) -> bool {
+        let local = self.tickets.get(ticket);
+        let is_reported = local.is_some_and(|local| local.report.is_some());
+        !(claims::is_manual_here(&self.cx, ticket, local)
+            || (is_reported && self.proposer.round_for(ticket).is_some()))
+    }
+
+    /// Does whatever is to be done about `ticket` now, and sets the timer for the next look. Idempotent.
+    fn drive(&mut self, now: Now, ticket: &TicketName) {
+        if !self.cx.votes() || !self.cx.is_site() {
+            return;
+        }
+        let soonest = if claims::is_manual_here(&self.cx, ticket, self.tickets.get(ticket)) {
+            let (mut site, tickets) = self.manual_site();
+            site.step(now, ticket, tickets.or_default(ticket))
+        } else {
+            let (mut site, tickets) = self.site();
+            site.step(now, ticket, tickets.or_default(ticket))
+        };
+        self.cx.timers.set(Timer::Ticket(ticket.clone()), soonest.timeouts);
+        self.silences.watch(&mut self.cx, &self.acceptor, ticket, soonest.silence);
+    }
+
+    /// A site may have been silent for long: whatever waits for that is looked at.
+    fn on_silence_timer(&mut self, now: Now, site: MemberId) {
+        let silent = now.boot.since(silence::last_heartbeat(&self.acceptor, site));
+        let due = self.silences.take_due(site, silent);
+        self.drive_each(now, &due);
+        self.silences.set_timer(&mut self.cx, &self.acceptor, site);
+    }
+
+    fn on_unhealthy(&mut self, now: Now, ticket: &TicketName, token: Token) {
+        let (mut site, tickets) = self.manual_site();
+        if let Some(local) = tickets.get_mut(ticket) {
+            site.on_unhealthy(now, ticket, local, token);
+        }
+        let (mut site, tickets) = self.site();
+        if let Some(local) = tickets.get_mut(ticket) {
+            site.on_unhealthy(now, ticket, local, token, false);
+        }
+    }
+
+    fn on_checked(&mut self, now: Now, ticket: &TicketName, check: CheckId, result: CheckResult) {
+        let Some(local) = self.tickets.get_mut(ticket) else { return };
+        if local.readiness != Readiness::Checking(check) {
+            return;
+        }
+        local.readiness = match result {
+            CheckResult::Passed => Readiness::Passed(now),
+            CheckResult::Failed => Readiness::Failed(now),
+        };
+        if result == CheckResult::Failed {
+            self.cx.note(Note::CheckFailed(ticket.clone()));
+        }
+        self.cx.drive_soon(now, ticket);
+    }
+
+    /// Ownership is chosen by a round of this site.
+    fn ownership_chosen(
+        &mut self,
+        now: Now,
+        ticket: &TicketName,
+        ballot: Ballot,
+        aim: Aim,
+        ownership: &Ownership,
+        votes: Votes,
+    ) {
+        let (mut site, tickets) = self.site();
+        site.on_chosen(now, ticket, tickets.or_default(ticket), ballot, aim, ownership, votes);
+        if aim == Aim::Resume {
+            self.heartbeats.hasten(&mut self.cx, ownership.held().map(|tenancy| tenancy.expire));
+        }
+        if self.tickets.get(ticket).is_some_and(|local| matches!(local.state, State::Arming(_))) {
+            return self.drive(now, ticket); // all else waits for the fence daemon
+        }
+        self.announce_tenure(ticket);
+        self.renewer().extend_ticket(now, ticket);
+        self.cx.drive_soon(now, ticket);
+    }
+
+    /// A round about ownership has ended without a choice.
+    fn ownership_round_ended(&mut self, now: Now, ticket: &TicketName) {
+        if let Some(tenure) = self.tickets.get_mut(ticket).and_then(|local| local.state.tenure_mut()) {
+            tenure.interrupt();
+        }
+        self.cx.drive_soon(now, ticket);
+    }
+
+    /// Somebody waits for an ownership round that begins after now.
+    fn on_settle(&mut self, now: Now, from: MemberId, nonce: Nonce, ticket: &TicketName, id: RequestId) {
+        if !self.cx.is_site() || !self.cx.knows_ticket(ticket) {
+            return;
+        }
+        if self.answer_manual(from, nonce, ticket, id) {
+            return;
+        }
+        let after = self.proposer.round_for(ticket).map_or(Ballot::ZERO, |round| round.ballot);
+        let waiters = &mut self.tickets.or_default(ticket).waiters;
+        if let Some(known) = waiters.iter_mut().find(|w| w.id == id && w.to == from) {
+            known.heard = now;
+        } else if waiters.len() < WAITERS_MAX {
+            waiters.push(Waiter { to: from, nonce, id, since: now, heard: now, after });
+        }
+        self.cx.drive_soon(now, ticket);
+    }
+
+    /// Another member wants to know whether this site would take the ticket: its check must pass.
+    fn on_willing(&mut self, now: Now, from: MemberId, nonce: Nonce, ticket: &TicketName, id: RequestId) {
+        if !self.cx.is_site() || !self.cx.knows_ticket(ticket) {
+            let refusal = Some(Refusal::NotConfigured);
+            return self.cx.reply(from, nonce, Body::Willingness { ticket: ticket.clone(), id, refusal });
+        }
+        let askers = &mut self.tickets.or_default(ticket).askers;
+        askers.retain(|(asker, ..)| *asker != from);
+        if askers.len() < ASKERS_MAX {
+            askers.push((from, nonce, id));
+        }
+        self.cx.drive_soon(now, ticket);
+    }
+
+    /// A site has said whether it would take a ticket: to an ill holder, to one that would give it back, or to a command.
+    fn on_willingness(
+        &mut self,
+        now: Now,
+        from: MemberId,
+        ticket: &TicketName,
+        request: RequestId,
+        refusal: Option<Refusal>,
+    ) {
+        let willing = refusal.is_none();
+        let (mut site, tickets) = self.site();
+        if let Some(local) = tickets.get_mut(ticket) {
+            site.on_successor(now, ticket, local, from, request, willing);
+            let tenure = local.state.tenure().filter(|t| t.failback == Some(request) && willing);
+            if let Some(token) = tenure.map(|tenure| tenure.terms.token) {
+                let aim = Aim::Failback(from, token);
+                self.proposer.begin(&mut self.cx, now, &Key::Intent(ticket.clone()), 0, aim);
+            }
+        }
+        if let Some(id) = self.commands.on_willingness(&mut self.cx, from, ticket, request, refusal) {
+            self.commands.drive(&mut self.cx, &mut self.proposer, &self.tickets, now, id);
+        }
+    }
+
+    // Leases: events of the fence daemon.
+
+    fn on_fence(&mut self, now: Now, event: FenceEvent) {
+        self.fence.heard();
+        if self.cx.standing == Standing::Retired {
+            return self.on_fence_when_retired(event);
+        }
+        if self.on_manual_fence(now, &event) {
+            return;
+        }
+        match event {
+            FenceEvent::Up(reports) => self.on_fence_up(now, reports),
+            FenceEvent::Down => self.fence.set_up(false),
+            FenceEvent::Armed(ticket, token, deadline) => {
+                self.on_armed(now, &ticket, token, deadline, Progress::Starting);
+            }
+            FenceEvent::Ready(ticket, token, deadline) => {
+                self.on_armed(now, &ticket, token, deadline, Progress::Running);
+            }
+            FenceEvent::Extended { taken, refused } => self.renewer().on_extended(now, &taken, &refused),
+            FenceEvent::Receipt(ticket, token) => {
+                let (mut site, tickets) = self.site();
+                site.on_receipt(now, &ticket, tickets.or_default(&ticket), token);
+            }
+            FenceEvent::Failing(ticket, token) => self.cx.note(Note::FenceFailing(ticket, token)),
+            FenceEvent::ArmRefused(ticket, token) => {
+                let (mut site, tickets) = self.site();
+                if let Some(local) = tickets.get_mut(&ticket) {
+                    site.on_arm_refused(now, &ticket, local, token);
+                }
+            }
+            FenceEvent::Started(ticket, token, well) => {
+                let (mut site, tickets) = self.site();
+                if let Some(local) = tickets.get_mut(&ticket) {
+                    site.on_started(now, &ticket, local, token, well);
+                }
+            }
+            FenceEvent::Stopped(ticket, token, well) => {
+                let (mut site, tickets) = self.site();
+                if let Some(local) = tickets.get_mut(&ticket) {
+                    site.on_stopped(now, &ticket, local, token, well);
+                }
+            }
+        }
+        if self.heartbeats.bar() == Some(Bar::Fence) {
+            self.renewer().beat_again(now);
+        }
+    }
+
+    /// A manual ticket has no deadline that would end it.
+    fn on_fence_when_retired(&mut self, event: FenceEvent) {
+        let FenceEvent::Up(reports) = event else { return };
+        self.fence.set_up(true);
+        for FenceReport { ticket, armed, .. } in reports {
+            if let Some((token, _)) = armed.filter(|_| !planted!(RetiredKeepsRunning)) {
+                self.cx.order(Order::Fence(ticket, token, FenceReason::Lost), None);
+            }
+        }
+    }
+
+    /// A connection to the fence daemon: what it knows against what this process believes.
+    fn on_fence_up(&mut self, now: Now, reports: Vec<FenceReport>) {
+        self.fence.set_up(true);
+        for report in reports {
+            let local = self.tickets.or_default(&report.ticket);
+            local.report = Some(Box::new(report));
+        }
+        let all = self.tickets.names();
+        self.renewer().dissolve_cohorts();
+
+        for ticket in all {
+            if claims::is_manual_here(&self.cx, &ticket, self.tickets.get(&ticket)) {
+                let (mut site, tickets) = self.manual_site();
+                site.reconcile(now, &ticket, tickets.or_default(&ticket));
+            } else {
+                let (mut site, tickets) = self.site();
+                site.reconcile(&ticket, tickets.or_default(&ticket));
+            }
+        }
+        self.drive_all(now);
+    }
+
+    fn on_armed(
+        &mut self,
+        now: Now,
+        ticket: &TicketName,
+        token: Token,
+        deadline: Deadline,
+        progress: Progress,
+    ) {
+        let (mut site, tickets) = self.site();
+        let Some(local) = tickets.get_mut(ticket) else { return };
+        site.on_armed(ticket, local, token, deadline, progress);
+        self.announce_tenure(ticket);
+        self.renewer().extend_ticket(now, ticket);
+        for id in self.commands.awaiting(ticket) {
+            self.commands.drive(&mut self.cx, &mut self.proposer, &self.tickets, now, id);
+        }
+        self.drive(now, ticket);
+    }
+
+    /// Tells the others of a tenure once its fence daemon is armed.
+    fn announce_tenure(&mut self, ticket: &TicketName) {
+        let tenure = self.tickets.get(ticket).and_then(|local| local.state.tenure());
+        if tenure.is_some_and(|tenure| tenure.countdown.is_armed()) {
+            self.cx.announce(&Key::Ownership(ticket.clone()));
+        }
+    }
+
+    // Manual tickets.
+
+    /// Somebody wants this site to take a manual ticket or to give it up.
+    fn on_entrust(
+        &mut self,
+        now: Now,
+        caller: Requester,
+        ticket: &TicketName,
+        errand: Errand,
+        turn: Option<RequestId>,
+    ) {
+        let (from, nonce, id) = caller;
+        if !self.cx.is_site() || !self.cx.settings.is_manual(ticket) {
+            let reply = Reply::Refused(CommandRefusal::NotManual);
+            return self.cx.reply(from, nonce, Body::Entrusted { id, reply });
+        }
+        let (mut site, tickets) = self.manual_site();
+        site.on_entrust(now, ticket, tickets.or_default(ticket), caller, errand, turn);
+    }
+
+    /// What the fence daemon says of one ticket; whether that is a manual one.
+    fn on_manual_fence(&mut self, now: Now, event: &FenceEvent) -> bool {
+        let (FenceEvent::Armed(ticket, ..)
+        | FenceEvent::Ready(ticket, ..)
+        | FenceEvent::ArmRefused(ticket, _)
+        | FenceEvent::Started(ticket, ..)
+        | FenceEvent::Stopped(ticket, ..)
+        | FenceEvent::Receipt(ticket, _)) = event
+        else {
+            return false;
+        };
+        let is_manual = claims::is_manual_here(&self.cx, ticket, self.tickets.get(ticket));
+        if is_manual {
+            let (mut site, tickets) = self.manual_site();
+            site.on_fence(now, ticket, tickets.or_default(ticket), event);
+        }
+        is_manual
+    }
+
+    /// Another site asks whether this one holds a manual ticket. Whether it is one here, too.
+    fn answer_manual(&mut self, from: MemberId, nonce: Nonce, ticket: &TicketName, id: RequestId) -> bool {
+        let is_manual = claims::is_manual_here(&self.cx, ticket, self.tickets.get(ticket));
+        if is_manual {
+            let (mut site, tickets) = self.manual_site();
+            site.on_question(from, nonce, ticket, tickets.or_default(ticket), id);
+        }
+        is_manual
+    }
+
+    /// Another site has said whether it holds a manual ticket. Whether that was asked for.
+    fn told_manual(
+        &mut self,
+        now: Now,
+        from: MemberId,
+        ticket: &TicketName,
+        id: RequestId,
+        ownership: &Ownership,
+        is_leased: bool,
+    ) -> bool {
+        let (mut site, tickets) = self.manual_site();
+        let is_asking = |local: &Local| matches!(local.manual.stage, ManualStage::Asking { .. });
+        tickets.get(ticket).is_some_and(is_asking)
+            && site.on_reply(now, from, ticket, tickets.or_default(ticket), id, ownership, is_leased)
+    }
+
+    // Membership: bootstrap, recovery, epochs and changes.
+
+    fn on_meet(&mut self, now: Now, from: MemberId, nonce: Nonce, ask: RequestId) {
+        if !bootstrap::is_delayed(&self.cx, &self.tickets, &self.fence, &self.heartbeats, now) {
+            let (identities, born) =
+                (bootstrap::known_identities(&self.cx), self.cx.memory.own().formation.clone());
+            self.cx.reply(from, nonce, Body::Met { ask, identities, born });
+        }
+    }
+
+    fn on_met(
+        &mut self,
+        now: Now,
+        from: MemberId,
+        ask: RequestId,
+        identities: &BTreeMap<MemberId, Identity>,
+        born: Option<Identities>,
+    ) {
+        if let Some(formation) = born {
+            return self.on_epoch(now, Ballot::ZERO, &Value::Identities(formation));
+        }
+        if bootstrap::is_delayed(&self.cx, &self.tickets, &self.fence, &self.heartbeats, now) {
+            return;
+        }
+        if let Some(formation) = bootstrap::confirm_list(&mut self.cx, from, ask, identities) {
+            self.finish_bootstrap(now, formation);
+        }
+    }
+
+    fn finish_bootstrap(&mut self, now: Now, formation: Identities) {
+        self.cx.write_own(|own| own.formation = Some(formation));
+        self.cx.note(Note::Born);
+        if self.cx.memory.own().duty == Duty::None {
+            self.begin_voting(now);
+        } else {
+            recovery::begin(&mut self.cx, now); // it was put back in time, maybe to before an earlier bootstrap
+        }
+    }
+
+    fn on_recover_page(
+        &mut self,
+        now: Now,
+        from: MemberId,
+        nonce: Nonce,
+        after: Option<&Key>,
+        registers: Vec<(Key, Register)>,
+        end: Option<Sureness>,
+    ) {
+        let (recovery, recovers) = match (&mut self.cx.standing, &mut self.carry_over) {
+            (Standing::Recovering(recovery), _) => (recovery, true),
+            (_, CarryOver::Copying(copies)) => (&mut **copies, false),
+            _ => return,
+        };
+        match recovery.told(from, nonce, after, registers, end) {
+            PageOutcome::Nothing => {}
+            PageOutcome::More(after) => self.cx.send(from, Body::RecoverAsk { after }),
+            PageOutcome::All if recovers => {
+                if recovery::try_finish(&mut self.cx, &mut self.acceptor, now) {
+                    self.begin_voting(now);
+                }
+            }
+            PageOutcome::All => self.drive_carry_over(now),
+        }
+    }
+
+    /// The members of the formation, as somebody who lives in it says.
+    fn on_epoch(&mut self, now: Now, ballot: Ballot, value: &Value) {
+        let Some(identities) = value.identities().filter(|_| self.cx.standing != Standing::Retired) else {
+            return;
+        };
+        let cx = &mut self.cx;
+        let (me, membership) = (cx.me(), value.membership());
+        let before = cx.memory.own().formation.clone();
+        let mine = identities.of.get(&me) == Some(&cx.memory.own().identity);
+        match &before {
+            Some(_) if !cx.is_next_epoch(value) => return,
+            None if !mine && !membership.is_some_and(|all| all.retired.contains_key(&me)) => {
+                let expect = membership.is_some_and(|all| all.status(me) == Some(MemberStatus::Joining));
+                return identity::quarantine(cx, now, expect);
+            }
+            _ => {}
+        }
+        let (first, was_site) = (before.is_none(), cx.is_site());
+        // An epoch after bootstrap may have replaced this very member: its empty disk says nothing of what its name voted.
+        let was_out = cx.standing == Standing::Quarantined || (first && identities.epoch > Epoch(0));
+        let has_voted =
+            membership.is_none_or(|all| all.members.get(&me).is_some_and(|entry| entry.readmitted));
+        identity::enter_epoch(&mut self.cx, identities, was_out && mine && has_voted);
+        if let Some(membership) = membership {
+            self.adopt_membership(membership, was_out && !has_voted);
+        }
+        self.adopt_identities(now, ballot, value, before.as_ref());
+        if self.cx.is_retired() {
+            self.cx.timers = Timers::default();
+            self.changes.begin_epoch(&mut self.cx, now); // a command that has removed this member is done
+            return self.retire();
+        }
+        if !mine {
+            // Replaced: whatever this process holds, its votes count no more.
+            self.cx.note(Note::Quarantined);
+            return self.cx.start_again();
+        }
+        if first && !was_out {
+            self.cx.note(Note::Born);
+        }
+        if first && !was_out && planted!(DiskBeforeBirth) {
+            return self.begin_voting(now);
+        }
+        // Others live in it already: this disk may be one from before its bootstrap, and the member have voted since. A recovery
+        // that is under way needs the witnesses of the new epoch.
+        if was_out || first || (membership.is_some() && matches!(self.cx.standing, Standing::Recovering(_))) {
+            recovery::begin(&mut self.cx, now);
+        }
+        if membership.is_some() && self.cx.votes() {
+            if !was_site && self.cx.is_site() {
+                self.cx.timers.set_boot(Timer::Heartbeat, now.boot);
+            }
+            self.cx.drive_all_soon(now);
+        }
+        self.resume_changes(now);
+        self.commands.soon(&mut self.cx, now);
+    }
+
+    /// Stores the members, and takes quorums from them. A member that `joins` has nothing on its disk that it could trust.
+    fn adopt_membership(&mut self, membership: &Arc<Membership>, joins: bool) {
+        let cx = &mut self.cx;
+        let gone: Vec<MemberId> =
+            cx.settings.others().filter(|id| membership.status(*id).is_none()).collect();
+        gone.into_iter().for_each(|member| cx.forget_life(member));
+        let record = Record::Membership(Arc::clone(membership));
+        if membership.status(cx.me()).is_none() && planted!(RetirementForgotten) {
+            cx.memory.apply(&record);
+        } else {
+            cx.write(record);
+        }
+        if joins {
+            cx.write_own(|own| own.duty = Duty::Recover);
+        }
+        cx.settings = Arc::new(cx.settings.with_membership(membership));
+        for ticket in purge::delete(cx, &membership.purged) {
+            self.commands.overrule(cx, &ticket);
+        }
+        cx.peers.set_members(membership.members.keys().copied());
+        cx.note(Note::Membership(Arc::clone(membership)));
+        // Whose claims and attributes are shown, and whether this is a site, may have changed.
+        cx.known_tickets().iter().for_each(|ticket| self.tickets.touched.add(ticket));
+    }
+
+    /// This member was removed: it fences whatever it may run, and takes no further part.
+    fn retire(&mut self) {
+        self.cx.standing = Standing::Retired;
+        self.cx.note(Note::Retired);
+        self.renewer().dissolve_cohorts();
+        for ticket in self.tickets.names() {
+            let local = core::mem::take(self.tickets.or_default(&ticket));
+            let armed = local.report.and_then(|report| report.armed).map(|(token, _)| token);
+            let resuming = if let State::Resuming { token, .. } = local.state { Some(token) } else { None };
+            let held = local.state.tenure().map(|tenure| tenure.terms.token).or(local.manual.stage.shown().1);
+            if let Some(token) = held.or(resuming).or(armed).filter(|_| !planted!(RetiredKeepsRunning)) {
+                self.cx.order(Order::Fence(ticket, token, FenceReason::Lost), None);
+            }
+        }
+        self.commands.refuse_all(&mut self.cx);
+        self.relay.refuse_all(&mut self.cx);
+    }
+
+    fn adopt_identities(&mut self, now: Now, ballot: Ballot, value: &Value, before: Option<&Identities>) {
+        let Some(identities) = value.identities() else { return };
+        let me = self.cx.me();
+        for member in before.into_iter().flat_map(|before| changed(before, identities)).filter(|id| *id != me)
+        {
+            if !planted!(OldIdentityRemembered) {
+                self.cx.forget_life(member);
+            }
+        }
+        // Votes of the older epoch are void: whatever was asked is asked anew.
+        for key in self.proposer.end_all(&mut self.cx) {
+            match &key {
+                Key::Ownership(ticket) => self.ownership_round_ended(now, ticket),
+                key => key.ticket().into_iter().for_each(|ticket| self.cx.drive_soon(now, ticket)),
+            }
+            self.commands.soon(&mut self.cx, now);
+        }
+        if ballot > Ballot::ZERO && identities.epoch > Epoch(0) {
+            let mut register = self.cx.memory.register(&Key::Identities).cloned().unwrap_or_default();
+            if register.learn(ballot, value) {
+                self.acceptor.register_changed(&mut self.cx, &Key::Identities, register, None);
+            }
+            self.cx.memory.mark_chosen(&Key::Identities, ballot);
+        }
+    }
+
+    fn drive_changes(&mut self, now: Now) {
+        let Some(survivors) = self.changes.drive(&mut self.cx, &mut self.proposer, now) else { return };
+        if !self.cx.votes() {
+            // The operator vouches for this disk: nobody is left who could correct it.
+            self.cx.write_own(|own| own.duty = Duty::Look);
+        }
+        self.on_epoch(now, Ballot::ZERO, &Value::Membership(Arc::new(survivors)));
+    }
+
+    fn on_survey(&mut self, now: Now, from: MemberId, nonce: Nonce, asked: Boot, purged: &[(Key, Ballot)]) {
+        let carried_over = self.carry_over == CarryOver::Done;
+        let report = survey::report(&self.cx, &self.acceptor, &self.tickets, now, carried_over, purged);
+        self.cx.reply(from, nonce, Body::Surveyed { asked, report: Box::new(report) });
+    }
+
+    /// This member has begun to vote, or a new epoch has begun.
+    fn resume_changes(&mut self, now: Now) {
+        self.carry_over = CarryOver::begin(&mut self.cx, now);
+        self.changes.begin_epoch(&mut self.cx, now);
+        unfinished::watch(&mut self.cx, now);
+    }
+
+    fn drive_carry_over(&mut self, now: Now) {
+        if self.carry_over.try_finish(&mut self.cx, &mut self.acceptor, now) {
+            self.cx.drive_all_soon(now);
+            unfinished::watch(&mut self.cx, now);
+        }
+    }
+
+    /// What a round about the members proposes. A value for the next epoch that may be chosen comes first.
+    fn next_members(&mut self, aim: Aim, found: &Found) -> Option<Value> {
+        let found = found.accepted.as_ref().map(|accepted| &accepted.value);
+        match (found.filter(|value| self.cx.is_next_epoch(value)), aim) {
+            (Some(unfinished), _) => Some(unfinished.clone()),
+            (None, Aim::Members) => self.changes.proposal().map(Value::Membership),
+            (None, Aim::Command(id)) => self.commands.readmission(&mut self.cx, id),
+            (None, _) => None,
+        }
+    }
+
     // What turns need to know.
 
     /// Everything up to step `serial` is durable, as the store's commit `lsn`, since about `now`.
     pub(crate) fn committed(&mut self, serial: u64, lsn: Lsn, now: Now) {
         self.cx.memory.committed(serial, lsn);
         self.acceptor.committed(serial);
-        self.pulse.committed(now);
+        self.heartbeats.committed(now);
     }
 
     pub(crate) const fn is_header_durable(&self) -> bool {
@@ -370,5 +1403,195 @@ impl Member {
 
     pub(crate) fn header(&self, to: MemberId, answers: Option<Nonce>) -> Header {
         self.cx.header(to, answers)
+    }
+
+    // Status.
+
+    /// What this member can say of itself. Costs the same however many tickets there are.
+    #[must_use]
+    pub fn view(&self) -> View {
+        let standby = self.cx.settings.sites().map(|site| (site, self.cx.standby_mode(site))).collect();
+        View {
+            me: self.cx.me(),
+            life: self.cx.life,
+            lsn: self.cx.memory.lsn(),
+            epoch: self.cx.epoch(),
+            standing: status::standing(&self.cx, &self.tickets),
+            bar: self.heartbeats.bar(),
+            fence_up: self.fence.is_up(),
+            peers: status::peers(&self.cx),
+            standby,
+            registers: self.cx.memory.durable().registers.len(),
+            membership: self.cx.memory.durable().membership.clone(),
+            obstacle: self.changes.obstacle.clone(),
+            revisions: status::revisions(&self.cx),
+            departing: self.cx.departing,
+            heartbeats: self.acceptor.support().heartbeats().collect(),
+            cohorts: self
+                .cx
+                .cohorts
+                .iter()
+                .filter_map(|(id, c)| Some((id, c.countdown.acknowledged()?)))
+                .collect(),
+        }
+    }
+
+    /// All tickets that are configured here or were ever heard of.
+    #[must_use]
+    pub fn tickets(&self) -> Vec<TicketName> {
+        self.cx.known_tickets()
+    }
+
+    /// The tickets of which the last event may have changed the view; some more than once.
+    pub fn changed(&self) -> impl Iterator<Item = &TicketName> {
+        let parts =
+            [&self.cx.memory.touched, &self.proposer.touched, &self.acceptor.touched, &self.tickets.touched];
+        parts.into_iter().chain([&self.acceptor.support().touched]).flat_map(Touched::one_by_one)
+    }
+
+    /// What this member can say of one ticket.
+    #[must_use]
+    pub fn ticket_view(&self, ticket: &TicketName) -> TicketView {
+        if self.cx.settings.is_manual(ticket) {
+            return status::manual_ticket(&self.cx, &self.tickets, ticket);
+        }
+        TicketView {
+            listed: self.cx.settings.tickets.contains_key(ticket),
+            ownership: self.cx.ownership(ticket).clone(),
+            chosen: self.cx.is_chosen(&Key::Ownership(ticket.clone())),
+            intent: self.cx.shared_intent(ticket),
+            attributes: status::all_attributes(&self.cx, ticket),
+            guard: self.acceptor.support().guard_view(ticket),
+            parked: self.acceptor.parked(ticket).collect(),
+            local: self.cx.is_site().then(|| Box::new(status::local(&self.cx, &self.tickets, ticket))),
+            round: status::round(&self.proposer, ticket).map(Box::new),
+            claims: Vec::new(),
+        }
+    }
+
+    /// The tenure of `ticket` that this member guards or guarded last, and when it was renewed last: what its guard counts
+    /// from. For the journal.
+    #[must_use]
+    pub fn last_renewal(&self, ticket: &TicketName) -> Option<(Token, Now)> {
+        self.acceptor.last_renewal(ticket)
+    }
+
+    // What the checkers of invariants read. The protocol itself uses none of it.
+
+    /// The life of this very process.
+    #[must_use]
+    pub const fn life(&self) -> Life {
+        self.cx.life
+    }
+
+    /// The newest life of `member` that this one knows.
+    #[must_use]
+    pub fn life_of(&self, member: MemberId) -> Option<Life> {
+        self.cx.peers.life_of(member)
+    }
+
+    /// Whether it votes.
+    #[must_use]
+    pub const fn is_voting(&self) -> bool {
+        self.cx.votes()
+    }
+
+    /// The formation that it lives in.
+    #[must_use]
+    pub const fn formation(&self) -> Option<&Identities> {
+        self.cx.memory.own().formation.as_ref()
+    }
+
+    /// The members of its epoch, if they have changed since bootstrap.
+    #[must_use]
+    pub fn membership(&self) -> Option<&Membership> {
+        self.cx.memory.durable().membership.as_deref()
+    }
+
+    /// A register as it stands in memory; what is on the disk may be older.
+    #[must_use]
+    pub fn register_of(&self, key: &Key) -> Option<&Register> {
+        self.cx.memory.register(key)
+    }
+
+    /// The tickets of which the last event may have changed what this site does: of all others
+    /// [`Member::holds`], [`Member::tenancy`] and [`Member::lease`] say what they said before it, but for the deadlines of
+    /// [`Member::moved_cohorts`], and for leases of what is fenced to be given up, which follow every answer. A ticket may come more than once.
+    pub fn touched(&self) -> impl Iterator<Item = &TicketName> {
+        self.tickets.touched.one_by_one()
+    }
+
+    /// The cohorts whose deadlines the last event may have changed. Whoever has joined or left one in that event is [`Member::touched`].
+    #[must_use]
+    pub fn moved_cohorts(&self) -> &[Tickets] {
+        self.cx.cohorts.touched.as_one()
+    }
+
+    /// For each member: when the newest heartbeat left that its present life has answered.
+    pub fn newest_bases(&self) -> impl Iterator<Item = Option<Now>> {
+        self.cx.peers.values().map(|peer| peer.current_mirror()?.newest_base())
+    }
+
+    /// The tenure that this site believes to hold, and until when.
+    #[must_use]
+    pub fn holds(&self, ticket: &TicketName) -> Option<(Token, Deadline)> {
+        match &self.tickets.get(ticket)?.state {
+            State::Held(tenure) => {
+                Some((tenure.terms.token, self.cx.cohorts.countdown(tenure).acknowledged()?))
+            }
+            State::Leaving(tenure, _, stage) => {
+                Some((tenure.terms.token, deadlines::leaving_until(&self.cx, ticket, tenure, *stage)))
+            }
+            _ => None,
+        }
+    }
+
+    /// The value in force of the tenure that this site renews.
+    #[must_use]
+    pub fn tenancy(&self, ticket: &TicketName) -> Option<&Tenancy> {
+        Some(&self.tickets.get(ticket)?.state.tenure()?.terms)
+    }
+
+    /// The lease of that tenure.
+    #[must_use]
+    pub fn lease(&self, ticket: &TicketName) -> Option<LeaseView> {
+        let state = &self.tickets.get(ticket)?.state;
+        let tenure = state.tenure()?;
+        let fencing = matches!(state, State::Leaving(.., Stage::Fencing));
+        Some(LeaseView {
+            token: tenure.terms.token,
+            ballot: tenure.ballot,
+            expire: tenure.terms.expire,
+            ordered: self.cx.cohorts.countdown(tenure).ordered(),
+            fencing_until: fencing
+                .then(|| deadlines::leaving_until(&self.cx, ticket, tenure, Stage::Fencing)),
+        })
+    }
+
+    /// All registers.
+    pub fn registers(&self) -> impl Iterator<Item = (&Key, &Register)> {
+        self.cx.memory.durable().registers.iter()
+    }
+
+    /// All that one member can check of itself.
+    ///
+    /// # Errors
+    /// The first that is broken.
+    pub fn check_invariants(&self) -> Result<(), Broken> {
+        for (key, register) in self.registers() {
+            if let Key::Ownership(ticket) = key {
+                supports_whom_it_promised(self.acceptor.support(), ticket, register)?;
+            }
+        }
+        self.tickets.names().iter().try_for_each(|ticket| self.check_ticket(ticket))
+    }
+
+    /// All that a site can check of what it does about one ticket.
+    ///
+    /// # Errors
+    /// The first that is broken.
+    pub fn check_ticket(&self, ticket: &TicketName) -> Result<(), Broken> {
+        let tenure = self.tickets.get(ticket).and_then(|local| local.state.tenure());
+        tenure.map_or(Ok(()), |tenure| deadlines::check_cohort(&self.cx, ticket, tenure))
     }
 }

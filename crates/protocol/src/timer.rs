@@ -10,12 +10,12 @@ use sitegate_types::{Boot, Deadline, Guard, Now, Raw, Span, Timeouts};
 pub(crate) enum Timer {
     /// The next heartbeat or ping.
     Heartbeat,
-    /// Birth and recovery ask again.
+    /// Bootstrap and recovery ask again.
     Standing,
     /// Commands ask again.
     Commands,
-    /// So do those about manual tickets.
-    Errands,
+    /// Commands about manual tickets ask again.
+    Relay,
     /// A change of members takes its next step.
     Changes,
     /// A carry-over asks again.

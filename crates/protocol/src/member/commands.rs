@@ -1,30 +1,44 @@
 //! Commands: they write wishes and watch them come true (docs/dev/protocol.md, "Desired state").
 
-mod attest;
-mod configure;
-mod confirm;
-mod drive;
-mod wish;
+mod intent;
+mod pending;
+pub(super) mod room;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use sitegate_mutant::planted;
-
-use super::context::Context;
-use crate::command::{Caller, Command, CommandId, CommandRefusal, Reply};
-use crate::ids::{Identity, MemberId, Nonce, TicketName, Token};
-use crate::key::Key;
-use crate::message::RequestId;
-use crate::ownership::Ownership;
-use crate::revision::Revision;
-use crate::timer::Timer;
-use crate::value::Intent;
 use sitegate_types::{Boot, Now, Span};
+
+use self::intent::next_intent;
+use self::pending::{Pending, Question, Stage};
+use super::consensus::proposer::Proposer;
+use super::consensus::round::{Aim, Found};
+use super::context::Context;
+use super::leases::ticket::{Locals, State};
+use super::membership::identity::{self, Readmission};
+use crate::attributes::Attributes;
+use crate::author::Author;
+use crate::command::{Caller, Command, CommandId, CommandRefusal, Done, Reply};
+use crate::ids::{Epoch, MemberId, Nonce, TicketName, Token};
+use crate::key::Key;
+use crate::membership::Membership;
+use crate::message::{Body, RequestId};
+use crate::ownership::Ownership;
+use crate::refusal::Refusal;
+use crate::revision::{Draft, Revision};
+use crate::timer::Timer;
+use crate::value::{Intent, Standby, StandbyMode, Value, Wanted};
 
 /// Commands that one member looks after at a time.
 const COMMANDS_MAX: usize = 1024;
+
+/// Questions of others that are kept; the oldest give way.
+const VOUCHED_MAX: usize = 64;
+
+/// How long a site may take to say whether it would take a ticket, on top of its check, in round trips.
+const WILLING_WITHIN: u64 = 8;
 
 /// What administrators have asked this member for, and what it is asked about the commands of others.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -35,51 +49,6 @@ pub(super) struct Commands {
     vouched: Vec<Vouched>,
 }
 
-/// A command that is under way.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Pending {
-    command: Command,
-    caller: Caller,
-    stage: Stage,
-    /// What a majority knew of the ownership when the wish was written.
-    seen: Ownership,
-    /// The intent that was written.
-    wrote: Option<Intent>,
-    given: Now,
-    /// The tenures that an operator vouches for: those that were known when the command was given, none that came
-    /// later.
-    vouched: BTreeMap<TicketName, Token>,
-    readmission: Option<Readmission>,
-    /// The version of the configuration that it replaces.
-    replaced: Option<Arc<Revision>>,
-    /// Whether it completes the revoke of a manual ticket.
-    follows_errands: bool,
-}
-
-/// How far it has come.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-enum Stage {
-    /// The site is asked whether it would take the ticket.
-    Asking { id: RequestId, since: Now, asked: Option<Boot> },
-    /// The others are asked whether they still hear the site.
-    Vouching { id: RequestId, since: Now },
-    /// The wish is being written.
-    Writing(BTreeSet<Key>),
-    /// Ownership rounds must confirm it.
-    Settling(BTreeMap<TicketName, Question>),
-    /// The site must come to hold it.
-    Awaiting,
-}
-
-/// A request for an ownership round.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct Question {
-    id: RequestId,
-    asked: Option<Boot>,
-    /// Counts requests: each goes to the next site.
-    turn: usize,
-}
-
 /// Somebody vouches that a site is dead: whoever still hears it says so.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Vouched {
@@ -87,14 +56,6 @@ struct Vouched {
     to: MemberId,
     nonce: Nonce,
     id: RequestId,
-}
-
-/// What a command that readmits a member has looked at: later events do not change what it asks for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Readmission {
-    pub(super) member: MemberId,
-    pub(super) identity: Identity,
-    pub(super) replaces: Identity,
 }
 
 impl Commands {
@@ -132,9 +93,9 @@ impl Commands {
             | Command::Resume(ticket)
             | Command::Inspect(ticket) => Stage::Writing(BTreeSet::from([Key::Intent(ticket.clone())])),
         };
-        cx.check_room(&command)?;
+        room::check(cx, &command)?;
         let (seen, wrote) = (Ownership::NEVER, None);
-        let follows_errands = matches!(&command, Command::Revoke(ticket) if cx.settings.is_manual(ticket));
+        let follows_relay = matches!(&command, Command::Revoke(ticket) if cx.settings.is_manual(ticket));
         let replaced = matches!(command, Command::Configure(_)).then(|| cx.revision().cloned()).flatten();
         let pending = Pending {
             replaced,
@@ -146,7 +107,7 @@ impl Commands {
             given: now,
             vouched,
             readmission,
-            follows_errands,
+            follows_relay,
         };
         if self.pending.is_empty() {
             cx.timers.set_boot(Timer::Commands, now.boot.plus(cx.settings.timing.retry()));
@@ -207,7 +168,7 @@ impl Commands {
         if self.readmission_target().is_some() {
             return Err(CommandRefusal::Busy);
         }
-        cx.readmission_of(now, member)
+        identity::readmission_of(cx, now, member)
     }
 
     /// Who is being readmitted by a command given here: it has no say in it.
@@ -260,6 +221,564 @@ impl Commands {
             cx.timers.set_boot(Timer::Commands, at);
         }
     }
+
+    // What is to be done for commands at any moment.
+
+    /// Does whatever is to be done for all commands now.
+    pub(super) fn drive_all(
+        &mut self,
+        cx: &mut Context,
+        proposer: &mut Proposer,
+        tickets: &Locals,
+        now: Now,
+    ) {
+        let again = cx.asks_again();
+        let busy = self.pending.iter().filter(|(_, pending)| !pending.awaits_answers(now, again));
+        for id in busy.map(|(id, _)| *id).collect::<Vec<_>>() {
+            self.drive(cx, proposer, tickets, now, id);
+        }
+        if self.pending.is_empty() {
+            cx.timers.cancel(&Timer::Commands);
+        } else {
+            cx.timers.set_boot(Timer::Commands, now.boot.plus(cx.settings.timing.retry()));
+        }
+    }
+
+    pub(super) fn drive(
+        &mut self,
+        cx: &mut Context,
+        proposer: &mut Proposer,
+        tickets: &Locals,
+        now: Now,
+        id: CommandId,
+    ) {
+        if let Some(Pending { stage: Stage::Vouching { id: request, since }, .. }) = self.pending.get(&id) {
+            let (request, since) = (*request, *since);
+            self.drive_vouching(cx, now, id, request, since);
+        }
+        let Some(pending) = self.pending.get(&id) else { return };
+        match &pending.stage {
+            Stage::Writing(keys) => {
+                let here = matches!(&pending.command, Command::Grant(_, site) if *site == cx.me());
+                let aim = if here { Aim::Grant(id) } else { Aim::Command(id) };
+                for key in keys {
+                    if proposer.begin(cx, now, key, 0, aim)
+                        && let (true, Some(ticket)) = (here, key.ticket())
+                    {
+                        cx.drive_soon(now, ticket);
+                    }
+                }
+            }
+            Stage::Asking { .. } => self.drive_asking(cx, now, id),
+            Stage::Vouching { .. } => {}
+            Stage::Settling(_) => self.drive_settling(cx, now, id),
+            Stage::Awaiting => {
+                if let Some(reply) = self.awaited(cx, tickets, id, pending) {
+                    self.answer(cx, id, reply);
+                }
+            }
+        }
+    }
+
+    /// The commands that wait until some site holds `ticket`.
+    pub(super) fn awaiting(&self, ticket: &TicketName) -> Vec<CommandId> {
+        let giving =
+            self.giving.range((ticket.clone(), CommandId(0))..=(ticket.clone(), CommandId(u64::MAX)));
+        let waits =
+            |id: &CommandId| self.pending.get(id).is_some_and(|pending| pending.stage == Stage::Awaiting);
+        giving.map(|(_, id)| *id).filter(waits).collect()
+    }
+
+    fn drive_asking(&mut self, cx: &mut Context, now: Now, command: CommandId) {
+        let retry = cx.settings.timing.retry();
+        let Some(pending) = self.pending.get_mut(&command) else { return };
+        let (Command::Move(ticket, site), Stage::Asking { id, since, asked }) =
+            (&pending.command, &mut pending.stage)
+        else {
+            return;
+        };
+        let (ticket, site, id) = (ticket.clone(), *site, *id);
+        let is_late = |check| now.since_at_most(*since) > retry.times(WILLING_WITHIN).plus(check);
+        // The other site's check is not known here. Finding the longest of ours takes a walk through all tickets.
+        let longest = || cx.settings.local.values().filter_map(|local| local.check).max().unwrap_or_default();
+        if is_late(cx.check_within(&ticket)) && is_late(longest()) {
+            return self.answer(cx, command, Reply::Refused(CommandRefusal::Unreachable(site)));
+        }
+        if asked.is_none_or(|at| now.boot.since(at) >= retry) {
+            *asked = Some(now.boot);
+            cx.send(site, Body::Willing { ticket, id });
+        }
+    }
+
+    /// A site has said whether it would take a ticket. Returns the command that can go on.
+    pub(super) fn on_willingness(
+        &mut self,
+        cx: &mut Context,
+        from: MemberId,
+        ticket: &TicketName,
+        request: RequestId,
+        refusal: Option<Refusal>,
+    ) -> Option<CommandId> {
+        let asked = |pending: &Pending| match (&pending.command, &pending.stage) {
+            (Command::Move(t, site), Stage::Asking { id, .. }) => {
+                t == ticket && *site == from && *id == request
+            }
+            _ => false,
+        };
+        let (&id, pending) = self.pending.iter_mut().find(|(_, pending)| asked(pending))?;
+        if let Some(refusal) = refusal {
+            self.answer(cx, id, Reply::Refused(CommandRefusal::Unwilling(from, refusal)));
+            return None;
+        }
+        pending.stage = Stage::Writing([Key::Intent(ticket.clone())].into());
+        Some(id)
+    }
+
+    /// The answer to a command that waits for a site to hold a ticket, once there is one.
+    fn awaited(&self, cx: &Context, tickets: &Locals, id: CommandId, pending: &Pending) -> Option<Reply> {
+        let (Command::Grant(ticket, site) | Command::Move(ticket, site)) = &pending.command else {
+            return None;
+        };
+        let key = Key::Ownership(ticket.clone());
+        let seen = &pending.seen;
+        let vacated = pending
+            .wrote
+            .as_ref()
+            .and_then(|wrote| wrote.vacate)
+            .filter(|_| !planted!(StoppingLeaseReported));
+        let goes_on = |token| seen.held().is_some_and(|t| t.token == token) && vacated < Some(token);
+        let is_news = |token| token > seen.token() || goes_on(token);
+        // A majority may have known more when the wish was written than this member does yet.
+        let held = cx.ownership(ticket).held().filter(|t| cx.is_chosen(&key) && is_news(t.token));
+        if let Some(tenancy) = held {
+            let lives = if tenancy.site == cx.me() {
+                is_armed(tickets, ticket, tenancy.token)
+            } else {
+                // A holder that died may stand in the register for all of its lease.
+                cx.is_heard_since(tenancy.site, pending.given)
+            };
+            if tenancy.site == *site && lives {
+                return Some(Reply::Done(Done::Held(*site, tenancy.token)));
+            }
+            if tenancy.site != *site && tenancy.token > pending.seen.token() {
+                return Some(Reply::Refused(CommandRefusal::WentTo(tenancy.site)));
+            }
+        }
+        let overruled = self.is_overruled(id, cx.intent(ticket));
+        overruled.then_some(Reply::Refused(CommandRefusal::Overruled))
+    }
+
+    /// Whether `intent` is a later wish than the one that command `id` wrote, and takes back what it asked for.
+    fn is_overruled(&self, id: CommandId, intent: Option<&Intent>) -> bool {
+        let Some(pending) = self.pending.get(&id) else { return false };
+        let (Some(wrote), Some(intent)) = (&pending.wrote, intent) else { return false };
+        intent.version > wrote.version
+            && match pending.command {
+                Command::Grant(..) | Command::Move(..) => intent.wanted != wrote.wanted || intent.paused,
+                Command::Revoke(_) | Command::Forget(_) => intent.wanted != Wanted::Revoked,
+                Command::Pause(_) => !intent.paused,
+                _ => false,
+            }
+    }
+
+    // What the rounds of commands propose: each changes its own fields and no other.
+
+    /// The intent that a round with this aim proposes; `None` if there is nothing to propose.
+    pub(super) fn intent(
+        &mut self,
+        cx: &mut Context,
+        aim: Aim,
+        found: &Found,
+        ownership: &Found,
+    ) -> Option<Intent> {
+        let current = found.accepted.as_ref().and_then(|a| a.value.intent()).cloned();
+        let held = ownership.accepted.as_ref().and_then(|a| a.value.ownership()).cloned();
+        let held = held.unwrap_or(Ownership::NEVER);
+        let by_sitegate = |current: Intent, reason: &str| Intent {
+            version: current.version + 1,
+            author: Author { who: "sitegate".into(), via: Some(cx.settings.me) },
+            reason: reason.into(),
+            request: 0,
+            ..current
+        };
+        match (aim, current) {
+            (Aim::Complete, current) => current,
+            (Aim::Flap, Some(current)) if !current.paused => {
+                Some(Intent { paused: true, ..by_sitegate(current, "too many takeovers") })
+            }
+            (Aim::PauseAfterRecovery, current) => {
+                let current = current.unwrap_or_else(Intent::initial);
+                let dead = held.held().filter(|tenancy| !cx.settings.members.contains_key(&tenancy.site));
+                let attested = current.attested.max(dead.map(|tenancy| tenancy.token));
+                Some(Intent { paused: true, attested, ..by_sitegate(current, "the majority was lost") })
+            }
+            (Aim::Failback(site, token), Some(current)) => {
+                let wanted = current.wanted.preferred() == Some(Some(site)) && !current.paused;
+                (wanted && held.token() == token).then(|| Intent {
+                    vacate: Some(token),
+                    ..by_sitegate(current, "fails back to the preferred site")
+                })
+            }
+            (Aim::Command(id) | Aim::Grant(id), current) => self.command_intent(cx, id, current, held),
+            _ => None,
+        }
+    }
+
+    fn command_intent(
+        &mut self,
+        cx: &mut Context,
+        id: CommandId,
+        current: Option<Intent>,
+        held: Ownership,
+    ) -> Option<Intent> {
+        let current = current.unwrap_or_else(Intent::initial);
+        let pending = self.pending.get_mut(&id)?;
+        let caller = &pending.caller;
+        let written = caller.request != 0 && current.request == caller.request;
+        // Of many tickets of a dead site one may have become free meanwhile: there is nothing left to vouch for.
+        let over = pending.vouched.len() > 1 && !held.held().is_some_and(|t| pending.vouches_for(t));
+        let next = if written || over || matches!(pending.command, Command::Inspect(_)) {
+            Ok(current)
+        } else {
+            next_intent(cx, pending, &current, &held).map(|changed| Intent {
+                version: current.version + 1,
+                author: Author { who: Author::shorten(&caller.who), via: Some(cx.me()) },
+                reason: Author::shorten(&caller.reason),
+                request: caller.request,
+                ..changed
+            })
+        };
+        match next {
+            Ok(intent) => {
+                pending.seen = held;
+                pending.wrote = Some(intent.clone());
+                Some(intent)
+            }
+            Err(refusal) => {
+                self.answer(cx, id, Reply::Refused(refusal));
+                None
+            }
+        }
+    }
+
+    /// What a round with this aim proposes that a site should do about tickets.
+    pub(super) fn standby(&self, cx: &Context, aim: Aim, found: &Found) -> Option<Standby> {
+        let current = found.accepted.as_ref().and_then(|a| a.value.standby()).cloned();
+        let Aim::Command(id) = aim else { return current.filter(|_| aim == Aim::Complete) };
+        let pending = self.pending.get(&id)?;
+        let Command::Standby(_, mode) = pending.command else { return None };
+        let current = current.unwrap_or_else(Standby::initial);
+        let request = pending.caller.request;
+        if request != 0 && current.request == request {
+            return Some(current);
+        }
+        let author = Author { who: Author::shorten(&pending.caller.who), via: Some(cx.me()) };
+        Some(Standby { version: current.version + 1, mode, author, request })
+    }
+
+    /// What a round with this aim proposes to be said about a ticket at a site.
+    pub(super) fn attributes(
+        &mut self,
+        cx: &mut Context,
+        aim: Aim,
+        found: &Found,
+    ) -> Option<Arc<Attributes>> {
+        let current = found.accepted.as_ref().and_then(|a| a.value.attributes()).cloned();
+        let Aim::Command(id) = aim else { return current.filter(|_| aim == Aim::Complete) };
+        let pending = self.pending.get(&id)?;
+        let current = current.unwrap_or_default();
+        let request = pending.caller.request;
+        let change = match &pending.command {
+            Command::Attribute(_, _, change) => change,
+            Command::Forget(_) => {
+                return Some(Arc::new(Attributes {
+                    version: current.version + 1,
+                    of: BTreeMap::new(),
+                    request,
+                }));
+            }
+            _ => return None,
+        };
+        if request != 0 && current.request == request {
+            return Some(current);
+        }
+        let next = Arc::unwrap_or_clone(current).changed(change, request);
+        if next.is_none() {
+            self.answer(cx, id, Reply::Refused(CommandRefusal::NoSuchAttribute));
+        }
+        next.map(Arc::new)
+    }
+
+    /// What command `id` proposes: today's members in the next epoch, one of them with another identity.
+    pub(super) fn readmission(&mut self, cx: &mut Context, id: CommandId) -> Option<Value> {
+        let mut next = cx.memory.own().formation.clone()?;
+        let readmission = self.pending.get(&id).and_then(|pending| pending.readmission)?;
+        if next.of.get(&readmission.member) != Some(&readmission.replaces) {
+            let done = identity::is_readmitted(cx, &readmission).then_some(Done::Readmitted(next.epoch));
+            self.answer(cx, id, done.map_or(Reply::Refused(CommandRefusal::Overruled), Reply::Done));
+            return None;
+        }
+        next.epoch = Epoch(next.epoch.0 + 1);
+        next.of.insert(readmission.member, readmission.identity);
+        let Some(current) = &cx.settings.membership else { return Some(Value::Identities(next)) };
+        let mut next = Membership { identities: next, ..(**current).clone() };
+        next.members.entry(readmission.member).and_modify(|entry| entry.readmitted = true);
+        Some(Value::Membership(Arc::new(next)))
+    }
+
+    /// A wish of a command is chosen: what remains is to see it come true.
+    pub(super) fn written(&mut self, cx: &mut Context, now: Now, id: CommandId, key: &Key) {
+        if let Some(Pending { readmission: Some(readmission), .. }) = self.pending.get(&id)
+            && !identity::is_readmitted(cx, readmission)
+        {
+            return self.soon(cx, now); // somebody else's readmission had to be finished first
+        }
+        let Some(pending) = self.pending.get_mut(&id) else { return };
+        let Stage::Writing(open) = &mut pending.stage else { return };
+        open.remove(key);
+        if !open.is_empty() {
+            return;
+        }
+        let tickets = match &pending.command {
+            Command::Configure(draft) if *key == Revision::CURRENT => {
+                let reply = Self::reply_to_draft(cx, draft);
+                return self.answer(cx, id, reply);
+            }
+            Command::Configure(_) => {
+                open.insert(Revision::CURRENT);
+                return self.soon(cx, now);
+            }
+            Command::Revoke(ticket) | Command::Forget(ticket) | Command::Pause(ticket) => {
+                Vec::from([ticket.clone()])
+            }
+            Command::Standby(_, StandbyMode::Keep | StandbyMode::Vacate) => {
+                // Manual ones stay where they are.
+                let leased = |ticket: &TicketName| !cx.settings.is_manual(ticket);
+                cx.known_tickets().into_iter().filter(leased).collect()
+            }
+            _ => Vec::new(),
+        };
+        let done = match pending.command {
+            // Every site has given the manual ticket up; this only withdraws a grant from before it was manual.
+            Command::Revoke(ref ticket) if pending.follows_relay => {
+                Some(Done::Free(Ownership::released(cx.ownership(ticket).token())))
+            }
+            Command::Revoke(_) | Command::Pause(_) if planted!(RevokeConfirmedByRead) => {
+                Some(Done::Free(pending.seen.clone()))
+            }
+            Command::Readmit(_) => Some(Done::Readmitted(cx.epoch())),
+            Command::Inspect(_) => {
+                let intent = pending.wrote.clone().unwrap_or_else(Intent::initial);
+                Some(Done::Inspected { ownership: pending.seen.clone(), intent })
+            }
+            Command::Grant(..) | Command::Move(..) => None,
+            _ => tickets.is_empty().then_some(Done::Wish),
+        };
+        if let Some(done) = done {
+            return self.answer(cx, id, Reply::Done(done));
+        }
+        pending.stage = if tickets.is_empty() {
+            Stage::Awaiting
+        } else {
+            let question = |cx: &mut Context| Question { id: cx.request_id(), asked: None, turn: 0 };
+            let open: BTreeMap<_, _> = tickets.into_iter().map(|ticket| (ticket, question(cx))).collect();
+            Stage::Settling(open)
+        };
+        self.answer(cx, id, Reply::Recorded);
+        self.soon(cx, now);
+    }
+
+    // Ownership rounds confirm an intent (docs/dev/protocol.md, "Confirming a command").
+
+    fn drive_settling(&mut self, cx: &mut Context, now: Now, command: CommandId) {
+        let again = cx.asks_again();
+        let Some(pending) = self.pending.get_mut(&command) else { return };
+        if let Command::Standby(site, _) = pending.command
+            && cx.standby_mode(site) == StandbyMode::Online
+        {
+            return self.answer(cx, command, Reply::Refused(CommandRefusal::Overruled));
+        }
+        let Stage::Settling(open) = &mut pending.stage else { return };
+        for (ticket, question) in open.iter_mut().filter(|(_, question)| question.is_due(now, again)) {
+            let site = settler(cx, now, ticket, question.turn);
+            cx.send(site, Body::Settle { ticket: ticket.clone(), id: question.id });
+            question.asked = Some(now.boot);
+            question.turn += 1;
+        }
+    }
+
+    pub(super) fn on_settled(
+        &mut self,
+        cx: &mut Context,
+        now: Now,
+        ticket: &TicketName,
+        request: RequestId,
+        ownership: Ownership,
+        intent: Option<&Intent>,
+    ) {
+        let asking = self.pending.iter().find_map(|(id, pending)| match &pending.stage {
+            Stage::Settling(open) => open.get(ticket).filter(|q| q.id == request).map(|_| *id),
+            _ => None,
+        });
+        let Some(id) = asking else { return };
+        if self.is_overruled(id, intent) || self.is_overruled(id, cx.intent(ticket)) {
+            return self.answer(cx, id, Reply::Refused(CommandRefusal::Overruled));
+        }
+        let Some(pending) = self.pending.get_mut(&id) else { return };
+        let claimant = cx.claimants(ticket).next().map(|(site, _)| site).filter(|_| !planted!(ClaimRevoked));
+        if let (Command::Revoke(_) | Command::Forget(_), Some(site)) = (&pending.command, claimant) {
+            // It is a manual ticket by that site's file, or was until lately: no majority ends that.
+            return self.answer(cx, id, Reply::Refused(CommandRefusal::ClaimedBy(site)));
+        }
+        let holder = ownership.held().map(|t| t.site);
+        let version = pending.wrote.as_ref().map_or(0, |wrote| wrote.version);
+        let known = intent.is_some_and(|intent| intent.version >= version);
+        let holds = match pending.command {
+            Command::Revoke(_) | Command::Forget(_) => holder.is_none() && known,
+            Command::Pause(_) => known,
+            Command::Standby(site, StandbyMode::Vacate) => holder != Some(site),
+            _ => true,
+        };
+        let Stage::Settling(open) = &mut pending.stage else { return };
+        if !holds {
+            return; // asked again after a while
+        }
+        open.remove(ticket);
+        if open.is_empty() {
+            let done = match pending.command {
+                Command::Revoke(_) | Command::Forget(_) => Done::Free(ownership),
+                _ => Done::Wish,
+            };
+            self.answer(cx, id, Reply::Done(done));
+        }
+        self.soon(cx, now);
+    }
+
+    // An operator attests that a site is dead: whoever still hears the site objects.
+
+    /// Asks, again and again, until nobody can have missed the question.
+    fn drive_vouching(&mut self, cx: &mut Context, now: Now, id: CommandId, request: RequestId, since: Now) {
+        let timing = cx.settings.timing;
+        let wait = timing.heartbeat.times(3).plus(timing.retry());
+        let wait = if planted!(AttestedUnheard) { Span::ZERO } else { wait };
+        let Some(pending) = self.pending.get_mut(&id) else { return };
+        let Command::AttestDead(site, _) = pending.command else { return };
+        if cx.is_heard_since(site, since) {
+            return self.answer(cx, id, Reply::Refused(CommandRefusal::Heard(site)));
+        }
+        if now.since_at_most(since) < wait {
+            return cx.send_to_others(&Body::HeardAsk { site, id: request });
+        }
+        let keys: BTreeSet<Key> = pending.vouched.keys().cloned().map(Key::Intent).collect();
+        if keys.is_empty() {
+            return self.answer(cx, id, Reply::Refused(CommandRefusal::NothingHeld(site)));
+        }
+        pending.stage = Stage::Writing(keys);
+    }
+
+    /// Somebody vouches that `site` is dead: it is told if this member hears from it.
+    pub(super) fn on_heard_ask(
+        &mut self,
+        cx: &mut Context,
+        from: MemberId,
+        nonce: Nonce,
+        site: MemberId,
+        id: RequestId,
+    ) {
+        if site == cx.me() {
+            return cx.reply(from, nonce, Body::Heard { id });
+        }
+        self.vouched.retain(|v| v.id != id);
+        if self.vouched.len() == VOUCHED_MAX {
+            self.vouched.remove(0);
+        }
+        self.vouched.push(Vouched { site, to: from, nonce, id });
+    }
+
+    /// `site` was just heard: whoever vouches for its death learns of it.
+    pub(super) fn heard(&mut self, cx: &mut Context, site: MemberId) {
+        if self.vouched.iter().all(|v| v.site != site) {
+            return;
+        }
+        let (heard, rest): (Vec<Vouched>, _) =
+            core::mem::take(&mut self.vouched).into_iter().partition(|v| v.site == site);
+        self.vouched = rest;
+        for v in heard {
+            cx.reply(v.to, v.nonce, Body::Heard { id: v.id });
+        }
+    }
+
+    /// Somebody hears the site that an operator vouches to be dead.
+    pub(super) fn on_heard(&mut self, cx: &mut Context, request: RequestId) {
+        let found = self.pending.iter().find_map(|(id, pending)| match (&pending.command, &pending.stage) {
+            (Command::AttestDead(site, _), Stage::Vouching { id: asked, .. }) if *asked == request => {
+                Some((*id, *site))
+            }
+            _ => None,
+        });
+        if let Some((id, site)) = found {
+            self.answer(cx, id, Reply::Refused(CommandRefusal::Heard(site)));
+        }
+    }
+
+    // A configuration: the version in force is archived, and then replaced if it is still in force.
+
+    /// The register that a command with `draft` writes first.
+    fn first_register(cx: &Context, draft: &Draft) -> Result<Key, CommandRefusal> {
+        if draft.text.len() > Revision::TEXT_BYTES_MAX {
+            return Err(CommandRefusal::Full(Revision::TEXT_BYTES_MAX));
+        }
+        match cx.revision() {
+            _ if draft.replaces == 0 => Ok(Revision::CURRENT),
+            Some(current) if current.version == draft.replaces => Ok(current.archive()),
+            Some(current) if current.version > draft.replaces => Ok(Revision::CURRENT),
+            _ => Err(CommandRefusal::Busy),
+        }
+    }
+
+    /// The answer to a command with `draft`, whose round about the version in force has just ended.
+    fn reply_to_draft(cx: &Context, draft: &Draft) -> Reply {
+        let ours = cx
+            .revision()
+            .filter(|current| current.version == draft.replaces + 1 && current.text == draft.text);
+        ours.map_or(Reply::Refused(CommandRefusal::Overruled), |current| {
+            Reply::Done(Done::Configured(current.version))
+        })
+    }
+
+    /// The version that a round with this aim proposes for `key`.
+    pub(super) fn revision(
+        &mut self,
+        cx: &mut Context,
+        key: &Key,
+        aim: Aim,
+        found: &Found,
+    ) -> Option<Arc<Revision>> {
+        let found = found.accepted.as_ref().and_then(|accepted| accepted.value.revision()).cloned();
+        let Aim::Command(id) = aim else { return found };
+        let pending = self.pending.get(&id)?;
+        let Command::Configure(draft) = &pending.command else { return None };
+        let next = if *key != Revision::CURRENT {
+            found.into_iter().chain(pending.replaced.clone()).max_by_key(|revision| revision.version)
+        } else if found.as_ref().map_or(0, |found| found.version) == draft.replaces
+            || planted!(ApplyOverwrites)
+        {
+            Some(Arc::new(Revision {
+                version: draft.replaces + 1,
+                text: draft.text.clone(),
+                author: Author { who: Author::shorten(&pending.caller.who), via: Some(cx.me()) },
+                reason: Author::shorten(&pending.caller.reason),
+                at: draft.at,
+            }))
+        } else {
+            // Choosing the other version makes sure that an earlier proposal of this command is never chosen.
+            found
+        };
+        if next.is_none() {
+            self.answer(cx, id, Reply::Refused(CommandRefusal::Overruled));
+        }
+        next
+    }
 }
 
 /// The tenures that `command` vouches for, as this member knows them.
@@ -270,49 +789,25 @@ fn vouched_tenures(cx: &Context, command: &Command) -> BTreeMap<TicketName, Toke
     tickets.filter_map(|t| held(&t).map(|token| (t, token))).collect()
 }
 
-impl Context {
-    /// Refuses a command that needs a register for which there is no room: acceptors would never answer it.
-    pub(super) fn check_room(&self, command: &Command) -> Result<(), CommandRefusal> {
-        let keys = match command {
-            Command::Grant(ticket, site)
-            | Command::GrantUnasked(ticket, site)
-            | Command::Move(ticket, site)
-                if self.settings.is_manual(ticket) =>
-            {
-                Vec::from([Key::Claim(ticket.clone(), *site)])
-            }
-            Command::Revoke(ticket) if self.settings.is_manual(ticket) => Vec::new(),
-            Command::Grant(ticket, _)
-            | Command::Move(ticket, _)
-            | Command::Revoke(ticket)
-            | Command::Forget(ticket)
-            | Command::Pause(ticket)
-            | Command::Resume(ticket)
-            | Command::Inspect(ticket) => {
-                Vec::from([Key::Intent(ticket.clone()), Key::Ownership(ticket.clone())])
-            }
-            Command::Attribute(ticket, site, _) => Vec::from([Key::Attributes(ticket.clone(), *site)]),
-            Command::Standby(site, _) => Vec::from([Key::Standby(*site)]),
-            Command::Readmit(_) | Command::Members(_) => Vec::from([Key::Identities]),
-            Command::Configure(_) => Vec::from([Revision::CURRENT]),
-            Command::GrantUnasked(..) | Command::RevokeAt(..) | Command::AttestDead(..) => Vec::new(),
-        };
-        let limit = keys.iter().find_map(|key| self.limit_against(key)).filter(|_| !planted!(FullInSilence));
-        limit.map_or(Ok(()), |limit| Err(CommandRefusal::Full(limit)))
+/// Whom to ask for an ownership round: the holder as long as it is heard, else every site in turn.
+fn settler(cx: &Context, now: Now, ticket: &TicketName, turn: usize) -> MemberId {
+    let me = cx.me();
+    let holder = cx.ownership(ticket).held().map(|t| t.site);
+    let silence = cx.settings.timing.heartbeat.times(3);
+    let heard = |site: MemberId| {
+        let at = cx.peers.get(site).and_then(|peer| peer.heard);
+        site == me || at.is_some_and(|at| now.since_at_most(at) < silence)
+    };
+    if let Some(holder) = holder.filter(|&holder| heard(holder)) {
+        return holder;
     }
+    let own = Some(me).filter(|_| cx.is_site());
+    let mut sites: Vec<MemberId> = holder.into_iter().chain(own).chain(cx.settings.sites()).collect();
+    let mut seen = BTreeSet::new();
+    sites.retain(|site| seen.insert(*site));
+    sites.get(turn % sites.len().max(1)).copied().unwrap_or(me)
+}
 
-    /// How long after a question it is asked again.
-    pub(super) fn asks_again(&self) -> Span {
-        /// In round trips.
-        const ASK_AGAIN: u64 = 4;
-        self.settings.timing.retry().times(ASK_AGAIN)
-    }
-
-    /// Whether a site that an operator vouches to be dead has been heard since, here.
-    fn is_heard_since(&self, site: MemberId, since: Now) -> bool {
-        if planted!(AttestedUnheard) {
-            return false;
-        }
-        site == self.me() || self.peers.get(site).is_some_and(|peer| peer.heard >= Some(since))
-    }
+fn is_armed(tickets: &Locals, ticket: &TicketName, token: Token) -> bool {
+    tickets.get(ticket).is_some_and(|local| matches!(&local.state, State::Held(t) if t.terms.token == token))
 }

@@ -4,27 +4,34 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use sitegate_mutant::planted;
+use sitegate_types::{Deadline, Now, Span, Timers};
 
-use super::cohort::Cohorts;
+use super::leases::cohort::Cohorts;
+use super::leases::ticket::Local;
 use super::memory::Memory;
 use super::outbox::Outbox;
 use super::peers::{Peer, Peers};
 use super::standing::Standing;
-use super::ticket::Local;
-use crate::attributes::Date;
-use crate::ids::{Ballot, Epoch, Life, MemberId, TicketName};
+use crate::attributes::{Attributes, Date};
+use crate::durable::{Own, Record};
+use crate::frame::Header;
+use crate::ids::{Ballot, Epoch, Life, Lsn, MemberId, Nonce, TicketName};
 use crate::key::Key;
+use crate::message::{Body, RequestId};
+use crate::note::Note;
+use crate::order::Order;
 use crate::ownership::Ownership;
 use crate::refusal::Refusal;
 use crate::revision::Revision;
 use crate::rng::Rng;
 use crate::settings::Settings;
+use crate::step::{Address, Send, Urgency};
 use crate::timer::Timer;
-use crate::value::{Intent, StandbyMode, Value};
-use sitegate_types::{Now, Span, Timers};
+use crate::value::{Claim, Intent, StandbyMode, Value};
 
 /// Registers that one member keeps: bounds memory and disk against a peer run wild.
 pub const REGISTERS_MAX: usize = 200_000;
+
 /// With this many registers no new one is opened for attributes, which leaves room for tickets.
 pub const ATTRIBUTE_REGISTERS_MAX: usize = REGISTERS_MAX / 2;
 
@@ -251,5 +258,163 @@ impl Context {
         for ticket in self.known_tickets() {
             self.drive_soon(now, &ticket);
         }
+    }
+
+    /// How long after a question it is asked again.
+    pub(super) fn asks_again(&self) -> Span {
+        /// In round trips.
+        const ASK_AGAIN: u64 = 4;
+        self.settings.timing.retry().times(ASK_AGAIN)
+    }
+
+    /// Whether a site that an operator vouches to be dead has been heard since, here.
+    pub(super) fn is_heard_since(&self, site: MemberId, since: Now) -> bool {
+        if planted!(AttestedUnheard) {
+            return false;
+        }
+        site == self.me() || self.peers.get(site).is_some_and(|peer| peer.heard >= Some(since))
+    }
+
+    /// How long a member may answer without supporting a tenure before that is proposed anew.
+    pub(super) fn support_within(&self) -> Span {
+        let timing = self.settings.timing;
+        timing.heartbeat.times(3).plus(timing.retry())
+    }
+
+    /// What is said about `ticket` at `site`.
+    pub(super) fn attributes(&self, ticket: &TicketName, site: MemberId) -> Option<&Arc<Attributes>> {
+        if !self.memory.has_attributes() {
+            return None;
+        }
+        self.memory.accepted(&Key::Attributes(ticket.clone(), site))?.value.attributes()
+    }
+
+    /// What `site` has said last, as far as this member knows.
+    pub(super) fn claim(&self, ticket: &TicketName, site: MemberId) -> Option<&Claim> {
+        if !self.memory.has_claims() {
+            return None;
+        }
+        match &self.memory.accepted(&Key::Claim(ticket.clone(), site))?.value {
+            Value::Claim(claim) => Some(claim),
+            _ => None,
+        }
+    }
+
+    /// The sites that say that they hold `ticket`.
+    pub(super) fn claimants<'c>(
+        &'c self,
+        ticket: &'c TicketName,
+    ) -> impl Iterator<Item = (MemberId, &'c Claim)> {
+        let some = self.memory.has_claims();
+        let held = |site| self.claim(ticket, site).filter(|claim| claim.held).map(|claim| (site, claim));
+        self.settings.sites().filter(move |_| some).filter_map(held)
+    }
+
+    /// The newest ballot that this member knows of `ticket`: the next one is above all tokens that there were.
+    pub(super) fn newest_claim(&self, ticket: &TicketName) -> Ballot {
+        let retired =
+            self.settings.membership.iter().flat_map(|membership| membership.retired.keys().copied());
+        let claims = self.settings.sites().chain(retired).map(|site| Key::Claim(ticket.clone(), site));
+        let keys = claims.chain([Key::Ownership(ticket.clone())]);
+        keys.filter_map(|key| Some(self.memory.accepted(&key)?.ballot)).max().unwrap_or(Ballot::ZERO)
+    }
+
+    // Sending and writing.
+
+    /// The header of a frame for `to`, in answer to process `answers` if to one in particular.
+    pub(super) fn header(&self, to: MemberId, answers: Option<Nonce>) -> Header {
+        let me = self.me();
+        let others = self.peers.iter().filter(|(id, _)| *id != me);
+        let own = self.memory.own();
+        Header {
+            epoch: self.epoch(),
+            from: me,
+            identity: own.identity,
+            life: self.life,
+            lsn: Lsn(own.lsn_base.saturating_add(self.memory.lsn().0)),
+            to: answers.or_else(|| self.peers.nonce_of(to)),
+            known: others.filter_map(|(id, peer)| peer.life.map(|life| (id, life))).collect(),
+        }
+    }
+
+    pub(super) fn send(&mut self, to: MemberId, body: Body) {
+        if to == self.me() {
+            return self.out.send_to_self(body);
+        }
+        let early = match &body {
+            Body::Prepare { .. } => true,
+            // The next life could use a ballot again whose promise is not durable, and give it another value.
+            Body::Accept { key, .. } => self.memory.is_saved(key) || planted!(AcceptBeforeOwnPromise),
+            _ => false,
+        };
+        let urgency = if early { Urgency::Proposal } else { Urgency::AfterCommit };
+        self.out.send(Send { to, urgency, address: Address::Whoever, body });
+    }
+
+    pub(super) fn send_to_all(&mut self, body: &Body) {
+        for to in Arc::clone(&self.settings).members.keys() {
+            self.send(*to, body.clone());
+        }
+    }
+
+    pub(super) fn send_to_others(&mut self, body: &Body) {
+        for to in Arc::clone(&self.settings).others() {
+            self.send(to, body.clone());
+        }
+    }
+
+    /// Answers the process `nonce` of `to`, and no other.
+    pub(super) fn reply(&mut self, to: MemberId, nonce: Nonce, body: Body) {
+        if to == self.me() {
+            return self.out.send_to_self(body);
+        }
+        let urgency = match body {
+            Body::Accepted { .. } if planted!(VoteBeforeCommit) => Urgency::Proposal,
+            Body::Promise { .. } if planted!(PromiseBeforeCommit) => Urgency::Proposal,
+            _ => Urgency::AfterCommit,
+        };
+        self.out.send(Send { to, urgency, address: Address::Process(nonce), body });
+    }
+
+    /// Tells the others what is chosen.
+    pub(super) fn announce(&mut self, key: &Key) {
+        if let Some(accepted) = self.memory.accepted(key).cloned()
+            && self.memory.chosen_at(key) == Some(accepted.ballot)
+        {
+            let (ballot, value) = (accepted.ballot, accepted.value);
+            self.send_to_others(&Body::Chosen { key: key.clone(), ballot, value });
+        }
+    }
+
+    pub(super) fn request_id(&mut self) -> RequestId {
+        RequestId(self.rng.next())
+    }
+
+    pub(super) fn note(&mut self, note: Note) {
+        self.out.note(note);
+    }
+
+    pub(super) fn order(&mut self, order: Order, not_after: Option<Deadline>) {
+        self.out.order(order, not_after);
+    }
+
+    pub(super) fn write(&mut self, record: Record) {
+        self.memory.apply(&record);
+        self.out.write(record);
+    }
+
+    /// Changes what the member knows about itself, and writes it.
+    pub(super) fn write_own(&mut self, change: impl FnOnce(&mut Own)) {
+        let mut own = self.memory.own().clone();
+        change(&mut own);
+        self.write(Record::Own(own));
+    }
+
+    /// Written so that the journal can tell whose life a vote was from.
+    pub(super) fn forget_life(&mut self, member: MemberId) {
+        if let Some(peer) = self.peers.get_mut(member) {
+            *peer = Peer::default();
+        }
+        self.write(Record::Life(member, None));
     }
 }

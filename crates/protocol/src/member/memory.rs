@@ -3,13 +3,14 @@
 use alloc::vec::Vec;
 use core::ops::Bound;
 
+use sitegate_types::Table;
+
 use crate::digest::{Digest, chosen_hash};
 use crate::durable::{Durable, Own, Record};
 use crate::ids::{Ballot, Lsn};
 use crate::key::Key;
 use crate::register::{Accepted, Register};
 use crate::touched::Touched;
-use sitegate_types::Table;
 
 /// The durable state as this process has it, ahead of the disk by what is being committed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -2,6 +2,8 @@
 
 use alloc::collections::VecDeque;
 
+use sitegate_types::Deadline;
+
 use crate::command::{CommandId, Reply};
 use crate::durable::Record;
 use crate::event::{CheckId, Fatal};
@@ -10,7 +12,6 @@ use crate::message::Body;
 use crate::note::Note;
 use crate::order::Order;
 use crate::step::{Send, Step};
-use sitegate_types::Deadline;
 
 /// The step that is being made, and what this member says to itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]

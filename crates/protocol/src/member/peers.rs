@@ -3,10 +3,10 @@
 use alloc::vec::Vec;
 
 use sitegate_mutant::planted;
+use sitegate_types::{Boot, Now};
 
 use crate::ids::{Identity, Life, Lsn, MemberId, Nonce};
 use crate::mirror::Mirror;
-use sitegate_types::{Boot, Now};
 
 /// All members, this one included: it votes like any other. They are few, so that a list is searched faster than a tree.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -28,7 +28,7 @@ pub(super) struct Peer {
     /// When its listing was last asked for.
     pub(super) list_asked: Option<Boot>,
     /// Somebody who speaks in its name with another identity than the formation's.
-    pub(super) stranger: Option<Stranger>,
+    pub(super) unknown: Option<UnknownIdentity>,
     /// The digest of its chosen values that differed from ours at the last ack, with ours, and at how many acks in a row one did.
     pub(super) differed: Option<((u128, u128), u8)>,
     /// When it first told its clock, and what that was.
@@ -39,7 +39,7 @@ pub(super) struct Peer {
 
 /// Somebody who speaks in the name of a member with another identity than the formation's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Stranger {
+pub(super) struct UnknownIdentity {
     pub(super) identity: Identity,
     /// When it was first and last heard.
     pub(super) since: Now,

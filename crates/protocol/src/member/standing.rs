@@ -2,16 +2,17 @@
 
 use alloc::collections::BTreeSet;
 
-use super::witnesses::Recovery;
+use sitegate_types::Now;
+
+use super::membership::witnesses::Recovery;
 use crate::ids::MemberId;
 use crate::message::RequestId;
-use sitegate_types::Now;
 
 /// Whether a member votes, and if not, why.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Standing {
     /// It has not met everybody yet.
-    Unborn(Birth),
+    Bootstrapping(Bootstrap),
     /// It may have forgotten.
     Recovering(Recovery),
     /// It was readmitted and waits until whatever it may have supported is over.
@@ -28,7 +29,7 @@ pub(super) enum Standing {
 
 /// How far a member has come with meeting the others.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Birth {
+pub(super) struct Bootstrap {
     /// Drawn anew whenever the list of identities changes: a report counts only for the list that asked for it.
     pub(super) ask: RequestId,
     /// Who has reported the very same list.

@@ -1,0 +1,105 @@
+//! The intent that each command asks for, or why the command is refused.
+
+use sitegate_mutant::planted;
+
+use super::pending::Pending;
+use crate::attributes::Occasion;
+use crate::command::{Command, CommandRefusal};
+use crate::ids::{MemberId, TicketName};
+use crate::member::conditions;
+use crate::member::context::Context;
+use crate::ownership::Ownership;
+use crate::value::{Intent, StandbyMode, Wanted};
+
+/// The intent that a command asks for: it changes its own fields and no other.
+pub(super) fn next_intent(
+    cx: &Context,
+    pending: &Pending,
+    current: &Intent,
+    ownership: &Ownership,
+) -> Result<Intent, CommandRefusal> {
+    let held = ownership.held();
+    let given = |to: MemberId| Wanted::Given { to, after: ownership.token() };
+    let attested = held.is_some_and(|t| current.attests(t.token));
+    match &pending.command {
+        Command::Grant(ticket, site) => {
+            if current.paused {
+                return Err(CommandRefusal::Paused);
+            }
+            check_site(cx, pending, ticket, *site)?;
+            let given = Intent { wanted: given(*site), ..current.clone() };
+            match held {
+                // It was given up, or never chosen: nobody may go on there, and nobody else would find that out.
+                // Its holder may be stopping already, so a grant to the same site takes a new token, too.
+                Some(t)
+                    if (t.site != *site || !planted!(StoppingLeaseReported))
+                        && (current.wanted == Wanted::Revoked || current.vacate >= Some(t.token)) =>
+                {
+                    Ok(Intent { vacate: Some(t.token), ..given })
+                }
+                Some(t) if t.site != *site && !attested => Err(CommandRefusal::HeldElsewhere(t.site)),
+                _ => Ok(given),
+            }
+        }
+        Command::Revoke(_) => Ok(Intent { wanted: Wanted::Revoked, ..current.clone() }),
+        Command::Forget(_) => {
+            let paused = current.paused && planted!(ForgetOnlyRevokes);
+            Ok(Intent { wanted: Wanted::Revoked, paused, ..current.clone() })
+        }
+        Command::Move(ticket, site) => {
+            if current.paused {
+                return Err(CommandRefusal::Paused);
+            }
+            if current.wanted == Wanted::Revoked {
+                return Err(CommandRefusal::Revoked);
+            }
+            check_site(cx, pending, ticket, *site)?;
+            let Some(t) = held else {
+                // A move that is repeated between the release and the acquisition waits for the same outcome.
+                let is_under_way = current.wanted.preferred() == Some(Some(*site));
+                return if is_under_way { Ok(current.clone()) } else { Err(CommandRefusal::NotHeld) };
+            };
+            let vacate = if t.site == *site { current.vacate } else { Some(t.token) };
+            Ok(Intent { wanted: given(*site), vacate, ..current.clone() })
+        }
+        Command::Pause(_) => Ok(Intent { paused: true, ..current.clone() }),
+        Command::Resume(_) => Ok(Intent { paused: false, ..current.clone() }),
+        Command::AttestDead(site, _) => {
+            if cx.is_heard_since(*site, pending.given) {
+                return Err(CommandRefusal::Heard(*site));
+            }
+            let dead = held.filter(|t| t.site == *site && pending.vouches_for(t)).map(|t| t.token);
+            if dead.is_none() {
+                return Err(CommandRefusal::NothingHeld(*site));
+            }
+            Ok(Intent { attested: current.attested.max(dead), ..current.clone() })
+        }
+        Command::Standby(..)
+        | Command::Readmit(_)
+        | Command::Attribute(..)
+        | Command::GrantUnasked(..)
+        | Command::RevokeAt(..)
+        | Command::Members(_)
+        | Command::Configure(_)
+        | Command::Inspect(_) => Ok(current.clone()),
+    }
+}
+
+/// Whether an administrator may give `ticket` to `site`.
+fn check_site(
+    cx: &Context,
+    pending: &Pending,
+    ticket: &TicketName,
+    site: MemberId,
+) -> Result<(), CommandRefusal> {
+    if cx.settings.excludes(ticket, site) {
+        return Err(CommandRefusal::Excluded(site));
+    }
+    if cx.standby_mode(site) != StandbyMode::Online || !cx.lets_acquire(site) {
+        return Err(CommandRefusal::OnStandby(site));
+    }
+    match conditions::unmet(cx, pending.given, ticket, site, Occasion::Granted) {
+        None => Ok(()),
+        Some((unmet, said)) => Err(CommandRefusal::Unmet(site, unmet.clone(), said.cloned())),
+    }
+}

@@ -1,0 +1,80 @@
+//! A command that is under way, and how far it has come.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::sync::Arc;
+
+use sitegate_types::{Boot, Now, Span};
+
+use crate::command::{Caller, Command};
+use crate::ids::{TicketName, Token};
+use crate::key::Key;
+use crate::member::membership::identity::Readmission;
+use crate::message::RequestId;
+use crate::ownership::{Ownership, Tenancy};
+use crate::revision::Revision;
+use crate::value::Intent;
+
+/// A command that is under way.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Pending {
+    pub(super) command: Command,
+    pub(super) caller: Caller,
+    pub(super) stage: Stage,
+    /// What a majority knew of the ownership when the wish was written.
+    pub(super) seen: Ownership,
+    /// The intent that was written.
+    pub(super) wrote: Option<Intent>,
+    pub(super) given: Now,
+    /// The tenures that an operator vouches for: those that were known when the command was given, none that came
+    /// later.
+    pub(super) vouched: BTreeMap<TicketName, Token>,
+    pub(super) readmission: Option<Readmission>,
+    /// The version of the configuration that it replaces.
+    pub(super) replaced: Option<Arc<Revision>>,
+    /// Whether it completes the revoke of a manual ticket.
+    pub(super) follows_relay: bool,
+}
+
+/// How far it has come.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Stage {
+    /// The site is asked whether it would take the ticket.
+    Asking { id: RequestId, since: Now, asked: Option<Boot> },
+    /// The others are asked whether they still hear the site.
+    Vouching { id: RequestId, since: Now },
+    /// The wish is being written.
+    Writing(BTreeSet<Key>),
+    /// Ownership rounds must confirm it.
+    Settling(BTreeMap<TicketName, Question>),
+    /// The site must come to hold it.
+    Awaiting,
+}
+
+/// A request for an ownership round.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Question {
+    pub(super) id: RequestId,
+    pub(super) asked: Option<Boot>,
+    /// Counts requests: each goes to the next site.
+    pub(super) turn: usize,
+}
+
+impl Pending {
+    /// Whether an operator vouches that nothing runs under this tenure.
+    pub(super) fn vouches_for(&self, tenancy: &Tenancy) -> bool {
+        self.vouched.values().any(|token| *token == tenancy.token)
+    }
+
+    /// Whether it has asked lately, and there is nothing to do but wait. A standby may be taken back meanwhile.
+    pub(super) fn awaits_answers(&self, now: Now, again: Span) -> bool {
+        let Stage::Settling(open) = &self.stage else { return false };
+        !matches!(self.command, Command::Standby(..))
+            && !open.values().any(|question| question.is_due(now, again))
+    }
+}
+
+impl Question {
+    pub(super) fn is_due(&self, now: Now, again: Span) -> bool {
+        self.asked.is_none_or(|at| now.boot.since(at) >= again)
+    }
+}

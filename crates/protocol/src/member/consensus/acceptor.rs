@@ -1,0 +1,438 @@
+//! The acceptor: promises, votes, and the guards of leases (docs/dev/protocol.md, "Messages").
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+
+use litemap::LiteMap;
+use sitegate_mutant::planted;
+use sitegate_types::{Guard, Now, Span, Table};
+
+use crate::durable::Record;
+use crate::ids::{Ballot, Life, MemberId, Nonce, TicketName, Token};
+use crate::invariant::assert_no_double_support;
+use crate::key::Key;
+use crate::member::context::Context;
+use crate::message::Body;
+use crate::note::Note;
+use crate::ownership::Ownership;
+use crate::register::{Accepted, Register, Vote};
+use crate::support::{Page, Support};
+use crate::timer::{Soonest, Timer};
+use crate::touched::Touched;
+use crate::value::{Intent, StandbyMode, Value, Wanted};
+
+/// What a member has promised, and whose leases it keeps others from breaking.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Acceptor {
+    support: Support,
+    parked: Table<TicketName, LiteMap<MemberId, Parked>>,
+    /// Who was passed over when the last guard of a ticket ended: the same proposal, sent again, is late.
+    passed_over: Table<TicketName, Vec<(MemberId, Ballot)>>,
+    /// Promises that this very process gave and nobody has used yet: repeated if asked again.
+    answered: Table<Key, (Ballot, Nonce)>,
+    pub(crate) touched: Touched,
+}
+
+/// A candidate that waits for the end of a guard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Parked {
+    ballot: Ballot,
+    rank: u8,
+    nonce: Nonce,
+}
+
+impl Acceptor {
+    /// A process that begins guards whatever its disk says is held, in full.
+    pub(crate) fn start(cx: &Context, now: Now) -> Self {
+        let mut support = Support::new(cx.life.nonce);
+        for (key, register) in &cx.memory.durable().registers {
+            if planted!(GuardForgottenAtStart) {
+                break;
+            }
+            if let Key::Ownership(ticket) = key {
+                support.follow(ticket, register, Some(now), 0, &cx.settings);
+            }
+        }
+        Self {
+            support,
+            parked: Table::new(),
+            passed_over: Table::new(),
+            answered: Table::new(),
+            touched: Touched::default(),
+        }
+    }
+
+    /// Guards every lease that this member knows of in full, from now.
+    pub(crate) fn guard_all(&mut self, cx: &Context, now: Now) {
+        for (key, register) in &cx.memory.durable().registers {
+            if let Key::Ownership(ticket) = key {
+                self.support.follow(ticket, register, Some(now), cx.out.serial(), &cx.settings);
+            }
+        }
+    }
+
+    /// A register that may have held a lease is deleted.
+    pub(crate) fn forget(&mut self, cx: &Context, key: &Key) {
+        if let Key::Ownership(ticket) = key {
+            self.support.follow(ticket, &Register::default(), None, cx.out.serial(), &cx.settings);
+        }
+    }
+
+    pub(crate) fn begin_event(&mut self) {
+        self.touched.begin_event();
+        self.support.touched.begin_event();
+    }
+
+    #[expect(clippy::too_many_arguments, reason = "they are the message")]
+    pub(crate) fn on_prepare(
+        &mut self,
+        cx: &mut Context,
+        now: Now,
+        from: MemberId,
+        nonce: Nonce,
+        key: Key,
+        ballot: Ballot,
+        rank: u8,
+    ) {
+        if !cx.may_open(&key) || (matches!(key, Key::Ownership(_)) && !cx.settings.is_site(from)) {
+            return;
+        }
+        let promised = cx.memory.promised(&key);
+        if ballot == promised
+            && (self.answered.get(&key) == Some(&(ballot, nonce)) || planted!(RecoveredPromiseAnswered))
+        {
+            return reply_promise(cx, from, nonce, key, ballot);
+        }
+        if cx.leaps(&key, ballot) || (ballot == promised && has_voted(cx, &key, ballot)) {
+            return; // the latter was sent before the votes for it were asked for
+        }
+        let promised = if planted!(PromiseBelowPromise) { Ballot::ZERO } else { promised };
+        if ballot <= promised || self.is_passed_over(&key, from, ballot) {
+            return cx.reply(from, nonce, Body::Nack { key, ballot, promised });
+        }
+        if let Key::Ownership(ticket) = &key
+            && let Some((holder, guard)) = self.guard_against(cx, ticket, from, now)
+        {
+            let candidate = Parked { ballot, rank, nonce };
+            return self.park(cx, now, ticket, from, candidate, holder, guard);
+        }
+        self.give_promise(cx, from, nonce, key, ballot);
+    }
+
+    fn give_promise(&mut self, cx: &mut Context, from: MemberId, nonce: Nonce, key: Key, ballot: Ballot) {
+        let mut register = cx.memory.register(&key).cloned().unwrap_or_default();
+        if register.promise(ballot).is_err() {
+            return;
+        }
+        self.register_changed(cx, &key, register, None);
+        self.answered.insert(key.clone(), (ballot, nonce));
+        reply_promise(cx, from, nonce, key, ballot);
+    }
+
+    /// Votes for a proposal, or refuses it. True if it has voted: others may have to act on the new value.
+    #[expect(clippy::too_many_arguments, reason = "they are the message")]
+    pub(crate) fn on_accept(
+        &mut self,
+        cx: &mut Context,
+        now: Now,
+        from: MemberId,
+        nonce: Nonce,
+        key: &Key,
+        ballot: Ballot,
+        value: &Value,
+        attempt: u32,
+        wish: Option<Ballot>,
+    ) -> bool {
+        if !cx.may_open(key) || cx.leaps(key, ballot) {
+            return false;
+        }
+        if may_come(cx, key, wish) {
+            return false; // asked again, it votes for both
+        }
+        if is_forbidden(cx, key, ballot, value, wish) {
+            let promised = cx.memory.promised(key);
+            cx.reply(from, nonce, Body::Nack { key: key.clone(), ballot, promised });
+            return false;
+        }
+        let mut register = cx.memory.register(key).cloned().unwrap_or_default();
+        match register.accept(ballot, value) {
+            Err(outbid) => {
+                let promised = outbid.promised;
+                cx.reply(from, nonce, Body::Nack { key: key.clone(), ballot, promised });
+                return false;
+            }
+            Ok(vote) => {
+                let by_holder = value.ownership().and_then(Ownership::held).is_some_and(|t| t.site == from);
+                let arrival = by_holder.then_some(now);
+                if vote == Vote::New {
+                    self.register_changed(cx, key, register, arrival);
+                } else if let (Key::Ownership(ticket), Some(_)) = (key, arrival) {
+                    self.support.follow(ticket, &register, arrival, cx.out.serial(), &cx.settings);
+                }
+            }
+        }
+        cx.reply(from, nonce, Body::Accepted { key: key.clone(), ballot, attempt });
+        true
+    }
+
+    /// Writes a register that was just changed, and lets everything that rests on it follow.
+    pub(crate) fn register_changed(
+        &mut self,
+        cx: &mut Context,
+        key: &Key,
+        register: Register,
+        arrival: Option<Now>,
+    ) {
+        if let Key::Ownership(ticket) = key {
+            self.support.follow(ticket, &register, arrival, cx.out.serial(), &cx.settings);
+            assert_no_double_support(&self.support, ticket, &register);
+        }
+        if register.accepted().is_some_and(|accepted| accepted.ballot == register.promised()) {
+            self.answered.remove(key); // whoever was promised this has got it
+        }
+        cx.memory.register_changed(key, cx.out.serial());
+        let unwritten = is_unwritten(cx, key, &register);
+        let record = Record::Register(key.clone(), register);
+        if unwritten {
+            return cx.memory.apply(&record);
+        }
+        cx.write(record);
+    }
+
+    // Guards: candidates wait for the end of a lease, and the best of them is promised then.
+
+    /// The lease of `ticket` that is guarded here, and whose it is.
+    pub(crate) fn guard_of(&self, ticket: &TicketName) -> Option<(MemberId, Token, Guard)> {
+        self.support.guard_of(ticket)
+    }
+
+    /// The site whose heartbeats renew the guard of `ticket`, when the last arrived, and how long the guard lasts after it.
+    pub(crate) fn renewed_by(&self, ticket: &TicketName) -> Option<(MemberId, Now, Span)> {
+        self.support.renewed_by(ticket)
+    }
+
+    /// The tickets that heartbeats renew no more since this was last called.
+    pub(crate) fn take_unsupported(&mut self) -> Vec<TicketName> {
+        self.support.take_unsupported()
+    }
+
+    /// The lease that keeps `candidate` waiting: of anybody but itself, unless an operator attested it dead.
+    fn guard_against(
+        &self,
+        cx: &Context,
+        ticket: &TicketName,
+        candidate: MemberId,
+        now: Now,
+    ) -> Option<(MemberId, Guard)> {
+        let (holder, token, guard) = self.guard_of(ticket)?;
+        let attested =
+            cx.intent(ticket).is_some_and(|intent| intent.attests(token)) || planted!(GuardIgnored);
+        (holder != candidate && !attested && !guard.is_over(now)).then_some((holder, guard))
+    }
+
+    #[expect(clippy::too_many_arguments, reason = "they are what is told")]
+    fn park(
+        &mut self,
+        cx: &mut Context,
+        now: Now,
+        ticket: &TicketName,
+        from: MemberId,
+        candidate: Parked,
+        holder: MemberId,
+        guard: Guard,
+    ) {
+        self.touched.add(ticket);
+        let parked = self.parked.or_default(ticket.clone());
+        let remaining = guard.remaining(now);
+        if parked.get(&from).is_none_or(|old| old.ballot < candidate.ballot || old.nonce != candidate.nonce) {
+            parked.insert(from, candidate);
+            cx.note(Note::Parked(ticket.clone(), from, remaining));
+        }
+        set_parked_timer(cx, now, ticket, guard);
+        let body = Body::Leased { ticket: ticket.clone(), ballot: candidate.ballot, holder, remaining };
+        cx.reply(from, candidate.nonce, body);
+    }
+
+    fn is_passed_over(&self, key: &Key, candidate: MemberId, ballot: Ballot) -> bool {
+        let Key::Ownership(ticket) = key else { return false };
+        self.passed_over.get(ticket).is_some_and(|passed| passed.contains(&(candidate, ballot)))
+    }
+
+    /// The guard may have ended, or been lifted: the best-ranked candidate is promised, the others are nacked. Returns who was
+    /// promised.
+    pub(crate) fn answer_parked(
+        &mut self,
+        cx: &mut Context,
+        now: Now,
+        ticket: &TicketName,
+    ) -> Option<MemberId> {
+        let parked = self.parked.get(ticket)?;
+        self.touched.add(ticket);
+        if parked.is_empty() || !cx.votes() {
+            self.parked.remove(ticket);
+            return None;
+        }
+        let blocked = parked.keys().find_map(|&candidate| self.guard_against(cx, ticket, candidate, now));
+        if let Some((_, guard)) = blocked {
+            set_parked_timer(cx, now, ticket, guard);
+            return None;
+        }
+        let mut waiting: Vec<(MemberId, Parked)> =
+            self.parked.remove(ticket).unwrap_or_default().into_iter().collect();
+        waiting.sort_unstable_by_key(|(id, p)| (p.rank, core::cmp::Reverse(p.ballot), *id));
+        waiting.retain(|(id, p)| cx.peers.nonce_of(*id) == Some(p.nonce));
+        let key = Key::Ownership(ticket.clone());
+        let mut taken = None;
+        let mut passed_over = Vec::new();
+        for (id, p) in waiting {
+            let promised = cx.memory.promised(&key);
+            if taken.is_some() || p.ballot <= promised {
+                passed_over.push((id, p.ballot));
+                cx.reply(id, p.nonce, Body::Nack { key: key.clone(), ballot: p.ballot, promised });
+            } else {
+                self.give_promise(cx, id, p.nonce, key.clone(), p.ballot);
+                taken = Some(id);
+            }
+        }
+        if passed_over.is_empty() {
+            self.passed_over.remove(ticket);
+        } else {
+            self.passed_over.insert(ticket.clone(), passed_over);
+        }
+        taken
+    }
+
+    /// Whether a better candidate than one of `rank` waits for the end of the guard.
+    pub(crate) fn has_better(&self, cx: &Context, ticket: &TicketName, rank: u8) -> bool {
+        let better =
+            |(id, parked): (&MemberId, &Parked)| parked.rank < rank && cx.peers.is_current(*id, parked.nonce);
+        self.parked.get(ticket).is_some_and(|parked| parked.iter().any(better))
+    }
+
+    /// Who waits for the end of the guard.
+    pub(crate) fn parked(&self, ticket: &TicketName) -> impl Iterator<Item = MemberId> {
+        self.parked.get(ticket).into_iter().flat_map(|parked| parked.keys().copied())
+    }
+
+    /// The tenure that is guarded or was last, and when it was renewed last.
+    pub(crate) fn last_renewal(&self, ticket: &TicketName) -> Option<(Token, Now)> {
+        self.support.last_arrival(ticket)
+    }
+
+    pub(crate) const fn support(&self) -> &Support {
+        &self.support
+    }
+
+    /// `member` lives this life now: what an earlier one has asked for is void.
+    pub(crate) fn outlived(&mut self, member: MemberId, life: Life) {
+        for (ticket, parked) in self.parked.iter_mut() {
+            if parked.get(&member).is_some_and(|candidate| candidate.nonce != life.nonce) {
+                parked.remove(&member);
+                self.touched.add(ticket);
+            }
+        }
+    }
+
+    // Heartbeats renew what this acceptor supports for a site (docs/dev/protocol.md, "Heartbeats").
+
+    pub(crate) fn on_heartbeat(
+        &mut self,
+        cx: &mut Context,
+        now: Now,
+        from: MemberId,
+        nonce: Nonce,
+        seq: u64,
+    ) {
+        let Some(life) = cx.peers.life_of(from) else { return };
+        let support = self.support.heartbeat(from, life.incarnation, now).0;
+        let chosen = cx.memory.chosen_digest();
+        cx.reply(from, nonce, Body::Ack { seq, support, chosen, clock: now.boot });
+    }
+
+    /// The question for a page is a heartbeat itself, if it has the number of one.
+    pub(crate) fn on_list_ask(
+        &mut self,
+        cx: &mut Context,
+        now: Now,
+        from: MemberId,
+        nonce: Nonce,
+        seq: Option<u64>,
+        after: Option<TicketName>,
+    ) {
+        let Some(life) = cx.peers.life_of(from) else { return };
+        if seq.is_some() && !planted!(ListAskRenewsNothing) {
+            self.support.heartbeat(from, life.incarnation, now);
+        }
+        let Page { entries, digest, last } = self.support.page(from, after.as_ref());
+        cx.reply(from, nonce, Body::Listing { seq, after, entries, support: digest.0, last });
+    }
+
+    /// `site` counts on these no more.
+    pub(crate) fn on_forgo(&mut self, site: MemberId, tickets: &[(TicketName, Ballot)]) {
+        self.support.forgo(site, tickets);
+    }
+
+    /// Everything up to step `serial` is durable.
+    pub(crate) fn committed(&mut self, serial: u64) {
+        self.support.committed(serial);
+    }
+}
+
+fn reply_promise(cx: &mut Context, to: MemberId, nonce: Nonce, key: Key, ballot: Ballot) {
+    let accepted = cx.memory.accepted(&key).cloned();
+    let attributes = cx.memory.has_attributes();
+    let related = key.related(to).filter(|key| attributes || !matches!(key, Key::Attributes(..)));
+    let known = related.filter_map(|key| {
+        let accepted = cx.memory.accepted(&key).cloned();
+        accepted.map(|accepted| (key, accepted))
+    });
+    let mut context = Vec::with_capacity(1); // mostly there is one, and they are large
+    context.extend(known);
+    cx.reply(to, nonce, Body::Promise { key, ballot, accepted: accepted.map(Box::new), context });
+}
+
+/// Whether `value` begins a tenure against a wish that is known here, or by one that was to be written along with it and is not.
+/// Its candidate may have got the promises that it counts partly before a wish was chosen and partly after a round that has
+/// confirmed it (docs/dev/protocol.md, "Confirming a command").
+fn is_forbidden(cx: &Context, key: &Key, ballot: Ballot, value: &Value, wish: Option<Ballot>) -> bool {
+    let (Key::Ownership(ticket), Some(tenancy)) = (key, value.ownership().and_then(Ownership::held)) else {
+        return false;
+    };
+    let unwanted = |intent: &Intent| intent.paused || intent.wanted == Wanted::Revoked;
+    // A value that was only copied from another member has not been checked here.
+    let is_vote = |accepted: &Accepted| accepted.ballot == ballot && !accepted.adopted;
+    let voted = cx.memory.accepted(key).is_some_and(is_vote) || planted!(ForbiddenAccepted);
+    tenancy.token == ballot.token()
+        && !voted
+        && (cx.intent(ticket).is_some_and(unwanted)
+            || cx.standby_mode(tenancy.site) != StandbyMode::Online
+            || wish.is_some_and(|wish| !has_voted(cx, &Key::Intent(ticket.clone()), wish)))
+}
+
+/// Whether the wish that a tenure rests on is one that this member has not seen and may still vote for.
+fn may_come(cx: &Context, key: &Key, wish: Option<Ballot>) -> bool {
+    let (Key::Ownership(ticket), Some(wish)) = (key, wish) else { return false };
+    let key = Key::Intent(ticket.clone());
+    cx.memory.promised(&key) <= wish && !has_voted(cx, &key, wish)
+}
+
+fn has_voted(cx: &Context, key: &Key, ballot: Ballot) -> bool {
+    let voted = |accepted: &Accepted| accepted.ballot == ballot && !accepted.adopted;
+    cx.memory.accepted(key).is_some_and(voted) || planted!(TenureWithoutItsWish)
+}
+
+/// What a planted bug does not write down.
+fn is_unwritten(cx: &Context, key: &Key, register: &Register) -> bool {
+    if planted!(PromiseNotWritten) {
+        return cx.memory.accepted(key) == register.accepted();
+    }
+    let value = register.accepted().map(|accepted| &accepted.value);
+    let revoke = value.and_then(Value::intent).is_some_and(|i| i.wanted == Wanted::Revoked);
+    revoke && planted!(RevokeNotWritten)
+}
+
+fn set_parked_timer(cx: &mut Context, now: Now, ticket: &TicketName, guard: Guard) {
+    let mut soonest = Soonest::default();
+    soonest.guard(guard, now);
+    cx.timers.set(Timer::Parked(ticket.clone()), soonest.timeouts);
+}

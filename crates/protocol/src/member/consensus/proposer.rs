@@ -1,0 +1,430 @@
+//! The proposer: one round at a time per register, from Prepare to chosen (docs/dev/protocol.md, "Messages"). What it proposes and what
+//! follows from a choice is the member's business.
+
+use alloc::collections::BTreeSet;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use litemap::LiteMap;
+use sitegate_mutant::planted;
+use sitegate_types::{Boot, Now, Span, Table};
+
+use super::round::{Aim, Found, Knowledge, Phase, Promised, Promises, Round};
+use super::votes::Votes;
+use crate::ids::{Ballot, MemberId, Nonce, TicketName};
+use crate::key::Key;
+use crate::member::context::Context;
+use crate::message::Body;
+use crate::ownership::Ownership;
+use crate::quorum::readmitters;
+use crate::register::Accepted;
+use crate::timer::Timer;
+use crate::touched::Touched;
+use crate::value::Value;
+
+/// The longest pause after lost rounds, as a power of two of `Timing::retry`.
+const BACKOFF_DOUBLINGS_MAX: u32 = 4;
+
+/// Repetitions of an outbid Prepare before a higher ballot is tried: a quorum may agree all the same.
+const PREPARES_MAX: u32 = 3;
+
+/// Repetitions of an outbid Accept: it may be chosen already, so giving up costs more.
+const ACCEPTS_MAX: u32 = 12;
+
+/// Rounds that a member gets through in a millisecond, at least.
+const ROUNDS_PER_MS: usize = 4;
+
+/// The rounds of this member, and how long it stays out of its rivals' way.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Proposer {
+    rounds: Table<Key, Round>,
+    contention: Table<Key, Contention>,
+    pub(crate) touched: Touched,
+}
+
+/// How long lost rounds keep this member from another about the same register.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+struct Contention {
+    failures: u32,
+    /// No new round before this.
+    until: Boot,
+    /// The highest ballot seen.
+    seen: Ballot,
+}
+
+/// A value that a round of this member has chosen.
+#[derive(Debug)]
+pub(crate) struct Choice {
+    pub(crate) ballot: Ballot,
+    pub(crate) aim: Aim,
+    pub(crate) value: Value,
+    pub(crate) votes: Votes,
+    /// The highest ballot with which it was refused on the way, if it was.
+    pub(crate) refused_with: Option<Ballot>,
+}
+
+/// What a refusal means for a round.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Refused {
+    /// There is no such round any more.
+    Late,
+    /// A quorum may still agree.
+    Bearable,
+    /// It is lost.
+    Lost,
+}
+
+impl Proposer {
+    /// Begins a round, unless one runs or a lost one was too recent. True if it began.
+    pub(crate) fn begin(&mut self, cx: &mut Context, now: Now, key: &Key, rank: u8, aim: Aim) -> bool {
+        if self.rounds.contains_key(key) || !cx.votes() || now.boot < self.contended_until(key) {
+            return false;
+        }
+        let promised = cx.memory.promised(key);
+        let seen = self.contention.get(key).map_or(Ballot::ZERO, |contention| contention.seen);
+        let claimed = match key {
+            // Its tokens go on from those that it had as a manual ticket.
+            Key::Ownership(ticket) if cx.memory.has_claims() => cx.newest_claim(ticket),
+            _ => Ballot::ZERO,
+        };
+        let ballot =
+            Ballot::new(promised.max(seen).max(claimed).round().max(cx.settings.floor()), 0).next(cx.me());
+        let ballot = if planted!(BallotUsedAgain) && promised.is_of(cx.me()) { promised } else { ballot };
+        let round = Round {
+            ballot,
+            rank,
+            aim,
+            began: now,
+            phase: Phase::Preparing(Promises(LiteMap::with_capacity(cx.settings.majority()))),
+            nacks: BTreeSet::new(),
+            repeats: 0,
+            leased: LiteMap::new(),
+        };
+        self.rounds.insert(key.clone(), round);
+        self.touched.add_key(key);
+        cx.send_to_all(&Body::Prepare { key: key.clone(), ballot, rank });
+        cx.timers.set_boot(Timer::Round(key.clone()), now.boot.plus(self.patience(cx)));
+        true
+    }
+
+    pub(crate) fn round(&self, key: &Key) -> Option<&Round> {
+        self.rounds.get(key)
+    }
+
+    /// The round about who holds `ticket`.
+    pub(crate) fn round_for(&self, ticket: &TicketName) -> Option<&Round> {
+        self.round(&Key::Ownership(ticket.clone()))
+    }
+
+    /// Whether this member is writing a grant of `ticket` to itself.
+    pub(crate) fn grants(&self, ticket: &TicketName) -> bool {
+        self.round(&Key::Intent(ticket.clone())).is_some_and(|round| matches!(round.aim, Aim::Grant(_)))
+    }
+
+    /// The grant of `ticket` to itself that this member asks votes for.
+    fn proposed_grant(&self, ticket: &TicketName) -> Option<Accepted> {
+        let round = self.round(&Key::Intent(ticket.clone())).filter(|_| self.grants(ticket))?;
+        Some(Accepted { ballot: round.ballot, value: round.proposed()?.clone(), adopted: false })
+    }
+
+    /// Until when lost rounds keep this member from another.
+    pub(crate) fn contended_until(&self, key: &Key) -> Boot {
+        self.contention.get(key).map_or(Boot(0), |contention| contention.until)
+    }
+
+    pub(crate) fn end(&mut self, cx: &mut Context, key: &Key) -> Option<Round> {
+        cx.timers.cancel(&Timer::Round(key.clone()));
+        self.touched.add_key(key);
+        self.rounds.remove(key)
+    }
+
+    /// Ends all rounds; which there were.
+    pub(crate) fn end_all(&mut self, cx: &mut Context) -> Vec<Key> {
+        let keys: Vec<Key> = self.rounds.keys().cloned().collect();
+        for key in &keys {
+            self.end(cx, key);
+        }
+        keys
+    }
+
+    /// A site that has promised another candidate leaves it the time to gather the other promises, whose guards end a step later
+    /// at most, and to ask for votes: a ballot of its own would split them.
+    pub(crate) fn give_way(&mut self, cx: &Context, now: Now, key: &Key, candidate: MemberId) {
+        if candidate != cx.me() && cx.is_site() {
+            let until = now.boot.plus(cx.settings.step().times(2));
+            let contention = self.contention.or_default(key.clone());
+            contention.until = contention.until.max(until);
+        }
+    }
+
+    /// Counts a promise. True if it was for the round that runs.
+    pub(crate) fn promised(&mut self, from: MemberId, key: &Key, ballot: Ballot, promised: Promised) -> bool {
+        let Some(round) = self.rounds.get_mut(key).filter(|round| round.ballot == ballot) else {
+            return false;
+        };
+        let Phase::Preparing(promises) = &mut round.phase else { return false };
+        promises.0.insert(from, promised);
+        round.leased.remove(&from);
+        self.touched.add_key(key);
+        true
+    }
+
+    /// Takes the round out once a quorum has promised, with the promises that count; `outsiders` have no say about identities.
+    /// [`Self::propose`] or [`Self::abandon`] must follow.
+    pub(crate) fn take_promised(
+        &mut self,
+        cx: &Context,
+        key: &Key,
+        outsiders: &[MemberId],
+    ) -> Option<(Round, Promises)> {
+        let round = self.rounds.get(key).filter(|round| !round.is_accepting())?;
+        let counted = round.agreed(cx);
+        if !is_quorum(cx, key, &counted, outsiders) {
+            return None;
+        }
+        let mut round = self.rounds.remove(key)?;
+        let Phase::Preparing(promises) = &mut round.phase else { return None };
+        let mut promises = core::mem::take(promises);
+        promises.0.retain(|id, _| counted.contains(id));
+        Some((round, promises))
+    }
+
+    /// Asks for votes; `wish` is what a tenure rests on that is written at the same time.
+    pub(crate) fn propose(
+        &mut self,
+        cx: &mut Context,
+        now: Now,
+        key: &Key,
+        round: Round,
+        value: Value,
+        wish: Option<Ballot>,
+    ) {
+        let mut votes = Votes::default();
+        let attempt = votes.begin_attempt(now);
+        let ballot = round.ballot;
+        let phase = Phase::Accepting { value: value.clone(), votes, wish };
+        self.rounds.insert(key.clone(), Round { phase, nacks: BTreeSet::new(), repeats: 0, ..round });
+        cx.send_to_all(&Body::Accept { key: key.clone(), ballot, value, attempt, wish });
+    }
+
+    /// Nothing to propose now; whoever tries again at once would find the same.
+    pub(crate) fn abandon(&mut self, cx: &mut Context, now: Now, key: &Key) {
+        cx.timers.cancel(&Timer::Round(key.clone()));
+        self.contention.or_default(key.clone()).until = now.boot.plus(cx.settings.timing.retry());
+    }
+
+    /// Counts a vote. True if it was for the round that runs.
+    pub(crate) fn voted(
+        &mut self,
+        from: MemberId,
+        nonce: Nonce,
+        key: &Key,
+        ballot: Ballot,
+        attempt: u32,
+    ) -> bool {
+        let round = self.rounds.get_mut(key).filter(|round| round.ballot == ballot);
+        let Some(Round { phase: Phase::Accepting { votes, .. }, .. }) = round else { return false };
+        votes.count(from, nonce, attempt);
+        self.touched.add_key(key);
+        true
+    }
+
+    /// Ends the round once a quorum has voted, `outsiders` aside: its value is chosen.
+    pub(crate) fn take_chosen(
+        &mut self,
+        cx: &mut Context,
+        key: &Key,
+        outsiders: &[MemberId],
+    ) -> Option<Choice> {
+        let round = self.rounds.get(key).filter(|round| round.is_accepting())?;
+        if !is_quorum(cx, key, &round.agreed(cx), outsiders) {
+            return None;
+        }
+        let round = self.end(cx, key)?;
+        let contention = self.contention.remove(key).filter(|_| !round.nacks.is_empty());
+        let Phase::Accepting { value, votes, .. } = round.phase else { return None };
+        let refused_with = contention.map(|contention| contention.seen);
+        Some(Choice { ballot: round.ballot, aim: round.aim, value, votes, refused_with })
+    }
+
+    /// Somebody has accepted something at this ballot: the next round has to be above it.
+    pub(crate) fn saw(&mut self, key: &Key, ballot: Ballot) {
+        let contention = self.contention.or_default(key.clone());
+        contention.seen = contention.seen.max(ballot);
+    }
+
+    /// Somebody has promised `seen` to another: the next proposal has to be above it.
+    pub(crate) fn outbid(&mut self, cx: &Context, now: Now, key: &Key, seen: Ballot) {
+        let until = now.boot.plus(cx.settings.timing.retry());
+        self.contention.insert(key.clone(), Contention { failures: 0, until, seen });
+    }
+
+    pub(crate) fn refused(
+        &mut self,
+        cx: &Context,
+        from: MemberId,
+        key: &Key,
+        ballot: Ballot,
+        promised: Ballot,
+    ) -> Refused {
+        let Some(round) = self.rounds.get_mut(key).filter(|round| round.ballot == ballot) else {
+            return Refused::Late;
+        };
+        let contention = self.contention.or_default(key.clone());
+        contention.seen = contention.seen.max(promised);
+        round.nacks.insert(from);
+        let settings = &cx.settings;
+        let refusing = round.nacks.iter().filter(|id| settings.counts(**id)).count();
+        let bearable = from != settings.me && settings.n().saturating_sub(refusing) >= settings.majority();
+        if bearable { Refused::Bearable } else { Refused::Lost }
+    }
+
+    /// `from` keeps `holder`'s lease against this round. True if that leaves it nothing to do.
+    #[expect(clippy::too_many_arguments, reason = "they are the message")]
+    pub(crate) fn leased(
+        &mut self,
+        cx: &Context,
+        now: Now,
+        from: MemberId,
+        key: &Key,
+        ballot: Ballot,
+        holder: MemberId,
+        remaining: Span,
+    ) -> bool {
+        let Some(round) = self.rounds.get_mut(key).filter(|round| round.ballot == ballot) else {
+            return false;
+        };
+        round.leased.insert(from, (holder, now.boot.plus(remaining)));
+        self.touched.add_key(key);
+        // Others have moved on, and will say so: there is nothing left to release.
+        matches!(round.aim, Aim::Release(_)) && holder != cx.me()
+    }
+
+    /// A lost round: another may begin after a pause that spreads rivals. Whoever would acquire leaves the rival that has
+    /// won, and better ones, the time to finish: a higher ballot now would only split the votes.
+    pub(crate) fn lose(&mut self, cx: &mut Context, now: Now, key: &Key) {
+        let timing = cx.settings.timing;
+        let contention = self.contention.or_default(key.clone());
+        contention.failures = (contention.failures + 1).min(BACKOFF_DOUBLINGS_MAX);
+        let longest = timing.retry().times(1 << contention.failures).as_nanos();
+        contention.until = now.boot.plus(Span::from_nanos(cx.rng.below(longest.max(1))));
+        let round = self.rounds.get(key).filter(|round| round.aim == Aim::Acquire);
+        if round.is_some_and(|round| round.wish().is_some() && contention.seen <= round.ballot) {
+            contention.until = now.boot; // its wish was outbid: nobody else is after the ticket by that
+        } else if let Some(round) = round {
+            let step = cx.settings.step();
+            contention.until = contention.until.plus(step.times(u64::from(round.rank.max(1))));
+            if let Some((_, until)) = round.leased.values().min_by_key(|(_, until)| *until) {
+                // Somebody renews a lease: trying before it can end would only outbid what its holder has to say.
+                contention.until = contention.until.max(until.minus(step.times(2)));
+            }
+        }
+        self.end(cx, key);
+    }
+
+    /// What the promises of a round about ownership say; and the grant that this member is writing, if the round is to acquire the
+    /// ticket by that and nobody knows a later wish.
+    pub(crate) fn knowledge(
+        &self,
+        cx: &Context,
+        ticket: &TicketName,
+        round: &Round,
+        promises: &Promises,
+        ownership: Found,
+    ) -> Knowledge {
+        let me = cx.me();
+        let standby = promises.found_related(cx, &Key::Standby(me));
+        let attributes = promises.found_related(cx, &Key::Attributes(ticket.clone(), me));
+        let intent = promises.found_related(cx, &Key::Intent(ticket.clone()));
+        let newest = intent.accepted.as_ref().map(|accepted| accepted.ballot);
+        let grant = self.proposed_grant(ticket).filter(|_| round.aim == Aim::Acquire);
+        let grant = grant.filter(|grant| newest <= Some(grant.ballot));
+        let wish = grant.as_ref().map(|grant| grant.ballot);
+        let intent = grant.map_or(intent, |grant| Found { accepted: Some(grant), chosen: false });
+        Knowledge { ownership, intent, wish, standby, attributes }
+    }
+
+    /// How long to wait for an answer before asking again. With many rounds under way it takes longer, and asking again would take
+    /// everybody longer still.
+    fn patience(&self, cx: &Context) -> Span {
+        let busy = self.rounds.len() / ROUNDS_PER_MS;
+        cx.settings.timing.retry().plus(Span::from_millis(busy as u64))
+    }
+
+    /// Sends again what was not answered by the process that runs today; while heartbeats are `barred`, nothing that would renew a
+    /// lease. False if the round was outbid and is still not through, or its wish was: it is to begin anew.
+    pub(crate) fn repeat(&mut self, cx: &mut Context, now: Now, key: &Key, barred: bool) -> bool {
+        if self.has_lost_its_wish(cx, key) {
+            return false;
+        }
+        let Some(round) = self.rounds.get_mut(key) else { return true };
+        round.repeats = round.repeats.saturating_add(1);
+        let patience = if round.is_accepting() { ACCEPTS_MAX } else { PREPARES_MAX };
+        if !round.nacks.is_empty() && round.repeats >= patience {
+            return false;
+        }
+        let answered = round.agreed(cx);
+        if let Some(body) = repetition(cx, now, key, round, barred) {
+            for to in Arc::clone(&cx.settings).members.keys().filter(|id| !answered.contains(id)) {
+                cx.send(*to, body.clone());
+            }
+        }
+        // Where it is parked it is answered without being asked again; only a restart there needs a reminder.
+        let is_parked = !round.leased.is_empty();
+        let patience = self.patience(cx);
+        let pause = if is_parked { patience.max(cx.settings.timing.heartbeat) } else { patience };
+        cx.timers.set_boot(Timer::Round(key.clone()), now.boot.plus(pause));
+        true
+    }
+
+    /// Whether the wish that a tenure was proposed with is outbid: whoever knows that votes for neither.
+    fn has_lost_its_wish(&self, cx: &Context, key: &Key) -> bool {
+        let Key::Ownership(ticket) = key else { return false };
+        let Some(wish) = self.round(key).and_then(Round::wish) else { return false };
+        let key = Key::Intent(ticket.clone());
+        let is_open = self.round(&key).is_some_and(|round| round.ballot == wish)
+            && cx.memory.accepted(&key).is_some_and(|accepted| accepted.ballot == wish);
+        !is_open && cx.memory.chosen_at(&key) != Some(wish)
+    }
+}
+
+/// Whether `members`, all with their current nonce, make a quorum for `key`: a majority of the voters, and this member. About
+/// identities, `outsiders` have no say.
+fn is_quorum(cx: &Context, key: &Key, members: &[MemberId], outsiders: &[MemberId]) -> bool {
+    let me = cx.me();
+    if !members.contains(&me) {
+        return false;
+    }
+    let voters = members.iter().filter(|id| cx.settings.counts(**id));
+    if matches!(key, Key::Identities) {
+        let counted = voters.filter(|id| !outsiders.contains(id)).count();
+        return !outsiders.contains(&me) && counted >= readmitters(cx.settings.n());
+    }
+    voters.count() >= cx.settings.majority()
+}
+
+/// What a round says again; nothing where it would renew a lease that is barred.
+fn repetition(cx: &Context, now: Now, key: &Key, round: &mut Round, barred: bool) -> Option<Body> {
+    let (ballot, rank) = (round.ballot, round.rank);
+    match &mut round.phase {
+        Phase::Preparing(_) => Some(Body::Prepare { key: key.clone(), ballot, rank }),
+        Phase::Accepting { value, votes, wish } => {
+            let tenure = value.ownership().and_then(Ownership::held).is_some_and(|t| t.site == cx.me());
+            if barred && tenure {
+                return None;
+            }
+            let attempt = votes.begin_attempt(now);
+            if let Value::Ownership(Ownership::Held(tenancy)) = value
+                && planted!(TwoValues)
+            {
+                tenancy.takeovers.count += 1;
+            }
+            // Once the wish is chosen, whoever has not voted for it is told of it.
+            let is_chosen = |wish: &Ballot| {
+                key.ticket().is_some_and(|t| cx.memory.chosen_at(&Key::Intent(t.clone())) == Some(*wish))
+            };
+            let wish = wish.filter(|wish| !is_chosen(wish));
+            Some(Body::Accept { key: key.clone(), ballot, value: value.clone(), attempt, wish })
+        }
+    }
+}

@@ -1,0 +1,13 @@
+//! Leases: how a site acquires, renews and gives up its tickets (docs/dev/protocol.md, "Deadlines").
+
+pub(super) mod cohort;
+pub(super) mod countdown;
+pub(super) mod deadlines;
+pub(super) mod fence_link;
+pub(super) mod heartbeats;
+pub(super) mod readiness;
+pub(super) mod renewer;
+pub(super) mod silence;
+pub(super) mod site;
+pub(super) mod tenure;
+pub(super) mod ticket;

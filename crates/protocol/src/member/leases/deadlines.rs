@@ -1,0 +1,235 @@
+//! The deadlines that acks allow, for a tenure by itself and for cohorts (docs/dev/protocol.md, "Deadlines").
+
+use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use sitegate_mutant::planted;
+use sitegate_types::{Deadline, Now, Span};
+use smallvec::SmallVec;
+
+use super::cohort::{Cohort, Shown, Supporters};
+use super::tenure::Tenure;
+use super::ticket::Stage;
+use crate::ids::{Ballot, CohortId, MemberId, TicketName};
+use crate::invariant::Broken;
+use crate::member::context::Context;
+use crate::member::peers::Peer;
+use crate::mirror::Mirror;
+use crate::order::Tickets;
+use crate::quorum::kth_newest;
+use crate::timer::Timer;
+
+/// The end of the lease as the bases have it: the majority-th newest, plus E(1−ρ).
+pub(crate) fn lease_end(cx: &Context, ticket: &TicketName, tenure: &Tenure) -> Option<Deadline> {
+    end_by(cx, tenure, |mirror| mirror.base(ticket, tenure.ballot))
+}
+
+/// The same with `ack` in place of the bases that acks have made.
+fn end_by(cx: &Context, tenure: &Tenure, ack: impl Fn(&Mirror) -> Option<Now>) -> Option<Deadline> {
+    let bases = cx.voting_peers().filter_map(|(id, peer)| {
+        let life = peer.life?;
+        let vote = tenure.votes.as_ref().and_then(|votes| votes.by.get(&id));
+        let vote = vote.filter(|vote| vote.nonce == life.nonce).map(|vote| vote.base);
+        vote.max(peer.current_mirror().and_then(&ack))
+    });
+    end_after(cx, bases, tenure.expire)
+}
+
+/// The end of a lease that these acceptors support, by their acks and listings.
+fn end_of(
+    cx: &Context,
+    supporters: &Supporters,
+    listed: &BTreeMap<MemberId, Now>,
+    expire: Span,
+) -> Option<Deadline> {
+    let bases = supporters.iter().filter(|(id, _)| cx.settings.counts(**id)).filter_map(|(id, shown)| {
+        let mirror = cx.peers.get(*id)?.current_mirror()?;
+        let acked = mirror.base_since(shown.since);
+        acked.max(listed.get(id).copied()).filter(|_| mirror.nonce() == shown.nonce)
+    });
+    end_after(cx, bases, expire)
+}
+
+fn end_after(cx: &Context, bases: impl Iterator<Item = Now>, expire: Span) -> Option<Deadline> {
+    let mut all: SmallVec<[Now; 8]> = bases.collect();
+    let needed = cx.settings.majority();
+    let needed = if planted!(LeaseByFewer) { needed - 1 } else { needed };
+    let base = kth_newest(&mut all, needed)?;
+    if planted!(HolderIgnoresDrift) {
+        return Some(Deadline::after(base, expire));
+    }
+    Some(Deadline::after(base, cx.settings.timing.drift.at_most(expire)))
+}
+
+/// Whether a member answers and does not support what `supports` asks its mirror for.
+pub(crate) fn lacks_support(cx: &Context, now: Now, supports: impl Fn(MemberId, &Mirror) -> bool) -> bool {
+    cx.peers.iter().any(|(id, peer)| {
+        let answers = peer.answered.is_some_and(|at| now.boot.since(at.boot) < cx.support_within());
+        answers && peer.current_mirror().is_some_and(|m| m.is_confirmed() && !supports(id, m))
+    })
+}
+
+/// The deadline to order for an armed tenure, if its bases allow a later one. A deadline is never taken back, since a deputy or a
+/// client may have missed that: after E has shrunk, the old deadline runs down.
+pub(crate) fn next_deadline(
+    cx: &Context,
+    now: Now,
+    ticket: &TicketName,
+    tenure: &Tenure,
+) -> Option<Deadline> {
+    let shrunk = tenure.expire < tenure.terms.expire && planted!(DeadlineTakenBack);
+    let ordered = tenure.countdown.ordered();
+    // The two clocks drift apart: the old deadline may run out on one while it is still ahead on the other.
+    let later = |target: Deadline| !target.no_later_than(ordered);
+    // Most answers renew nothing: with many tickets this finds out without a look at what is supported.
+    let at_best = end_by(cx, tenure, Mirror::newest_base);
+    if !shrunk && !at_best.is_some_and(later) {
+        return None;
+    }
+    let target = lease_end(cx, ticket, tenure)?;
+    let target = if shrunk { target } else { target.later(ordered) };
+
+    let in_time = !target.has_passed(now) && !tenure.countdown.deadline().has_passed(now);
+    (target != ordered && in_time).then_some(target)
+}
+
+/// Until when a site that gives a ticket up keeps it. Once its fence plan runs the deadman has nothing left to do at
+/// a deadline: the lease itself counts, however long the plan takes.
+pub(crate) fn leaving_until(cx: &Context, ticket: &TicketName, tenure: &Tenure, stage: Stage) -> Deadline {
+    let armed = cx.cohorts.countdown(tenure).deadline();
+    match stage {
+        Stage::Stopping => armed,
+        Stage::Fencing => lease_end(cx, ticket, tenure).unwrap_or(armed),
+    }
+}
+
+/// Whether the tenure may go on with this E. A shorter one has to cover every deadline that was ever given out. To be asked when
+/// the terms are proposed, not only when the round begins: the configuration may be another one by then.
+pub(crate) fn may_propose(cx: &Context, ticket: &TicketName, tenure: &Tenure, expire: Span) -> bool {
+    if expire >= tenure.terms.expire || planted!(ShrunkExpireUntold) {
+        return true;
+    }
+    let ordered = cx.cohorts.countdown(tenure).ordered();
+    let outstanding = tenure.outstanding.as_deref().filter(|_| !planted!(DeadlineTakenBack));
+    let covers =
+        |end: Deadline| ordered.no_later_than(end) && outstanding.is_none_or(|d| d.no_later_than(end));
+    tenure.expire <= expire && lease_end(cx, ticket, tenure).is_some_and(covers)
+}
+
+// Cohorts: how tenures come to share a deadline, how that moves, and how they leave.
+
+/// Counts later deadlines for the cohorts whose acks allow it; gives those.
+pub(crate) fn extend_cohorts(cx: &mut Context, now: Now) -> Vec<CohortId> {
+    let later = |(id, cohort): (CohortId, &Cohort)| {
+        let end = end_of(cx, &cohort.supporters, &cohort.listed, cohort.expire)?;
+        let countdown = &cohort.countdown;
+        let in_time = !end.has_passed(now) && !countdown.deadline().has_passed(now);
+        (end.boot > countdown.ordered().boot && in_time).then_some((id, end))
+    };
+    let due: Vec<(CohortId, Deadline)> = cx.cohorts.iter().filter_map(later).collect();
+    for (id, end) in &due {
+        if let Some(cohort) = cx.cohorts.get_mut(*id) {
+            cohort.countdown.order(*end);
+        }
+    }
+    due.into_iter().map(|(id, _)| id).collect()
+}
+
+/// Has a tenure share the deadline of those that the same acceptors support, once the fence daemon has taken the same one for
+/// all of them.
+pub(crate) fn join_cohort(cx: &mut Context, ticket: &TicketName, tenure: &mut Tenure) {
+    let is_steady = tenure.expire == tenure.terms.expire && tenure.countdown.is_settled();
+    let supporters = supporters_of(cx, ticket, tenure.ballot);
+    if !is_steady || supporters.keys().filter(|id| cx.settings.counts(**id)).count() < cx.settings.majority()
+    {
+        return;
+    }
+    if let Some(id) = cx.cohorts.join(ticket, tenure, &supporters) {
+        cx.timers.set_deadline(Timer::Cohort(id), tenure.countdown.deadline());
+        tenure.joined(id);
+    }
+}
+
+/// Who supports a tenure at `ballot`, as far as its mirror shows.
+fn supporters_of(cx: &Context, ticket: &TicketName, ballot: Ballot) -> Supporters {
+    let shown = cx.peers.iter().filter_map(|(id, peer)| {
+        let mirror = peer.current_mirror()?;
+        let since = mirror.since(ticket, ballot).or(planted!(CohortUnsupported).then_some(0))?;
+        Some((id, Shown { nonce: mirror.nonce(), since }))
+    });
+    shown.collect()
+}
+
+/// A tenure counts for itself from now on. Whatever its cohort is ordered after this does not concern it.
+pub(crate) fn leave_cohort(cx: &mut Context, ticket: &TicketName, tenure: &mut Tenure) {
+    let Some(id) = tenure.cohort.take() else { return };
+    if let Some(cohort) = cx.cohorts.get(id) {
+        tenure.countdown = cohort.countdown;
+    }
+    if cx.cohorts.leave(id, ticket) {
+        cx.timers.cancel(&Timer::Cohort(id));
+    }
+}
+
+/// The fence daemon has taken over a cohort's deadline.
+pub(crate) fn cohort_extended(cx: &mut Context, id: CohortId, deadline: Deadline) {
+    if let Some(cohort) = cx.cohorts.get_mut(id) {
+        cohort.countdown.acknowledge(deadline);
+        cx.timers.set_deadline(Timer::Cohort(id), deadline);
+    }
+}
+
+/// A cohort's deadline may have passed: then each of its tenures is over.
+pub(crate) fn on_cohort_timer(cx: &mut Context, now: Now, id: CohortId) {
+    let Some(cohort) = cx.cohorts.get(id) else { return };
+    if cohort.countdown.deadline().has_passed(now) {
+        drive_cohort(cx, now, &Arc::clone(cohort.tickets()));
+    }
+}
+
+/// Has tenures look for wider support whose cohort lacks that of somebody who answers. Tenures stop looking while the
+/// site is barred, so a lack is news again afterwards.
+pub(crate) fn watch_cohorts(cx: &mut Context, now: Now, is_barred: bool) {
+    let lacks = |cohort: &Cohort| {
+        !is_barred
+            && lacks_support(cx, now, |id, mirror| {
+                cohort.supporters.get(&id).is_some_and(|shown| shown.nonce == mirror.nonce())
+            })
+    };
+    let news = cx.cohorts.iter().filter(|(_, cohort)| lacks(cohort) != cohort.lacks_support);
+    for id in news.map(|(id, _)| id).collect::<Vec<_>>() {
+        let Some(cohort) = cx.cohorts.get_mut(id) else { continue };
+        cohort.lacks_support = !cohort.lacks_support;
+        if cohort.lacks_support {
+            let tickets = Arc::clone(cohort.tickets());
+            drive_cohort(cx, now, &tickets);
+        }
+    }
+}
+
+fn drive_cohort(cx: &mut Context, now: Now, tickets: &Tickets) {
+    for (ticket, _) in tickets.iter() {
+        cx.drive_soon(now, ticket);
+    }
+}
+
+/// I7: whatever renews the cohort of a tenure has renewed the tenure, too.
+pub(crate) fn check_cohort(cx: &Context, ticket: &TicketName, tenure: &Tenure) -> Result<(), Broken> {
+    let Some(id) = tenure.cohort else { return Ok(()) };
+    let fits = cx.cohorts.get(id).is_some_and(|cohort| {
+        let shown = |(id, shown): (&MemberId, &Shown)| {
+            let mirror = cx.peers.get(*id).and_then(Peer::current_mirror);
+            let mirror = mirror.filter(|mirror| mirror.nonce() == shown.nonce);
+            mirror.is_none_or(|m| m.since(ticket, tenure.ballot).is_some_and(|since| since <= shown.since))
+        };
+        cohort.token_of(ticket) == Some(tenure.terms.token)
+            && cohort.expire == tenure.expire
+            && cohort.supporters.iter().all(shown)
+    });
+    if fits {
+        return Ok(());
+    }
+    let what = alloc::format!("{ticket} is renewed by what renews {:?}", cx.cohorts.get(id));
+    Err(Broken { number: "I7", what })
+}

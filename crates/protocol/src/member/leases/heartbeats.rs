@@ -1,0 +1,191 @@
+//! When this site's heartbeats left, and what keeps it from sending them (docs/dev/protocol.md, "Heartbeats").
+
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+
+use sitegate_mutant::planted;
+use sitegate_types::{Now, Span};
+
+use super::fence_link::FenceLink;
+use super::tenure::Tenure;
+use super::ticket::Locals;
+use crate::member::context::Context;
+use crate::note::Bar;
+use crate::quorum::kth_newest;
+use crate::settings::Settings;
+use crate::timer::Timer;
+
+/// Heartbeats whose send time is remembered: an ack of an older one would renew next to nothing.
+const SENT_MAX: usize = 64;
+
+/// The state of this site's heartbeats.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Heartbeats {
+    started: Now,
+    /// The last heartbeat or ping.
+    seq: u64,
+    sent: VecDeque<(u64, Now)>,
+    last_commit: Now,
+    bar: Option<Bar>,
+    last_beat: Now,
+    /// How long after the last beat the next one is due.
+    period: Span,
+    /// The smallest E that is configured.
+    configured: Option<Span>,
+}
+
+impl Heartbeats {
+    pub(crate) fn new(now: Now, settings: &Settings) -> Self {
+        Self {
+            started: now,
+            seq: 0,
+            sent: VecDeque::new(),
+            last_commit: now,
+            bar: None,
+            last_beat: now,
+            period: settings.timing.heartbeat,
+            configured: smallest_configured(settings),
+        }
+    }
+
+    pub(crate) fn reload(&mut self, settings: &Settings) {
+        self.configured = smallest_configured(settings);
+    }
+
+    /// Sets the timer for the next beat.
+    pub(crate) fn schedule(&mut self, cx: &mut Context, smallest: Option<Span>) {
+        self.period = period(cx, smallest);
+        cx.timers.set_boot(Timer::Heartbeat, self.last_beat.boot.plus(self.period));
+    }
+
+    /// Brings the next beat forward if the configuration, or a lease with this E, needs it sooner.
+    pub(crate) fn hasten(&mut self, cx: &mut Context, expire: Option<Span>) {
+        if cx.votes() && cx.is_site() && period(cx, expire) < self.period {
+            self.schedule(cx, expire);
+        }
+    }
+
+    pub(crate) fn committed(&mut self, now: Now) {
+        self.last_commit = self.last_commit.max(now);
+    }
+
+    /// When this process started.
+    pub(crate) const fn started(&self) -> Now {
+        self.started
+    }
+
+    pub(crate) const fn last_commit(&self) -> Now {
+        self.last_commit
+    }
+
+    pub(crate) const fn last_beat(&self) -> Now {
+        self.last_beat
+    }
+
+    pub(crate) const fn is_barred(&self) -> bool {
+        self.bar.is_some()
+    }
+
+    pub(crate) const fn bar(&self) -> Option<Bar> {
+        self.bar
+    }
+
+    /// Takes over what bars heartbeats now. True if that is news.
+    pub(crate) fn set_bar(&mut self, now: Now, bar: Option<Bar>) -> bool {
+        self.last_beat = now;
+        core::mem::replace(&mut self.bar, bar) != bar
+    }
+
+    /// The number of the last heartbeat or ping.
+    pub(crate) const fn seq(&self) -> u64 {
+        self.seq
+    }
+
+    /// The number of a heartbeat or ping that leaves now.
+    pub(crate) fn next_seq(&mut self, now: Now) -> u64 {
+        self.seq += 1;
+        if self.sent.len() == SENT_MAX {
+            self.sent.pop_front();
+        }
+        self.sent.push_back((self.seq, now));
+        self.seq
+    }
+
+    pub(crate) fn sent_at(&self, seq: u64) -> Option<Now> {
+        self.sent.iter().rev().find(|(s, _)| *s == seq).map(|(_, at)| *at)
+    }
+
+    /// Why a heartbeat must not be sent now. A site that holds nothing may still be guarded for what it held: it falls
+    /// silent too when nobody hears it.
+    pub(crate) fn find_bar(
+        &self,
+        cx: &Context,
+        tickets: &Locals,
+        fence: &FenceLink,
+        now: Now,
+    ) -> Option<Bar> {
+        let Some(smallest) = smallest_expire(cx, tickets) else { return self.find_bar_when_idle(cx, now) };
+        // A beat writes if nothing was committed for an eighth, the next one finds that: later only if the disk stood still, or
+        // this process did.
+        let beats = self.period.times(2);
+        let stall = smallest.divided(4).max(smallest.divided(8).plus(beats));
+        if now.since_at_most(self.last_commit) > stall && !planted!(DiskNotWatched) {
+            return Some(Bar::Disk);
+        }
+        let patience = smallest.divided(4);
+        let is_late =
+            |tenure: &Tenure| !tenure.countdown.is_armed() && now.since_at_most(tenure.since) > patience;
+        let is_silent =
+            fence.is_silent_for(now, patience) || planted!(QueueOwed) && loose(tickets).any(is_late);
+        if (!fence.is_up() || is_silent) && !planted!(FenceNotWatched) {
+            return Some(Bar::Fence);
+        }
+        let unheard = match majority_answered(cx) {
+            Some(at) => now.since_at_most(at) > smallest.divided(2),
+            None => loose(tickets).any(|tenure| now.since_at_most(tenure.since) > smallest.divided(2)),
+        };
+        unheard.then_some(Bar::Unheard)
+    }
+
+    fn find_bar_when_idle(&self, cx: &Context, now: Now) -> Option<Bar> {
+        let last = majority_answered(cx).unwrap_or(self.started);
+        (now.since_at_most(last) > self.configured?.divided(2)).then_some(Bar::Unheard)
+    }
+}
+
+/// The heartbeat period for leases with this E. The configured period fits the configured E, but a running lease may still have a
+/// shorter one.
+fn period(cx: &Context, expire: Option<Span>) -> Span {
+    /// Any valid configuration has more heartbeats than this in one E (docs/dev/protocol.md, "Inequalities").
+    const BEATS_MIN: u64 = 4;
+    let configured = cx.settings.timing.heartbeat;
+    let expire = expire.filter(|_| !planted!(HeartbeatOutlastsLease));
+    expire.map_or(configured, |expire| configured.min(expire.divided(BEATS_MIN)))
+}
+
+fn smallest_configured(settings: &Settings) -> Option<Span> {
+    settings.tickets.values().map(|ticket| ticket.expire).min()
+}
+
+/// The tenures that are in no cohort.
+fn loose(tickets: &Locals) -> impl Iterator<Item = &Tenure> {
+    let tenures = tickets.loose_ones().filter_map(|local| local.state.tenure());
+    tenures.filter(|tenure| tenure.cohort.is_none())
+}
+
+/// The smallest E of what this site renews.
+pub(crate) fn smallest_expire(cx: &Context, tickets: &Locals) -> Option<Span> {
+    let cohorts = cx.cohorts.iter().map(|(_, cohort)| cohort.expire);
+    cohorts.chain(loose(tickets).map(|tenure| tenure.expire)).min()
+}
+
+/// Whether the fence daemon has yet to arm something: then it owes a word, whatever else it has said.
+pub(crate) fn is_arming(tickets: &Locals) -> bool {
+    loose(tickets).any(|tenure| !tenure.countdown.is_armed())
+}
+
+/// When the newest heartbeat or ping was sent that a majority has answered.
+fn majority_answered(cx: &Context) -> Option<Now> {
+    let mut answered: Vec<Now> = cx.voting_peers().filter_map(|(_, peer)| peer.answered).collect();
+    kth_newest(&mut answered, cx.settings.majority())
+}

@@ -1,0 +1,471 @@
+//! Renewal: one small frame renews all tickets of a site, and its acks extend their deadlines (docs/dev/protocol.md, "Heartbeats").
+
+use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use sitegate_mutant::planted;
+use sitegate_types::{Boot, Deadline, Now, Span};
+use smallvec::SmallVec;
+
+use super::countdown::Countdown;
+use super::deadlines;
+use super::fence_link::FenceLink;
+use super::heartbeats::{Heartbeats, is_arming, smallest_expire};
+use super::tenure::Tenure;
+use super::ticket::{Locals, Stage, State};
+use crate::digest::Digest;
+use crate::durable::Record;
+use crate::ids::{Ballot, CohortId, Lsn, MemberId, Nonce, TicketName, Token};
+use crate::key::Key;
+use crate::member::consensus::compare;
+use crate::member::consensus::proposer::Proposer;
+use crate::member::consensus::round::Round;
+use crate::member::context::Context;
+use crate::member::membership::recovery;
+use crate::member::peers::Peer;
+use crate::message::{Body, LIST_PAGE};
+use crate::mirror::Listed;
+use crate::note::{Bar, Note};
+use crate::order::{Extension, Order, Tickets};
+use crate::support::Page;
+use crate::timer::Timer;
+use crate::value::Value;
+
+/// A peer's clock is judged over at least this long: shorter, and the network's jitter outweighs the drift.
+const CLOCK_SPAN: Span = Span::from_secs(600);
+
+/// The parts of a member that renew its leases: heartbeats go out, their acks become deadlines, and the fence daemon takes those.
+pub(crate) struct Renewer<'a> {
+    pub(crate) cx: &'a mut Context,
+    pub(crate) tickets: &'a mut Locals,
+    pub(crate) fence: &'a mut FenceLink,
+    pub(crate) heartbeats: &'a mut Heartbeats,
+    pub(crate) proposer: &'a Proposer,
+}
+
+impl Renewer<'_> {
+    /// Sends the next heartbeat, or a ping where a heartbeat is barred.
+    pub(crate) fn beat(&mut self, now: Now) {
+        if !self.cx.votes() || !self.cx.is_site() {
+            return;
+        }
+        if is_arming(self.tickets) {
+            self.fence.ordered(now);
+        }
+        let bar = self.find_bar(now);
+        if self.heartbeats.set_bar(now, bar) {
+            self.cx.note(bar.map_or(Note::Unbarred, Note::Barred));
+        }
+        if bar == Some(Bar::Fence) && !planted!(OrderNotRepeated) {
+            self.extend_again(now);
+        }
+        let smallest = smallest_expire(self.cx, self.tickets);
+        if smallest.is_some_and(|e| now.since_at_most(self.heartbeats.last_commit()) >= e.divided(8)) {
+            self.cx.write(Record::Touch);
+        }
+        self.settle_loose();
+        deadlines::watch_cohorts(self.cx, now, bar.is_some() && !planted!(WideningForgotten));
+        let seq = self.heartbeats.next_seq(now);
+        let barred = bar.is_some() && !planted!(HeartbeatWhileBarred);
+        self.cx.send_to_all(&if barred { Body::Ping { seq } } else { Body::Heartbeat { seq } });
+        self.heartbeats.schedule(self.cx, smallest);
+    }
+
+    fn find_bar(&self, now: Now) -> Option<Bar> {
+        self.heartbeats.find_bar(self.cx, self.tickets, self.fence, now)
+    }
+
+    pub(crate) fn on_ack(
+        &mut self,
+        now: Now,
+        from: MemberId,
+        seq: u64,
+        support: u128,
+        chosen: u128,
+        clock: Boot,
+    ) {
+        let Some(base) = self.answered(from, seq) else { return };
+        let base = if planted!(AckFromReceipt) { now } else { base };
+        let Some(peer) = self.cx.peers.get_mut(from) else { return };
+        let known = peer.mirror.as_mut().is_some_and(|mirror| mirror.ack(Digest(support), base));
+        if !known {
+            self.ask_listing(now, from);
+        }
+        watch_clock(self.cx, now, base, from, clock);
+        self.extend(now);
+        compare::on_digest(self.cx, from, chosen);
+        self.beat_again(now);
+    }
+
+    pub(crate) fn on_pong(&mut self, now: Now, from: MemberId, seq: u64) {
+        if self.answered(from, seq).is_some() {
+            self.beat_again(now);
+        }
+    }
+
+    /// Notes that `from` has answered; the send time of what it answered.
+    fn answered(&mut self, from: MemberId, seq: u64) -> Option<Now> {
+        if seq > self.heartbeats.seq() {
+            // An answer to what this process has not said yet: it was put back in time.
+            recovery::on_rolled_back(self.cx, self.cx.life.incarnation, Lsn(0));
+            return None;
+        }
+        let base = self.heartbeats.sent_at(seq)?;
+        let peer = self.cx.peers.get_mut(from)?;
+        peer.answered = peer.answered.max(Some(base));
+        Some(base)
+    }
+
+    /// Heard again after a silence, or the fence daemon answers again: renews at once.
+    pub(crate) fn beat_again(&mut self, now: Now) {
+        if matches!(self.heartbeats.bar(), Some(Bar::Unheard | Bar::Fence)) && self.find_bar(now).is_none() {
+            self.beat(now);
+        }
+    }
+
+    // What each acceptor supports for this site: mirrored from its votes, and listed where that is not enough.
+
+    fn ask_listing(&mut self, now: Now, from: MemberId) {
+        let pause = self.cx.settings.timing.retry().times(2);
+        let Some(peer) = self.cx.peers.get_mut(from) else { return };
+        let Some(mirror) = &mut peer.mirror else { return };
+        let recent = peer.list_asked.is_some_and(|at| now.boot.since(at) < pause);
+        if mirror.is_listing() && recent {
+            return;
+        }
+        mirror.begin_listing();
+        peer.list_asked = Some(now.boot);
+        self.ask_page(now, from, None);
+    }
+
+    /// The acceptor takes the question for a heartbeat, so it is bound by what bars those. The heartbeat before it serves as
+    /// its number: counting from when that was sent is on the safe side.
+    fn ask_page(&mut self, now: Now, from: MemberId, after: Option<TicketName>) {
+        let barred = self.find_bar(now).is_some() && !planted!(ListAskWhileBarred);
+        let seq = (!barred).then_some(self.heartbeats.seq());
+        self.cx.send(from, Body::ListAsk { seq, after });
+    }
+
+    pub(crate) fn on_listing(&mut self, now: Now, from: MemberId, seq: Option<u64>, page: Page) {
+        let base = seq.and_then(|seq| self.answered(from, seq));
+        let base = if planted!(ListingFromReceipt) { base.map(|_| now) } else { base };
+        let next = page.entries.last().map(|(ticket, _)| ticket.clone());
+        let unwanted: Vec<(TicketName, Ballot)> =
+            page.entries.iter().filter(|(ticket, _)| !self.renews(ticket)).take(LIST_PAGE).cloned().collect();
+        let peer = self.cx.peers.get_mut(from);
+        let Some(mirror) = peer.and_then(|peer| peer.mirror.as_mut()) else { return };
+        if !mirror.is_listing() {
+            return;
+        }
+        let listed = mirror.page(page, base);
+        let changed = mirror.take_changed();
+        self.support_changed(&changed);
+        match listed {
+            Listed::More => self.ask_page(now, from, next),
+            Listed::Done | Listed::Torn => {
+                self.cohorts_listed(from);
+                self.extend(now);
+            }
+        }
+        if !unwanted.is_empty() {
+            self.cx.send(from, Body::Forgo { tickets: unwanted });
+        }
+    }
+
+    /// Whether this site counts, or may come to count, on support for `ticket`.
+    fn renews(&self, ticket: &TicketName) -> bool {
+        let tenure = self.tickets.get(ticket).and_then(|local| local.state.tenure());
+        tenure.is_some() || self.proposer.round_for(ticket).is_some_and(Round::is_accepting)
+    }
+
+    /// Whoever is in a cohort, or concerns heartbeats no more, is not looked at again until something changes. Tells acceptors
+    /// which tickets this site counts on no more: its heartbeats would keep others waiting for nothing.
+    fn settle_loose(&mut self) {
+        let mut unused = Vec::new();
+        for ticket in self.tickets.loose() {
+            let tenure = self.tickets.get(&ticket).and_then(|local| local.state.tenure());
+            let renewed = tenure.is_some_and(|tenure| tenure.cohort.is_some());
+            if !self.renews(&ticket) {
+                self.tickets.settle(&ticket);
+                unused.push(ticket);
+            } else if renewed {
+                self.tickets.settle(&ticket);
+            }
+        }
+        if unused.is_empty() {
+            return;
+        }
+        for id in self.cx.settings.members.keys().copied().collect::<Vec<_>>() {
+            self.forgo(id, &unused);
+        }
+    }
+
+    /// Tells an acceptor which of these it supports in vain.
+    fn forgo(&mut self, id: MemberId, unused: &[TicketName]) {
+        let Some(mirror) = self.cx.peers.get_mut(id).and_then(|peer| peer.mirror.as_mut()) else { return };
+        let listed = unused.iter().filter_map(|ticket| Some((ticket.clone(), mirror.ballot_of(ticket)?)));
+        let listed: Vec<(TicketName, Ballot)> = listed.collect();
+        for tickets in listed.chunks(LIST_PAGE) {
+            mirror.change(tickets.iter().map(|(ticket, _)| (ticket.clone(), None)), false);
+        }
+        mirror.take_changed();
+        for tickets in listed.chunks(LIST_PAGE) {
+            self.cx.send(id, Body::Forgo { tickets: tickets.to_vec() });
+        }
+    }
+
+    /// Tenures whose support has changed count for themselves, until a cohort fits them.
+    fn support_changed(&mut self, tickets: &[TicketName]) {
+        for ticket in tickets {
+            let tenure = self.tickets.get_mut(ticket).and_then(|local| local.state.tenure_mut());
+            if let Some(tenure) = tenure.filter(|_| !planted!(CohortNotLeft)) {
+                deadlines::leave_cohort(self.cx, ticket, tenure);
+            }
+        }
+    }
+
+    /// The acceptor has gone through all that it supports: whichever cohort was shown whole is renewed by that.
+    fn cohorts_listed(&mut self, from: MemberId) {
+        let Some(mirror) = self.cx.peers.get(from).and_then(Peer::current_mirror) else { return };
+        let base = |ticket: &TicketName| {
+            let tenure = self.tickets.get(ticket)?.state.tenure()?;
+            mirror.listed_base(ticket, tenure.ballot)
+        };
+        for cohort in self.cx.cohorts.values_mut() {
+            let supports = cohort.supporters.get(&from).is_some_and(|shown| shown.nonce == mirror.nonce());
+            let bases = cohort.tickets().iter().map(|(ticket, _)| base(ticket));
+            if supports && let Some(oldest) = bases.collect::<Option<Vec<_>>>().into_iter().flatten().min() {
+                cohort.listed.insert(from, oldest);
+            }
+        }
+    }
+
+    /// Follows in the mirror of `from` what its accepts in one frame have changed.
+    pub(crate) fn mirror_accepts(&mut self, now: Now, from: MemberId, bodies: &[Body]) {
+        let changes: SmallVec<[(TicketName, Option<Ballot>); 1]> = bodies
+            .iter()
+            .filter_map(|body| match body {
+                Body::Accepted { key: Key::Ownership(ticket), ballot, .. } => {
+                    let supported = self.is_supported_by_accept(ticket, *ballot)?;
+                    Some((ticket.clone(), supported.then_some(*ballot)))
+                }
+                _ => None,
+            })
+            .collect();
+        if changes.is_empty() {
+            return;
+        }
+        let own = from == self.cx.me();
+        let mirror = self.cx.peers.get_mut(from).and_then(|peer| peer.mirror.as_mut());
+        let Some(mirror) = mirror else { return };
+        let counts = mirror.change(changes, own);
+        let changed = mirror.take_changed();
+        self.support_changed(&changed);
+        if counts {
+            self.extend(now);
+        }
+    }
+
+    /// Whether who accepts `ticket` at `ballot` supports this site for it; `None` if neither a tenure nor a round is at that ballot.
+    fn is_supported_by_accept(&self, ticket: &TicketName, ballot: Ballot) -> Option<bool> {
+        let tenure = self.tickets.get(ticket).and_then(|local| local.state.tenure());
+        if tenure.is_some_and(|tenure| tenure.ballot == ballot) {
+            return Some(true);
+        }
+        let round = self.proposer.round_for(ticket).filter(|round| round.ballot == ballot)?;
+        let ownership = round.proposed().and_then(Value::ownership)?;
+        Some(ownership.held().is_some_and(|tenancy| tenancy.site == self.cx.me()))
+    }
+
+    // Orders that extend leases, and the fence daemon's replies.
+
+    /// Orders later deadlines for all tenures whose bases allow it.
+    fn extend(&mut self, now: Now) {
+        if !self.fence.is_up() {
+            return;
+        }
+        let mut due =
+            Extensions { cohorts: deadlines::extend_cohorts(self.cx, now), ..Extensions::default() };
+        for ticket in self.tickets.loose() {
+            self.extend_loose(now, &ticket, &mut due);
+        }
+        self.order_all(due);
+    }
+
+    /// The same for one ticket, where nothing has changed for others.
+    pub(crate) fn extend_ticket(&mut self, now: Now, ticket: &TicketName) {
+        if self.fence.is_up() {
+            let mut due = Extensions::default();
+            self.extend_loose(now, ticket, &mut due);
+            self.order_all(due);
+        }
+    }
+
+    /// Extends a tenure that is in no cohort.
+    fn extend_loose(&mut self, now: Now, ticket: &TicketName, due: &mut Extensions) {
+        let Some(state) = self.tickets.get(ticket).map(|local| &local.state) else { return };
+        if matches!(state, State::Leaving(.., Stage::Fencing)) {
+            return self.cx.drive_soon(now, ticket); // no deadman to extend: its lease is looked at instead
+        }
+        let tenure = state.tenure().filter(|tenure| tenure.countdown.is_armed() && tenure.cohort.is_none());
+        let Some(deadline) = tenure.and_then(|tenure| deadlines::next_deadline(self.cx, now, ticket, tenure))
+        else {
+            return;
+        };
+        let tenure = self.tickets.get_mut(ticket).and_then(|local| local.state.tenure_mut());
+        if let Some(tenure) = tenure {
+            tenure.countdown.order(deadline);
+            due.add(deadline, ticket, tenure.terms.token);
+        }
+    }
+
+    fn order_all(&mut self, due: Extensions) {
+        if due.cohorts.is_empty() && due.loose.is_empty() {
+            return; // as for most answers
+        }
+        let of = |id: CohortId| self.cx.cohorts.get(id).map(|cohort| cohort.extension(id));
+        let cohorts = due.cohorts.into_iter().filter_map(of);
+        let all: Vec<Extension> = cohorts.chain(due.loose.into_values()).collect();
+        self.cx.order(Order::Extend(all), None);
+    }
+
+    /// Has the fence daemon speak: orders once more what it has not taken, as the request that bore it may have failed, and what
+    /// is in force. While its silence bars heartbeats no answer to one leads to another order.
+    fn extend_again(&mut self, now: Now) {
+        if !self.fence.is_up() {
+            return;
+        }
+        let again = |countdown: &Countdown| {
+            let (ordered, in_force) = (countdown.ordered(), countdown.deadline());
+            let deadline = if ordered.has_passed(now) { in_force } else { ordered };
+            (!deadline.has_passed(now) && !in_force.has_passed(now)).then_some(deadline)
+        };
+        let mut due = Extensions::default();
+        let cohorts = self.cx.cohorts.iter().filter_map(|(id, cohort)| Some((id, again(&cohort.countdown)?)));
+        for (id, deadline) in cohorts.collect::<Vec<_>>() {
+            if let Some(cohort) = self.cx.cohorts.get_mut(id) {
+                cohort.countdown.order(deadline);
+                due.cohorts.push(id);
+            }
+        }
+        for ticket in self.tickets.loose() {
+            let state = self.tickets.get(&ticket).map(|local| &local.state);
+            let state = state.filter(|state| !matches!(state, State::Leaving(.., Stage::Fencing)));
+            let tenure = state.and_then(State::tenure).filter(|tenure| tenure.cohort.is_none());
+            let Some(tenure) = tenure.filter(|tenure| tenure.countdown.is_armed()) else { continue };
+            if let Some(deadline) = again(&tenure.countdown) {
+                due.add(deadline, &ticket, tenure.terms.token);
+            }
+        }
+        self.order_all(due);
+    }
+
+    /// The fence daemon's word about deadlines. Whatever is being fenced is extended no more.
+    pub(crate) fn on_extended(&mut self, now: Now, taken: &[Extension], refused: &[(TicketName, Token)]) {
+        for (ticket, token) in refused {
+            let tenure = self.tickets.get_mut(ticket).and_then(|local| local.state.tenure_mut());
+            if let Some(tenure) = tenure.filter(|t| t.terms.token == *token) {
+                deadlines::leave_cohort(self.cx, ticket, tenure);
+            }
+        }
+        for Extension { deadline, cohort, tickets } in taken {
+            if let Some(id) = cohort {
+                deadlines::cohort_extended(self.cx, *id, *deadline);
+                continue;
+            }
+            for (ticket, token) in tickets.iter() {
+                self.on_own_deadline(now, ticket, *token, *deadline);
+            }
+        }
+    }
+
+    /// The fence daemon has taken over the deadline of a tenure by itself.
+    fn on_own_deadline(&mut self, now: Now, ticket: &TicketName, token: Token, deadline: Deadline) {
+        let Some(state) = self.tickets.get_mut(ticket).map(|local| &mut local.state) else { return };
+        let is_held = matches!(state, State::Held(_));
+        let is_meant = |tenure: &&mut Tenure| {
+            tenure.terms.token == token && tenure.countdown.is_armed() && tenure.cohort.is_none()
+        };
+        if let Some(tenure) = state.tenure_mut().filter(is_meant) {
+            tenure.countdown.acknowledge(deadline);
+            if is_held {
+                deadlines::join_cohort(self.cx, ticket, tenure);
+            }
+        }
+        self.cx.drive_soon(now, ticket);
+    }
+
+    /// Every tenure counts for itself, by what the fence daemon reports of it, until cohorts form anew.
+    pub(crate) fn dissolve_cohorts(&mut self) {
+        for (id, cohort) in self.cx.cohorts.take_all() {
+            self.cx.timers.cancel(&Timer::Cohort(id));
+            for (ticket, _) in cohort.tickets().iter() {
+                let tenure = self.tickets.get_mut(ticket).and_then(|local| local.state.tenure_mut());
+                if let Some(tenure) = tenure {
+                    tenure.cohort = None;
+                    tenure.countdown = cohort.countdown;
+                }
+            }
+        }
+    }
+
+    /// A vote for a proposal that was chosen without it: more support.
+    pub(crate) fn late_vote(
+        &mut self,
+        now: Now,
+        from: MemberId,
+        nonce: Nonce,
+        key: &Key,
+        ballot: Ballot,
+        attempt: u32,
+    ) {
+        let Key::Ownership(ticket) = key else { return };
+        let tenure = self.tickets.get_mut(ticket).and_then(|local| local.state.tenure_mut());
+        if let Some(tenure) = tenure.filter(|tenure| tenure.ballot == ballot) {
+            if let Some(votes) = &mut tenure.votes {
+                votes.count(from, nonce, attempt);
+            }
+            self.extend_ticket(now, ticket);
+        }
+    }
+}
+
+/// What is to have other deadlines.
+#[derive(Default)]
+struct Extensions {
+    cohorts: Vec<CohortId>,
+    /// Tenures that are in no cohort, by the deadline that they are to have.
+    loose: BTreeMap<(u64, u64), Extension>,
+}
+
+impl Extensions {
+    fn add(&mut self, deadline: Deadline, ticket: &TicketName, token: Token) {
+        let group = self.loose.entry((deadline.boot.0, deadline.raw.0));
+        let group =
+            group.or_insert_with(|| Extension { deadline, cohort: None, tickets: Tickets::default() });
+        Arc::make_mut(&mut group.tickets).push((ticket.clone(), token));
+    }
+}
+
+fn watch_clock(cx: &mut Context, now: Now, base: Now, from: MemberId, clock: Boot) {
+    let drift = i128::from(cx.settings.timing.drift.ppm());
+    let Some(peer) = cx.peers.get_mut(from) else { return };
+    let Some((first, first_clock)) = peer.clock else {
+        peer.clock = Some((base, clock));
+        return;
+    };
+    let here = i128::from(base.boot.since(first.boot).as_nanos());
+    let there = i128::from(clock.since(first_clock).as_nanos());
+    let round_trip = i128::from(now.boot.since(base.boot).as_nanos());
+    if here < i128::from(CLOCK_SPAN.as_nanos()) {
+        return;
+    }
+    let ppm = (there - here).abs().saturating_sub(2 * round_trip).max(0) * 1_000_000 / here;
+    let off = ppm > 2 * drift;
+    let known = core::mem::replace(&mut peer.clock_off, off);
+    if off && !known {
+        let signed = i64::try_from((there - here) * 1_000_000 / here).unwrap_or(i64::MAX);
+        cx.note(Note::ClockOff(from, signed));
+    }
+}

@@ -1,0 +1,1413 @@
+//! A site and one of its leased tickets: what moves the ticket from one state to the next (docs/dev/protocol.md, "A site's ticket").
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use sitegate_mutant::planted;
+use sitegate_types::{Boot, Deadline, Guard, Now, Span};
+
+use super::deadlines;
+use super::heartbeats::Heartbeats;
+use super::readiness::{self, CHECK_AGAIN};
+use super::tenure::{FORGIVEN_AFTER, Progress, Tenure};
+use super::ticket::{Local, Readiness, Stage, State, Waiter};
+use crate::attributes::{Attributes, Occasion};
+use crate::durable::Record;
+use crate::ids::{Ballot, MemberId, TicketName, Token};
+use crate::key::Key;
+use crate::member::conditions;
+use crate::member::consensus::acceptor::Acceptor;
+use crate::member::consensus::proposer::Proposer;
+use crate::member::consensus::round::{Aim, Found, Knowledge, Phase, Round};
+use crate::member::consensus::votes::Votes;
+use crate::member::context::Context;
+use crate::membership::MemberStatus;
+use crate::message::{Body, RequestId};
+use crate::note::{GiveUp, Note};
+use crate::order::{FenceReason, FenceReport, Order};
+use crate::ownership::{FreeReason, Ownership, Takeover, Takeovers, Tenancy};
+use crate::refusal::Refusal;
+use crate::timer::Soonest;
+use crate::value::{Intent, Standby, StandbyMode, Wanted};
+
+/// How many heartbeats a site has for a ticket that was given to it before another one tries.
+const COURTESY_HEARTBEATS: u64 = 5;
+
+/// This site while it looks at one ticket. What it keeps about that ticket is handed along, and it reaches no other.
+pub(crate) struct Site<'a> {
+    pub(crate) cx: &'a mut Context,
+    pub(crate) acceptor: &'a Acceptor,
+    pub(crate) proposer: &'a mut Proposer,
+    pub(crate) heartbeats: &'a Heartbeats,
+    /// Whether the fence daemon answers: without it nothing is acquired.
+    pub(crate) fence_up: bool,
+}
+
+impl Site<'_> {
+    /// Does whatever is to be done about the ticket now, and says when to look at it next. Idempotent.
+    pub(crate) fn step(&mut self, now: Now, ticket: &TicketName, local: &mut Local) -> Soonest {
+        let mut soonest = Soonest::default();
+
+        let state = core::mem::take(&mut local.state);
+        local.state = self.next_state(now, ticket, state, local, &mut soonest);
+        soonest
+    }
+
+    fn next_state(
+        &mut self,
+        now: Now,
+        ticket: &TicketName,
+        state: State,
+        local: &mut Local,
+        soonest: &mut Soonest,
+    ) -> State {
+        match state {
+            State::Idle => self.step_idle(now, ticket, local, soonest),
+            State::Resuming { token, deadline } => self.step_resuming(now, ticket, token, deadline, soonest),
+            State::Arming(tenure) => {
+                // Armed or not, whatever was ordered may have been done: only a receipt ends this.
+                if tenure.countdown.ordered().has_passed(now) {
+                    return self.lose(ticket, tenure, FenceReason::Lost);
+                }
+                // The fence plan has grown since this lease was proposed, and nothing has started under it yet.
+                let is_new = tenure.ballot.token() == tenure.terms.token;
+                if is_new && self.cx.settings.outruns_plans(ticket, &tenure.terms) {
+                    return self.lose(ticket, tenure, FenceReason::Unknown);
+                }
+                soonest.deadline(tenure.countdown.ordered());
+                State::Arming(tenure)
+            }
+            State::Held(tenure) => self.step_held(now, ticket, tenure, local, soonest),
+            State::Leaving(tenure, why, stage) => {
+                let deadline = deadlines::leaving_until(self.cx, ticket, &tenure, stage);
+                if deadline.has_passed(now) {
+                    return self.lose(ticket, tenure, FenceReason::Lost);
+                }
+                soonest.deadline(deadline);
+                State::Leaving(tenure, why, stage)
+            }
+            State::Fencing { .. } => state,
+            State::Stopped { token, lost } => self.step_stopped(now, ticket, token, lost, soonest),
+        }
+    }
+
+    fn step_resuming(
+        &mut self,
+        now: Now,
+        ticket: &TicketName,
+        token: Token,
+        deadline: Deadline,
+        soonest: &mut Soonest,
+    ) -> State {
+        if deadline.has_passed(now) && !planted!(ResumesLate) {
+            self.end_own_round(ticket);
+            self.cx.order(Order::Fence(ticket.clone(), token, FenceReason::Lost), None);
+            return State::Fencing { token, reason: FenceReason::Lost };
+        }
+        soonest.deadline(deadline);
+        self.begin_or_wait(now, ticket, 0, Aim::Resume, soonest);
+        State::Resuming { token, deadline }
+    }
+
+    fn step_stopped(
+        &mut self,
+        now: Now,
+        ticket: &TicketName,
+        token: Token,
+        lost: bool,
+        soonest: &mut Soonest,
+    ) -> State {
+        let me = self.cx.me();
+        if !self.cx.ownership(ticket).held().is_some_and(|t| t.site == me && t.token == token) {
+            self.end_own_round(ticket);
+            soonest.boot(now.boot);
+            return State::Idle;
+        }
+        self.begin_or_wait(now, ticket, 0, Aim::Release(token), soonest);
+        State::Stopped { token, lost }
+    }
+
+    fn leave(&mut self, ticket: &TicketName, mut tenure: Box<Tenure>, why: GiveUp) -> State {
+        deadlines::leave_cohort(self.cx, ticket, &mut tenure);
+        let token = tenure.terms.token;
+        self.end_own_round(ticket);
+        self.cx.note(Note::Relinquishing(ticket.clone(), token, why));
+        self.cx.order(Order::Stop(ticket.clone(), token), None);
+        State::Leaving(tenure, why, Stage::Stopping)
+    }
+
+    /// The tenure is over for good: whatever arrives later revives nothing.
+    fn lose(&mut self, ticket: &TicketName, mut tenure: Box<Tenure>, reason: FenceReason) -> State {
+        deadlines::leave_cohort(self.cx, ticket, &mut tenure);
+        let token = tenure.terms.token;
+        self.end_own_round(ticket);
+        self.cx.note(Note::Lost(ticket.clone(), token));
+        self.cx.order(Order::Fence(ticket.clone(), token, reason), None);
+        self.cx.send_to_all(&Body::Forgo { tickets: alloc::vec![(ticket.clone(), tenure.ballot)] });
+        State::Fencing { token, reason }
+    }
+
+    fn begin_or_wait(&mut self, now: Now, ticket: &TicketName, rank: u8, aim: Aim, soonest: &mut Soonest) {
+        let key = Key::Ownership(ticket.clone());
+        let until = self.proposer.contended_until(&key);
+        if self.proposer.round(&key).is_none() && now.boot < until {
+            soonest.boot(until);
+        }
+        self.begin_round(now, &key, rank, aim);
+    }
+
+    fn begin_round(&mut self, now: Now, key: &Key, rank: u8, aim: Aim) {
+        self.proposer.begin(self.cx, now, key, rank, aim);
+    }
+
+    fn end_own_round(&mut self, ticket: &TicketName) {
+        self.proposer.end(self.cx, &Key::Ownership(ticket.clone()));
+    }
+
+    // Idle: when the site tries to acquire the ticket (docs/dev/protocol.md, "Who acquires").
+
+    fn step_idle(
+        &mut self,
+        now: Now,
+        ticket: &TicketName,
+        local: &mut Local,
+        soonest: &mut Soonest,
+    ) -> State {
+        if let Some(state) = self.take_up_report(now, ticket, local) {
+            return self.next_state(now, ticket, state, local, soonest);
+        }
+        if let Some(token) = self.unfenced_tenure(ticket, local) {
+            if self.fence_up {
+                self.cx.order(Order::Fence(ticket.clone(), token, FenceReason::Unknown), None);
+                return State::Fencing { token, reason: FenceReason::Unknown };
+            }
+            return State::Idle; // the fence daemon will report
+        }
+        if let Some(token) = self.unreleased_tenure(ticket, local) {
+            return self.step_stopped(now, ticket, token, true, soonest);
+        }
+        self.answer_askers(now, ticket, local);
+        if self.step_settle(now, ticket, local, soonest) {
+            return State::Idle;
+        }
+        if let Some(preferred) = self.would_hold(now, ticket, local) {
+            self.step_candidate(now, ticket, local, preferred, soonest);
+        } else {
+            local.eligible = None;
+            self.withdraw(ticket);
+            if let Some(since) = local.resting {
+                soonest.guard(Guard::after(since, self.check_hold(ticket)), now);
+                self.step_rest(now, ticket, local, since, soonest);
+            }
+        }
+        State::Idle
+    }
+
+    /// A tenure of this site that the register knows and the fence daemon has given no receipt for. A token that this
+    /// process proposed and never armed needs none, unless other sites wait for a receipt and this one will not try again.
+    fn unfenced_tenure(&self, ticket: &TicketName, local: &Local) -> Option<Token> {
+        if planted!(TakesOwnUnfenced) {
+            return None;
+        }
+        if planted!(WritesOffOwn) {
+            return None;
+        }
+        let steps_back =
+            || self.cx.standby_mode(self.cx.me()) != StandbyMode::Online || !self.cx.takes_tickets();
+        let is_awaited = || {
+            let is_confirmed =
+                self.cx.ownership(ticket).held().is_some_and(|t| t.takeover == Takeover::Confirmed);
+            is_confirmed && steps_back() && !planted!(UnusedProposalKept)
+        };
+        let settled =
+            |token| local.receipt >= Some(token) || (local.never_armed == Some(token) && !is_awaited());
+        self.own_tenure(ticket).max(local.hearsay).filter(|&token| !settled(token))
+    }
+
+    /// A tenure of this site that is fenced, and that the others do not know to be over: one may wait for that.
+    fn unreleased_tenure(&self, ticket: &TicketName, local: &Local) -> Option<Token> {
+        self.own_tenure(ticket).filter(|&token| local.receipt >= Some(token))
+    }
+
+    fn own_tenure(&self, ticket: &TicketName) -> Option<Token> {
+        let me = self.cx.me();
+        self.cx.ownership(ticket).held().filter(|t| t.site == me).map(|t| t.token)
+    }
+
+    fn step_rest(
+        &mut self,
+        now: Now,
+        ticket: &TicketName,
+        local: &mut Local,
+        since: Now,
+        soonest: &mut Soonest,
+    ) {
+        let version = self.cx.intent(ticket).map_or(0, |intent| intent.version);
+        let resting = &self.cx.memory.durable().resting;
+        let commanded = resting.get(ticket).is_some_and(|&at| at != version);
+        if commanded || now.certainly_past(since, self.check_hold(ticket)) {
+            local.resting = None;
+            self.cx.write(Record::Resting(ticket.clone(), None));
+            soonest.boot(now.boot);
+        }
+    }
+
+    fn check_hold(&self, ticket: &TicketName) -> Span {
+        self.cx.settings.local.get(ticket).map_or(Span::ZERO, |local| local.check_hold)
+    }
+
+    /// Whether this site would hold the ticket, by the wishes it knows or is writing; and which site they prefer.
+    fn would_hold(&self, now: Now, ticket: &TicketName, local: &Local) -> Option<Option<MemberId>> {
+        let intent = self.cx.intent(ticket);
+        let preferred = match intent {
+            _ if self.proposer.grants(ticket) => Some(self.cx.me()),
+            Some(intent) => intent.wanted.preferred()?,
+            None => return None,
+        };
+        let paused = intent.is_some_and(|intent| intent.paused);
+        let willing = !paused && self.cx.refusal(ticket, local, self.fence_up).is_none();
+        // It may run where it was held as a manual ticket.
+        let is_free = self.cx.claimants(ticket).next().is_none();
+        (willing && is_free && !self.knows_to_be_kept_away(now, ticket, local)).then_some(preferred)
+    }
+
+    /// Whether this site may not acquire the ticket by what is said about it here. `last` is the last tenure.
+    fn is_kept_away(
+        &self,
+        now: Now,
+        ticket: &TicketName,
+        intent: &Intent,
+        last: Token,
+        said: Option<&Attributes>,
+    ) -> bool {
+        if self.cx.settings.prerequisites(ticket).is_empty() {
+            return false;
+        }
+        let granted = self.proposer.grants(ticket) || intent.gives(self.cx.me(), last);
+        let occasion = if granted { Occasion::Granted } else { Occasion::Takeover };
+        conditions::lacking(self.cx, now, ticket, said, occasion).is_some()
+    }
+
+    /// The same by what this site knows.
+    fn knows_to_be_kept_away(&self, now: Now, ticket: &TicketName, local: &Local) -> bool {
+        let token = self.cx.ownership(ticket).token();
+        let last = local.last_tenure(token).unwrap_or(token);
+        let said = self.cx.attributes(ticket, self.cx.me()).map(|said| &**said);
+        self.cx.intent(ticket).is_some_and(|intent| self.is_kept_away(now, ticket, intent, last, said))
+    }
+
+    fn withdraw(&mut self, ticket: &TicketName) {
+        let round = self.proposer.round_for(ticket);
+        if round.is_some_and(|r| r.aim == Aim::Acquire && matches!(r.phase, Phase::Preparing(_))) {
+            self.end_own_round(ticket);
+        }
+    }
+
+    fn step_candidate(
+        &mut self,
+        now: Now,
+        ticket: &TicketName,
+        local: &mut Local,
+        preferred: Option<MemberId>,
+        soonest: &mut Soonest,
+    ) {
+        let rank = self.cx.settings.rank(ticket, preferred, self.cx.me());
+        if self.is_hindered(now, ticket, local, rank, soonest) {
+            return self.withdraw(ticket);
+        }
+        if readiness::is_ready(self.cx, now, ticket, local, soonest) {
+            self.begin_or_wait(now, ticket, rank, Aim::Acquire, soonest);
+            if self.proposer.round_for(ticket).is_some() {
+                local.looked = Some(now.boot);
+            }
+        } else {
+            self.withdraw(ticket);
+        }
+    }
+
+    /// Whether something keeps this site from trying now: another's lease, or its rank.
+    fn is_hindered(
+        &self,
+        now: Now,
+        ticket: &TicketName,
+        local: &mut Local,
+        rank: u8,
+        soonest: &mut Soonest,
+    ) -> bool {
+        let Some(until) = self.hindered_until(now, ticket, local, rank) else { return false };
+        match self.awaited_silence(now, ticket, rank) {
+            Some(silence) => soonest.silence = Some(silence),
+            None => soonest.boot(until),
+        }
+        true
+    }
+
+    /// While heartbeats renew the guard its end moves with them: whose silence to wait for, and how much of it.
+    fn awaited_silence(&self, now: Now, ticket: &TicketName, rank: u8) -> Option<(MemberId, Span)> {
+        let (holder, heard, guard) = self.acceptor.renewed_by(ticket)?;
+        let is_held = self.cx.ownership(ticket).held().is_some_and(|tenancy| tenancy.site == holder);
+        let after = self.cx.settings.step().times(u64::from(rank));
+        let silence = guard.plus(after).minus(self.lead(ticket));
+        (is_held && holder != self.cx.me() && now.boot < heard.boot.plus(silence))
+            .then_some((holder, silence))
+    }
+
+    /// How long before a guard ends this site begins, so that it is parked when it does.
+    fn lead(&self, ticket: &TicketName) -> Span {
+        self.cx.check_within(ticket).plus(self.cx.settings.step().times(2))
+    }
+
+    /// When to look again if something keeps this site from trying now.
+    fn hindered_until(&self, now: Now, ticket: &TicketName, local: &mut Local, rank: u8) -> Option<Boot> {
+        let me = self.cx.me();
+        if let Some(tenancy) = self.cx.ownership(ticket).held().filter(|t| t.site != me) {
+            local.eligible = None;
+            let attested = self.cx.intent(ticket).is_some_and(|intent| intent.attests(tenancy.token));
+            if attested {
+                return None;
+            }
+            let guard = self.acceptor.guard_of(ticket).filter(|(holder, ..)| *holder != me);
+            let guard = guard.map(|(_, _, guard)| guard);
+            if tenancy.takeover == Takeover::Confirmed && !planted!(ConfirmedNotAwaited) {
+                let over = now.boot.plus(guard.map_or(Span::ZERO, |guard| guard.remaining(now)));
+                return self.unconfirmed_until(now, ticket, local, tenancy.lease(), over);
+            }
+            return guard.and_then(|guard| self.guarded_until(now, ticket, guard, rank));
+        }
+        let steps = self.cx.settings.step().times(u64::from(rank));
+        let checking = rank - u8::from(self.better_site_gave_up(ticket, rank));
+        let checks = self.cx.check_within(ticket).times(u64::from(checking));
+        let since = *local.eligible.get_or_insert(now);
+        let at = since.boot.plus(steps).plus(checks).plus(self.courtesy(ticket, local));
+        (now.boot < at).then_some(at)
+    }
+
+    /// Whether a site of better rank has released the ticket by itself, so that waiting for its check would only prolong the outage.
+    fn better_site_gave_up(&self, ticket: &TicketName, rank: u8) -> bool {
+        let Ownership::Free { last_token, proof: FreeReason::Receipt, .. } = *self.cx.ownership(ticket)
+        else {
+            return false;
+        };
+        let (Some(intent), Some(holder)) =
+            (self.cx.intent(ticket), MemberId::new(Ballot::of(last_token).member()))
+        else {
+            return false;
+        };
+        let preferred = intent.wanted.preferred().flatten();
+        let commanded = preferred.is_some_and(|site| intent.gives(site, last_token));
+        !commanded && self.cx.settings.rank(ticket, preferred, holder) < rank && !planted!(AwaitsLastHolder)
+    }
+
+    /// How much longer another site has for a ticket that somebody has just given it: the network may be slower than expected.
+    fn courtesy(&self, ticket: &TicketName, local: &Local) -> Span {
+        let (me, last) =
+            (self.cx.me(), local.last_tenure(self.cx.ownership(ticket).token()).unwrap_or_default());
+        let given = |intent: &Intent| {
+            intent.wanted.preferred().flatten().is_some_and(|to| to != me && intent.gives(to, last))
+        };
+        if self.cx.intent(ticket).is_some_and(given) && !planted!(GiftNotAwaited) {
+            self.cx.settings.timing.heartbeat.times(COURTESY_HEARTBEATS)
+        } else {
+            Span::ZERO
+        }
+    }
+
+    /// A tenure that waits for a receipt or an attestation; the news of a receipt may have been lost with whoever knew it, so this
+    /// site looks now and then.
+    fn unconfirmed_until(
+        &self,
+        now: Now,
+        ticket: &TicketName,
+        local: &Local,
+        lease: Span,
+        over: Boot,
+    ) -> Option<Boot> {
+        let failed = match local.readiness {
+            Readiness::Failed(at) => Some(at.boot),
+            _ => None,
+        };
+        let again = local.looked.max(failed).map_or(over, |at| at.plus(lease).max(over));
+        (self.proposer.round_for(ticket).is_none() && now.boot < again).then_some(again)
+    }
+
+    fn guarded_until(&self, now: Now, ticket: &TicketName, guard: Guard, rank: u8) -> Option<Boot> {
+        let step = self.cx.settings.step();
+        if self.is_behind(ticket, rank) {
+            return Some(now.boot.plus(guard.remaining(now)).plus(step));
+        }
+        let lead = self.lead(ticket);
+        let remaining = guard.remaining(now).plus(step.times(u64::from(rank)));
+        (remaining > lead).then(|| now.boot.plus(remaining.minus(lead)))
+    }
+
+    /// Whether a better candidate waits for the end of the guard here, and this site has not begun: it would only get
+    /// votes that the other needs.
+    fn is_behind(&self, ticket: &TicketName, rank: u8) -> bool {
+        self.proposer.round_for(ticket).is_none() && self.acceptor.has_better(self.cx, ticket, rank)
+    }
+
+    /// Answers whoever wants to know whether this site would take the ticket, once its check has said.
+    fn answer_askers(&mut self, now: Now, ticket: &TicketName, local: &mut Local) {
+        if local.askers.is_empty() {
+            return;
+        }
+        let unmet =
+            conditions::unmet(self.cx, now, ticket, self.cx.me(), Occasion::Held).map(|_| Refusal::Unmet);
+        let refusal = self.cx.refusal(ticket, local, self.fence_up).or(unmet);
+        let failed = |at: Now| now.since_at_most(at) < CHECK_AGAIN;
+        let answer = match (refusal, local.readiness) {
+            (Some(refusal), _) => Some(refusal),
+            (None, Readiness::Failed(at)) if failed(at) => Some(Refusal::CheckFailed),
+            (None, _) if readiness::is_ready(self.cx, now, ticket, local, &mut Soonest::default()) => None,
+            (None, _) => return,
+        };
+        for (to, nonce, id) in core::mem::take(&mut local.askers) {
+            self.cx.reply(to, nonce, Body::Willingness { ticket: ticket.clone(), id, refusal: answer });
+        }
+    }
+
+    // What the site proposes, by what a quorum of promises knows.
+
+    /// Wishes that may not be chosen yet are completed before this site acts on them, so that it acts on none that gets lost.
+    /// True if there is one that the round must wait for: a tenure goes on meanwhile.
+    pub(crate) fn completes_wish(
+        &mut self,
+        now: Now,
+        ticket: &TicketName,
+        round: &Round,
+        known: &Knowledge,
+    ) -> bool {
+        let goes_on = matches!(round.aim, Aim::Renew | Aim::Resume) && !planted!(WishOverlooked);
+        let waits = matches!(round.aim, Aim::Acquire | Aim::Settle);
+        if !(goes_on || waits) || planted!(ActsOnUnchosenWish) {
+            return false;
+        }
+        let is_open = |(wish, key): &(&Found, Key)| {
+            !wish.chosen && (known.wish.is_none() || !matches!(key, Key::Intent(_)))
+        };
+        let open = known.wishes(ticket, self.cx.me()).into_iter().find(is_open);
+        if let Some((wish, key)) = &open {
+            wish.accepted.iter().for_each(|accepted| self.proposer.saw(key, accepted.ballot));
+            self.begin_round(now, key, 0, Aim::Complete);
+        }
+        open.is_some() && waits
+    }
+
+    /// What to propose; `None` if there is nothing, for now or for good.
+    pub(crate) fn claim(
+        &mut self,
+        now: Now,
+        ticket: &TicketName,
+        local: &mut Local,
+        round: &Round,
+        known: &Knowledge,
+    ) -> Option<Ownership> {
+        let found = known.ownership.accepted.as_ref().and_then(|a| a.value.ownership()).cloned();
+        let found = found.unwrap_or(Ownership::NEVER);
+        let wish = known.intent.accepted.as_ref().and_then(|a| a.value.intent()).cloned();
+        let wish = wish.unwrap_or_else(Intent::initial);
+        let mode = known.standby.accepted.as_ref().and_then(|a| a.value.standby()).map(|s: &Standby| s.mode);
+        let mode = mode.filter(|_| !planted!(StandbyIgnored));
+        match round.aim {
+            Aim::Acquire if mode.unwrap_or(StandbyMode::Online) == StandbyMode::Online => {
+                let said = known.attributes.accepted.as_ref().and_then(|a| a.value.attributes());
+                let last = local
+                    .last_tenure(found.token())
+                    .filter(|_| !planted!(GrantUsedUp))
+                    .unwrap_or(found.token());
+                if self.is_kept_away(now, ticket, &wish, last, said.map(|said| &**said)) {
+                    // By what this site may not know yet: then it has to, or it would go on trying.
+                    self.begin_round(now, &Key::Attributes(ticket.clone(), self.cx.me()), 0, Aim::Complete);
+                    return None;
+                }
+                local.preceding = (!self.cx.settings.prerequisites(ticket).is_empty()).then_some(last);
+                self.acquisition(now, ticket, local, round.ballot, &found, &wish)
+            }
+            Aim::Renew | Aim::Resume => self.continuation(ticket, local, &found),
+            Aim::Release(token) => self.release(ticket, local, &found, token, &wish),
+            Aim::Settle => Some(self.settlement(local, found, &wish)),
+            _ => None,
+        }
+    }
+
+    fn acquisition(
+        &mut self,
+        now: Now,
+        ticket: &TicketName,
+        local: &mut Local,
+        ballot: Ballot,
+        found: &Ownership,
+        intent: &Intent,
+    ) -> Option<Ownership> {
+        if intent.paused || intent.wanted == Wanted::Revoked || !self.fence_up || !self.cx.takes_tickets() {
+            return None;
+        }
+        let me = self.cx.me();
+        if found.held().is_some_and(|t| self.waits_for_confirmation(t, intent)) {
+            return Some(found.clone()); // committed again, so that this site knows it too and waits
+        }
+        if matches!(found, Ownership::Free { last_token, .. } if intent.vacate == Some(*last_token))
+            && intent.wanted.preferred() != Some(Some(me))
+        {
+            local.failback_at = Some(now.boot.plus(FORGIVEN_AFTER)); // whom it was given up for has not taken it
+        }
+        let Some(takeovers) = self.takeovers_after(local, found, intent) else {
+            local.hearsay = found.held().filter(|t| t.site == me).map(|t| t.token).or(local.hearsay);
+            return None;
+        };
+        let settings = self.cx.settings.tickets.get(ticket)?;
+        if takeovers.count > settings.takeover_limit && !planted!(FlapsForEver) {
+            self.cx.note(Note::Flapping(ticket.clone()));
+            self.begin_round(now, &Key::Intent(ticket.clone()), 0, Aim::Flap);
+            return None;
+        }
+        if local.receipt >= Some(ballot.token()) && !planted!(ReceiptsIgnored) {
+            return None; // the fence daemon would refuse this token
+        }
+        let (acquire_after, takeover) = self.cx.settings.takeover_terms(ticket, None)?;
+        let again = planted!(TokenUsedAgain);
+        let token = if again { found.token().max(Ballot::ZERO.token()) } else { ballot.token() };
+        Some(Ownership::Held(Tenancy {
+            site: me,
+            incarnation: self.cx.life.incarnation,
+            token,
+            expire: settings.expire,
+            acquire_after,
+            takeover,
+            takeovers,
+        }))
+    }
+
+    /// Whether `tenancy` of another site may not be taken over before a receipt or an attestation.
+    fn waits_for_confirmation(&self, tenancy: &Tenancy, intent: &Intent) -> bool {
+        tenancy.site != self.cx.me()
+            && tenancy.takeover == Takeover::Confirmed
+            && !intent.attests(tenancy.token)
+            && !planted!(ConfirmedNotAwaited)
+    }
+
+    /// The count of takeovers if this site takes over from `found`; `None` if it must not.
+    fn takeovers_after(&self, local: &Local, found: &Ownership, intent: &Intent) -> Option<Takeovers> {
+        let Some(tenancy) = found.held() else { return Some(found.takeovers().under(intent.version)) };
+        if tenancy.site == self.cx.me() {
+            if local.never_armed == Some(tenancy.token) {
+                return Some(tenancy.takeovers.under(intent.version));
+            }
+            let receipt = local.receipt >= Some(tenancy.token) || planted!(TakesOwnUnfenced);
+            return receipt.then(|| tenancy.takeovers.another(intent.version));
+        }
+        Some(tenancy.takeovers.another(intent.version))
+    }
+
+    /// The tenure of this site that is renewed or resumed, under today's terms.
+    fn continuation(&self, ticket: &TicketName, local: &Local, found: &Ownership) -> Option<Ownership> {
+        let (token, forgiven) = match &local.state {
+            State::Resuming { token, .. } => (*token, false),
+            state => {
+                let tenure = state.tenure()?;
+                (tenure.terms.token, tenure.forgiven_at() <= self.heartbeats.last_beat().boot)
+            }
+        };
+        let tenancy = found.held().filter(|t| t.site == self.cx.me() && t.token == token)?;
+        let settings = self.cx.settings.tickets.get(ticket);
+        let takeovers =
+            if forgiven { Takeovers::NONE.under(tenancy.takeovers.under) } else { tenancy.takeovers };
+        let expire = settings.map(|terms| terms.expire).filter(|expire| match &local.state {
+            State::Held(tenure) => deadlines::may_propose(self.cx, ticket, tenure, *expire),
+            _ => false,
+        });
+        let (acquire_after, takeover) = self
+            .cx
+            .settings
+            .takeover_terms(ticket, Some(tenancy))
+            .unwrap_or((tenancy.acquire_after, tenancy.takeover));
+        Some(Ownership::Held(Tenancy {
+            incarnation: self.cx.life.incarnation,
+            expire: expire.unwrap_or(tenancy.expire),
+            acquire_after,
+            takeover,
+            takeovers,
+            ..tenancy.clone()
+        }))
+    }
+
+    fn release(
+        &self,
+        ticket: &TicketName,
+        local: &Local,
+        found: &Ownership,
+        token: Token,
+        intent: &Intent,
+    ) -> Option<Ownership> {
+        let Some(tenancy) = found.held().filter(|t| t.site == self.cx.me() && t.token == token) else {
+            return Some(found.clone()); // others have moved on: committed again, so that this site learns of it
+        };
+        let State::Stopped { lost, .. } = local.state else { return None };
+        let takeovers = tenancy.takeovers;
+        let version = intent.version.max(self.cx.intent(ticket).map_or(0, |i| i.version));
+        Some(Ownership::Free {
+            last_token: token,
+            proof: FreeReason::Receipt,
+            takeovers: if lost { takeovers.another(version) } else { takeovers },
+        })
+    }
+
+    // A tenure begins, and its resources start and stop.
+
+    /// A round of this site has chosen `ownership`.
+    #[expect(clippy::too_many_arguments, reason = "they are the choice")]
+    pub(crate) fn on_chosen(
+        &mut self,
+        now: Now,
+        ticket: &TicketName,
+        local: &mut Local,
+        ballot: Ballot,
+        aim: Aim,
+        ownership: &Ownership,
+        votes: Votes,
+    ) {
+        let state = core::mem::take(&mut local.state);
+        local.state = match (state, ownership) {
+            (State::Idle, Ownership::Held(terms)) if aim == Aim::Acquire && terms.token == ballot.token() => {
+                local.readiness = Readiness::Unknown;
+                local.eligible = None;
+                self.cx.note(Note::Acquired(ticket.clone(), terms.token));
+                self.arm(now, ticket, local, terms.clone(), ballot, votes)
+            }
+            (State::Resuming { token, .. }, Ownership::Held(terms)) if aim == Aim::Resume => {
+                self.cx.note(Note::Resumed(ticket.clone(), token));
+                self.arm(now, ticket, local, terms.clone(), ballot, votes)
+            }
+            (State::Stopped { token, .. }, Ownership::Free { .. }) if aim == Aim::Release(token) => {
+                self.cx.note(Note::Released(ticket.clone(), token));
+                State::Idle
+            }
+            (mut state, Ownership::Held(terms)) => {
+                if let Some(tenure) = state.tenure_mut().filter(|t| t.terms.token == terms.token) {
+                    let configured = self.cx.settings.tickets.get(ticket).map(|ticket| ticket.expire);
+                    deadlines::leave_cohort(self.cx, ticket, tenure);
+                    tenure.renewed(terms.clone(), ballot, votes, configured, now);
+                }
+                state
+            }
+            (state, Ownership::Free { .. }) => state,
+        };
+        self.answer_waiters(ticket, local, ownership, ballot);
+    }
+
+    fn arm(
+        &mut self,
+        now: Now,
+        ticket: &TicketName,
+        local: &mut Local,
+        terms: Tenancy,
+        ballot: Ballot,
+        votes: Votes,
+    ) -> State {
+        let token = terms.token;
+        let mut tenure = Box::new(Tenure::begin(terms, ballot, votes, local.failback_at, now));
+        let Some(deadline) = deadlines::lease_end(self.cx, ticket, &tenure) else {
+            // A majority has just voted; without one there is no lease to speak of.
+            return State::Fencing { token, reason: FenceReason::Unknown };
+        };
+        local.never_armed = None;
+        self.cx.order(Order::Arm(ticket.clone(), token, deadline), Some(deadline));
+        tenure.countdown.order(deadline);
+        State::Arming(tenure)
+    }
+
+    /// The fence daemon is armed: only now do the resources hear of the tenure.
+    pub(crate) fn on_armed(
+        &mut self,
+        ticket: &TicketName,
+        local: &mut Local,
+        token: Token,
+        deadline: Deadline,
+        progress: Progress,
+    ) {
+        local.state = match core::mem::take(&mut local.state) {
+            State::Arming(mut tenure) if tenure.terms.token == token => {
+                tenure.countdown.acknowledge(deadline);
+                self.cx.note(Note::Held(ticket.clone(), token, deadline));
+                if progress == Progress::Starting {
+                    self.cx.order(Order::Start(ticket.clone(), token), Some(deadline));
+                }
+                tenure.progress = progress;
+                State::Held(tenure)
+            }
+            other => other,
+        };
+    }
+
+    pub(crate) fn on_started(
+        &mut self,
+        now: Now,
+        ticket: &TicketName,
+        local: &mut Local,
+        token: Token,
+        well: bool,
+    ) {
+        let State::Held(tenure) = &mut local.state else { return };
+        if tenure.terms.token != token || tenure.progress != Progress::Starting {
+            return;
+        }
+        if well {
+            tenure.progress = Progress::Running;
+            self.cx.drive_soon(now, ticket);
+        } else {
+            self.on_unhealthy(now, ticket, local, token, true);
+        }
+    }
+
+    /// The stop hook has ended: go on to fence, or to start again. What may not have stopped is never started a second
+    /// time: its fence plan makes certain first.
+    pub(crate) fn on_stopped(
+        &mut self,
+        now: Now,
+        ticket: &TicketName,
+        local: &mut Local,
+        token: Token,
+        well: bool,
+    ) {
+        local.state = match core::mem::take(&mut local.state) {
+            State::Leaving(tenure, why, _) if tenure.terms.token == token => {
+                self.fence_leaving(ticket, tenure, why)
+            }
+            State::Held(mut tenure)
+                if tenure.terms.token == token && tenure.progress == Progress::Restarting =>
+            {
+                if well {
+                    tenure.progress = Progress::Starting;
+                    let deadline = self.cx.cohorts.countdown(&tenure).deadline();
+                    self.cx.order(Order::Start(ticket.clone(), token), Some(deadline));
+                    State::Held(tenure)
+                } else {
+                    self.end_own_round(ticket);
+                    self.cx.note(Note::Relinquishing(ticket.clone(), token, GiveUp::Unhealthy));
+                    self.fence_leaving(ticket, tenure, GiveUp::Unhealthy)
+                }
+            }
+            other => other,
+        };
+        self.cx.drive_soon(now, ticket);
+    }
+
+    fn fence_leaving(&mut self, ticket: &TicketName, mut tenure: Box<Tenure>, why: GiveUp) -> State {
+        deadlines::leave_cohort(self.cx, ticket, &mut tenure);
+        let reason = match why {
+            GiveUp::Unhealthy => FenceReason::Unhealthy,
+            _ => FenceReason::Release,
+        };
+        self.cx.order(Order::Fence(ticket.clone(), tenure.terms.token, reason), None);
+        if planted!(ReleasesUnfenced) {
+            return State::Stopped { token: tenure.terms.token, lost: false };
+        }
+        State::Leaving(tenure, why, Stage::Fencing)
+    }
+
+    /// Another site has said whether it would take the ticket, to a holder whose resources are ill.
+    pub(crate) fn on_successor(
+        &mut self,
+        now: Now,
+        ticket: &TicketName,
+        local: &mut Local,
+        from: MemberId,
+        request: RequestId,
+        willing: bool,
+    ) {
+        let State::Held(tenure) = &mut local.state else { return };
+        if let Progress::Asking { id, open, .. } = &mut tenure.progress
+            && *id == request
+        {
+            open.remove(&from);
+            if willing {
+                tenure.progress = Progress::GivingUp;
+            }
+            self.cx.drive_soon(now, ticket);
+        }
+    }
+
+    // Held: why the site gives the ticket up or proposes its tenure again, and what becomes of unhealthy resources.
+
+    fn step_held(
+        &mut self,
+        now: Now,
+        ticket: &TicketName,
+        mut tenure: Box<Tenure>,
+        local: &mut Local,
+        soonest: &mut Soonest,
+    ) -> State {
+        let deadline = self.cx.cohorts.countdown(&tenure).deadline();
+        if deadline.has_passed(now) && !planted!(ForeverHeld) {
+            return self.lose(ticket, tenure, FenceReason::Lost);
+        }
+        if self.cx.intent(ticket).is_some_and(|intent| intent.attests(tenure.terms.token)) {
+            return self.lose(ticket, tenure, FenceReason::Attested);
+        }
+        if tenure.cohort.is_none() {
+            soonest.deadline(deadline);
+        }
+        if let Some(at) = conditions::ages_at(self.cx, now, ticket, self.cx.me(), Occasion::Held) {
+            soonest.boot(at);
+        }
+        if let Some((why, wish)) = self.reason_to_leave(now, ticket, &tenure)
+            && self.is_wish_certain(now, wish.as_ref(), &mut tenure, soonest)
+        {
+            return self.leave(ticket, tenure, why);
+        }
+        self.step_health(now, ticket, &mut tenure, soonest);
+        if let Progress::GivingUp = tenure.progress {
+            self.rest(now, ticket, local);
+            return self.leave(ticket, tenure, GiveUp::Unhealthy);
+        }
+        // A move to the holder needs no check before acquiring: nothing is acquired.
+        for (to, nonce, id) in core::mem::take(&mut local.askers) {
+            self.cx.reply(to, nonce, Body::Willingness { ticket: ticket.clone(), id, refusal: None });
+        }
+        let aim = if local.waiters.is_empty() {
+            self.reason_to_renew(now, ticket, &mut tenure, soonest)
+        } else {
+            Some(Aim::Settle)
+        };
+        if let Some(aim) = aim {
+            self.begin_or_wait(now, ticket, 0, aim, soonest);
+        }
+        State::Held(tenure)
+    }
+
+    /// Why the holder should give the ticket up, by the wishes it knows.
+    fn reason_to_leave(
+        &self,
+        now: Now,
+        ticket: &TicketName,
+        tenure: &Tenure,
+    ) -> Option<(GiveUp, Option<Key>)> {
+        let me = self.cx.me();
+        if let Some(intent) = self.cx.intent(ticket) {
+            let key = Some(Key::Intent(ticket.clone()));
+            if intent.wanted == Wanted::Revoked {
+                return Some((GiveUp::Revoked, key));
+            }
+            if intent.vacate.is_some_and(|vacate| tenure.terms.token <= vacate) {
+                return Some((GiveUp::Vacate, key));
+            }
+        }
+        if self.cx.departing || self.cx.settings.status(me) == MemberStatus::Leaving {
+            return Some((GiveUp::Standby, None));
+        }
+        if self.cx.standby_mode(me) == StandbyMode::Vacate {
+            return Some((GiveUp::Standby, Some(Key::Standby(me))));
+        }
+        if conditions::unmet(self.cx, now, ticket, me, Occasion::Held).is_some() {
+            let said = self.cx.attributes(ticket, me).is_some();
+            return Some((GiveUp::Unmet, said.then(|| Key::Attributes(ticket.clone(), me))));
+        }
+        let is_leased = !self.cx.settings.is_manual(ticket) && self.cx.is_configured(ticket);
+        (!is_leased).then_some((GiveUp::Unconfigured, None))
+    }
+
+    /// Whether a wish is chosen, so that it cannot get lost any more. Whoever proposed it may have died half way: then
+    /// the holder completes it.
+    fn is_wish_certain(
+        &mut self,
+        now: Now,
+        wish: Option<&Key>,
+        tenure: &mut Tenure,
+        soonest: &mut Soonest,
+    ) -> bool {
+        if planted!(ActsOnUnchosenWish) {
+            return true;
+        }
+        let Some(key) = wish.filter(|key| !self.cx.is_chosen(key)) else { return true };
+        let since = *tenure.uncertain.get_or_insert(now.boot);
+        let patience = self.cx.settings.timing.retry().times(2);
+        let at = since.plus(patience).max(self.proposer.contended_until(key));
+        if now.boot >= at {
+            tenure.uncertain = None;
+            self.begin_round(now, key, 0, Aim::Complete);
+        } else {
+            soonest.boot(at);
+        }
+        false
+    }
+
+    /// Durably unwilling for a while, so that nothing bounces.
+    fn rest(&mut self, now: Now, ticket: &TicketName, local: &mut Local) {
+        let version = self.cx.intent(ticket).map_or(0, |intent| intent.version);
+        local.resting = Some(now);
+        self.cx.write(Record::Resting(ticket.clone(), Some(version)));
+    }
+
+    /// Whether the holder should propose its tenure anew: other terms, wider support, forgiven takeovers, failback.
+    fn reason_to_renew(
+        &mut self,
+        now: Now,
+        ticket: &TicketName,
+        tenure: &mut Tenure,
+        soonest: &mut Soonest,
+    ) -> Option<Aim> {
+        if self.heartbeats.is_barred() || self.proposer.round_for(ticket).is_some() {
+            return None;
+        }
+        let expire = self.cx.settings.tickets.get(ticket)?.expire;
+        if expire < tenure.expire {
+            deadlines::leave_cohort(self.cx, ticket, tenure);
+            tenure.count_with(expire, now);
+        }
+        let terms = &tenure.terms;
+        if self.cx.settings.takeover_terms(ticket, Some(terms))? != (terms.acquire_after, terms.takeover) {
+            return Some(Aim::Renew);
+        }
+        // Going back to a longer E takes a new ballot too: some acceptors may have voted for the shorter one.
+        if expire != terms.expire || expire != tenure.expire {
+            if deadlines::may_propose(self.cx, ticket, tenure, expire) {
+                return Some(Aim::Renew);
+            }
+            let covered = tenure.outstanding.as_ref().map_or(now.boot, |latest| latest.boot.minus(expire));
+            soonest.boot(covered.max(now.boot.plus(self.cx.settings.timing.heartbeat)));
+        }
+        if tenure.is_interrupted() {
+            return Some(Aim::Renew);
+        }
+        let forgiven = tenure.forgiven_at();
+        if terms.takeovers.count > 0 && now.boot >= forgiven {
+            return Some(Aim::Renew);
+        }
+        if terms.takeovers.count > 0 {
+            soonest.boot(forgiven);
+        }
+        if self.should_widen(now, ticket, tenure, soonest) {
+            return Some(Aim::Renew);
+        }
+        self.ask_failback(now, ticket, tenure, soonest);
+        None
+    }
+
+    /// A member that answers, but does not support the ticket, is won by a new proposal: healed cuts must not shrink
+    /// support for good.
+    fn should_widen(
+        &self,
+        now: Now,
+        ticket: &TicketName,
+        tenure: &mut Tenure,
+        soonest: &mut Soonest,
+    ) -> bool {
+        let pause = self.cx.support_within();
+        let ballot = tenure.ballot;
+        let lacks = deadlines::lacks_support(self.cx, now, |_, mirror| mirror.lists(ticket, ballot));
+        // Heartbeats only notice that a cohort begins to lack support, not that it lacks somebody else's now.
+        let is_watched =
+            tenure.cohort.and_then(|id| self.cx.cohorts.get(id)).is_some_and(|cohort| !cohort.lacks_support);
+        if lacks || !is_watched {
+            soonest.boot(now.boot.plus(pause)); // heartbeats watch over a cohort that lacks nobody
+        }
+        tenure.should_widen(now, lacks, pause)
+    }
+
+    /// Asks the preferred site now and then whether it would take the ticket back.
+    fn ask_failback(&mut self, now: Now, ticket: &TicketName, tenure: &mut Tenure, soonest: &mut Soonest) {
+        let wanted = self.cx.intent(ticket).and_then(|intent| intent.wanted.preferred());
+        let Some(Some(site)) = wanted else { return };
+        let failback = self.cx.settings.tickets.get(ticket).is_some_and(|t| t.failback);
+        let idle = site == self.cx.me() || tenure.progress != Progress::Running;
+        if !failback || idle || !conditions::could_take(self.cx, now, ticket, site) {
+            return;
+        }
+        if tenure.is_failback_due(now) {
+            let id = self.cx.request_id();
+            self.cx.send(site, Body::Willing { ticket: ticket.clone(), id });
+            tenure.failback = Some(id);
+        }
+        soonest.boot(tenure.failback_at());
+    }
+
+    /// Ill resources: ask the others, then give up or restart here.
+    fn step_health(&mut self, now: Now, ticket: &TicketName, tenure: &mut Tenure, soonest: &mut Soonest) {
+        let Progress::Asking { open, until, .. } = &tenure.progress else { return };
+        if !open.is_empty() && now.boot < *until {
+            soonest.boot(*until);
+            return;
+        }
+        let token = tenure.terms.token;
+        self.cx.note(Note::RestartsHere(ticket.clone(), token));
+        self.cx.order(Order::Stop(ticket.clone(), token), None);
+        tenure.progress = Progress::Restarting;
+    }
+
+    /// The resources are ill, from the start on or later: other sites are asked whether they would take the ticket.
+    pub(crate) fn on_unhealthy(
+        &mut self,
+        now: Now,
+        ticket: &TicketName,
+        local: &mut Local,
+        token: Token,
+        at_start: bool,
+    ) {
+        let id = self.cx.request_id();
+        let me = self.cx.me();
+        let could = |site: &MemberId| *site != me && conditions::could_take(self.cx, now, ticket, *site);
+        let others: BTreeSet<MemberId> = self.cx.settings.sites().filter(could).collect();
+        let wait = self.cx.settings.timing.retry().times(2).plus(self.cx.check_within(ticket));
+        let State::Held(tenure) = &mut local.state else { return };
+        let expected = if at_start { Progress::Starting } else { Progress::Running };
+        if tenure.terms.token != token || tenure.progress != expected {
+            return;
+        }
+        tenure.progress = Progress::Asking { id, open: others.clone(), until: now.boot.plus(wait) };
+        let note = if at_start { Note::StartFailed } else { Note::Unhealthy };
+        self.cx.note(note(ticket.clone(), token));
+        for site in others {
+            self.cx.send(site, Body::Willing { ticket: ticket.clone(), id });
+        }
+        self.cx.drive_soon(now, ticket);
+    }
+
+    // The fence daemon's reports and receipts.
+
+    /// The fence daemon has said how everything stands.
+    pub(crate) fn reconcile(&mut self, ticket: &TicketName, local: &mut Local) {
+        let report = local.report.take();
+        local.receipt = local.receipt.max(report.as_ref().and_then(|r| r.receipt));
+        let state = core::mem::take(&mut local.state);
+        local.state = self.reconciled(ticket, state, local.receipt, report.as_deref());
+        if local.state == State::Idle {
+            local.report = report;
+        }
+    }
+
+    fn reconciled(
+        &mut self,
+        ticket: &TicketName,
+        state: State,
+        receipt: Option<Token>,
+        report: Option<&FenceReport>,
+    ) -> State {
+        let armed = report.and_then(|r| r.armed);
+        let deadline_of = |token| armed.filter(|(t, _)| *t == token).map(|(_, deadline)| deadline);
+        match state {
+            State::Idle => State::Idle,
+            State::Resuming { token, .. } => match deadline_of(token) {
+                Some(deadline) => State::Resuming { token, deadline },
+                None => self.fence_now(ticket, token, receipt, FenceReason::Unknown),
+            },
+            State::Arming(tenure) if armed.is_none() && receipt < Some(tenure.terms.token) => {
+                let (token, deadline) = (tenure.terms.token, tenure.countdown.ordered());
+                self.cx.order(Order::Arm(ticket.clone(), token, deadline), Some(deadline));
+                State::Arming(tenure)
+            }
+            State::Arming(tenure) | State::Held(tenure) => {
+                let deadline = deadline_of(tenure.terms.token);
+                let state = self.still_armed(ticket, tenure, receipt, deadline, State::Held);
+                if let State::Held(tenure) = &state {
+                    self.run_again(ticket, tenure);
+                }
+                state
+            }
+            State::Leaving(tenure, why, _) if report.and_then(|r| r.fencing) >= Some(tenure.terms.token) => {
+                // The plan that was ordered goes on; ordering it again joins it.
+                self.cx.order(Order::Fence(ticket.clone(), tenure.terms.token, FenceReason::Release), None);
+                State::Leaving(tenure, why, Stage::Fencing)
+            }
+            State::Leaving(tenure, why, stage) => {
+                let token = tenure.terms.token;
+                let leaving = |tenure| State::Leaving(tenure, why, stage);
+                let state = self.still_armed(ticket, tenure, receipt, deadline_of(token), leaving);
+                if matches!(state, State::Leaving(..)) {
+                    let again = match stage {
+                        Stage::Stopping => Order::Stop(ticket.clone(), token),
+                        Stage::Fencing => Order::Fence(ticket.clone(), token, FenceReason::Release),
+                    };
+                    self.cx.order(again, None);
+                }
+                state
+            }
+            State::Fencing { token, reason } => self.fence_now(ticket, token, receipt, reason),
+            state @ State::Stopped { .. } => state,
+        }
+    }
+
+    /// A tenure across a restart of the fence daemon: it goes on if that is still armed for it.
+    fn still_armed(
+        &mut self,
+        ticket: &TicketName,
+        mut tenure: Box<Tenure>,
+        receipt: Option<Token>,
+        deadline: Option<Deadline>,
+        state: impl Fn(Box<Tenure>) -> State,
+    ) -> State {
+        let token = tenure.terms.token;
+        match deadline {
+            Some(deadline) => {
+                tenure.countdown.armed_until(deadline);
+                state(tenure)
+            }
+            None if receipt >= Some(token) => {
+                self.end_own_round(ticket);
+                self.cx.note(Note::Lost(ticket.clone(), token));
+                State::Stopped { token, lost: true }
+            }
+            None => self.lose(ticket, tenure, FenceReason::Lost),
+        }
+    }
+
+    /// Orders again the program whose end a break of the line may have swallowed.
+    fn run_again(&mut self, ticket: &TicketName, tenure: &Tenure) {
+        let token = tenure.terms.token;
+        match tenure.progress {
+            Progress::Starting => {
+                self.cx.order(
+                    Order::Start(ticket.clone(), token),
+                    Some(self.cx.cohorts.countdown(tenure).deadline()),
+                );
+            }
+            Progress::Restarting => self.cx.order(Order::Stop(ticket.clone(), token), None),
+            Progress::Running | Progress::Asking { .. } | Progress::GivingUp => {}
+        }
+    }
+
+    fn fence_now(
+        &mut self,
+        ticket: &TicketName,
+        token: Token,
+        receipt: Option<Token>,
+        reason: FenceReason,
+    ) -> State {
+        self.end_own_round(ticket);
+        if receipt >= Some(token) {
+            return State::Stopped { token, lost: reason != FenceReason::Release };
+        }
+        self.cx.order(Order::Fence(ticket.clone(), token, reason), None);
+        State::Fencing { token, reason }
+    }
+
+    pub(crate) fn on_arm_refused(&mut self, now: Now, ticket: &TicketName, local: &mut Local, token: Token) {
+        if matches!(&local.state, State::Arming(tenure) if tenure.terms.token == token) {
+            local.state = self.fence_now(ticket, token, local.receipt, FenceReason::Unknown);
+            self.cx.drive_soon(now, ticket);
+        }
+    }
+
+    /// Nothing runs under `token` any more.
+    pub(crate) fn on_receipt(&mut self, now: Now, ticket: &TicketName, local: &mut Local, token: Token) {
+        local.receipt = local.receipt.max(Some(token));
+        self.cx.note(Note::Fenced(ticket.clone(), token));
+        local.state = match core::mem::take(&mut local.state) {
+            State::Fencing { token: t, reason } if t <= token => {
+                State::Stopped { token: t, lost: reason != FenceReason::Release }
+            }
+            State::Leaving(tenure, why, _) if tenure.terms.token <= token => {
+                self.end_own_round(ticket);
+                State::Stopped {
+                    token: tenure.terms.token,
+                    lost: matches!(why, GiveUp::Unhealthy | GiveUp::Unmet),
+                }
+            }
+            // The deadman was faster than this daemon, or somebody fenced by hand.
+            State::Arming(mut tenure) | State::Held(mut tenure) if tenure.terms.token <= token => {
+                deadlines::leave_cohort(self.cx, ticket, &mut tenure);
+                self.end_own_round(ticket);
+                self.cx.note(Note::Lost(ticket.clone(), tenure.terms.token));
+                State::Stopped { token: tenure.terms.token, lost: true }
+            }
+            State::Resuming { token: t, .. } if t <= token => {
+                self.end_own_round(ticket);
+                State::Stopped { token: t, lost: true }
+            }
+            other => other,
+        };
+        self.cx.drive_soon(now, ticket);
+    }
+
+    /// What an idle site does about a resource that its fence daemon reported as armed: goes on with the tenure of an
+    /// earlier life, or fences.
+    fn take_up_report(&mut self, now: Now, ticket: &TicketName, local: &mut Local) -> Option<State> {
+        let report = local.report.take()?;
+        if let Some((token, deadline)) = report.armed {
+            let me = self.cx.me();
+            let mine = self.cx.ownership(ticket).held().is_some_and(|t| t.site == me && t.token == token);
+            let past = deadline.has_passed(now) && !planted!(ResumesLate);
+            if mine && !past && local.receipt < Some(token) {
+                return Some(State::Resuming { token, deadline });
+            }
+            return Some(self.fence_now(ticket, token, local.receipt, FenceReason::Unknown));
+        }
+        report.fencing.map(|token| self.fence_now(ticket, token, local.receipt, FenceReason::Lost))
+    }
+
+    // Ownership rounds that confirm commands: once a round that began after an intent was chosen has chosen something, no older
+    // proposal can be chosen (docs/dev/protocol.md, "Confirming a command").
+
+    /// Settles what has to be settled while this site has no tenure of its own. True if that comes before acquiring.
+    fn step_settle(
+        &mut self,
+        now: Now,
+        ticket: &TicketName,
+        local: &mut Local,
+        soonest: &mut Soonest,
+    ) -> bool {
+        self.dismiss_waiters(now, local);
+        if self.outbid_receipt(now, ticket, local, soonest) {
+            return true;
+        }
+        let unfinished = self.is_unfinished(ticket) && self.would_hold(now, ticket, local).is_none();
+        let unsettled = unfinished || self.is_abandoned(ticket);
+        if !unsettled {
+            local.unsettled = None;
+        }
+        if local.waiters.is_empty() && !unsettled {
+            if self.proposer.round_for(ticket).is_some_and(|round| round.aim == Aim::Settle) {
+                self.end_own_round(ticket);
+            }
+            return false;
+        }
+        if let Some((holder, _, guard)) = self.acceptor.guard_of(ticket)
+            && holder != self.cx.me()
+            && !guard.is_over(now)
+            && !self.is_attested(ticket)
+        {
+            // The holder is asked too and does it now; this site does it if the holder has gone.
+            soonest.guard(guard, now);
+            return false;
+        }
+        let timing = self.cx.settings.timing;
+        let rank = self.cx.settings.rank(ticket, None, self.cx.me());
+        // What nobody asks for waits a while: whoever was at it may still finish, and say so.
+        let grace = timing.heartbeat.times(3);
+        let asked = local.waiters.iter().map(|w| w.since.boot).min();
+        let since = asked.unwrap_or_else(|| local.unsettled.get_or_insert(now).boot.plus(grace));
+        let at = since.plus(self.cx.settings.step().times(u64::from(rank)));
+        if now.boot < at {
+            soonest.boot(at);
+            return false;
+        }
+        if self.is_behind(ticket, rank) {
+            // Two rounds at once would split the votes, and after its own there is a holder to ask.
+            soonest.boot(now.boot.plus(self.cx.settings.step()));
+            return false;
+        }
+        if self.proposer.round_for(ticket).is_some_and(|r| r.aim == Aim::Acquire && !r.is_accepting()) {
+            self.end_own_round(ticket);
+        }
+        self.begin_or_wait(now, ticket, rank, Aim::Settle, soonest);
+        true
+    }
+
+    /// A fence daemon keeps its receipts when the formation is set up again, and refuses smaller tokens. One round above the receipt
+    /// makes every later token larger, at whichever site. True while that round is due.
+    fn outbid_receipt(
+        &mut self,
+        now: Now,
+        ticket: &TicketName,
+        local: &Local,
+        soonest: &mut Soonest,
+    ) -> bool {
+        let Some(receipt) = local.receipt.map(Ballot::of) else { return false };
+        let key = Key::Ownership(ticket.clone());
+        let accepted = self.cx.memory.accepted(&key);
+        if accepted.is_some_and(|accepted| accepted.ballot >= receipt) || planted!(ReceiptsIgnored) {
+            return false;
+        }
+        if !receipt.is_within_reach() {
+            return false; // acceptors would not follow
+        }
+        self.proposer.saw(&key, receipt);
+        let is_free = self.cx.ownership(ticket).held().is_none();
+        if is_free {
+            self.begin_or_wait(now, ticket, 0, Aim::Settle, soonest);
+        }
+        is_free
+    }
+
+    /// Whoever has gone, or has not asked again for longer than it takes to ask every site in turn, waits for nothing.
+    fn dismiss_waiters(&self, now: Now, local: &mut Local) {
+        let patience = self.cx.asks_again().times(2 * self.cx.settings.sites().count() as u64);
+        local.waiters.retain(|waiter| {
+            let asks = now.since_at_most(waiter.heard) < patience || planted!(WaitersForEver);
+            asks && self.cx.peers.is_current(waiter.to, waiter.nonce)
+        });
+    }
+
+    /// A revoked ticket of a site that has gone, or of this one, which will not take it up again; or of a site that may not
+    /// know of its tenure, and will once that is chosen for certain.
+    fn is_abandoned(&self, ticket: &TicketName) -> bool {
+        let revoked = self.cx.intent(ticket).is_some_and(|intent| intent.wanted == Wanted::Revoked);
+        let unsure = !self.cx.is_chosen(&Key::Ownership(ticket.clone()));
+        let held = self.cx.ownership(ticket).held();
+        revoked && held.is_some_and(|t| unsure || self.may_write_off(ticket, t))
+    }
+
+    /// A release of an earlier process of this site that may never have been chosen.
+    fn is_unfinished(&self, ticket: &TicketName) -> bool {
+        let key = Key::Ownership(ticket.clone());
+        let own = self.cx.memory.accepted(&key).is_some_and(|a| a.ballot.is_of(self.cx.me()));
+        own && self.cx.ownership(ticket).held().is_none() && !self.cx.is_chosen(&key)
+    }
+
+    fn is_attested(&self, ticket: &TicketName) -> bool {
+        let token = self.cx.ownership(ticket).token();
+        self.cx.intent(ticket).is_some_and(|intent| intent.attests(token))
+    }
+
+    /// Whether a revoked ticket of a site that has gone may be written off without its receipt.
+    fn may_write_off(&self, ticket: &TicketName, tenancy: &Tenancy) -> bool {
+        tenancy.site == self.cx.me()
+            || tenancy.takeover == Takeover::Timed
+            || self.cx.intent(ticket).is_some_and(|intent| intent.attests(tenancy.token))
+    }
+
+    /// What a settling round chooses: what it finds, but a revoked ticket whose holder has gone is freed.
+    fn settlement(&self, local: &Local, found: Ownership, intent: &Intent) -> Ownership {
+        let Some(tenancy) = found.held() else { return found };
+        let free = |proof| Ownership::Free {
+            last_token: tenancy.token,
+            proof,
+            takeovers: tenancy.takeovers.under(intent.version),
+        };
+        if intent.wanted != Wanted::Revoked {
+            return found;
+        }
+        if tenancy.site == self.cx.me() {
+            if planted!(WritesOffOwn) {
+                return free(FreeReason::Waited);
+            }
+            if local.never_armed == Some(tenancy.token) {
+                return free(FreeReason::Never);
+            }
+            let receipt = local.receipt >= Some(tenancy.token);
+            return if receipt { free(FreeReason::Receipt) } else { found };
+        }
+        if intent.attests(tenancy.token) {
+            free(FreeReason::Attested)
+        } else if tenancy.takeover == Takeover::Timed {
+            free(FreeReason::Waited)
+        } else {
+            found
+        }
+    }
+
+    /// A round that began at `began` has chosen `ownership`: those who asked before it began have their answer.
+    fn answer_waiters(
+        &mut self,
+        ticket: &TicketName,
+        local: &mut Local,
+        ownership: &Ownership,
+        began: Ballot,
+    ) {
+        let in_time = |waiter: &Waiter| waiter.after < began || planted!(EarlierRoundConfirms);
+        let (answered, waiting): (Vec<Waiter>, _) =
+            core::mem::take(&mut local.waiters).into_iter().partition(in_time);
+        local.waiters = waiting;
+        if !answered.is_empty() && !planted!(ClaimKeptBack) {
+            // The member that asked may not know of a claim, and no majority ends one.
+            let claimants: Vec<_> = self.cx.claimants(ticket).map(|(site, _)| site).collect();
+            claimants.into_iter().for_each(|site| self.cx.announce(&Key::Claim(ticket.clone(), site)));
+        }
+        for waiter in answered {
+            let intent = self.cx.shared_intent(ticket);
+            let (ticket, ownership) = (ticket.clone(), ownership.clone());
+            let body = Body::Settled { ticket, id: waiter.id, ownership, intent };
+            self.cx.reply(waiter.to, waiter.nonce, body);
+        }
+    }
+}

@@ -1,0 +1,353 @@
+//! Relays commands about manual tickets to the sites: nobody else can take such a ticket or give it up
+//! (docs/dev/protocol.md, "Manual tickets").
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use sitegate_mutant::planted;
+use sitegate_types::{Boot, Now};
+
+use crate::command::{Caller, Command, CommandId, CommandRefusal, Done, Errand, Reply};
+use crate::ids::{MemberId, TicketName, Token};
+use crate::key::Key;
+use crate::member::commands::room;
+use crate::member::context::Context;
+use crate::message::{Body, RequestId};
+use crate::ownership::Ownership;
+use crate::timer::Timer;
+use crate::value::Wanted;
+
+/// How often a site is asked that does not answer.
+const ASKED_MAX: u32 = 3;
+
+/// Commands about manual tickets that one member looks after at a time.
+const JOBS_MAX: usize = 1024;
+
+/// The commands about manual tickets that were given here.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Relay {
+    of: BTreeMap<CommandId, Job>,
+}
+
+/// What a command asks the sites for at present. A move goes through `Offer`, `Reserve`, `Release` and `One`.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Task {
+    /// One errand, whose result is the command's.
+    One(MemberId, Errand),
+    /// Every site gives the ticket up. That also voids each site's turn, and with it any older errand that is still on its way.
+    Revoke {
+        caller: Caller,
+        /// The newest token that a site has given up.
+        stopped: Option<Token>,
+        /// The sites that have not confirmed that the ticket is stopped, and why.
+        unconfirmed: Vec<(MemberId, CommandRefusal)>,
+    },
+    /// The new site says whether it would take the ticket. The remaining sites must answer too, as it will have to ask them.
+    Offer { from: MemberId, to: MemberId },
+    /// The new site names the turn for taking the ticket before the old one stops: any later command voids that turn.
+    Reserve { from: MemberId, to: MemberId },
+    /// The old site gives the ticket up.
+    Release { from: MemberId, to: MemberId, turn: RequestId },
+}
+
+/// One command.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Job {
+    ticket: TicketName,
+    task: Task,
+    /// The errands of the task that have no result yet.
+    open: Vec<Sent>,
+    /// Whether its caller no longer waits.
+    abandoned: bool,
+}
+
+/// One errand for one site.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Sent {
+    id: RequestId,
+    to: MemberId,
+    errand: Errand,
+    /// How often it was sent, and when last.
+    asked: u32,
+    at: Boot,
+    /// The turn that the site has named.
+    turn: Option<RequestId>,
+}
+
+/// A command that a quorum has to carry on with.
+type FollowUp = (CommandId, Command, Caller);
+
+impl Relay {
+    /// Whether `command` was about a manual ticket. The site that it is about is asked, be it this one.
+    pub(crate) fn accept(
+        &mut self,
+        cx: &mut Context,
+        now: Now,
+        id: CommandId,
+        command: &Command,
+        caller: &Caller,
+    ) -> bool {
+        let (ticket, site) = match command {
+            Command::Grant(ticket, site)
+            | Command::GrantUnasked(ticket, site)
+            | Command::RevokeAt(ticket, site)
+            | Command::Move(ticket, site) => (ticket, Some(*site)),
+            Command::Revoke(ticket)
+            | Command::Pause(ticket)
+            | Command::Resume(ticket)
+            | Command::Inspect(ticket)
+            | Command::AttestDead(_, Some(ticket)) => (ticket, None),
+            Command::Standby(..)
+            | Command::AttestDead(_, None)
+            | Command::Readmit(_)
+            | Command::Forget(_)
+            | Command::Members(_)
+            | Command::Configure(_)
+            | Command::Attribute(..) => return false,
+        };
+        if !cx.settings.is_manual(ticket) {
+            return false;
+        }
+        let holder = cx.claimants(ticket).max_by_key(|(_, claim)| claim.token).map(|(site, _)| site);
+        let task = match (command, site, holder) {
+            _ if !cx.votes() => Err(CommandRefusal::NotVoting),
+            (_, Some(other), _) if !cx.settings.is_site(other) => Err(CommandRefusal::NotASite(other)),
+            (Command::Grant(..), Some(site), _) => Ok(Task::One(site, Errand::Take)),
+            (Command::GrantUnasked(..), Some(site), _) => Ok(Task::One(site, Errand::TakeUnasked)),
+            (Command::RevokeAt(..), Some(site), _) => Ok(Task::One(site, Errand::GiveUp)),
+            (Command::Revoke(_), _, Some(holder)) if planted!(RevokeAsksHolderOnly) => {
+                Ok(Task::One(holder, Errand::GiveUp))
+            }
+            (Command::Revoke(_), ..) => Ok(Task::revoke(caller.clone())),
+            (Command::Move(..), Some(to), Some(from)) if to != from => Ok(Task::Offer { from, to }),
+            (Command::Move(..), Some(site), Some(_)) => Ok(Task::One(site, Errand::Take)),
+            (Command::Move(..), _, None) => Err(CommandRefusal::NotHeld),
+            _ => Err(CommandRefusal::Manual),
+        };
+        let begun = task.and_then(|task| {
+            room::check(cx, command)?;
+            self.begin(cx, now, id, ticket.clone(), task)
+        });
+        if let Err(refusal) = begun {
+            cx.out.answer(id, Reply::Refused(refusal));
+        }
+        true
+    }
+
+    /// Takes a command on, unless too many are under way.
+    pub(crate) fn begin(
+        &mut self,
+        cx: &mut Context,
+        now: Now,
+        command: CommandId,
+        ticket: TicketName,
+        task: Task,
+    ) -> Result<(), CommandRefusal> {
+        if self.of.len() >= JOBS_MAX {
+            return Err(CommandRefusal::Busy);
+        }
+        self.go_on(cx, now, command, Job { ticket, task, open: Vec::new(), abandoned: false }, None);
+        Ok(())
+    }
+
+    /// Sends the errands of the job's task, with `turn` if that was reserved.
+    fn go_on(
+        &mut self,
+        cx: &mut Context,
+        now: Now,
+        command: CommandId,
+        mut job: Job,
+        turn: Option<RequestId>,
+    ) {
+        for (to, errand) in job.task.errands(cx) {
+            let sent = Sent { id: cx.request_id(), to, errand, asked: 1, at: now.boot, turn };
+            sent.ask(cx, &job.ticket);
+            job.open.push(sent);
+        }
+        self.of.insert(command, job);
+        self.set_timer(cx);
+    }
+
+    /// Whoever gave the command no longer waits. A site finishes what it has begun, and a move that may have stopped the old site
+    /// goes on, unless a later command overrules it.
+    pub(crate) fn abandon(&mut self, command: CommandId) {
+        match self.of.get_mut(&command) {
+            Some(job)
+                if matches!(job.task, Task::Release { .. }) && job.open.iter().any(|e| e.turn.is_some()) =>
+            {
+                job.abandoned = true;
+            }
+            _ => drop(self.of.remove(&command)),
+        }
+    }
+
+    /// This member is retired, and finishes no command.
+    pub(crate) fn refuse_all(&mut self, cx: &mut Context) {
+        for id in core::mem::take(&mut self.of).into_keys() {
+            cx.out.answer(id, Reply::Refused(CommandRefusal::NotVoting));
+        }
+    }
+
+    /// Asks again: a site carries the same errand out once.
+    pub(crate) fn run(&mut self, cx: &mut Context, now: Now) {
+        let pause = cx.asks_again();
+        let mut lost = Vec::new();
+        for job in self.of.values_mut() {
+            // Nobody would expect a ticket to start long after the move has timed out.
+            let is_stale = job.abandoned && matches!(job.task, Task::One(..));
+            for sent in job.open.iter_mut().filter(|sent| now.boot >= sent.at.plus(pause)) {
+                if sent.asked >= ASKED_MAX && (sent.turn.is_none() || is_stale) {
+                    lost.push((sent.to, sent.id));
+                    continue;
+                }
+                (sent.asked, sent.at) = (sent.asked.saturating_add(1), now.boot);
+                sent.ask(cx, &job.ticket);
+            }
+        }
+        for (site, id) in lost {
+            self.fail(cx, now, site, id, CommandRefusal::Unreachable(site));
+        }
+        self.set_timer(cx);
+    }
+
+    fn set_timer(&self, cx: &mut Context) {
+        if let Some(oldest) = self.of.values().flat_map(|job| &job.open).map(|sent| sent.at).min() {
+            cx.timers.set_boot(Timer::Relay, oldest.plus(cx.asks_again()));
+        }
+    }
+
+    /// The site is ready for an errand. If it was before, another errand has come since, and this one may have been done.
+    pub(crate) fn on_turn(
+        &mut self,
+        cx: &mut Context,
+        now: Now,
+        site: MemberId,
+        id: RequestId,
+        turn: RequestId,
+    ) {
+        let Some((command, mut job, place)) = self.take(site, id) else { return };
+        if let Task::Reserve { from, to } = job.task {
+            let task = Task::Release { from, to, turn };
+            return self.go_on(cx, now, command, Job { task, open: Vec::new(), ..job }, None);
+        }
+        let before = job.open[place].turn.replace(turn);
+        if before.is_none() {
+            job.open[place].ask(cx, &job.ticket);
+        }
+        self.of.insert(command, job);
+        if before.is_some_and(|before| before != turn) {
+            self.fail(cx, now, site, id, CommandRefusal::Overruled);
+        }
+    }
+
+    fn fail(&mut self, cx: &mut Context, now: Now, site: MemberId, id: RequestId, why: CommandRefusal) {
+        let follow_up = self.on_entrusted(cx, now, site, id, Reply::Refused(why));
+        debug_assert!(follow_up.is_none(), "only a revoke that every site has confirmed goes on");
+    }
+
+    /// An errand has its result.
+    pub(crate) fn on_entrusted(
+        &mut self,
+        cx: &mut Context,
+        now: Now,
+        site: MemberId,
+        id: RequestId,
+        reply: Reply,
+    ) -> Option<FollowUp> {
+        let (command, mut job, place) = self.take(site, id)?;
+        job.open.remove(place);
+        let mut reserved = None;
+        match (&mut job.task, reply) {
+            (Task::Revoke { stopped, .. }, Reply::Done(Done::Free(free))) => {
+                *stopped = Some(free.token()).max(*stopped);
+            }
+            (Task::Revoke { .. }, Reply::Refused(CommandRefusal::NotHeld | CommandRefusal::ClaimedBy(_))) => {
+            }
+            (Task::Revoke { unconfirmed, .. }, Reply::Refused(why)) => unconfirmed.push((site, why)),
+            (Task::Offer { to, .. }, Reply::Refused(why))
+                if site != *to && why != CommandRefusal::Unreachable(site) => {}
+            (Task::Offer { .. }, Reply::Done(_)) => {}
+            (&mut Task::Release { from, to, turn }, Reply::Done(_)) => {
+                // The new site may not have heard from the old one yet.
+                cx.announce(&Key::Claim(job.ticket.clone(), from));
+                (job.task, reserved) =
+                    (Task::One(to, Errand::Take), Some(turn).filter(|_| !planted!(MoveBeatsRevoke)));
+            }
+            (_, reply) => {
+                cx.out.answer(command, reply);
+                return None;
+            }
+        }
+        match job.task {
+            _ if !job.open.is_empty() => drop(self.of.insert(command, job)),
+            Task::Revoke { caller, stopped, unconfirmed } => {
+                match revoked(cx, &job.ticket, stopped, unconfirmed) {
+                    Some(reply) => cx.out.answer(command, reply),
+                    None => return Some((command, Command::Revoke(job.ticket), caller)),
+                }
+            }
+            Task::Offer { from, to } => {
+                self.go_on(cx, now, command, Job { task: Task::Reserve { from, to }, ..job }, None);
+            }
+            _ => self.go_on(cx, now, command, job, reserved),
+        }
+        None
+    }
+
+    /// Takes out the job that has this errand; gives the errand's place in it, too.
+    fn take(&mut self, to: MemberId, id: RequestId) -> Option<(CommandId, Job, usize)> {
+        let place = |job: &Job| job.open.iter().position(|sent| (sent.id, sent.to) == (id, to));
+        let (command, place) = self.of.iter().find_map(|(command, job)| Some((*command, place(job)?)))?;
+        Some((command, self.of.remove(&command)?, place))
+    }
+}
+
+impl Task {
+    pub(crate) const fn revoke(caller: Caller) -> Self {
+        Self::Revoke { caller, stopped: None, unconfirmed: Vec::new() }
+    }
+
+    fn errands(&self, cx: &Context) -> Vec<(MemberId, Errand)> {
+        let sites = cx.settings.sites();
+        match *self {
+            Self::One(site, errand) => Vec::from([(site, errand)]),
+            Self::Revoke { .. } => sites.map(|site| (site, Errand::GiveUp)).collect(),
+            Self::Offer { from, .. } => {
+                sites.filter(|site| *site != from).map(|site| (site, Errand::Offer)).collect()
+            }
+            Self::Reserve { to, .. } => Vec::from([(to, Errand::Take)]),
+            Self::Release { from, .. } => Vec::from([(from, Errand::GiveUp)]),
+        }
+    }
+}
+
+/// The result of a revoke once every site has answered or was given up on. None yet if a grant from before the ticket was manual
+/// still stands: it would count again as soon as `manual` is removed.
+fn revoked(
+    cx: &Context,
+    ticket: &TicketName,
+    stopped: Option<Token>,
+    mut unconfirmed: Vec<(MemberId, CommandRefusal)>,
+) -> Option<Reply> {
+    if unconfirmed.is_empty() {
+        let granted = cx.intent(ticket).is_some_and(|intent| intent.wanted != Wanted::Revoked);
+        let claims = cx.settings.sites().filter_map(|site| cx.claim(ticket, site));
+        let last = claims.map(|claim| claim.token).max().max(stopped).unwrap_or_default();
+        return (!granted).then_some(Reply::Done(Done::Free(Ownership::released(last))));
+    }
+    let may_hold = |(site, why): &(MemberId, CommandRefusal)| {
+        let leased = cx.ownership(ticket).held().is_some_and(|tenancy| tenancy.site == *site);
+        leased || cx.claim(ticket, *site).is_some_and(|claim| claim.held) || *why == CommandRefusal::Overruled
+    };
+    Some(match unconfirmed.iter().position(may_hold).or(stopped.is_none().then_some(0)) {
+        Some(place) => Reply::Refused(unconfirmed.swap_remove(place).1),
+        None => Reply::Done(Done::Unconfirmed(unconfirmed.into_iter().map(|(site, _)| site).collect())),
+    })
+}
+
+impl Sent {
+    fn ask(&self, cx: &mut Context, ticket: &TicketName) {
+        let Self { id, to, errand, turn, .. } = *self;
+        cx.send(to, Body::Entrust { ticket: ticket.clone(), id, errand, turn });
+    }
+}

@@ -1,0 +1,584 @@
+//! A site and one of its manual tickets: administrators grant and revoke it at the site itself, which asks the other sites first.
+
+use sitegate_mutant::planted;
+use sitegate_types::{Boot, Deadline, Now, Span};
+
+use super::claims;
+use super::state::{ManualStage, Requester};
+use crate::attributes::Occasion;
+use crate::command::{CommandRefusal, Done, Errand, Reply};
+use crate::ids::{MemberId, Nonce, TicketName, Token};
+use crate::key::Key;
+use crate::member::conditions;
+use crate::member::consensus::proposer::Proposer;
+use crate::member::context::Context;
+use crate::member::leases::readiness;
+use crate::member::leases::ticket::{Local, Readiness, State};
+use crate::message::{Body, RequestId};
+use crate::note::{GiveUp, Note};
+use crate::order::{FenceEvent, FenceReason, FenceReport, Order};
+use crate::ownership::Ownership;
+use crate::refusal::Refusal;
+use crate::settings::Twice;
+use crate::timer::Soonest;
+use crate::value::Claim;
+
+/// The fence daemon knows deadlines only: this is none.
+const FOR_GOOD: Span = Span::from_secs(10 * 365 * 86_400);
+
+/// How long after a start that has failed it is tried again.
+const START_AGAIN: Span = Span::from_secs(10);
+
+/// This site while it looks at one manual ticket. What it keeps about that ticket is handed along, and it reaches no other.
+pub(crate) struct ManualSite<'a> {
+    pub(crate) cx: &'a mut Context,
+    pub(crate) proposer: &'a mut Proposer,
+    /// Whether the fence daemon answers: without it nothing is taken, and nothing is known to have stopped.
+    pub(crate) fence_up: bool,
+}
+
+impl ManualSite<'_> {
+    /// Whether this site may hold it as a manual ticket.
+    fn may_hold(&self, ticket: &TicketName) -> bool {
+        self.cx.settings.is_manual(ticket) && self.cx.is_configured(ticket)
+    }
+
+    /// Does whatever is to be done about the ticket now, and says when to look at it next. Idempotent.
+    pub(crate) fn step(&mut self, now: Now, ticket: &TicketName, local: &mut Local) -> Soonest {
+        let mut soonest = Soonest::default();
+        let me = self.cx.me();
+        // A round from before the ticket was manual must not begin a lease after this site has called the ticket free.
+        if self.proposer.round_for(ticket).is_some() && !planted!(RoundOutlivesReload) {
+            self.proposer.end(self.cx, &Key::Ownership(ticket.clone()));
+        }
+        match &local.manual.stage {
+            ManualStage::Idle => self.step_idle(now, ticket, local, &mut soonest),
+            ManualStage::Asking { .. } => self.step_asking(now, ticket, local, &mut soonest),
+            ManualStage::Arming(token) | ManualStage::Held(token) | ManualStage::Restarting(token) => {
+                let token = *token;
+                let other =
+                    self.cx.claimants(ticket).find(|(site, claim)| *site != me && claim.token > token);
+                if !self.may_hold(ticket) {
+                    self.leave(ticket, local, token, GiveUp::Unconfigured);
+                } else if conditions::unmet(self.cx, now, ticket, me, Occasion::Held).is_some() {
+                    self.leave(ticket, local, token, GiveUp::Unmet);
+                } else if let Some((site, _)) = other
+                    && self.cx.settings.granted_twice(ticket) == Some(Twice::Fence)
+                {
+                    self.refuse_callers(local, &CommandRefusal::WentTo(site));
+                    self.cx.note(Note::Relinquishing(ticket.clone(), token, GiveUp::GrantedTwice));
+                    self.fence(ticket, local, token, FenceReason::Lost, false);
+                } else {
+                    if let Some(at) = conditions::ages_at(self.cx, now, ticket, me, Occasion::Held) {
+                        soonest.boot(at);
+                    }
+                    self.reaffirm(ticket, token);
+                    self.start_again(now, ticket, local, &mut soonest);
+                }
+            }
+            ManualStage::Stopping(_) | ManualStage::Fencing(..) => {}
+        }
+        soonest
+    }
+
+    /// Claims the ticket again if this site has outlasted a later holder, or if a claim of a forgotten life has come back.
+    fn reaffirm(&mut self, ticket: &TicketName, token: Token) {
+        let (claim, own) = (Claim { token, held: true }, claims::own_ballot(self.cx, ticket));
+        let claims = self.cx.settings.sites().filter_map(|site| self.cx.claim(ticket, site));
+        let outlasted = claims.filter(|other| !other.held).any(|other| other.token > own.token());
+        if outlasted || self.cx.claim(ticket, self.cx.me()) != Some(&claim) {
+            let ballot = claims::next_ballot(self.cx, ticket, token);
+            claims::publish(self.cx, ticket, ballot, claim);
+        }
+    }
+
+    /// It is ill: it is started again here.
+    pub(crate) fn on_unhealthy(&mut self, now: Now, ticket: &TicketName, local: &mut Local, token: Token) {
+        if local.manual.stage == ManualStage::Held(token) {
+            self.cx.note(Note::Unhealthy(ticket.clone(), token));
+            local.manual.again = Some(now.boot);
+            self.cx.drive_soon(now, ticket);
+        }
+    }
+
+    /// Nobody else takes what does not start here.
+    fn start_again(&mut self, now: Now, ticket: &TicketName, local: &mut Local, soonest: &mut Soonest) {
+        let (ManualStage::Held(token), Some(at)) = (&local.manual.stage, local.manual.again) else { return };
+        if now.boot < at {
+            return soonest.boot(at);
+        }
+        self.cx.note(Note::RestartsHere(ticket.clone(), *token));
+        self.cx.order(Order::Stop(ticket.clone(), *token), None);
+        (local.manual.stage, local.manual.again) = (ManualStage::Restarting(*token), None);
+    }
+
+    /// Takes up what an earlier process of this site held, or has it fenced.
+    fn step_idle(&mut self, now: Now, ticket: &TicketName, local: &mut Local, soonest: &mut Soonest) {
+        if !self.fence_up {
+            return; // it will report
+        }
+        let claim = self.cx.claim(ticket, self.cx.me()).filter(|claim| claim.held).map(|claim| claim.token);
+        let (armed, fencing) = local.report.take().map_or((None, None), |report| {
+            let FenceReport { armed, fencing, .. } = *report;
+            // It may have ended since.
+            let open = |token: &Token| local.receipt < Some(*token);
+            (armed.map(|(token, _)| token).filter(open), fencing.filter(open))
+        });
+        let may_hold = claim.is_some() && self.may_hold(ticket);
+        // The release of a claim may have been lost with the store, before any other member saw it.
+        let again = may_hold && (claims::is_of_this_store(self.cx, ticket) || planted!(LostClaimRevived));
+        if let Some(token) = fencing {
+            self.fence(ticket, local, token, FenceReason::Lost, again);
+        } else if armed.is_some() && armed == claim && may_hold {
+            let token = claim.unwrap_or_default();
+            self.cx.note(Note::Resumed(ticket.clone(), token));
+            self.arm(now, ticket, local, token);
+        } else if let Some(token) = armed.or(claim).filter(|token| local.receipt < Some(*token)) {
+            self.fence(ticket, local, token, FenceReason::Unknown, again);
+        } else if claim.is_some() && !again {
+            self.disclaim(now, ticket);
+        } else if again {
+            // This machine has restarted: meanwhile somebody may have granted it to another site.
+            local.manual.stage = self.asking(now, false);
+            soonest.boot(now.boot);
+        }
+    }
+
+    /// The fence daemon says how the ticket stands there.
+    pub(crate) fn reconcile(&mut self, now: Now, ticket: &TicketName, local: &mut Local) {
+        let report = local.report.take();
+        local.receipt = local.receipt.max(report.as_ref().and_then(|r| r.receipt));
+        let armed = report.as_ref().and_then(|r| r.armed).map(|(token, _)| token);
+        match local.manual.stage {
+            ManualStage::Idle | ManualStage::Asking { .. } => local.report = report,
+            ManualStage::Arming(token) | ManualStage::Held(token)
+                if local.receipt < Some(token) && armed == Some(token) =>
+            {
+                self.arm(now, ticket, local, token);
+            }
+            ManualStage::Arming(token) if local.receipt < Some(token) && armed.is_none() => {
+                self.arm(now, ticket, local, token);
+            }
+            ManualStage::Arming(token) | ManualStage::Held(token) | ManualStage::Restarting(token) => {
+                self.fence_or_go_on(now, ticket, local, token, true);
+            }
+            ManualStage::Stopping(token) => self.fence_or_go_on(now, ticket, local, token, false),
+            ManualStage::Fencing(token, again) => self.fence_or_go_on(now, ticket, local, token, again),
+        }
+    }
+
+    fn fence_or_go_on(
+        &mut self,
+        now: Now,
+        ticket: &TicketName,
+        local: &mut Local,
+        token: Token,
+        again: bool,
+    ) {
+        if local.receipt >= Some(token) {
+            self.on_fenced(now, ticket, local, again);
+        } else {
+            self.fence(ticket, local, token, FenceReason::Unknown, again);
+        }
+    }
+
+    /// What the fence daemon says of a manual ticket.
+    pub(crate) fn on_fence(&mut self, now: Now, ticket: &TicketName, local: &mut Local, event: &FenceEvent) {
+        match (event, &local.manual.stage) {
+            (
+                FenceEvent::Armed(_, token, deadline) | FenceEvent::Ready(_, token, deadline),
+                ManualStage::Arming(arming),
+            ) if token == arming => {
+                let (token, deadline) = (*token, *deadline);
+                self.cx.note(Note::Held(ticket.clone(), token, deadline));
+                if matches!(event, FenceEvent::Armed(..)) {
+                    self.cx.order(Order::Start(ticket.clone(), token), Some(deadline));
+                }
+                local.manual.stage = ManualStage::Held(token);
+                self.answer_callers(local, &Reply::Done(Done::Held(self.cx.me(), token)));
+                // Taken up after a restart: another site may have been given it, and have said so before.
+                self.cx.drive_soon(now, ticket);
+            }
+            (FenceEvent::ArmRefused(_, token), ManualStage::Arming(arming)) if token == arming => {
+                let refusal = CommandRefusal::Unwilling(self.cx.me(), Refusal::NoFence);
+                self.refuse_callers(local, &refusal);
+                self.fence(ticket, local, *token, FenceReason::Unknown, false);
+            }
+            (FenceEvent::Started(_, token, false), ManualStage::Held(held)) if token == held => {
+                self.cx.note(Note::StartFailed(ticket.clone(), *token));
+                local.manual.again = Some(now.boot.plus(START_AGAIN));
+                self.cx.drive_soon(now, ticket);
+            }
+            (FenceEvent::Stopped(_, token, true), ManualStage::Restarting(stopping)) if token == stopping => {
+                self.cx.order(Order::Start(ticket.clone(), *token), None);
+                local.manual.stage = ManualStage::Held(*token);
+            }
+            (FenceEvent::Stopped(_, token, false), ManualStage::Restarting(stopping))
+                if token == stopping =>
+            {
+                self.fence(ticket, local, *token, FenceReason::Unhealthy, true);
+            }
+            (FenceEvent::Stopped(_, token, _), ManualStage::Stopping(stopping)) if token == stopping => {
+                self.fence(ticket, local, *token, FenceReason::Release, false);
+            }
+            (FenceEvent::Receipt(_, token), stage) => {
+                local.receipt = local.receipt.max(Some(*token));
+                let (of, again) = match stage {
+                    ManualStage::Arming(of) | ManualStage::Held(of) | ManualStage::Restarting(of) => {
+                        (*of, true)
+                    }
+                    ManualStage::Stopping(of) => (*of, false),
+                    ManualStage::Fencing(of, again) => (*of, *again),
+                    ManualStage::Idle | ManualStage::Asking { .. } => return,
+                };
+                if of <= *token {
+                    self.cx.note(Note::Fenced(ticket.clone(), of));
+                    self.on_fenced(now, ticket, local, again);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Claims the ticket under a token above all that this site has heard of.
+    fn claim_anew(&mut self, ticket: &TicketName, local: &Local) -> Token {
+        let told = if let ManualStage::Asking { last, .. } = local.manual.stage { last } else { Token(0) };
+        let ballot = claims::next_ballot(self.cx, ticket, told.max(local.receipt.unwrap_or_default()));
+        claims::publish(self.cx, ticket, ballot, Claim { token: ballot.token(), held: true });
+        ballot.token()
+    }
+
+    fn take(&mut self, now: Now, ticket: &TicketName, local: &mut Local) {
+        let token = self.claim_anew(ticket, local);
+        self.cx.note(Note::Taken(ticket.clone(), token));
+        self.arm(now, ticket, local, token);
+    }
+
+    fn arm(&mut self, now: Now, ticket: &TicketName, local: &mut Local, token: Token) {
+        local.manual.again = None;
+        let deadline = Deadline::after(now, FOR_GOOD);
+        self.cx.order(Order::Arm(ticket.clone(), token, deadline), Some(deadline));
+        local.manual.stage = ManualStage::Arming(token);
+    }
+
+    fn leave(&mut self, ticket: &TicketName, local: &mut Local, token: Token, why: GiveUp) {
+        self.cx.note(Note::Relinquishing(ticket.clone(), token, why));
+        self.cx.order(Order::Stop(ticket.clone(), token), None);
+        local.manual.stage = ManualStage::Stopping(token);
+    }
+
+    fn fence(&mut self, ticket: &TicketName, local: &mut Local, token: Token, why: FenceReason, again: bool) {
+        self.cx.order(Order::Fence(ticket.clone(), token, why), None);
+        local.manual.stage = ManualStage::Fencing(token, again);
+    }
+
+    /// Nothing runs any more.
+    fn on_fenced(&mut self, now: Now, ticket: &TicketName, local: &mut Local, again: bool) {
+        local.manual.stage = ManualStage::Idle;
+        if !again {
+            self.disclaim(now, ticket);
+            let last = self.cx.claim(ticket, self.cx.me()).map_or(Token(0), |claim| claim.token);
+            self.answer_callers(local, &Reply::Done(Done::Free(Ownership::released(last))));
+        }
+        self.cx.drive_soon(now, ticket);
+    }
+
+    /// Says that this site does not hold it any more.
+    fn disclaim(&mut self, now: Now, ticket: &TicketName) {
+        let me = self.cx.me();
+        if let Some(claim) = self.cx.claim(ticket, me).copied().filter(|claim| claim.held) {
+            let ballot = claims::next_ballot(self.cx, ticket, claim.token);
+            claims::publish(self.cx, ticket, ballot, Claim { held: false, ..claim });
+            self.cx.drive_soon(now, ticket);
+        }
+    }
+
+    fn refuse_callers(&mut self, local: &mut Local, refusal: &CommandRefusal) {
+        self.answer_callers(local, &Reply::Refused(refusal.clone()));
+    }
+
+    fn answer_caller(&mut self, local: &mut Local, (to, nonce, id): Requester, reply: Reply) {
+        local.manual.answered = Some((to, id, reply.clone()).into());
+        self.cx.reply(to, nonce, Body::Entrusted { id, reply });
+    }
+
+    fn answer_callers(&mut self, local: &mut Local, reply: &Reply) {
+        for caller in core::mem::take(&mut local.manual.callers) {
+            self.answer_caller(local, caller, reply.clone());
+        }
+    }
+
+    // Commands, and the question whether another site holds the ticket.
+
+    /// An administrator wants something of this site. The same errand may come again.
+    pub(crate) fn on_entrust(
+        &mut self,
+        now: Now,
+        ticket: &TicketName,
+        local: &mut Local,
+        caller: Requester,
+        errand: Errand,
+        turn: Option<RequestId>,
+    ) {
+        let (from, nonce, id) = caller;
+        if let Some((_, _, reply)) =
+            local.manual.answered.as_deref().filter(|(to, of, _)| (*to, *of) == (from, id))
+        {
+            let reply = reply.clone();
+            return self.cx.reply(from, nonce, Body::Entrusted { id, reply });
+        }
+        if local.manual.callers.contains(&caller) {
+            return;
+        }
+        let current = *local.manual.turn.get_or_insert_with(|| self.cx.request_id());
+        if turn != Some(current) && !planted!(LateErrandDone) {
+            return self.cx.reply(from, nonce, Body::Turn { id, turn: current });
+        }
+        local.manual.turn = None;
+        match errand {
+            Errand::Offer => {
+                let refusal = self.refusal(now, ticket, local);
+                self.answer_caller(local, caller, refusal.map_or(Reply::Done(Done::Wish), Reply::Refused));
+            }
+            Errand::Take => self.grant(now, ticket, local, caller, false),
+            Errand::TakeUnasked => self.grant(now, ticket, local, caller, true),
+            Errand::GiveUp => self.revoke(now, ticket, local, caller),
+        }
+    }
+
+    /// Takes the ticket, after the others have been asked, or without.
+    fn grant(&mut self, now: Now, ticket: &TicketName, local: &mut Local, caller: Requester, unasked: bool) {
+        let me = self.cx.me();
+        let refusal = self.refusal(now, ticket, local);
+        let holder = || self.cx.claimants(ticket).find(|(site, _)| *site != me).map(|(site, _)| site);
+        let elsewhere = || holder().filter(|_| !unasked).map(CommandRefusal::ClaimedBy);
+        if let Some(refusal) = refusal.or_else(elsewhere) {
+            return self.answer_caller(local, caller, Reply::Refused(refusal));
+        }
+        let manual = &mut local.manual;
+        match manual.stage {
+            ManualStage::Held(token) | ManualStage::Restarting(token) => {
+                self.answer_caller(local, caller, Reply::Done(Done::Held(me, token)));
+            }
+            ManualStage::Stopping(_) | ManualStage::Fencing(..) => {
+                self.answer_caller(local, caller, Reply::Refused(CommandRefusal::Busy));
+            }
+            ManualStage::Arming(_) => manual.callers.push(caller),
+            ManualStage::Idle | ManualStage::Asking { .. } => {
+                manual.callers.push(caller);
+                let unasked = unasked || planted!(OthersNotAsked);
+                if unasked || manual.stage == ManualStage::Idle {
+                    manual.stage = self.asking(now, unasked);
+                }
+                self.cx.drive_soon(now, ticket);
+            }
+        }
+    }
+
+    /// Why this site would not take it.
+    fn refusal(&self, now: Now, ticket: &TicketName, local: &Local) -> Option<CommandRefusal> {
+        let me = self.cx.me();
+        if let Some(why) = self.cx.refusal(ticket, local, self.fence_up) {
+            return Some(CommandRefusal::Unwilling(me, why));
+        }
+        if local.state != State::Idle {
+            return Some(CommandRefusal::Busy); // it is given up as a ticket of another kind
+        }
+        let (prerequisite, found) = conditions::unmet(self.cx, now, ticket, me, Occasion::Granted)?;
+        Some(CommandRefusal::Unmet(me, prerequisite.clone(), found.cloned()))
+    }
+
+    /// Gives the ticket up.
+    fn revoke(&mut self, now: Now, ticket: &TicketName, local: &mut Local, caller: Requester) {
+        let me = self.cx.me();
+        match local.manual.stage {
+            ManualStage::Arming(token) | ManualStage::Held(token) | ManualStage::Restarting(token) => {
+                self.refuse_callers(local, &CommandRefusal::Overruled);
+                self.leave(ticket, local, token, GiveUp::Revoked);
+            }
+            ManualStage::Fencing(token, _) => local.manual.stage = ManualStage::Fencing(token, false),
+            ManualStage::Stopping(_) => {}
+            ManualStage::Idle | ManualStage::Asking { .. } => {
+                self.refuse_callers(local, &CommandRefusal::Overruled);
+                local.manual.stage = ManualStage::Idle;
+                let holder = self.cx.claimants(ticket).find(|(site, _)| *site != me).map(|(site, _)| site);
+                let reply = match self.cx.claim(ticket, me).filter(|claim| claim.held) {
+                    // Lost with this machine, and not taken up again so far.
+                    Some(claim) if self.fence_up && self.is_idle(local) => {
+                        Reply::Done(Done::Free(Ownership::released(claim.token)))
+                    }
+                    Some(_) => Reply::Refused(CommandRefusal::Unwilling(me, Refusal::NoFence)),
+                    // Something may run here all the same: a lease from before the ticket was manual, or what a lost disk held.
+                    None if !self.fence_up => Reply::Refused(CommandRefusal::Unwilling(me, Refusal::NoFence)),
+                    None if !self.is_idle(local) => Reply::Refused(CommandRefusal::Busy),
+                    None => Reply::Refused(holder.map_or(CommandRefusal::NotHeld, CommandRefusal::ClaimedBy)),
+                };
+                if matches!(reply, Reply::Done(_)) {
+                    self.disclaim(now, ticket);
+                }
+                return self.answer_caller(local, caller, reply);
+            }
+        }
+        local.manual.callers.push(caller);
+    }
+
+    /// Whether nothing of the ticket runs here: its fence daemon has said so, and nothing has begun since.
+    fn is_idle(&self, local: &Local) -> bool {
+        local.report.is_none() && local.state == State::Idle && local.manual.stage == ManualStage::Idle
+    }
+
+    fn asking(&mut self, now: Now, unasked: bool) -> ManualStage {
+        let me = self.cx.me();
+        let open = self.cx.settings.sites().filter(|site| !unasked && *site != me).collect();
+        let (id, since) = (self.cx.request_id(), now.boot);
+        ManualStage::Asking { id, unasked, open, last: Token(0), since, asked: Boot(0), tentative: false }
+    }
+
+    /// Claims the ticket and asks again. The claim goes with the question, so no site can later treat the ticket as a free, leased one.
+    fn announce_claim(&mut self, now: Now, ticket: &TicketName, local: &mut Local) {
+        self.claim_anew(ticket, local);
+        local.manual.stage = self.asking(now, false);
+        if let ManualStage::Asking { tentative, .. } = &mut local.manual.stage {
+            *tentative = true;
+        }
+    }
+
+    /// Refuses the callers and stops asking.
+    fn stop_asking(&mut self, now: Now, ticket: &TicketName, local: &mut Local, why: &CommandRefusal) {
+        self.refuse_callers(local, why);
+        if let ManualStage::Asking { tentative: true, .. } = core::mem::take(&mut local.manual.stage) {
+            self.disclaim(now, ticket);
+        }
+    }
+
+    fn step_asking(&mut self, now: Now, ticket: &TicketName, local: &mut Local, soonest: &mut Soonest) {
+        let ManualStage::Asking { id, open, since, asked, .. } = &mut local.manual.stage else { return };
+        let pause = self.cx.asks_again();
+        let Some(&first) = open.first() else {
+            return self.take_if_ready(now, ticket, local, soonest);
+        };
+        if asked.0 > 0 && now.boot < asked.plus(pause) {
+            return soonest.boot(asked.plus(pause));
+        }
+        // A site that takes up its own again asks for as long as it takes: nobody waits for that.
+        if !local.manual.callers.is_empty() && now.boot >= since.plus(pause.times(2)) {
+            self.stop_asking(now, ticket, local, &CommandRefusal::Unanswered(first));
+            return soonest.boot(now.boot.plus(pause));
+        }
+        *asked = now.boot;
+        if claims::is_claimed_here(self.cx, ticket) {
+            self.cx.announce(&Key::Claim(ticket.clone(), self.cx.me()));
+        }
+        let body = Body::Settle { ticket: ticket.clone(), id: *id };
+        open.iter().for_each(|site| self.cx.send(*site, body.clone()));
+        soonest.boot(now.boot.plus(pause));
+    }
+
+    fn take_if_ready(&mut self, now: Now, ticket: &TicketName, local: &mut Local, soonest: &mut Soonest) {
+        let me = self.cx.me();
+        let other = self.cx.claimants(ticket).find(|(site, _)| *site != me).map(|(site, _)| site);
+        let asks = matches!(local.manual.stage, ManualStage::Asking { unasked: false, .. });
+        if let Some(other) = other.filter(|_| asks) {
+            // It was granted there meanwhile, by somebody who did not ask.
+            self.stop_asking(now, ticket, local, &CommandRefusal::ClaimedBy(other));
+            if claims::is_claimed_here(self.cx, ticket) {
+                local.manual.stage = self.asking(now, false);
+            }
+            return soonest.boot(now.boot.plus(self.cx.asks_again()));
+        }
+        if !self.cx.lets_acquire(me) && !claims::is_claimed_here(self.cx, ticket) {
+            self.stop_asking(now, ticket, local, &CommandRefusal::Unwilling(me, Refusal::Standby));
+        } else if !readiness::is_ready(self.cx, now, ticket, local, soonest) {
+            if matches!(local.readiness, Readiness::Failed(_)) && !local.manual.callers.is_empty() {
+                self.stop_asking(now, ticket, local, &CommandRefusal::Unwilling(me, Refusal::CheckFailed));
+            }
+        } else if asks && !claims::is_claimed_here(self.cx, ticket) && !planted!(ClaimNotAnnounced) {
+            self.announce_claim(now, ticket, local);
+            soonest.boot(now.boot);
+        } else {
+            local.readiness = Readiness::Unknown;
+            self.take(now, ticket, local);
+        }
+    }
+
+    /// Another site would take the ticket, and asks whether this one holds it. Of two that ask each other the one with the lower number
+    /// goes on.
+    pub(crate) fn on_question(
+        &mut self,
+        from: MemberId,
+        nonce: Nonce,
+        ticket: &TicketName,
+        local: &mut Local,
+        id: RequestId,
+    ) {
+        let me = self.cx.me();
+        let yields = matches!(local.manual.stage, ManualStage::Asking { .. })
+            && !claims::is_claimed_here(self.cx, ticket)
+            && from < me;
+        if yields {
+            self.refuse_callers(local, &CommandRefusal::WentTo(from));
+            local.manual.stage = ManualStage::Idle;
+        }
+        let last = self.cx.claim(ticket, me).map_or(Token(0), |claim| claim.token);
+        if !self.fence_up && !claims::is_claimed_here(self.cx, ticket) {
+            return; // whether anything of it runs here is not known
+        }
+        let is_free = self.is_idle(local) && !claims::is_claimed_here(self.cx, ticket);
+        let ownership = if is_free {
+            Ownership::released(last)
+        } else {
+            Ownership::Held(Claim { token: last, held: true }.tenancy(me))
+        };
+        self.cx.reply(from, nonce, Body::Settled { ticket: ticket.clone(), id, ownership, intent: None });
+    }
+
+    /// Another site has said whether it holds the ticket. It `is_leased` there if that site answered with an intent.
+    #[expect(clippy::too_many_arguments, reason = "they are the message")]
+    pub(crate) fn on_reply(
+        &mut self,
+        now: Now,
+        from: MemberId,
+        ticket: &TicketName,
+        local: &mut Local,
+        request: RequestId,
+        ownership: &Ownership,
+        is_leased: bool,
+    ) -> bool {
+        let claim = self.cx.claim(ticket, self.cx.me()).filter(|claim| claim.held).map(|claim| claim.token);
+        let ManualStage::Asking { id, open, last, tentative, .. } = &mut local.manual.stage else {
+            return false;
+        };
+        if *id != request && !planted!(LateAnswerTaken) {
+            return false;
+        }
+        *last = ownership.token().max(*last);
+        match ownership.held().map(|tenancy| tenancy.token) {
+            // The ticket was forced away from this site and revoked since. Its data may be stale: only a new grant starts it here.
+            None if claim.is_some()
+                && local.manual.callers.is_empty()
+                && ownership.token() > claims::own_ballot(self.cx, ticket).token()
+                && !planted!(SupersededClaimResumed) =>
+            {
+                local.manual.stage = ManualStage::Idle;
+                self.disclaim(now, ticket);
+            }
+            // A majority may have revoked the ticket since this site was told to take it.
+            None if is_leased && !planted!(TakenBesideMajority) => {
+                self.stop_asking(now, ticket, local, &CommandRefusal::NotManual);
+                self.disclaim(now, ticket);
+            }
+            None => {
+                open.remove(&from);
+            }
+            // Both have held it at once, and this site later: the other gives it up, or people say which.
+            Some(theirs) if claim > Some(theirs) && !*tentative => return true,
+            Some(_) => {
+                self.refuse_callers(local, &CommandRefusal::ClaimedBy(from));
+                local.manual.stage = ManualStage::Idle;
+                self.disclaim(now, ticket);
+            }
+        }
+        self.cx.drive_soon(now, ticket);
+        true
+    }
+}

@@ -1,0 +1,247 @@
+//! A member that may have forgotten looks for witnesses before it votes (docs/dev/protocol.md, "Recovery").
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+
+use sitegate_mutant::planted;
+use sitegate_types::{Guard, Now};
+
+use super::witnesses::Recovery;
+use crate::durable::{Duty, Record};
+use crate::ids::{Incarnation, Lsn, MemberId, Nonce};
+use crate::key::Key;
+use crate::member::consensus::acceptor::Acceptor;
+use crate::member::context::Context;
+use crate::member::standing::Standing;
+use crate::membership::MembershipPhase;
+use crate::message::{Body, RECOVER_PAGE, Sureness};
+use crate::note::Note;
+use crate::quorum::witnesses;
+use crate::register::Register;
+use crate::timer::{Soonest, Timer};
+use crate::value::Value;
+
+pub(crate) fn begin(cx: &mut Context, now: Now) {
+    if cx.memory.own().duty == Duty::None {
+        cx.write_own(|own| own.duty = Duty::Look);
+    }
+    cx.standing = Standing::Recovering(Recovery::new(now));
+    cx.note(Note::Recovering);
+    cx.timers.set_boot(Timer::Standing, now.boot);
+}
+
+/// Asks everybody who has not told everything for certain; trusts the disk when nobody answers for too long.
+/// True if the member may vote from here on.
+#[must_use]
+pub(crate) fn ask(cx: &mut Context, acceptor: &mut Acceptor, now: Now) -> bool {
+    let wait = cx.settings.timing.recovery_wait.max(cx.longest_guard());
+    let Standing::Recovering(recovery) = &mut cx.standing else { return false };
+    recovery.forget_outlived(&cx.peers);
+    let sure = recovery.sure();
+    let questions = recovery.questions(cx.settings.others());
+    let waited = now.certainly_past(recovery.since, wait);
+    if waited && cx.settings.trust_disk && cx.memory.own().duty == Duty::Look {
+        let needed = witnesses(cx.settings.n());
+        let narrow = |count: usize| u8::try_from(count).unwrap_or(u8::MAX);
+        cx.note(Note::TrustsDisk { answered: narrow(sure), needed: narrow(needed) });
+        return finish(cx, acceptor, now);
+    }
+    for (id, after) in questions {
+        cx.send(id, Body::RecoverAsk { after });
+    }
+    // A page on its way is given the time of a few round trips before it is asked for again.
+    cx.timers.set_boot(Timer::Standing, now.boot.plus(cx.settings.timing.retry().times(2)));
+    // A sole voter has nobody to wait for.
+    cx.settings.n() == 1 && try_finish(cx, acceptor, now)
+}
+
+/// True if the member may vote from here on.
+#[must_use]
+pub(crate) fn try_finish(cx: &mut Context, acceptor: &mut Acceptor, now: Now) -> bool {
+    let Standing::Recovering(recovery) = &cx.standing else { return false };
+    let told = recovery.ended(&cx.peers);
+    let sets = voter_sets(cx, recovery);
+    if sets.iter().all(|voters| has_witnesses(cx, voters, &told)) {
+        let sure = |voters: &BTreeSet<MemberId>| {
+            voters.iter().filter(|id| told.get(id) == Some(&Sureness::Sure)).count()
+        };
+        if sets.iter().all(|voters| sure(voters) >= witnesses(voters.len())) && !planted!(PurgedValueRevived)
+        {
+            for key in purged_since(cx, recovery) {
+                cx.write(Record::Purge(key.clone()));
+                acceptor.forget(cx, &key);
+            }
+        }
+        cx.note(Note::Recovered);
+        cx.is_recovered = true;
+        return finish(cx, acceptor, now);
+    }
+    false
+}
+
+/// Adopts the most that anybody knows, and contradicts nothing that this member may have said.
+/// True if the member may vote from here on.
+#[must_use]
+fn finish(cx: &mut Context, acceptor: &mut Acceptor, now: Now) -> bool {
+    let Standing::Recovering(recovery) = core::mem::replace(&mut cx.standing, Standing::Quarantined) else {
+        return false;
+    };
+    let mut registers = cx.memory.durable().registers.clone();
+    registers.values_mut().for_each(Register::doubt);
+    for (key, witness) in recovery.registers() {
+        registers.or_default(key.clone()).recover(witness);
+    }
+    for (key, mut register) in registers {
+        let own = register.clone();
+        register.recover(&own);
+        acceptor.register_changed(cx, &key, register, Some(now));
+    }
+    if cx.memory.own().duty == Duty::Settle && !planted!(SettlingSkipped) {
+        cx.standing = Standing::Settling { since: now };
+        return finish_settling(cx, now, now);
+    }
+    cx.write_own(|own| own.duty = Duty::None);
+    true
+}
+
+/// True if the member may vote from here on.
+#[must_use]
+pub(crate) fn finish_settling(cx: &mut Context, now: Now, since: Now) -> bool {
+    let guard = Guard::after(since, cx.longest_guard());
+    if guard.is_over(now) {
+        cx.write_own(|own| own.duty = Duty::None);
+        return true;
+    }
+    settle_until(cx, now, guard);
+    false
+}
+
+/// Others remember more of this member than it does itself: it writes that down and starts again.
+pub(crate) fn on_rolled_back(cx: &mut Context, incarnation: Incarnation, lsn: Lsn) {
+    if cx.is_over() {
+        return;
+    }
+    let recovers = match cx.standing {
+        Standing::Recovering(_) => cx.memory.own().duty != Duty::Look,
+        // It will, as soon as it has heard of the formation.
+        Standing::Bootstrapping(_) => cx.memory.own().duty == Duty::Recover,
+        _ => false,
+    };
+    let recovered = cx.is_recovered && !planted!(RecoversTwice);
+    if (recovers || recovered) && incarnation < cx.life.incarnation {
+        // Witnesses have told it of its earlier lives, or will, as it does not trust its disk: the sender only counts more
+        // commits of it.
+        return cx.write_own(|own| {
+            own.lsn_base = own.lsn_base.max(lsn.0);
+            if own.duty == Duty::Doubt {
+                own.duty = Duty::Recover;
+            }
+        });
+    }
+    restart(cx, incarnation, lsn, Duty::Recover);
+}
+
+/// This machine may have been put back in time.
+pub(crate) fn on_suspicion(cx: &mut Context) {
+    let older = cx.memory.own().duty == Duty::Recover;
+    // It goes on counting its commits from where it is: should that be too few, others say so.
+    let duty = if older { Duty::Recover } else { Duty::Doubt };
+    restart(cx, cx.life.incarnation, Lsn(0), duty);
+}
+
+/// Each set of voters in whose majorities this member may have voted last: today's, those before an unsettled change, and
+/// those of a next epoch that it may have entered and forgotten.
+fn voter_sets(cx: &Context, recovery: &Recovery) -> Vec<BTreeSet<MemberId>> {
+    let mut sets = Vec::from([cx.settings.voters().collect()]);
+    if let Some(MembershipPhase::CarryingOver { before }) =
+        cx.settings.membership.as_ref().map(|all| &all.phase)
+    {
+        sets.extend((!planted!(WitnessesOfNewVotersOnly)).then(|| before.clone()));
+    }
+    let registers = recovery.register(&Key::Identities).chain(cx.memory.register(&Key::Identities));
+    let proposed = registers.filter_map(Register::accepted).map(|accepted| &accepted.value);
+    let next = proposed.filter(|value| cx.is_next_epoch(value) && !planted!(NextVotersOverlooked));
+    sets.extend(next.filter_map(Value::membership).map(|membership| membership.voters()));
+    sets
+}
+
+/// The registers of which this member's disk has an old value, and no witness any: they were purged, or nothing was ever chosen.
+fn purged_since(cx: &Context, recovery: &Recovery) -> Vec<Key> {
+    let Some(membership) = cx.settings.membership.as_ref().filter(|all| !all.purged.is_empty()) else {
+        return Vec::new();
+    };
+    let is_gone = |(key, register): &(&Key, &Register)| {
+        // Only its site votes on a claim.
+        matches!(key, Key::Ownership(_) | Key::Intent(_) | Key::Attributes(..))
+            && register.accepted().is_some_and(|ours| ours.ballot.round() <= membership.floor)
+            && recovery.register(key).all(|theirs| theirs.accepted().is_none())
+    };
+    cx.memory.durable().registers.iter().filter(is_gone).map(|(key, _)| key.clone()).collect()
+}
+
+/// Whether every majority of `voters` has a member among those that have `told` all, and has its newest disk.
+fn has_witnesses(cx: &Context, voters: &BTreeSet<MemberId>, told: &BTreeMap<MemberId, Sureness>) -> bool {
+    let needed = witnesses(voters.len());
+    let others = || voters.iter().filter(|id| **id != cx.me()).map(|id| told.get(id).copied());
+    let sure = others().filter(|end| *end == Some(Sureness::Sure)).count();
+    let newest =
+        others().flatten().filter(|end| *end != Sureness::Amnesic || planted!(AmnesicCounted)).count();
+    let own = voters.contains(&cx.me()) && has_newest_disk(cx);
+    // Everybody has been asked, and whatever majority there was has somebody among those with their newest disks.
+    let all_disks = others().all(|end| end.is_some()) && newest + usize::from(own) >= needed;
+    all_disks || sure + usize::from(planted!(RecoveryFromFewer)) >= needed
+}
+
+/// Starts again, above `incarnation`, and with `duty`.
+fn restart(cx: &mut Context, incarnation: Incarnation, lsn: Lsn, duty: Duty) {
+    cx.write_own(|own| {
+        own.incarnation = own.incarnation.max(incarnation);
+        own.lsn_base = own.lsn_base.max(lsn.0);
+        if own.duty != Duty::Settle {
+            own.duty = duty;
+        }
+    });
+    cx.note(Note::RolledBack);
+    cx.start_again();
+}
+
+/// The asker's life is written down with this step, before the answer leaves.
+pub(crate) fn on_ask(cx: &mut Context, from: MemberId, nonce: Nonce, after: Option<Key>) {
+    let sureness = match cx.votes() || planted!(UnsureWitness) {
+        true => Sureness::Sure,
+        false if has_newest_disk(cx) && has_asked_all(cx) => Sureness::Unsure,
+        false => Sureness::Amnesic,
+    };
+    if cx.memory.own().formation.is_none() || cx.standing == Standing::Quarantined {
+        return;
+    }
+    let all = &cx.memory.durable().registers;
+    let later = all.first(RECOVER_PAGE + 1, |key, _| Some(key) > after.as_ref());
+    let mut registers: Vec<(Key, Register)> =
+        later.map(|(key, register)| (key.clone(), register.clone())).collect();
+    // A configuration may fill a packet by itself.
+    let text = registers.iter().position(|(key, _)| matches!(key, Key::Configuration(_)));
+    let length = text.map_or(RECOVER_PAGE, |place| place.clamp(1, RECOVER_PAGE));
+    let last = registers.len() <= length;
+    registers.truncate(length);
+    cx.reply(from, nonce, Body::RecoverPage { after, registers, last, sureness });
+}
+
+/// Whether everybody else had the opportunity to say that they know more of this member than its disk does.
+fn has_asked_all(cx: &Context) -> bool {
+    let Standing::Recovering(recovery) = &cx.standing else { return false };
+    let told = recovery.ended(&cx.peers);
+    cx.settings.voters().all(|voter| voter == cx.me() || told.contains_key(&voter))
+}
+
+/// Whether its disk is its newest, as far as anybody has told it.
+fn has_newest_disk(cx: &Context) -> bool {
+    matches!(cx.memory.own().duty, Duty::None | Duty::Look | Duty::Doubt)
+}
+
+/// Looks at the standing again when `guard` may be over.
+fn settle_until(cx: &mut Context, now: Now, guard: Guard) {
+    let mut soonest = Soonest::default();
+    soonest.guard(guard, now);
+    cx.timers.set(Timer::Standing, soonest.timeouts);
+}
