@@ -21,25 +21,20 @@
 
 extern crate alloc;
 
-mod change;
 mod cohort;
 mod deadman;
 mod fence;
-mod fencing;
 mod lease;
-mod recover;
-mod requests;
 mod resource;
-mod sharing;
 mod step;
 #[cfg(test)]
 mod tests;
 mod view;
 
-pub use change::InUse;
 pub use cohort::NotExtended;
 pub use deadman::{Deadman, RETRY_PAUSE_NS};
 pub use lease::{Barred, Changes, Lease, Leases, may_exec};
-pub use resource::Schedule;
+pub use resource::{InUse, Schedule};
+pub use sitegate_types::{Phase, State};
 pub use step::{Acts, Order, Record, RunId, Save, Saved, Step, Unsaved};
-pub use view::{Phase, State, View};
+pub use view::View;

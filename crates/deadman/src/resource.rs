@@ -6,7 +6,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use sitegate_mutant::planted;
-use sitegate_types::{Activity, CohortId, Deadline, Incarnation, Name, Receipt, Span, Token};
+use sitegate_types::{Activity, CohortId, Deadline, Incarnation, Name, Receipt, Refusal, Span, Token};
 
 use crate::fence::Fence;
 use crate::step::RunId;
@@ -90,4 +90,38 @@ pub(crate) fn in_force(deadline: Deadline) -> Deadline {
         return Deadline { boot: deadline.boot.plus(LATE), raw: deadline.raw.plus(LATE) };
     }
     deadline
+}
+
+/// A tenure or a fence keeps a resource as it is, for now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct InUse;
+
+impl Armed {
+    /// Gives it a deadline of its own, and what it went by before.
+    pub(crate) fn set(
+        &mut self,
+        token: Token,
+        deadline: Deadline,
+        incarnation: Incarnation,
+    ) -> Result<Term, Refusal> {
+        speaks_for(self.token, self.incarnation, token, incarnation)?;
+        self.incarnation = incarnation;
+        Ok(core::mem::replace(&mut self.term, Term::Own(deadline)))
+    }
+}
+
+/// Whether a client's incarnation may speak for what is armed.
+pub(crate) fn speaks_for(
+    armed: Token,
+    newest: Incarnation,
+    token: Token,
+    incarnation: Incarnation,
+) -> Result<(), Refusal> {
+    if token != armed {
+        return Err(Refusal::ArmedOtherwise { armed });
+    }
+    if incarnation < newest {
+        return Err(Refusal::OlderIncarnation { newest });
+    }
+    Ok(())
 }

@@ -1,36 +1,34 @@
 //! The fence daemon around its deadman: requests on their way in, and on their way out records, leases, programs, and answers.
 
+mod action;
+mod asker;
+mod publication;
+#[cfg(test)]
+mod tests;
+mod waiting;
+
+pub use self::action::{End, Extended, FenceAction, FenceReply};
+pub use self::asker::{Asker, ClientId};
+pub use self::waiting::WAITING_MAX;
+
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use sitegate_deadman::{Deadman, InUse, Order, RunId, Saved, Schedule, State, Step, Unsaved, View};
+use sitegate_deadman::{Deadman, InUse, Order, Phase, RunId, Saved, Schedule, State, Step, Unsaved, View};
 use sitegate_mutant::planted;
-use sitegate_types::{Deadline, Name, Notice, Now, Receipt, Refusal};
+use sitegate_types::{
+    Deadline, Extension, Incarnation, Name, Notice, Now, Reason, Receipt, Refusal, Token, Whose,
+};
 
-mod action;
-mod asker;
-mod publication;
-mod requests;
-mod settled;
-#[cfg(test)]
-mod tests;
-mod waiting;
-
-use publication::{Held, Publication};
-use waiting::{Awaited, Waiting};
-
-use action::no_receipt;
-pub use asker::{Asker, ClientId};
-use settled::is_settled;
-
-pub use action::{End, Extended, FenceAction, FenceReply};
-pub use waiting::WAITING_MAX;
+use self::action::no_receipt;
+use self::publication::{Held, Publication};
+use self::waiting::{Awaited, Waiting};
 
 /// Room for actions that is kept: what happens to all tickets at once happens seldom.
-const DEEDS_KEPT: usize = 64;
+const ACTIONS_KEPT: usize = 64;
 
 /// A fence daemon without its machine.
 ///
@@ -38,7 +36,7 @@ const DEEDS_KEPT: usize = 64;
 ///
 /// - What happens is told by the methods that take it, with both clocks read after it has.
 /// - After each of them, or after several of one turn, [`FencePump::next`] gives out what is to be done, until nothing is left.
-/// - Deeds are begun in their order and none is waited for, neither here nor by whoever carries them out.
+/// - Actions are begun in their order and none is waited for, neither here nor by whoever carries them out.
 /// - When [`FencePump::next_timeout`] has passed on either clock, [`FencePump::tick`] is called.
 ///
 /// # What waits for what
@@ -55,7 +53,7 @@ pub struct FencePump<A> {
     deadman: Deadman,
     waiting: Waiting<A>,
     /// Answers that rest on the leases of the next step.
-    unsaid: Vec<(A, FenceReply)>,
+    unsent: Vec<(A, FenceReply)>,
     publication: Publication<A>,
     /// Why nothing can be written any more, if so.
     store_failed: Option<String>,
@@ -71,7 +69,7 @@ impl<A: Asker> FencePump<A> {
         Self {
             deadman,
             waiting: Waiting::new(),
-            unsaid: Vec::new(),
+            unsent: Vec::new(),
             publication: Publication::new(),
             store_failed: None,
             unproven: BTreeMap::new(),
@@ -86,9 +84,9 @@ impl<A: Asker> FencePump<A> {
             if let Some(action) = self.actions.pop_front() {
                 return Some(action);
             }
-            self.actions.shrink_to(DEEDS_KEPT);
+            self.actions.shrink_to(ACTIONS_KEPT);
             let step = self.deadman.take();
-            if !step.is_empty() || !self.unsaid.is_empty() {
+            if !step.is_empty() || !self.unsent.is_empty() {
                 self.take_in(step);
             } else if let Some(changes) = self.publication.begin() {
                 self.actions.push_back(FenceAction::Publish(changes));
@@ -154,7 +152,7 @@ impl<A: Asker> FencePump<A> {
     /// A client has gone: it is told nothing more. What it has asked for goes on.
     pub fn gone(&mut self, client: ClientId) {
         self.waiting.forget(client);
-        self.unsaid.retain(|(asker, _)| asker.client() != client);
+        self.unsent.retain(|(asker, _)| asker.client() != client);
         self.publication.forget(client);
     }
 
@@ -276,7 +274,7 @@ impl<A: Asker> FencePump<A> {
         if !acts.extended.is_empty() {
             self.publication.hold_news(Held::TellExtended(acts.extended));
         }
-        for (asker, answer) in core::mem::take(&mut self.unsaid) {
+        for (asker, answer) in core::mem::take(&mut self.unsent) {
             self.publication.hold(Held::Reply(asker, answer));
         }
     }
@@ -346,6 +344,138 @@ impl<A: Asker> FencePump<A> {
     fn fail_all(&mut self, awaited: Awaited, answer: &FenceReply) {
         for asker in self.waiting.take_all(awaited) {
             self.reply(asker, answer.clone());
+        }
+    }
+
+    // Requests of clients.
+
+    /// Arms a resource, or sets its deadline again.
+    pub fn arm(
+        &mut self,
+        now: Now,
+        asker: A,
+        resource: Name,
+        token: Token,
+        deadline: Deadline,
+        incarnation: Incarnation,
+    ) {
+        let result = match &self.store_failed {
+            Some(cause) => Err(Refusal::StoreFailed { cause: cause.clone() }),
+            None if !self.waiting.has_room(asker.client()) => return self.turn_away(asker),
+            None => self.deadman.arm(now, &resource, token, deadline, incarnation),
+        };
+        self.wait(asker, resource, Awaited::Arm, token, result);
+    }
+
+    /// What is being armed has no `start`: it counts as started once it is armed.
+    pub fn skip_start(&mut self, resource: &Name) {
+        self.deadman.skip_start(resource);
+    }
+
+    /// Sets deadlines of armed resources.
+    pub fn extend(&mut self, now: Now, asker: A, incarnation: Incarnation, set: &[Extension]) {
+        if !self.waiting.has_room(asker.client()) {
+            return self.turn_away(asker);
+        }
+        let mut extended = Extended::default();
+        for Extension { deadline, whose } in set {
+            match whose {
+                Whose::Each(resources) => {
+                    let refused = resources.iter().filter_map(|(name, token)| {
+                        let refusal = self.deadman.extend(now, name, *token, *deadline, incarnation).err()?;
+                        Some((name.clone(), *token, refusal))
+                    });
+                    extended.refused.extend(refused);
+                }
+                Whose::Together(resources) => {
+                    let (id, refused) = self.deadman.extend_together(now, resources, *deadline, incarnation);
+                    extended.cohorts.push(id);
+                    extended.refused.extend(refused);
+                }
+                Whose::Cohort(id) => {
+                    if self.deadman.extend_cohort(now, *id, *deadline, incarnation).is_err() {
+                        extended.unknown.push(*id);
+                    }
+                }
+            }
+        }
+        self.waiting.count(asker.client());
+        self.unsent.push((asker, FenceReply::Extended(extended)));
+    }
+
+    /// Runs `start`.
+    pub fn start(&mut self, now: Now, asker: A, resource: Name, token: Token) {
+        if !self.waiting.has_room(asker.client()) {
+            return self.turn_away(asker);
+        }
+        let result = self.deadman.start(now, &resource, token);
+        self.wait(asker, resource, Awaited::Start, token, result);
+    }
+
+    /// Runs `stop`.
+    pub fn stop(&mut self, now: Now, asker: A, resource: Name, token: Token) {
+        if !self.waiting.has_room(asker.client()) {
+            return self.turn_away(asker);
+        }
+        let result = self.deadman.stop(now, &resource, token);
+        self.wait(asker, resource, Awaited::Stop, token, result);
+    }
+
+    /// Fences everything of a resource with a token up to this one.
+    pub fn fence(&mut self, now: Now, asker: A, resource: Name, token: Token, reason: Reason) {
+        if !self.waiting.has_room(asker.client()) {
+            return self.turn_away(asker);
+        }
+        let result = self.deadman.fence(now, &resource, token, reason);
+        let receipted = self.deadman.view(&resource).is_some_and(|view| {
+            let covers =
+                |receipt: &Receipt| token <= receipt.token && !is_fencing(&view.state, receipt.token);
+            view.receipt.is_some_and(covers)
+        });
+        match (&self.store_failed, result) {
+            (Some(why), Ok(())) if !receipted => {
+                let answer = no_receipt(why);
+                self.actions.push_back(FenceAction::Reply(asker, answer));
+            }
+            (_, result) => self.wait(asker, resource, Awaited::Fence, token, result),
+        }
+    }
+
+    /// Lets a request wait for its notice, unless it was refused.
+    fn wait(
+        &mut self,
+        asker: A,
+        resource: Name,
+        awaited: Awaited,
+        token: Token,
+        result: Result<(), Refusal>,
+    ) {
+        match result {
+            Ok(()) => self.waiting.add(asker, resource, awaited, token),
+            Err(refusal) => self.actions.push_back(FenceAction::Reply(asker, FenceReply::Refused(refusal))),
+        }
+    }
+
+    fn turn_away(&mut self, asker: A) {
+        let why =
+            format!("{WAITING_MAX} requests of this client are waiting for an answer: read the answers");
+        self.actions.push_back(FenceAction::Reply(asker, FenceReply::Failed(why)));
+    }
+}
+
+/// Whether this very token is being fenced: what ran once more has no receipt for now.
+fn is_fencing(state: &State, token: Token) -> bool {
+    matches!(state, State::Fencing { token: fencing, .. } if *fencing == token)
+}
+
+/// Whether a resource is neither on its way to being armed nor to being fenced in the time that others leave for that. Where the disk `writes`
+/// nothing any more, no receipt comes.
+const fn is_settled(state: &State, writes: bool) -> bool {
+    match state {
+        State::Unarmed | State::Armed { .. } => true,
+        State::Arming { .. } => false,
+        State::Fencing { rounds, phase, .. } => {
+            *rounds > 0 || matches!(phase, Phase::Paused) || (matches!(phase, Phase::Recording) && !writes)
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A site's desk: the protocol's orders on their way to the fence daemon, and what comes back.
+//! The protocol's orders on their way to the fence daemon, and what comes back.
 
 use alloc::collections::VecDeque;
 use alloc::string::String;
@@ -68,7 +68,7 @@ pub enum Notice {
     Failing(TicketName, Token, u64),
 }
 
-/// A site's desk.
+/// A site between its protocol and its fence daemon, without I/O.
 ///
 /// # Contract
 ///
@@ -90,7 +90,7 @@ pub struct SitePump {
 }
 
 impl SitePump {
-    /// A desk that wants to be connected.
+    /// A pump that wants to be connected.
     #[must_use]
     pub fn new() -> Self {
         let mut pump = Self::default();

@@ -9,16 +9,16 @@ pub(crate) mod backing;
 pub(crate) mod ballots;
 mod changes;
 mod claims;
+mod events;
 mod holds;
 mod looks;
-mod member;
-mod members;
 mod places;
 mod progress;
 mod renewals;
 mod reports;
 mod shown;
 mod standing;
+mod voters;
 mod wishes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,10 +30,10 @@ use crate::clock::{Clocks, Time};
 use crate::plan::Plan;
 
 use ballots::{Choices, Proposals};
-use members::Memberships;
 use places::Places;
 use renewals::Renewals;
 use standing::Standings;
+use voters::Memberships;
 use wishes::Wishes;
 
 /// What the observer has seen.

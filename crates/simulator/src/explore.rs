@@ -6,22 +6,20 @@
 //! happen is gone through: [`World::explore`] ends when nothing is left, or at the first violation, with what led to it.
 
 mod case;
-mod choice;
 #[cfg(test)]
 mod crosscheck;
 pub mod deadman;
-mod fencing;
 mod judge;
 mod machine;
 mod planted;
 mod react;
 mod root;
+mod rules;
 mod scene;
 mod search;
 mod shared;
 mod site;
 mod space;
-mod step;
 mod tell;
 mod verdict;
 mod world;

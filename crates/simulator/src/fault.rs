@@ -4,8 +4,8 @@ mod administrator;
 mod disks;
 mod seat;
 
+mod inject;
 mod site;
-mod strike;
 
 use crate::clock::Time;
 use crate::plan::Theme;

@@ -11,9 +11,9 @@ use sitegate_sans_io::FencePump;
 use sitegate_sans_io::site::Line;
 use sitegate_types::{Incarnation, Name};
 
-use crate::asked::{Asked, Request};
 use crate::clock::Time;
 use crate::fault::Slow;
+use crate::fence_request::{Asked, Request};
 
 /// What belongs to fencing on one machine.
 #[derive(Default)]
@@ -21,7 +21,7 @@ pub(crate) struct FenceHost {
     pub(crate) pump: Option<FencePump<Asked>>,
     pub(crate) generation: u64,
     pub(crate) wake: Option<Time>,
-    /// Its end of the line to the member's desk.
+    /// Its end of the line to the member's site pump.
     pub(crate) line: FencedEnd,
     /// Its process is stopped until then.
     pub(crate) frozen_until: Time,
@@ -63,7 +63,7 @@ impl FenceHost {
     }
 }
 
-/// The fence daemon's end of its line to the member's desk.
+/// The fence daemon's end of its line to the member's site pump.
 #[derive(Default)]
 pub(crate) struct FencedEnd {
     /// The member's process and its connection.

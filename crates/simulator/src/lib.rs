@@ -6,18 +6,18 @@
 //! which faults stop and progress must follow. Every violation names its invariant (docs/dev/protocol.md, "Invariants")
 //! and the one command that replays the run.
 
-mod asked;
 mod checks;
 mod clock;
+mod cloned_disk;
 pub mod cost;
 mod coverage;
 mod drive;
 pub mod explore;
 mod fault;
+mod fence_link;
+mod fence_request;
 mod fenced;
 pub mod forecast;
-mod ghost;
-mod line;
 mod machine;
 mod maintenance;
 #[cfg(sitegate_mutants)]

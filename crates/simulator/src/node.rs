@@ -98,7 +98,7 @@ impl Disk {
 pub(crate) struct Process {
     pub(crate) pump: MemberPump,
     /// What its orders go through.
-    pub(crate) desk: SitePump,
+    pub(crate) site_pump: SitePump,
     /// A commit that is under way.
     pub(crate) committing: Option<Turn>,
     /// What has arrived and was not read, as the process is stopped or its queues are full.
@@ -108,8 +108,8 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    pub(crate) fn new(pump: MemberPump, desk: SitePump) -> Self {
-        Self { pump, desk, committing: None, inbox: VecDeque::new(), frozen_until: 0, wake: None }
+    pub(crate) fn new(pump: MemberPump, site_pump: SitePump) -> Self {
+        Self { pump, site_pump, committing: None, inbox: VecDeque::new(), frozen_until: 0, wake: None }
     }
 
     pub(crate) const fn member(&self) -> &Member {
@@ -139,7 +139,7 @@ impl Process {
 }
 
 /// An old machine whose name another has taken.
-pub(crate) struct Ghost {
+pub(crate) struct OldMachine {
     pub(crate) node: usize,
     pub(crate) generation: u64,
     pub(crate) process: Process,

@@ -8,8 +8,8 @@ use sitegate_sans_io::member::{Handled, MemberAction, Next};
 use sitegate_sans_io::site::Line;
 use sitegate_sans_io::{MemberPump, SitePump};
 
-use crate::asked::Message;
 use crate::clock::{MS, SECOND, Time};
+use crate::fence_request::Message;
 use crate::node::Process;
 use crate::world::{Happening, World};
 
@@ -29,13 +29,13 @@ impl World {
         let start = Start { nonce, seed, lsn: Lsn(node.disk.lsn), proven };
         let now = node.clocks.now(self.time);
         let (pump, first) = MemberPump::start(settings, node.disk.durable.clone(), start, now);
-        let desk = if node.is_site() { SitePump::new() } else { SitePump::default() };
-        node.process = Some(Process::new(pump, desk));
+        let site_pump = if node.is_site() { SitePump::new() } else { SitePump::default() };
+        node.process = Some(Process::new(pump, site_pump));
         self.trace(i, || format!("member starts, proven {proven}"));
         self.checks_member_started(i);
         self.handled(i, now, first);
         self.work(i);
-        self.work_desk(i);
+        self.work_site_pump(i);
     }
 
     /// A number for a process that no other has.
@@ -233,10 +233,10 @@ impl World {
             self.checks_order(i, order);
         }
         if let Some(process) = &mut self.nodes[i].process {
-            effects.orders.into_iter().for_each(|order| process.desk.order(order));
-            effects.checks.into_iter().for_each(|(ticket, check)| process.desk.check(ticket, check));
+            effects.orders.into_iter().for_each(|order| process.site_pump.order(order));
+            effects.checks.into_iter().for_each(|(ticket, check)| process.site_pump.check(ticket, check));
         }
-        self.work_desk(i);
+        self.work_site_pump(i);
         for (id, reply) in effects.replies {
             self.trace(i, || format!("reply {id:?} {reply:?}"));
             if self.noted.is_some() {

@@ -5,8 +5,8 @@ mod administrators;
 mod cohorts;
 mod configuration;
 mod departure;
-mod desk;
 mod epochs;
+mod fence_link;
 mod guards;
 mod leases;
 mod listings;
@@ -33,10 +33,10 @@ use sitegate_protocol::{
 use sitegate_sans_io::fence::ClientId;
 use sitegate_types::Reason;
 
-use crate::asked::{Asked, Request};
 use crate::checks::Shown;
 use crate::clock::{MS, SECOND, Time};
 use crate::fault::Slow;
+use crate::fence_request::{Asked, Request};
 use crate::node::Process;
 use crate::plan::{MemberPlan, Plan};
 use crate::script::{LYON, PARIS, Stage, TIEBREAK, db, member, plan, without_check};

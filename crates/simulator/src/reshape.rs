@@ -115,7 +115,7 @@ impl World {
             |id: &MemberId| *id != self.nodes[i].id && membership.status(*id) == Some(MemberStatus::Joining);
         let Some(id) = membership.named(&machine_name(i)).filter(joins) else { return };
         self.power_off(i);
-        self.ghost.take_if(|ghost| ghost.node == i);
+        self.old_machine.take_if(|old_machine| old_machine.node == i);
         self.drop_frames_to(i);
         self.plan.settings.members.remove(&self.nodes[i].id);
         self.plan.settings.members.insert(id, self.nodes[i].role);

@@ -6,14 +6,14 @@ use std::collections::BinaryHeap;
 use sitegate_protocol::{Event, Frame, Identity, Note};
 use sitegate_sans_io::site::Line;
 
-use crate::asked::Message;
 use crate::checks::Checks;
 use crate::clock::Time;
 use crate::coverage::Coverage;
 use crate::fault::{Fault, Sequel, Slow};
+use crate::fence_request::Message;
 use crate::fenced::{FenceHost, Fencing};
 use crate::network::Network;
-use crate::node::{Disk, Edits, Ghost, Node};
+use crate::node::{Disk, Edits, Node, OldMachine};
 use crate::plan::Plan;
 use crate::rng::Rng;
 use crate::story::Story;
@@ -32,13 +32,13 @@ pub(crate) enum Happening {
         generation: u64,
         event: Event,
     },
-    /// A desk calls the fence daemon.
+    /// A site pump calls the fence daemon.
     Connect {
         node: usize,
         generation: u64,
         line: Line,
     },
-    /// A desk hears something.
+    /// A site pump hears something.
     Line {
         node: usize,
         generation: u64,
@@ -72,7 +72,7 @@ pub(crate) enum Happening {
         at: Time,
     },
     /// Whoever cloned a machine switches the old one off.
-    Exorcise,
+    EndOldMachine,
     Fenced {
         node: usize,
         generation: u64,
@@ -109,7 +109,7 @@ impl Happening {
             | Self::Thaw { node, generation } => Some((*node, Some(*generation))),
             Self::Boot { .. }
             | Self::Resume { .. }
-            | Self::Exorcise
+            | Self::EndOldMachine
             | Self::Fault(_)
             | Self::Command
             | Self::Sequel(_)
@@ -149,7 +149,7 @@ pub(crate) struct World {
     /// A machine without power that nobody switches on again.
     pub(crate) dead: Option<usize>,
     /// An old machine whose disk was cloned, and that goes on under the same name.
-    pub(crate) ghost: Option<Ghost>,
+    pub(crate) old_machine: Option<OldMachine>,
     pub(crate) print: bool,
     pub(crate) story: Option<Story>,
     /// Every note with its time and node, if somebody counts.
@@ -208,7 +208,7 @@ impl World {
             coverage: Coverage::default(),
             calm: false,
             dead: None,
-            ghost: None,
+            old_machine: None,
             print,
             story: None,
             noted: None,
@@ -277,7 +277,7 @@ impl World {
         if until > self.time {
             return self.schedule(until, happening);
         }
-        if generation.is_some_and(|generation| self.is_ghost(node, generation)) {
+        if generation.is_some_and(|generation| self.is_old_machine(node, generation)) {
             return self.haunt(happening);
         }
         self.happen_here(happening);
@@ -307,7 +307,7 @@ impl World {
             Happening::StartFenced { node } => self.start_fenced(node),
             Happening::Boot { node } => self.boot(node),
             Happening::Resume { node, at } => self.resume(node, at),
-            Happening::Exorcise => self.ghost = None,
+            Happening::EndOldMachine => self.old_machine = None,
             Happening::Fenced { node, generation, fencing } => self.on_fencing(node, generation, fencing),
             Happening::FenceDisk { node, generation } => self.fence_written(node, generation),
             Happening::Fault(fault) => self.strike(fault),

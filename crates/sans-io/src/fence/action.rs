@@ -10,7 +10,7 @@ use sitegate_types::{CohortId, Deadline, Name, Notice, Proof, Receipt, Refusal, 
 /// Something that the pump wants done, in this order.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum FenceAction<A> {
-    /// Have the first blow fall at these deadlines, or at once where there is none any more.
+    /// Kill the control groups at these deadlines, or at once where there is none any more.
     Aim(Changes),
     /// Write records, in this order, however long that takes. Answer: [`FencePump::written`](crate::FencePump::written).
     Write(Vec<Save>),

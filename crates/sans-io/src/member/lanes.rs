@@ -8,7 +8,7 @@ use sitegate_protocol::Event;
 pub const FRAMES_MAX: usize = 64;
 /// Requests that wait: commands, and what belongs to them.
 pub const REQUESTS_MAX: usize = 64;
-/// Events of the site that wait. More than that stay with the desk, which knows what becomes outdated.
+/// Events of the site that wait. More than that stay with the site pump, which knows what becomes outdated.
 pub const SITE_EVENTS_MAX: usize = 256;
 
 /// A kind of event.

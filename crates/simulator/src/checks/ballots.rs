@@ -10,7 +10,7 @@ use sitegate_protocol::{
     Ballot, Durable, Epoch, Key, Record, Register, Table, Takeover, TicketName, Token, Value,
 };
 
-use super::members::{Machines, Voters};
+use super::voters::{Machines, Voters};
 use crate::clock::Time;
 
 /// Everything that was ever proposed.

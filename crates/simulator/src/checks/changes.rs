@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use sitegate_protocol::{Command, Done, Key, MemberChange, MemberStatus, Membership, Register};
 
-use super::members::{Machines, Voters};
+use super::voters::{Machines, Voters};
 use crate::node::machine_name;
 use crate::world::World;
 

@@ -10,8 +10,8 @@ use sitegate_sans_io::fence::FenceReply;
 use sitegate_types::Name;
 
 use super::Hold;
-use crate::asked::Request;
 use crate::clock::Time;
+use crate::fence_request::Request;
 use crate::world::World;
 
 impl World {

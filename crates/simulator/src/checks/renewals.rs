@@ -1,13 +1,13 @@
 //! What every site sent to renew its leases and what it was answered, as the observer saw it: what deadlines are judged by.
 
 mod acks;
-mod answers;
+mod bases;
 
 use std::collections::VecDeque;
 
 use sitegate_protocol::{Ballot, Deadline, Header, Nonce, Now, Span, Token};
 
-use answers::{Answers, Support};
+use bases::{Bases, Support};
 
 /// Sendings of one process that are remembered, of each proposal by its ticket: more than a member itself answers for.
 const SENDINGS_MAX: usize = 128;
@@ -28,7 +28,7 @@ struct Site {
     /// By ticket.
     attempts: Vec<VecDeque<Attempt>>,
     /// By acceptor.
-    answers: Vec<Answers>,
+    answers: Vec<Bases>,
     /// What it told acceptors to forgo, by ticket.
     forgone: Vec<VecDeque<Ballot>>,
     /// By ticket; of this process or an earlier one.
@@ -67,7 +67,7 @@ impl Renewals {
             heartbeats: VecDeque::new(),
             list_asks: VecDeque::new(),
             attempts: vec![VecDeque::new(); tickets],
-            answers: vec![Answers::new(tickets); n],
+            answers: vec![Bases::new(tickets); n],
             forgone: vec![VecDeque::new(); tickets],
             leases: vec![None; tickets],
         };
@@ -105,7 +105,7 @@ impl Site {
         self.list_asks.clear();
         self.attempts.iter_mut().for_each(VecDeque::clear);
         self.forgone.iter_mut().for_each(VecDeque::clear);
-        self.answers.fill(Answers::new(self.leases.len()));
+        self.answers.fill(Bases::new(self.leases.len()));
     }
 
     /// When it sent, first of all with this number, what `header` answers.

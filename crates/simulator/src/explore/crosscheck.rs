@@ -3,9 +3,9 @@
 
 use stateright::{Checker, Model, Property};
 
-use super::choice::{Choice, Rules};
 use super::planted::planted;
 use super::root::root;
+use super::rules::{Choice, Rules};
 use super::scene::Scene;
 use super::search::{STATES_MAX, Space};
 use super::world::World;

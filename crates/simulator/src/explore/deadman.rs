@@ -4,11 +4,10 @@
 //! Ticks are seconds, since the deadman itself rests for seconds between two rounds of a plan. Within a tick everything that can
 //! happen does so in every order.
 
-mod choice;
 mod judge;
+mod rules;
 mod scene;
 mod space;
-mod step;
 mod verdict;
 mod world;
 mod worlds;

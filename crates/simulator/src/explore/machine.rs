@@ -9,7 +9,7 @@ use super::search::Broken;
 use super::shared::Shared;
 use super::site::Site;
 use super::world::World;
-use crate::asked::Message;
+use crate::fence_request::Message;
 use crate::node::Disk;
 
 /// A machine and all that is on it.
@@ -32,8 +32,8 @@ pub(crate) struct Machine {
 pub(crate) struct Process {
     pub(crate) pump: MemberPump,
     /// What its orders go through.
-    pub(super) desk: SitePump,
-    /// What the fence daemon has said and the desk has not read.
+    pub(super) site_pump: SitePump,
+    /// What the fence daemon has said and the site pump has not read.
     pub(super) mail: Vec<Message>,
     /// A turn whose commit is under way, and its votes; its proposals have left.
     pub(super) committing: Option<(Turn, Vec<Vote>)>,
@@ -96,12 +96,12 @@ pub(crate) enum How {
 #[derive(Debug)]
 pub(crate) struct Reaction {
     pub(crate) machine: Shared<Machine>,
-    pub(crate) did: Deeds,
+    pub(crate) did: Outputs,
 }
 
 /// What a machine did at one input.
 #[derive(Debug, Default)]
-pub(crate) struct Deeds {
+pub(crate) struct Outputs {
     pub(crate) frames: Vec<(usize, Shared<Frame>)>,
     /// For each turn whether it wrote, and whether it had effects.
     pub(crate) turns: Vec<(bool, bool)>,
@@ -119,7 +119,7 @@ pub(crate) struct Deeds {
 impl Reaction {
     /// It has come to nothing but this.
     pub(super) fn broken(machine: Shared<Machine>, broken: Broken) -> Self {
-        Self { machine, did: Deeds { broken: Some(broken), ..Deeds::default() } }
+        Self { machine, did: Outputs { broken: Some(broken), ..Outputs::default() } }
     }
 }
 

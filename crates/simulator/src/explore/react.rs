@@ -1,20 +1,29 @@
 //! What a machine does at one input: the pumps that the daemons run, with everything else around them.
 
-use sitegate_protocol::{
-    Caller, CommandId, Effects, Event, Frame, Lsn, MemberId, Misbehaved, Nonce, Now, Record, Register,
-    Settings, Start, Step, Turn, ValidFrame,
-};
-use sitegate_sans_io::member::{MemberAction, Next};
-use sitegate_sans_io::{MemberPump, SitePump};
+use std::collections::BTreeMap;
 
-use super::machine::{Deeds, Hitch, How, Input, Machine, Process, Reaction, Vote};
+use sitegate_deadman::{Deadman, Order, RunId, Save, may_exec};
+use sitegate_protocol::{
+    Caller, CheckResult, CommandId, Effects, Event, Frame, Lsn, MemberId, Misbehaved, Nonce, Now, Record,
+    Register, Settings, Start, Step, Turn, ValidFrame,
+};
+use sitegate_sans_io::fence::{End, FenceAction};
+use sitegate_sans_io::member::{MemberAction, Next};
+use sitegate_sans_io::{FencePump, MemberPump, SitePump, site as site_pump};
+
+use super::machine::{Hitch, How, Input, Machine, Outputs, Process, Reaction, Vote};
 use super::shared::Shared;
+use super::site::{Hold, Site};
 use super::world::{Planted, World, id};
 use crate::checks::backing::is_backed;
+use crate::fence_request::{Asked, Message, Request, answered, ask, notice_of};
+use crate::programs::proof;
+use crate::script::db;
 
 /// Events of one member in one tick; more than happen, unless members change. Each tick ends with as many, so that how many there were does not
 /// tell states apart that are the same otherwise.
 const EVENTS_OF_A_TICK: u64 = 64;
+
 /// Whatever a member says to itself without an end is a bug.
 const TURNS_MAX: u8 = 32;
 
@@ -28,7 +37,7 @@ pub(super) struct Reacting<'a> {
     /// Whether a kill that begins is over at once; otherwise it takes all the time that it may.
     pub(super) swift: bool,
     pub(super) machine: Machine,
-    pub(super) did: Deeds,
+    pub(super) did: Outputs,
 }
 
 impl<'a> Reacting<'a> {
@@ -40,7 +49,7 @@ impl<'a> Reacting<'a> {
         hitch: Option<Hitch>,
         swift: bool,
     ) -> Self {
-        Self { world, i, tick, now: world.now(i, tick), hitch, swift, machine, did: Deeds::default() }
+        Self { world, i, tick, now: world.now(i, tick), hitch, swift, machine, did: Outputs::default() }
     }
 
     pub(super) fn run(mut self, input: &Input) -> Reaction {
@@ -75,7 +84,7 @@ impl<'a> Reacting<'a> {
         Reaction { machine: Shared::new(self.machine), did: self.did }
     }
 
-    pub(super) fn break_rule(&mut self, number: &'static str, what: String) {
+    fn break_rule(&mut self, number: &'static str, what: String) {
         self.did.broken.get_or_insert((number, what));
     }
 
@@ -112,14 +121,14 @@ impl<'a> Reacting<'a> {
         let (mut pump, first) = MemberPump::start(settings, machine.disk.durable.clone(), start, self.now);
         let votes = votes_of(first.step()).collect();
         pump.add(first, self.now);
-        let desk = if machine.site.is_some() { SitePump::new() } else { SitePump::default() };
+        let site_pump = if machine.site.is_some() { SitePump::new() } else { SitePump::default() };
         let (mail, committing, handled, since) = (Vec::new(), None, 1, self.tick);
-        machine.process = Some(Process { pump, desk, mail, committing, votes, handled, since });
+        machine.process = Some(Process { pump, site_pump, mail, committing, votes, handled, since });
         self.work();
-        self.work_desk();
+        self.work_site_pump();
     }
 
-    pub(super) fn kill(&mut self) {
+    fn kill(&mut self) {
         self.machine.process = None;
         if let Some(site) = &mut self.machine.site {
             site.hang_up();
@@ -150,14 +159,14 @@ impl<'a> Reacting<'a> {
         }
     }
 
-    pub(super) fn offer(&mut self, event: Event) {
+    fn offer(&mut self, event: Event) {
         let Some(process) = &mut self.machine.process else { return };
         let refused = process.pump.offer(event);
         assert!(refused.is_ok(), "less happens in a tick than there is room for");
     }
 
     /// Lets the pump work off what there is to do.
-    pub(super) fn work(&mut self) {
+    fn work(&mut self) {
         loop {
             assert!(self.did.turns.len() < usize::from(TURNS_MAX), "a member goes on and on");
             self.read_mail();
@@ -253,9 +262,9 @@ impl<'a> Reacting<'a> {
             self.machine.process = None;
         }
         let Some(process) = &mut self.machine.process else { return };
-        orders.into_iter().for_each(|order| process.desk.order(order));
-        checks.into_iter().for_each(|(ticket, check)| process.desk.check(ticket, check));
-        self.work_desk();
+        orders.into_iter().for_each(|order| process.site_pump.order(order));
+        checks.into_iter().for_each(|(ticket, check)| process.site_pump.check(ticket, check));
+        self.work_site_pump();
     }
 
     /// Frames leave: whatever they say is on the disk.
@@ -274,6 +283,197 @@ impl<'a> Reacting<'a> {
     fn send(&mut self, frames: Vec<(MemberId, Frame)>) {
         let frames = frames.into_iter();
         self.did.frames.extend(frames.map(|(to, frame)| (usize::from(to.get()) - 1, Shared::new(frame))));
+    }
+
+    // The fence daemon of a site: its disk, its runtime directory, and what runs under it.
+
+    fn start_fenced(&mut self) {
+        let (now, schedule) = (self.now, self.world.schedule());
+        let Some(site) = self.machine.site.as_mut().filter(|site| site.pump.is_none()) else { return };
+        let schedules = BTreeMap::from([(db(), schedule)]);
+        let deadman = Deadman::recover(now, 1, schedules, site.records.clone(), &site.leases);
+        site.pump = Some(FencePump::new(deadman));
+        self.carry_out_fencing();
+    }
+
+    /// The fence daemon dies and is started again at once. What it was about to kill, it kills anew.
+    fn restart_fenced(&mut self) {
+        let Some(site) = &mut self.machine.site else { return };
+        site.pump = None;
+        site.kill = None;
+        if let Some(process) = &mut self.machine.process {
+            process.mail = vec![Message::Unlinked];
+        }
+        self.start_fenced();
+    }
+
+    /// Does what the site pump wants done; the line between the two daemons takes no time.
+    fn work_site_pump(&mut self) {
+        while let Some(process) = &mut self.machine.process
+            && let Some(action) = process.site_pump.next()
+        {
+            match action {
+                site_pump::SiteAction::Tell(event) => self.offer(event),
+                site_pump::SiteAction::Connect(line) => {
+                    let reports = self.machine.site.as_ref().map(Site::reports).unwrap_or_default();
+                    process.site_pump.linked(line, reports);
+                }
+                site_pump::SiteAction::Ask(_, order) => self.ask(Request::Order(order)),
+                site_pump::SiteAction::Renew(_, renewals) => self.ask(Request::Renew(renewals)),
+                // The check before acquiring always passes, at once.
+                site_pump::SiteAction::Check(ticket, check) => {
+                    process.site_pump.checked(ticket, check, CheckResult::Passed);
+                }
+                site_pump::SiteAction::Watch(..)
+                | site_pump::SiteAction::Unwatch(..)
+                | site_pump::SiteAction::Complain(..) => {}
+            }
+        }
+    }
+
+    /// The site pump reads what the fence daemon has said.
+    fn read_mail(&mut self) {
+        while let Some(process) = &mut self.machine.process
+            && !process.mail.is_empty()
+        {
+            let line = process.site_pump.line();
+            match process.mail.remove(0) {
+                Message::Answer(order, answer) => process.site_pump.answered(line, order, answer),
+                Message::Renewed(renewals, answer) => process.site_pump.renewed(line, renewals, answer),
+                Message::Notice(notice) => process.site_pump.notice(line, notice),
+                Message::Unlinked => drop(process.site_pump.unlinked(line)),
+                Message::Linked(_) | Message::Replanned | Message::Checked(..) | Message::Ill(..) => {}
+            }
+            self.work_site_pump();
+        }
+    }
+
+    /// Time has passed: kills have to be over, deadlines may have passed.
+    fn dawn(&mut self) {
+        let Some(site) = &self.machine.site else { return };
+        if let Some((run, _)) = site.kill.filter(|(_, last)| *last <= self.tick) {
+            self.killed(run);
+        }
+        let now = self.now;
+        if let Some(pump) = self.pump() {
+            pump.tick(now);
+        }
+        self.carry_out_fencing();
+    }
+
+    fn pump(&mut self) -> Option<&mut FencePump<Asked>> {
+        self.machine.site.as_mut().and_then(|site| site.pump.as_mut())
+    }
+
+    fn ask(&mut self, request: Request) {
+        let (now, incarnation) = (self.now, self.machine.disk.durable.own.incarnation);
+        let Some(pump) = self.pump() else { return };
+        ask(pump, now, request, incarnation);
+        self.carry_out_fencing();
+    }
+
+    /// Does what the fence daemon wants done, until it wants nothing. Its disk is quick, and so is its runtime directory.
+    fn carry_out_fencing(&mut self) {
+        while let Some(action) = self.pump().and_then(FencePump::next) {
+            match action {
+                // Blows fall when a kill does.
+                FenceAction::Aim(_) | FenceAction::Cancel(_) | FenceAction::TellExtended(_) => {}
+                FenceAction::Write(saves) => self.write(saves),
+                FenceAction::Publish(changes) => {
+                    let Some(site) = &mut self.machine.site else { return };
+                    changes.apply(&mut site.leases);
+                    self.pump().into_iter().for_each(|pump| pump.published(Ok(())));
+                    self.follow_lease();
+                }
+                FenceAction::WithdrawAll => self.pump().into_iter().for_each(|pump| pump.withdrawn(Ok(()))),
+                FenceAction::Begin(order) => self.begin(&order),
+                FenceAction::Reply(asked, answer) => self.post(answered(asked.request, answer)),
+                FenceAction::Tell(notice) => {
+                    if let Some(notice) = notice_of(notice) {
+                        self.post(Message::Notice(notice));
+                    }
+                }
+            }
+        }
+        self.follow_lease();
+    }
+
+    fn write(&mut self, saves: Vec<Save>) {
+        let now = self.now;
+        let Some(site) = &mut self.machine.site else { return };
+        let written = saves.iter().map(|save| (save.resource().clone(), save.record().clone()));
+        site.records.extend(written);
+        let Ok(saved) = Save::write_all::<()>(saves, |_| Ok(())) else { return };
+        if let Some(pump) = self.pump() {
+            pump.written(now, Ok(saved));
+        }
+        self.follow_lease();
+    }
+
+    fn post(&mut self, message: Message) {
+        if let Some(process) = &mut self.machine.process {
+            process.mail.push(message);
+        }
+    }
+
+    /// What the fence daemon goes by, for the judge.
+    fn follow_lease(&mut self) {
+        let Some(site) = &mut self.machine.site else { return };
+        if let Some(lease) = site.leases.get(&db()) {
+            let (token, deadline) = (lease.token, lease.deadline);
+            site.hold = Some(Hold { token, deadline, over: false });
+        }
+        let receipt = site.receipt();
+        if receipt.is_some() && site.running.is_some() && receipt >= site.running {
+            let what = format!("a receipt for {receipt:?} while {:?} runs", site.running);
+            return self.break_rule("I2", what);
+        }
+        if let Some(hold) = &mut site.hold {
+            hold.over |= receipt >= Some(hold.token);
+        }
+    }
+
+    fn begin(&mut self, order: &Order) {
+        let (now, name) = (self.now, db());
+        let Some(site) = &mut self.machine.site else { return };
+        match *order {
+            Order::Kill { run, .. } => {
+                self.did.kills = true;
+                site.kill = Some((run, self.tick + self.world.kill_ticks(self.i)));
+                if self.swift {
+                    self.killed(run);
+                }
+            }
+            Order::Start { run, token, .. } => {
+                // As in the process that is about to exec: only if the lease is published and lies ahead.
+                let allowed = may_exec(&site.leases, &name, token, now).is_ok();
+                if allowed {
+                    site.running = Some(token);
+                    self.did.started.push(token);
+                }
+                let result = if allowed { Ok(()) } else { Err("lease withdrawn".to_owned()) };
+                self.ended(run, End::Start(result));
+            }
+            Order::Stop { run, .. } => {
+                site.running = None;
+                self.ended(run, End::Stop(Ok(())));
+            }
+            Order::Level { .. } | Order::Cancel { .. } => {}
+        }
+    }
+
+    fn killed(&mut self, run: RunId) {
+        let Some(site) = &mut self.machine.site else { return };
+        site.kill = None;
+        site.running = None;
+        self.ended(run, End::Kill(Ok(proof("killed"))));
+    }
+
+    fn ended(&mut self, run: RunId, end: End) {
+        let now = self.now;
+        if let Some(pump) = self.pump() {
+            pump.ended(now, &db(), run, end);
+        }
     }
 }
 

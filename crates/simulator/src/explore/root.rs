@@ -2,9 +2,9 @@
 
 use sitegate_protocol::Command;
 
-use super::choice::Rules;
 use super::judge::Judge;
 use super::machine::{Input, Machine};
+use super::rules::Rules;
 use super::scene::{At, Scene};
 use super::shared::Shared;
 use super::world::{Begin, Budget, Change, Planted, id};

@@ -7,7 +7,7 @@ use sitegate_protocol::{Deadline, FenceReport, Now, Token};
 use sitegate_sans_io::FencePump;
 use sitegate_types::Name;
 
-use crate::asked::{Asked, DESK};
+use crate::fence_request::{Asked, SITE_PUMP};
 use crate::fenced::reports;
 use crate::script::db;
 
@@ -44,7 +44,7 @@ impl Site {
     /// The member's process has ended: nobody is answered any more.
     pub(super) fn hang_up(&mut self) {
         if let Some(pump) = &mut self.pump {
-            pump.gone(DESK);
+            pump.gone(SITE_PUMP);
         }
     }
 

@@ -2,8 +2,8 @@
 
 use sitegate_protocol::Token;
 
-use super::choice::{Choice, Rules};
 use super::root::root;
+use super::rules::{Choice, Rules};
 use super::scene::Scene;
 use super::search::{Broken, Outcome, Space, search};
 use super::tell::tell;

@@ -1,7 +1,7 @@
 //! What happens, as text.
 
-use super::choice::{Choice, Rules};
 use super::machine::{Hitch, How, Input, Reaction};
+use super::rules::{Choice, Rules};
 use super::scene::{At, Parcel, Scene};
 use super::world::id;
 use crate::story::{body_text, note_text};

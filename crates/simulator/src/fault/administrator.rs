@@ -4,8 +4,8 @@ use sitegate_deadman::State;
 use sitegate_protocol::{Event, Identity, MemberId, Plans, Role, Settings, Span};
 
 use super::Sequel;
-use crate::asked::Message;
 use crate::clock::{SECOND, Time};
+use crate::fence_request::Message;
 use crate::node::{DeafDeputy, Disk};
 use crate::world::{Happening, World};
 
@@ -19,7 +19,7 @@ impl World {
             }
             Sequel::DeputyHears(i) if self.runs(i) => {
                 self.nodes[i].edits.deputy = None;
-                self.tell_desk(i, Message::Replanned);
+                self.tell_site_pump(i, Message::Replanned);
             }
             Sequel::DeputyHears(_) => self.schedule(self.time + SECOND, Happening::Sequel(sequel)),
             Sequel::Reverse(id) => self.reverse(id),
@@ -95,7 +95,7 @@ impl World {
         }
         node.edits.long_plan = is_long;
         self.trace(i, || format!("the longer fence plan is in force: {is_long}"));
-        self.tell_desk(i, Message::Replanned);
+        self.tell_site_pump(i, Message::Replanned);
         true
     }
 
@@ -104,7 +104,7 @@ impl World {
         self.plan.fence.stretched(is_long).within(i64::from(self.plan.settings.timing.drift.ppm()))
     }
 
-    /// The desk of `i` learns which plans are in force, and tells the member if that changes anything.
+    /// The site pump of `i` learns which plans are in force, and tells the member if that changes anything.
     pub(crate) fn learn_plans(&mut self, i: usize) {
         let edits = &self.nodes[i].edits;
         let need = if edits.long_plan { self.fenced_within(true) + 100 } else { 0 };
@@ -117,7 +117,7 @@ impl World {
         local.values_mut().for_each(|ticket| ticket.plans = plans);
         let settings = self.settings_in_use(i);
         if let Some(process) = &mut self.nodes[i].process {
-            process.desk.reconfigured(settings.into());
+            process.site_pump.reconfigured(settings.into());
         }
     }
 
@@ -149,7 +149,7 @@ impl World {
 
     /// Every member is stopped, gets a new store and is started again. Fence daemons keep their state, and what runs goes on.
     pub(crate) fn init_everywhere(&mut self) {
-        self.ghost = None;
+        self.old_machine = None;
         (0..self.nodes.len()).for_each(|i| self.kill_member(i));
         // What was on its way is lost with the connections.
         self.run_until(self.time + self.plan.network.delay_max);

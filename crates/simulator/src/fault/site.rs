@@ -3,8 +3,8 @@
 use sitegate_sans_io::site::Line;
 
 use super::Slow;
-use crate::asked::Message;
 use crate::clock::{MS, SECOND, Time};
+use crate::fence_request::Message;
 use crate::world::{Happening, World};
 
 impl World {

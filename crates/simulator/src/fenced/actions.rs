@@ -1,4 +1,4 @@
-//! What a fence daemon wants done, and its machine with all its faults: a disk, a runtime directory, the line to the desk.
+//! What a fence daemon wants done, and its machine with all its faults: a disk, a runtime directory, the line to the site pump.
 
 use sitegate_deadman::{Changes, Record, Save};
 use sitegate_sans_io::FencePump;
@@ -6,8 +6,8 @@ use sitegate_sans_io::fence::FenceAction;
 use sitegate_types::Name;
 
 use super::Fencing;
-use crate::asked::{DESK, Message, answered, notice_of};
 use crate::clock::Time;
+use crate::fence_request::{Message, SITE_PUMP, answered, notice_of};
 
 use crate::world::{Happening, World};
 
@@ -29,15 +29,15 @@ impl World {
                 },
                 FenceAction::Begin(order) => self.begin_order(i, order),
                 FenceAction::Cancel(run) => self.cancel(i, run),
-                FenceAction::Reply(asked, answer) if asked.client == DESK => {
+                FenceAction::Reply(asked, answer) if asked.client == SITE_PUMP => {
                     self.checks_told(i, &asked.request, &answer);
-                    self.tell_desk(i, answered(asked.request, answer));
+                    self.tell_site_pump(i, answered(asked.request, answer));
                 }
-                // Others than the desk ask for nothing that is checked, and watch nothing.
+                // Others than the site pump ask for nothing that is checked, and watch nothing.
                 FenceAction::Reply(..) | FenceAction::TellExtended(_) => {}
                 FenceAction::Tell(notice) => {
                     if let Some(notice) = notice_of(notice) {
-                        self.tell_desk(i, Message::Notice(notice));
+                        self.tell_site_pump(i, Message::Notice(notice));
                     }
                 }
             }

@@ -5,7 +5,7 @@ use std::ops::Bound;
 use sitegate_protocol::{Ballot, Key, MemberId, Ownership, TicketName, Token, Value};
 
 use super::{Vote, Votes, follows};
-use crate::checks::members::Machines;
+use crate::checks::voters::Machines;
 use crate::world::World;
 
 impl World {

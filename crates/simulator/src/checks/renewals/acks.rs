@@ -9,7 +9,7 @@ use sitegate_protocol::{
     TicketName, majority,
 };
 
-use super::answers::{Answer, Support};
+use super::bases::{Base, Support};
 use super::{Attempt, Justified, push, push_first};
 use crate::node::Node;
 use crate::world::World;
@@ -112,7 +112,7 @@ impl World {
             if let Support::At(ballot) = support
                 && only.is_none_or(|only| only == ballot)
             {
-                self.checks.renewals.sites[site].answers[by].add(t, Answer { nonce, ballot, base });
+                self.checks.renewals.sites[site].answers[by].add(t, Base { nonce, ballot, base });
             }
         }
     }

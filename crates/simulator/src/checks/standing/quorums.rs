@@ -4,7 +4,7 @@
 use sitegate_protocol::{Ballot, Body, Duty, Header, Key, Member, Step};
 
 use super::{BALLOTS_MAX, Promised};
-use crate::checks::members::Voters;
+use crate::checks::voters::Voters;
 use crate::node::Process;
 use crate::world::World;
 

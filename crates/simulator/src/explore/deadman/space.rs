@@ -2,7 +2,7 @@
 
 use sitegate_protocol::Token;
 
-use super::choice::{Choice, Rules};
+use super::rules::{Choice, Rules};
 use super::scene::Scene;
 use super::world::DeadmanWorld;
 use crate::explore::search::{Broken, Outcome, Space, search};

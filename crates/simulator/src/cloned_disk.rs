@@ -4,7 +4,7 @@
 use sitegate_protocol::{Event, Frame};
 
 use crate::clock::Time;
-use crate::node::Ghost;
+use crate::node::OldMachine;
 use crate::world::{Happening, World, trace_seconds};
 
 impl World {
@@ -12,7 +12,7 @@ impl World {
     /// the original runs, and only an operator can know of that. Nor while another's disk is lost, as the
     /// copy has to recover.
     pub(crate) fn clone_machine(&mut self, i: usize, span: Time) -> bool {
-        if self.nodes[i].is_site() || self.ghost.is_some() || !self.runs(i) || !self.may_lose_power(i) {
+        if self.nodes[i].is_site() || self.old_machine.is_some() || !self.runs(i) || !self.may_lose_power(i) {
             return false;
         }
         let newest = self.newest_generation();
@@ -24,11 +24,11 @@ impl World {
         process.wake = None;
         let until = process.frozen_until;
         node.generation = newest;
-        self.ghost = Some(Ghost { node: i, generation, process, disk });
+        self.old_machine = Some(OldMachine { node: i, generation, process, disk });
         self.forget_commands(i);
         self.trace(i, || format!("cloned; the old one goes on at {}", trace_seconds(until)));
         self.schedule(until, Happening::Thaw { node: i, generation });
-        self.schedule(until + span, Happening::Exorcise);
+        self.schedule(until + span, Happening::EndOldMachine);
         // Another machine, whose /run knows nothing.
         let node = &mut self.nodes[i];
         node.boot += 1;
@@ -39,26 +39,28 @@ impl World {
     }
 
     /// Whether what happens to process `generation` of `i` happens to an old machine.
-    pub(crate) fn is_ghost(&self, i: usize, generation: u64) -> bool {
-        self.ghost.as_ref().is_some_and(|ghost| (ghost.node, ghost.generation) == (i, generation))
+    pub(crate) fn is_old_machine(&self, i: usize, generation: u64) -> bool {
+        self.old_machine
+            .as_ref()
+            .is_some_and(|old_machine| (old_machine.node, old_machine.generation) == (i, generation))
     }
 
     /// A frame may reach the old machine as well: its connections were never closed.
     pub(crate) fn haunt_with(&mut self, to: usize, frame: &Frame) {
-        let here = self.ghost.as_ref().is_some_and(|ghost| ghost.node == to);
+        let here = self.old_machine.as_ref().is_some_and(|old_machine| old_machine.node == to);
         if !here || self.rng.percent(50) {
             return;
         }
         if let Ok(frame) = self.check_frame(to, frame.clone()) {
-            let generation = self.ghost.as_ref().map_or(0, |ghost| ghost.generation);
+            let generation = self.old_machine.as_ref().map_or(0, |old_machine| old_machine.generation);
             self.haunt(Happening::Member { node: to, generation, event: Event::Frame(frame) });
         }
     }
 
     /// Lets something happen on the old machine.
     pub(crate) fn haunt(&mut self, happening: Happening) {
-        let Some(ghost) = self.ghost.take() else { return };
-        let Ghost { node: i, generation, process, disk } = ghost;
+        let Some(old_machine) = self.old_machine.take() else { return };
+        let OldMachine { node: i, generation, process, disk } = old_machine;
         let node = &mut self.nodes[i];
         let new = (
             node.generation,
@@ -75,7 +77,7 @@ impl World {
         (node.generation, node.process, node.proof) = (new.0, new.1, new.3);
         // A process that has ended is not started again: its operator reads why.
         if let (generation, Some(process), disk) = old {
-            self.ghost = Some(Ghost { node: i, generation, process, disk });
+            self.old_machine = Some(OldMachine { node: i, generation, process, disk });
         }
     }
 }

@@ -1,23 +1,23 @@
-//! The line between the two daemons of a site: a member's desk at one end, a fence daemon's clients at the other. Messages take
+//! The line between the two daemons of a site: a member's site pump at one end, a fence daemon's clients at the other. Messages take
 //! their time, connections break, and answers are lost with them.
 
 use sitegate_deadman::{Deadman, State};
 use sitegate_sans_io::site::{Line, SiteAction};
 use sitegate_types::Incarnation;
 
-use crate::asked::{DESK, Message, Request, ask};
 use crate::clock::{MS, Time};
+use crate::fence_request::{Message, Request, SITE_PUMP, ask};
 use crate::fenced::{Fencing, reports};
 use crate::world::{Happening, World};
 
-/// How long a desk waits before it asks again how everything stands while an arming is being recorded.
+/// How long a site pump waits before it asks again how everything stands while an arming is being recorded.
 const ARMING_PAUSE: Time = 10 * MS;
 
 impl World {
-    /// Does what the desk of `i` wants done.
-    pub(crate) fn work_desk(&mut self, i: usize) {
+    /// Does what the site pump of `i` wants done.
+    pub(crate) fn work_site_pump(&mut self, i: usize) {
         let generation = self.nodes[i].generation;
-        while let Some(action) = self.nodes[i].process.as_mut().and_then(|process| process.desk.next()) {
+        while let Some(action) = self.nodes[i].process.as_mut().and_then(|process| process.site_pump.next()) {
             match action {
                 // In a turn of its own.
                 SiteAction::Tell(event) => {
@@ -38,10 +38,10 @@ impl World {
         }
     }
 
-    /// The desk of `i` calls its fence daemon: at once if that runs, else when it does.
+    /// The site pump of `i` calls its fence daemon: at once if that runs, else when it does.
     pub(crate) fn connect(&mut self, i: usize, generation: u64, line: Line) {
         let node = &mut self.nodes[i];
-        if node.generation != generation || node.process.as_ref().is_none_or(|p| p.desk.line() != line) {
+        if node.generation != generation || node.process.as_ref().is_none_or(|p| p.site_pump.line() != line) {
             return;
         }
         // Called twice, as a daemon that comes up answers at once whoever waits: one connection.
@@ -55,7 +55,7 @@ impl World {
                 let reports = reports(deadman);
                 self.hang_up(i);
                 self.nodes[i].fence.line.connected = Some((generation, line));
-                return self.tell_desk(i, Message::Linked(reports));
+                return self.tell_site_pump(i, Message::Linked(reports));
             }
             Some(_) => self.time + ARMING_PAUSE,
             // Asked for again and again; only the time matters at which somebody answers.
@@ -68,7 +68,7 @@ impl World {
     pub(crate) fn connect_fenced(&mut self, i: usize) {
         let (node, takes) = (&self.nodes[i], self.time);
         let Some(process) = &node.process else { return };
-        let (generation, line) = (node.generation, process.desk.line());
+        let (generation, line) = (node.generation, process.site_pump.line());
         self.schedule(takes, Happening::Connect { node: i, generation, line });
     }
 
@@ -76,27 +76,29 @@ impl World {
     pub(crate) fn break_line(&mut self, i: usize) -> bool {
         let Some((generation, line)) = self.hang_up(i) else { return false };
         // Who has not heard that it is connected does not hear that it is no more.
-        let linked =
-            self.nodes[i].process.as_ref().is_some_and(|p| p.desk.line() == line && p.desk.is_linked());
+        let linked = self.nodes[i]
+            .process
+            .as_ref()
+            .is_some_and(|p| p.site_pump.line() == line && p.site_pump.is_linked());
         let overtakes = linked && self.rng.percent(50);
         let at = if overtakes { self.time } else { self.nodes[i].fence.line.from_fenced };
         self.schedule(at, Happening::Line { node: i, generation, line, message: Message::Unlinked });
         true
     }
 
-    pub(crate) fn tell_desk(&mut self, i: usize, message: Message) {
+    pub(crate) fn tell_site_pump(&mut self, i: usize, message: Message) {
         let Some((generation, line)) = self.nodes[i].fence.line.connected else { return };
         let takes = self.ipc(i);
         let end = &mut self.nodes[i].fence.line;
         let mut at = (self.time + takes).max(end.from_fenced);
         end.from_fenced = at;
         if let Message::Answer(..) | Message::Renewed(..) = message {
-            at += self.rng.range(0, takes); // answers and notices take different ways through the desk's process
+            at += self.rng.range(0, takes); // answers and notices take different ways through the site daemon
         }
         self.schedule(at, Happening::Line { node: i, generation, line, message });
     }
 
-    /// The desk of `i` hears something.
+    /// The site pump of `i` hears something.
     pub(crate) fn hear(&mut self, i: usize, generation: u64, line: Line, message: Message) {
         let node = &mut self.nodes[i];
         let Some(process) = node.process.as_mut().filter(|_| node.generation == generation) else { return };
@@ -107,18 +109,20 @@ impl World {
         if matches!(message, Message::Linked(_) | Message::Replanned) {
             self.learn_plans(i);
         }
-        let Some(desk) = self.nodes[i].process.as_mut().map(|process| &mut process.desk) else { return };
+        let Some(site_pump) = self.nodes[i].process.as_mut().map(|process| &mut process.site_pump) else {
+            return;
+        };
         match message {
             Message::Replanned => {}
-            Message::Linked(reports) => desk.linked(line, reports),
-            Message::Unlinked => drop(desk.unlinked(line)),
-            Message::Answer(order, answer) => desk.answered(line, order, answer),
-            Message::Renewed(renewals, answer) => desk.renewed(line, renewals, answer),
-            Message::Notice(notice) => desk.notice(line, notice),
-            Message::Checked(ticket, check, result) => desk.checked(ticket, check, result),
-            Message::Ill(ticket, token) => drop(desk.ill(&ticket, token)),
+            Message::Linked(reports) => site_pump.linked(line, reports),
+            Message::Unlinked => drop(site_pump.unlinked(line)),
+            Message::Answer(order, answer) => site_pump.answered(line, order, answer),
+            Message::Renewed(renewals, answer) => site_pump.renewed(line, renewals, answer),
+            Message::Notice(notice) => site_pump.notice(line, notice),
+            Message::Checked(ticket, check, result) => site_pump.checked(ticket, check, result),
+            Message::Ill(ticket, token) => drop(site_pump.ill(&ticket, token)),
         }
-        self.work_desk(i);
+        self.work_site_pump(i);
     }
 
     fn ask(&mut self, i: usize, line: Line, request: Request) {
@@ -146,7 +150,7 @@ impl World {
     pub(crate) fn hang_up(&mut self, i: usize) -> Option<(u64, Line)> {
         let fence = &mut self.nodes[i].fence;
         if let Some(pump) = &mut fence.pump {
-            pump.gone(DESK);
+            pump.gone(SITE_PUMP);
         }
         fence.line.connected.take()
     }

@@ -2,7 +2,7 @@
 
 use sitegate_protocol::{Ballot, Body, Frame, Key, Note, Now, Record, Step, Value};
 
-use super::members::Voters;
+use super::voters::Voters;
 use crate::world::World;
 
 impl World {

@@ -1,4 +1,4 @@
-//! What a member's desk asks of the fence daemon and what it is told, in the words of each.
+//! What a member's site pump asks of the fence daemon and what it is told, in the words of each.
 
 use sitegate_protocol::{CheckId, CheckResult, FenceReport, Order, TicketName, Token};
 use sitegate_sans_io::FencePump;
@@ -13,20 +13,20 @@ pub(crate) struct Asked {
     pub(crate) request: Request,
 }
 
-/// What a desk asks for.
+/// What a site pump asks for.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Request {
     Order(Order),
     Renew(Vec<Renewal>),
 }
 
-/// The desk of the member on the same machine.
-pub(crate) const DESK: ClientId = ClientId(0);
+/// The site pump of the member on the same machine.
+pub(crate) const SITE_PUMP: ClientId = ClientId(0);
 
 /// The ticket whose resource has nothing to start, in runs with so many.
 const WITHOUT_START: &str = "t7";
 
-/// What a desk is told.
+/// What a site pump is told.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Message {
     Linked(Vec<FenceReport>),
@@ -46,9 +46,9 @@ impl Asker for Asked {
     }
 }
 
-/// The fence daemon does what the desk asks for.
+/// The fence daemon does what the site pump asks for.
 pub(crate) fn ask(pump: &mut FencePump<Asked>, now: Now, request: Request, incarnation: Incarnation) {
-    let asker = Asked { client: DESK, request: request.clone() };
+    let asker = Asked { client: SITE_PUMP, request: request.clone() };
     let order = match request {
         Request::Order(order) => order,
         Request::Renew(renewals) => {
@@ -72,7 +72,7 @@ pub(crate) fn ask(pump: &mut FencePump<Asked>, now: Now, request: Request, incar
     }
 }
 
-/// What the desk is answered.
+/// What the site pump is answered.
 pub(crate) fn answered(request: Request, answer: fence::FenceReply) -> Message {
     match (request, answer) {
         (Request::Renew(renewals), fence::FenceReply::Extended(Extended { refused, cohorts, unknown })) => {
@@ -102,7 +102,7 @@ fn answer_of(answer: fence::FenceReply) -> OrderOutcome {
     }
 }
 
-/// What the desk is told without asking, if it concerns it.
+/// What the site pump is told without asking, if it concerns it.
 pub(crate) fn notice_of(notice: wire::Notice) -> Option<Notice> {
     match notice {
         wire::Notice::Receipt(receipt) => Some(Notice::Receipt(receipt.resource, receipt.token)),

@@ -1,4 +1,4 @@
-//! What one acceptor has answered to one site, by ticket.
+//! The bases that one acceptor has given one site by its acks and votes, by ticket.
 
 use sitegate_protocol::{Ballot, Nonce, Now};
 
@@ -7,9 +7,9 @@ const OLDER_MAX: usize = 5;
 
 /// In arrays, as each ack goes through all tickets.
 #[derive(Clone)]
-pub(super) struct Answers {
-    newest: Vec<Option<Answer>>,
-    older: Vec<Vec<Answer>>,
+pub(super) struct Bases {
+    newest: Vec<Option<Base>>,
+    older: Vec<Vec<Base>>,
     supports: Vec<Support>,
     /// The processes of acceptor and site that `supports` is about.
     processes: [u64; 2],
@@ -17,7 +17,7 @@ pub(super) struct Answers {
 
 /// The newest sending that a process of an acceptor has answered while it supported the ticket at this ballot.
 #[derive(Clone, Copy)]
-pub(super) struct Answer {
+pub(super) struct Base {
     pub(super) nonce: Nonce,
     pub(super) ballot: Ballot,
     pub(super) base: Now,
@@ -32,7 +32,7 @@ pub(super) enum Support {
     At(Ballot),
 }
 
-impl Answers {
+impl Bases {
     pub(super) fn new(tickets: usize) -> Self {
         Self {
             newest: vec![None; tickets],
@@ -55,27 +55,27 @@ impl Answers {
         self.supports[ticket] = support;
     }
 
-    pub(super) fn add(&mut self, ticket: usize, answer: Answer) {
-        if let Some(known) = self.find(ticket, answer.nonce, answer.ballot) {
-            known.base = known.base.max(answer.base);
+    pub(super) fn add(&mut self, ticket: usize, entry: Base) {
+        if let Some(known) = self.find(ticket, entry.nonce, entry.ballot) {
+            known.base = known.base.max(entry.base);
             return;
         }
         let older = &mut self.older[ticket];
-        older.extend(self.newest[ticket].replace(answer));
+        older.extend(self.newest[ticket].replace(entry));
         if older.len() > OLDER_MAX {
             older.remove(0);
         }
     }
 
-    pub(super) fn find(&mut self, ticket: usize, nonce: Nonce, ballot: Ballot) -> Option<&mut Answer> {
-        let is_meant = |answer: &&mut Answer| answer.nonce == nonce && answer.ballot == ballot;
+    pub(super) fn find(&mut self, ticket: usize, nonce: Nonce, ballot: Ballot) -> Option<&mut Base> {
+        let is_meant = |entry: &&mut Base| entry.nonce == nonce && entry.ballot == ballot;
         self.newest[ticket].as_mut().filter(is_meant).or_else(|| self.older[ticket].iter_mut().find(is_meant))
     }
 
     /// The site counts on this ballot no more.
     pub(super) fn forgo(&mut self, ticket: usize, ballot: Ballot) {
-        self.newest[ticket].take_if(|answer| answer.ballot == ballot);
-        self.older[ticket].retain(|answer| answer.ballot != ballot);
+        self.newest[ticket].take_if(|entry| entry.ballot == ballot);
+        self.older[ticket].retain(|entry| entry.ballot != ballot);
         self.supports[ticket] = Support::Unknown;
     }
 }
