@@ -36,18 +36,22 @@ impl Model for Checked {
     }
 }
 
-#[test]
-fn another_checker_counts_the_same_states() {
-    let case = worlds().into_iter().find(|case| case.world.name == "failover").unwrap();
-    let checker = Checked(case.world.clone()).checker().spawn_bfs().join();
-    checker.assert_properties();
-    let counted = u64::try_from(checker.unique_state_count()).unwrap();
-    assert_eq!((counted, case.world.explore(STATES_MAX).states), (case.states, case.states));
-}
+mod slow {
+    use super::*;
 
-#[test]
-fn another_checker_finds_what_is_planted() {
-    let (world, _) = planted().swap_remove(0);
-    let checker = Checked(world).checker().spawn_bfs().join();
-    assert!(checker.discovery("no invariant is broken").is_some());
+    #[test]
+    fn another_checker_counts_the_same_states() {
+        let case = worlds().into_iter().find(|case| case.world.name == "failover").unwrap();
+        let checker = Checked(case.world.clone()).checker().spawn_bfs().join();
+        checker.assert_properties();
+        let counted = u64::try_from(checker.unique_state_count()).unwrap();
+        assert_eq!((counted, case.world.explore(STATES_MAX).states), (case.states, case.states));
+    }
+
+    #[test]
+    fn another_checker_finds_what_is_planted() {
+        let (world, _) = planted().swap_remove(0);
+        let checker = Checked(world).checker().spawn_bfs().join();
+        assert!(checker.discovery("no invariant is broken").is_some());
+    }
 }

@@ -1,5 +1,5 @@
 //! The main exchanges of the protocol, as text that reads as documentation: `tests/trace/*.txt`.
-//! `UPDATE_GOLDEN=1 cargo test -p sitegate-simulator --test trace` writes them anew.
+//! `UPDATE_GOLDEN=1 cargo test -p sitegate-simulator --test simulator trace::` rewrites them.
 
 use std::path::PathBuf;
 

@@ -14,9 +14,9 @@ const TENURE: Token = Token(5);
 const CLIENT: Incarnation = Incarnation(1);
 
 #[derive(Clone, Debug)]
-struct Desk;
+struct Site;
 
-impl Asker for Desk {
+impl Asker for Site {
     fn client(&self) -> ClientId {
         ClientId(0)
     }
@@ -49,7 +49,7 @@ fn renewal(resources: usize) -> u64 {
 }
 
 /// A fence daemon that has found all of them armed.
-fn armed(names: &[Name]) -> FencePump<Desk> {
+fn armed(names: &[Name]) -> FencePump<Site> {
     let schedule = || Schedule { kill_within_ns: 1, level_within_ns: vec![] };
     let schedules = names.iter().map(|name| (name.clone(), schedule())).collect();
     let records = names.iter().map(|name| (name.clone(), Record { open: Some(TENURE), receipt: None }));
@@ -65,14 +65,14 @@ fn armed(names: &[Name]) -> FencePump<Desk> {
 }
 
 /// Sets deadlines, and does what the loop wants done; gives the numbers of new cohorts.
-fn extend(pump: &mut FencePump<Desk>, second: u64, whose: Vec<Whose>) -> Vec<CohortId> {
+fn extend(pump: &mut FencePump<Site>, second: u64, whose: Vec<Whose>) -> Vec<CohortId> {
     let set: Vec<_> = whose.into_iter().map(|whose| Extension { deadline: until(second), whose }).collect();
-    pump.extend(at(second), Desk, CLIENT, &set);
+    pump.extend(at(second), Site, CLIENT, &set);
     let mut cohorts = Vec::new();
     while let Some(action) = pump.next() {
         match action {
             FenceAction::Publish(_) => pump.published(Ok(())),
-            FenceAction::Reply(Desk, FenceReply::Extended(extended)) => {
+            FenceAction::Reply(Site, FenceReply::Extended(extended)) => {
                 assert!(extended.refused.is_empty() && extended.unknown.is_empty());
                 cohorts = extended.cohorts;
             }

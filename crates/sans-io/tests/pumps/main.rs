@@ -1,0 +1,4 @@
+//! What the pumps cost with thousands of tickets, counted in allocations and records.
+
+mod deadlines;
+mod renewal;

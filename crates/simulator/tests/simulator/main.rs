@@ -1,0 +1,5 @@
+//! The simulator and the explorer, through their public interfaces.
+
+mod costs;
+mod slow;
+mod trace;

@@ -1,0 +1,4 @@
+//! Sweeps of seeds and explorations of whole worlds. `-- --skip slow::` leaves them out.
+
+mod explore;
+mod seeds;
