@@ -262,10 +262,15 @@ fn id_of(i: usize) -> MemberId {
 /// Somebody at paris orders a fence of what it holds.
 fn fence(s: &mut Stage) -> Token {
     let token = s.token(PARIS).expect("it holds db");
+    fence_token(s, token);
+    token
+}
+
+/// Somebody at paris orders a fence of `token`.
+fn fence_token(s: &mut Stage, token: Token) {
     let now = s.world.nodes[PARIS].clocks.now(s.world.time);
     let pump = s.world.nodes[PARIS].fence.pump.as_mut().expect("it runs");
     let request = Request::Order(Order::Fence(db(), token, FenceReason::Lost));
     pump.fence(now, Asked { client: ClientId(1), request }, db(), token, Reason::stray());
     s.world.carry_out_fencing(PARIS);
-    token
 }

@@ -140,7 +140,7 @@ fn a_site_whose_fence_daemon_is_gone_acquires_nothing() {
     assert!(!s.noted(PARIS, |note| matches!(note, Note::Acquired(..))));
 }
 
-/// Seed 29406: a new member waited for that support for ever.
+/// Otherwise a new member would wait for that support for ever.
 #[test]
 fn a_holder_that_was_barred_still_wins_a_member_that_does_not_support_it() {
     let mut s = Stage::born_with(frequent(vec![db()]));

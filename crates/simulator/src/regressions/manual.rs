@@ -1,8 +1,10 @@
 //! Manual tickets: who may take one, and what becomes of two at once.
 
+use sitegate_deadman::RunId;
 use sitegate_protocol::{Body, Command, CommandRefusal, Done, Identity, Note, Ownership, Reply, Twice};
 
 use super::*;
+use crate::fenced::Fencing;
 use crate::node::Disk;
 use crate::script::manual;
 
@@ -162,7 +164,6 @@ fn a_readmitted_site_is_believed_that_it_holds_a_manual_ticket() {
     }
 }
 
-/// Seed 22043.
 #[test]
 fn a_readmitted_site_does_not_take_a_manual_ticket_whose_release_was_lost() {
     let mut s = Stage::born_with(manual());
@@ -182,7 +183,7 @@ fn a_readmitted_site_does_not_take_a_manual_ticket_whose_release_was_lost() {
     assert!(s.votes(PARIS) && !s.runs_at(PARIS) && shown(&s, LYON).is_empty());
 }
 
-/// Seed 11122: `manual` was taken out of lyon's file, and not yet out of that of paris.
+/// `manual` was taken out of lyon's file, and not yet out of that of paris.
 #[test]
 fn a_revoke_by_majority_does_not_call_free_what_a_site_claims() {
     let mut s = Stage::born_with(manual());
@@ -256,4 +257,62 @@ fn a_round_for_a_lease_ends_when_the_ticket_becomes_manual() {
     s.ask(PARIS, takes(PARIS));
     s.run(10 * SECOND);
     assert!(s.runs_at(PARIS) && !s.noted(LYON, |note| matches!(note, Note::Acquired(..))));
+}
+
+/// The ticket was granted as a leased one, and the member that relays the revoke has missed that grant.
+#[test]
+fn a_manual_revoke_leaves_an_unknown_grant_by_majority_standing() {
+    let mut s = Stage::born_with(manual());
+    [PARIS, LYON].into_iter().for_each(|i| set_manual(&mut s, i, None));
+    s.lose(|_, to, body| to == TIEBREAK && !matches!(body, Body::Turn { .. } | Body::Entrusted { .. }));
+    assert!(matches!(s.finish(PARIS, takes(PARIS)), Reply::Done(Done::Held(..))));
+    s.run(SECOND);
+    [PARIS, LYON].into_iter().for_each(|i| set_manual(&mut s, i, Some(Twice::Fence)));
+    s.wait_for(5 * SECOND, "paris has ended its lease", |s| !s.runs_at(PARIS));
+    s.run(3 * SECOND);
+    let revoked = s.finish(TIEBREAK, Command::Revoke(db()));
+    assert!(matches!(revoked, Reply::Done(Done::Free(_))), "{revoked:?}");
+    s.world.lost = None;
+    [PARIS, LYON].into_iter().for_each(|i| set_manual(&mut s, i, None));
+    s.wait_for(15 * SECOND, "the grant counts again", |s| s.holder().is_some());
+}
+
+#[test]
+fn the_later_of_two_holders_waits_after_a_reboot_where_both_may_hold() {
+    let mut plan = manual();
+    for tickets in plan.editions.iter_mut().chain([&mut plan.settings.tickets]) {
+        tickets.values_mut().map(Arc::make_mut).for_each(|ticket| ticket.manual = Some(Twice::Alarm));
+    }
+    let mut s = Stage::born_with(plan);
+    s.finish(PARIS, takes(PARIS));
+    s.finish(LYON, Command::GrantUnasked(db(), id_of(LYON)));
+    s.run(2 * SECOND);
+    assert!(s.runs_at(PARIS) && s.runs_at(LYON));
+    s.world.power_off(LYON);
+    s.world.boot(LYON);
+    s.run(15 * SECOND);
+    assert!(s.runs_at(PARIS) && !s.runs_at(LYON));
+    for i in [PARIS, LYON, TIEBREAK] {
+        assert_eq!(shown(&s, i), [id_of(PARIS), id_of(LYON)]);
+    }
+}
+
+/// The stop hook takes so long that a fence kills it. Its end arrives when the next tenure runs.
+#[test]
+fn a_stop_that_was_killed_does_not_stop_the_next_tenure() {
+    let mut s = Stage::born_with(manual());
+    s.finish(PARIS, takes(PARIS));
+    s.run(SECOND);
+    s.world.plan.faults.stop_max = 3600 * SECOND;
+    s.ask(PARIS, Command::RevokeAt(db(), id_of(PARIS)));
+    s.run(SECOND);
+    assert!(s.runs_at(PARIS) && s.state(PARIS) == "stopping");
+    let token = s.ticket(PARIS).ownership.token();
+    fence_token(&mut s, token);
+    s.wait_for(5 * SECOND, "the fence has ended the tenure", |s| s.state(PARIS) == "idle");
+    s.finish(PARIS, takes(PARIS));
+    s.run(SECOND);
+    let generation = s.world.nodes[PARIS].fence.generation;
+    s.world.on_fencing(PARIS, generation, Fencing::Stop(RunId(0), db()));
+    assert!(s.runs_at(PARIS));
 }

@@ -257,3 +257,34 @@ fn a_member_list_in_an_outdated_file_changes_nothing() {
     s.run(15 * SECOND);
     assert_eq!(s.token(PARIS), token);
 }
+
+/// Tiebreak has carried over a tenure that is not chosen yet, and has promised a later intent than the one that the tenure rests on.
+#[test]
+fn a_tenure_that_was_carried_over_gets_no_vote_without_its_intent() {
+    let mut s = Stage::born();
+    let ownership = Key::Ownership(db());
+    let is_tenure = |body: &Body| matches!(body, Body::Accept { key: Key::Ownership(_), wish: Some(_), .. });
+    let said = overhear(&mut s, PARIS, is_tenure, |body| matches!(body, Body::Accept { .. }));
+    s.ask(PARIS, Command::Grant(db(), id_of(PARIS)));
+    s.wait_for(SECOND, "paris proposes its tenure", |_| !said.borrow().is_empty());
+    let accept = said.borrow()[0].clone();
+    let Body::Accept { ballot, value, wish: Some(wish), .. } = &accept else { panic!("{accept:?}") };
+
+    s.world.kill_member(TIEBREAK);
+    let registers = &mut s.world.nodes[TIEBREAK].disk.durable.registers;
+    let copy = registers.get_mut(&ownership).expect("it has promised");
+    assert!(copy.accept(*ballot, value).is_ok());
+    copy.doubt();
+    let intent = registers.get_mut(&Key::Intent(db())).expect("it has promised");
+    intent.promise(wish.next(id_of(LYON))).expect("it is higher");
+    s.isolate_from(PARIS, LYON, SECOND);
+    s.cut(PARIS, TIEBREAK, SECOND);
+    s.world.start_member(TIEBREAK);
+    s.wait_for(SECOND, "tiebreak votes", |s| s.votes(TIEBREAK));
+
+    let is_reply = |body: &Body| matches!(body, Body::Accepted { .. } | Body::Nack { .. });
+    let replies = overhear(&mut s, TIEBREAK, is_reply, |_| true);
+    s.world.arrive(TIEBREAK, PARIS, s.frame_of(PARIS, TIEBREAK, accept.clone()));
+    s.run(20 * MS);
+    assert_eq!(*replies.borrow(), [Body::Nack { key: ownership, ballot: *ballot, promised: *ballot }]);
+}

@@ -1,4 +1,4 @@
-//! Some thousand runs of the simulator. What once failed is staged, not drawn: `src/regressions`.
+//! Some hundred runs of the simulator. What once failed is staged, not drawn: `src/regressions`.
 
 use std::ops::Range;
 
@@ -30,18 +30,4 @@ fn random_runs_violate_nothing() {
 #[test]
 fn calm_runs_violate_nothing() {
     check_all(0..200, |seed| Options { faults: false, ..Options::of(seed) });
-}
-
-/// A revoke while files disagree about `manual`, either way; one of two holders that restarts; a stop that was killed.
-#[test]
-fn rare_runs_with_manual_tickets_violate_nothing() {
-    for seed in [11_122, 57_822, 14_270, 18_783, 98_478] {
-        check_all(seed..seed + 1, Options::of);
-    }
-}
-
-/// An acceptor has carried over a tenure that is not chosen yet, and is then asked to vote for it without its wish.
-#[test]
-fn a_tenure_that_was_carried_over_is_not_chosen_without_its_wish() {
-    check_all(10_755..10_756, Options::of);
 }
