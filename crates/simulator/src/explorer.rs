@@ -5,28 +5,43 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
+use clap::Parser;
+use clap::builder::PossibleValuesParser;
 use serde_json::{Value, json};
 use sitegate_simulator::explore::deadman::{self, DeadmanWorld};
 use sitegate_simulator::explore::{Case, Outcome, Size, World, planted, worlds};
 
-const HELP: &str = "\
-Goes through all states of small worlds with the real protocol and the real deadman in them, and checks their invariants in
-each.
+const AFTER_HELP: &str = "\
+A violation is printed with the steps that led to it. Exit code 0: no violation, and as many states as expected; \
+1: otherwise; 2: bad usage.";
 
-usage: sitegate-explorer [--small] [--deadman] [--states N] [--threads N] [--json] [--list] [WORLD...]
-
-  WORLD         only these; without any, all but those with something planted
-  --small       only the worlds that the tests explore too
-  --deadman     only the worlds of the deadman alone
-  --states N    gives up on a world with more states
-  --threads N   how many worlds at a time (1)
-  --json        one object on stdout: worlds (each with states, transitions, tenures, wall_seconds,
-                complete, violation)
-  --list        names the worlds, and what is in them
-
-A violation is told with everything that led to it. Exit code 0: no violation, and as many states as there should be;
-1: otherwise; 2: bad usage.
-";
+/// Visits every state of small worlds with the real protocol and the real deadman in them, and checks the invariants in each.
+#[derive(Parser)]
+#[command(name = "sitegate-explorer", args_override_self = true, after_help = AFTER_HELP)]
+struct Arguments {
+    /// Only these worlds; by default all but those with a planted bug
+    #[arg(value_name = "WORLD", hide_possible_values = true)]
+    #[arg(value_parser = PossibleValuesParser::new(tasks().iter().map(|task| task.name)))]
+    names: Vec<String>,
+    /// Only the worlds that the tests explore too
+    #[arg(long)]
+    small: bool,
+    /// Only the worlds of the deadman alone
+    #[arg(long)]
+    deadman: bool,
+    /// Give up on a world with more states
+    #[arg(long, value_name = "N")]
+    states: Option<u64>,
+    /// How many worlds at a time
+    #[arg(long, value_name = "N", default_value_t = 1)]
+    threads: usize,
+    /// Print one object with the worlds, each with states, transitions, tenures, wall_seconds, complete and violation
+    #[arg(long)]
+    json: bool,
+    /// List the worlds, and what is in them
+    #[arg(long)]
+    list: bool,
+}
 
 /// What is to be explored, and what should come of it.
 struct Task {
@@ -42,73 +57,15 @@ struct Task {
     deadman: bool,
 }
 
-struct Arguments {
-    names: Vec<String>,
-    small: bool,
-    deadman: bool,
-    states: u64,
-    threads: usize,
-    json: bool,
-    list: bool,
-}
-
-fn parse() -> Result<Option<Arguments>, String> {
-    let mut arguments = Arguments {
-        names: Vec::new(),
-        small: false,
-        deadman: false,
-        states: u64::MAX,
-        threads: 1,
-        json: false,
-        list: false,
-    };
-    let mut words = std::env::args().skip(1);
-    while let Some(word) = words.next() {
-        match word.as_str() {
-            "--small" => arguments.small = true,
-            "--deadman" => arguments.deadman = true,
-            "--json" => arguments.json = true,
-            "--list" => arguments.list = true,
-            "--states" => arguments.states = number(&word, words.next())?,
-            "--threads" => {
-                arguments.threads = usize::try_from(number(&word, words.next())?).unwrap_or(1).max(1);
-            }
-            "--help" | "-h" => return Ok(None),
-            option if option.starts_with('-') => return Err(format!("unknown option {option}")),
-            _ => arguments.names.push(word),
-        }
-    }
-    let known = tasks();
-    let unknown = arguments.names.iter().find(|name| !known.iter().any(|task| task.name == **name));
-    match unknown {
-        Some(name) => Err(format!("there is no world {name}")),
-        None => Ok(Some(arguments)),
-    }
-}
-
-fn number(option: &str, value: Option<String>) -> Result<u64, String> {
-    let value = value.ok_or_else(|| format!("{option} takes a number"))?;
-    value.parse().map_err(|error| format!("{option} {value}: {error}"))
-}
-
 fn main() -> ExitCode {
-    match parse() {
-        Ok(None) => {
-            print!("{HELP}");
-            ExitCode::SUCCESS
-        }
-        Ok(Some(arguments)) if arguments.list => {
-            for Task { name, about, ticks, .. } in tasks() {
-                println!("{name:<22} {about} ({ticks} ticks)");
-            }
-            ExitCode::SUCCESS
-        }
-        Ok(Some(arguments)) => run(&arguments),
-        Err(error) => {
-            eprintln!("error: {error}\nhint: --help lists the options, --list the worlds");
-            ExitCode::from(2)
-        }
+    let arguments = Arguments::parse();
+    if !arguments.list {
+        return run(&arguments);
     }
+    for Task { name, about, ticks, .. } in tasks() {
+        println!("{name:<22} {about} ({ticks} ticks)");
+    }
+    ExitCode::SUCCESS
 }
 
 fn tasks() -> Vec<Task> {
@@ -146,11 +103,11 @@ fn run(arguments: &Arguments) -> ExitCode {
     });
     let (next, told) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
     std::thread::scope(|scope| {
-        for _ in 0..arguments.threads {
+        for _ in 0..arguments.threads.max(1) {
             scope.spawn(|| {
                 while let Some(task) = chosen.get(next.fetch_add(1, Ordering::Relaxed)) {
                     let began = Instant::now();
-                    let outcome = (task.explore)(arguments.states);
+                    let outcome = (task.explore)(arguments.states.unwrap_or(u64::MAX));
                     let (well, value) = tell(arguments, task, &outcome, began.elapsed().as_secs_f64());
                     if let Ok(mut told) = told.lock() {
                         told.push((well, value));

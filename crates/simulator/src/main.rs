@@ -5,87 +5,77 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
+use clap::error::ErrorKind;
+use clap::{CommandFactory, Parser};
 use serde_json::{Value, json};
 use sitegate_simulator::{Coverage, Options, Report, run};
 
-const HELP: &str = "\
-Runs the sitegate protocol in a simulated world and checks its invariants.
+const AFTER_HELP: &str = "\
+A failing run prints the one command that replays it. Exit code 0: no violation; 1: a violation, or too little was met; \
+2: bad usage.";
 
-usage: sitegate-simulator [--seed N] [--runs N] [--seconds N] [--members N] [--tickets N] [--no-faults]
-                          [--threads N] [--least N] [--json] [--trace]
-
-  --seed N      the first seed (0)
-  --runs N      how many seeds to run (1)
-  --seconds N   simulated seconds with faults, per run (60)
-  --members N   2 to 15 members; drawn from the seed if not given
-  --tickets N   tickets; drawn from the seed if not given
-  --no-faults   nothing goes wrong
-  --threads N   how many runs at a time (1); the results are the same
-  --least N     fails unless every fault, refusal and rare message was met N times in all
-  --json        one object on stdout: events, events_per_second_per_core, simulated_seconds, wall_seconds, runs, tenures,
-                losses, commands_done, messages, violations, coverage
-  --trace       prints every event; with one thread only
-
-A failing run prints the one command that replays it. Exit code 0: no violation; 1: a violation, or too little was met;
-2: bad usage.
-";
-
+/// Runs the sitegate protocol in a simulated world and checks its invariants.
+#[derive(Parser)]
+#[command(name = "sitegate-simulator", args_override_self = true, after_help = AFTER_HELP)]
 struct Arguments {
-    options: Options,
+    /// The first seed
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    seed: u64,
+    /// How many seeds to run
+    #[arg(long, value_name = "N", default_value_t = 1)]
     runs: u64,
+    /// Simulated seconds with faults, per run
+    #[arg(long, value_name = "N", default_value_t = Options::of(0).seconds)]
+    seconds: u64,
+    /// 2 to 15 members; by default drawn from the seed
+    #[arg(long, value_name = "N")]
+    members: Option<usize>,
+    /// How many tickets; by default drawn from the seed
+    #[arg(long, value_name = "N")]
+    tickets: Option<usize>,
+    /// Inject no faults
+    #[arg(long)]
+    no_faults: bool,
+    /// How many runs at a time; the results are the same
+    #[arg(long, value_name = "N", default_value_t = 1)]
     threads: u64,
+    /// Fail unless every fault, refusal and rare message was met N times in all
+    #[arg(long, value_name = "N", default_value_t = 0)]
     least: u64,
+    /// Print one object with events, events_per_second_per_core, simulated_seconds, wall_seconds, runs, tenures, losses,
+    /// commands_done, messages, violations and coverage
+    #[arg(long)]
     json: bool,
+    /// Print every event; with one thread only
+    #[arg(long)]
     trace: bool,
+    /// List the bugs that can be planted
+    #[cfg(sitegate_mutants)]
+    #[arg(long)]
+    mutants: bool,
 }
 
-fn parse() -> Result<Option<Arguments>, String> {
-    let options = Options::of(0);
-    let mut arguments = Arguments { options, runs: 1, threads: 1, least: 0, json: false, trace: false };
-    let mut words = std::env::args().skip(1);
-    while let Some(word) = words.next() {
-        let mut number = || {
-            let value = words.next().ok_or_else(|| format!("{word} takes a number"))?;
-            value.parse::<u64>().map_err(|error| format!("{word} {value}: {error}"))
-        };
-        match word.as_str() {
-            "--seed" => arguments.options.seed = number()?,
-            "--runs" => arguments.runs = number()?,
-            "--seconds" => arguments.options.seconds = number()?,
-            "--members" => arguments.options.members = Some(usize::try_from(number()?).unwrap_or(usize::MAX)),
-            "--tickets" => arguments.options.tickets = Some(usize::try_from(number()?).unwrap_or(usize::MAX)),
-            "--no-faults" => arguments.options.faults = false,
-            "--threads" => arguments.threads = number()?.max(1),
-            "--least" => arguments.least = number()?,
-            "--json" => arguments.json = true,
-            #[cfg(sitegate_mutants)]
-            "--mutants" => {
-                sitegate_simulator::mutants::list().for_each(|line| println!("{line}"));
-                std::process::exit(0);
-            }
-            "--trace" => arguments.trace = true,
-            "--help" | "-h" => return Ok(None),
-            _ => return Err(format!("unknown option {word}")),
-        }
+impl Arguments {
+    /// The options of the run with this number, counted from 0.
+    const fn options(&self, number: u64) -> Options {
+        let Self { members, tickets, seconds, .. } = *self;
+        Options { seed: self.seed + number, members, tickets, seconds, faults: !self.no_faults }
     }
-    if arguments.trace && arguments.threads > 1 {
-        return Err("--trace takes one thread: traces of several runs would be mixed".into());
-    }
-    Ok(Some(arguments))
 }
 
 fn main() -> ExitCode {
-    match parse() {
-        Ok(None) => {
-            print!("{HELP}");
-            ExitCode::SUCCESS
-        }
-        Ok(Some(arguments)) => simulate(&arguments),
-        Err(error) => {
-            eprintln!("error: {error}\nhint: --help lists the options");
-            ExitCode::from(2)
-        }
+    let mut arguments = Arguments::parse();
+    arguments.threads = arguments.threads.max(1);
+    #[cfg(sitegate_mutants)]
+    if arguments.mutants {
+        sitegate_simulator::mutants::list().for_each(|line| println!("{line}"));
+        return ExitCode::SUCCESS;
     }
+    if arguments.trace && arguments.threads > 1 {
+        let why = "--trace takes one thread: traces of several runs would be mixed";
+        Arguments::command().error(ErrorKind::ArgumentConflict, why).exit();
+    }
+    simulate(&arguments)
 }
 
 /// All runs together.
@@ -135,9 +125,7 @@ fn simulate(arguments: &Arguments) -> ExitCode {
                     if number >= arguments.runs {
                         break;
                     }
-                    let options =
-                        Options { seed: arguments.options.seed + number, ..arguments.options.clone() };
-                    let report = run(options, arguments.trace);
+                    let report = run(arguments.options(number), arguments.trace);
                     if report.violation.is_some() {
                         next.store(arguments.runs, Ordering::Relaxed);
                     }

@@ -1,5 +1,6 @@
 //! The simulator and the explorer, through their public interfaces.
 
+mod command_line;
 mod costs;
 mod slow;
 mod trace;
