@@ -115,7 +115,7 @@ impl World {
             self.trace(i, || "its last commit is durable".into());
             match turn.commit(&mut self.nodes[i].disk) {
                 Ok(_) => self.checks_committed(i),
-                Err(broken) => self.checks.violate("I5", self.time, broken),
+                Err(broken) => self.checks.violate("I5", self.time, broken.to_string()),
             }
         }
     }

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use sitegate_protocol::{
-    Durable, Event, Identity, Lsn, Member, MemberId, Now, Record, Role, Settings, Store, TicketName, Token,
-    Turn, never_regresses,
+    Broken, Durable, Event, Identity, Lsn, Member, MemberId, Now, Record, Role, Settings, Store, TicketName,
+    Token, Turn, never_regresses,
 };
 use sitegate_sans_io::{MemberPump, SitePump};
 
@@ -147,12 +147,12 @@ pub(crate) struct OldMachine {
 }
 
 impl Store for Disk {
-    type Error = String;
+    type Error = Broken;
 
-    fn commit<'a>(&mut self, records: impl Iterator<Item = &'a Record>) -> Result<Lsn, String> {
+    fn commit<'a>(&mut self, records: impl Iterator<Item = &'a Record>) -> Result<Lsn, Broken> {
         for record in records {
             if let Record::Register(key, register) = record {
-                never_regresses(&self.durable, key, register).map_err(|broken| broken.to_string())?;
+                never_regresses(&self.durable, key, register)?;
             }
             self.durable.apply(record);
         }

@@ -147,7 +147,7 @@ impl World {
         let node = &mut self.nodes[i];
         let committed = match turn.commit(&mut node.disk) {
             Ok(committed) => committed,
-            Err(broken) => return self.checks.violate("I5", self.time, broken),
+            Err(broken) => return self.checks.violate("I5", self.time, broken.to_string()),
         };
         self.commits += 1;
         node.proof = Some((node.boot, node.disk.lsn));

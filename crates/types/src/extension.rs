@@ -1,6 +1,5 @@
 //! Deadlines as clients of the fence daemon set them.
 
-use alloc::string::String;
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
@@ -76,15 +75,20 @@ impl From<Extension> for Form {
     }
 }
 
-impl TryFrom<Form> for Extension {
-    type Error = String;
+/// The client has named both resources and a cohort, or neither.
+#[derive(Debug, thiserror::Error)]
+#[error("a deadline is set for either \"resources\" or a \"cohort\"")]
+struct NoSingleTarget;
 
-    fn try_from(Form { deadline, resources, together, cohort }: Form) -> Result<Self, String> {
+impl TryFrom<Form> for Extension {
+    type Error = NoSingleTarget;
+
+    fn try_from(Form { deadline, resources, together, cohort }: Form) -> Result<Self, NoSingleTarget> {
         let whose = match (resources, cohort) {
             (Some(resources), None) if together => Whose::Together(resources),
             (Some(resources), None) => Whose::Each(resources),
             (None, Some(id)) if !together => Whose::Cohort(id),
-            _ => return Err("a deadline is set for either \"resources\" or a \"cohort\"".into()),
+            _ => return Err(NoSingleTarget),
         };
         Ok(Self { deadline, whose })
     }

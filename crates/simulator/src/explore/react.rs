@@ -214,7 +214,7 @@ impl<'a> Reacting<'a> {
         }
         let committed = match turn.commit(&mut self.machine.disk) {
             Ok(committed) => committed,
-            Err(broken) => return self.break_rule("I5", broken),
+            Err(broken) => return self.break_rule("I5", broken.to_string()),
         };
         self.did.votes.extend(votes);
         self.machine.proof = Some((self.machine.boot, self.machine.disk.lsn));
