@@ -10,11 +10,8 @@ use rustc_hash::FxBuildHasher;
 use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-mod text;
-
-pub use text::NAME_BYTES_MAX;
-use text::{Text, intern};
-
+/// The longest name of a resource, in bytes: it becomes part of file names and of environment variables.
+pub const NAME_BYTES_MAX: usize = 64;
 /// Names up to this length are stored inline.
 const SHORT_BYTES_MAX: usize = 16;
 /// The longest reason of a fence order, in bytes: one log line, one environment variable.
@@ -25,12 +22,12 @@ pub const REASON_BYTES_MAX: usize = 200;
 ///
 /// In the order of their texts. Ten thousand of them stand in many maps, so each has a number, which is all that is hashed and tells
 /// it from all others without a look at other memory.
-#[derive(Clone, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Name {
     /// A short name itself, padded with zeros, which no name contains. Of a long one the first 8 bytes, and a hash of all.
     number: [u8; SHORT_BYTES_MAX],
-    /// A long name.
-    long: Option<Arc<Text>>,
+    /// A long name, padded with zeros. Its fixed size keeps the pointer thin.
+    long: Option<Arc<[u8; NAME_BYTES_MAX]>>,
 }
 
 impl Name {
@@ -56,7 +53,7 @@ impl Name {
             return Self { number, long: None };
         }
         number[8..].copy_from_slice(&FxBuildHasher.hash_one(name).to_le_bytes());
-        Self { number, long: Some(intern(&text)) }
+        Self { number, long: Some(Arc::new(text)) }
     }
 
     /// As text.
@@ -84,21 +81,6 @@ impl Name {
     }
 }
 
-impl PartialEq for Name {
-    #[inline]
-    fn eq(&self, other: &Self) -> bool {
-        let place = |name: &Self| name.long.as_ref().map(Arc::as_ptr);
-        // Texts are compared only where one was not interned, or two have the same hash.
-        self.number == other.number && (place(self) == place(other) || compare_texts(self, other).is_eq())
-    }
-}
-
-/// Stands apart so that what is left is short enough to be inlined into every search.
-#[inline(never)]
-fn compare_texts(one: &Name, other: &Name) -> Ordering {
-    one.padded().cmp(other.padded())
-}
-
 impl Hash for Name {
     #[inline]
     fn hash<H: Hasher>(&self, state: &mut H) {
@@ -110,7 +92,7 @@ impl Ord for Name {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
         if self.long.is_some() || other.long.is_some() {
-            return compare_texts(self, other);
+            return self.padded().cmp(other.padded());
         }
         u128::from_be_bytes(self.number).cmp(&u128::from_be_bytes(other.number))
     }
@@ -282,12 +264,11 @@ mod tests {
     }
 
     #[test]
-    fn a_long_name_is_its_text_whether_that_is_shared_or_not() {
+    fn a_long_name_is_its_text() {
         let [one, other] =
             ["customers/postgres-1", "customers/postgres-2"].map(|name| Name::new(name).unwrap());
         assert_ne!(one.number, other.number);
-        let copy = Name { number: one.number, long: one.long.as_deref().copied().map(Arc::new) };
-        assert_eq!(copy, one);
+        assert_eq!(Name::new(one.as_str()).unwrap(), one);
         assert_ne!(Name { number: one.number, ..other }, one, "the same hash is not enough");
     }
 
