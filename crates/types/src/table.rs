@@ -4,8 +4,6 @@ use alloc::vec::{IntoIter, Vec};
 use core::fmt;
 use core::hash::{Hash, Hasher};
 use core::ops::{Index, RangeBounds};
-use core::sync::atomic::AtomicUsize;
-use core::sync::atomic::Ordering::Relaxed;
 
 use indexmap::IndexMap;
 use rustc_hash::FxBuildHasher;
@@ -17,43 +15,16 @@ const SPARE_MAX: usize = 256;
 ///
 /// Like a `BTreeMap` it shows nothing of how it came about: it is compared, hashed and gone through in the order of its keys. That takes
 /// a sort, so it is for what is looked up often and listed seldom. Its hash has no secret: keys come from the configuration and from members.
+#[derive(Clone)]
 pub struct Table<K, V = ()> {
     entries: IndexMap<K, V, FxBuildHasher>,
-    /// Where the last two searches have ended. Thousands of tickets are mostly dealt with in the order in which they lie here, each several
-    /// times: looking there first saves a hash and up to three cache misses. Two, as a ticket has two registers.
-    fingers: [AtomicUsize; 2],
 }
 
 impl<K: Hash + Ord, V> Table<K, V> {
     /// An empty one, which has allocated nothing.
     #[must_use]
     pub const fn new() -> Self {
-        Self::of(IndexMap::with_hasher(FxBuildHasher))
-    }
-
-    const fn of(entries: IndexMap<K, V, FxBuildHasher>) -> Self {
-        Self { entries, fingers: [AtomicUsize::new(0), AtomicUsize::new(0)] }
-    }
-
-    /// Where `key` lies.
-    fn find(&self, key: &K) -> Option<usize> {
-        if self.is_empty() {
-            return None;
-        }
-        for finger in &self.fingers {
-            let last = finger.load(Relaxed);
-            for place in [last, last + 1] {
-                if self.entries.get_index(place).is_some_and(|(there, _)| there == key) {
-                    finger.store(place, Relaxed);
-                    return Some(place);
-                }
-            }
-        }
-        let place = self.entries.get_index_of(key)?;
-        let [newer, older] = &self.fingers;
-        older.store(newer.load(Relaxed), Relaxed);
-        newer.store(place, Relaxed);
-        Some(place)
+        Self { entries: IndexMap::with_hasher(FxBuildHasher) }
     }
 
     /// Lays the entries out in the order of their keys, without room to spare. It changes nothing but speed and size.
@@ -76,17 +47,17 @@ impl<K: Hash + Ord, V> Table<K, V> {
 
     /// Whether it has `key`.
     pub fn contains_key(&self, key: &K) -> bool {
-        self.find(key).is_some()
+        self.entries.contains_key(key)
     }
 
     /// The value of `key`.
     pub fn get(&self, key: &K) -> Option<&V> {
-        self.find(key).map(|place| &self.entries[place])
+        self.entries.get(key)
     }
 
     /// The same, to be changed.
     pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
-        self.find(key).map(|place| &mut self.entries[place])
+        self.entries.get_mut(key)
     }
 
     /// The same, which is made if there is none.
@@ -99,18 +70,12 @@ impl<K: Hash + Ord, V> Table<K, V> {
 
     /// The same with a value that is not the default.
     pub fn or_insert_with(&mut self, key: K, make: impl FnOnce() -> V) -> &mut V {
-        if let Some(place) = self.find(&key) {
-            return &mut self.entries[place];
-        }
         self.grow();
         self.entries.entry(key).or_insert_with(make)
     }
 
     /// Sets the value of `key`; gives the one that it had.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
-        if let Some(known) = self.get_mut(&key) {
-            return Some(core::mem::replace(known, value));
-        }
         self.grow();
         self.entries.insert(key, value)
     }
@@ -137,7 +102,7 @@ impl<K: Hash + Ord, V> Table<K, V> {
 
     /// The values that were put in before that of `key`, latest first: for sharing memory with them. Nothing else may depend on it.
     pub fn neighbours(&self, key: &K) -> impl Iterator<Item = &V> {
-        self.entries[..self.find(key).unwrap_or(self.len())].values().rev()
+        self.entries[..self.entries.get_index_of(key).unwrap_or(self.len())].values().rev()
     }
 
     /// The entries within `keys`, in their order. Looks at all there are.
@@ -208,12 +173,6 @@ fn order<K: Ord>(mut keys: Vec<(&K, usize)>) -> Vec<usize> {
     keys.into_iter().map(|(_, place)| place).collect()
 }
 
-impl<K: Clone, V: Clone> Clone for Table<K, V> {
-    fn clone(&self) -> Self {
-        Self { entries: self.entries.clone(), fingers: Default::default() }
-    }
-}
-
 impl<K: Hash + Ord, V> Default for Table<K, V> {
     fn default() -> Self {
         Self::new()
@@ -250,7 +209,7 @@ impl<K: Hash + Ord, V> Index<&K> for Table<K, V> {
 
 impl<K: Hash + Ord, V> FromIterator<(K, V)> for Table<K, V> {
     fn from_iter<I: IntoIterator<Item = (K, V)>>(entries: I) -> Self {
-        Self::of(entries.into_iter().collect())
+        Self { entries: entries.into_iter().collect() }
     }
 }
 
@@ -312,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn it_agrees_with_a_tree_wherever_the_last_search_has_ended() {
+    fn it_agrees_with_a_tree() {
         let (mut table, mut tree) = (Table::new(), alloc::collections::BTreeMap::new());
         for step in 0..40_000_u32 {
             let key = if step % 3 == 0 { step * 7919 % 5000 } else { step / 4 % 5000 };
