@@ -1,13 +1,13 @@
 //! The protocol's orders on their way to the fence daemon, and what comes back.
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use sitegate_mutant::planted;
 use sitegate_protocol::{
-    CheckId, CheckResult, Deadline, Event, FenceEvent, FenceReport, Order, Settings, Table, TicketName, Token,
+    CheckId, CheckResult, Deadline, Event, FenceEvent, FenceReport, Order, Settings, TicketName, Token,
 };
 
 mod deadlines;
@@ -84,8 +84,8 @@ pub struct SitePump {
     linked: bool,
     deadlines: Deadlines,
     /// The newest receipt that the protocol was told of: the fence daemon may tell of one twice.
-    receipts: Table<TicketName, Token>,
-    watched: Table<TicketName, Token>,
+    receipts: BTreeMap<TicketName, Token>,
+    watched: BTreeMap<TicketName, Token>,
     actions: VecDeque<SiteAction>,
 }
 
@@ -296,7 +296,7 @@ impl SitePump {
     /// The same receipt may come as an answer and as a notice: the protocol is told once.
     fn receipt(&mut self, ticket: TicketName, token: Token) {
         self.unwatch(&ticket);
-        let newest = self.receipts.or_default(ticket.clone());
+        let newest = self.receipts.entry(ticket.clone()).or_default();
         if token > *newest && !(planted!(OneReceiptTold) && *newest != Token::default()) {
             *newest = token;
             self.tell(Event::Fence(FenceEvent::Receipt(ticket, token)));

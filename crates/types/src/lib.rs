@@ -10,7 +10,6 @@ mod attribute;
 mod extension;
 mod name;
 mod resource;
-mod table;
 mod time;
 mod timers;
 mod token;
@@ -19,7 +18,11 @@ pub use attribute::is_foreign;
 pub use extension::{CohortId, Extension, Whose};
 pub use name::{NAME_BYTES_MAX, Name, NameError, REASON_BYTES_MAX, Reason};
 pub use resource::{Activity, Notice, Phase, Proof, Receipt, Refusal, State};
-pub use table::Table;
 pub use time::{Boot, Deadline, Drift, Guard, Now, Raw, Span};
 pub use timers::{Timeouts, Timers};
 pub use token::{Incarnation, Token};
+
+// BRIDGE: use `BTreeMap` (`BTreeSet` where there is no value) in the packages `fence` and `member`, then delete this alias and its
+// re-export in `protocol`.
+/// A map in the order of its keys.
+pub type Table<K, V = ()> = alloc::collections::BTreeMap<K, V>;

@@ -1,8 +1,9 @@
 //! The tickets of a run, numbered: what the observer keeps of each lies in arrays.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use sitegate_protocol::{Key, Table, TicketName, Tickets};
+use sitegate_protocol::{Key, TicketName, Tickets};
 
 use crate::plan::Plan;
 
@@ -12,9 +13,9 @@ type List = Arc<[Option<usize>]>;
 /// Tickets and their numbers.
 pub(super) struct Places {
     names: Vec<TicketName>,
-    places: Table<TicketName, usize>,
+    places: BTreeMap<TicketName, usize>,
     /// The last list that began with each ticket: that of a cohort comes again with every heartbeat.
-    lists: Table<TicketName, (Tickets, List)>,
+    lists: BTreeMap<TicketName, (Tickets, List)>,
 }
 
 impl Places {
@@ -24,9 +25,9 @@ impl Places {
         names.sort_by_cached_key(|name| {
             (plan.settings.tickets.get(name).map(|terms| terms.expire), name.clone())
         });
-        let mut places: Table<_, _> = names.iter().cloned().zip(0..).collect();
-        places.tidy();
-        Self { names, places, lists: Table::new() }
+        let places = names.iter().cloned().zip(0..).collect();
+
+        Self { names, places, lists: BTreeMap::new() }
     }
 
     pub(super) const fn len(&self) -> usize {
@@ -54,7 +55,7 @@ impl Places {
     /// Of each of these, in their order.
     pub(super) fn of_all(&mut self, tickets: &Tickets) -> List {
         let Some((first, _)) = tickets.first() else { return Arc::default() };
-        let (known, places) = self.lists.or_default(first.clone());
+        let (known, places) = self.lists.entry(first.clone()).or_default();
         if !Arc::ptr_eq(known, tickets) {
             *known = Arc::clone(tickets);
             *places = tickets.iter().map(|(ticket, _)| self.places.get(ticket).copied()).collect();

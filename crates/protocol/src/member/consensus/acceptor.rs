@@ -1,11 +1,12 @@
 //! The acceptor: promises, votes, and the guards of leases (docs/dev/protocol.md, "Messages").
 
 use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use litemap::LiteMap;
 use sitegate_mutant::planted;
-use sitegate_types::{Guard, Now, Span, Table};
+use sitegate_types::{Guard, Now, Span};
 
 use crate::durable::Record;
 use crate::ids::{Ballot, Life, MemberId, Nonce, TicketName, Token};
@@ -25,11 +26,11 @@ use crate::value::{Intent, StandbyMode, Value, Wanted};
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Acceptor {
     support: Support,
-    parked: Table<TicketName, LiteMap<MemberId, Parked>>,
+    parked: BTreeMap<TicketName, LiteMap<MemberId, Parked>>,
     /// Who was passed over when the last guard of a ticket ended: the same proposal, sent again, is late.
-    passed_over: Table<TicketName, Vec<(MemberId, Ballot)>>,
+    passed_over: BTreeMap<TicketName, Vec<(MemberId, Ballot)>>,
     /// Promises that this very process gave and nobody has used yet: repeated if asked again.
-    answered: Table<Key, (Ballot, Nonce)>,
+    answered: BTreeMap<Key, (Ballot, Nonce)>,
     pub(crate) touched: Touched,
 }
 
@@ -55,9 +56,9 @@ impl Acceptor {
         }
         Self {
             support,
-            parked: Table::new(),
-            passed_over: Table::new(),
-            answered: Table::new(),
+            parked: BTreeMap::new(),
+            passed_over: BTreeMap::new(),
+            answered: BTreeMap::new(),
             touched: Touched::default(),
         }
     }
@@ -242,7 +243,7 @@ impl Acceptor {
         guard: Guard,
     ) {
         self.touched.add(ticket);
-        let parked = self.parked.or_default(ticket.clone());
+        let parked = self.parked.entry(ticket.clone()).or_default();
         let remaining = guard.remaining(now);
         if parked.get(&from).is_none_or(|old| old.ballot < candidate.ballot || old.nonce != candidate.nonce) {
             parked.insert(from, candidate);
@@ -325,7 +326,7 @@ impl Acceptor {
 
     /// `member` lives this life now: what an earlier one has asked for is void.
     pub(crate) fn outlived(&mut self, member: MemberId, life: Life) {
-        for (ticket, parked) in self.parked.iter_mut() {
+        for (ticket, parked) in &mut self.parked {
             if parked.get(&member).is_some_and(|candidate| candidate.nonce != life.nonce) {
                 parked.remove(&member);
                 self.touched.add(ticket);
