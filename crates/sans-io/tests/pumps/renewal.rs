@@ -18,14 +18,6 @@ const PERIODS: u64 = 10;
 const COHORT: u64 = 256;
 
 #[test]
-fn renewal_takes_steps_for_each_cohort_and_none_for_each_ticket() {
-    let (one, many) = (renewal(1), renewal(10_000));
-    assert!(one > 0);
-    let cohorts = 10_000 / COHORT + 1;
-    assert!(many < one + 4 * cohorts * PERIODS, "{one} allocations for one ticket, {many} for ten thousand");
-}
-
-#[test]
 fn a_candidate_does_not_look_at_what_is_renewed() {
     let mut formation = Formation::new(100);
     formation.run(HEARTBEAT.times(5));
@@ -38,35 +30,50 @@ fn a_candidate_does_not_look_at_what_is_renewed() {
     assert_eq!(formation.nodes[1].looks, 0);
 }
 
-#[test]
-fn a_failover_of_thousands_goes_in_slices() {
-    let mut formation = granted(4000);
-    formation.nodes.remove(0);
-    let before = formation.nodes[1].disk.commits.len();
-    formation.run(HEARTBEAT.times(30));
-    let [lyon, arbitrator] = &formation.nodes[..] else { panic!("two are left") };
-    assert!(names(4000).iter().all(|ticket| lyon.pump.member().holds(ticket).is_some()));
-    assert_eq!(
-        arbitrator.disk.commits[before..].iter().sum::<usize>(),
-        2 * 4000,
-        "a promise and a vote for each"
-    );
-    formation.assert_sliced();
-}
+mod slow {
+    use super::*;
 
-#[test]
-fn so_does_a_restart_of_their_holder() {
-    let mut formation = granted(4000);
-    let held = |paris: &Node| {
-        names(4000).iter().map(|t| paris.pump.member().holds(t)).collect::<Option<Vec<_>>>().unwrap()
-    };
-    let before = held(&formation.nodes[0]);
-    formation.nodes[0].restart(formation.now);
-    formation.run(HEARTBEAT.times(2));
-    for ((token, deadline), before) in held(&formation.nodes[0]).into_iter().zip(before) {
-        assert!(token == before.0 && deadline.boot > before.1.boot);
+    #[test]
+    fn renewal_takes_steps_for_each_cohort_and_none_for_each_ticket() {
+        let (one, many) = (renewal(1), renewal(10_000));
+        assert!(one > 0);
+        let cohorts = 10_000 / COHORT + 1;
+        assert!(
+            many < one + 4 * cohorts * PERIODS,
+            "{one} allocations for one ticket, {many} for ten thousand"
+        );
     }
-    formation.assert_sliced();
+
+    #[test]
+    fn a_failover_of_thousands_goes_in_slices() {
+        let mut formation = granted(4000);
+        formation.nodes.remove(0);
+        let before = formation.nodes[1].disk.commits.len();
+        formation.run(HEARTBEAT.times(30));
+        let [lyon, arbitrator] = &formation.nodes[..] else { panic!("two are left") };
+        assert!(names(4000).iter().all(|ticket| lyon.pump.member().holds(ticket).is_some()));
+        assert_eq!(
+            arbitrator.disk.commits[before..].iter().sum::<usize>(),
+            2 * 4000,
+            "a promise and a vote for each"
+        );
+        formation.assert_sliced();
+    }
+
+    #[test]
+    fn so_does_a_restart_of_their_holder() {
+        let mut formation = granted(4000);
+        let held = |paris: &Node| {
+            names(4000).iter().map(|t| paris.pump.member().holds(t)).collect::<Option<Vec<_>>>().unwrap()
+        };
+        let before = held(&formation.nodes[0]);
+        formation.nodes[0].restart(formation.now);
+        formation.run(HEARTBEAT.times(2));
+        for ((token, deadline), before) in held(&formation.nodes[0]).into_iter().zip(before) {
+            assert!(token == before.0 && deadline.boot > before.1.boot);
+        }
+        formation.assert_sliced();
+    }
 }
 
 /// Allocations in some periods in which nothing happens but that the tickets of one site are renewed.
