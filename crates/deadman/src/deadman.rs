@@ -9,8 +9,8 @@ use alloc::vec::Vec;
 
 use sitegate_mutant::planted;
 use sitegate_types::{
-    Activity, CohortId, Deadline, Incarnation, Name, Notice, Now, Proof, Reason, Receipt, Refusal, Span,
-    State, Timers, Token,
+    Activity, Arming, CohortId, Deadline, Incarnation, Name, Notice, Now, Proof, Reason, Receipt, Refusal,
+    Span, State, Timers, Token,
 };
 
 use crate::cohort::{Cohort, NotExtended};
@@ -257,14 +257,8 @@ impl Deadman {
     /// # Errors
     /// [`Refusal`]: no such resource; deadline past; token receipted or smaller; a fence runs; armed with another
     /// token; an older incarnation of the client.
-    pub fn arm(
-        &mut self,
-        now: Now,
-        name: &Name,
-        token: Token,
-        deadline: Deadline,
-        incarnation: Incarnation,
-    ) -> Result<(), Refusal> {
+    pub fn arm(&mut self, now: Now, arming: &Arming, incarnation: Incarnation) -> Result<(), Refusal> {
+        let Arming { resource: ref name, token, deadline } = *arming;
         self.expire(now, name);
         let resource = self.resource(name)?;
         if let Some(receipted) = resource.receipt.as_ref().map(|r| r.token).filter(|t| token <= *t) {

@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sitegate_types::{
-    Activity, Boot, Deadline, Incarnation, Name, Notice, Now, Proof, Raw, Reason, Receipt, Refusal, Span,
-    Token,
+    Activity, Arming, Boot, Deadline, Incarnation, Name, Notice, Now, Proof, Raw, Reason, Receipt, Refusal,
+    Span, Token,
 };
 
 use crate::*;
@@ -128,7 +128,7 @@ impl Shell {
     }
 
     fn arm_as(&mut self, token: Token, deadline: Deadline, incarnation: Incarnation) -> Result<(), Refusal> {
-        let result = self.deadman.arm(self.now, &db(), token, deadline, incarnation);
+        let result = self.deadman.arm(self.now, &Arming { resource: db(), token, deadline }, incarnation);
         self.turn();
         result
     }

@@ -21,7 +21,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use sitegate_mutant::planted;
-use sitegate_types::{Boot, Deadline, Now, Span, Timeouts, Timers};
+use sitegate_types::{Arming, Boot, Deadline, Now, Span, Timeouts, Timers};
 
 use self::commands::Commands;
 use self::consensus::acceptor::Acceptor;
@@ -982,12 +982,8 @@ impl Member {
         match event {
             FenceEvent::Up(reports) => self.on_fence_up(now, reports),
             FenceEvent::Down => self.fence.set_up(false),
-            FenceEvent::Armed(ticket, token, deadline) => {
-                self.on_armed(now, &ticket, token, deadline, Progress::Starting);
-            }
-            FenceEvent::Ready(ticket, token, deadline) => {
-                self.on_armed(now, &ticket, token, deadline, Progress::Running);
-            }
+            FenceEvent::Armed(arming) => self.on_armed(now, &arming, Progress::Starting),
+            FenceEvent::Ready(arming) => self.on_armed(now, &arming, Progress::Running),
             FenceEvent::Extended { taken, refused } => self.renewer().on_extended(now, &taken, &refused),
             FenceEvent::Receipt(ticket, token) => {
                 let (mut site, tickets) = self.site();
@@ -1051,17 +1047,11 @@ impl Member {
         self.drive_all(now);
     }
 
-    fn on_armed(
-        &mut self,
-        now: Now,
-        ticket: &TicketName,
-        token: Token,
-        deadline: Deadline,
-        progress: Progress,
-    ) {
+    fn on_armed(&mut self, now: Now, arming: &Arming, progress: Progress) {
+        let ticket = &arming.resource;
         let (mut site, tickets) = self.site();
         let Some(local) = tickets.get_mut(ticket) else { return };
-        site.on_armed(ticket, local, token, deadline, progress);
+        site.on_armed(local, arming, progress);
         self.announce_tenure(ticket);
         self.renewer().extend_ticket(now, ticket);
         for id in self.commands.awaiting(ticket) {
@@ -1100,8 +1090,8 @@ impl Member {
 
     /// What the fence daemon says of one ticket; whether that is a manual one.
     fn on_manual_fence(&mut self, now: Now, event: &FenceEvent) -> bool {
-        let (FenceEvent::Armed(ticket, ..)
-        | FenceEvent::Ready(ticket, ..)
+        let (FenceEvent::Armed(Arming { resource: ticket, .. })
+        | FenceEvent::Ready(Arming { resource: ticket, .. })
         | FenceEvent::ArmRefused(ticket, _)
         | FenceEvent::Started(ticket, ..)
         | FenceEvent::Stopped(ticket, ..)

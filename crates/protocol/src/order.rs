@@ -6,14 +6,14 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{CohortId, TicketName, Token};
-use sitegate_types::Deadline;
+use sitegate_types::{Arming, Deadline};
 
 /// What the fence daemon should do. It answers each, but for deadlines: those that are overtaken by others on their way to it, or
 /// fail with the request that bore them, are answered by nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Order {
     /// Fence at the deadline unless extended. Durable before it is answered.
-    Arm(TicketName, Token, Deadline),
+    Arm(Arming),
     /// Set deadlines, later or earlier.
     Extend(Vec<Extension>),
     /// Run the start hook.
@@ -61,9 +61,9 @@ pub enum FenceEvent {
     /// It does not answer.
     Down,
     /// It will fence at the deadline unless it is extended.
-    Armed(TicketName, Token, Deadline),
+    Armed(Arming),
     /// The same of a resource that has nothing to start: it counts as started.
-    Ready(TicketName, Token, Deadline),
+    Ready(Arming),
     /// It refuses to arm.
     ArmRefused(TicketName, Token),
     /// Its word about deadlines: on their way to it several orders may have become one, of which only the last deadline of each

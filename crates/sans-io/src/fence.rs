@@ -20,7 +20,7 @@ use alloc::vec::Vec;
 use sitegate_deadman::{Deadman, InUse, Order, Phase, RunId, Saved, Schedule, State, Step, Unsaved, View};
 use sitegate_mutant::planted;
 use sitegate_types::{
-    Deadline, Extension, Incarnation, Name, Notice, Now, Reason, Receipt, Refusal, Token, Whose,
+    Arming, Deadline, Extension, Incarnation, Name, Notice, Now, Reason, Receipt, Refusal, Token, Whose,
 };
 
 use self::action::no_receipt;
@@ -350,21 +350,13 @@ impl<A: Asker> FencePump<A> {
     // Requests of clients.
 
     /// Arms a resource, or sets its deadline again.
-    pub fn arm(
-        &mut self,
-        now: Now,
-        asker: A,
-        resource: Name,
-        token: Token,
-        deadline: Deadline,
-        incarnation: Incarnation,
-    ) {
+    pub fn arm(&mut self, now: Now, asker: A, arming: Arming, incarnation: Incarnation) {
         let result = match &self.store_failed {
             Some(cause) => Err(Refusal::StoreFailed { cause: cause.clone() }),
             None if !self.waiting.has_room(asker.client()) => return self.turn_away(asker),
-            None => self.deadman.arm(now, &resource, token, deadline, incarnation),
+            None => self.deadman.arm(now, &arming, incarnation),
         };
-        self.wait(asker, resource, Awaited::Arm, token, result);
+        self.wait(asker, arming.resource, Awaited::Arm, arming.token, result);
     }
 
     /// What is being armed has no `start`: it counts as started once it is armed.

@@ -7,7 +7,8 @@ use alloc::vec::Vec;
 
 use sitegate_mutant::planted;
 use sitegate_protocol::{
-    CheckId, CheckResult, Deadline, Event, FenceEvent, FenceReport, Order, Settings, TicketName, Token,
+    Arming, CheckId, CheckResult, Deadline, Event, FenceEvent, FenceReport, Order, Settings, TicketName,
+    Token,
 };
 
 mod deadlines;
@@ -204,16 +205,16 @@ impl SitePump {
         match (order, answer) {
             // Those have an answer of their own.
             (Order::Extend(_), _) => {}
-            (Order::Arm(ticket, token, _), OrderOutcome::Armed(deadline)) => {
-                self.tell(Event::Fence(FenceEvent::Armed(ticket, token, deadline)));
+            (Order::Arm(asked), OrderOutcome::Armed(deadline)) => {
+                self.tell(Event::Fence(FenceEvent::Armed(Arming { deadline, ..asked })));
             }
-            (Order::Arm(ticket, token, _), OrderOutcome::Ready(deadline)) => {
-                self.watch(&ticket, token);
-                self.tell(Event::Fence(FenceEvent::Ready(ticket, token, deadline)));
+            (Order::Arm(asked), OrderOutcome::Ready(deadline)) => {
+                self.watch(&asked.resource, asked.token);
+                self.tell(Event::Fence(FenceEvent::Ready(Arming { deadline, ..asked })));
             }
             (Order::Arm(..), _) if planted!(ArmRefusalUntold) => {}
-            (Order::Arm(ticket, token, _), _) => {
-                self.tell(Event::Fence(FenceEvent::ArmRefused(ticket, token)));
+            (Order::Arm(asked), _) => {
+                self.tell(Event::Fence(FenceEvent::ArmRefused(asked.resource, asked.token)));
             }
             (Order::Start(ticket, token), answer) => {
                 let well = answer == OrderOutcome::Ended;

@@ -57,8 +57,9 @@ pub(crate) fn ask(pump: &mut FencePump<Asked>, now: Now, request: Request, incar
         }
     };
     match order {
-        Order::Arm(ticket, token, deadline) => {
-            pump.arm(now, asker, ticket.clone(), token, deadline, incarnation);
+        Order::Arm(arming) => {
+            let ticket = arming.resource.clone();
+            pump.arm(now, asker, arming, incarnation);
             if ticket.as_str() == WITHOUT_START {
                 pump.skip_start(&ticket);
             }
@@ -80,10 +81,10 @@ pub(crate) fn answered(request: Request, answer: fence::FenceReply) -> Message {
             Message::Renewed(renewals, Ok(Renewed { refused, cohorts, unknown }))
         }
         (Request::Renew(renewals), answer) => Message::Renewed(renewals, Err(format!("{answer:?}"))),
-        (Request::Order(Order::Arm(ticket, token, asked)), fence::FenceReply::Armed(deadline))
-            if ticket.as_str() == WITHOUT_START =>
+        (Request::Order(Order::Arm(arming)), fence::FenceReply::Armed(deadline))
+            if arming.resource.as_str() == WITHOUT_START =>
         {
-            Message::Answer(Order::Arm(ticket, token, asked), OrderOutcome::Ready(deadline))
+            Message::Answer(Order::Arm(arming), OrderOutcome::Ready(deadline))
         }
         (Request::Order(order), answer) => Message::Answer(order, answer_of(answer)),
     }

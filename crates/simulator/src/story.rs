@@ -226,7 +226,7 @@ pub(crate) fn note_text(note: &Note) -> Option<String> {
 
 fn order_text(order: &Order, pulse: bool) -> Option<String> {
     let text = match order {
-        Order::Arm(ticket, token, _) => format!("arm {ticket}, token {token}"),
+        Order::Arm(arming) => format!("arm {}, token {}", arming.resource, arming.token),
         Order::Extend(_) if !pulse => return None,
         Order::Extend(extensions) => {
             format!("extend {}", extensions.iter().map(|e| e.tickets.len()).sum::<usize>())

@@ -6,6 +6,7 @@
 
 extern crate alloc;
 
+mod arming;
 mod attribute;
 mod extension;
 mod name;
@@ -14,6 +15,7 @@ mod time;
 mod timers;
 mod token;
 
+pub use arming::Arming;
 pub use attribute::is_foreign;
 pub use extension::{CohortId, Extension, Whose};
 pub use name::{NAME_BYTES_MAX, Name, NameError, REASON_BYTES_MAX, Reason};

@@ -60,7 +60,11 @@ fn refuses_what_it_does_not_know() {
     let deadline = shell.deadline(60);
     let now = shell.now;
     assert_eq!(
-        shell.deadman.arm(now, &other, Token(1), deadline, Incarnation(1)),
+        shell.deadman.arm(
+            now,
+            &Arming { resource: other.clone(), token: Token(1), deadline },
+            Incarnation(1)
+        ),
         Err(Refusal::UnknownResource)
     );
     assert_eq!(

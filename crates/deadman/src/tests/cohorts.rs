@@ -10,7 +10,8 @@ impl Shell {
         let set: Vec<_> = names.iter().map(|n| (named(n), Token(10))).collect();
         for (name, token) in &set {
             let deadline = shell.deadline(60);
-            shell.deadman.arm(shell.now, name, *token, deadline, Incarnation(1)).unwrap();
+            let arming = Arming { resource: name.clone(), token: *token, deadline };
+            shell.deadman.arm(shell.now, &arming, Incarnation(1)).unwrap();
             shell.turn();
         }
         shell.notices();
@@ -68,7 +69,8 @@ fn whoever_leaves_goes_by_a_deadline_of_its_own() {
         },
         |shell: &mut Shell| {
             let deadline = shell.deadline(30);
-            shell.deadman.arm(shell.now, &named("a"), Token(10), deadline, Incarnation(2)).unwrap();
+            let arming = Arming { resource: named("a"), token: Token(10), deadline };
+            shell.deadman.arm(shell.now, &arming, Incarnation(2)).unwrap();
         },
         |shell: &mut Shell| drop(shell.together(&[(named("a"), Token(10))], 30)),
     ] {

@@ -4,7 +4,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use sitegate_mutant::planted;
-use sitegate_types::{Deadline, Now, Span, Timers};
+use sitegate_types::{Arming, Deadline, Now, Span, Timers};
 
 use super::leases::cohort::Cohorts;
 use super::leases::ticket::Local;
@@ -396,6 +396,12 @@ impl Context {
 
     pub(super) fn order(&mut self, order: Order, not_after: Option<Deadline>) {
         self.out.order(order, not_after);
+    }
+
+    /// Orders an arming. The order is withheld if its deadline passes during the commit.
+    pub(super) fn arm(&mut self, arming: Arming) {
+        let deadline = arming.deadline;
+        self.order(Order::Arm(arming), Some(deadline));
     }
 
     pub(super) fn write(&mut self, record: Record) {

@@ -19,6 +19,10 @@ impl Asker for Somebody {
     }
 }
 
+fn arming(deadline: Deadline) -> Arming {
+    Arming { resource: db(), token: Token(5), deadline }
+}
+
 fn db() -> Name {
     Name::new("db").unwrap()
 }
@@ -72,7 +76,7 @@ fn killed() -> End {
 }
 
 fn armed(pump: &mut FencePump<Somebody>) {
-    pump.arm(at(0), Somebody(0), db(), Token(5), at(10_000).after(Span::from_millis(0)), Incarnation(1));
+    pump.arm(at(0), Somebody(0), arming(at(10_000).after(Span::from_millis(0))), Incarnation(1));
     work(pump, at(0), true);
 }
 
@@ -114,8 +118,8 @@ fn whoever_arms_again_is_told_the_deadline_in_force() {
     let mut pump = pump();
     armed(&mut pump);
     let [longer, shorter] = [9000, 2000].map(|ms| at(0).after(Span::from_millis(ms)));
-    pump.arm(at(1), Somebody(1), db(), Token(5), longer, Incarnation(1));
-    pump.arm(at(1), Somebody(2), db(), Token(5), shorter, Incarnation(1));
+    pump.arm(at(1), Somebody(1), arming(longer), Incarnation(1));
+    pump.arm(at(1), Somebody(2), arming(shorter), Incarnation(1));
     let answers = answers(work(&mut pump, at(1), true));
     assert!(answers.contains(&(2, FenceReply::Armed(shorter))), "{answers:?}");
 }
@@ -138,7 +142,7 @@ fn an_order_to_fence_again_is_answered_although_nothing_can_be_written() {
 fn a_daemon_starts_anew_only_when_that_fences_nothing_and_begins_no_plan_again() {
     let mut pump = pump();
     assert!(pump.is_settled());
-    pump.arm(at(0), Somebody(0), db(), Token(5), at(10_000).after(Span::from_millis(0)), Incarnation(1));
+    pump.arm(at(0), Somebody(0), arming(at(10_000).after(Span::from_millis(0))), Incarnation(1));
     assert!(!pump.is_settled(), "its token may be on the disk, and its lease is nowhere");
     work(&mut pump, at(0), false);
     assert!(!pump.is_settled(), "the lease is on its way");

@@ -258,7 +258,7 @@ impl Node {
 
 fn obeyed(order: Order) -> Option<FenceEvent> {
     match order {
-        Order::Arm(ticket, token, deadline) => Some(FenceEvent::Armed(ticket, token, deadline)),
+        Order::Arm(arming) => Some(FenceEvent::Armed(arming)),
         Order::Extend(taken) => Some(FenceEvent::Extended { taken, refused: Vec::new() }),
         Order::Start(ticket, token) => Some(FenceEvent::Started(ticket, token, true)),
         _ => None,

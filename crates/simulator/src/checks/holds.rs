@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use sitegate_deadman::{Changes, Lease, Leases};
 use sitegate_protocol::{
-    Deadline, Extension, FenceEvent, LeaseView, Now, Order, Takeover, TicketName, Token,
+    Arming, Deadline, Extension, FenceEvent, LeaseView, Now, Order, Takeover, TicketName, Token,
 };
 use sitegate_sans_io::fence::FenceReply;
 use sitegate_types::Name;
@@ -56,7 +56,8 @@ impl World {
     /// The fence daemon of `i` says this to its member.
     pub(crate) fn checks_acknowledged(&mut self, i: usize, event: &FenceEvent) {
         match event {
-            FenceEvent::Armed(ticket, token, deadline) | FenceEvent::Ready(ticket, token, deadline) => {
+            FenceEvent::Armed(arming) | FenceEvent::Ready(arming) => {
+                let Arming { resource: ticket, token, deadline } = arming;
                 self.checks.acknowledged(i, self.checks.places.of(ticket), *token, *deadline);
             }
             FenceEvent::Up(reports) => {
@@ -81,7 +82,7 @@ impl World {
     /// I12: nothing is armed that is over already, however long the commit took that it waited for.
     pub(crate) fn checks_order(&mut self, i: usize, order: &Order) {
         let now = self.nodes[i].now(self.time);
-        if let Order::Arm(ticket, token, deadline) = order
+        if let Order::Arm(Arming { resource: ticket, token, deadline }) = order
             && deadline.has_passed(now)
         {
             let what =

@@ -5,7 +5,7 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use sitegate_mutant::planted;
-use sitegate_types::{Boot, Deadline, Guard, Now, Span};
+use sitegate_types::{Arming, Boot, Deadline, Guard, Now, Span};
 
 use super::deadlines;
 use super::heartbeats::Heartbeats;
@@ -712,20 +712,14 @@ impl Site<'_> {
             return State::Fencing { token, reason: FenceReason::Unknown };
         };
         local.never_armed = None;
-        self.cx.order(Order::Arm(ticket.clone(), token, deadline), Some(deadline));
+        self.cx.arm(Arming { resource: ticket.clone(), token, deadline });
         tenure.countdown.order(deadline);
         State::Arming(tenure)
     }
 
     /// The fence daemon is armed: only now do the resources hear of the tenure.
-    pub(crate) fn on_armed(
-        &mut self,
-        ticket: &TicketName,
-        local: &mut Local,
-        token: Token,
-        deadline: Deadline,
-        progress: Progress,
-    ) {
+    pub(crate) fn on_armed(&mut self, local: &mut Local, arming: &Arming, progress: Progress) {
+        let Arming { resource: ref ticket, token, deadline } = *arming;
         local.state = match core::mem::take(&mut local.state) {
             State::Arming(mut tenure) if tenure.terms.token == token => {
                 tenure.countdown.acknowledge(deadline);
@@ -1093,7 +1087,7 @@ impl Site<'_> {
             },
             State::Arming(tenure) if armed.is_none() && receipt < Some(tenure.terms.token) => {
                 let (token, deadline) = (tenure.terms.token, tenure.countdown.ordered());
-                self.cx.order(Order::Arm(ticket.clone(), token, deadline), Some(deadline));
+                self.cx.arm(Arming { resource: ticket.clone(), token, deadline });
                 State::Arming(tenure)
             }
             State::Arming(tenure) | State::Held(tenure) => {

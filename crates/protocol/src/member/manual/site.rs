@@ -1,7 +1,7 @@
 //! A site and one of its manual tickets: administrators grant and revoke it at the site itself, which asks the other sites first.
 
 use sitegate_mutant::planted;
-use sitegate_types::{Boot, Deadline, Now, Span};
+use sitegate_types::{Arming, Boot, Deadline, Now, Span};
 
 use super::claims;
 use super::state::{ManualStage, Requester};
@@ -185,11 +185,10 @@ impl ManualSite<'_> {
     /// What the fence daemon says of a manual ticket.
     pub(crate) fn on_fence(&mut self, now: Now, ticket: &TicketName, local: &mut Local, event: &FenceEvent) {
         match (event, &local.manual.stage) {
-            (
-                FenceEvent::Armed(_, token, deadline) | FenceEvent::Ready(_, token, deadline),
-                ManualStage::Arming(arming),
-            ) if token == arming => {
-                let (token, deadline) = (*token, *deadline);
+            (FenceEvent::Armed(armed) | FenceEvent::Ready(armed), ManualStage::Arming(arming))
+                if armed.token == *arming =>
+            {
+                let Arming { token, deadline, .. } = *armed;
                 self.cx.note(Note::Held(ticket.clone(), token, deadline));
                 if matches!(event, FenceEvent::Armed(..)) {
                     self.cx.order(Order::Start(ticket.clone(), token), Some(deadline));
@@ -257,7 +256,7 @@ impl ManualSite<'_> {
     fn arm(&mut self, now: Now, ticket: &TicketName, local: &mut Local, token: Token) {
         local.manual.again = None;
         let deadline = Deadline::after(now, FOR_GOOD);
-        self.cx.order(Order::Arm(ticket.clone(), token, deadline), Some(deadline));
+        self.cx.arm(Arming { resource: ticket.clone(), token, deadline });
         local.manual.stage = ManualStage::Arming(token);
     }
 

@@ -1,7 +1,7 @@
 //! The transitions of a world of the deadman: what can happen next in a state, and what comes of each choice.
 
 use sitegate_deadman::{Acts, Deadman, Order, Save, Step, may_exec};
-use sitegate_types::{Name, Reason, Refusal};
+use sitegate_types::{Arming, Name, Reason, Refusal};
 
 use super::judge::Judge;
 use super::scene::{Coming, Job, Left, Request, Running, Scene, What};
@@ -369,7 +369,10 @@ impl<'a> Rules<'a> {
 fn put(deadman: &mut Deadman, tick: u16, name: &Name, request: Request) -> Result<(), Refusal> {
     let now = now(tick);
     match request {
-        Request::Arm(token, ahead, by) => deadman.arm(now, name, token, deadline(tick, AHEAD[ahead]), by),
+        Request::Arm(token, ahead, by) => {
+            let deadline = deadline(tick, AHEAD[ahead]);
+            deadman.arm(now, &Arming { resource: name.clone(), token, deadline }, by)
+        }
         Request::Extend(token, ahead, by) => {
             deadman.extend(now, name, token, deadline(tick, AHEAD[ahead]), by)
         }
