@@ -51,7 +51,7 @@ pub(crate) struct ApplyArgs {
     /// Refuse unless this version is in force: the one that your file is based on
     #[arg(long, value_name = "VERSION")]
     replaces: Option<u64>,
-    /// Do not ask on a terminal before removing members that the file does not list
+    /// Remove members that the file does not list without asking; required without a terminal
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
@@ -125,11 +125,15 @@ async fn apply(args: &ApplyArgs) -> Result<(), Failure> {
     args.commit.show_diff(&current, &source.file().to_string_lossy(), source.text())?;
     let replaces = Some(args.replaces.unwrap_or(current.version));
     let request = ApplyRequest { text: Some(source.text().to_owned()), replaces, ..args.commit.request() };
-    if is_interactive() && !args.yes && !args.commit.dry_run {
+    if !args.yes && !args.commit.dry_run {
         let members = read(&client.get("/v1/members").await?)?;
         if let Some(questions) = removals(&members, &formation, source.file()) {
             let rehearsal = ApplyRequest { dry_run: true, ..request.clone() };
             Change::new(PATH, &rehearsal, String::new())?.rehearse(&args.commit.how.wait).await?;
+            if !is_interactive() {
+                let text = format!("{} There is no terminal to confirm it on", questions.statement);
+                return Err(Failure::new(Exit::Usage, text).hint("if the file is outdated, start from `sitegate config show`; to remove the members, add --yes"));
+            }
             questions.ask()?;
         }
     }

@@ -362,7 +362,7 @@ Check a formation.toml on every member, and commit it
 
 Shows a diff, has every reachable member check the text against its own hooks and fence plans, and commits it as a new version. If a \
 member finds a problem, nothing is changed. Members that are down catch up when they return. If the text lists other members, they are \
-added and removed one by one before the text is committed.";
+added and removed one by one before the text is committed. A removal must be confirmed, on a terminal or with --yes.";
 
 pub(crate) const APPLY: &str = "\
 Examples:
@@ -373,7 +373,8 @@ Examples:
 After the first apply, the formation no longer follows the members' own formation.toml. member.toml and fenced.toml always stay on their \
 host. The text may have up to 768 KiB.
 
-Exit codes: 0 the text is in force, 1 refused, 3 no member answers, 4 not yet: repeat the command to continue, 5 the text is invalid.";
+Exit codes: 0 the text is in force, 1 refused, 2 a removal needs --yes, 3 no member answers, 4 not yet: repeat the command to continue, \
+5 the text is invalid.";
 
 pub(crate) const CONFIG_SHOW: &str = "\
 Examples:

@@ -88,10 +88,15 @@ fn a_text_with_other_members_resumes_and_a_rollback_keeps_them() {
     let dry = formation.run("paris", &format!("{APPLY} --dry-run"));
     assert!(dry.err.contains("would add oslo (id 7)\nwould remove tiebreak (id 3)\n"), "{dry:?}");
     formation.fails("tiebreak", APPLY, 1, &["another member"]);
-    formation.fails("paris", &format!("{APPLY} --timeout 2s"), 4, &["repeat the command"]);
+    formation.fails("paris", APPLY, 2, &["does not list tiebreak (id 3)", "--yes"]);
+    assert_eq!(formation.ok("paris", "config show"), first, "nothing has changed");
+    let confirmed = format!("{APPLY} --yes");
+    formation.fails("paris", &format!("{confirmed} --timeout 2s"), 4, &["repeat the command"]);
     formation.set_up("oslo", "oslo", "arbitrator", &address, &second);
     assert!(
-        formation.ok("lyon", APPLY).ends_with("version 2 is in force; 3 voters: survives the loss of 1\n")
+        formation
+            .ok("lyon", &confirmed)
+            .ends_with("version 2 is in force; 3 voters: survives the loss of 1\n")
     );
     assert_eq!(formation.ok("oslo", "config show"), second);
 
