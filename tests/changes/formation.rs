@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
@@ -179,6 +181,12 @@ impl Formation {
 
     pub(super) fn status(&self, host: &str) -> Value {
         serde_json::from_str(&self.ok(host, "status --json")).unwrap()
+    }
+
+    pub(super) fn metrics(&self, host: &str) -> String {
+        let mut stream = UnixStream::connect(self.path(&format!("{host}/run/sitegate.sock"))).unwrap();
+        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
+        io::read_to_string(stream).unwrap()
     }
 
     pub(super) fn wait_until(&self, host: &str, what: &str, holds: impl Fn(&Value) -> bool) {

@@ -1,5 +1,7 @@
 //! `sitegate recover`.
 
+use serde_json::{Value, json};
+
 use super::formation::{Formation, free_address};
 
 const RECOVER: &str = "recover --dead paris,tiebreak --reason flooded";
@@ -26,6 +28,7 @@ fn a_survivor_continues_alone_and_the_formation_grows_again() {
     }
     formation.wait_for_warning("lyon", "only one voter");
     assert!(formation.ok("lyon", "explain db").starts_with("db is not running"));
+    assert_only_the_lost_holder_is_paris(&formation);
     formation.ok("lyon", "resume db");
     formation.ok("lyon", "grant db --site lyon");
     let held = formation.db("lyon");
@@ -43,4 +46,16 @@ fn a_survivor_continues_alone_and_the_formation_grows_again() {
     }
     assert_eq!(formation.status("lyon")["survives"], 1);
     assert_eq!(formation.db("lyon"), held);
+}
+
+/// Text, JSON and metrics agree that nobody holds `db`.
+fn assert_only_the_lost_holder_is_paris(formation: &Formation) {
+    assert!(formation.ok("lyon", "status").contains("paris (LOST)"));
+    formation.ok("lyon", "status db --holder none");
+    let status = formation.status("lyon");
+    let (ticket, summary) = (&status["tickets"][0], &status["summary"]);
+    assert_eq!((&ticket["holder"], &ticket["lost_holder"]), (&Value::Null, &json!("paris")));
+    assert_eq!((&summary["held"], &summary["free"]), (&json!({}), &json!(1)));
+    let metrics = formation.metrics("lyon");
+    assert!(metrics.contains("sitegate_ticket_token{") && !metrics.contains("site=\"paris\""), "{metrics}");
 }

@@ -70,6 +70,7 @@ pub(crate) fn ticket_status(name: &str) -> TicketStatus {
         intent_by: "alice".into(),
         intent_reason: String::new(),
         holder: Some("paris".into()),
+        lost_holder: None,
         holders: Vec::new(),
         token: 257,
         proof: None,

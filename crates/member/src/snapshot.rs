@@ -75,6 +75,41 @@ impl Snapshot {
         self.tickets.get(ticket).map(|ticket| &ticket.view)
     }
 
+    /// The current member that holds `ticket`.
+    #[must_use]
+    pub fn holder(&self, ticket: &Ticket) -> Option<MemberId> {
+        ticket.view.ownership.held().map(|tenancy| tenancy.site).filter(|site| !self.is_retired(*site))
+    }
+
+    /// The removed member that the register of `ticket` still names. After a recovery it does so until another site takes the ticket.
+    #[must_use]
+    pub fn lost_holder(&self, ticket: &Ticket) -> Option<MemberId> {
+        ticket.view.ownership.held().map(|tenancy| tenancy.site).filter(|site| self.is_retired(*site))
+    }
+
+    /// Whether `member` was removed from the formation.
+    #[must_use]
+    pub fn is_retired(&self, member: MemberId) -> bool {
+        self.view.membership.as_ref().is_some_and(|membership| membership.retired.contains_key(&member))
+    }
+
+    /// How many tickets should be held, and are not. Visits single tickets only while some have a lost holder.
+    #[must_use]
+    pub fn unserved(&self) -> usize {
+        let is_lost = |(site, count): (&Option<MemberId>, &usize)| {
+            *count > 0 && site.is_some_and(|site| self.is_retired(site))
+        };
+        if !self.counts.holders.iter().any(is_lost) {
+            return self.counts.unserved;
+        }
+        self.tickets
+            .into_iter()
+            .filter(|(_, ticket)| {
+                !ticket.is_forgotten() && ticket.is_wanted() && self.holder(ticket).is_none()
+            })
+            .count()
+    }
+
     /// Puts in how `name` stands now. False if it stood so before, but for deadlines.
     pub fn put(&mut self, name: &TicketName, mut view: TicketView, failing: bool) -> bool {
         let before = self.tickets.get(name);

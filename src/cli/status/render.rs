@@ -129,7 +129,8 @@ fn tickets(status: &Status) -> String {
         // Who does not vote may have forgotten all of it.
         let unknown = ticket.wanted == "unset" && status.standing != "voting";
         let is_member = |name: &String| status.members.iter().any(|member| member.name == *name);
-        let lost = ticket.holder.as_ref().filter(|holder| !is_member(holder));
+        // An older member reports a removed site as the holder.
+        let lost = ticket.lost_holder.as_ref().or(ticket.holder.as_ref().filter(|holder| !is_member(holder)));
         table.row([
             ticket.ticket.clone(),
             lost.map(|holder| format!("{holder} (LOST)"))

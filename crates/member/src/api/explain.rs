@@ -27,16 +27,14 @@ pub(super) async fn explain(
     let ticket = TicketName::new(&name).map_err(|_| unknown())?;
     let observed = api.look().await?;
     let scene = Scene::of(&api, &ticket, &observed).ok_or_else(unknown)?;
-    let holder =
-        observed.snapshot.ticket(&ticket).and_then(|view| view.ownership.held()).map(|tenancy| tenancy.site);
-    let is_retired = holder.is_some_and(|holder| api.membership(&observed).retired.contains_key(&holder));
+    let is_retired = scene.status.lost_holder.is_some();
     Ok(Json(if is_retired { of_retired_holder(scene.status) } else { scene.explanation() }))
 }
 
-/// After a recovery, a lost site stays the holder until another site takes the ticket.
+/// After a recovery, the register names the lost site until another site takes the ticket.
 fn of_retired_holder(status: TicketStatus) -> Explanation {
-    let TicketStatus { ticket, holder, token, paused, .. } = &status;
-    let holder = holder.as_deref().unwrap_or_default();
+    let TicketStatus { ticket, lost_holder, token, paused, .. } = &status;
+    let holder = lost_holder.as_deref().unwrap_or_default();
     let what = if *paused {
         format!("After `sitegate resume {ticket}`, another site can take it.")
     } else {

@@ -64,14 +64,14 @@ impl Selection {
         Ok(Self { names: patterns.collect(), holder, state })
     }
 
-    pub(super) fn has(&self, name: &TicketName, ticket: &Ticket) -> bool {
-        let holder = ticket.view.ownership.held().map(|tenancy| tenancy.site);
+    pub(super) fn has(&self, snapshot: &Snapshot, name: &TicketName, ticket: &Ticket) -> bool {
+        let holder = snapshot.holder(ticket);
         let stands = match self.state {
             None => true,
             Some(Standing::Held) => holder.is_some(),
             Some(Standing::Free) => holder.is_none(),
             Some(Standing::Paused) => ticket.is_paused(),
-            Some(Standing::Attention) => ticket.needs_attention(),
+            Some(Standing::Attention) => ticket.needs_attention() || snapshot.lost_holder(ticket).is_some(),
         };
         stands
             && self.holder.is_none_or(|wanted| wanted == holder)
@@ -88,7 +88,7 @@ impl Selection {
         let limit = limit.unwrap_or(usize::MAX).max(1);
         let behind = |name: &TicketName| after.is_none_or(|after| name > after);
         let is_shown = |name: &TicketName, ticket: &Ticket| {
-            behind(name) && !ticket.is_forgotten() && self.has(name, ticket)
+            behind(name) && !ticket.is_forgotten() && self.has(snapshot, name, ticket)
         };
         let chosen = snapshot.tickets.into_iter().filter(|(name, ticket)| is_shown(name, ticket));
         let mut tickets: Vec<_> =

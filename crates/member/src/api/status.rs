@@ -1,5 +1,6 @@
 //! The status of this member and all that it knows.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -263,14 +264,21 @@ impl Api {
 }
 
 fn summary(snapshot: &Snapshot, names: &Names) -> Summary {
-    let Counts { holders, armed, unserved, paused, failing, .. } = &snapshot.counts;
-    let held = holders.iter().filter(|(_, count)| **count > 0);
+    let Counts { holders, armed, paused, failing, .. } = &snapshot.counts;
+    let held: BTreeMap<String, usize> = holders
+        .iter()
+        .filter(|(_, count)| **count > 0)
+        .filter_map(|(site, count)| {
+            Some((names.name(site.filter(|site| !snapshot.is_retired(*site))?), *count))
+        })
+        .collect();
+    let tickets: usize = holders.values().sum();
     Summary {
-        tickets: holders.values().sum(),
-        held: held.filter_map(|(site, count)| Some((names.name((*site)?), *count))).collect(),
+        tickets,
+        free: tickets - held.values().sum::<usize>(),
+        held,
         armed: *armed,
-        free: holders.get(&None).copied().unwrap_or_default(),
-        unserved: *unserved,
+        unserved: snapshot.unserved(),
         paused: *paused,
         fence_failing: *failing,
     }

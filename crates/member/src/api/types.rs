@@ -189,6 +189,9 @@ pub struct TicketStatus {
     pub intent_reason: String,
     /// Who holds it; the newest tenure if several do.
     pub holder: Option<String>,
+    /// The last holder, if a recovery has removed it and no site has taken the ticket since. `holder` is null then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lost_holder: Option<String>,
     /// All that hold a manual ticket.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub holders: Vec<String>,

@@ -115,8 +115,10 @@ fn changes(api: &Api, selection: &Selection, snapshot: &Arc<Snapshot>, seen: Opt
     let observed = Observed { snapshot: Arc::clone(snapshot), now: now() };
     // Whoever has seen a ticket is told that it is forgotten.
     let new = |ticket: &Ticket| seen.map_or(!ticket.is_forgotten(), |seen| ticket.position > seen);
-    let all =
-        snapshot.tickets.into_iter().filter(|(name, ticket)| new(ticket) && selection.has(name, ticket));
+    let all = snapshot
+        .tickets
+        .into_iter()
+        .filter(|(name, ticket)| new(ticket) && selection.has(snapshot, name, ticket));
     let tickets = all.map(|(name, ticket)| api.ticket(name, ticket, &observed)).collect();
     Changes { position: Position::of(snapshot).to_string(), whole: seen.is_none(), tickets }
 }
