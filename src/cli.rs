@@ -4,8 +4,8 @@ use std::io;
 use std::process::ExitCode;
 
 use clap::CommandFactory;
+use sitegate_api::{Command as Kind, CommandRequest};
 use sitegate_host::errln;
-use sitegate_member::api::types::CommandRequest;
 use sitegate_member::config::MemberName;
 
 use crate::terminal::exit::Exit;
@@ -74,7 +74,7 @@ async fn carry_out(command: &Command) -> Result<(), Failure> {
         Command::Explain(args) => look::explain(args).await,
         Command::History(args) => look::history(args).await,
         Command::Ticket(TicketCommand::Forget(args)) => {
-            let (wish, wait) = about_ticket("forget", args, None);
+            let (wish, wait) = about_ticket(Kind::Forget, args, None);
             give(wish, wait).await
         }
         Command::Member(MemberCommand::List(args)) => look::members(args).await,
@@ -113,15 +113,15 @@ async fn carry_out(command: &Command) -> Result<(), Failure> {
 async fn give_wish(command: &WishCommand) -> Result<(), Failure> {
     let (wish, wait) = match command {
         WishCommand::Grant(args) => {
-            let (wish, wait) = about_ticket("grant", &args.ticket, Some(&args.site));
+            let (wish, wait) = about_ticket(Kind::Grant, &args.ticket, Some(&args.site));
             (CommandRequest { force: args.force, ..wish }, wait)
         }
-        WishCommand::Move(args) => about_ticket("move", &args.ticket, Some(&args.to)),
-        WishCommand::Revoke(args) => about_ticket("revoke", &args.ticket, args.site.as_ref()),
-        WishCommand::Pause(args) => about_ticket("pause", args, None),
-        WishCommand::Resume(args) => about_ticket("resume", args, None),
-        WishCommand::Standby(args) => about_site("standby", &args.site, args.keep),
-        WishCommand::Online(args) => about_site("online", args, false),
+        WishCommand::Move(args) => about_ticket(Kind::Move, &args.ticket, Some(&args.to)),
+        WishCommand::Revoke(args) => about_ticket(Kind::Revoke, &args.ticket, args.site.as_ref()),
+        WishCommand::Pause(args) => about_ticket(Kind::Pause, args, None),
+        WishCommand::Resume(args) => about_ticket(Kind::Resume, args, None),
+        WishCommand::Standby(args) => about_site(Kind::Standby, &args.site, args.keep),
+        WishCommand::Online(args) => about_site(Kind::Online, args, false),
         WishCommand::AttestDead(args) => (attest_wish(args)?, &args.wait),
     };
     give(wish, wait).await?;
@@ -137,7 +137,7 @@ async fn give_wish(command: &WishCommand) -> Result<(), Failure> {
 }
 
 fn about_ticket<'a>(
-    command: &str,
+    command: Kind,
     args: &'a TicketArgs,
     site: Option<&MemberName>,
 ) -> (CommandRequest, &'a WaitArgs) {
@@ -149,27 +149,26 @@ fn about_ticket<'a>(
     (CommandRequest { ticket, tickets, site, ..wish(command, &args.how) }, &args.how.wait)
 }
 
-fn about_site<'a>(command: &str, args: &'a SiteArgs, keep: bool) -> (CommandRequest, &'a WaitArgs) {
+fn about_site(command: Kind, args: &SiteArgs, keep: bool) -> (CommandRequest, &WaitArgs) {
     let site = Some(args.site.to_string());
     (CommandRequest { site, keep, ..wish(command, &args.how) }, &args.how.wait)
 }
 
 fn readmit_wish(args: &ReadmitArgs) -> CommandRequest {
-    CommandRequest { member: Some(args.name.to_string()), ..wish("readmit", &args.how) }
+    CommandRequest { member: Some(args.name.to_string()), ..wish(Kind::Readmit, &args.how) }
 }
 
-fn wish(command: &str, how: &HowArgs) -> CommandRequest {
-    CommandRequest { command: command.to_owned(), reason: how.reason.clone(), ..CommandRequest::default() }
+fn wish(command: Kind, how: &HowArgs) -> CommandRequest {
+    CommandRequest { reason: how.reason.clone(), ..CommandRequest::new(command) }
 }
 
 fn attest_wish(args: &AttestArgs) -> Result<CommandRequest, Failure> {
     let ticket = args.ticket.as_ref().map(ToString::to_string);
     attest::confirm(args.site.as_str(), ticket.as_deref(), args.yes_i_have_seen_it_dead)?;
     Ok(CommandRequest {
-        command: "attest-dead".to_owned(),
         ticket,
         site: Some(args.site.to_string()),
         reason: Some(args.reason.clone()),
-        ..CommandRequest::default()
+        ..CommandRequest::new(Kind::AttestDead)
     })
 }

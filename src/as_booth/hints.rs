@@ -1,6 +1,6 @@
 //! Hints in terms of booth's commands. Those of the member and of the API's client name flags that only `sitegate` has.
 
-use sitegate_member::api::types::{CommandRequest, TicketStatus};
+use sitegate_api::{Command, CommandRequest, RefusalCode, TicketStatus, Wanted};
 
 use super::instance::Instance;
 use crate::api::place::CONFIG_VARIABLE;
@@ -35,30 +35,30 @@ pub(super) fn of_command(
     let (conf, name) = (option(instance), &ticket.ticket);
     let site =
         request.site.as_deref().map_or_else(|| "SITE".to_owned(), |site| instance.places().address(site));
-    let is_grant = request.command == "grant";
+    let is_grant = request.command == Command::Grant;
     let force = format!(
         "once you are sure that no other site runs {name}, `booth grant{conf} -F -s {site} {name}` skips asking them"
     );
-    let can_force = is_grant && ticket.wanted == "manual" && !request.force;
-    let hint = match (failure.code.as_deref(), failure.exit) {
-        (Some("held-elsewhere"), _) if can_force => {
+    let can_force = is_grant && ticket.wanted == Wanted::Manual && !request.force;
+    let hint = match (&failure.code, failure.exit) {
+        (Some(RefusalCode::HeldElsewhere), _) if can_force => {
             format!("revoke it first: `booth revoke{conf} {name}`; or, {force}")
         }
-        (Some("held-elsewhere" | "went-elsewhere"), _) if is_grant => {
+        (Some(RefusalCode::HeldElsewhere | RefusalCode::WentElsewhere), _) if is_grant => {
             format!("revoke it first: `booth revoke{conf} {name}`")
         }
-        (Some("unreachable"), _) if can_force => force,
-        (Some("unreachable"), _) if request.command == "revoke" => return failure,
-        (Some("unreachable" | "not-voting"), _) => {
+        (Some(RefusalCode::Unreachable), _) if can_force => force,
+        (Some(RefusalCode::Unreachable), _) if request.command == Command::Revoke => return failure,
+        (Some(RefusalCode::Unreachable | RefusalCode::NotVoting), _) => {
             format!("`booth peers{conf}` shows which members answer; try again when they do")
         }
-        (Some("unmet"), _) => {
+        (Some(RefusalCode::Unmet), _) => {
             format!("set the attribute: `geostore set{conf} -t {name} -s {site} ATTRIBUTE VALUE`")
         }
-        (Some("no-such-attribute"), _) => {
+        (Some(RefusalCode::NoSuchAttribute), _) => {
             format!("`geostore list{conf} -t {name} -s {site}` shows what is set")
         }
-        (Some("no-such-ticket"), _) => format!("`booth list{conf}` shows the tickets"),
+        (Some(RefusalCode::NoSuchTicket), _) => format!("`booth list{conf}` shows the tickets"),
         (None, Exit::Unfinished | Exit::Interrupted) => {
             format!("`booth list{conf}` shows the outcome; repeat the command to keep waiting")
         }

@@ -3,13 +3,14 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use sitegate_api::Client;
 use sitegate_booth::Conf;
 use sitegate_host::diagnostic::{ConfigError, Source};
 use sitegate_member::config::{FORMATION_FILE, Formation};
 
 use super::length::{CONF_NAME_MAX, PATH_MAX, check_length};
 use super::places::Places;
-use crate::api::client::Client;
+use crate::api::client::client_of;
 use crate::api::place::{PlaceArgs, directory};
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
@@ -87,7 +88,7 @@ impl Instance {
     }
 
     pub(super) fn client(&self) -> Result<Client, Failure> {
-        Ok(Client::new(self.place().resolve()?))
+        Ok(client_of(self.place().resolve()?))
     }
 }
 

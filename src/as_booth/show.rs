@@ -3,17 +3,16 @@
 use std::io::ErrorKind;
 use std::os::unix::net::UnixStream;
 
+use sitegate_api::{LocalState, Standing, Status, StatusQuery, TicketStatus, Wanted};
 use sitegate_host::diagnostic::Source;
-use sitegate_member::api::types::{Status, TicketStatus};
 use sitegate_member::config::{Local, MEMBER_FILE};
 
 use super::args::{ShowArgs, StatusArgs};
 use super::instance::Instance;
 use super::places::Places;
 use super::{code, daemon, hints, say};
-use crate::api::client::Client;
+use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
-use crate::api::view::read;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::print;
@@ -57,10 +56,10 @@ pub(super) async fn list(args: &ShowArgs) -> Result<u8, Failure> {
 
 fn line(ticket: &TicketStatus, status: &Status, places: &Places) -> String {
     let name = &ticket.ticket;
-    let is_manual = ticket.wanted == "manual";
+    let is_manual = ticket.wanted == Wanted::Manual;
     let mode = if is_manual { " [manual mode]" } else { "" };
     // It is another thing to know nothing yet.
-    let nobody = if status.standing == "voting" { "none" } else { "NONE" };
+    let nobody = if status.standing == Standing::Voting { "none" } else { "NONE" };
     let nobody = format!("ticket: {name}, leader: {nobody}{mode}\n");
     let Some(holder) = &ticket.holder else { return nobody };
     let leader = places.address(holder);
@@ -79,7 +78,7 @@ fn line(ticket: &TicketStatus, status: &Status, places: &Places) -> String {
         return format!("ticket: {name}, leader: {leader}, expires: INF{mode}\n{warning}");
     }
     let own = ticket.local.as_ref().filter(|_| *holder == status.member);
-    let pending = own.is_some_and(|local| local.state == "arming");
+    let pending = own.is_some_and(|local| local.state == LocalState::Arming);
     let lease = match own {
         Some(local) => local.remaining_ms.or(pending.then_some(ticket.expire_ms)),
         None => guarded_ms(ticket, holder).map(|guard| guard.saturating_sub(ticket.acquire_after_ms)),
@@ -109,7 +108,7 @@ pub(super) async fn peers(args: &ShowArgs) -> Result<u8, Failure> {
         }
     };
     let others = status.members.iter().filter(|member| member.name != status.member);
-    let line = |member: &sitegate_member::api::types::MemberStatus| {
+    let line = |member: &sitegate_api::MemberStatus| {
         let heard = member.heard_ago_ms.and_then(|ago| i64::try_from(ago).ok());
         let heard = heard.map_or_else(|| "never".to_owned(), |ago| say::at(-ago));
         format!("{} {}, last recv: {heard}\n", places.role(&member.name), places.address(&member.name))
@@ -140,11 +139,13 @@ pub(super) async fn status(args: &StatusArgs) -> Result<u8, Failure> {
     };
     let credentials = rustix::net::sockopt::socket_peercred(&daemon);
     let pid = credentials.map_err(|error| Failure::machine("ask who the daemon is", &error.into()))?.pid;
-    let client = Client::new(PlaceArgs::at_socket(local.socket.clone()).resolve()?);
-    let answer = client.get("/v1/status?limit=1").await;
-    let status: Status = read(&answer.map_err(|failure| hints::of_connection(failure, &instance))?)?;
+    let client = client_of(PlaceArgs::at_socket(local.socket.clone()).resolve()?);
+    let status = client
+        .status(&StatusQuery::first(1))
+        .await
+        .map_err(|error| hints::of_connection(error.into(), &instance))?;
     let places = instance.places();
-    let state = if status.standing == "voting" { "started" } else { "starting" };
+    let state = if status.standing == Standing::Voting { "started" } else { "starting" };
     let id = status.members.iter().find(|member| member.name == status.member).map_or(0, |member| member.id);
     print(&format!(
         "booth_lockpid={pid} booth_lockfile='{}' booth_pid={pid} booth_state={state} booth_type={} booth_cfg_name='{}' booth_id={id} \
@@ -167,15 +168,10 @@ pub(super) fn version() -> Result<u8, Failure> {
 /// All tickets, page by page.
 async fn all(instance: &Instance) -> Result<Status, Failure> {
     let client = instance.client()?;
-    let explain = |failure| hints::of_connection(failure, instance);
-    let mut status: Status = read(&client.get("/v1/status").await.map_err(explain)?)?;
-    while let Some(last) = status.more.take() {
-        let path = format!("/v1/status?after={}", last.replace('/', "%2F"));
-        let page: Status = read(&client.get(&path).await.map_err(explain)?)?;
-        status.tickets.extend(page.tickets);
-        status.more = page.more;
-    }
-    Ok(status)
+    client
+        .status_all_pages(&StatusQuery::default())
+        .await
+        .map_err(|error| hints::of_connection(error.into(), instance))
 }
 
 /// The ticket of that name, or the only one there is.

@@ -2,8 +2,10 @@
 
 use std::fs::File;
 
+use sitegate_api::{
+    AttributeStatus, Command, CommandRequest, RefusalCode, Role, Status, TicketStatus, Wanted,
+};
 use sitegate_host::diagnostic::Period;
-use sitegate_member::api::types::{AttributeStatus, CommandRequest, Status, TicketStatus};
 use sitegate_member::config::Configuration;
 
 use super::args::{CommonArgs, Geostore, StoreArgs, StoreCommand, WishArgs};
@@ -44,19 +46,18 @@ impl Target {
 
     /// The site after `-s`, or else this one.
     fn site_or_own(&self) -> Result<String, Failure> {
-        let own = (self.status.role == "site").then(|| self.status.member.clone());
+        let own = (self.status.role == Role::Site).then(|| self.status.member.clone());
         self.site.clone().or(own).ok_or_else(|| {
             Failure::new(Exit::Usage, "an arbitrator holds no tickets").hint("name a site with -s")
         })
     }
 
-    fn request(&self, command: &str, site: Option<String>) -> CommandRequest {
+    fn request(&self, command: Command, site: Option<String>) -> CommandRequest {
         CommandRequest {
-            command: command.to_owned(),
             ticket: Some(self.ticket.ticket.clone()),
             site,
             reason: Some("by booth's command line".to_owned()),
-            ..CommandRequest::default()
+            ..CommandRequest::new(command)
         }
     }
 
@@ -82,11 +83,11 @@ impl Target {
 
     /// Sets an attribute, or deletes it.
     async fn change(&self, attribute: String, value: Option<String>) -> Result<String, Failure> {
-        let command = if value.is_some() { "set-attribute" } else { "delete-attribute" };
+        let command = if value.is_some() { Command::SetAttribute } else { Command::DeleteAttribute };
         let request = self.request(command, Some(self.site_or_own()?));
         let request = CommandRequest { attribute: Some(attribute), value, ..request };
         match self.give(&request).await {
-            Err(unset) if request.value.is_none() && unset.code.as_deref() == Some("no-such-attribute") => {
+            Err(unset) if request.value.is_none() && unset.code == Some(RefusalCode::NoSuchAttribute) => {
                 Ok(unset.text().to_owned())
             }
             given => given,
@@ -96,7 +97,7 @@ impl Target {
 
 fn other_site(status: &Status) -> Result<String, Failure> {
     let mut others =
-        status.members.iter().filter(|member| member.role == "site" && member.name != status.member);
+        status.members.iter().filter(|member| member.role == Role::Site && member.name != status.member);
     match (others.next(), others.next()) {
         (Some(other), None) => Ok(other.name.clone()),
         _ => {
@@ -118,8 +119,8 @@ pub(super) async fn grant(args: &WishArgs) -> Result<u8, Failure> {
     let site = target.site_or_own()?;
     let waits = args.wait_commit || site == target.status.member || target.can_ask_other_sites();
     // Elsewhere it means not to wait until a lost site must have stopped: that is not done here.
-    let force = args.force && target.ticket.wanted == "manual";
-    let request = CommandRequest { force, ..target.request("grant", Some(site)) };
+    let force = args.force && target.ticket.wanted == Wanted::Manual;
+    let request = CommandRequest { force, ..target.request(Command::Grant, Some(site)) };
     let granted = async {
         let holds = target.give(&request).await?;
         if !waits {
@@ -149,8 +150,10 @@ pub(super) async fn revoke(args: &WishArgs) -> Result<u8, Failure> {
     let TicketStatus { holder, holders, .. } = &target.ticket;
     // `-s` only says whom to ask, except to pick one of several sites that hold a manual ticket.
     let only_at = target.site.clone().filter(|site| holders.len() > 1 && holders.contains(site));
-    let holds =
-        target.give(&target.request("revoke", only_at)).await.inspect_err(|_| say::info("revoke failed!"))?;
+    let holds = target
+        .give(&target.request(Command::Revoke, only_at))
+        .await
+        .inspect_err(|_| say::info("revoke failed!"))?;
     say::info(&if holder.is_some() {
         format!("revoke succeeded! {holds}")
     } else {

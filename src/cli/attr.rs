@@ -1,17 +1,15 @@
 //! `sitegate attr`: what is said about a ticket at each site.
 
 use clap::{Args, Subcommand};
+use sitegate_api::{AttributeStatus, Command, CommandRequest, Role, Status, StatusQuery, TicketStatus};
 use sitegate_host::clock::length;
 use sitegate_host::errln;
-use sitegate_member::api::types::{AttributeStatus, CommandRequest, Status, TicketStatus};
 use sitegate_member::config::{MemberName, parse_attribute, parse_ticket};
 use sitegate_protocol::TicketName;
 
 use super::command::{HowArgs, give};
-use super::status::escaped;
-use crate::api::client::Client;
+use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
-use crate::api::view::read;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{print, print_json};
@@ -119,25 +117,24 @@ pub(crate) struct ListArgs {
 pub(crate) async fn run(command: &AttrCommand) -> Result<(), Failure> {
     match command {
         AttrCommand::Set(SetArgs { which, value, how }) => {
-            give(wish("set-attribute", which, Some(value), how), &how.wait).await
+            give(wish(Command::SetAttribute, which, Some(value), how), &how.wait).await
         }
         AttrCommand::Delete(DeleteArgs { which, how }) => {
-            give(wish("delete-attribute", which, None, how), &how.wait).await
+            give(wish(Command::DeleteAttribute, which, None, how), &how.wait).await
         }
         AttrCommand::Get(args) => get(args).await,
         AttrCommand::List(args) => list(args).await,
     }
 }
 
-fn wish(command: &str, which: &WhichArgs, value: Option<&String>, how: &HowArgs) -> CommandRequest {
+fn wish(command: Command, which: &WhichArgs, value: Option<&String>, how: &HowArgs) -> CommandRequest {
     CommandRequest {
-        command: command.to_owned(),
         ticket: Some(which.ticket.to_string()),
         site: which.site.as_ref().map(ToString::to_string),
         attribute: Some(which.name.clone()),
         value: value.cloned(),
         reason: how.reason.clone(),
-        ..CommandRequest::default()
+        ..CommandRequest::new(command)
     }
 }
 
@@ -146,7 +143,7 @@ async fn get(args: &GetArgs) -> Result<(), Failure> {
     let (status, found) = ask(&args.place, ticket).await?;
     let site = match site {
         Some(site) => site.to_string(),
-        None if status.role == "site" => status.member,
+        None if status.role == Role::Site => status.member,
         None => {
             return Err(
                 Failure::new(Exit::Usage, "an arbitrator has no attributes").hint("name a site with --site")
@@ -180,9 +177,8 @@ async fn list(args: &ListArgs) -> Result<(), Failure> {
 }
 
 async fn ask(place: &PlaceArgs, ticket: &TicketName) -> Result<(Status, TicketStatus), Failure> {
-    let client = Client::new(place.resolve()?);
-    let answer = client.get(&format!("/v1/status?ticket={}", escaped(ticket.as_str()))).await?;
-    let mut status: Status = read(&answer)?;
+    let client = client_of(place.resolve()?);
+    let mut status = client.status(&StatusQuery::matching(&[ticket.to_string()])).await?;
     let found = status.tickets.pop().ok_or_else(|| {
         Failure::new(Exit::Refused, format!("there is no ticket `{ticket}`"))
             .hint("`sitegate status` lists them")

@@ -4,21 +4,19 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use clap::Args;
-use http_body_util::BodyExt;
-use hyper::body::Incoming;
 use ring::rand::{SecureRandom, SystemRandom};
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use sitegate_api::{
+    ApplyRequest, Client, Command, CommandRequest, Lines, MembersRequest, Progress, RefusalCode, StatusQuery,
+};
 use sitegate_host::diagnostic::Period;
 use sitegate_host::errln;
 use sitegate_host::few::few;
 use sitegate_host::text::{one_line, printable};
-use sitegate_member::api::types::{CommandRequest, Progress, Status};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout_at};
 
-use crate::api::client::{Client, NOT_FOUND};
+use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
-use crate::api::view::read;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{print, print_json_line};
@@ -30,12 +28,8 @@ const GRACE: Duration = Duration::from_secs(2);
 const ASK_AGAIN: Duration = Duration::from_millis(500);
 /// How long a member may take that does not vote yet: mostly it has just been started.
 const VOTES_WITHIN: Duration = Duration::from_secs(10);
-/// How long a member that keeps the connection alive may be silent: five of its empty lines.
-const SILENT_MAX: Duration = Duration::from_secs(10);
 /// Refused tickets that are shown, one by one.
 const REFUSED_SHOWN_MAX: usize = 20;
-/// The longest line of a member, in bytes: a sentence or two.
-const LINE_BYTES_MAX: usize = 64 * 1024;
 
 /// Options of every command that waits.
 #[derive(Debug, Clone, Args)]
@@ -89,37 +83,26 @@ pub(crate) async fn give(wish: CommandRequest, args: &WaitArgs) -> Result<(), Fa
 /// # Errors
 /// As [`give`].
 pub(crate) async fn obtain(wish: CommandRequest, args: &WaitArgs) -> Result<String, Failure> {
-    let mut wish = if wish.is_about_tickets() { with_ticket(wish, &args.place).await? } else { wish };
-    if wish.command == "revoke" && wish.site.is_some() {
+    let needs_ticket = matches!(
+        wish.command,
+        Command::Grant | Command::Revoke | Command::Move | Command::Pause | Command::Resume
+    );
+    let mut wish = if needs_ticket { with_ticket(wish, &args.place).await? } else { wish };
+    if wish.command == Command::Revoke && wish.site.is_some() {
         // Members ignore `site` when they revoke a single leased `ticket`. With `tickets`, they refuse a misplaced `--site`.
         wish.tickets.extend(wish.ticket.take());
     }
-    let change = Change { noun: "wish", ..Change::new("/v1/commands", &wish, summary(&wish))? };
-    change.obtain(args).await
+    Change::Command(wish).obtain(args).await
 }
 
-/// A request whose answer is a stream of [`Progress`].
-pub(crate) struct Change {
-    path: &'static str,
-    body: Value,
-    /// In a few words, as in `move db to lyon`.
-    summary: String,
-    /// What the messages call it.
-    noun: &'static str,
+/// A request whose answer is a stream of [`Progress`]. Its number and timeout are set when it is given.
+pub(crate) enum Change {
+    Command(CommandRequest),
+    Members(MembersRequest),
+    Config(ApplyRequest),
 }
 
 impl Change {
-    /// Of `request` to the route `path`. Its number and timeout are set when it is given.
-    pub(crate) fn new(
-        path: &'static str,
-        request: &impl Serialize,
-        summary: String,
-    ) -> Result<Self, Failure> {
-        let body =
-            serde_json::to_value(request).map_err(|error| Failure::new(Exit::Failed, error.to_string()))?;
-        Ok(Self { path, body, summary, noun: "change" })
-    }
-
     /// Like [`give`].
     pub(crate) async fn give(self, args: &WaitArgs) -> Result<(), Failure> {
         args.print(&self.obtain(args).await.map_err(too_old)?)
@@ -131,10 +114,13 @@ impl Change {
     }
 
     async fn obtain(mut self, args: &WaitArgs) -> Result<String, Failure> {
-        let client = Client::new(args.place.resolve()?);
+        let client = client_of(args.place.resolve()?);
         let timeout = args.timeout.get();
-        self.body["request"] = random()?.into();
-        self.body["timeout_ms"] = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX).into();
+        let (Self::Command(CommandRequest { request, timeout_ms, .. })
+        | Self::Members(MembersRequest { request, timeout_ms, .. })
+        | Self::Config(ApplyRequest { request, timeout_ms, .. })) = &mut self;
+        *request = Some(random()?);
+        *timeout_ms = Some(u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX));
         let mut giving = Giving {
             change: self,
             json: args.json,
@@ -153,11 +139,42 @@ impl Change {
         };
         outcome.unwrap_or_else(|| Err(giving.interrupted())).map(|()| giving.holds)
     }
+
+    async fn send(&self, client: &Client) -> Result<Lines<Progress>, sitegate_api::Error> {
+        match self {
+            Self::Command(request) => client.command(request).await,
+            Self::Members(request) => client.change_members(request).await,
+            Self::Config(request) => client.apply_config(request).await,
+        }
+    }
+
+    /// In a few words, as in `move db to lyon`.
+    fn summary(&self) -> String {
+        match self {
+            Self::Command(request) => summary(request),
+            Self::Members(MembersRequest { change, member: Some(member), .. }) => {
+                format!("{change} {member}")
+            }
+            Self::Members(MembersRequest { change, dead, .. }) => {
+                format!("{change} without {}", dead.join(", "))
+            }
+            Self::Config(_) => "the new configuration".to_owned(),
+        }
+    }
+
+    /// What the messages call it.
+    const fn noun(&self) -> &'static str {
+        match self {
+            Self::Command(_) => "wish",
+            Self::Members(_) | Self::Config(_) => "change",
+        }
+    }
 }
 
 /// Explains the 404 of a member that does not know a route yet.
-pub(crate) fn too_old(failure: Failure) -> Failure {
-    if failure.code.as_deref() != Some(NOT_FOUND) {
+pub(crate) fn too_old(failure: impl Into<Failure>) -> Failure {
+    let failure = failure.into();
+    if !failure.is_not_found {
         return failure;
     }
     Failure::new(Exit::Refused, "the member runs an older release of sitegate, which lacks this command")
@@ -169,7 +186,7 @@ async fn with_ticket(wish: CommandRequest, place: &PlaceArgs) -> Result<CommandR
     if wish.ticket.is_some() || !wish.tickets.is_empty() {
         return Ok(wish);
     }
-    let status: Status = read(&Client::new(place.resolve()?).get("/v1/status?limit=2").await?)?;
+    let status = client_of(place.resolve()?).status(&StatusQuery::first(2)).await?;
     match &status.tickets[..] {
         [only] => Ok(CommandRequest { ticket: Some(only.ticket.clone()), ..wish }),
         _ => Err(Failure::new(Exit::Usage, format!("say which ticket to {}", wish.command))
@@ -226,53 +243,48 @@ impl Giving {
 
     /// Asks once and reads to the end of the answer.
     async fn attempt(&mut self, client: &Client) -> Result<(), Failure> {
-        let asking = client.post_streaming(self.change.path, &self.change.body);
-        let Ok(body) = timeout_at(self.until, asking).await else {
+        let Ok(lines) = timeout_at(self.until, self.change.send(client)).await else {
             return Err(self.late("the member has not answered"));
         };
-        let mut lines = Lines { body: body?, buffer: Vec::new(), silent_at: None };
+        let mut lines = lines?;
         self.asked = true;
         let mut seconds = interval(Duration::from_secs(1));
         seconds.set_missed_tick_behavior(MissedTickBehavior::Skip);
         loop {
             let line = tokio::select! {
-                line = lines.next() => line,
+                line = lines.next_with_json() => line,
                 _ = seconds.tick() => {
                     self.shown.tick();
                     continue;
                 }
                 () = sleep_until(self.until) => return Err(self.late("the member does not report its status")),
             };
-            let Some(line) = line? else {
+            let Some((progress, json)) = line? else {
                 return Err(Failure::new(Exit::Unreachable, "the member closed the connection"));
             };
-            if self.take(&line)?.is_break() {
+            if self.take(progress, &json)?.is_break() {
                 return Ok(());
             }
         }
     }
 
     /// Shows an event; breaks after the last one.
-    fn take(&mut self, line: &[u8]) -> Result<ControlFlow<()>, Failure> {
-        let nonsense =
-            |error| Failure::new(Exit::Failed, format!("the member's answer is not understood: {error}"));
-        let value: Value = serde_json::from_slice(line).map_err(nonsense)?;
-        let progress = Progress::deserialize(&value).map_err(nonsense)?;
-        if matches!(&progress, Progress::Refused { code, .. } if code == "not-voting")
+    fn take(&mut self, progress: Progress, json: &Value) -> Result<ControlFlow<()>, Failure> {
+        if matches!(&progress, Progress::Refused { code: RefusalCode::NotVoting, .. })
             && Instant::now() < self.votes_by
         {
             return Err(Failure::new(Exit::Unreachable, "the member does not vote yet"));
         }
         if self.json {
-            print_json_line(&value)?;
+            print_json_line(json)?;
         }
         match progress {
             Progress::Accepted { .. } => {
-                self.shown.waits_for(&format!("waiting until the {} is recorded", self.change.noun));
+                self.shown.waits_for(&format!("waiting until the {} is recorded", self.change.noun()));
             }
             Progress::Recorded if self.no_wait => {
                 let text =
-                    format!("recorded: {}; check its progress with `sitegate status`", self.change.summary);
+                    format!("recorded: {}; check its progress with `sitegate status`", self.change.summary());
                 return Ok(self.end(&text));
             }
             Progress::Recorded => {
@@ -281,6 +293,7 @@ impl Giving {
             }
             Progress::Waiting { text } => self.shown.waits_for(&text),
             Progress::TicketRefused { text, hint, .. } => self.ticket_refused(&text, &hint),
+            Progress::Unknown => {}
             Progress::Note { .. } | Progress::Ticket { .. } if self.json => {}
             Progress::Note { text } => {
                 self.shown.clear();
@@ -335,7 +348,7 @@ impl Giving {
     }
 
     fn outlook(&self) -> String {
-        let noun = self.change.noun;
+        let noun = self.change.noun();
         match (self.recorded, self.asked) {
             (true, _) => {
                 format!("the {noun} is recorded and takes effect as soon as it can, even if nobody waits")
@@ -349,11 +362,13 @@ impl Giving {
 /// The command in a few words, as in `move db to lyon`.
 fn summary(asked: &CommandRequest) -> String {
     let tickets = few(asked.ticket.iter().chain(&asked.tickets));
-    let (command, site) = (asked.command.as_str(), asked.site.as_ref().or(asked.member.as_ref()));
+    let (command, site) = (&asked.command, asked.site.as_ref().or(asked.member.as_ref()));
     match site {
         None => format!("{command} {tickets}"),
         Some(site) if tickets.is_empty() => format!("{command} {site}"),
-        Some(site) if matches!(command, "grant" | "move") => format!("{command} {tickets} to {site}"),
+        Some(site) if matches!(command, Command::Grant | Command::Move) => {
+            format!("{command} {tickets} to {site}")
+        }
         Some(site) => format!("{command} {tickets} at {site}"),
     }
 }
@@ -361,49 +376,6 @@ fn summary(asked: &CommandRequest) -> String {
 fn unfinished(exit: Exit, text: String) -> Failure {
     Failure::new(exit, text)
         .hint("check with `sitegate status` or `sitegate explain`; repeat the command to continue")
-}
-
-/// The lines of a body as they come.
-struct Lines {
-    body: Incoming,
-    buffer: Vec<u8>,
-    /// When the connection counts as dead. Only set once the member has shown that it sends empty lines to keep it alive.
-    silent_at: Option<Instant>,
-}
-
-impl Lines {
-    /// The next line; none at the end. Safe to cancel.
-    async fn next(&mut self) -> Result<Option<Vec<u8>>, Failure> {
-        let broken =
-            |why: String| Failure::new(Exit::Unreachable, format!("the member's answer broke off: {why}"));
-        loop {
-            if let Some(end) = self.buffer.iter().position(|byte| *byte == b'\n') {
-                let line: Vec<u8> = self.buffer.drain(..=end).collect();
-                if line.trim_ascii().is_empty() {
-                    self.silent_at = Some(Instant::now() + SILENT_MAX);
-                    continue;
-                }
-                return Ok(Some(line));
-            }
-            if self.buffer.len() > LINE_BYTES_MAX {
-                return Err(broken("a line that is too long".to_owned()));
-            }
-            let frame = match self.silent_at {
-                Some(at) => timeout_at(at, self.body.frame()).await,
-                None => Ok(self.body.frame().await),
-            };
-            self.silent_at = self.silent_at.map(|_| Instant::now() + SILENT_MAX);
-            match frame.map_err(|_| broken(format!("nothing has arrived for {} s", SILENT_MAX.as_secs())))? {
-                None => return Ok(None),
-                Some(Err(error)) => return Err(broken(error.to_string())),
-                Some(Ok(frame)) => {
-                    if let Some(data) = frame.data_ref() {
-                        self.buffer.extend_from_slice(data);
-                    }
-                }
-            }
-        }
-    }
 }
 
 #[cfg(test)]

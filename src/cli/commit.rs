@@ -3,15 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use sitegate_member::api::types::{Status, TicketStatus};
+use sitegate_api::{LocalState, Status, StatusQuery, TicketStatus};
 use sitegate_member::config::Configuration;
 use sitegate_member::tls::Credentials;
 use tokio::time::{Instant, sleep};
 
-use super::status::escaped;
-use crate::api::client::Client;
+use crate::api::client::client_of;
 use crate::api::place::{Place, PlaceArgs};
-use crate::api::view::read;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 use crate::terminal::progress::Waiting;
@@ -23,13 +21,11 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// # Errors
 /// A site has given its ticket up again, cannot be asked, or takes longer than `patience`.
 pub(crate) async fn wait(tickets: &[String], place: &PlaceArgs, patience: Duration) -> Result<(), Failure> {
-    let client = Client::new(place.resolve()?);
-    let names: Vec<String> = tickets.iter().map(|ticket| escaped(ticket)).collect();
-    let query = if names.is_empty() { String::new() } else { format!("?ticket={}", names.join(",")) };
-    let query = format!("/v1/status{query}");
+    let client = client_of(place.resolve()?);
+    let query = StatusQuery::matching(tickets);
     let (until, mut shown, mut first) = (Instant::now() + patience, Waiting::new(), None);
     loop {
-        let here: Status = read(&client.get(&query).await?)?;
+        let here = client.status(&query).await?;
         let holders = holders(&here);
         let held = first.get_or_insert_with(|| holders.clone());
         if let Some((ticket, site)) = held.iter().find(|(ticket, site)| holders.get(*ticket) != Some(site)) {
@@ -71,7 +67,11 @@ fn holders(status: &Status) -> BTreeMap<String, String> {
 }
 
 /// What has not, if anything; by the word of each site about itself.
-async fn first_unstarted(here: &Status, query: &str, place: &PlaceArgs) -> Result<Option<String>, Unasked> {
+async fn first_unstarted(
+    here: &Status,
+    query: &StatusQuery,
+    place: &PlaceArgs,
+) -> Result<Option<String>, Unasked> {
     let sites: BTreeSet<&String> = here.tickets.iter().filter_map(|ticket| ticket.holder.as_ref()).collect();
     for site in sites {
         let there;
@@ -90,11 +90,11 @@ async fn first_unstarted(here: &Status, query: &str, place: &PlaceArgs) -> Resul
 }
 
 fn has_started(ticket: &TicketStatus) -> bool {
-    ticket.local.as_ref().is_some_and(|local| local.state == "held" && !local.starting)
+    ticket.local.as_ref().is_some_and(|local| local.state == LocalState::Held && !local.starting)
 }
 
 /// As this host's member, whom the others answer.
-async fn ask(site: &str, query: &str, place: &PlaceArgs) -> Result<Status, Unasked> {
+async fn ask(site: &str, query: &StatusQuery, place: &PlaceArgs) -> Result<Status, Unasked> {
     let unseen = |why: &str| {
         let text = format!("{site} holds it; cannot see whether what it gates has started: {why}");
         Failure::new(Exit::Unreachable, text).hint("run this on a member's host, as root; or look there")
@@ -107,10 +107,11 @@ async fn ask(site: &str, query: &str, place: &PlaceArgs) -> Result<Status, Unask
     for address in &member.addresses {
         let credentials =
             Credentials::load(&configuration.local.tls).map_err(|error| never(&error.to_string()))?;
-        let client = Client::new(Place::Member(address.clone(), Box::new(credentials)));
-        match client.get(query).await {
-            Ok(status) => return read(&status).map_err(Unasked::Never),
-            Err(failure) => failure.text().clone_into(&mut why),
+        let client = client_of(Place::Member(address.clone(), Box::new(credentials)));
+        match client.status(query).await {
+            Ok(status) => return Ok(status),
+            Err(error @ sitegate_api::Error::Decode { .. }) => return Err(Unasked::Never(error.into())),
+            Err(error) => Failure::from(error).text().clone_into(&mut why),
         }
     }
     Err(Unasked::NotNow(unseen(&why)))

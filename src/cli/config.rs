@@ -3,19 +3,19 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
+use serde_json::json;
+use sitegate_api::{ApplyRequest, ConfigText, Members};
 use sitegate_host::diagnostic::Source;
 use sitegate_host::errln;
 use sitegate_host::text::printable;
-use sitegate_member::api::types::{ApplyRequest, ConfigHistory, ConfigText, Members};
 use sitegate_member::config::{Formation, formation_file};
 use sitegate_protocol::Revision;
 
 use super::command::{Change, HowArgs, too_old};
 use super::text;
-use crate::api::client::Client;
+
+use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
-use crate::api::view::read;
 use crate::terminal::ask::{Questions, is_interactive};
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
@@ -24,8 +24,6 @@ use crate::terminal::style::Style;
 use crate::terminal::table::Table;
 
 mod diff;
-
-const PATH: &str = "/v1/config";
 
 /// The commands of `sitegate config`.
 #[derive(Debug, Subcommand)]
@@ -120,16 +118,16 @@ async fn apply(args: &ApplyArgs) -> Result<(), Failure> {
         return Err(Failure::new(Exit::Configuration, text).hint("move repeated keys into [ticket-defaults]"));
     }
     let formation = Formation::parse_candidate(&source)?;
-    let client = Client::new(args.commit.how.wait.place.resolve()?);
-    let current: ConfigText = read(&fetch(&client, None).await?)?;
+    let client = client_of(args.commit.how.wait.place.resolve()?);
+    let current = client.config(None).await.map_err(too_old)?;
     args.commit.show_diff(&current, &source.file().to_string_lossy(), source.text())?;
     let replaces = Some(args.replaces.unwrap_or(current.version));
     let request = ApplyRequest { text: Some(source.text().to_owned()), replaces, ..args.commit.request() };
     if !args.yes && !args.commit.dry_run {
-        let members = read(&client.get("/v1/members").await?)?;
+        let members = client.members().await?;
         if let Some(questions) = removals(&members, &formation, source.file()) {
             let rehearsal = ApplyRequest { dry_run: true, ..request.clone() };
-            Change::new(PATH, &rehearsal, String::new())?.rehearse(&args.commit.how.wait).await?;
+            Change::Config(rehearsal).rehearse(&args.commit.how.wait).await?;
             if !is_interactive() {
                 let text = format!("{} There is no terminal to confirm it on", questions.statement);
                 return Err(Failure::new(Exit::Usage, text).hint("if the file is outdated, start from `sitegate config show`; to remove the members, add --yes"));
@@ -137,7 +135,7 @@ async fn apply(args: &ApplyArgs) -> Result<(), Failure> {
             questions.ask()?;
         }
     }
-    args.commit.give(&request).await
+    args.commit.give(request).await
 }
 
 /// An outdated file lacks the members that were added since, and a removal cannot be rolled back.
@@ -156,19 +154,19 @@ fn removals(current: &Members, formation: &Formation, file: &Path) -> Option<Que
 }
 
 async fn rollback(args: &RollbackArgs) -> Result<(), Failure> {
-    let client = Client::new(args.commit.how.wait.place.resolve()?);
-    let current: ConfigText = read(&fetch(&client, None).await?)?;
+    let client = client_of(args.commit.how.wait.place.resolve()?);
+    let current = client.config(None).await.map_err(too_old)?;
     let Some(version) =
         args.version.or_else(|| current.version.checked_sub(1).filter(|version| *version > 0))
     else {
         return Err(Failure::new(Exit::Refused, "there is no earlier version to roll back to")
             .hint("`sitegate config history` lists the versions"));
     };
-    let earlier: ConfigText = read(&fetch(&client, Some(version)).await?)?;
+    let earlier = client.config(Some(version)).await.map_err(too_old)?;
     args.commit.show_diff(&current, &format!("version {version}"), &earlier.text)?;
     let request =
         ApplyRequest { rollback: Some(version), replaces: Some(current.version), ..args.commit.request() };
-    args.commit.give(&request).await
+    args.commit.give(request).await
 }
 
 impl CommitArgs {
@@ -193,27 +191,27 @@ impl CommitArgs {
         print(&diff::coloured(&printable(&diff), Style::of_stdout()))
     }
 
-    async fn give(&self, request: &ApplyRequest) -> Result<(), Failure> {
-        Change::new(PATH, request, "the new configuration".to_owned())?.give(&self.how.wait).await
+    async fn give(&self, request: ApplyRequest) -> Result<(), Failure> {
+        Change::Config(request).give(&self.how.wait).await
     }
-}
-
-async fn fetch(client: &Client, version: Option<u64>) -> Result<Value, Failure> {
-    let query = version.map(|version| format!("?version={version}")).unwrap_or_default();
-    client.get(&format!("{PATH}{query}")).await.map_err(too_old)
 }
 
 async fn show(args: &ShowArgs) -> Result<(), Failure> {
-    let answer = fetch(&Client::new(args.place.resolve()?), args.version).await?;
-    if args.json { print_json(&answer) } else { print(&read::<ConfigText>(&answer)?.text) }
+    let client = client_of(args.place.resolve()?);
+    let call = client.config(args.version);
+    if args.json {
+        print_json(&call.json().await.map_err(too_old)?)
+    } else {
+        print(&call.await.map_err(too_old)?.text)
+    }
 }
 
 async fn history(args: &HistoryArgs) -> Result<(), Failure> {
-    let answer = Client::new(args.place.resolve()?).get("/v1/config/history").await.map_err(too_old)?;
+    let client = client_of(args.place.resolve()?);
     if args.json {
-        return print_json(&answer);
+        return print_json(&client.config_history().json().await.map_err(too_old)?);
     }
-    let history: ConfigHistory = read(&answer)?;
+    let history = client.config_history().await.map_err(too_old)?;
     if history.versions.is_empty() {
         errln!(
             "no version yet: each member runs with its own formation.toml until the first `sitegate config apply`"

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
+use sitegate_api::HistoryQuery;
 use sitegate_fence_client::client::{Client as Fenced, ClientError};
 use sitegate_fence_client::status::{Found, ResourceStatus, TestedLevel};
 use sitegate_fence_client::wire::Name;
 use sitegate_host::errln;
 use sitegate_host::text::one_line;
 
-use super::status::escaped;
-use crate::api::client::Client;
+use crate::api::client::client_of;
 use crate::api::place::{PlaceArgs, fence_socket};
 use crate::api::view::read;
 use crate::terminal::exit::Exit;
@@ -95,7 +95,7 @@ pub(crate) async fn run(command: &FenceCommand) -> Result<(), Failure> {
 async fn status(args: &FenceArgs) -> Result<(), Failure> {
     let answer = match &args.fenced_socket {
         Some(path) => to_json(&ask(path, async |fenced| fenced.status().await).await?)?,
-        None => Client::new(args.place.resolve()?).get("/v1/fence/status").await?,
+        None => client_of(args.place.resolve()?).fence_status().json().await?,
     };
     if args.json {
         return print_json(&answer);
@@ -111,12 +111,8 @@ async fn history(args: &FenceHistoryArgs) -> Result<(), Failure> {
             json!({ "entries": to_json(&entries)? })
         }
         None => {
-            let query = args
-                .ticket
-                .as_ref()
-                .map(|ticket| format!("?ticket={}", escaped(ticket.as_str())))
-                .unwrap_or_default();
-            Client::new(args.args.place.resolve()?).get(&format!("/v1/fence/history{query}")).await?
+            let query = HistoryQuery { ticket: args.ticket.as_ref().map(ToString::to_string), limit: None };
+            client_of(args.args.place.resolve()?).fence_history(&query).json().await?
         }
     };
     let entries = answer["entries"].as_array().cloned().unwrap_or_default();

@@ -3,17 +3,16 @@
 use std::fmt::Write as _;
 
 use clap::Args;
+use sitegate_api::{Explanation, HistoryQuery, Members, NextStep};
 use sitegate_host::clock::length;
 use sitegate_host::errln;
 use sitegate_host::text::one_line;
-use sitegate_member::api::types::{Explanation, History, Members, NextStep};
 use sitegate_member::config::parse_ticket;
 use sitegate_protocol::TicketName;
 
-use super::status::{escaped, learner, version};
-use crate::api::client::Client;
+use super::status::{learner, version};
+use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
-use crate::api::view::read;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{print, print_json, print_json_line};
 use crate::terminal::style::Style;
@@ -37,12 +36,12 @@ pub(crate) struct ExplainArgs {
 /// # Errors
 /// Nobody answers, there is no such ticket, or the member refuses.
 pub(crate) async fn explain(args: &ExplainArgs) -> Result<(), Failure> {
-    let client = Client::new(args.place.resolve()?);
-    let answer = client.get(&format!("/v1/explain/{}", escaped(args.ticket.as_str()))).await?;
+    let client = client_of(args.place.resolve()?);
+    let call = client.explain(args.ticket.as_str());
     if args.json {
-        return print_json(&answer);
+        return print_json(&call.json().await?);
     }
-    let Explanation { headline, reasons, next, .. } = read(&answer)?;
+    let Explanation { headline, reasons, next, .. } = call.await?;
     print(&in_sentences(&headline, &reasons, &next, Style::of_stdout()))
 }
 
@@ -71,7 +70,7 @@ pub(crate) struct HistoryArgs {
     ticket: Option<TicketName>,
     /// How many entries to show, the newest ones
     #[arg(long, value_name = "N", default_value_t = 100)]
-    limit: u32,
+    limit: usize,
     /// Print every entry as one JSON object a line
     #[arg(long)]
     json: bool,
@@ -84,14 +83,10 @@ pub(crate) struct HistoryArgs {
 /// # Errors
 /// Nobody answers, or the member refuses.
 pub(crate) async fn history(args: &HistoryArgs) -> Result<(), Failure> {
-    let client = Client::new(args.place.resolve()?);
-    let ticket = args
-        .ticket
-        .as_ref()
-        .map(|ticket| format!("&ticket={}", escaped(ticket.as_str())))
-        .unwrap_or_default();
-    let answer = client.get(&format!("/v1/history?limit={}{ticket}", args.limit)).await?;
-    let history: History = read(&answer)?;
+    let client = client_of(args.place.resolve()?);
+    let query =
+        HistoryQuery { ticket: args.ticket.as_ref().map(ToString::to_string), limit: Some(args.limit) };
+    let history = client.history(&query).await?;
     if args.json {
         return history.entries.iter().try_for_each(print_json_line);
     }
@@ -122,12 +117,11 @@ pub(crate) struct MemberListArgs {
 /// # Errors
 /// Nobody answers, or the member refuses.
 pub(crate) async fn members(args: &MemberListArgs) -> Result<(), Failure> {
-    let client = Client::new(args.place.resolve()?);
-    let answer = client.get("/v1/members").await?;
-    let Members { members, retired } = read(&answer)?;
+    let client = client_of(args.place.resolve()?);
     if args.json {
-        return print_json(&answer["members"]);
+        return print_json(&client.members().json().await?["members"]);
     }
+    let Members { members, retired } = client.members().await?;
     let mut table =
         Table::new(&["MEMBER", "ID", "ROLE", "VOTES", "REACHABLE", "CERTIFICATE", "VERSION", "NOTES"]);
     for member in &members {
@@ -136,7 +130,7 @@ pub(crate) async fn members(args: &MemberListArgs) -> Result<(), Failure> {
         table.row([
             member.name.clone(),
             member.id.to_string(),
-            member.role.clone(),
+            member.role.to_string(),
             learner(member).map_or_else(|| "yes".to_owned(), |state| format!("no, {state}")),
             (if member.reachable { "yes" } else { "NO" }).to_owned(),
             certificate.unwrap_or_else(|| "-".to_owned()),

@@ -1,14 +1,11 @@
 //! `sitegate member add`, `remove` and `replace`.
 
 use clap::{Args, ValueEnum};
-use sitegate_member::api::types::MembersRequest;
+use sitegate_api::{MembersChange, MembersRequest};
 use sitegate_member::config::{Address, MemberName};
 
 use super::command::{Change, HowArgs, WaitArgs};
 use crate::terminal::failure::Failure;
-
-/// The route of every change of the members.
-pub(super) const PATH: &str = "/v1/members/change";
 
 /// `sitegate member add`.
 #[derive(Debug, Args)]
@@ -50,41 +47,39 @@ pub(crate) struct MemberArgs {
 
 pub(super) async fn add(args: &AddArgs) -> Result<(), Failure> {
     let role = match args.role {
-        Role::Site => "site",
-        Role::Arbitrator => "arbitrator",
+        Role::Site => sitegate_api::Role::Site,
+        Role::Arbitrator => sitegate_api::Role::Arbitrator,
     };
-    let request = MembersRequest { role: Some(role.to_owned()), ..args.host.request("add") };
-    give(&request, &args.host.member.how.wait).await
+    let request = MembersRequest { role: Some(role), ..args.host.request(MembersChange::Add) };
+    give(request, &args.host.member.how.wait).await
 }
 
 pub(super) async fn remove(args: &MemberArgs) -> Result<(), Failure> {
-    give(&args.request("remove"), &args.how.wait).await
+    give(args.request(MembersChange::Remove), &args.how.wait).await
 }
 
 pub(super) async fn replace(args: &HostArgs) -> Result<(), Failure> {
-    give(&args.request("replace"), &args.member.how.wait).await
+    give(args.request(MembersChange::Replace), &args.member.how.wait).await
 }
 
-async fn give(request: &MembersRequest, wait: &WaitArgs) -> Result<(), Failure> {
-    let summary = format!("{} {}", request.change, request.member.as_deref().unwrap_or_default());
-    Change::new(PATH, request, summary)?.give(wait).await
+async fn give(request: MembersRequest, wait: &WaitArgs) -> Result<(), Failure> {
+    Change::Members(request).give(wait).await
 }
 
 impl HostArgs {
-    fn request(&self, change: &str) -> MembersRequest {
+    fn request(&self, change: MembersChange) -> MembersRequest {
         let addresses = self.address.iter().map(ToString::to_string).collect();
         MembersRequest { addresses, ..self.member.request(change) }
     }
 }
 
 impl MemberArgs {
-    fn request(&self, change: &str) -> MembersRequest {
+    fn request(&self, change: MembersChange) -> MembersRequest {
         MembersRequest {
-            change: change.to_owned(),
             member: Some(self.name.to_string()),
             dry_run: self.dry_run,
             reason: self.how.reason.clone(),
-            ..MembersRequest::default()
+            ..MembersRequest::new(change)
         }
     }
 }

@@ -1,11 +1,10 @@
 //! `sitegate recover`: states what the operator vouches for, asks twice, and lets the survivors continue.
 
 use clap::Args;
-use sitegate_member::api::types::MembersRequest;
+use sitegate_api::{MembersChange, MembersRequest};
 use sitegate_member::config::MemberName;
 
 use super::command::{Change, WaitArgs};
-use super::member::PATH;
 use crate::terminal::ask::{Questions, is_interactive};
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
@@ -35,14 +34,12 @@ pub(super) async fn run(args: &RecoverArgs) -> Result<(), Failure> {
     let dead: Vec<String> = args.dead.iter().map(ToString::to_string).collect();
     let change = |dry_run| {
         let reason = Some(args.reason.clone());
-        let request = MembersRequest {
-            change: "recover".to_owned(),
+        Change::Members(MembersRequest {
             dead: dead.clone(),
             dry_run,
             reason,
-            ..MembersRequest::default()
-        };
-        Change::new(PATH, &request, format!("recover without {}", dead.join(", ")))
+            ..MembersRequest::new(MembersChange::Recover)
+        })
     };
     if !args.dry_run && !args.yes_they_are_gone_for_good {
         if !is_interactive() {
@@ -50,10 +47,10 @@ pub(super) async fn run(args: &RecoverArgs) -> Result<(), Failure> {
                 .hint("see `sitegate recover --help` for what you vouch for, then add --yes-they-are-gone-for-good"));
         }
         // Nobody should vouch for what is refused anyway.
-        change(true)?.rehearse(&args.wait).await?;
+        change(true).rehearse(&args.wait).await?;
         questions(&dead).ask()?;
     }
-    change(args.dry_run)?.give(&args.wait).await
+    change(args.dry_run).give(&args.wait).await
 }
 
 fn questions(dead: &[String]) -> Questions {

@@ -7,21 +7,19 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use hyper::Method;
+use sitegate_api::{Call, Client, Error, ReloadAnswer};
 use sitegate_fence_client::Client as Fenced;
 use sitegate_fence_client::status::{ResourceState, Status};
 use sitegate_host::diagnostic::Period;
 use sitegate_host::errln;
 use sitegate_host::reload::{DEPUTY_SOCKET, Outcome, Report, Request, ask};
 use sitegate_host::text::one_line;
-use sitegate_member::api::types::ReloadAnswer;
 use sitegate_member::config::timing::FencingBudget;
 use sitegate_member::config::{Configuration, Takeover};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::api::client::Client;
+use crate::api::client::client_of;
 use crate::api::place::{Place, PlaceArgs, deputy_directory, directory, fence_socket};
-use crate::api::view::read;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 
@@ -53,11 +51,11 @@ pub(crate) struct ReloadArgs {
 /// A daemon refused or did not answer, or a change is not in force yet.
 pub(crate) async fn run(args: &ReloadArgs) -> Result<(), Failure> {
     let is_here = matches!(args.place.resolve()?, Place::Here(..));
-    let member = Client::new(args.place.resolve_here()?);
+    let member = client_of(args.place.resolve_here()?);
     let mut summary = Summary::default();
-    match member.ask_if_known(Method::POST, "/v1/fence/reload").await {
-        Ok(Some(fence)) => through_member(&member, read(&fence)?, args, &mut summary).await?,
-        Ok(None) => beside_member(&member, is_here, &mut summary).await,
+    match member.reload_fence_daemon().await.map_err(Failure::from) {
+        Ok(fence) => through_member(&member, fence, args, &mut summary).await?,
+        Err(failure) if failure.is_not_found => beside_member(&member, is_here, &mut summary).await,
         Err(failure) if is_here && failure.exit == Exit::Unreachable && !member.is_listening().await => {
             without_member(failure, args, &mut summary).await?;
         }
@@ -73,25 +71,31 @@ async fn through_member(
     args: &ReloadArgs,
     summary: &mut Summary,
 ) -> Result<(), Failure> {
-    let relay = async |path| match member.ask_if_known(Method::POST, path).await {
-        Ok(Some(answer)) => read(&answer).unwrap_or(Outcome::TooOld),
-        Ok(None) => Outcome::TooOld,
-        Err(failure) => Outcome::Unanswered { why: failure.text().to_owned() },
-    };
     if reload_member(member, "sitegated", summary).await {
-        allow(&mut fence, args, async || relay("/v1/fence/allow").await).await;
+        allow(&mut fence, args, async || relayed(member.allow_fence_plans()).await).await;
     }
     summary.add(Daemon::of(FENCE_DAEMON, fence));
-    let deputy = relay("/v1/deputy/reload").await;
-    let status =
-        member.get("/v1/fence/status").await.ok().map(|status| read::<Status>(&status)).transpose()?;
+    let deputy = relayed(member.reload_deputy()).await;
+    let status = match member.fence_status().await {
+        Err(error @ Error::Decode { .. }) => return Err(error.into()),
+        status => status.ok(),
+    };
     add_deputy(deputy, status.as_ref(), summary);
     Ok(())
 }
 
+/// The outcome of a request that the member passes on to another daemon.
+async fn relayed(call: Call<'_, Outcome>) -> Outcome {
+    match call.await {
+        Ok(outcome) => outcome,
+        Err(error) if error.is_not_found() || matches!(error, Error::Decode { .. }) => Outcome::TooOld,
+        Err(error) => Outcome::Unanswered { why: Failure::from(error).text().to_owned() },
+    }
+}
+
 /// The member is an arbitrator, or a `sitegated` of a release that passes nothing on.
 async fn beside_member(member: &Client, is_here: bool, summary: &mut Summary) {
-    if matches!(member.ask_if_known(Method::GET, "/v1/fence/deadlines").await, Ok(None)) {
+    if member.fence_deadlines().await.is_err_and(|error| error.is_not_found()) {
         reload_member(member, "sitegate-arbitrator", summary).await;
         return;
     }
@@ -102,7 +106,7 @@ async fn beside_member(member: &Client, is_here: bool, summary: &mut Summary) {
             "sitegated is too old to pass the request on; run `systemctl reload sitegate-fenced` on its host";
         Daemon::skipped(FENCE_DAEMON, why, None)
     };
-    let status = member.get("/v1/fence/status").await.ok().and_then(|status| read::<Status>(&status).ok());
+    let status = member.fence_status().await.ok();
     // That release would put a shorter acquire-after into a running lease, whatever the plan in force.
     if let Some(ticket) = status.as_ref().filter(|_| is_here).and_then(too_slow) {
         let why = format!(
@@ -147,8 +151,7 @@ async fn without_member(failure: Failure, args: &ReloadArgs, summary: &mut Summa
 
 /// Whether the member accepted its files.
 async fn reload_member(member: &Client, name: &'static str, summary: &mut Summary) -> bool {
-    let answer = member.ask_if_known(Method::POST, "/v1/reload").await;
-    let answer = answer.and_then(|answer| read::<ReloadAnswer>(&answer.unwrap_or_default()));
+    let answer = member.reload().await.map_err(Failure::from);
     let answer = answer.map(|ReloadAnswer { reloaded, outdated }| {
         if let Some(warning) = outdated {
             errln!("warning: {}", one_line(&warning));

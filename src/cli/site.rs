@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 
-use crate::api::client::Client;
+use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{print, print_json};
@@ -68,7 +68,7 @@ pub(crate) async fn run(command: &SiteCommand) -> Result<(), Failure> {
 }
 
 async fn status(args: &SiteStatusArgs) -> Result<(), Failure> {
-    let status = seat::ask(&Client::new(args.place.resolve()?)).await?;
+    let status = seat::ask(&client_of(args.place.resolve()?)).await?;
     if args.json {
         return print_json(&serde_json::json!(status.nodes));
     }

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::Value;
+use sitegate_api::{Client, Status, StatusQuery, TicketFilter};
 use sitegate_host::diagnostic::Period;
 use sitegate_host::text::printable;
-use sitegate_member::api::types::Status;
 use sitegate_member::config::parse_ticket;
 
 mod render;
@@ -15,7 +15,7 @@ use render::render;
 pub(crate) use render::{learner, nodes, version};
 
 use super::pattern::{is_pattern, parse_pattern};
-use crate::api::client::Client;
+use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
 use crate::api::view::read;
 use crate::terminal::exit::Exit;
@@ -56,7 +56,7 @@ pub(crate) struct StatusArgs {
 /// # Errors
 /// Nobody answers, there is no such ticket, or the member refuses.
 pub(crate) async fn run(args: &StatusArgs) -> Result<(), Failure> {
-    let client = Client::new(args.place.resolve()?);
+    let client = client_of(args.place.resolve()?);
     if !args.watch {
         return show(&fetch(&client, args).await?, args.json, Style::of_stdout());
     }
@@ -103,34 +103,24 @@ async fn fetch(client: &Client, args: &StatusArgs) -> Result<Value, Failure> {
             return Err(Failure::new(Exit::Usage, "--consistent asks about one ticket"));
         };
         let ticket = parse_ticket(ticket)?;
-        return client.get(&format!("/v1/status?consistent={}", escaped(ticket.as_str()))).await;
+        let query = StatusQuery { consistent: Some(ticket.to_string()), ..StatusQuery::default() };
+        return Ok(client.status(&query).json().await?);
     }
     if args.all || args.json || !args.tickets.is_empty() || args.holder.is_some() {
         return selected(client, args).await;
     }
-    let first = client.get(&format!("/v1/status?limit={LISTED_MAX}")).await?;
+    let first = client.status(&StatusQuery::first(LISTED_MAX)).json().await?;
     if first["more"].is_null() {
         return Ok(first);
     }
-    client.get(&format!("/v1/status?state=attention&limit={LISTED_MAX}")).await
+    let query = StatusQuery { state: Some(TicketFilter::Attention), ..StatusQuery::first(LISTED_MAX) };
+    Ok(client.status(&query).json().await?)
 }
 
 /// All that was asked for, page by page.
 async fn selected(client: &Client, args: &StatusArgs) -> Result<Value, Failure> {
-    let patterns = args.tickets.join(",").replace('?', "%3F");
-    let mut query = if patterns.is_empty() { String::new() } else { format!("&ticket={patterns}") };
-    if let Some(holder) = &args.holder {
-        query.push_str(&format!("&holder={holder}"));
-    }
-    let mut whole = client.get(&format!("/v1/status?{}", query.trim_start_matches('&'))).await?;
-    while let Some(last) = whole["more"].as_str().map(escaped) {
-        let mut next = client.get(&format!("/v1/status?after={last}{query}")).await?;
-        let page = next["tickets"].as_array_mut().map(std::mem::take).unwrap_or_default();
-        whole["more"] = next["more"].take();
-        if let Some(tickets) = whole["tickets"].as_array_mut() {
-            tickets.extend(page);
-        }
-    }
+    let query = StatusQuery { holder: args.holder.clone(), ..StatusQuery::matching(&args.tickets) };
+    let whole = client.status_all_pages(&query).json().await?;
     match args.tickets.iter().find(|ticket| is_missing(&whole, ticket)) {
         None => Ok(whole),
         Some(ticket) if args.holder.is_some() => {
@@ -149,12 +139,6 @@ fn is_missing(answer: &Value, ticket: &str) -> bool {
     !is_pattern(ticket) && !listed
 }
 
-/// A ticket's name in a URI: of what it may hold, only `/` means something there.
-#[must_use]
-pub(crate) fn escaped(ticket: &str) -> String {
-    ticket.replace('/', "%2F")
-}
-
 fn show(answer: &Value, json: bool, style: Style) -> Result<(), Failure> {
     if json { print_json(answer) } else { print(&render(&read(answer)?, style)) }
 }
@@ -170,7 +154,6 @@ mod tests {
         let answer = json!({"tickets": [{"ticket": "db"}, {"ticket": "web/front"}]});
         assert!(!is_missing(&answer, "web/front") && is_missing(&answer, "web"));
         assert!(!is_missing(&answer, "x*"));
-        assert_eq!(escaped("web/front"), "web%2Ffront");
         assert!(parse_pattern("web/*").is_ok() && parse_pattern("a b").is_err());
     }
 }

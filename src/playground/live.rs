@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
-use serde_json::Value;
+use sitegate_api::TicketStatus;
 use sitegate_host::clock::boot_ns;
 use sitegate_host::process::{self, Stat};
 use tokio::time::{MissedTickBehavior, interval};
@@ -152,8 +152,8 @@ async fn ticket_line(stage: &Stage) -> String {
     let mut answer = None;
     for member in MEMBERS {
         let Ok(status) = stage.status(member).await else { continue };
-        let ticket = status["tickets"][0].clone();
-        let holds = ticket["holder"] == member;
+        let Some(ticket) = status.tickets.into_iter().next() else { continue };
+        let holds = ticket.holder.as_deref() == Some(member);
         if answer.is_none() || holds {
             answer = Some((member, ticket));
         }
@@ -167,9 +167,9 @@ async fn ticket_line(stage: &Stage) -> String {
     }
 }
 
-fn ticket_text(ticket: &Value) -> String {
-    let Some(holder) = ticket["holder"].as_str() else { return "is free".to_owned() };
-    let left = ticket["local"]["remaining_ms"].as_u64().or_else(|| ticket["guard_remaining_ms"].as_u64());
+fn ticket_text(ticket: &TicketStatus) -> String {
+    let Some(holder) = &ticket.holder else { return "is free".to_owned() };
+    let left = ticket.local.as_ref().and_then(|local| local.remaining_ms).or(ticket.guard_remaining_ms);
     let left = left.map(|ms| format!(", {} left or renewed", length(ms))).unwrap_or_default();
-    format!("held by {holder}, token {}{left}", ticket["token"])
+    format!("held by {holder}, token {}{left}", ticket.token)
 }

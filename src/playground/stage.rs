@@ -9,7 +9,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use rustix::process::Signal;
-use serde_json::Value;
+use sitegate_api::{FenceDaemon, Standing, Status, StatusQuery};
 use sitegate_host::clock::boot_ns;
 use sitegate_host::process::Process;
 use tokio::process::{Child, Command};
@@ -21,7 +21,7 @@ use super::observer::Observer;
 use super::processes::{MARK, kill_all, mark_of, of_member};
 use super::timeline::Timeline;
 use super::writers::SUBCOMMAND;
-use crate::api::client::Client;
+use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
 use crate::terminal::failure::Failure;
 
@@ -44,6 +44,12 @@ impl From<io::Error> for Unmet {
 impl From<Failure> for Unmet {
     fn from(failure: Failure) -> Self {
         Self(failure.to_string())
+    }
+}
+
+impl From<sitegate_api::Error> for Unmet {
+    fn from(error: sitegate_api::Error) -> Self {
+        Failure::from(error).into()
     }
 }
 
@@ -180,20 +186,20 @@ impl Stage {
     /// Waits until these members vote and say so.
     pub(super) async fn ready(&self, members: &[&str]) -> Played {
         for member in members {
-            self.standing(member, "voting", READY_MAX).await?;
+            self.standing(member, Standing::Voting, READY_MAX).await?;
         }
         Ok(())
     }
 
     /// Waits until a member says that it stands so.
-    pub(super) async fn standing(&self, member: &str, standing: &str, within: Duration) -> Played {
-        let so = |status: &Value| {
-            let stands = status["standing"] == standing && status["fence"] != "down";
+    pub(super) async fn standing(&self, member: &str, standing: Standing, within: Duration) -> Played {
+        let so = |status: &Status| {
+            let stands = status.standing == standing && status.fence != FenceDaemon::Down;
             stands
                 .then_some(())
-                .ok_or_else(|| format!("it is {}, its fence daemon {}", status["standing"], status["fence"]))
+                .ok_or_else(|| format!("it is {}, its fence daemon {}", status.standing, status.fence))
         };
-        self.says(member, standing, within, so).await
+        self.says(member, standing.as_str(), within, so).await
     }
 
     /// Waits until the status of a member is `so`, which otherwise gives what it is instead.
@@ -202,7 +208,7 @@ impl Stage {
         member: &str,
         what: &str,
         within: Duration,
-        so: impl Fn(&Value) -> Result<(), String>,
+        so: impl Fn(&Status) -> Result<(), String>,
     ) -> Played {
         let until = Instant::now() + within;
         let mut last = "it does not answer".to_owned();
@@ -222,9 +228,9 @@ impl Stage {
     }
 
     /// What a member says.
-    pub(super) async fn status(&self, member: &str) -> Result<Value, Failure> {
+    pub(super) async fn status(&self, member: &str) -> Result<Status, Failure> {
         let place = PlaceArgs::at_socket(self.ground.socket(member)).resolve()?;
-        Client::new(place).get("/v1/status").await
+        Ok(client_of(place).status(&StatusQuery::default()).await?)
     }
 
     /// Looks until there is something.

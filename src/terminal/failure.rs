@@ -3,6 +3,7 @@
 use std::fmt;
 use std::io;
 
+use sitegate_api::RefusalCode;
 use sitegate_host::diagnostic::{ConfigError, Rejected};
 
 use super::exit::Exit;
@@ -18,13 +19,15 @@ pub(crate) struct Failure {
     /// Whether `text` is a whole message, `error:` and `hint:` included.
     rendered: bool,
     /// The API's code, if a member refused a command.
-    pub(crate) code: Option<String>,
+    pub(crate) code: Option<RefusalCode>,
+    /// Whether a member answered with status 404.
+    pub(crate) is_not_found: bool,
 }
 
 impl Failure {
     /// Says `text`, one sentence without a full stop.
     pub(crate) fn new(exit: Exit, text: impl Into<String>) -> Self {
-        Self { exit, text: text.into(), hint: None, rendered: false, code: None }
+        Self { exit, text: text.into(), hint: None, rendered: false, code: None, is_not_found: false }
     }
 
     /// Adds what to do about it.
@@ -43,12 +46,12 @@ impl Failure {
 
     /// A message that a member or library made, with its own `error:` and `hint:`.
     pub(crate) fn rendered(exit: Exit, text: impl Into<String>) -> Self {
-        Self { exit, text: text.into(), hint: None, rendered: true, code: None }
+        Self { exit, text: text.into(), hint: None, rendered: true, code: None, is_not_found: false }
     }
 
     /// Records the code with which a member refused a command.
     #[must_use]
-    pub(crate) fn with_code(mut self, code: String) -> Self {
+    pub(crate) fn with_code(mut self, code: RefusalCode) -> Self {
         self.code = Some(code);
         self
     }

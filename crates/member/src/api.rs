@@ -10,6 +10,7 @@ use axum::http::Method;
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
+use sitegate_api::ReloadAnswer;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
@@ -38,7 +39,7 @@ mod status;
 mod stream;
 mod thread;
 mod ticket;
-pub mod types;
+
 mod warnings;
 mod watch;
 mod who;
@@ -52,9 +53,12 @@ pub use serve::{Server, serve_socket};
 pub use state::{Api, Observed, Reload};
 #[cfg(test)]
 pub(crate) use status::nothing_known;
-pub use stream::KEEP_ALIVE_HEADER;
+
 pub use thread::ApiThread;
-pub use who::{SUDO_HEADER, Who};
+pub use who::Who;
+
+// BRIDGE: use `sitegate_api` in daemon/reload.rs, crates/fuzzing/src/api.rs and crates/site/src/{routes,departure}.rs.
+pub use sitegate_api as types;
 
 /// How long a reload may take: files are read and checked.
 const RELOAD_WITHIN: Duration = Duration::from_secs(30);
@@ -67,7 +71,7 @@ impl Api {
             .route("/v1/members", get(status::members))
             .route("/v1/members/change", post(members::change))
             .route("/v1/config", get(configuration::show).post(apply::apply))
-            .route(configuration::HISTORY_PATH, get(configuration::history))
+            .route("/v1/config/history", get(configuration::history))
             .route(configuration::CHECK_PATH, post(configuration::check))
             .route("/v1/watch", get(watch::watch))
             .route("/v1/explain/{ticket}", get(explain::explain))
@@ -106,14 +110,14 @@ async fn admit(State(api): State<Arc<Api>>, request: Request, next: Next) -> Res
     }
 }
 
-async fn reload(State(api): State<Arc<Api>>) -> Result<axum::Json<types::ReloadAnswer>, ApiError> {
+async fn reload(State(api): State<Arc<Api>>) -> Result<axum::Json<ReloadAnswer>, ApiError> {
     let (reply, answer) = oneshot::channel();
     let gone = || ApiError::unavailable("this member is ending".into(), "ask again in a moment");
     api.reloads.send(reply).await.map_err(|_| gone())?;
     match timeout(RELOAD_WITHIN, answer).await {
         Ok(Ok(Ok(reloaded))) => {
             let outdated = api.shared.configuration.get().outdated().map(|outdated| outdated.to_string());
-            Ok(axum::Json(types::ReloadAnswer { reloaded, outdated }))
+            Ok(axum::Json(ReloadAnswer { reloaded, outdated }))
         }
         Ok(Ok(Err(why))) => {
             Err(ApiError::unprocessable(why, "nothing was changed; correct it and reload again"))

@@ -1,12 +1,14 @@
 //! The formation of the unit tests: acme, as `tests/acme.toml` has it.
 
+use sitegate_api::{
+    CheckState, LocalState, LocalStatus, MemberStatus, Role, Standby, TicketStatus, Vote, Wanted,
+};
 use sitegate_host::diagnostic::Source;
 use sitegate_protocol::{
     Boot, Epoch, Incarnation, Life, Lsn, MemberId, Nonce, Now, Raw, Span, StandingView, Takeover, Takeovers,
     Tenancy, TicketName, TicketView, Token, View,
 };
 
-use crate::api::types::{LocalStatus, MemberStatus, TicketStatus};
 use crate::config::{Configuration, Formation, Local};
 use crate::snapshot::Snapshot;
 
@@ -40,22 +42,30 @@ pub(crate) fn member_status(name: &str) -> MemberStatus {
     MemberStatus {
         name: name.into(),
         id: 1,
-        role: "site".into(),
+        role: Role::Site,
         reachable: true,
-        standby: Some("online".into()),
-        ..MemberStatus::default()
+        standby: Some(Standby::Online),
+        membership: Vote::Voter,
+        heard_ago_ms: None,
+        quarantined: false,
+        clock_off: false,
+        config_digest: None,
+        certificate_days_left: None,
+        problem: None,
+        version: None,
+        protocol_version: None,
     }
 }
 
 /// As lyon sees it: paris holds it.
 pub(crate) fn ticket_status(name: &str) -> TicketStatus {
     let local = LocalStatus {
-        state: "idle".into(),
+        state: LocalState::Idle,
         token: None,
         starting: false,
         remaining_ms: None,
         refusal: None,
-        check: "passed".into(),
+        check: CheckState::Passed,
         check_failed: None,
         fence_failing: false,
         unfenced: false,
@@ -63,7 +73,7 @@ pub(crate) fn ticket_status(name: &str) -> TicketStatus {
     TicketStatus {
         ticket: name.into(),
         listed: true,
-        wanted: "managed".into(),
+        wanted: Wanted::Managed,
         preferred: Some("paris".into()),
         paused: false,
         intent_version: 3,
@@ -75,7 +85,7 @@ pub(crate) fn ticket_status(name: &str) -> TicketStatus {
         token: 257,
         proof: None,
         takeovers: 0,
-        takeover: "timed".into(),
+        takeover: sitegate_api::Takeover::Timed,
         expire_ms: 3000,
         acquire_after_ms: 2000,
         chosen: true,

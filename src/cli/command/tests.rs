@@ -59,10 +59,9 @@ impl FakeMember {
 
     async fn give(&self, no_wait: bool, timeout: &str) -> Result<(), Failure> {
         let wish = CommandRequest {
-            command: "grant".into(),
             ticket: Some("db".into()),
             site: Some("paris".into()),
-            ..CommandRequest::default()
+            ..CommandRequest::new(Command::Grant)
         };
         let args = WaitArgs {
             timeout: timeout.parse().unwrap(),
@@ -194,9 +193,7 @@ async fn nobody_there_is_said_at_once() {
         json: false,
         place: PlaceArgs::at_socket(directory.path().join("none")),
     };
-    let failure = give(CommandRequest { command: "revoke".into(), ..CommandRequest::default() }, &args)
-        .await
-        .unwrap_err();
+    let failure = give(CommandRequest::new(Command::Revoke), &args).await.unwrap_err();
     assert_eq!(failure.exit, Exit::Unreachable);
     assert!(failure.to_string().contains("hint: "), "{failure}");
 }

@@ -3,8 +3,8 @@
 use std::fmt::Write as _;
 
 use serde::Serialize;
+use sitegate_api::Reloaded;
 use sitegate_host::reload::{Change, Outcome, Report};
-use sitegate_member::api::types::Reloaded;
 
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;

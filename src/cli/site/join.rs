@@ -6,10 +6,9 @@ use clap::Args;
 use sitegate_member::config::{Configuration, DIRECTORY_DEFAULT};
 use sitegate_member::init::join;
 
-use crate::api::client::Client;
+use crate::api::client::client_of;
 use crate::api::place::{CONFIG_VARIABLE, Place};
 use crate::cli::init::not_created;
-use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::print;
 
@@ -27,10 +26,10 @@ pub(crate) struct HereArgs {
 /// The configuration is invalid, nobody answers for the site, there is a store already, or it cannot be written.
 pub(super) async fn run(args: &HereArgs) -> Result<(), Failure> {
     let configuration = Configuration::load(&args.config)?;
-    let seat = Client::new(Place::Here(configuration.local.socket.clone(), args.config.clone()));
-    let identity = serde_json::from_value(seat.get("/v1/site/identity").await?).map_err(|error| {
-        Failure::new(Exit::Failed, format!("the site's answer is not understood: {error}"))
-    })?;
+    let seat = client_of(Place::Here(configuration.local.socket.clone(), args.config.clone()));
+    // BRIDGE: make `sitegate_member::init::join` take `sitegate_api::SiteIdentity`, delete its twin in init.rs, and pass the reply on as it is.
+    let sitegate_api::SiteIdentity { identity, incarnation } = seat.site_identity().await?;
+    let identity = sitegate_member::init::SiteIdentity { identity, incarnation };
     let done = join(&configuration, &identity).map_err(|error| not_created(&error))?;
     print(&format!("{done}\n"))
 }

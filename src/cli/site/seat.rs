@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use clap::Args;
+use sitegate_api::{Client, NodeStatus, Standing, Status, StatusQuery};
 use sitegate_host::diagnostic::Period;
-use sitegate_member::api::types::{NodeStatus, Status};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep};
 
-use crate::api::client::Client;
+use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
-use crate::api::view::read;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::print;
@@ -58,7 +57,7 @@ pub(super) async fn give(args: &GiveArgs) -> Result<(), Failure> {
 }
 
 async fn to(node: Option<&str>, args: &SeatArgs) -> Result<(), Failure> {
-    let client = Client::new(args.place.resolve()?);
+    let client = client_of(args.place.resolve()?);
     let nodes = ask(&client).await?.nodes;
     let next = choose(&nodes, node)?.name.clone();
     if is_seat(&nodes, &next) {
@@ -79,7 +78,7 @@ async fn to(node: Option<&str>, args: &SeatArgs) -> Result<(), Failure> {
 
 /// What the site says, which has nodes.
 pub(super) async fn ask(client: &Client) -> Result<Status, Failure> {
-    let status: Status = read(&client.get("/v1/status?limit=1").await?)?;
+    let status = client.status(&StatusQuery::first(1)).await?;
     if status.nodes.is_empty() {
         return Err(Failure::new(Exit::Refused, format!("{} is no cluster of nodes", status.member))
             .hint("docs/pacemaker.md, \"Clusters of several nodes\", says how it becomes one"));
@@ -116,7 +115,10 @@ async fn wait(client: &Client, next: &str, timeout: Duration) -> bool {
     shown.waits_for(&format!("waits until Pacemaker has moved it to {next}"));
     while Instant::now() < until {
         // Nobody answers while it moves.
-        if ask(client).await.is_ok_and(|status| is_seat(&status.nodes, next) && status.standing == "voting") {
+        if ask(client)
+            .await
+            .is_ok_and(|status| is_seat(&status.nodes, next) && status.standing == Standing::Voting)
+        {
             shown.clear();
             return true;
         }

@@ -1,9 +1,11 @@
 //! A status as text.
 
-use sitegate_member::api::types::{MemberStatus, NodeStatus, Status, Summary, TicketStatus, Vote};
-
 use crate::terminal::style::Style;
 use crate::terminal::table::Table;
+use sitegate_api::{
+    Aim, Bar, FenceDaemon, FreeReason, LocalState, MemberStatus, NodeStatus, Standby, Standing, Status,
+    Summary, TicketStatus, Vote, Wanted,
+};
 use sitegate_host::clock::length;
 use sitegate_host::text::one_line;
 
@@ -11,10 +13,10 @@ use sitegate_host::text::one_line;
 pub(crate) fn render(status: &Status, style: Style) -> String {
     let is_learner =
         status.members.iter().any(|member| member.name == status.member && learner(member).is_some());
-    let standing = match status.standing.as_str() {
-        "voting" if is_learner => "learner".to_owned(),
-        "voting" => style.good("voting"),
-        other => style.bad(other),
+    let standing = match &status.standing {
+        Standing::Voting if is_learner => "learner".to_owned(),
+        Standing::Voting => style.good("voting"),
+        other => style.bad(other.as_str()),
     };
     let mut text = format!(
         "formation {}, as {} ({}, {standing}) sees it\n",
@@ -26,7 +28,7 @@ pub(crate) fn render(status: &Status, style: Style) -> String {
         text.push_str(&format!("configuration version {}\n", status.config_version));
     }
     // What a retired member knows is no longer kept up to date.
-    if status.standing != "retired" {
+    if status.standing != Standing::Retired {
         text.push_str(&format!("\n{}\n", members(status)));
         if !status.nodes.is_empty() {
             text.push_str(&format!("{}\n", nodes(&status.nodes)));
@@ -47,7 +49,7 @@ fn members(status: &Status) -> Table {
     for member in &status.members {
         table.row([
             member.name.clone(),
-            member.role.clone(),
+            member.role.to_string(),
             reachable(member, member.name == status.member),
             version(member),
             member_notes(member).join(", "),
@@ -92,20 +94,17 @@ pub(crate) fn version(member: &MemberStatus) -> String {
 }
 
 /// Why a member's votes do not count.
-pub(crate) const fn learner(member: &MemberStatus) -> Option<&'static str> {
-    match member.membership {
-        Vote::Voter => None,
-        Vote::Joining => Some("joining"),
-        Vote::Leaving => Some("leaving"),
-    }
+pub(crate) fn learner(member: &MemberStatus) -> Option<&Vote> {
+    Some(&member.membership).filter(|vote| **vote != Vote::Voter)
 }
 
 fn member_notes(member: &MemberStatus) -> Vec<String> {
     let mut notes = Vec::from_iter(learner(member).map(|state| format!("learner, {state}")));
-    match member.standby.as_deref() {
-        Some("keep") => notes.push("standby, keeps what it has".to_owned()),
-        Some("vacate") => notes.push("standby".to_owned()),
-        _ => {}
+    match &member.standby {
+        Some(Standby::Keep) => notes.push("standby, keeps what it has".to_owned()),
+        Some(Standby::Vacate) => notes.push("standby".to_owned()),
+        Some(Standby::Other(mode)) => notes.push(format!("standby: {mode}")),
+        Some(Standby::Online) | None => {}
     }
     if member.quarantined {
         notes.push("QUARANTINED: its identity is not the formation's".to_owned());
@@ -127,7 +126,7 @@ fn tickets(status: &Status) -> String {
     for ticket in &status.tickets {
         let here = ticket.holder.as_ref() == Some(&status.member);
         // Who does not vote may have forgotten all of it.
-        let unknown = ticket.wanted == "unset" && status.standing != "voting";
+        let unknown = ticket.wanted == Wanted::Unset && status.standing != Standing::Voting;
         let is_member = |name: &String| status.members.iter().any(|member| member.name == *name);
         // An older member reports a removed site as the holder.
         let lost = ticket.lost_holder.as_ref().or(ticket.holder.as_ref().filter(|holder| !is_member(holder)));
@@ -162,8 +161,11 @@ fn summary(summary: &Summary) -> String {
 
 /// Until when the holder may go on unless it renews: its own deadline if it was asked, else when others may take over.
 fn until(ticket: &TicketStatus, here: bool) -> String {
-    let own =
-        ticket.local.as_ref().filter(|local| local.state == "held").and_then(|local| local.remaining_ms);
+    let own = ticket
+        .local
+        .as_ref()
+        .filter(|local| local.state == LocalState::Held)
+        .and_then(|local| local.remaining_ms);
     match (own, ticket.guard_remaining_ms) {
         (Some(left), _) => format!("{} more, or renewed", length(left)),
         (None, Some(left)) if !here => format!("guarded {}, or renewed", length(left)),
@@ -172,11 +174,11 @@ fn until(ticket: &TicketStatus, here: bool) -> String {
 }
 
 fn wanted(ticket: &TicketStatus) -> String {
-    match (ticket.wanted.as_str(), &ticket.preferred) {
-        ("managed", Some(site)) => format!("prefers {site}"),
-        ("managed", None) => "at any site".to_owned(),
-        ("unset", _) => "never granted".to_owned(),
-        (other, _) => other.to_owned(),
+    match (&ticket.wanted, &ticket.preferred) {
+        (Wanted::Managed, Some(site)) => format!("prefers {site}"),
+        (Wanted::Managed, None) => "at any site".to_owned(),
+        (Wanted::Unset, _) => "never granted".to_owned(),
+        (other, _) => other.to_string(),
     }
 }
 
@@ -203,7 +205,7 @@ fn ticket_notes(ticket: &TicketStatus, unknown: bool) -> Vec<String> {
     if !ticket.parked.is_empty() {
         notes.push(format!("{} waits for the guard to end", ticket.parked.join(", ")));
     }
-    if let Some(round) = ticket.round.as_ref().filter(|round| round.aim != "renew") {
+    if let Some(round) = ticket.round.as_ref().filter(|round| round.aim != Aim::Renew) {
         notes.push(format!("round to {}, agreed: {}", round.aim, list_or_nobody(&round.agreed)));
     }
     if let (None, Some(proof), false) = (&ticket.holder, &ticket.proof, unknown) {
@@ -213,15 +215,15 @@ fn ticket_notes(ticket: &TicketStatus, unknown: bool) -> Vec<String> {
 }
 
 /// What goes on, where that is more than holding or not.
-fn stage(state: &str) -> Option<&str> {
+fn stage(state: &LocalState) -> Option<&str> {
     match state {
-        "idle" | "held" => None,
-        "resuming" => Some("asks to go on after a restart"),
-        "arming" => Some("arms its fence daemon"),
-        "stopping" => Some("is being stopped"),
-        "fencing" => Some("has to be fenced"),
-        "stopped" => Some("fenced, not yet released"),
-        other => Some(other),
+        LocalState::Idle | LocalState::Held => None,
+        LocalState::Resuming => Some("asks to go on after a restart"),
+        LocalState::Arming => Some("arms its fence daemon"),
+        LocalState::Stopping => Some("is being stopped"),
+        LocalState::Fencing => Some("has to be fenced"),
+        LocalState::Stopped => Some("fenced, not yet released"),
+        LocalState::Asking | LocalState::Other(_) => Some(state.as_str()),
     }
 }
 
@@ -229,26 +231,26 @@ fn list_or_nobody(names: &[String]) -> String {
     if names.is_empty() { "nobody yet".to_owned() } else { names.join(", ") }
 }
 
-fn free_because(proof: &str) -> &'static str {
+const fn free_because(proof: &FreeReason) -> &'static str {
     match proof {
-        "never" => "never held",
-        "receipt" => "free: fenced with a receipt",
-        "waited" => "free: its holder had the time to fence",
-        "attested" => "free: its holder was attested dead",
-        _ => "free",
+        FreeReason::Never => "never held",
+        FreeReason::Receipt => "free: fenced with a receipt",
+        FreeReason::Waited => "free: its holder had the time to fence",
+        FreeReason::Attested => "free: its holder was attested dead",
+        FreeReason::Other(_) => "free",
     }
 }
 
 fn warnings(status: &Status) -> Vec<String> {
     let mut warnings = status.warnings.clone();
-    match status.bar.as_deref() {
-        Some("disk") => {
+    match status.bar {
+        Some(Bar::Disk) => {
             warnings.push("this site renews nothing: its disk does not commit in time".to_owned());
         }
-        Some("unheard") => warnings.push("this site renews nothing: it hears no majority".to_owned()),
+        Some(Bar::Unheard) => warnings.push("this site renews nothing: it hears no majority".to_owned()),
         _ => {}
     }
-    if status.fence == "down" {
+    if status.fence == FenceDaemon::Down {
         warnings
             .push("sitegate-fenced does not answer: this site takes no tickets and renews none".to_owned());
     }
@@ -304,6 +306,18 @@ mod tests {
         assert!(shown.contains(line), "{shown}");
         many["tickets"] = json!([]);
         assert!(render(&read(&many).unwrap(), Style::plain()).contains("ARE NOT\n\nwarning"));
+    }
+
+    #[test]
+    fn values_of_a_newer_member_are_shown_as_they_are() {
+        let mut newer = answer();
+        newer["standing"] = json!("draining");
+        newer["members"][2]["membership"] = json!("observing");
+        newer["tickets"][0]["local"]["state"] = json!("migrating");
+        let shown = render(&read(&newer).unwrap(), Style::plain());
+        for words in ["(site, draining)", "learner, observing", "here: migrating"] {
+            assert!(shown.contains(words), "{shown}");
+        }
     }
 
     #[test]

@@ -2,21 +2,18 @@
 
 use std::time::Duration;
 
-use http_body_util::{BodyExt, Limited};
 use ring::rand::{SecureRandom, SystemRandom};
+use sitegate_api::{Client, Command, CommandRequest, MetricsQuery, Progress};
 use sitegate_host::clock::boot_ns;
-use sitegate_member::api::types::{CommandRequest, Progress};
 use tokio::time::{sleep, timeout};
 
-use crate::api::client::Client;
+use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
 use crate::playground::ground::HEARTBEAT;
 use crate::playground::stage::{Stage, Unmet};
 
 /// For a command: the longest lease that it may have to wait for, and time for a loaded machine.
 const COMMAND_MAX: Duration = Duration::from_secs(20);
-/// The longest answer to a command, in bytes: some lines of a sentence each.
-const ANSWER_BYTES_MAX: usize = 1024 * 1024;
 
 /// A command that was carried out.
 #[derive(Clone, Copy, Debug)]
@@ -28,12 +25,11 @@ pub(super) struct Given {
 }
 
 /// A command about a ticket, and a site where it names one.
-pub(super) fn wish(command: &str, ticket: &str, site: Option<&str>) -> CommandRequest {
+pub(super) fn wish(command: Command, ticket: &str, site: Option<&str>) -> CommandRequest {
     CommandRequest {
-        command: command.to_owned(),
         ticket: Some(ticket.to_owned()),
         site: site.map(str::to_owned),
-        ..CommandRequest::default()
+        ..CommandRequest::new(command)
     }
 }
 
@@ -44,20 +40,20 @@ pub(super) async fn give(stage: &Stage, through: &str, wish: &CommandRequest) ->
 
 /// As [`give`], through a client.
 pub(super) async fn give_to(client: &Client, wish: &CommandRequest) -> Result<Given, Unmet> {
-    let body = serde_json::to_value(wish).map_err(|error| Unmet(error.to_string()))?;
     let sent_ns = boot_ns();
-    let answer = async {
-        let body = client.post_streaming("/v1/commands", &body).await.map_err(Unmet::from)?;
-        let whole = Limited::new(body, ANSWER_BYTES_MAX).collect().await;
-        whole.map(http_body_util::Collected::to_bytes).map_err(|error| Unmet(error.to_string()))
+    let last = async {
+        let (mut lines, mut last) = (client.command(wish).await?, None);
+        while let Some(line) = lines.next().await? {
+            last = Some(line);
+        }
+        Ok::<_, sitegate_api::Error>(last)
     };
-    let answer = timeout(COMMAND_MAX, answer).await;
-    let answer = answer.unwrap_or_else(|_| Err(Unmet(format!("no end of {} in time", wish.command))))?;
-    let done_ns = boot_ns();
-    let last = answer.trim_ascii().rsplit(|byte| *byte == b'\n').next().unwrap_or_default();
-    match serde_json::from_slice(last) {
-        Ok(Progress::Done { .. }) => Ok(Given { sent_ns, done_ns }),
-        _ => Err(Unmet(format!("{} ended with {}", wish.command, String::from_utf8_lossy(last)))),
+    match timeout(COMMAND_MAX, last)
+        .await
+        .map_err(|_| Unmet(format!("no end of {} in time", wish.command)))??
+    {
+        Some(Progress::Done { .. }) => Ok(Given { sent_ns, done_ns: boot_ns() }),
+        last => Err(Unmet(format!("{} ended with {last:?}", wish.command))),
     }
 }
 
@@ -66,7 +62,7 @@ pub(super) struct Counts(String);
 
 /// What a member has counted so far.
 pub(super) async fn counts(stage: &Stage, member: &str) -> Result<Counts, Unmet> {
-    Ok(Counts(client(stage, member)?.get_text("/metrics?tickets=false").await?))
+    Ok(Counts(client(stage, member)?.metrics(&MetricsQuery { tickets: Some(false) }).await?))
 }
 
 impl Counts {
@@ -81,7 +77,7 @@ impl Counts {
 
 /// A client of a member.
 pub(super) fn client(stage: &Stage, member: &str) -> Result<Client, Unmet> {
-    Ok(Client::new(PlaceArgs::at_socket(stage.ground.socket(member)).resolve()?))
+    Ok(client_of(PlaceArgs::at_socket(stage.ground.socket(member)).resolve()?))
 }
 
 /// Waits for up to a heartbeat, so that what follows falls anywhere between two.

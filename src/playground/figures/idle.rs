@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use sitegate_api::{Client, Command};
 use sitegate_host::clock::boot_ns;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -10,7 +11,6 @@ use tokio::time::sleep;
 use super::ask::{Counts, client, counts, give_to, wish};
 use super::distribution::{Figure, count, ms};
 use super::proc::{Memory, looked_at, processor_ns};
-use crate::api::client::Client;
 use crate::playground::ground::{HEARTBEAT, MEMBERS};
 use crate::playground::stage::{SETTLED, Stage, Unmet};
 
@@ -72,7 +72,7 @@ async fn grant_others(stage: &Stage) -> Result<Vec<Figure>, Unmet> {
 async fn grant_every(client: &Client, first: u16) -> Result<Vec<f64>, Unmet> {
     let mut took = Vec::new();
     for number in (first..OTHERS).step_by(AT_ONCE.into()) {
-        let given = give_to(client, &wish("grant", &name(number), Some("paris"))).await?;
+        let given = give_to(client, &wish(Command::Grant, &name(number), Some("paris"))).await?;
         took.push(ms(given.sent_ns, given.done_ns));
     }
     Ok(took)
@@ -130,7 +130,7 @@ async fn idle(stage: &mut Stage, with: &str) -> Result<Vec<Figure>, Unmet> {
 /// Paris must hold all of them.
 async fn all_held(stage: &Stage) -> Result<(), Unmet> {
     let status = stage.status("paris").await?;
-    match status["summary"]["held"]["paris"].as_u64().unwrap_or_default() {
+    match status.summary.held.get("paris").copied().unwrap_or_default() {
         1000 => Ok(()),
         n => Err(Unmet(format!("paris holds {n} of 1000 tickets"))),
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use sitegate_api::Command;
 use sitegate_host::clock::{boot_ns, duration_ns};
 use sitegate_member::config::ClockDrift;
 use sitegate_member::config::timing::guard;
@@ -20,7 +21,7 @@ pub(super) async fn measure(stage: &mut Stage, runs: u16) -> Result<Vec<Figure>,
     let (mut in_all, mut beyond, mut after_guards) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..runs {
         let before = stage.newest_token();
-        give(stage, "lyon", &wish("grant", "db", Some("paris"))).await?;
+        give(stage, "lyon", &wish(Command::Grant, "db", Some("paris"))).await?;
         let tenure = stage.first_write("paris", before, WRITE_MAX).await?;
         any_phase().await?;
         let killed_ns = stage.kill_members(&["paris"]).await?;
@@ -31,7 +32,7 @@ pub(super) async fn measure(stage: &mut Stage, runs: u16) -> Result<Vec<Figure>,
         after_guards.push(ms(guarded_ns, taken.first_ns));
         stage.start_member("paris")?;
         stage.ready(&["paris"]).await?;
-        give(stage, "lyon", &wish("revoke", "db", None)).await?;
+        give(stage, "lyon", &wish(Command::Revoke, "db", None)).await?;
     }
     Ok(vec![
         Figure::new("failover: kill to first write elsewhere", "ms", in_all),
@@ -51,7 +52,7 @@ async fn guarded_until(stage: &Stage) -> Result<u64, Unmet> {
     let mut last = 0;
     for member in ["lyon", "tiebreak"] {
         let status = stage.status(member).await?;
-        let left_ms = status["tickets"][0]["guard_remaining_ms"].as_u64();
+        let left_ms = status.tickets.first().and_then(|ticket| ticket.guard_remaining_ms);
         let left_ms = left_ms.ok_or_else(|| Unmet(format!("{member} guards no lease")))?;
         last = last.max(boot_ns() + left_ms * 1_000_000);
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use sitegate_api::Standing;
 use sitegate_host::clock::{boot_ns, duration_ns};
 use sitegate_member::config::ClockDrift;
 use tokio::time::{Instant, sleep};
@@ -61,7 +62,7 @@ async fn came(stage: &Stage, member: &str) -> Result<Came, Unmet> {
         if let Ok(status) = stage.status(member).await {
             let now = boot_ns();
             let answered_ns = *answered_ns.get_or_insert(now);
-            if status["standing"] == "voting" {
+            if status.standing == Standing::Voting {
                 return Ok(Came { answered_ns, voting_ns: now });
             }
         }
@@ -106,6 +107,6 @@ async fn restart_holder(stage: &mut Stage) -> Result<Renewal, Unmet> {
 async fn deadline(stage: &Stage) -> Option<u64> {
     let asked_ns = boot_ns();
     let status = stage.status("paris").await.ok()?;
-    let left_ms = status["tickets"][0]["local"]["remaining_ms"].as_u64()?;
+    let left_ms = status.tickets.first()?.local.as_ref()?.remaining_ms?;
     Some(asked_ns + left_ms * 1_000_000)
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use sitegate_api::Command;
 use tokio::time::{Instant, sleep};
 
 use super::ask::{any_phase, give, wish};
@@ -23,7 +24,7 @@ pub(super) async fn measure(stage: &mut Stage, runs: u16) -> Result<Vec<Figure>,
     stage.begin().await?;
     stage.grant("paris").await?;
     let mut figures = stable_memory(stage).await?;
-    give(stage, "paris", &wish("revoke", "db", None)).await?;
+    give(stage, "paris", &wish(Command::Revoke, "db", None)).await?;
     let mut spans = Spans::default();
     for _ in 0..runs {
         spans.add(stage).await?;
@@ -64,13 +65,13 @@ impl Spans {
     async fn add(&mut self, stage: &mut Stage) -> Result<(), Unmet> {
         any_phase().await?;
         let before = stage.newest_token();
-        let given = give(stage, "paris", &wish("grant", "db", Some("paris"))).await?;
+        let given = give(stage, "paris", &wish(Command::Grant, "db", Some("paris"))).await?;
         let tenure = stage.first_write("paris", before, WRITE_MAX).await?;
         self.grant_write.push(ms(given.sent_ns, tenure.first_ns));
         self.grant_done.push(ms(given.sent_ns, given.done_ns));
 
         any_phase().await?;
-        let given = give(stage, "paris", &wish("move", "db", Some("lyon"))).await?;
+        let given = give(stage, "paris", &wish(Command::Move, "db", Some("lyon"))).await?;
         let moved = stage.first_write("lyon", tenure.token, WRITE_MAX).await?;
         let last = stage.last_write("paris").map_or(tenure.last_ns, |write| write.boot_ns);
         self.move_write.push(ms(given.sent_ns, moved.first_ns));
@@ -78,7 +79,7 @@ impl Spans {
         self.move_gap.push(ms(last, moved.first_ns));
 
         any_phase().await?;
-        let given = give(stage, "lyon", &wish("revoke", "db", None)).await?;
+        let given = give(stage, "lyon", &wish(Command::Revoke, "db", None)).await?;
         stage.nothing_runs()?;
         self.revoke_done.push(ms(given.sent_ns, given.done_ns));
         Ok(())

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rustix::process::Signal;
-use serde_json::Value;
+use sitegate_api::{Standing, Status};
 
 use super::wishes::A_WHILE;
 use crate::playground::daemon::Program;
@@ -25,7 +25,7 @@ pub(super) async fn wiped(stage: &mut Stage) -> Played {
     stage.timeline.note("lyon's state is deleted; it is initialised again");
     stage.init("lyon").await?;
     stage.start_member("lyon")?;
-    stage.standing("lyon", "quarantined", QUARANTINE_MAX).await?;
+    stage.standing("lyon", Standing::Quarantined, QUARANTINE_MAX).await?;
     loud(stage).await?;
     stage.steady("paris", A_WHILE).await?;
 
@@ -39,7 +39,7 @@ pub(super) async fn wiped(stage: &mut Stage) -> Played {
     stage.first_write("paris", before, FAILOVER_MAX).await?;
 
     stage.command("paris", &["member", "readmit", "lyon", "--reason", "new disk"]).await?;
-    stage.standing("lyon", "voting", READMITTED_MAX).await?;
+    stage.standing("lyon", Standing::Voting, READMITTED_MAX).await?;
     stage.command("paris", &["member", "readmit", "lyon"]).await?; // repeating it succeeds
     stage.says("lyon", "it guards paris's lease", READMITTED_MAX, guards).await?;
     stage.timeline.note("lyon votes again");
@@ -57,17 +57,16 @@ async fn loud(stage: &Stage) -> Played {
 
 /// Until paris has renewed the tenure with its vote, a voting member is of no use to the lease. From then on each heartbeat
 /// renews the guard, which is longer than the lease.
-fn guards(status: &Value) -> Result<(), String> {
-    let left = status["tickets"][0]["guard_remaining_ms"].as_u64();
+fn guards(status: &Status) -> Result<(), String> {
+    let left = status.tickets.first().and_then(|ticket| ticket.guard_remaining_ms);
     let guarded = left.is_some_and(|left| u128::from(left) > EXPIRE.as_millis());
     guarded.then_some(()).ok_or_else(|| format!("the guard lasts for {left:?} ms"))
 }
 
-fn marks_lyon(status: &Value) -> Result<(), String> {
-    let mut members = status["members"].as_array().into_iter().flatten();
-    if !members.any(|one| one["name"] == "lyon" && one["quarantined"] == true) {
+fn marks_lyon(status: &Status) -> Result<(), String> {
+    if !status.members.iter().any(|member| member.name == "lyon" && member.quarantined) {
         return Err("lyon is not marked".into());
     }
-    let warned = status["warnings"].as_array().is_some_and(|warnings| !warnings.is_empty());
+    let warned = !status.warnings.is_empty();
     warned.then_some(()).ok_or_else(|| "there is no warning".into())
 }

@@ -8,6 +8,7 @@ use axum::extract::rejection::JsonRejection;
 use axum::extract::{Extension, State};
 use axum::http::HeaderMap;
 use axum::response::Response;
+use sitegate_api::{ApplyRequest, Progress, RefusalCode, Status};
 use sitegate_host::clock::unix_ms;
 use sitegate_host::diagnostic::Source;
 use sitegate_host::few::few;
@@ -22,7 +23,6 @@ use super::error::ApiError;
 use super::members::steps::{Step, done, voters};
 use super::series::{Series, Stop};
 use super::state::{Api, Observed};
-use super::types::{ApplyRequest, Progress, Status};
 use super::who::Who;
 use crate::config::{FORMATION_FILE, Formation, profiles};
 
@@ -174,7 +174,7 @@ impl Candidate {
         let text =
             format!("the text stops tickets that are held, by dropping them or changing `manual`: {stopped}");
         if !self.force {
-            return Err(Stop::refused("holds-tickets", text, "revoke them first, or add --force"));
+            return Err(Stop::refused(RefusalCode::HoldsTickets, text, "revoke them first, or add --force"));
         }
         series.note(text).await;
         Ok(())
@@ -284,7 +284,7 @@ async fn configure(series: &Series, replaces: u64, text: String, caller: Caller)
 
 fn overruled(replaces: u64) -> Stop {
     Stop::refused(
-        "overruled",
+        RefusalCode::Overruled,
         format!("the configuration is no longer at version {replaces}, so this text was not applied"),
         "`sitegate config history` shows who changed it; merge your change into the output of `sitegate config show`",
     )

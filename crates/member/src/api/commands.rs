@@ -9,6 +9,7 @@ use axum::extract::rejection::JsonRejection;
 use axum::extract::{Extension, State};
 use axum::http::HeaderMap;
 use axum::response::Response;
+use sitegate_api::{Command as Kind, CommandRequest, Progress};
 use sitegate_host::clock::unix_ms;
 use sitegate_host::diagnostic::Rejected;
 use sitegate_protocol::{
@@ -22,7 +23,6 @@ use super::error::ApiError;
 use super::refusal::refused;
 use super::state::Api;
 use super::stream::{Lines, lines};
-use super::types::{CommandRequest, Progress};
 use super::who::Who;
 use crate::config::{check_assignment, parse_attribute, parse_ticket};
 use crate::driver::{Handle, Request};
@@ -67,7 +67,7 @@ pub(super) async fn give(
         let many: Vec<(TicketName, Command)> = many.collect::<Result<_, ApiError>>()?;
         (many[0].1.clone(), many)
     };
-    if asked.command == FORGET {
+    if asked.command == Kind::Forget {
         let one = asked.ticket.as_deref().map(TicketName::new).into_iter().flatten();
         api.may_forget(one.chain(many.iter().map(|(ticket, _)| ticket.clone()))).await?;
     }
@@ -105,9 +105,6 @@ pub(super) fn deadline(timeout_ms: Option<u64>) -> Instant {
     Instant::now() + timeout_ms.map_or(FOR_EVER, Duration::from_millis).min(FOR_EVER)
 }
 
-/// Revokes a ticket that no file has any more: then nothing is left of it but its tokens.
-const FORGET: &str = "forget";
-
 const SEE_MANUAL: &str = "docs/api.md shows what a command looks like";
 
 fn random() -> Result<u64, ApiError> {
@@ -122,19 +119,19 @@ fn parse(asked: &CommandRequest, names: &Names) -> Result<Command, ApiError> {
         parse_ticket(name).map_err(|error| ApiError::bad_request(error.cause(), SEE_MANUAL))
     };
     let site = || site(asked.site.as_deref().ok_or_else(|| missing(&asked.command, "site"))?, names);
-    match asked.command.as_str() {
-        "grant" if asked.force => Ok(Command::GrantUnasked(ticket()?, site()?)),
-        "grant" => Ok(Command::Grant(ticket()?, site()?)),
-        "revoke" if asked.site.is_some() => Ok(Command::RevokeAt(ticket()?, site()?)),
-        "revoke" => Ok(Command::Revoke(ticket()?)),
-        FORGET => Ok(Command::Forget(ticket()?)),
-        "move" => Ok(Command::Move(ticket()?, site()?)),
-        "pause" => Ok(Command::Pause(ticket()?)),
-        "resume" => Ok(Command::Resume(ticket()?)),
-        "standby" if asked.keep => Ok(Command::Standby(site()?, StandbyMode::Keep)),
-        "standby" => Ok(Command::Standby(site()?, StandbyMode::Vacate)),
-        "online" => Ok(Command::Standby(site()?, StandbyMode::Online)),
-        "attest-dead" => {
+    match &asked.command {
+        Kind::Grant if asked.force => Ok(Command::GrantUnasked(ticket()?, site()?)),
+        Kind::Grant => Ok(Command::Grant(ticket()?, site()?)),
+        Kind::Revoke if asked.site.is_some() => Ok(Command::RevokeAt(ticket()?, site()?)),
+        Kind::Revoke => Ok(Command::Revoke(ticket()?)),
+        Kind::Forget => Ok(Command::Forget(ticket()?)),
+        Kind::Move => Ok(Command::Move(ticket()?, site()?)),
+        Kind::Pause => Ok(Command::Pause(ticket()?)),
+        Kind::Resume => Ok(Command::Resume(ticket()?)),
+        Kind::Standby if asked.keep => Ok(Command::Standby(site()?, StandbyMode::Keep)),
+        Kind::Standby => Ok(Command::Standby(site()?, StandbyMode::Vacate)),
+        Kind::Online => Ok(Command::Standby(site()?, StandbyMode::Online)),
+        Kind::AttestDead => {
             if asked.reason.as_deref().is_none_or(|reason| reason.trim().is_empty()) {
                 return Err(ApiError::bad_request(
                     "attest-dead needs a reason",
@@ -144,17 +141,17 @@ fn parse(asked: &CommandRequest, names: &Names) -> Result<Command, ApiError> {
             let ticket = asked.ticket.is_some().then(ticket).transpose()?;
             Ok(Command::AttestDead(site()?, ticket))
         }
-        "set-attribute" => {
+        Kind::SetAttribute => {
             Ok(Command::Attribute(ticket()?, site_or_own(asked, names)?, change(asked, true)?))
         }
-        "delete-attribute" => {
+        Kind::DeleteAttribute => {
             Ok(Command::Attribute(ticket()?, site_or_own(asked, names)?, change(asked, false)?))
         }
-        "readmit" => {
-            let member = asked.member.as_deref().ok_or_else(|| missing("readmit", "member"))?;
+        Kind::Readmit => {
+            let member = asked.member.as_deref().ok_or_else(|| missing(&asked.command, "member"))?;
             Ok(Command::Readmit(find(member, names)?))
         }
-        other => {
+        Kind::Other(other) => {
             Err(ApiError::bad_request(format!("there is no command `{}`", other.escape_debug()), SEE_MANUAL))
         }
     }
@@ -191,7 +188,7 @@ impl Api {
         let configuration = self.shared.configuration.get();
         let ticket = asked.ticket.as_deref().and_then(|name| TicketName::new(name).ok());
         let terms = ticket.and_then(|ticket| configuration.formation.tickets.get(&ticket));
-        asked.command == "revoke"
+        asked.command == Kind::Revoke
             && asked.tickets.is_empty()
             && terms.is_some_and(|terms| terms.manual.is_none())
     }
@@ -214,7 +211,7 @@ impl Api {
     }
 }
 
-fn missing(command: &str, field: &str) -> ApiError {
+fn missing(command: &Kind, field: &str) -> ApiError {
     ApiError::bad_request(format!("{command} needs `{field}`"), SEE_MANUAL)
 }
 
@@ -252,7 +249,7 @@ impl Api {
         let observed = self.look().await?;
         let mut chosen = BTreeSet::new();
         let is_meant = |ticket: &Ticket| {
-            if asked.command == FORGET { !ticket.view.listed } else { !ticket.is_forgotten() }
+            if asked.command == Kind::Forget { !ticket.view.listed } else { !ticket.is_forgotten() }
         };
         for wanted in &asked.tickets {
             if !wanted.contains(['*', '?']) {

@@ -1,12 +1,12 @@
 //! What is said about a ticket at a site, and what that keeps the site from: for the status, for explanations and refusals.
 
+use sitegate_api::AttributeStatus;
 use sitegate_host::clock::{length, unix_ms};
 use sitegate_protocol::{
     Attribute, Attributes, Comparison, Date, MemberId, Occasion, Prerequisite, Settings, TicketName,
     TicketView,
 };
 
-use super::types::AttributeStatus;
 use crate::settings::Names;
 
 /// All attributes of one ticket.

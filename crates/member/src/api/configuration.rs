@@ -5,31 +5,22 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use axum::extract::rejection::JsonRejection;
-use serde::Deserialize;
+use sitegate_api::{CheckRequest, ConfigHistory, ConfigQuery, ConfigText, ConfigVersion, Verdict};
 use sitegate_protocol::Revision;
 
 use super::asked::Asked;
 use super::conditions::moment;
 use super::error::ApiError;
 use super::state::{Api, Observed};
-use super::types::{CheckRequest, ConfigHistory, ConfigText, ConfigVersion, Verdict};
 use crate::candidate;
 use crate::config::with_members;
 
 /// The one POST that another member may send: it changes nothing.
 pub(super) const CHECK_PATH: &str = "/v1/config/check";
-pub(super) const HISTORY_PATH: &str = "/v1/config/history";
-
-/// The query of `GET /v1/config`.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Question {
-    version: Option<u64>,
-}
 
 pub(super) async fn show(
     State(api): State<Arc<Api>>,
-    Asked(question): Asked<Question>,
+    Asked(question): Asked<ConfigQuery>,
 ) -> Result<Json<ConfigText>, ApiError> {
     if let Some(version) = question.version {
         return Ok(Json(ConfigText { version, text: text_of(version, &api.look().await?)? }));

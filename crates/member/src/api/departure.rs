@@ -5,19 +5,13 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::rejection::JsonRejection;
 use axum::extract::{Extension, State};
-use serde::{Deserialize, Serialize};
+use sitegate_api::Departure;
 use tracing::info;
 
 use super::error::ApiError;
 use super::state::Api;
 use super::who::Who;
 use crate::driver::Request;
-
-#[derive(Debug, Deserialize, Serialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Departure {
-    departing: bool,
-}
 
 pub(super) async fn set(
     State(api): State<Arc<Api>>,

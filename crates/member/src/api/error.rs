@@ -6,9 +6,8 @@ use axum::Json;
 use axum::http::StatusCode;
 use axum::http::header::RETRY_AFTER;
 use axum::response::{IntoResponse, Response};
+use sitegate_api::ErrorBody;
 use sitegate_host::text::{one_line, shortened};
-
-use super::types::Failure;
 
 /// An error with its status and what to do about it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,7 +71,7 @@ impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         let hint = Some(self.hint).filter(|hint| !hint.is_empty());
         let retry = self.retry_after.map(|seconds| [(RETRY_AFTER, seconds.to_string())]);
-        (self.status, retry, Json(Failure { error: self.error, hint })).into_response()
+        (self.status, retry, Json(ErrorBody { error: self.error, hint })).into_response()
     }
 }
 

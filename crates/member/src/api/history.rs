@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use axum::response::Response;
-use serde::Deserialize;
+use sitegate_api::{History, HistoryQuery};
 use sitegate_host::durable::DurableError;
 use tracing::warn;
 
@@ -13,7 +13,6 @@ use super::asked::Asked;
 use super::error::ApiError;
 use super::state::Api;
 use super::stream::lines;
-use super::types::History;
 use crate::journal::{read_all, read_newest};
 
 /// How many entries are given if nobody says.
@@ -21,16 +20,9 @@ const LIMIT_DEFAULT: usize = 200;
 /// How many entries are given at most; `/v1/journal` has them all.
 const LIMIT_MAX: usize = 5000;
 
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Question {
-    ticket: Option<String>,
-    limit: Option<usize>,
-}
-
 pub(super) async fn history(
     State(api): State<Arc<Api>>,
-    Asked(question): Asked<Question>,
+    Asked(question): Asked<HistoryQuery>,
 ) -> Result<Json<History>, ApiError> {
     let limit = question.limit.unwrap_or(LIMIT_DEFAULT).min(LIMIT_MAX);
     let directory = api.journal.directory();

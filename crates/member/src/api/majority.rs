@@ -1,7 +1,8 @@
 //! Whether a majority can be reached, and who is missing.
 
+use sitegate_api::{MemberStatus, Vote};
+
 use super::state::{Api, Observed};
-use super::types::{MemberStatus, Vote};
 
 impl Api {
     /// Who is missing, if it is too many to agree on anything.

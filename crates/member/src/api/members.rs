@@ -8,6 +8,7 @@ use axum::extract::rejection::JsonRejection;
 use axum::extract::{Extension, State};
 use axum::http::HeaderMap;
 use axum::response::Response;
+use sitegate_api::{MembersChange, MembersRequest, Progress, RefusalCode, Wanted};
 use sitegate_host::diagnostic::Rejected;
 use sitegate_protocol::{Ballot, MemberChange, MemberId, MemberStatus, Membership, Profile, Role};
 
@@ -15,7 +16,6 @@ use super::commands::{caller, no_such_member};
 use super::error::ApiError;
 use super::series::{Series, Stop};
 use super::state::{Api, Observed};
-use super::types::{MembersRequest, Progress};
 use super::who::Who;
 use crate::config::{Address, MemberName};
 
@@ -66,26 +66,31 @@ fn parse(asked: &MembersRequest, membership: &Membership) -> Result<Change, ApiE
         let name = name()?.parse::<MemberName>().map_err(|error| rejected(&error))?.to_string();
         Ok::<_, ApiError>(Profile { name, role, addresses: addresses(&asked.addresses)? })
     };
-    match asked.change.as_str() {
-        "add" => match asked.role.as_deref() {
-            Some("site") => profile(Role::Site).map(Change::Add),
-            Some("arbitrator") => profile(Role::Arbitrator).map(Change::Add),
+    match &asked.change {
+        MembersChange::Add => match asked.role {
+            Some(sitegate_api::Role::Site) => profile(Role::Site).map(Change::Add),
+            Some(sitegate_api::Role::Arbitrator) => profile(Role::Arbitrator).map(Change::Add),
             _ => Err(ApiError::bad_request("`role` must be `site` or `arbitrator`", SEE_MANUAL)),
         },
-        "remove" => Ok(Change::Remove(newest(name()?, membership)?.0)),
-        "replace" => {
+        MembersChange::Remove => Ok(Change::Remove(newest(name()?, membership)?.0)),
+        MembersChange::Replace => {
             let (member, role) = newest(name()?, membership)?;
             Ok(Change::Replace(member, profile(role)?))
         }
-        "recover" if asked.dead.is_empty() => Err(missing("dead")),
-        "recover" if asked.reason.as_deref().is_none_or(|reason| reason.trim().is_empty()) => Err(
-            ApiError::bad_request("recover needs a reason", "state how you know that the members are gone"),
-        ),
-        "recover" => {
+        MembersChange::Recover if asked.dead.is_empty() => Err(missing("dead")),
+        MembersChange::Recover if asked.reason.as_deref().is_none_or(|reason| reason.trim().is_empty()) => {
+            Err(ApiError::bad_request(
+                "recover needs a reason",
+                "state how you know that the members are gone",
+            ))
+        }
+        MembersChange::Recover => {
             let dead = asked.dead.iter().map(|name| Ok(newest(name, membership)?.0));
             dead.collect::<Result<_, _>>().map(Change::Recover)
         }
-        other => Err(ApiError::bad_request(format!("there is no change `{other}`"), SEE_MANUAL)),
+        MembersChange::Other(other) => {
+            Err(ApiError::bad_request(format!("there is no change `{other}`"), SEE_MANUAL))
+        }
     }
 }
 
@@ -160,7 +165,11 @@ async fn replace(series: &Series, old: MemberId, profile: Profile, dry_run: bool
         Some((MemberStatus::Voter, true)) => {
             let hint =
                 format!("for a new disk or host at the same address, run `sitegate member readmit {name}`");
-            return Err(Stop::refused("same-address", format!("{name} already has this address"), hint));
+            return Err(Stop::refused(
+                RefusalCode::SameAddress,
+                format!("{name} already has this address"),
+                hint,
+            ));
         }
         Some(_) => true,
     };
@@ -225,11 +234,11 @@ async fn report_tickets(series: &Series, before: &Observed, membership: &Members
             Some(site) => format!("last known holder {site}, token {token}"),
             None => "no known holder".to_owned(),
         };
-        let desired = match (status.wanted.as_str(), &status.preferred) {
-            ("managed", Some(site)) => format!("granted to {site}"),
-            ("managed", None) => "granted".to_owned(),
-            ("unset", _) => "never granted".to_owned(),
-            (other, _) => other.to_owned(),
+        let desired = match (&status.wanted, &status.preferred) {
+            (Wanted::Managed, Some(site)) => format!("granted to {site}"),
+            (Wanted::Managed, None) => "granted".to_owned(),
+            (Wanted::Unset, _) => "never granted".to_owned(),
+            (other, _) => other.to_string(),
         };
         let text = format!("{name}: {holder}; {desired}{}", if status.paused { "; paused" } else { "" });
         let (ticket, token, paused) = (status.ticket, token.0, status.paused);

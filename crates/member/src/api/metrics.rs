@@ -7,26 +7,20 @@ use std::time::UNIX_EPOCH;
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
-use serde::Deserialize;
+use sitegate_api::{
+    FenceDaemon, MetricsQuery, Standing, Status, Summary, TicketMetricsQuery, TicketStatus, Vote, Wanted,
+};
 
 use super::asked::Asked;
 use super::error::ApiError;
 use super::selection::Selection;
 use super::state::{Api, Observed};
-use super::types::{Status, Summary, TicketStatus, Vote};
 use crate::metrics::{BUCKETS_US, Metrics, Times, Traffic};
 use crate::wire::Lane;
 
-/// The query of `/metrics`. Scrapers may add parameters of their own, so unknown ones are ignored.
-#[derive(Debug, Deserialize)]
-pub(super) struct Scrape {
-    /// False leaves out the series of single tickets. The page then costs the same however many there are.
-    tickets: Option<bool>,
-}
-
 pub(super) async fn metrics(
     State(api): State<Arc<Api>>,
-    Asked(scrape): Asked<Scrape>,
+    Asked(scrape): Asked<MetricsQuery>,
 ) -> Result<impl IntoResponse, ApiError> {
     let observed = api.look().await?;
     let mut page = Page::default();
@@ -39,20 +33,12 @@ pub(super) async fn metrics(
     Ok(page.response())
 }
 
-/// Which tickets to show one by one.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Question {
-    ticket: Option<String>,
-    holder: Option<String>,
-}
-
 /// Only the series of single tickets.
 pub(super) async fn tickets(
     State(api): State<Arc<Api>>,
-    Asked(question): Asked<Question>,
+    Asked(question): Asked<TicketMetricsQuery>,
 ) -> Result<impl IntoResponse, ApiError> {
-    let Question { ticket, holder } = question;
+    let TicketMetricsQuery { ticket, holder } = question;
     let selection = Selection::parse(ticket.as_deref(), holder.as_deref(), None, &api.shared.names)?;
     let observed = api.look().await?;
     let mut page = Page::default();
@@ -106,13 +92,17 @@ impl Page {
             status.member, status.role, status.formation, status.version
         );
         self.sample("info", &info, 1);
-        self.gauge("voting", "Whether this member votes.", u8::from(status.standing == "voting"));
+        self.gauge("voting", "Whether this member votes.", u8::from(status.standing == Standing::Voting));
         self.gauge("epoch", "The epoch of identities.", status.epoch);
         self.gauge("incarnation", "How often this member has started.", status.incarnation);
         self.gauge("warnings", "Things that need an operator's attention.", status.warnings.len());
         self.gauge("barred", "Whether this site sends no heartbeats.", u8::from(status.bar.is_some()));
-        if status.fence != "none" {
-            self.gauge("fence_up", "Whether the fence daemon answers.", u8::from(status.fence == "up"));
+        if status.fence != FenceDaemon::None {
+            self.gauge(
+                "fence_up",
+                "Whether the fence daemon answers.",
+                u8::from(status.fence == FenceDaemon::Up),
+            );
         }
         self.formation(status);
         self.members(status);
@@ -129,7 +119,7 @@ impl Page {
         self.gauge(
             "retired",
             "Whether this member was removed from the formation.",
-            u8::from(status.standing == "retired"),
+            u8::from(status.standing == Standing::Retired),
         );
         let changing = u8::from(status.change_waits_for.is_some());
         self.gauge("membership_changing", "Whether a change of the members is under way.", changing);
@@ -223,7 +213,7 @@ impl Page {
         let families: [(&str, &str, Value); 6] = [
             ("ticket_token", "The fencing token of the tenure that runs, or ran last.", |t| Some(t.token)),
             ("ticket_wanted", "Whether somebody should hold a ticket.", |t| {
-                Some(u64::from(t.wanted == "managed"))
+                Some(u64::from(t.wanted == Wanted::Managed))
             }),
             ("ticket_paused", "Whether new tenures are held off.", |t| Some(u64::from(t.paused))),
             ("ticket_takeovers", "Takeovers since the last command.", |t| Some(t.takeovers.into())),

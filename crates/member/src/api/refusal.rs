@@ -1,48 +1,45 @@
 //! Why a command was refused, and what to do instead.
 
+use sitegate_api::{Progress, RefusalCode};
 use sitegate_protocol::{Attributes, Command, CommandRefusal, MemberId, Refusal, TicketName};
 
 use super::conditions::lack;
-use super::types::Progress;
 use crate::settings::Names;
 
 /// The last line of a refused command.
 pub(super) fn refused(command: &Command, refusal: &CommandRefusal, names: &Names) -> Progress {
     let refused = RefusedCommand { command, names };
-    Progress::Refused { code: code(refusal).into(), text: refused.text(refusal), hint: refused.hint(refusal) }
+    Progress::Refused { code: code(refusal), text: refused.text(refusal), hint: refused.hint(refusal) }
 }
 
-/// Of several tickets that a command was about.
-pub(super) const SOME_REFUSED: &str = "some-refused";
-
-const fn code(refusal: &CommandRefusal) -> &'static str {
+const fn code(refusal: &CommandRefusal) -> RefusalCode {
     match refusal {
-        CommandRefusal::NotVoting => "not-voting",
-        CommandRefusal::Busy => "busy",
-        CommandRefusal::NoSuchTicket => "no-such-ticket",
-        CommandRefusal::NotASite(_) => "not-a-site",
-        CommandRefusal::HeldElsewhere(_) => "held-elsewhere",
-        CommandRefusal::NotHeld => "not-held",
-        CommandRefusal::Paused => "paused",
-        CommandRefusal::Revoked => "revoked",
-        CommandRefusal::OnStandby(_) => "on-standby",
-        CommandRefusal::Unwilling(..) => "unwilling",
-        CommandRefusal::Unreachable(_) => "unreachable",
-        CommandRefusal::Heard(_) => "heard",
-        CommandRefusal::NothingHeld(_) => "nothing-held",
-        CommandRefusal::Overruled => "overruled",
-        CommandRefusal::WentTo(_) => "went-elsewhere",
-        CommandRefusal::NotQuarantined(_) => "not-quarantined",
-        CommandRefusal::TooFewMembers => "too-few-members",
-        CommandRefusal::Excluded(_) => "excluded",
-        CommandRefusal::Unmet(..) => "unmet",
-        CommandRefusal::NoSuchAttribute => "no-such-attribute",
-        CommandRefusal::ClaimedBy(_) => "held-elsewhere",
-        CommandRefusal::Unanswered(_) => "unreachable",
-        CommandRefusal::Manual => "manual",
-        CommandRefusal::NotManual => "not-manual",
-        CommandRefusal::Full(_) => "register-limit",
-        CommandRefusal::Members(_) => "busy",
+        CommandRefusal::NotVoting => RefusalCode::NotVoting,
+        CommandRefusal::Busy => RefusalCode::Busy,
+        CommandRefusal::NoSuchTicket => RefusalCode::NoSuchTicket,
+        CommandRefusal::NotASite(_) => RefusalCode::NotASite,
+        CommandRefusal::HeldElsewhere(_) => RefusalCode::HeldElsewhere,
+        CommandRefusal::NotHeld => RefusalCode::NotHeld,
+        CommandRefusal::Paused => RefusalCode::Paused,
+        CommandRefusal::Revoked => RefusalCode::Revoked,
+        CommandRefusal::OnStandby(_) => RefusalCode::OnStandby,
+        CommandRefusal::Unwilling(..) => RefusalCode::Unwilling,
+        CommandRefusal::Unreachable(_) => RefusalCode::Unreachable,
+        CommandRefusal::Heard(_) => RefusalCode::Heard,
+        CommandRefusal::NothingHeld(_) => RefusalCode::NothingHeld,
+        CommandRefusal::Overruled => RefusalCode::Overruled,
+        CommandRefusal::WentTo(_) => RefusalCode::WentElsewhere,
+        CommandRefusal::NotQuarantined(_) => RefusalCode::NotQuarantined,
+        CommandRefusal::TooFewMembers => RefusalCode::TooFewMembers,
+        CommandRefusal::Excluded(_) => RefusalCode::Excluded,
+        CommandRefusal::Unmet(..) => RefusalCode::Unmet,
+        CommandRefusal::NoSuchAttribute => RefusalCode::NoSuchAttribute,
+        CommandRefusal::ClaimedBy(_) => RefusalCode::HeldElsewhere,
+        CommandRefusal::Unanswered(_) => RefusalCode::Unreachable,
+        CommandRefusal::Manual => RefusalCode::Manual,
+        CommandRefusal::NotManual => RefusalCode::NotManual,
+        CommandRefusal::Full(_) => RefusalCode::RegisterLimit,
+        CommandRefusal::Members(_) => RefusalCode::Busy,
     }
 }
 
@@ -256,7 +253,7 @@ mod tests {
         let id = |number| MemberId::new(number).unwrap();
         let db = TicketName::new("db").unwrap();
         let told = |command: &Command, refusal: &CommandRefusal| match refused(command, refusal, &names) {
-            Progress::Refused { code, text, hint } => [code, text, hint],
+            Progress::Refused { code, text, hint } => [code.to_string(), text, hint],
             other => panic!("{other:?}"),
         };
         assert_eq!(

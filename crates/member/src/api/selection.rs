@@ -1,5 +1,6 @@
 //! Which tickets somebody wants to see, and how many at a time.
 
+use sitegate_api::TicketFilter;
 use sitegate_protocol::{MemberId, TicketName};
 use wildmatch::WildMatch;
 
@@ -14,16 +15,7 @@ pub(super) struct Selection {
     names: Vec<WildMatch>,
     /// Held by this site, or by nobody.
     holder: Option<Option<MemberId>>,
-    state: Option<Standing>,
-}
-
-/// How a ticket stands, as one asks for it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Standing {
-    Held,
-    Free,
-    Paused,
-    Attention,
+    state: Option<TicketFilter>,
 }
 
 /// A part of what was chosen.
@@ -38,7 +30,7 @@ impl Selection {
     pub(super) fn parse(
         ticket: Option<&str>,
         holder: Option<&str>,
-        state: Option<&str>,
+        state: Option<TicketFilter>,
         names: &Names,
     ) -> Result<Self, ApiError> {
         let holder = match holder {
@@ -49,17 +41,10 @@ impl Selection {
                 ApiError::bad_request(error, "a site of the formation, or `none`")
             })?)),
         };
-        let state = match state {
-            None => None,
-            Some("held") => Some(Standing::Held),
-            Some("free") => Some(Standing::Free),
-            Some("paused") => Some(Standing::Paused),
-            Some("attention") => Some(Standing::Attention),
-            Some(other) => {
-                let error = format!("there is no state `{}`", other.escape_debug());
-                return Err(ApiError::bad_request(error, "`held`, `free`, `paused` or `attention`"));
-            }
-        };
+        if let Some(TicketFilter::Other(other)) = &state {
+            let error = format!("there is no state `{}`", other.escape_debug());
+            return Err(ApiError::bad_request(error, "`held`, `free`, `paused` or `attention`"));
+        }
         let patterns = ticket.into_iter().flat_map(|all| all.split(',')).map(WildMatch::new);
         Ok(Self { names: patterns.collect(), holder, state })
     }
@@ -68,10 +53,13 @@ impl Selection {
         let holder = snapshot.holder(ticket);
         let stands = match self.state {
             None => true,
-            Some(Standing::Held) => holder.is_some(),
-            Some(Standing::Free) => holder.is_none(),
-            Some(Standing::Paused) => ticket.is_paused(),
-            Some(Standing::Attention) => ticket.needs_attention() || snapshot.lost_holder(ticket).is_some(),
+            Some(TicketFilter::Other(_)) => false,
+            Some(TicketFilter::Held) => holder.is_some(),
+            Some(TicketFilter::Free) => holder.is_none(),
+            Some(TicketFilter::Paused) => ticket.is_paused(),
+            Some(TicketFilter::Attention) => {
+                ticket.needs_attention() || snapshot.lost_holder(ticket).is_some()
+            }
         };
         stands
             && self.holder.is_none_or(|wanted| wanted == holder)
@@ -121,6 +109,6 @@ mod tests {
         assert_eq!(chosen(Some("db,web/?"), Some("none"), None, None).0, "db web/a web/b web/c");
         assert_eq!(chosen(None, Some("paris"), None, None).0, "");
         assert!(Selection::parse(None, Some("rome"), None, &names).is_err());
-        assert!(Selection::parse(None, None, Some("odd"), &names).is_err());
+        assert!(Selection::parse(None, None, Some("odd".into()), &names).is_err());
     }
 }

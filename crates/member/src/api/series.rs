@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use axum::http::HeaderMap;
 use axum::response::Response;
+use sitegate_api::{Progress, RefusalCode};
 use sitegate_protocol::{Caller, Command, CommandId, Reply, StandingView};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -13,7 +14,6 @@ use super::commands::{LOOK_EVERY, deadline};
 use super::error::ApiError;
 use super::state::{Api, Observed};
 use super::stream::{Lines, lines};
-use super::types::Progress;
 
 /// How long this member may take to act on what it has just committed.
 const APPLIED_WITHIN: Duration = Duration::from_secs(5);
@@ -27,13 +27,13 @@ const WAITING: &str = "waiting for the other members";
 #[derive(Debug)]
 pub(super) enum Stop {
     /// A step was refused.
-    Refused { code: &'static str, text: String, hint: String },
+    Refused { code: RefusalCode, text: String, hint: String },
     /// This member is shutting down, or its disk hangs.
     Unavailable,
 }
 
 impl Stop {
-    pub(super) fn refused(code: &'static str, text: impl Into<String>, hint: impl Into<String>) -> Self {
+    pub(super) fn refused(code: RefusalCode, text: impl Into<String>, hint: impl Into<String>) -> Self {
         Self::Refused { code, text: text.into(), hint: hint.into() }
     }
 }
@@ -80,7 +80,7 @@ impl Series {
             let last = tokio::select! {
                 ended = work => match ended {
                     Ok(last) => last,
-                    Err(Stop::Refused { code, text, hint }) => Progress::Refused { code: code.into(), text, hint },
+                    Err(Stop::Refused { code, text, hint }) => Progress::Refused { code, text, hint },
                     Err(Stop::Unavailable) => series.cut_off("this member is unavailable"),
                 },
                 () = series.lines.closed() => return,
@@ -143,8 +143,11 @@ impl Series {
         let names = &self.api.shared.names;
         let text =
             format!("{} does not vote: {}", names.name(names.me()), self.api.standing_detail(observed));
-        let code =
-            if observed.snapshot.view.standing == StandingView::Retired { "retired" } else { "not-voting" };
+        let code = if observed.snapshot.view.standing == StandingView::Retired {
+            RefusalCode::Retired
+        } else {
+            RefusalCode::NotVoting
+        };
         Stop::refused(code, text, "run the command on a member that votes")
     }
 

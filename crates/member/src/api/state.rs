@@ -25,7 +25,7 @@ const LOOK_WITHIN: Duration = Duration::from_secs(2);
 const STUCK_AFTER: Span = Span::from_secs(3);
 
 /// Asks for a reload; what has changed comes back, or why nothing did.
-pub type Reload = oneshot::Sender<Result<super::types::Reloaded, String>>;
+pub type Reload = oneshot::Sender<Result<sitegate_api::Reloaded, String>>;
 
 /// Everything that requests are answered from.
 #[derive(Debug)]

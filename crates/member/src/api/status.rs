@@ -6,7 +6,10 @@ use std::time::{Duration, SystemTime};
 
 use axum::Json;
 use axum::extract::State;
-use serde::Deserialize;
+use sitegate_api::{
+    FenceDaemon, MemberStatus, Members, RetiredMember, Standby, Standing, Status, StatusQuery, Summary,
+    TicketStatus, Vote,
+};
 use sitegate_protocol::{
     Bar, CommandRefusal, Done, MemberId, Ownership, Reply, Role, StandbyMode, StandingView, TicketName,
     TicketView,
@@ -18,7 +21,6 @@ use super::members::obstacles::survives;
 use super::selection::Selection;
 use super::state::{Api, Observed};
 use super::ticket::{Context, ticket_status};
-use super::types::{MemberStatus, Members, RetiredMember, Status, Summary, TicketStatus, Vote};
 use crate::config::parse_ticket;
 use crate::peers::{LinkState, Version};
 use crate::settings::Names;
@@ -32,29 +34,17 @@ const MISSED_MAX: u64 = 3;
 /// However short the heartbeat: a member that was heard so lately can be reached.
 const HEARD_LATELY_MS: u64 = 2000;
 
-/// What may be asked of `/v1/status`.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Question {
-    consistent: Option<String>,
-    ticket: Option<String>,
-    holder: Option<String>,
-    state: Option<String>,
-    after: Option<String>,
-    limit: Option<usize>,
-}
-
 pub(super) async fn status(
     State(api): State<Arc<Api>>,
-    Asked(question): Asked<Question>,
+    Asked(question): Asked<StatusQuery>,
 ) -> Result<Json<Status>, ApiError> {
-    let Question { consistent, ticket, holder, state, after, limit } = question;
+    let StatusQuery { consistent, ticket, holder, state, after, limit } = question;
     let parsed = |name: &str| parse_ticket(name).map_err(|error| ApiError::bad_request(error.cause(), ""));
     if let Some(name) = consistent {
         return api.consistent(parsed(&name)?).await.map(Json);
     }
     let names = &api.shared.names;
-    let selection = Selection::parse(ticket.as_deref(), holder.as_deref(), state.as_deref(), names)?;
+    let selection = Selection::parse(ticket.as_deref(), holder.as_deref(), state, names)?;
     let after = after.as_deref().map(parsed).transpose()?;
     let observed = api.look().await?;
     let page = selection.page(&observed.snapshot, after.as_ref(), limit);
@@ -68,7 +58,7 @@ pub(super) async fn members(State(api): State<Arc<Api>>) -> Result<Json<Members>
     let retired = retired.map(|(id, profile)| RetiredMember {
         name: profile.name.clone(),
         id: id.get(),
-        role: role_name(Some(profile.role)),
+        role: role(Some(profile.role)),
     });
     Ok(Json(Members { members: api.members(&observed), retired: retired.collect() }))
 }
@@ -119,9 +109,9 @@ impl Api {
         let is_site = names.role(names.me()) == Some(Role::Site);
         let members = self.members(observed);
         let fence = match (is_site, view.fence_up) {
-            (false, _) => "none",
-            (true, true) => "up",
-            (true, false) => "down",
+            (false, _) => FenceDaemon::None,
+            (true, true) => FenceDaemon::Up,
+            (true, false) => FenceDaemon::Down,
         };
         let site = self.shared.site();
         let nodes = self.shared.deputies.of(&site.nodes, &site.node);
@@ -130,10 +120,10 @@ impl Api {
         let voters = members.iter().filter(|member| member.membership == Vote::Voter).count();
         Status {
             member: names.name(names.me()),
-            role: role_name(names.role(names.me())),
+            role: role(names.role(names.me())),
             formation: configuration.formation.name.to_string(),
             version: env!("CARGO_PKG_VERSION").into(),
-            standing: standing_name(&view.standing).into(),
+            standing: standing(&view.standing),
             standing_detail: self.standing_detail(observed),
             epoch: view.epoch.0,
             incarnation: view.life.incarnation.0,
@@ -144,8 +134,8 @@ impl Api {
             survives: survives(voters),
             change_waits_for: self.change_waits_for(observed),
             config_differs: names.list(links.iter().filter(|(_, link)| differs(link)).map(|(id, _)| id)),
-            fence: fence.into(),
-            bar: view.bar.map(|bar| bar_name(bar).into()),
+            fence,
+            bar: view.bar.map(bar),
             warnings,
             members,
             nodes,
@@ -185,7 +175,7 @@ impl Api {
         MemberStatus {
             name: names.name(id),
             id: id.get(),
-            role: role_name(names.role(id)),
+            role: role(names.role(id)),
             membership: match observed.snapshot.view.membership.as_ref().and_then(|all| all.status(id)) {
                 Some(sitegate_protocol::MemberStatus::Joining) => Vote::Joining,
                 Some(sitegate_protocol::MemberStatus::Leaving) => Vote::Leaving,
@@ -203,7 +193,7 @@ impl Api {
             certificate_days_left: self
                 .certificate(id, link)
                 .map(|validity| validity.days_left(SystemTime::now())),
-            standby: observed.snapshot.view.standby.get(&id).map(|mode| standby_name(*mode).into()),
+            standby: observed.snapshot.view.standby.get(&id).map(|mode| standby(*mode)),
             problem: link.and_then(|link| link.refused.clone().or_else(|| link.failure().map(str::to_owned))),
             protocol_version: version.as_ref().map(|version| version.wire),
             version: version.and_then(|version| version.release),
@@ -284,37 +274,37 @@ fn summary(snapshot: &Snapshot, names: &Names) -> Summary {
     }
 }
 
-const fn standing_name(standing: &StandingView) -> &'static str {
+const fn standing(standing: &StandingView) -> Standing {
     match standing {
-        StandingView::Unborn { .. } => "unborn",
-        StandingView::Recovering => "recovering",
-        StandingView::Settling => "settling",
-        StandingView::Voting => "voting",
-        StandingView::Quarantined => "quarantined",
-        StandingView::Retired => "retired",
+        StandingView::Unborn { .. } => Standing::Unborn,
+        StandingView::Recovering => Standing::Recovering,
+        StandingView::Settling => Standing::Settling,
+        StandingView::Voting => Standing::Voting,
+        StandingView::Quarantined => Standing::Quarantined,
+        StandingView::Retired => Standing::Retired,
     }
 }
 
-const fn bar_name(bar: Bar) -> &'static str {
+const fn bar(bar: Bar) -> sitegate_api::Bar {
     match bar {
-        Bar::Disk => "disk",
-        Bar::Fence => "fence",
-        Bar::Unheard => "unheard",
+        Bar::Disk => sitegate_api::Bar::Disk,
+        Bar::Fence => sitegate_api::Bar::Fence,
+        Bar::Unheard => sitegate_api::Bar::Unheard,
     }
 }
 
-const fn standby_name(mode: StandbyMode) -> &'static str {
+const fn standby(mode: StandbyMode) -> Standby {
     match mode {
-        StandbyMode::Online => "online",
-        StandbyMode::Keep => "keep",
-        StandbyMode::Vacate => "vacate",
+        StandbyMode::Online => Standby::Online,
+        StandbyMode::Keep => Standby::Keep,
+        StandbyMode::Vacate => Standby::Vacate,
     }
 }
 
-fn role_name(role: Option<Role>) -> String {
+fn role(role: Option<Role>) -> sitegate_api::Role {
     match role {
-        Some(Role::Site) => "site".into(),
-        Some(Role::Arbitrator) => "arbitrator".into(),
+        Some(Role::Site) => sitegate_api::Role::Site,
+        Some(Role::Arbitrator) => sitegate_api::Role::Arbitrator,
         None => "unknown".into(),
     }
 }

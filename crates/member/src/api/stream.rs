@@ -11,10 +11,9 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use hyper::body::Frame;
 use serde::Serialize;
+use sitegate_api::KEEP_ALIVE_HEADER;
 use tokio::sync::mpsc;
 
-/// With this header, a request gets empty lines between the others, by which the client can tell a long wait from a dead connection.
-pub const KEEP_ALIVE_HEADER: &str = "sitegate-keep-alive";
 /// How often an empty line is sent.
 const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(2);
 /// Lines that wait until the reader has taken them.

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use sitegate_api::{LeasedStatus, LocalStatus, RoundStatus, TicketStatus, Wanted};
 use sitegate_protocol::{FreeReason, Ownership, Settings, Span, Takeover, TicketName};
 
 use super::conditions::attributes;
 use super::refusal::unwilling;
 use super::state::Observed;
-use super::types::{LeasedStatus, LocalStatus, RoundStatus, TicketStatus};
 use crate::settings::Names;
 use crate::snapshot::Ticket;
 
@@ -32,10 +32,10 @@ pub(super) fn ticket_status(name: &TicketName, ticket: &Ticket, context: &Contex
     let configured = context.settings.tickets.get(name);
     let manual = context.settings.is_manual(name);
     let (wanted, preferred) = match intent.map(|intent| intent.wanted.preferred()) {
-        _ if manual => ("manual", None),
-        None => ("unset", None),
-        Some(None) => ("revoked", None),
-        Some(Some(preferred)) => ("managed", preferred),
+        _ if manual => (Wanted::Manual, None),
+        None => (Wanted::Unset, None),
+        Some(None) => (Wanted::Revoked, None),
+        Some(Some(preferred)) => (Wanted::Managed, preferred),
     };
     let takeover = held.map(|t| t.takeover).or(configured.map(|t| t.takeover)).unwrap_or(Takeover::Timed);
     let expire = held.map(|t| t.expire).or(configured.map(|t| t.expire)).unwrap_or_default();
@@ -44,7 +44,7 @@ pub(super) fn ticket_status(name: &TicketName, ticket: &Ticket, context: &Contex
     TicketStatus {
         ticket: name.to_string(),
         listed: view.listed,
-        wanted: wanted.into(),
+        wanted,
         preferred: preferred.map(|site| names.name(site)),
         paused: intent.is_some_and(|intent| intent.paused),
         intent_version: intent.map_or(0, |intent| intent.version),
@@ -54,14 +54,13 @@ pub(super) fn ticket_status(name: &TicketName, ticket: &Ticket, context: &Contex
         lost_holder: observed.snapshot.lost_holder(ticket).map(|site| names.name(site)),
         holders: view.claims.iter().map(|(site, _)| names.name(*site)).collect(),
         token: view.ownership.token().0,
-        proof: proof_name(&view.ownership).map(Into::into),
+        proof: proof(&view.ownership),
         takeovers: view.ownership.takeovers().under(intent.map_or(0, |intent| intent.version)).count,
         takeover: match takeover {
-            _ if manual => "manual",
-            Takeover::Timed => "timed",
-            Takeover::Confirmed => "confirmed",
-        }
-        .into(),
+            _ if manual => sitegate_api::Takeover::Manual,
+            Takeover::Timed => sitegate_api::Takeover::Timed,
+            Takeover::Confirmed => sitegate_api::Takeover::Confirmed,
+        },
         expire_ms: expire.as_millis(),
         acquire_after_ms: acquire_after.as_millis(),
         chosen: view.chosen,
@@ -97,14 +96,14 @@ pub(super) fn ticket_status(name: &TicketName, ticket: &Ticket, context: &Contex
     }
 }
 
-const fn proof_name(ownership: &Ownership) -> Option<&'static str> {
+const fn proof(ownership: &Ownership) -> Option<sitegate_api::FreeReason> {
     match ownership {
         Ownership::Held(_) => None,
         Ownership::Free { proof, .. } => Some(match proof {
-            FreeReason::Never => "never",
-            FreeReason::Receipt => "receipt",
-            FreeReason::Waited => "waited",
-            FreeReason::Attested => "attested",
+            FreeReason::Never => sitegate_api::FreeReason::Never,
+            FreeReason::Receipt => sitegate_api::FreeReason::Receipt,
+            FreeReason::Waited => sitegate_api::FreeReason::Waited,
+            FreeReason::Attested => sitegate_api::FreeReason::Attested,
         }),
     }
 }

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
+use sitegate_api::MemberStatus;
 use sitegate_host::few::few;
 use sitegate_protocol::{ATTRIBUTE_REGISTERS_MAX, MemberId, REGISTERS_MAX, StandingView};
 
 use super::state::{Api, Observed};
-use super::types::MemberStatus;
 use crate::peers::LinkState;
 
 mod formation;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axum::extract::{Extension, State};
 use axum::response::Response;
-use serde::Deserialize;
+use sitegate_api::{Changes, WatchQuery};
 use tokio::time::sleep;
 
 use super::asked::Asked;
@@ -13,20 +13,12 @@ use super::error::ApiError;
 use super::selection::Selection;
 use super::state::{Api, Observed};
 use super::stream::{Lines, lines};
-use super::types::Changes;
 use super::who::Who;
 use crate::driver::now;
 use crate::snapshot::{Snapshot, Ticket};
 
 /// Changes are gathered for so long: a takeover of thousands is a few lines.
 const GATHER: Duration = Duration::from_millis(100);
-
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Question {
-    ticket: Option<String>,
-    position: Option<String>,
-}
 
 /// Where a reader has got to. Positions of another process of this member mean nothing here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,9 +47,9 @@ impl std::fmt::Display for Position {
 pub(super) async fn watch(
     State(api): State<Arc<Api>>,
     Extension(who): Extension<Who>,
-    Asked(question): Asked<Question>,
+    Asked(question): Asked<WatchQuery>,
 ) -> Result<Response, ApiError> {
-    let Question { ticket, position } = question;
+    let WatchQuery { ticket, position } = question;
     let selection = Selection::parse(ticket.as_deref(), None, None, &api.shared.names)?;
     let position = position.map(|text| {
         let wrong = || ApiError::bad_request("that is no position", "give back what a line of /v1/watch had");

@@ -4,11 +4,10 @@ use std::fmt;
 use std::net::IpAddr;
 
 use axum::http::HeaderMap;
+use sitegate_api::SUDO_HEADER;
 
 use crate::tls::Principal;
 
-/// The header in which a command line run under sudo says for whom. It is a claim, recorded as one.
-pub const SUDO_HEADER: &str = "x-sitegate-sudo-user";
 /// The longest claim that is recorded, in bytes: as long as a user's name gets.
 const CLAIM_BYTES_MAX: usize = 64;
 

@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use sitegate_api::NodeStatus;
 use tokio::sync::Notify;
-
-use crate::api::types::NodeStatus;
 
 /// More names than any cluster has nodes are not remembered.
 pub(super) const NODES_MAX: usize = 64;

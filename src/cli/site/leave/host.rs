@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use serde_json::json;
+use sitegate_api::{Client, StatusQuery};
 use sitegate_fence::config::Config;
 use sitegate_fence_client::status::ResourceState;
 use sitegate_fence_client::wire::{Name, Reason, Token};
@@ -11,15 +11,13 @@ use sitegate_fence_client::{Client as FenceClient, ClientError};
 use sitegate_host::diagnostic::Source;
 use sitegate_host::few::few;
 use sitegate_host::instance::default_path;
-use sitegate_member::api::types::Status;
 use sitegate_member::config::{Local, MEMBER_FILE};
 use sitegate_member::departure;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::api::client::Client;
+use crate::api::client::client_of;
 use crate::api::place::{Place, SOCKET_DEFAULT};
-use crate::api::view::read;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::{Failure, with_causes};
 
@@ -63,7 +61,7 @@ impl Host {
         } else {
             Place::Socket(socket)
         };
-        Some(Self { fenced, fenced_path, runtime_dir, member: Client::new(place) })
+        Some(Self { fenced, fenced_path, runtime_dir, member: client_of(place) })
     }
 
     /// Tells the next `sitegated` on this host.
@@ -74,12 +72,12 @@ impl Host {
 
     /// Tells the site's running `sitegated`.
     pub(super) async fn announce(&self, departing: bool) -> Result<(), Failure> {
-        self.member.post("/v1/departure", &json!({ "departing": departing })).await.map(drop)
+        Ok(self.member.set_departing(departing).await.map(drop)?)
     }
 
     /// How many tickets the site has not released; none if `sitegated` is gone, since nobody is left to wait for.
     pub(super) async fn held(&self) -> usize {
-        let status = self.member.get("/v1/status?limit=1").await.and_then(|answer| read::<Status>(&answer));
+        let status = self.member.status(&StatusQuery::first(1)).await;
         status.ok().and_then(|status| status.summary.held.get(&status.member).copied()).unwrap_or(0)
     }
 

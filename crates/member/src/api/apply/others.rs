@@ -1,26 +1,22 @@
 //! What an apply asks of the other members, over their API port and with this member's certificate.
 
+use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::{Body, Bytes, to_bytes};
-use axum::http::header::{CONTENT_TYPE, HOST};
-use axum::http::{Method, Request};
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
-use serde::de::DeserializeOwned;
+
+use sitegate_api::{CheckRequest, Client, Connect, Connecting, Connection, RefusalCode, Verdict};
 use sitegate_host::few::few;
 use sitegate_host::text::{printable, shortened};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::api::commands::LOOK_EVERY;
-use crate::api::configuration::{CHECK_PATH, HISTORY_PATH, verdict};
+use crate::api::configuration::verdict;
 use crate::api::series::{APPLIED_POLL, Series, Stop};
-use crate::api::types::{CheckRequest, ConfigHistory, Failure, Verdict};
 use crate::config::{Address, Member};
 use crate::net::{Resolver, first_success};
-use crate::tls::{MEMBER_DNS_NAME, Service, call, explain};
+use crate::tls::{Service, call, explain};
 
 /// How long a member may take to accept a connection.
 const ACCEPT_WITHIN: Duration = Duration::from_secs(5);
@@ -41,14 +37,14 @@ const WARNINGS_SHOWN_MAX: usize = 5;
 /// know all the same.
 pub(super) async fn check(series: &Series, text: &str, members: &[Member]) -> Result<Vec<String>, Stop> {
     let (reachable, mut unreachable) = Other::all(series, Some(members)).await?;
-    let body = serde_json::to_vec(&CheckRequest { text: text.to_owned() }).expect("a string is valid JSON");
-    let (body, names) = (Bytes::from(body), &series.api.shared.names);
+    let names = &series.api.shared.names;
     let me = names.name(names.me());
     let checking = [&me].into_iter().chain(reachable.iter().map(|other| &other.name));
     series.waits_for(format!("checking the text on {}", few(checking))).await;
     let ask = |other: Other| {
-        let (name, body) = (other.name.clone(), body.clone());
-        let asking = async move { other.ask::<Verdict>(Method::POST, CHECK_PATH, body).await };
+        let (name, request) = (other.name.clone(), CheckRequest { text: text.to_owned() });
+        let asking =
+            async move { other.client().check_config(&request).await.map_err(|error| cause(&error)) };
         (name, tokio::spawn(timeout(CHECK_WITHIN, asking)))
     };
     let asked: Vec<_> = reachable.into_iter().map(ask).collect();
@@ -61,7 +57,7 @@ pub(super) async fn check(series: &Series, text: &str, members: &[Member]) -> Re
             Err(why) => {
                 let text = format!("{name} could not be asked to check the text: {}", shown(&why));
                 return Err(Stop::refused(
-                    "unreachable",
+                    RefusalCode::Unreachable,
                     text,
                     "nothing was changed; check `sitegate status`, and try again",
                 ));
@@ -95,12 +91,17 @@ fn warnings(member: &str, Verdict { problem, warnings }: Verdict) -> Result<Vec<
     if let Some(problem) = problem {
         let problem = shown(problem.trim_start_matches("error: ").trim_end());
         let text = format!("{member} cannot run with this text, so it was not committed:\n{problem}");
-        return Err(Stop::refused("check-failed", text, ""));
+        return Err(Stop::refused(RefusalCode::CheckFailed, text, ""));
     }
     let first =
         warnings.iter().take(WARNINGS_SHOWN_MAX).map(|warning| format!("{member} warns: {}", shown(warning)));
     let more = warnings.len().saturating_sub(WARNINGS_SHOWN_MAX);
     Ok(first.chain((more > 0).then(|| format!("{member} has {more} more warnings"))).collect())
+}
+
+/// An error with its immediate cause.
+fn cause(error: &dyn Error) -> String {
+    error.source().map_or_else(|| error.to_string(), |source| format!("{error}: {source}"))
 }
 
 fn shown(text: &str) -> String {
@@ -113,12 +114,8 @@ pub(super) async fn await_version(series: &Series, version: u64) -> Result<Vec<S
         let name = other.name.clone();
         let polling = async move {
             let mut pause = APPLIED_POLL;
-            while other
-                .ask::<ConfigHistory>(Method::GET, HISTORY_PATH, Bytes::new())
-                .await
-                .ok()
-                .is_none_or(|has| has.version < version)
-            {
+            let client = other.client();
+            while client.config_history().await.ok().is_none_or(|has| has.version < version) {
                 sleep(pause).await;
                 pause += APPLIED_POLL;
             }
@@ -138,6 +135,7 @@ pub(super) async fn await_version(series: &Series, version: u64) -> Result<Vec<S
 }
 
 /// Another member's API.
+#[derive(Debug)]
 struct Other {
     name: String,
     addresses: Vec<Address>,
@@ -171,7 +169,13 @@ impl Other {
         Ok((reachable, unreachable))
     }
 
-    async fn ask<T: DeserializeOwned>(&self, method: Method, path: &str, body: Bytes) -> Result<T, String> {
+    fn client(self) -> Client {
+        Client::new(self).with_reply_limit(ANSWER_BYTES_MAX)
+    }
+}
+
+impl Connect for Other {
+    fn connect(&self) -> Connecting<'_> {
         let connect = |address: &Address| {
             let (resolver, address, tls) = (self.resolver.clone(), address.clone(), Arc::clone(&self.tls));
             async move {
@@ -179,20 +183,14 @@ impl Other {
                 called.map_err(|error| format!("{address}: {}", explain(&error)))
             }
         };
-        let stream = first_success(STAGGER, self.addresses.iter().map(connect).collect()).await;
-        let stream = TokioIo::new(stream.map_err(|errors| errors.join("; "))?);
-        let (mut sender, connection) = http1::handshake(stream).await.map_err(|error| error.to_string())?;
-        // Its errors reach the request as well.
-        tokio::spawn(async move { connection.await.ok() });
-        let request = Request::builder().method(method).uri(path).header(HOST, MEMBER_DNS_NAME);
-        let request = request.header(CONTENT_TYPE, "application/json").body(Body::from(body));
-        let response = sender.send_request(request.expect("path and headers are constants")).await;
-        let (head, body) = response.map_err(|error| error.to_string())?.into_parts();
-        let body = to_bytes(Body::new(body), ANSWER_BYTES_MAX).await.map_err(|error| error.to_string())?;
-        if !head.status.is_success() {
-            return Err(serde_json::from_slice::<Failure>(&body)
-                .map_or_else(|_| head.status.to_string(), |failure| failure.error));
-        }
-        serde_json::from_slice(&body).map_err(|error| error.to_string())
+        let attempts = self.addresses.iter().map(connect).collect();
+        Box::pin(async move {
+            let stream = first_success(STAGGER, attempts).await.map_err(|errors| errors.join("; "))?;
+            Ok(Box::new(stream) as Box<dyn Connection>)
+        })
+    }
+
+    fn name(&self) -> String {
+        self.name.clone()
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use sitegate_api::RefusalCode;
 use sitegate_protocol::{MemberChange, MemberId, MemberStatus, Membership, Profile};
 
 use crate::api::series::Stop;
@@ -82,7 +83,7 @@ fn check_id(current: &Membership, id: MemberId, wanted: &Profile) -> Result<(), 
         "start from the output of `sitegate config show`; a new member needs an unused id, such as {}",
         unused.unwrap_or(1)
     );
-    Err(Stop::refused("id-taken", text, hint))
+    Err(Stop::refused(RefusalCode::IdTaken, text, hint))
 }
 
 #[cfg(test)]
@@ -133,7 +134,7 @@ mod tests {
         for taken in [(2, "oslo", "o"), (4, "rome", "r")] {
             let refused = plan(&[(1, "paris", "p"), taken]);
             assert!(
-                matches!(&refused, Err(Stop::Refused { code: "id-taken", hint, .. }) if hint.ends_with('5')),
+                matches!(&refused, Err(Stop::Refused { code: RefusalCode::IdTaken, hint, .. }) if hint.ends_with('5')),
                 "{refused:?}"
             );
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use sitegate_api::Progress;
 use sitegate_protocol::{Caller, Command, CommandRefusal, Done, MemberId, Reply, TicketName};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -13,7 +14,6 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, sleep_until};
 use super::super::refusal::refused;
 use super::super::state::Api;
 use super::super::stream::Lines;
-use super::super::types::Progress;
 use super::repeated::already_holds;
 use super::words::{self, LOOK_EVERY};
 

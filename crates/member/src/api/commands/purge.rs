@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use sitegate_api::Progress;
 use sitegate_protocol::{
     Caller, Command, CommandRefusal, MemberChange, MemberRequest, Obstacle, Reply, TicketName,
 };
 use tokio::time::timeout;
 
 use crate::api::state::Api;
-use crate::api::types::Progress;
 use crate::config::profiles;
 
 /// How long the purge of all tickets of one command may take.

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use sitegate_api::{MemberStatus, Progress, RefusalCode, Role};
 use sitegate_host::few::few;
 use sitegate_protocol::{Change, Command, Done, MemberId, StandbyMode, TicketName};
 
 use crate::api::explain;
-use crate::api::refusal::SOME_REFUSED;
+
 use crate::api::state::{Api, Observed};
-use crate::api::types::{MemberStatus, Progress};
 use crate::settings::Names;
 use crate::snapshot::{Ticket, Tickets};
 
@@ -22,7 +22,7 @@ pub(super) fn waits_for(api: &Api, command: &Command, recorded: bool, observed: 
     if let Command::Grant(ticket, _) | Command::Move(ticket, _) | Command::Revoke(ticket) = command
         && api.shared.settings.get().is_manual(ticket)
     {
-        let sites = api.members(observed).into_iter().filter(|member| member.role == "site");
+        let sites = api.members(observed).into_iter().filter(|member| member.role == Role::Site);
         let silent: Vec<String> = sites.filter(|site| !site.reachable).map(|site| site.name).collect();
         return match &silent[..] {
             [] => format!("waits for the sites to say whether they hold {ticket}"),
@@ -136,7 +136,7 @@ pub(super) fn many(
         _ => format!("{refused} of {all} tickets were refused; {holds}"),
     };
     Progress::Refused {
-        code: SOME_REFUSED.into(),
+        code: RefusalCode::SomeRefused,
         text,
         hint: "each has a line of its own that says why".into(),
     }

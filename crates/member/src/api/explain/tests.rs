@@ -1,10 +1,11 @@
+use sitegate_api::{Aim, LeasedStatus, RoundStatus};
+
 use super::*;
-use crate::api::types::{LeasedStatus, NextStep, RoundStatus};
 use crate::example::{member_status, ticket_status};
 
 /// As lyon sees it: paris holds db.
-fn scene() -> Scene {
-    Scene {
+fn explainer() -> Explainer {
+    Explainer {
         status: ticket_status("db"),
         me: "lyon".into(),
         members: ["paris", "lyon", "tiebreak"].map(member_status).to_vec(),
@@ -17,10 +18,10 @@ fn scene() -> Scene {
     }
 }
 
-fn explained(change: impl FnOnce(&mut Scene)) -> (String, String, Vec<NextStep>) {
-    let mut scene = scene();
-    change(&mut scene);
-    let explanation = scene.explanation();
+fn explained(change: impl FnOnce(&mut Explainer)) -> (String, String, Vec<NextStep>) {
+    let mut explainer = explainer();
+    change(&mut explainer);
+    let explanation = explainer.explanation();
     (explanation.headline, explanation.reasons.join("\n"), explanation.next)
 }
 
@@ -42,10 +43,10 @@ fn who_holds_it_and_until_when() {
 
 #[test]
 fn a_lost_holder_is_waited_for() {
-    let lose = |scene: &mut Scene| {
-        scene.members[0].reachable = false;
-        scene.status.round = Some(RoundStatus {
-            aim: "acquire".into(),
+    let lose = |explainer: &mut Explainer| {
+        explainer.members[0].reachable = false;
+        explainer.status.round = Some(RoundStatus {
+            aim: Aim::Acquire,
             ballot: "7.2".into(),
             accepting: false,
             agreed: vec!["lyon".into()],
@@ -62,25 +63,25 @@ fn a_lost_holder_is_waited_for() {
         assert!(reasons.contains(part), "{part} is not in\n{reasons}");
     }
     assert!(next.iter().any(|step| step.in_ms == Some(1500)), "{next:?}");
-    let mut scene = scene();
-    lose(&mut scene);
-    assert!(scene.obstacle().unwrap().starts_with("tiebreak has promised paris its lease"));
+    let mut explainer = explainer();
+    lose(&mut explainer);
+    assert!(explainer.obstacle().unwrap().starts_with("tiebreak has promised paris its lease"));
 }
 
 #[test]
 fn confirmed_takeover_names_the_way_out() {
-    let (_, reasons, _) = explained(|scene| {
-        scene.members[0].reachable = false;
-        scene.status.takeover = "confirmed".into();
+    let (_, reasons, _) = explained(|explainer| {
+        explainer.members[0].reachable = false;
+        explainer.status.takeover = Takeover::Confirmed;
     });
     assert!(reasons.contains("without its fence receipt or `sitegate attest-dead paris`"), "{reasons}");
 }
 
 #[test]
 fn without_a_majority_it_says_so() {
-    let (_, reasons, _) = explained(|scene| {
-        scene.members[0].reachable = false;
-        scene.members[2].reachable = false;
+    let (_, reasons, _) = explained(|explainer| {
+        explainer.members[0].reachable = false;
+        explainer.members[2].reachable = false;
     });
     let expected = "Only 1 of 3 members can be reached from here, and it takes 2 to decide anything; out of reach: paris, \
                     tiebreak.";
@@ -89,15 +90,15 @@ fn without_a_majority_it_says_so() {
 
 #[test]
 fn a_free_ticket_says_why_nobody_has_it() {
-    let (headline, reasons, next) = explained(|scene| {
-        scene.status.holder = None;
-        scene.status.proof = Some("receipt".into());
-        scene.status.paused = true;
-        scene.status.takeovers = 3;
-        scene.status.guard_remaining_ms = None;
-        let local = scene.status.local.as_mut().unwrap();
+    let (headline, reasons, next) = explained(|explainer| {
+        explainer.status.holder = None;
+        explainer.status.proof = Some(FreeReason::Receipt);
+        explainer.status.paused = true;
+        explainer.status.takeovers = 3;
+        explainer.status.guard_remaining_ms = None;
+        let local = explainer.status.local.as_mut().unwrap();
         local.refusal = Some("its fence daemon does not answer".into());
-        local.check = "failed".into();
+        local.check = CheckState::Failed;
         local.check_failed = Some("exited with code 1: no space left".into());
     });
     assert_eq!(headline, "db is paused, and nobody holds it.");
@@ -115,11 +116,11 @@ fn a_free_ticket_says_why_nobody_has_it() {
 
 #[test]
 fn failing_fencing_and_silence_are_loud() {
-    let (_, reasons, _) = explained(|scene| {
-        scene.not_voting = Some("it may have forgotten".into());
-        scene.bar = Some("no majority answers");
-        let local = scene.status.local.as_mut().unwrap();
-        local.state = "fencing".into();
+    let (_, reasons, _) = explained(|explainer| {
+        explainer.not_voting = Some("it may have forgotten".into());
+        explainer.bar = Some("no majority answers");
+        let local = explainer.status.local.as_mut().unwrap();
+        local.state = LocalState::Fencing;
         local.token = Some(257);
         local.fence_failing = true;
     });
@@ -136,10 +137,10 @@ fn failing_fencing_and_silence_are_loud() {
 #[test]
 fn a_lost_tenure_is_not_told_as_held() {
     let headline = |state: &str, fence_up| {
-        explained(|scene| {
-            scene.me = "paris".into();
-            scene.fence_up = fence_up;
-            scene.status.local.as_mut().unwrap().state = state.into();
+        explained(|explainer| {
+            explainer.me = "paris".into();
+            explainer.fence_up = fence_up;
+            explainer.status.local.as_mut().unwrap().state = state.into();
         })
         .0
     };
@@ -160,12 +161,12 @@ fn a_lost_tenure_is_not_told_as_held() {
 
 #[test]
 fn who_does_not_vote_does_not_pretend_to_know() {
-    let (headline, reasons, next) = explained(|scene| {
-        scene.status.holder = None;
-        scene.status.wanted = "unset".into();
-        scene.status.intent_version = 0;
-        scene.status.guard_remaining_ms = None;
-        scene.not_voting = Some("the others know another identity for this member".into());
+    let (headline, reasons, next) = explained(|explainer| {
+        explainer.status.holder = None;
+        explainer.status.wanted = Wanted::Unset;
+        explainer.status.intent_version = 0;
+        explainer.status.guard_remaining_ms = None;
+        explainer.not_voting = Some("the others know another identity for this member".into());
     });
     assert_eq!(headline, "This member (lyon) does not know how db stands: it does not vote.");
     assert_eq!(

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use sitegate_api::RefusalCode;
 use sitegate_host::clock::length;
 use sitegate_protocol::{
     MEMBERS_MAX, MemberChange, MemberId, MemberStatus, Membership, MembershipPhase, Obstacle, TicketName,
@@ -44,21 +45,21 @@ impl<'a> Blocked<'a> {
         Self { api, observed, membership: api.membership(observed), obstacle }
     }
 
-    pub(super) const fn code(&self) -> &'static str {
+    pub(super) const fn code(&self) -> RefusalCode {
         match self.obstacle {
-            Obstacle::NoSuchMember(_) => "no-such-member",
-            Obstacle::NameTaken(_) => "name-taken",
-            Obstacle::IdTaken(_) => "id-taken",
-            Obstacle::TooMany => "too-many-members",
-            Obstacle::TooFew => "too-few-members",
-            Obstacle::LastSite => "last-site",
-            Obstacle::NoQuorum(_) | Obstacle::Unsupported(_) => "no-quorum",
-            Obstacle::Holds(..) => "holds-tickets",
-            Obstacle::Silent(_) => "unreachable",
-            Obstacle::Alive(_) => "heard",
-            Obstacle::HasMajority => "has-quorum",
+            Obstacle::NoSuchMember(_) => RefusalCode::NoSuchMember,
+            Obstacle::NameTaken(_) => RefusalCode::NameTaken,
+            Obstacle::IdTaken(_) => RefusalCode::IdTaken,
+            Obstacle::TooMany => RefusalCode::TooManyMembers,
+            Obstacle::TooFew => RefusalCode::TooFewMembers,
+            Obstacle::LastSite => RefusalCode::LastSite,
+            Obstacle::NoQuorum(_) | Obstacle::Unsupported(_) => RefusalCode::NoQuorum,
+            Obstacle::Holds(..) => RefusalCode::HoldsTickets,
+            Obstacle::Silent(_) => RefusalCode::Unreachable,
+            Obstacle::Alive(_) => RefusalCode::Heard,
+            Obstacle::HasMajority => RefusalCode::HasQuorum,
             Obstacle::NotSeen(_) | Obstacle::CatchingUp(_) | Obstacle::Unsettled | Obstacle::LeasesRun => {
-                "busy"
+                RefusalCode::Busy
             }
         }
     }
@@ -208,7 +209,7 @@ impl<'a> Blocked<'a> {
         }
     }
 
-    fn status(&self, member: MemberId) -> Option<crate::api::types::MemberStatus> {
+    fn status(&self, member: MemberId) -> Option<sitegate_api::MemberStatus> {
         self.api.members(self.observed).into_iter().find(|status| status.id == member.get())
     }
 }

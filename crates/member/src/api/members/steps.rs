@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use sitegate_api::{Outcome, Progress, RefusalCode};
 use sitegate_host::few::few;
 use sitegate_protocol::{
     Command, CommandRefusal, Done, MemberChange, MemberId, MemberRequest, Membership, Obstacle, Profile,
@@ -15,7 +16,6 @@ use super::obstacles::{self, Blocked, survives, tolerance};
 use crate::api::commands::LOOK_EVERY;
 use crate::api::series::{Series, Stop};
 use crate::api::state::Observed;
-use crate::api::types::{Outcome, Progress};
 use crate::config::Terms;
 use crate::wire::VERSION_CHANGES;
 
@@ -61,7 +61,7 @@ impl Series {
         let hint = format!(
             "upgrade first: `sitegate member list` must show protocol {VERSION_CHANGES} for every member"
         );
-        Err(Stop::refused("upgrade-needed", text, hint))
+        Err(Stop::refused(RefusalCode::UpgradeNeeded, text, hint))
     }
 
     /// Refuses an address that belongs to a member of another name.
@@ -72,7 +72,11 @@ impl Series {
             if let Some(address) = profile.addresses.iter().find(|address| other.addresses.contains(address))
             {
                 let text = format!("{address} is an address of {}", other.name);
-                return Err(Stop::refused("address-taken", text, "members on one host need different ports"));
+                return Err(Stop::refused(
+                    RefusalCode::AddressTaken,
+                    text,
+                    "members on one host need different ports",
+                ));
             }
         }
         Ok(())
@@ -91,7 +95,7 @@ impl Series {
             return Ok(());
         }
         let text = format!("only {} may hold {stranded}", self.api.shared.names.name(leaving));
-        Err(Stop::refused("last-site", text, "change `never` with `sitegate config apply` first"))
+        Err(Stop::refused(RefusalCode::LastSite, text, "change `never` with `sitegate config apply` first"))
     }
 
     /// A member that has removed itself cannot carry out further steps.
@@ -103,7 +107,7 @@ impl Series {
         let text =
             format!("this removes {}, which could not finish the remaining steps", names.name(leaving));
         Err(Stop::refused(
-            "removes-itself",
+            RefusalCode::RemovesItself,
             text,
             "run the command on another member, or name one with --member",
         ))
@@ -171,11 +175,15 @@ impl Series {
                 }
                 Reply::Refused(CommandRefusal::Overruled) => {
                     let text = "another command has changed the members meanwhile";
-                    return Err(Stop::refused("overruled", text, "`sitegate history` shows which"));
+                    return Err(Stop::refused(
+                        RefusalCode::Overruled,
+                        text,
+                        "`sitegate history` shows which",
+                    ));
                 }
                 Reply::Refused(_) | Reply::Done(_) => {
                     return Err(Stop::refused(
-                        "busy",
+                        RefusalCode::Busy,
                         "too many commands are waiting",
                         "try again in a moment",
                     ));

@@ -1,11 +1,11 @@
 //! Troubles with tickets: each is said once, with the first names. Looks at single tickets only where the counts say that there is
 //! trouble.
 
+use sitegate_api::MemberStatus;
 use sitegate_host::few::few;
 use sitegate_protocol::{MemberId, Takeover, TicketName};
 
 use crate::api::state::Observed;
-use crate::api::types::MemberStatus;
 use crate::snapshot::Ticket;
 
 pub(super) fn troubles(observed: &Observed, members: &[MemberStatus]) -> Vec<String> {

@@ -2,28 +2,66 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::open_enum::open_enum;
+use crate::status::Role;
+
 /// The body of `POST /v1/members/change`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, default)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct MembersRequest {
-    /// `add`, `remove`, `replace` or `recover`.
-    pub change: String,
+    /// What to do.
+    pub change: MembersChange,
     /// The member to add, remove or replace.
     pub member: Option<String>,
-    /// For `add`: `site` or `arbitrator`.
-    pub role: Option<String>,
+    /// For `add`: the new member's role.
+    pub role: Option<Role>,
     /// For `add` and `replace`: the addresses of the new host.
+    #[serde(default)]
     pub addresses: Vec<String>,
     /// For `recover`: the members that are gone for good.
+    #[serde(default)]
     pub dead: Vec<String>,
     /// Check the change, and change nothing.
+    #[serde(default)]
     pub dry_run: bool,
     /// Why; required for `recover`.
     pub reason: Option<String>,
-    /// As in [`CommandRequest`](super::CommandRequest).
+    /// As in [`CommandRequest`](crate::CommandRequest).
     pub request: Option<u64>,
     /// How long to wait for the end; null: as long as the connection lasts.
     pub timeout_ms: Option<u64>,
+}
+
+impl MembersRequest {
+    /// A request with no other field set.
+    #[must_use]
+    pub const fn new(change: MembersChange) -> Self {
+        Self {
+            change,
+            member: None,
+            role: None,
+            addresses: Vec::new(),
+            dead: Vec::new(),
+            dry_run: false,
+            reason: None,
+            request: None,
+            timeout_ms: None,
+        }
+    }
+}
+
+open_enum! {
+    /// How to change the members.
+    MembersChange {
+        /// Add a member.
+        Add = "add",
+        /// Remove a member.
+        Remove = "remove",
+        /// Replace a member by a new host with the same name and role.
+        Replace = "replace",
+        /// Continue without a majority that is gone for good.
+        Recover = "recover",
+    }
 }
 
 /// The body of `POST /v1/config`. It has either `text` or `rollback`.
@@ -42,7 +80,7 @@ pub struct ApplyRequest {
     pub dry_run: bool,
     /// Why.
     pub reason: Option<String>,
-    /// As in [`CommandRequest`](super::CommandRequest).
+    /// As in [`CommandRequest`](crate::CommandRequest).
     pub request: Option<u64>,
     /// How long to wait for the end; null: as long as the connection lasts.
     pub timeout_ms: Option<u64>,
@@ -107,4 +145,25 @@ pub struct Verdict {
     pub problem: Option<String>,
     /// What the member would warn of.
     pub warnings: Vec<String>,
+}
+
+/// `POST /v1/reload`, if it went well.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReloadAnswer {
+    /// What has changed.
+    #[serde(flatten)]
+    pub reloaded: Reloaded,
+    /// The warning that formation.toml differs from the configuration in force.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outdated: Option<String>,
+}
+
+/// What a reload has changed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reloaded {
+    /// What has changed, a phrase each; empty if nothing.
+    pub changed: Vec<String>,
+    /// The keys that changed, with their old and new values. Older members do not say.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub changes: Vec<sitegate_host::reload::Change>,
 }

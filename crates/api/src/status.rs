@@ -1,33 +1,25 @@
-//! What the API says, as types: members by name, lengths of time in milliseconds, times of day in RFC 3339.
+//! The status of a member, of the other members and of the tickets.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-mod commands;
-mod formation;
-
-pub use commands::{CommandRequest, Progress};
-pub use formation::{
-    ApplyRequest, CheckRequest, ConfigHistory, ConfigText, ConfigVersion, MembersRequest, Outcome, Verdict,
-};
-
-pub use sitegate_journal::History;
+use crate::open_enum::open_enum;
 
 /// `GET /v1/status`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Status {
     /// Who answers.
     pub member: String,
-    /// `site` or `arbitrator`.
-    pub role: String,
+    /// The member's role.
+    pub role: Role,
     /// The formation's name.
     pub formation: String,
     /// The version of sitegate that answers.
     pub version: String,
-    /// `voting`, `unborn`, `recovering`, `settling`, `quarantined` or `retired`.
-    pub standing: String,
-    /// The same in a sentence.
+    /// Whether the member votes, or why it does not.
+    pub standing: Standing,
+    /// `standing` in a sentence.
     pub standing_detail: String,
     /// The epoch of identities: 0, and one more with each readmission or step of a change of members.
     pub epoch: u64,
@@ -52,10 +44,10 @@ pub struct Status {
     pub change_waits_for: Option<String>,
     /// Members whose formation.toml differs.
     pub config_differs: Vec<String>,
-    /// Whether the fence daemon answers: `up` or `down`; `none` on an arbitrator.
-    pub fence: String,
-    /// Why this site sends no heartbeats: `disk`, `fence` or `unheard`; null while it does.
-    pub bar: Option<String>,
+    /// Whether the fence daemon answers.
+    pub fence: FenceDaemon,
+    /// Why this site has suspended renewals; null if it has not.
+    pub bar: Option<Bar>,
     /// What needs an operator's attention, a sentence each.
     pub warnings: Vec<String>,
     /// All members, by number.
@@ -86,7 +78,7 @@ pub struct Summary {
     pub free: usize,
     /// Of those, how many should be held.
     pub unserved: usize,
-    /// For how many new tenures are held off.
+    /// How many are paused.
     pub paused: usize,
     /// For how many fencing fails here.
     pub fence_failing: usize,
@@ -104,14 +96,14 @@ pub struct Changes {
 }
 
 /// One member, as the one that answers sees it.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct MemberStatus {
     /// Its name.
     pub name: String,
     /// Its number in formation.toml.
     pub id: u8,
-    /// `site` or `arbitrator`.
-    pub role: String,
+    /// The member's role.
+    pub role: Role,
     /// Whether its votes count.
     #[serde(default)]
     pub membership: Vote,
@@ -127,8 +119,8 @@ pub struct MemberStatus {
     pub config_digest: Option<String>,
     /// Whole days until its certificate ends, negative once it has; null if not known.
     pub certificate_days_left: Option<i64>,
-    /// `online`, `keep` or `vacate`; null for an arbitrator.
-    pub standby: Option<String>,
+    /// Whether the site takes tickets; null for an arbitrator.
+    pub standby: Option<Standby>,
     /// Why connecting to it fails; null if it does not.
     pub problem: Option<String>,
     /// The version of its program; null if not known, or if it speaks only version 1 of the members' protocol.
@@ -137,19 +129,6 @@ pub struct MemberStatus {
     /// The version of the members' protocol that it speaks with the one that answers; null if not known.
     #[serde(default)]
     pub protocol_version: Option<u16>,
-}
-
-/// Whether a member's votes count.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Vote {
-    /// They do.
-    #[default]
-    Voter,
-    /// It is a learner, and votes once it has caught up.
-    Joining,
-    /// It is a learner, and is being removed.
-    Leaving,
 }
 
 /// One node of a site's cluster.
@@ -175,17 +154,17 @@ pub struct TicketStatus {
     /// Whether this member's formation.toml has it. Older members do not say.
     #[serde(default)]
     pub listed: bool,
-    /// `managed`: somebody should hold it; `revoked`: nobody; `unset`: nobody has ever said; `manual`: that is up to people.
-    pub wanted: String,
+    /// The desired state.
+    pub wanted: Wanted,
     /// The preferred site.
     pub preferred: Option<String>,
-    /// Whether new tenures are held off.
+    /// Whether acquisition is disabled.
     pub paused: bool,
-    /// Counts the changes of the wish; 0 before the first.
+    /// Counts the changes of the desired state; 0 before the first.
     pub intent_version: u64,
-    /// Who changed the wish last.
+    /// Who changed the desired state last.
     pub intent_by: String,
-    /// Why.
+    /// The reason given for that change.
     pub intent_reason: String,
     /// Who holds it; the newest tenure if several do.
     pub holder: Option<String>,
@@ -197,15 +176,15 @@ pub struct TicketStatus {
     pub holders: Vec<String>,
     /// The fencing token of the tenure that runs, or ran last; 0 before the first.
     pub token: u64,
-    /// Why it is certain that nothing runs: `never`, `receipt`, `waited` or `attested`; null while it is held.
-    pub proof: Option<String>,
+    /// Why it is certain that nothing runs; null while there is a `holder` or a `lost_holder`.
+    pub proof: Option<FreeReason>,
     /// Takeovers after a loss, since the last command.
     pub takeovers: u32,
-    /// `timed`, `confirmed`, or `manual`: nobody takes it over.
-    pub takeover: String,
-    /// E.
+    /// When another site may take the ticket over.
+    pub takeover: Takeover,
+    /// The length of the lease.
     pub expire_ms: u64,
-    /// A.
+    /// How long other sites wait after the lease has expired, so that the holder can fence.
     pub acquire_after_ms: u64,
     /// Whether the answering member knows that a majority has agreed on this holder (or on nobody).
     pub chosen: bool,
@@ -217,7 +196,7 @@ pub struct TicketStatus {
     pub local: Option<LocalStatus>,
     /// The round of votes that this member runs about it.
     pub round: Option<RoundStatus>,
-    /// What is said about it at which site.
+    /// The ticket's attributes at all sites.
     #[serde(default)]
     pub attributes: Vec<AttributeStatus>,
 }
@@ -225,11 +204,11 @@ pub struct TicketStatus {
 /// An attribute of a ticket at one site.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AttributeStatus {
-    /// Where it is so.
+    /// The site that the attribute is set at.
     pub site: String,
     /// Its name.
     pub name: String,
-    /// What it is.
+    /// The attribute's value.
     pub value: String,
     /// When it was set last, by the clock of the member that was told.
     pub set_at: String,
@@ -240,8 +219,8 @@ pub struct AttributeStatus {
 /// What a site does about a ticket.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct LocalStatus {
-    /// `idle`, `resuming`, `arming`, `held`, `stopping`, `fencing` or `stopped`; of a manual ticket also `asking`.
-    pub state: String,
+    /// The ticket's state at this site.
+    pub state: LocalState,
     /// The token of its tenure.
     pub token: Option<u64>,
     /// Whether what the ticket gates has not started yet, or is ill.
@@ -251,9 +230,9 @@ pub struct LocalStatus {
     pub remaining_ms: Option<u64>,
     /// Why this site would not take the ticket, in a sentence; null if it would.
     pub refusal: Option<String>,
-    /// The check before acquiring: `none`, `unknown`, `running`, `passed` or `failed`.
-    pub check: String,
-    /// What it said, if it failed.
+    /// The state of the `before-acquire` hook.
+    pub check: CheckState,
+    /// The hook's output, if it failed.
     #[serde(default)]
     pub check_failed: Option<String>,
     /// Whether all levels of the fence plan fail.
@@ -265,8 +244,8 @@ pub struct LocalStatus {
 /// A round of votes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RoundStatus {
-    /// What for: `acquire`, `renew`, `resume`, `release`, `settle` or `wish`.
-    pub aim: String,
+    /// What the round is for.
+    pub aim: Aim,
     /// Its number and who made it, as in `7.2`.
     pub ballot: String,
     /// Whether it asks for votes already, or for promises yet.
@@ -299,7 +278,7 @@ pub struct Explanation {
     pub reasons: Vec<String>,
     /// What happens next.
     pub next: Vec<NextStep>,
-    /// The same for programs.
+    /// The ticket's status, which the sentences are made from.
     pub status: TicketStatus,
 }
 
@@ -329,36 +308,180 @@ pub struct RetiredMember {
     pub name: String,
     /// Its number.
     pub id: u8,
-    /// `site` or `arbitrator`.
-    pub role: String,
+    /// The member's role.
+    pub role: Role,
 }
 
-/// `POST /v1/reload`, if it went well.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReloadAnswer {
-    /// What has changed.
-    #[serde(flatten)]
-    pub reloaded: Reloaded,
-    /// The warning that formation.toml differs from the configuration in force.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub outdated: Option<String>,
+open_enum! {
+    /// What a member does.
+    Role {
+        /// Votes, and may hold tickets.
+        Site = "site",
+        /// Only votes.
+        Arbitrator = "arbitrator",
+    }
 }
 
-/// What a reload has changed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Reloaded {
-    /// What has changed, a phrase each; empty if nothing.
-    pub changed: Vec<String>,
-    /// The keys that changed, with their old and new values. Older members do not say.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub changes: Vec<sitegate_host::reload::Change>,
+open_enum! {
+    /// Whether a member votes, or why it does not.
+    Standing {
+        /// The member votes.
+        Voting = "voting",
+        /// The formation is bootstrapping.
+        Unborn = "unborn",
+        /// The member's state may be stale, and it recovers state from its peers.
+        Recovering = "recovering",
+        /// The member was readmitted, and waits for earlier leases to expire.
+        Settling = "settling",
+        /// The other members know another identity for this member.
+        Quarantined = "quarantined",
+        /// The member was removed from the formation.
+        Retired = "retired",
+    }
 }
 
-/// Whatever went wrong.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Failure {
-    /// What.
-    pub error: String,
-    /// What to do about it, if there is something to say.
-    pub hint: Option<String>,
+open_enum! {
+    /// Whether a member's votes count.
+    #[derive(Default)]
+    Vote {
+        /// The votes count.
+        #[default]
+        Voter = "voter",
+        /// A learner that votes once it has caught up.
+        Joining = "joining",
+        /// A learner that is being removed.
+        Leaving = "leaving",
+    }
+}
+
+open_enum! {
+    /// Whether a site's fence daemon answers.
+    FenceDaemon {
+        /// The fence daemon answers.
+        Up = "up",
+        /// The fence daemon does not answer.
+        Down = "down",
+        /// The member is an arbitrator, and has no fence daemon.
+        None = "none",
+    }
+}
+
+open_enum! {
+    /// Why a site has suspended renewals.
+    Bar {
+        /// The disk does not commit in time.
+        Disk = "disk",
+        /// The fence daemon does not answer.
+        Fence = "fence",
+        /// The site has lost quorum.
+        Unheard = "unheard",
+    }
+}
+
+open_enum! {
+    /// Whether a site takes tickets.
+    Standby {
+        /// The site takes tickets.
+        Online = "online",
+        /// The site takes no tickets, and keeps those that it holds.
+        Keep = "keep",
+        /// The site takes no tickets, and gives up those that it holds.
+        Vacate = "vacate",
+    }
+}
+
+open_enum! {
+    /// The desired state of a ticket.
+    Wanted {
+        /// Granted: some site should hold the ticket.
+        Managed = "managed",
+        /// No site should hold the ticket.
+        Revoked = "revoked",
+        /// The ticket was never granted or revoked.
+        Unset = "unset",
+        /// Operators decide which site holds the ticket.
+        Manual = "manual",
+    }
+}
+
+open_enum! {
+    /// Why a free ticket is safe to take.
+    FreeReason {
+        /// The ticket was never held.
+        Never = "never",
+        /// The last holder has fenced it, and has a receipt.
+        Receipt = "receipt",
+        /// The last holder has had the time to fence.
+        Waited = "waited",
+        /// An operator has declared the last holder dead.
+        Attested = "attested",
+    }
+}
+
+open_enum! {
+    /// When another site may take a ticket over.
+    Takeover {
+        /// After the lease and `acquire-after`.
+        Timed = "timed",
+        /// After a receipt or an attestation.
+        Confirmed = "confirmed",
+        /// Never by itself.
+        Manual = "manual",
+    }
+}
+
+open_enum! {
+    /// A ticket's state at one site.
+    LocalState {
+        /// The site does not hold the ticket.
+        Idle = "idle",
+        /// The site asks the other sites whether they hold a manual ticket.
+        Asking = "asking",
+        /// The site held the ticket before a restart, and asks a quorum to continue.
+        Resuming = "resuming",
+        /// The site has acquired the ticket, and arms its fence daemon.
+        Arming = "arming",
+        /// The site holds the ticket.
+        Held = "held",
+        /// The stop hook runs.
+        Stopping = "stopping",
+        /// The fence plan runs.
+        Fencing = "fencing",
+        /// The ticket is fenced, and not released yet.
+        Stopped = "stopped",
+    }
+}
+
+open_enum! {
+    /// The state of a `before-acquire` hook.
+    CheckState {
+        /// The ticket has no such hook.
+        None = "none",
+        /// The hook has no current result.
+        Unknown = "unknown",
+        /// The hook runs.
+        Running = "running",
+        /// The hook has succeeded.
+        Passed = "passed",
+        /// The hook has failed.
+        Failed = "failed",
+    }
+}
+
+open_enum! {
+    /// What a round of votes is for.
+    Aim {
+        /// To take the ticket.
+        Acquire = "acquire",
+        /// To renew the lease.
+        Renew = "renew",
+        /// To continue the lease after a restart.
+        Resume = "resume",
+        /// To give the ticket up.
+        Release = "release",
+        /// To learn or complete what an earlier round decided.
+        Settle = "settle",
+        /// To change the desired state.
+        Wish = "wish",
+    }
 }

@@ -1,0 +1,256 @@
+//! What `POST /v1/commands` takes, and what it answers.
+
+use serde::{Deserialize, Serialize};
+
+use crate::formation::Outcome;
+use crate::open_enum::open_enum;
+
+/// The body of `POST /v1/commands`. Unset fields are not sent, because an older member refuses the fields that it does not know.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct CommandRequest {
+    /// What to do.
+    pub command: Command,
+    /// For `grant`, `revoke`, `move`, `pause`, `resume`; for `attest-dead` if only this ticket is meant.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ticket: Option<String>,
+    /// In place of `ticket`: names, in which `*` and `?` stand for any characters. The command is given for each.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tickets: Vec<String>,
+    /// For `grant`, `move`, `standby`, `online`, `attest-dead`; for `revoke` of a manual ticket that several sites hold; for attributes if not the site that is asked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub site: Option<String>,
+    /// For `readmit`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub member: Option<String>,
+    /// For `standby`: keep the tickets that the site holds.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keep: bool,
+    /// For `grant` of a manual ticket: whoever else holds it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
+    /// The name of an attribute.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub attribute: Option<String>,
+    /// The value of that attribute.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub value: Option<String>,
+    /// Why; must be given for `attest-dead`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// Chosen by the caller: a command with the number of an earlier one is that command. 0 or null: a new one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub request: Option<u64>,
+    /// How long to wait for the end; null: as long as the connection lasts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeout_ms: Option<u64>,
+}
+
+impl CommandRequest {
+    /// A request with no other field set.
+    #[must_use]
+    pub const fn new(command: Command) -> Self {
+        Self {
+            command,
+            ticket: None,
+            tickets: Vec::new(),
+            site: None,
+            member: None,
+            keep: false,
+            force: false,
+            attribute: None,
+            value: None,
+            reason: None,
+            request: None,
+            timeout_ms: None,
+        }
+    }
+}
+
+open_enum! {
+    /// What an operator can ask for.
+    Command {
+        /// Grant a ticket to a site, with automatic failover.
+        Grant = "grant",
+        /// Revoke a ticket and stop its resources.
+        Revoke = "revoke",
+        /// Move a ticket to another site.
+        Move = "move",
+        /// Disable the acquisition of a ticket.
+        Pause = "pause",
+        /// Enable the acquisition of a ticket.
+        Resume = "resume",
+        /// Let a site take no tickets.
+        Standby = "standby",
+        /// Let a site take tickets again.
+        Online = "online",
+        /// Declare a site dead, so that takeovers need not wait.
+        AttestDead = "attest-dead",
+        /// Take back a member that has lost its disk.
+        Readmit = "readmit",
+        /// Set an attribute of a ticket at a site.
+        SetAttribute = "set-attribute",
+        /// Delete an attribute of a ticket at a site.
+        DeleteAttribute = "delete-attribute",
+        /// Revoke a ticket that is no longer configured, and free its registers.
+        Forget = "forget",
+    }
+}
+
+/// One line of the answer to `POST /v1/commands`, `POST /v1/members/change` or `POST /v1/config`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "event", rename_all = "kebab-case")]
+pub enum Progress {
+    /// The member has taken the command.
+    Accepted {
+        /// The number of the request: a repeated number is the same command.
+        request: u64,
+    },
+    /// A quorum has stored the command: it takes effect even if nobody waits.
+    Recorded,
+    /// What it waits for; said again when that changes.
+    Waiting {
+        /// In a sentence.
+        text: String,
+    },
+    /// Of several tickets this one was refused; the others go on.
+    TicketRefused {
+        /// Which.
+        ticket: String,
+        /// Why, for programs.
+        code: RefusalCode,
+        /// In a sentence.
+        text: String,
+        /// What to do instead; may be empty.
+        hint: String,
+    },
+    /// Advice, or a finished step. Only for changes of the members or the configuration.
+    Note {
+        /// In a sentence.
+        text: String,
+    },
+    /// What the survivors of a recovery know of one ticket.
+    Ticket {
+        /// Its name.
+        ticket: String,
+        /// The last site known to have held it.
+        last_holder: Option<String>,
+        /// The token of that site; 0 if there is none.
+        token: u64,
+        /// Whether it is paused.
+        paused: bool,
+        /// The other fields in one line.
+        text: String,
+    },
+    /// What was asked for holds. The last line.
+    Done {
+        /// In a sentence.
+        text: String,
+        /// Who holds the ticket now, if it is about one.
+        holder: Option<String>,
+        /// With which token.
+        token: Option<u64>,
+        /// Only for changes of the members or the configuration.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        formation: Option<Box<Outcome>>,
+    },
+    /// It was not carried out. The last line.
+    Refused {
+        /// Why, for programs.
+        code: RefusalCode,
+        /// In a sentence.
+        text: String,
+        /// What to do instead; may be empty.
+        hint: String,
+    },
+    /// Nobody waits any more; what was recorded may still take effect. The last line.
+    Timeout {
+        /// In a sentence.
+        text: String,
+    },
+    /// An event that this release does not know.
+    #[serde(other)]
+    Unknown,
+}
+
+open_enum! {
+    /// Why a request was refused.
+    RefusalCode {
+        /// The member that was asked does not vote.
+        NotVoting = "not-voting",
+        /// Other commands or a change of members are in the way; try again.
+        Busy = "busy",
+        /// The formation has no such ticket.
+        NoSuchTicket = "no-such-ticket",
+        /// The named member is an arbitrator.
+        NotASite = "not-a-site",
+        /// Another site holds the ticket.
+        HeldElsewhere = "held-elsewhere",
+        /// No site holds the ticket.
+        NotHeld = "not-held",
+        /// The ticket is paused.
+        Paused = "paused",
+        /// The ticket is revoked.
+        Revoked = "revoked",
+        /// The site is on standby.
+        OnStandby = "on-standby",
+        /// The site declines the ticket, or cannot confirm that it has stopped.
+        Unwilling = "unwilling",
+        /// A member that must take part does not answer.
+        Unreachable = "unreachable",
+        /// A member that was declared dead still answers.
+        Heard = "heard",
+        /// The site holds nothing that could be attested.
+        NothingHeld = "nothing-held",
+        /// Another request has changed the same thing meanwhile.
+        Overruled = "overruled",
+        /// Another site has acquired the ticket.
+        WentElsewhere = "went-elsewhere",
+        /// The member to readmit is not in quarantine.
+        NotQuarantined = "not-quarantined",
+        /// The formation has, or would have, too few members.
+        TooFewMembers = "too-few-members",
+        /// The ticket's `never` excludes the site.
+        Excluded = "excluded",
+        /// A prerequisite of the ticket is not met at the site.
+        Unmet = "unmet",
+        /// The attribute is not set, or does not fit.
+        NoSuchAttribute = "no-such-attribute",
+        /// The command does not apply to a manual ticket.
+        Manual = "manual",
+        /// The command applies only to a manual ticket.
+        NotManual = "not-manual",
+        /// The member has no room for another register.
+        RegisterLimit = "register-limit",
+        /// Some of several tickets were refused, each in a line of its own.
+        SomeRefused = "some-refused",
+        /// The member that was asked was removed from the formation.
+        Retired = "retired",
+        /// A member runs a release that cannot change members or configuration.
+        UpgradeNeeded = "upgrade-needed",
+        /// The formation has no such member.
+        NoSuchMember = "no-such-member",
+        /// Another member has the name.
+        NameTaken = "name-taken",
+        /// Another member has or had the id.
+        IdTaken = "id-taken",
+        /// Another member has the address.
+        AddressTaken = "address-taken",
+        /// The member to replace already has the address.
+        SameAddress = "same-address",
+        /// The formation has no room for another member.
+        TooManyMembers = "too-many-members",
+        /// No site would be left, or none for some ticket.
+        LastSite = "last-site",
+        /// Too few voters answer for the change.
+        NoQuorum = "no-quorum",
+        /// The survivors are a majority, so no recovery is needed.
+        HasQuorum = "has-quorum",
+        /// The change would stop tickets that are held.
+        HoldsTickets = "holds-tickets",
+        /// The member that was asked would be removed before the last step.
+        RemovesItself = "removes-itself",
+        /// A member cannot run with the text.
+        CheckFailed = "check-failed",
+    }
+}

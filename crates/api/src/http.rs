@@ -1,0 +1,19 @@
+//! What all routes share: headers, the server's name, and the body of an error.
+
+use serde::{Deserialize, Serialize};
+
+/// With this header, a streamed reply has empty lines between the others, so that a client can tell a long wait from a dead connection.
+pub const KEEP_ALIVE_HEADER: &str = "sitegate-keep-alive";
+/// The user on whose behalf a local caller acts. The member records it unverified.
+pub const SUDO_HEADER: &str = "x-sitegate-sudo-user";
+/// The DNS name in every member certificate that `sitegate pki` issues. RFC 6761 reserves `.invalid`, so the name never resolves.
+pub const MEMBER_DNS_NAME: &str = "sitegate.invalid";
+
+/// The body of every error response.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ErrorBody {
+    /// What failed, and why.
+    pub error: String,
+    /// What to do about it.
+    pub hint: Option<String>,
+}

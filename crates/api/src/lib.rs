@@ -1,0 +1,33 @@
+//! The HTTP API of a sitegate member: its requests and replies as types, and a [`Client`]. `docs/api.md` is the reference.
+//!
+//! Members are identified by name, durations are milliseconds, and times are RFC 3339. Members of different releases answer, so
+//! replies may have fields that these types lack, and every enum keeps a value that it does not know as `Other`.
+
+mod client;
+mod command;
+mod formation;
+mod http;
+mod open_enum;
+mod query;
+mod site;
+mod status;
+
+pub use client::{BoxError, Call, Client, Connect, Connecting, Connection, Error, Lines};
+pub use command::{Command, CommandRequest, Progress, RefusalCode};
+pub use formation::{
+    ApplyRequest, CheckRequest, ConfigHistory, ConfigText, ConfigVersion, MembersChange, MembersRequest,
+    Outcome, ReloadAnswer, Reloaded, Verdict,
+};
+pub use http::{ErrorBody, KEEP_ALIVE_HEADER, MEMBER_DNS_NAME, SUDO_HEADER};
+pub use query::{
+    ConfigQuery, HistoryQuery, MetricsQuery, StatusQuery, TicketFilter, TicketMetricsQuery, WatchQuery,
+};
+#[cfg(feature = "fence")]
+pub use site::FenceHistory;
+pub use site::{Departure, SiteIdentity};
+pub use sitegate_journal::History;
+pub use status::{
+    Aim, AttributeStatus, Bar, Changes, CheckState, Explanation, FenceDaemon, FreeReason, LeasedStatus,
+    LocalState, LocalStatus, MemberStatus, Members, NextStep, NodeStatus, RetiredMember, Role, RoundStatus,
+    Standby, Standing, Status, Summary, Takeover, TicketStatus, Vote, Wanted,
+};
