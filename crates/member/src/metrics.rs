@@ -1,4 +1,5 @@
-//! Counters. `api/metrics.rs` exports them.
+//! Counters, which `api/metrics.rs` exports. They are plain atomics: the histogram of `prometheus-client` has a lock, with which a scrape
+//! could delay the loop.
 
 use std::ops::Index;
 use std::sync::atomic::{AtomicU64, Ordering};

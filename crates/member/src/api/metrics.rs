@@ -1,296 +1,414 @@
-//! What is counted, in the text form of Prometheus (exposition format 0.0.4).
+//! `GET /metrics`, in Prometheus's text format 0.0.4.
+//!
+//! Every scrape encodes a snapshot through a collector. A registry of live series would keep one for each ticket between scrapes, and
+//! those of forgotten tickets for ever.
 
-use std::fmt::Write as _;
+use std::fmt;
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{
+    DescriptorEncoder, EncodeGaugeValue, EncodeLabelSet, MetricEncoder, NoLabelSet, prometheus_text,
+};
+use prometheus_client::metrics::MetricType;
+use prometheus_client::registry::Registry;
 use sitegate_api::{
-    FenceDaemon, MetricsQuery, Standing, Status, Summary, TicketMetricsQuery, TicketStatus, Vote, Wanted,
+    FenceDaemon, MemberStatus, MetricsQuery, Standing, Status, Summary, TicketMetricsQuery, TicketStatus,
+    Vote, Wanted,
 };
 
 use super::asked::Asked;
 use super::error::ApiError;
 use super::selection::Selection;
 use super::state::{Api, Observed};
-use crate::metrics::{BUCKETS_US, Metrics, Times, Traffic};
+use crate::metrics::{BUCKETS_US, Counter, Metrics, Times, Traffic};
+use crate::shared::Shared;
 use crate::wire::Lane;
 
 pub(super) async fn metrics(
     State(api): State<Arc<Api>>,
-    Asked(scrape): Asked<MetricsQuery>,
+    Asked(query): Asked<MetricsQuery>,
 ) -> Result<impl IntoResponse, ApiError> {
     let observed = api.look().await?;
-    let mut page = Page::default();
-    page.status(&api.status(&observed));
-    page.certificates(&api);
-    if scrape.tickets != Some(false) {
-        page.tickets(&selected(&api, &Selection::default(), &observed));
+    let member = MemberSeries {
+        status: api.status(&observed),
+        expiries: expiries(&api),
+        shared: Arc::clone(&api.shared),
+    };
+    let mut page = with_padded_bounds(&encode(member));
+    if query.tickets != Some(false) {
+        page += &encode(selected(&api, &Selection::default(), &observed));
     }
-    page.counters(&api.shared.metrics);
-    Ok(page.response())
+    Ok(([(CONTENT_TYPE, prometheus_text::CONTENT_TYPE)], page))
 }
 
 /// Only the series of single tickets.
 pub(super) async fn tickets(
     State(api): State<Arc<Api>>,
-    Asked(question): Asked<TicketMetricsQuery>,
+    Asked(query): Asked<TicketMetricsQuery>,
 ) -> Result<impl IntoResponse, ApiError> {
-    let TicketMetricsQuery { ticket, holder } = question;
-    let selection = Selection::parse(ticket.as_deref(), holder.as_deref(), None, &api.shared.names)?;
+    let selection =
+        Selection::parse(query.ticket.as_deref(), query.holder.as_deref(), None, &api.shared.names)?;
     let observed = api.look().await?;
-    let mut page = Page::default();
-    page.tickets(&selected(&api, &selection, &observed));
-    Ok(page.response())
+    Ok(([(CONTENT_TYPE, prometheus_text::CONTENT_TYPE)], encode(selected(&api, &selection, &observed))))
 }
 
-fn selected(api: &Api, selection: &Selection, observed: &Observed) -> Vec<TicketStatus> {
+fn selected(api: &Api, selection: &Selection, observed: &Observed) -> TicketSeries {
     let tickets = selection.page(&observed.snapshot, None, None).tickets;
-    tickets.into_iter().map(|(name, ticket)| api.ticket(name, ticket, observed)).collect()
+    TicketSeries(tickets.into_iter().map(|(name, ticket)| api.ticket(name, ticket, observed)).collect())
 }
 
-/// The text so far.
-#[derive(Default)]
-struct Page(String);
+/// The Unix time at which each member's certificate expires, as far as it is known.
+fn expiries(api: &Api) -> Vec<(String, u64)> {
+    let links = api.peers.states();
+    let expiry = |id| {
+        Some(
+            api.certificate(id, links.get(&id))?
+                .not_after
+                .duration_since(UNIX_EPOCH)
+                .unwrap_or_default()
+                .as_secs(),
+        )
+    };
+    api.shared.names.all().filter_map(|(id, name)| Some((name.to_string(), expiry(id)?))).collect()
+}
 
-impl Page {
-    fn response(self) -> impl IntoResponse {
-        ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], self.0)
+fn encode(collector: impl Collector) -> String {
+    let (mut registry, mut page) = (Registry::with_prefix("sitegate"), String::new());
+    registry.register_collector(Box::new(collector));
+    prometheus_text::encode(&mut page, &registry)
+        .expect("a String takes any text, and every count fits an i64");
+    page
+}
+
+/// Writes the bounds of buckets with six decimals, as every release has. To Prometheus 2, `le="0.05"` and `le="0.050000"` are different
+/// series, and the encoder has no option for the format.
+fn with_padded_bounds(page: &str) -> String {
+    let padded = |line: &str| {
+        let (name, rest) = line.split_once("_bucket{le=\"")?;
+        let (bound, rest) = rest.split_once('"')?;
+        let bound = bound.parse::<f64>().ok().filter(|bound| bound.is_finite())?;
+        Some(format!("{name}_bucket{{le=\"{bound:.6}\"{rest}"))
+    };
+    page.split_inclusive('\n').map(|line| padded(line).unwrap_or_else(|| line.to_owned())).collect()
+}
+
+/// All series but those of single tickets.
+#[derive(Debug)]
+struct MemberSeries {
+    status: Status,
+    expiries: Vec<(String, u64)>,
+    shared: Arc<Shared>,
+}
+
+impl Collector for MemberSeries {
+    fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let mut page = Page(encoder);
+        page.member(&self.status)?;
+        page.formation(&self.status)?;
+        page.peers(&self.status)?;
+        let expiries = self.expiries.iter().map(|(name, at)| ([("peer", name.as_str())], *at));
+        page.family(
+            "certificate_expiry_timestamp_seconds",
+            "Unix time at which a member's certificate expires.",
+            expiries,
+        )?;
+        page.summary(&self.status.summary)?;
+        page.counters(&self.shared.metrics)
     }
+}
 
-    fn family(&mut self, name: &str, kind: &str, help: &str) {
-        self.line(format_args!("# HELP sitegate_{name} {help}\n# TYPE sitegate_{name} {kind}"));
+#[derive(Debug)]
+struct TicketSeries(Vec<TicketStatus>);
+
+impl Collector for TicketSeries {
+    fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        Page(encoder).tickets(&self.0)
     }
+}
 
-    fn sample(&mut self, name: &str, labels: &str, value: impl std::fmt::Display) {
-        let labels = if labels.is_empty() { String::new() } else { format!("{{{labels}}}") };
-        self.line(format_args!("sitegate_{name}{labels} {value}"));
-    }
+const NO_LABELS: [(&str, &str); 0] = [];
 
-    fn gauge(&mut self, name: &str, help: &str, value: impl std::fmt::Display) {
-        self.family(name, "gauge", help);
-        self.sample(name, "", value);
-    }
+/// Writes families of series. Their names lack the prefix `sitegate_`.
+struct Page<'e>(DescriptorEncoder<'e>);
 
-    fn counter(&mut self, name: &str, help: &str, value: u64) {
-        self.family(name, "counter", help);
-        self.sample(name, "", value);
-    }
-
-    fn line(&mut self, line: std::fmt::Arguments<'_>) {
-        writeln!(self.0, "{line}").expect("writing to a String cannot fail");
-    }
-
-    // Names of members and tickets have no character that a label would have to escape.
-
-    fn status(&mut self, status: &Status) {
-        self.family("info", "gauge", "Who this is.");
-        let info = format!(
-            "member=\"{}\",role=\"{}\",formation=\"{}\",version=\"{}\"",
-            status.member, status.role, status.formation, status.version
-        );
-        self.sample("info", &info, 1);
-        self.gauge("voting", "Whether this member votes.", u8::from(status.standing == Standing::Voting));
-        self.gauge("epoch", "The epoch of identities.", status.epoch);
-        self.gauge("incarnation", "How often this member has started.", status.incarnation);
-        self.gauge("warnings", "Things that need an operator's attention.", status.warnings.len());
-        self.gauge("barred", "Whether this site sends no heartbeats.", u8::from(status.bar.is_some()));
+impl Page<'_> {
+    fn member(&mut self, status: &Status) -> fmt::Result {
+        let labels = [
+            ("member", status.member.as_str()),
+            ("role", status.role.as_str()),
+            ("formation", status.formation.as_str()),
+            ("version", status.version.as_str()),
+        ];
+        self.family("info", "The member that answers, in the labels.", [(labels, 1_u64)])?;
+        self.gauge("voting", "Whether this member votes.", u64::from(status.standing == Standing::Voting))?;
+        self.gauge(
+            "retired",
+            "Whether this member was removed from the formation.",
+            u64::from(status.standing == Standing::Retired),
+        )?;
+        self.gauge(
+            "epoch",
+            "Grows with each readmission and each step of a change of members.",
+            status.epoch,
+        )?;
+        self.gauge("incarnation", "How often this member has started.", status.incarnation)?;
+        self.gauge("warnings", "Warnings in the status of this member.", status.warnings.len())?;
+        self.gauge("barred", "Whether this site has suspended renewals.", u64::from(status.bar.is_some()))?;
         if status.fence != FenceDaemon::None {
             self.gauge(
                 "fence_up",
                 "Whether the fence daemon answers.",
-                u8::from(status.fence == FenceDaemon::Up),
-            );
+                u64::from(status.fence == FenceDaemon::Up),
+            )?;
         }
-        self.formation(status);
-        self.members(status);
-        self.summary(&status.summary);
+        Ok(())
     }
 
-    fn formation(&mut self, status: &Status) {
-        self.gauge("voters", "Members whose votes count.", status.voters);
+    fn formation(&mut self, status: &Status) -> fmt::Result {
+        self.gauge("voters", "Members whose votes count.", status.voters)?;
         self.gauge(
             "fault_tolerance",
             "Voters that may be lost without losing the quorum, when all are up.",
             status.survives,
-        );
+        )?;
         self.gauge(
-            "retired",
-            "Whether this member was removed from the formation.",
-            u8::from(status.standing == Standing::Retired),
-        );
-        let changing = u8::from(status.change_waits_for.is_some());
-        self.gauge("membership_changing", "Whether a change of the members is under way.", changing);
+            "membership_changing",
+            "Whether a change of the members is under way.",
+            u64::from(status.change_waits_for.is_some()),
+        )?;
         self.gauge(
             "config_version",
             "Version of the configuration in force; 0 if none was applied.",
             status.config_version,
-        );
-        let outdated = u8::from(status.config_file_outdated);
+        )?;
         self.gauge(
             "config_file_outdated",
             "Whether formation.toml differs from the configuration in force.",
-            outdated,
-        );
-        self.family("member_voter", "gauge", "1 for a voter, 0 for a learner.");
-        for member in &status.members {
-            self.sample(
-                "member_voter",
-                &format!("peer=\"{}\"", member.name),
-                u8::from(member.membership == Vote::Voter),
-            );
-        }
+            u64::from(status.config_file_outdated),
+        )
     }
 
-    fn summary(&mut self, summary: &Summary) {
-        self.family("tickets_held", "gauge", "Tickets that a site holds, as far as this member knows.");
-        for (site, count) in &summary.held {
-            self.sample("tickets_held", &format!("site=\"{site}\""), count);
-        }
-        let gauges = [
-            ("tickets", "Tickets that this member knows.", summary.tickets),
-            ("tickets_armed", "Tickets that this site holds, with its fence daemon armed.", summary.armed),
-            ("tickets_unserved", "Tickets that should be held, and are not.", summary.unserved),
-            ("tickets_paused", "Tickets that are paused.", summary.paused),
-            ("tickets_fence_failing", "Tickets that fencing fails for here.", summary.fence_failing),
-        ];
-        for (name, help, value) in gauges {
-            self.gauge(name, help, value);
-        }
+    fn peers(&mut self, status: &Status) -> fmt::Result {
+        let mut family = |name, help, value: &dyn Fn(&MemberStatus) -> Option<i64>| {
+            self.family(
+                name,
+                help,
+                status.members.iter().filter_map(|peer| Some(([("peer", peer.name.as_str())], value(peer)?))),
+            )
+        };
+        family("member_voter", "1 for a voter, 0 for a learner.", &|peer| {
+            Some((peer.membership == Vote::Voter).into())
+        })?;
+        family("member_reachable", "Whether a member can be reached from here.", &|peer| {
+            Some(peer.reachable.into())
+        })?;
+        family("member_quarantined", "Whether a member is in quarantine.", &|peer| {
+            Some(peer.quarantined.into())
+        })?;
+        family("member_config_differs", "Whether a member has another formation.toml.", &|peer| {
+            Some(status.config_differs.contains(&peer.name).into())
+        })?;
+        family("certificate_days_left", "Whole days until a member's certificate expires.", &|peer| {
+            peer.certificate_days_left
+        })
     }
 
-    fn members(&mut self, status: &Status) {
-        self.family("member_reachable", "gauge", "Whether a member can be reached from here.");
-        for member in &status.members {
-            let labels = format!("peer=\"{}\"", member.name);
-            self.sample("member_reachable", &labels, u8::from(member.reachable));
-        }
-        self.family("member_quarantined", "gauge", "Whether a member is in quarantine.");
-        for member in &status.members {
-            let labels = format!("peer=\"{}\"", member.name);
-            self.sample("member_quarantined", &labels, u8::from(member.quarantined));
-        }
-        self.family("member_config_differs", "gauge", "Whether a member has another formation.toml.");
-        for member in &status.members {
-            let labels = format!("peer=\"{}\"", member.name);
-            let differs = status.config_differs.contains(&member.name);
-            self.sample("member_config_differs", &labels, u8::from(differs));
-        }
-        self.family("certificate_days_left", "gauge", "Whole days until a member's certificate expires.");
-        for member in &status.members {
-            if let Some(days) = member.certificate_days_left {
-                self.sample("certificate_days_left", &format!("peer=\"{}\"", member.name), days);
-            }
-        }
+    fn summary(&mut self, summary: &Summary) -> fmt::Result {
+        let held = summary.held.iter().map(|(site, count)| ([("site", site.as_str())], *count));
+        self.family("tickets_held", "Tickets that a site holds, as far as this member knows.", held)?;
+        self.gauge("tickets", "Tickets that this member knows.", summary.tickets)?;
+        self.gauge(
+            "tickets_armed",
+            "Tickets that this site holds, with its fence daemon armed.",
+            summary.armed,
+        )?;
+        self.gauge("tickets_unserved", "Tickets that should be held, and are not.", summary.unserved)?;
+        self.gauge("tickets_paused", "Tickets that are paused.", summary.paused)?;
+        self.gauge(
+            "tickets_fence_failing",
+            "Tickets whose fencing fails at this site.",
+            summary.fence_failing,
+        )
     }
 
-    fn certificates(&mut self, api: &Api) {
-        let name = "certificate_expiry_timestamp_seconds";
-        self.family(name, "gauge", "Unix time at which a member's certificate expires.");
-        let (names, links) = (&api.shared.names, api.peers.states());
-        for (id, _) in names.all() {
-            if let Some(validity) = api.certificate(id, links.get(&id)) {
-                let expiry = validity.not_after.duration_since(UNIX_EPOCH).unwrap_or_default();
-                self.sample(name, &format!("peer=\"{}\"", names.name(id)), expiry.as_secs());
-            }
-        }
-    }
-
-    fn tickets(&mut self, tickets: &[TicketStatus]) {
+    fn tickets(&mut self, tickets: &[TicketStatus]) -> fmt::Result {
+        let holders = tickets.iter().filter_map(|ticket| {
+            Some(([("ticket", ticket.ticket.as_str()), ("site", ticket.holder.as_deref()?)], 1_u64))
+        });
         self.family(
             "ticket_holder",
-            "gauge",
             "1 for the site that holds a ticket, as far as this member knows.",
-        );
-        for ticket in tickets {
-            if let Some(holder) = &ticket.holder {
-                self.sample("ticket_holder", &format!("ticket=\"{}\",site=\"{holder}\"", ticket.ticket), 1);
-            }
-        }
-        type Value = fn(&TicketStatus) -> Option<u64>;
-        let families: [(&str, &str, Value); 6] = [
-            ("ticket_token", "The fencing token of the tenure that runs, or ran last.", |t| Some(t.token)),
-            ("ticket_wanted", "Whether somebody should hold a ticket.", |t| {
-                Some(u64::from(t.wanted == Wanted::Managed))
-            }),
-            ("ticket_paused", "Whether new tenures are held off.", |t| Some(u64::from(t.paused))),
-            ("ticket_takeovers", "Takeovers since the last command.", |t| Some(t.takeovers.into())),
-            ("ticket_fence_failing", "Whether fencing a ticket fails here.", |t| {
-                t.local.as_ref().map(|local| u64::from(local.fence_failing))
-            }),
-            ("ticket_remaining_milliseconds", "How long the fence daemon stays armed.", |t| {
-                t.local.as_ref().and_then(|local| local.remaining_ms)
-            }),
-        ];
-        for (name, help, value) in families {
-            self.family(name, "gauge", help);
-            for ticket in tickets {
-                if let Some(value) = value(ticket) {
-                    self.sample(name, &format!("ticket=\"{}\"", ticket.ticket), value);
-                }
-            }
-        }
-        self.family(
-            "ticket_remaining_seconds",
-            "gauge",
-            "Time until the fence daemon fences a ticket that is not renewed.",
-        );
-        for ticket in tickets {
-            if let Some(ms) = ticket.local.as_ref().and_then(|local| local.remaining_ms) {
-                let labels = format!("ticket=\"{}\"", ticket.ticket);
-                self.sample("ticket_remaining_seconds", &labels, seconds(ms.saturating_mul(1000)));
-            }
-        }
+            holders,
+        )?;
+        let remaining_ms = |ticket: &TicketStatus| ticket.local.as_ref()?.remaining_ms;
+        let mut family = |name, help, value: fn(&TicketStatus) -> Option<u64>| {
+            self.family(name, help, by_ticket(tickets, value))
+        };
+        family("ticket_token", "The current or last fencing token of a ticket.", |ticket| {
+            Some(ticket.token)
+        })?;
+        family("ticket_wanted", "Whether some site should hold a ticket.", |ticket| {
+            Some((ticket.wanted == Wanted::Managed).into())
+        })?;
+        family("ticket_paused", "Whether a ticket is paused.", |ticket| Some(ticket.paused.into()))?;
+        family("ticket_takeovers", "Takeovers of a ticket since the last command.", |ticket| {
+            Some(ticket.takeovers.into())
+        })?;
+        family("ticket_fence_failing", "Whether fencing a ticket fails at this site.", |ticket| {
+            Some(ticket.local.as_ref()?.fence_failing.into())
+        })?;
+        let help = "Time until the fence daemon fences a ticket that is not renewed.";
+        family("ticket_remaining_milliseconds", help, remaining_ms)?;
+        let seconds =
+            by_ticket(tickets, |ticket| Some(Duration::from_millis(remaining_ms(ticket)?).as_secs_f64()));
+        self.family("ticket_remaining_seconds", help, seconds)
     }
 
-    fn counters(&mut self, metrics: &Metrics) {
-        type Value = fn(&Traffic) -> u64;
-        let families: [(&str, &str, Value); 6] = [
-            ("messages_sent_total", "Messages queued for other members.", |t| t.messages_sent.get()),
-            ("bytes_sent_total", "Their bytes.", |t| t.bytes_sent.get()),
-            ("messages_dropped_total", "Messages dropped from a full queue.", |t| t.dropped.get()),
-            ("messages_received_total", "Messages of other members.", |t| t.messages_received.get()),
-            ("bytes_received_total", "Their bytes.", |t| t.bytes_received.get()),
-            ("frames_refused_total", "Frames that broke the protocol.", |t| t.refused.get()),
-        ];
-        for (name, help, value) in families {
-            self.family(name, "counter", help);
-            for lane in Lane::ALL {
-                self.sample(name, &format!("lane=\"{}\"", lane.name()), value(&metrics.lanes[lane]));
-            }
-        }
-        self.histogram("commit_seconds", "How long commits took.", &metrics.commits);
-        self.counter("events_total", "Events that the protocol has handled.", metrics.events.get());
+    fn counters(&mut self, metrics: &Metrics) -> fmt::Result {
+        let mut family = |name, help, counter: fn(&Traffic) -> &Counter| {
+            let mut encoder = self.counter_encoder(name, help)?;
+            Lane::ALL.into_iter().try_for_each(|lane| {
+                count(&mut encoder.encode_family(&[("lane", lane.name())])?, counter(&metrics.lanes[lane]))
+            })
+        };
+        family("messages_sent_total", "Messages queued for other members.", |lane| &lane.messages_sent)?;
+        family("bytes_sent_total", "Bytes queued for other members.", |lane| &lane.bytes_sent)?;
+        family("messages_dropped_total", "Messages dropped from a full queue.", |lane| &lane.dropped)?;
+        family("messages_received_total", "Messages received from other members.", |lane| {
+            &lane.messages_received
+        })?;
+        family("bytes_received_total", "Bytes received from other members.", |lane| &lane.bytes_received)?;
+        family("frames_refused_total", "Frames that broke the protocol.", |lane| &lane.refused)?;
+        self.histogram("commit_seconds", "Duration of commits to the store.", &metrics.commits)?;
+        self.counter("events_total", "Events that the protocol has handled.", &metrics.events)?;
         self.counter(
             "connections_refused_total",
-            "Connections that were turned away.",
-            metrics.turned_away.get(),
-        );
-        self.counter("requests_total", "Requests to this API.", metrics.requests.get());
-        self.counter("commands_total", "Commands given here.", metrics.commands.get());
+            "Incoming connections that were rejected.",
+            &metrics.turned_away,
+        )?;
+        self.counter("requests_total", "Requests to this API.", &metrics.requests)?;
+        self.counter("commands_total", "Commands received by this member.", &metrics.commands)?;
         self.counter(
             "journal_lost_total",
-            "Entries that the journal could not take.",
-            metrics.journal_lost.get(),
-        );
+            "Journal entries dropped because the disk was too slow.",
+            &metrics.journal_lost,
+        )
     }
 
-    fn histogram(&mut self, name: &str, help: &str, times: &Times) {
-        self.family(name, "histogram", help);
-        let bucket = format!("{name}_bucket");
-        let mut count = 0;
-        for (most, in_bucket) in BUCKETS_US.iter().zip(&times.buckets) {
-            count += in_bucket.get();
-            self.sample(&bucket, &format!("le=\"{}\"", seconds(*most)), count);
-        }
-        self.sample(&bucket, "le=\"+Inf\"", times.count.get());
-        self.sample(&format!("{name}_sum"), "", seconds(times.sum_us.get()));
-        self.sample(&format!("{name}_count"), "", times.count.get());
+    /// A gauge without labels.
+    fn gauge(&mut self, name: &str, help: &str, value: impl EncodeGaugeValue) -> fmt::Result {
+        self.family(name, help, [(NO_LABELS, value)])
+    }
+
+    /// A gauge with a sample for each set of labels.
+    fn family<L: EncodeLabelSet, V: EncodeGaugeValue>(
+        &mut self,
+        name: &str,
+        help: &str,
+        samples: impl IntoIterator<Item = (L, V)>,
+    ) -> fmt::Result {
+        let mut encoder = self.0.encode_descriptor(name, help, None, MetricType::Gauge)?;
+        samples
+            .into_iter()
+            .try_for_each(|(labels, value)| encoder.encode_family(&labels)?.encode_gauge(&value))
+    }
+
+    /// A counter without labels.
+    fn counter(&mut self, name: &str, help: &str, counter: &Counter) -> fmt::Result {
+        count(&mut self.counter_encoder(name, help)?, counter)
+    }
+
+    /// `name` ends in `_total`, so that a search for a metric finds it here. The encoder appends that suffix itself.
+    fn counter_encoder<'s>(&'s mut self, name: &'s str, help: &str) -> Result<MetricEncoder<'s>, fmt::Error> {
+        self.0.encode_descriptor(name.trim_end_matches("_total"), help, None, MetricType::Counter)
+    }
+
+    fn histogram(&mut self, name: &str, help: &str, times: &Times) -> fmt::Result {
+        let seconds = |us| Duration::from_micros(us).as_secs_f64();
+        let buckets: Vec<_> =
+            BUCKETS_US.into_iter().map(seconds).zip(times.buckets.iter().map(Counter::get)).collect();
+        let mut encoder = self.0.encode_descriptor(name, help, None, MetricType::Histogram)?;
+        encoder.encode_histogram::<NoLabelSet>(seconds(times.sum_us.get()), times.count.get(), &buckets, None)
     }
 }
 
-fn seconds(us: u64) -> String {
-    format!("{}.{:06}", us / 1_000_000, us % 1_000_000)
+fn count(encoder: &mut MetricEncoder<'_>, counter: &Counter) -> fmt::Result {
+    encoder.encode_counter::<NoLabelSet, u64, u64>(&counter.get(), None)
+}
+
+/// The samples of the tickets that have a `value`.
+fn by_ticket<V>(
+    tickets: &[TicketStatus],
+    value: impl Fn(&TicketStatus) -> Option<V>,
+) -> impl Iterator<Item = ([(&'static str, &str); 1], V)> {
+    tickets.iter().filter_map(move |ticket| Some(([("ticket", ticket.ticket.as_str())], value(ticket)?)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::example::ticket_status;
+
+    #[derive(Debug)]
+    struct Counters(Metrics);
+
+    impl Collector for Counters {
+        fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
+            Page(encoder).counters(&self.0)
+        }
+    }
+
+    fn assert_has(page: &str, lines: &[&str]) {
+        for line in lines {
+            assert!(page.lines().any(|have| have == *line), "{line} is not in\n{page}");
+        }
+    }
+
+    #[test]
+    fn counters_and_buckets_keep_their_names_and_labels() {
+        let metrics = Metrics::default();
+        metrics.lanes[Lane::Bulk].received(7);
+        metrics.commits.took(Duration::from_micros(400));
+        metrics.commits.took(Duration::from_secs(2));
+        let page = with_padded_bounds(&encode(Counters(metrics)));
+        assert_has(
+            &page,
+            &[
+                "# TYPE sitegate_bytes_received_total counter",
+                "sitegate_bytes_received_total{lane=\"bulk\"} 7",
+                "sitegate_events_total 0",
+                "# TYPE sitegate_commit_seconds histogram",
+                "sitegate_commit_seconds_bucket{le=\"0.000250\"} 0",
+                "sitegate_commit_seconds_bucket{le=\"0.000500\"} 1",
+                "sitegate_commit_seconds_bucket{le=\"1.000000\"} 1",
+                "sitegate_commit_seconds_bucket{le=\"+Inf\"} 2",
+                "sitegate_commit_seconds_sum 2.0004",
+                "sitegate_commit_seconds_count 2",
+            ],
+        );
+        assert!(!page.contains("# EOF"), "that would make it OpenMetrics");
+    }
+
+    #[test]
+    fn a_ticket_has_only_the_series_that_apply() {
+        let mut held = TicketStatus { token: u64::MAX, ..ticket_status("db") };
+        held.local.as_mut().unwrap().remaining_ms = Some(2500);
+        let free = TicketStatus { holder: None, local: None, ..ticket_status("web/front") };
+        let page = encode(TicketSeries(vec![held, free]));
+        assert_has(
+            &page,
+            &[
+                "sitegate_ticket_holder{ticket=\"db\",site=\"paris\"} 1",
+                "sitegate_ticket_token{ticket=\"db\"} 18446744073709551615",
+                "sitegate_ticket_remaining_milliseconds{ticket=\"db\"} 2500",
+                "sitegate_ticket_remaining_seconds{ticket=\"db\"} 2.5",
+            ],
+        );
+        assert_eq!(page.matches("web/front").count(), 4, "{page}");
+    }
 }
