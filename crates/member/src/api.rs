@@ -20,7 +20,6 @@ mod commands;
 mod conditions;
 mod configuration;
 mod connections;
-mod departure;
 mod error;
 mod explain;
 mod history;
@@ -50,7 +49,7 @@ pub use error::ApiError;
 pub use http::serve_connection;
 pub use limits::Limits;
 pub use serve::{Server, serve_socket};
-pub use state::{Api, Observed, Reload};
+pub use state::{Api, Observed, Reload, observe};
 #[cfg(test)]
 pub(crate) use status::nothing_known;
 
@@ -79,7 +78,6 @@ impl Api {
             .route("/v1/journal", get(history::journal))
             .route("/v1/commands", post(commands::give))
             .route("/v1/reload", post(reload))
-            .route("/v1/departure", post(departure::set))
             .route("/healthz", get(status::healthz))
             .route("/metrics", get(metrics::metrics))
             .route("/metrics/tickets", get(metrics::tickets))
@@ -132,6 +130,9 @@ async fn reload(State(api): State<Arc<Api>>) -> Result<axum::Json<ReloadAnswer>,
 
 async fn nothing_there(request: Request) -> ApiError {
     let path = request.uri().path();
+    if path == "/v1/departure" {
+        return ApiError::not_found("an arbitrator has no tickets to hand over".into(), "ask a site");
+    }
     if path.starts_with("/v1/fence/") {
         return ApiError::not_found("an arbitrator fences nothing".into(), "ask a site");
     }

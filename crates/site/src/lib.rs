@@ -15,6 +15,7 @@ use sitegate_member::site::SitePort;
 mod budget;
 mod checks;
 mod convert;
+mod departure;
 pub mod deputy;
 mod desk;
 mod hooks;
@@ -34,13 +35,13 @@ pub fn attach(port: SitePort) -> Router {
     let shared = Arc::clone(&port.shared);
     let identity =
         SiteIdentity { identity: format!("{:032x}", port.identity.0), incarnation: port.incarnation.0 };
-    let reloads = reload::router(&port);
+    let routes = reload::router(&port).merge(departure::router(port.handle.clone()));
     match Runner::new(&mark(&state_dir)) {
         Ok(runner) => drop(tokio::spawn(Desk::new(port, runner).serve())),
         // Without a thread that kills, no hook may run; nor will anything be acquired.
         Err(error) => tracing::error!(%error, "cannot run hooks: this site takes no tickets"),
     }
-    routes::router(shared, identity).merge(reloads)
+    routes::router(shared, identity).merge(routes)
 }
 
 /// What marks the programs of this daemon, so that the next one finds what a crash has left.

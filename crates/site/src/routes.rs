@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use sitegate_fence_client::status::{Deadlines, HistoryEntry, Status};
 use sitegate_fence_client::wire::Name;
 use sitegate_fence_client::{Client, ClientError};
+use sitegate_member::api::types::HistoryQuery;
 use sitegate_member::api::{ApiError, Asked, Who};
 use sitegate_member::config::Committed;
 use sitegate_member::init::SiteIdentity;
@@ -159,13 +160,7 @@ async fn deadlines(
     way.ask(&who, async move |client| client.deadlines().await).await.map(Json)
 }
 
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Question {
-    ticket: Option<String>,
-    limit: Option<usize>,
-}
-
+// BRIDGE: replace with `sitegate_api::FenceHistory` once this package depends on sitegate-api with the feature `fence`.
 /// `GET /v1/fence/history`.
 #[derive(Debug, Serialize)]
 struct History {
@@ -176,7 +171,7 @@ struct History {
 async fn history(
     State(way): State<Way>,
     Extension(who): Extension<Who>,
-    Asked(question): Asked<Question>,
+    Asked(question): Asked<HistoryQuery>,
 ) -> Result<Json<History>, ApiError> {
     let resource = question.ticket.map(|name| Name::new(&name)).transpose();
     let resource = resource.map_err(|error| ApiError::bad_request(error.to_string(), ""))?;

@@ -66,14 +66,7 @@ impl Observed {
 impl Api {
     /// How it all stands. The loop is not asked: it publishes that as it goes.
     pub(super) async fn look(&self) -> Result<Observed, ApiError> {
-        match timeout(LOOK_WITHIN, self.handle.look()).await {
-            Ok(Ok(snapshot)) => Ok(Observed { snapshot, now: now() }),
-            Ok(Err(gone)) => Err(ApiError::unavailable(gone.to_string(), "ask again in a moment")),
-            Err(_elapsed) => Err(ApiError::unavailable(
-                format!("the first commit has been running for more than {LOOK_WITHIN:?}"),
-                "check the disk under state-dir",
-            )),
-        }
+        observe(&self.handle).await
     }
 
     /// The members. Until their first change they are those of formation.toml, and have no identities here.
@@ -99,5 +92,20 @@ impl Api {
 
     pub(super) fn next_command(&self) -> CommandId {
         CommandId(self.commands.fetch_add(1, Ordering::Relaxed))
+    }
+}
+
+/// The state that the loop behind `handle` has last published.
+///
+/// # Errors
+/// Status 503: the loop has ended, or its first commit hangs.
+pub async fn observe(handle: &Handle) -> Result<Observed, ApiError> {
+    match timeout(LOOK_WITHIN, handle.look()).await {
+        Ok(Ok(snapshot)) => Ok(Observed { snapshot, now: now() }),
+        Ok(Err(gone)) => Err(ApiError::unavailable(gone.to_string(), "ask again in a moment")),
+        Err(_elapsed) => Err(ApiError::unavailable(
+            format!("the first commit has been running for more than {LOOK_WITHIN:?}"),
+            "check the disk under state-dir",
+        )),
     }
 }
