@@ -3,8 +3,6 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
-mod changes;
-
 fn sitegate(arguments: &[&str]) -> Output {
     in_home(Path::new("/nonexistent"), arguments)
 }
@@ -126,7 +124,7 @@ fn completions_are_for_the_shell_that_was_named() {
 
 #[test]
 fn the_configuration_of_the_install_guide_is_good() {
-    let guide = include_str!("../docs/install.md");
+    let guide = include_str!("../../docs/install.md");
     let blocks: Vec<&str> =
         guide.split("```toml\n").skip(1).map(|block| block.split("```").next().unwrap()).collect();
     let directory = tempfile::tempdir().unwrap();
@@ -141,7 +139,7 @@ fn the_configuration_of_the_install_guide_is_good() {
     assert_eq!((&checked["me"], &checked["tickets"][0]["name"]), (&"paris".into(), &"db".into()));
 }
 
-const MEMBERS: &str = include_str!("../crates/member/tests/acme.toml");
+const MEMBERS: &str = include_str!("../../crates/member/tests/acme.toml");
 
 #[test]
 fn the_exit_code_does_not_depend_on_a_reader() {

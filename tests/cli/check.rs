@@ -9,7 +9,7 @@ use sitegate_check::{Checked, check, check_host};
 use tempfile::TempDir;
 
 const FORMATION: &str = concat!(
-    include_str!("../crates/member/tests/acme.toml"),
+    include_str!("../../crates/member/tests/acme.toml"),
     r#"
 [ticket.db]
 acquire-after = "45s"
@@ -61,7 +61,7 @@ fn shows_the_numbers() {
     assert!(checked.is_good(), "{checked}");
     let shown = checked.to_string();
     let digest = &checked.digest[..12];
-    assert_eq!(shown.replace(digest, "DIGEST"), include_str!("check/good.txt"));
+    assert_eq!(shown.replace(digest, "DIGEST"), include_str!("check.txt"));
     let json = serde_json::to_value(&checked).unwrap();
     assert_eq!(json["tickets"][0]["fencing"]["plan_ms"], 14_500);
     assert_eq!(json["tickets"][0]["fencing"]["acquire_after_min_ms"], 14_700);

@@ -183,8 +183,12 @@ impl Formation {
         serde_json::from_str(&self.ok(host, "status --json")).unwrap()
     }
 
+    pub(super) fn socket(&self, host: &str) -> PathBuf {
+        self.path(&format!("{host}/run/sitegate.sock"))
+    }
+
     pub(super) fn metrics(&self, host: &str) -> String {
-        let mut stream = UnixStream::connect(self.path(&format!("{host}/run/sitegate.sock"))).unwrap();
+        let mut stream = UnixStream::connect(self.socket(host)).unwrap();
         stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
         io::read_to_string(stream).unwrap()
     }

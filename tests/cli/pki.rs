@@ -10,7 +10,7 @@ use sitegate_member::config::TlsFiles;
 use sitegate_member::tls::{Credentials, Principal};
 use tempfile::TempDir;
 
-const FORMATION: &str = include_str!("../crates/member/tests/acme.toml");
+const FORMATION: &str = include_str!("../../crates/member/tests/acme.toml");
 
 #[derive(Parser)]
 struct Cli {

@@ -1,18 +1,11 @@
 //! `sitegated` with real fence daemons and hooks, as an ordinary user on loopback.
 
-#[path = "site/compatibility.rs"]
 mod compatibility;
-#[path = "site/deputy.rs"]
 mod deputy;
-#[path = "site/ground.rs"]
 mod ground;
-#[path = "site/member_list.rs"]
 mod member_list;
-#[path = "site/modes.rs"]
 mod modes;
-#[path = "site/output.rs"]
 mod output;
-#[path = "site/reload.rs"]
 mod reload;
 
 use std::fs;

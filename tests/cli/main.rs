@@ -1,0 +1,9 @@
+//! The program `sitegate`, as its users run it. `-- --skip slow::` leaves out the tests that take more than two seconds.
+
+mod boothd;
+mod check;
+mod pki;
+mod run;
+mod slow;
+mod usage;
+mod verify;

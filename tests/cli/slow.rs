@@ -1,0 +1,7 @@
+//! Tests with a formation of real daemons on loopback.
+
+mod api;
+mod config;
+mod formation;
+mod members;
+mod recover;

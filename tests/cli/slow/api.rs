@@ -1,0 +1,88 @@
+//! The client of `sitegate-api` against real members.
+
+use std::fs;
+use std::sync::Arc;
+
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{ClientConfig, RootCertStore};
+use sitegate_api::{
+    CheckRequest, Client, Command, CommandRequest, Error, HistoryQuery, MetricsQuery, Progress, Role,
+    Standing, StatusQuery, TicketMetricsQuery, Wanted, WatchQuery,
+};
+
+use super::formation::Formation;
+
+/// A client of paris with nothing but rustls and a viewer's certificate bundle.
+fn viewer(formation: &Formation) -> Client {
+    formation.ok("", "pki issue --viewer grafana");
+    let file = |name: &str| fs::read(formation.path(&format!("pki/viewer-grafana/{name}"))).unwrap();
+    let certificate = |name| CertificateDer::from_pem_slice(&file(name)).unwrap();
+    let mut roots = RootCertStore::empty();
+    roots.add(certificate("ca.pem")).unwrap();
+    let key = PrivateKeyDer::from_pem_slice(&file("grafana.key")).unwrap();
+    let config = ClientConfig::builder()
+        .with_root_certificates(roots)
+        .with_client_auth_cert(vec![certificate("grafana.pem")], key);
+    let text = formation.ok("paris", "config show");
+    Client::tls(text.split('"').find(|part| part.starts_with("127.")).unwrap(), Arc::new(config.unwrap()))
+}
+
+#[tokio::test]
+async fn a_viewer_watches_over_tls_what_an_operator_does_on_the_socket() {
+    let formation = Formation::start();
+    let (viewer, operator) = (viewer(&formation), Client::unix(formation.socket("paris")));
+    let status = viewer.status(&StatusQuery::default()).await.unwrap();
+    assert_eq!(
+        (status.role, status.standing, &status.tickets[0].wanted),
+        (Role::Site, Standing::Voting, &Wanted::Managed)
+    );
+    let mut watch = viewer.watch(&WatchQuery::default()).await.unwrap();
+    assert!(watch.next().await.unwrap().unwrap().whole);
+
+    let pause = CommandRequest { ticket: Some("db".into()), ..CommandRequest::new(Command::Pause) };
+    assert!(matches!(viewer.command(&pause).await, Err(Error::Refused { status, .. }) if status == 403));
+    let (mut progress, mut last) = (operator.command(&pause).await.unwrap(), None);
+    while let Some(event) = progress.next().await.unwrap() {
+        last = Some(event);
+    }
+    assert!(matches!(last, Some(Progress::Done { .. })), "{last:?}");
+    let paused = async { while !watch.next().await.unwrap().unwrap().tickets[0].paused {} };
+    tokio::time::timeout(std::time::Duration::from_secs(30), paused).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_site_answers_every_route_that_reads_and_an_arbitrator_lacks_those_of_a_site() {
+    let formation = Formation::start();
+    let [site, arbitrator] = ["paris", "tiebreak"].map(|host| Client::unix(formation.socket(host)));
+    site.health().await.unwrap();
+    assert_eq!(site.members().await.unwrap().members.len(), 3);
+    assert_eq!(site.explain("db").await.unwrap().status.holder.as_deref(), Some("paris"));
+    let one = HistoryQuery { ticket: Some("db".into()), limit: Some(1) };
+    assert_eq!(site.history(&one).await.unwrap().entries.len(), 1);
+    assert!(site.journal().await.unwrap().next().await.unwrap().is_some());
+    let text = site.config(None).await.unwrap().text;
+    assert_eq!(site.check_config(&CheckRequest { text }).await.unwrap().problem, None);
+    assert_eq!(site.config_history().await.unwrap().version, 0);
+    assert!(site.reload().await.unwrap().reloaded.changes.is_empty());
+    assert!(
+        !site
+            .metrics(&MetricsQuery { tickets: Some(false) })
+            .await
+            .unwrap()
+            .contains("sitegate_ticket_token")
+    );
+    assert!(
+        site.ticket_metrics(&TicketMetricsQuery::default()).await.unwrap().contains("sitegate_ticket_token{")
+    );
+    assert_eq!(site.fence_status().await.unwrap().resources.len(), 2);
+    assert_eq!(site.fence_history(&one).await.unwrap().entries.len(), 1);
+    site.fence_deadlines().await.unwrap();
+    site.fence_allowances().await.unwrap();
+    assert!(site.site_identity().await.unwrap().incarnation > 0);
+    assert!(!site.site_committed("none").await.unwrap().is_null());
+    assert!(!site.set_departing(false).await.unwrap().departing);
+
+    assert!(arbitrator.fence_status().await.unwrap_err().is_not_found());
+    assert!(arbitrator.set_departing(true).await.unwrap_err().is_not_found());
+}
