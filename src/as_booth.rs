@@ -11,15 +11,15 @@ use crate::terminal::failure::Failure;
 
 mod args;
 mod code;
+mod commands;
 mod daemon;
 mod hints;
 mod instance;
 mod keygen;
 mod length;
+mod log;
 mod places;
-mod say;
 mod show;
-mod wish;
 
 use args::{Booth, Boothd, Command, DaemonRole, Geostore};
 
@@ -51,7 +51,7 @@ impl Program {
             .map_err(|error| Failure::machine("start", &error))
             .and_then(|runtime| runtime.block_on(self.carry_out(arguments)));
         let code = result.unwrap_or_else(|failure| {
-            say::error(&failure);
+            log::error(&failure);
             code::FAILED
         });
         code.into()
@@ -96,8 +96,8 @@ async fn run_booth(mut arguments: Vec<OsString>) -> Result<u8, Failure> {
         Ok(Booth { command: Command::List(args) }) => show::list(&args).await,
         Ok(Booth { command: Command::Peers(args) }) => show::peers(&args).await,
         Ok(Booth { command: Command::Status(args) }) => show::status(&args).await,
-        Ok(Booth { command: Command::Grant(args) }) => wish::grant(&args).await,
-        Ok(Booth { command: Command::Revoke(args) }) => wish::revoke(&args).await,
+        Ok(Booth { command: Command::Grant(args) }) => commands::grant(&args).await,
+        Ok(Booth { command: Command::Revoke(args) }) => commands::revoke(&args).await,
         Ok(Booth { command: Command::Version }) => show::version(),
         Err(code) => Ok(code),
     }

@@ -34,7 +34,7 @@ mod text;
 mod verify;
 
 use args::{
-    AttestArgs, Cli, Command, MemberCommand, ReadmitArgs, SiteArgs, TicketArgs, TicketCommand, WishCommand,
+    AttestArgs, Cli, Command, ControlCommand, MemberCommand, ReadmitArgs, SiteArgs, TicketArgs, TicketCommand,
 };
 use booth::{ExportCommand, ImportCommand};
 use command::{HowArgs, WaitArgs, give};
@@ -74,11 +74,11 @@ async fn carry_out(command: &Command) -> Result<(), Failure> {
         Command::Explain(args) => look::explain(args).await,
         Command::History(args) => look::history(args).await,
         Command::Ticket(TicketCommand::Forget(args)) => {
-            let (wish, wait) = about_ticket(Kind::Forget, args, None);
-            give(wish, wait).await
+            let (request, wait) = about_ticket(Kind::Forget, args, None);
+            give(request, wait).await
         }
         Command::Member(MemberCommand::List(args)) => look::members(args).await,
-        Command::Member(MemberCommand::Readmit(args)) => give(readmit_wish(args), &args.how.wait).await,
+        Command::Member(MemberCommand::Readmit(args)) => give(readmit_request(args), &args.how.wait).await,
         Command::Member(MemberCommand::Add(args)) => member::add(args).await,
         Command::Member(MemberCommand::Remove(args)) => member::remove(args).await,
         Command::Member(MemberCommand::Replace(args)) => member::replace(args).await,
@@ -106,28 +106,28 @@ async fn carry_out(command: &Command) -> Result<(), Failure> {
             clap_complete::generate(*shell, &mut Cli::command(), "sitegate", &mut script);
             output::print(&String::from_utf8_lossy(&script))
         }
-        Command::Wish(wish) => give_wish(wish).await,
+        Command::Control(command) => control(command).await,
     }
 }
 
-async fn give_wish(command: &WishCommand) -> Result<(), Failure> {
-    let (wish, wait) = match command {
-        WishCommand::Grant(args) => {
-            let (wish, wait) = about_ticket(Kind::Grant, &args.ticket, Some(&args.site));
-            (CommandRequest { force: args.force, ..wish }, wait)
+async fn control(command: &ControlCommand) -> Result<(), Failure> {
+    let (request, wait) = match command {
+        ControlCommand::Grant(args) => {
+            let (request, wait) = about_ticket(Kind::Grant, &args.ticket, Some(&args.site));
+            (CommandRequest { force: args.force, ..request }, wait)
         }
-        WishCommand::Move(args) => about_ticket(Kind::Move, &args.ticket, Some(&args.to)),
-        WishCommand::Revoke(args) => about_ticket(Kind::Revoke, &args.ticket, args.site.as_ref()),
-        WishCommand::Pause(args) => about_ticket(Kind::Pause, args, None),
-        WishCommand::Resume(args) => about_ticket(Kind::Resume, args, None),
-        WishCommand::Standby(args) => about_site(Kind::Standby, &args.site, args.keep),
-        WishCommand::Online(args) => about_site(Kind::Online, args, false),
-        WishCommand::AttestDead(args) => (attest_wish(args)?, &args.wait),
+        ControlCommand::Move(args) => about_ticket(Kind::Move, &args.ticket, Some(&args.to)),
+        ControlCommand::Revoke(args) => about_ticket(Kind::Revoke, &args.ticket, args.site.as_ref()),
+        ControlCommand::Pause(args) => about_ticket(Kind::Pause, args, None),
+        ControlCommand::Resume(args) => about_ticket(Kind::Resume, args, None),
+        ControlCommand::Standby(args) => about_site(Kind::Standby, &args.site, args.keep),
+        ControlCommand::Online(args) => about_site(Kind::Online, args, false),
+        ControlCommand::AttestDead(args) => (attest_request(args)?, &args.wait),
     };
-    give(wish, wait).await?;
+    give(request, wait).await?;
     let until_started = match command {
-        WishCommand::Grant(args) if args.commit.wait_commit => Some(&args.ticket.tickets),
-        WishCommand::Move(args) if args.commit.wait_commit => Some(&args.ticket.tickets),
+        ControlCommand::Grant(args) if args.commit.wait_commit => Some(&args.ticket.tickets),
+        ControlCommand::Move(args) if args.commit.wait_commit => Some(&args.ticket.tickets),
         _ => None,
     };
     match until_started {
@@ -146,23 +146,23 @@ fn about_ticket<'a>(
         several => (None, several.to_vec()),
     };
     let site = site.map(ToString::to_string);
-    (CommandRequest { ticket, tickets, site, ..wish(command, &args.how) }, &args.how.wait)
+    (CommandRequest { ticket, tickets, site, ..request(command, &args.how) }, &args.how.wait)
 }
 
 fn about_site(command: Kind, args: &SiteArgs, keep: bool) -> (CommandRequest, &WaitArgs) {
     let site = Some(args.site.to_string());
-    (CommandRequest { site, keep, ..wish(command, &args.how) }, &args.how.wait)
+    (CommandRequest { site, keep, ..request(command, &args.how) }, &args.how.wait)
 }
 
-fn readmit_wish(args: &ReadmitArgs) -> CommandRequest {
-    CommandRequest { member: Some(args.name.to_string()), ..wish(Kind::Readmit, &args.how) }
+fn readmit_request(args: &ReadmitArgs) -> CommandRequest {
+    CommandRequest { member: Some(args.name.to_string()), ..request(Kind::Readmit, &args.how) }
 }
 
-fn wish(command: Kind, how: &HowArgs) -> CommandRequest {
+fn request(command: Kind, how: &HowArgs) -> CommandRequest {
     CommandRequest { reason: how.reason.clone(), ..CommandRequest::new(command) }
 }
 
-fn attest_wish(args: &AttestArgs) -> Result<CommandRequest, Failure> {
+fn attest_request(args: &AttestArgs) -> Result<CommandRequest, Failure> {
     let ticket = args.ticket.as_ref().map(ToString::to_string);
     attest::confirm(args.site.as_str(), ticket.as_deref(), args.yes_i_have_seen_it_dead)?;
     Ok(CommandRequest {

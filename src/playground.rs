@@ -1,7 +1,7 @@
 //! `sitegate playground`: a whole formation on this machine, to try things and to judge it.
 //!
-//! A [`Ground`](ground) is a directory with all configuration, a [`Daemon`](daemon) a process with its supervisor, a
-//! [`Stage`](stage) both together with an [`Observer`](observer) of the shared file. [`scenario`] plays on it, [`live`] shows it,
+//! A [`RootDirectory`](root) is a directory with all configuration, a [`Daemon`](daemon) a process with its supervisor, a
+//! [`Harness`](harness) both together with an [`Observer`](observer) of the shared file. [`scenario`] plays on it, [`live`] shows it,
 //! [`figures`] measures it.
 
 use clap::Args;
@@ -9,15 +9,15 @@ use clap::ValueEnum;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 
 mod daemon;
+mod directory;
 mod figures;
-mod ground;
+mod harness;
 mod interrupt;
 mod live;
 mod observer;
 mod processes;
 mod report;
 mod scenario;
-mod stage;
 mod timeline;
 mod writer;
 mod writers;

@@ -8,7 +8,7 @@ use std::str::FromStr;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use sitegate_host::diagnostic::{Period, Source};
+use sitegate_host::diagnostic::{Period, Rejected, Source};
 use sitegate_member::config::{Formation, formation_file};
 
 use crate::terminal::exit::Exit;
@@ -55,15 +55,18 @@ pub(crate) struct SimulateArgs {
 struct Loss(u64);
 
 impl FromStr for Loss {
-    type Err = String;
+    type Err = Rejected;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, Rejected> {
         let percent = text.trim().trim_end_matches('%').trim();
-        let number: f64 = percent
-            .parse()
-            .map_err(|_| format!("\"{text}\" is not a percentage: write \"1%\" or \"0.5%\""))?;
+        let number: f64 = percent.parse().map_err(|_| {
+            Rejected::new(format!("\"{text}\" is not a percentage"), "write \"1%\" or \"0.5%\"")
+        })?;
         if !(0.0..=99.0).contains(&number) {
-            return Err(format!("\"{text}\" is not between 0% and 99%"));
+            return Err(Rejected::new(
+                format!("\"{text}\" is out of range"),
+                "write a value between 0% and 99%",
+            ));
         }
         #[expect(
             clippy::cast_possible_truncation,

@@ -18,9 +18,9 @@ pub(super) enum Command {
     /// List all tickets, and who holds them
     List(ShowArgs),
     /// Give a ticket to a site, and wait until it has it
-    Grant(WishArgs),
+    Grant(ChangeArgs),
     /// Take a ticket away, and wait until nobody has it
-    Revoke(WishArgs),
+    Revoke(ChangeArgs),
     /// List the other members, and when they were last heard
     Peers(ShowArgs),
     /// Say whether the daemon runs here
@@ -107,7 +107,7 @@ pub(super) struct DaemonArgs {
 
 /// `booth grant` and `booth revoke`.
 #[derive(Debug, Args)]
-pub(super) struct WishArgs {
+pub(super) struct ChangeArgs {
     #[command(flatten)]
     pub(super) common: CommonArgs,
     /// The site, by address or name; `other` is the other one of two [default: this one]

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use super::args::DaemonArgs;
 use super::instance::Instance;
 use super::length::{PATH_MAX, check_length};
-use super::{code, say};
+use super::{code, log};
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 
@@ -41,7 +41,7 @@ pub(super) async fn run(args: &DaemonArgs, arguments: &[OsString]) -> Result<u8,
         return Ok(code::OK);
     }
     if lock.holder().is_some() {
-        say::info("boothd runs already");
+        log::info("boothd runs already");
         return Ok(code::OK);
     }
     begin(&own, &lock, arguments)?;
@@ -66,7 +66,7 @@ fn begin(own: &Own, lock: &Lock, arguments: &[OsString]) -> Result<(), Failure> 
         }
         if began.elapsed() > START_WITHIN {
             if lock.holder() == Some(pid) {
-                say::info("boothd runs, and its member does not answer yet: the log says why");
+                log::info("boothd runs, and its member does not answer yet: the log says why");
                 break;
             }
             return Err(Failure::new(Exit::Failed, "boothd does not start").hint("with -S it says why"));

@@ -10,7 +10,7 @@ use sitegate_member::config::{Local, MEMBER_FILE};
 use super::args::{ShowArgs, StatusArgs};
 use super::instance::Instance;
 use super::places::Places;
-use super::{code, daemon, hints, say};
+use super::{code, daemon, hints, log};
 use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
 use crate::terminal::exit::Exit;
@@ -85,7 +85,7 @@ fn line(ticket: &TicketStatus, status: &Status, places: &Places) -> String {
     };
     // It is lost, and nobody has taken it over yet.
     let Some(lease) = lease.filter(|lease| *lease > 0) else { return nobody };
-    let expires = say::at(i64::try_from(lease).unwrap_or(i64::MAX));
+    let expires = log::at(i64::try_from(lease).unwrap_or(i64::MAX));
     let pending = if pending { format!(" (commit pending until {expires})") } else { String::new() };
     format!("ticket: {name}, leader: {leader}, expires: {expires}{pending}\n")
 }
@@ -110,7 +110,7 @@ pub(super) async fn peers(args: &ShowArgs) -> Result<u8, Failure> {
     let others = status.members.iter().filter(|member| member.name != status.member);
     let line = |member: &sitegate_api::MemberStatus| {
         let heard = member.heard_ago_ms.and_then(|ago| i64::try_from(ago).ok());
-        let heard = heard.map_or_else(|| "never".to_owned(), |ago| say::at(-ago));
+        let heard = heard.map_or_else(|| "never".to_owned(), |ago| log::at(-ago));
         format!("{} {}, last recv: {heard}\n", places.role(&member.name), places.address(&member.name))
     };
     print(&others.map(line).collect::<String>())?;

@@ -60,9 +60,9 @@ pub(crate) enum Command {
     /// Show what happened lately, and why
     #[command(after_long_help = text::HISTORY)]
     History(HistoryArgs),
-    /// The commands that wish something.
+    /// The commands that change the desired state.
     #[command(flatten)]
-    Wish(WishCommand),
+    Control(ControlCommand),
     /// Forget a ticket that no configuration has any more
     #[command(subcommand)]
     Ticket(TicketCommand),
@@ -128,9 +128,9 @@ pub(crate) enum Command {
     PlaygroundWriter(WriterCommand),
 }
 
-/// The commands that wish something of the formation, and wait for it.
+/// The commands that change the desired state, and wait until it holds.
 #[derive(Debug, Subcommand)]
-pub(crate) enum WishCommand {
+pub(crate) enum ControlCommand {
     /// Let a site hold a free ticket, or another site if it is lost
     #[command(long_about = text::GRANT_ABOUT, after_long_help = text::GRANT)]
     Grant(GrantArgs),

@@ -1,4 +1,4 @@
-//! `sitegate attr`: what is said about a ticket at each site.
+//! `sitegate attr`: a ticket's attributes at each site.
 
 use clap::{Args, Subcommand};
 use sitegate_api::{AttributeStatus, Command, CommandRequest, Role, Status, StatusQuery, TicketStatus};
@@ -117,17 +117,17 @@ pub(crate) struct ListArgs {
 pub(crate) async fn run(command: &AttrCommand) -> Result<(), Failure> {
     match command {
         AttrCommand::Set(SetArgs { which, value, how }) => {
-            give(wish(Command::SetAttribute, which, Some(value), how), &how.wait).await
+            give(request(Command::SetAttribute, which, Some(value), how), &how.wait).await
         }
         AttrCommand::Delete(DeleteArgs { which, how }) => {
-            give(wish(Command::DeleteAttribute, which, None, how), &how.wait).await
+            give(request(Command::DeleteAttribute, which, None, how), &how.wait).await
         }
         AttrCommand::Get(args) => get(args).await,
         AttrCommand::List(args) => list(args).await,
     }
 }
 
-fn wish(command: Command, which: &WhichArgs, value: Option<&String>, how: &HowArgs) -> CommandRequest {
+fn request(command: Command, which: &WhichArgs, value: Option<&String>, how: &HowArgs) -> CommandRequest {
     CommandRequest {
         ticket: Some(which.ticket.to_string()),
         site: which.site.as_ref().map(ToString::to_string),
@@ -150,9 +150,9 @@ async fn get(args: &GetArgs) -> Result<(), Failure> {
             );
         }
     };
-    let mut said = found.attributes.into_iter();
-    match said.find(|said| said.site == site && said.name == name.as_str()) {
-        Some(said) => print(&format!("{}\n", said.value)),
+    let mut attributes = found.attributes.into_iter();
+    match attributes.find(|attribute| attribute.site == site && attribute.name == name.as_str()) {
+        Some(attribute) => print(&format!("{}\n", attribute.value)),
         None => Err(Failure::new(Exit::Refused, format!("`{name}` of {ticket} is not set at {site}"))
             .hint(format!("`sitegate attr list {ticket}` shows what is set"))),
     }
@@ -160,17 +160,18 @@ async fn get(args: &GetArgs) -> Result<(), Failure> {
 
 async fn list(args: &ListArgs) -> Result<(), Failure> {
     let (_, found) = ask(&args.place, &args.ticket).await?;
-    let wanted = |said: &AttributeStatus| args.site.as_ref().is_none_or(|site| site.as_str() == said.site);
-    let said: Vec<AttributeStatus> = found.attributes.into_iter().filter(wanted).collect();
+    let wanted =
+        |attribute: &AttributeStatus| args.site.as_ref().is_none_or(|site| site.as_str() == attribute.site);
+    let attributes: Vec<AttributeStatus> = found.attributes.into_iter().filter(wanted).collect();
     if args.json {
-        return print_json(&said);
+        return print_json(&attributes);
     }
-    if said.is_empty() {
+    if attributes.is_empty() {
         errln!("nothing is said about {}", args.ticket);
         return Ok(());
     }
     let mut table = Table::new(&["SITE", "ATTRIBUTE", "VALUE", "SET"]);
-    for AttributeStatus { site, name, value, age_ms, .. } in said {
+    for AttributeStatus { site, name, value, age_ms, .. } in attributes {
         table.row([site, name, value, format!("{} ago", length(age_ms))]);
     }
     print(&table.to_string())

@@ -1,4 +1,4 @@
-//! Commands that wish something of the formation: given once, and waited for until they hold.
+//! Requests that change the formation: sent under one number however often the connection drops, and followed until they hold.
 
 use std::ops::ControlFlow;
 use std::time::Duration;
@@ -48,7 +48,7 @@ pub(crate) struct WaitArgs {
     pub(crate) place: PlaceArgs,
 }
 
-/// What every wish takes, but for one that must have a reason.
+/// Options of every change whose reason is optional.
 #[derive(Debug, Args)]
 pub(crate) struct HowArgs {
     /// Why, for the history
@@ -74,25 +74,25 @@ impl WaitArgs {
 ///
 /// # Errors
 /// It was refused, nobody answers, or it does not hold in time.
-pub(crate) async fn give(wish: CommandRequest, args: &WaitArgs) -> Result<(), Failure> {
-    args.print(&obtain(wish, args).await?)
+pub(crate) async fn give(request: CommandRequest, args: &WaitArgs) -> Result<(), Failure> {
+    args.print(&obtain(request, args).await?)
 }
 
 /// Gives a command, waits as `args` say, and tells what holds in a sentence.
 ///
 /// # Errors
 /// As [`give`].
-pub(crate) async fn obtain(wish: CommandRequest, args: &WaitArgs) -> Result<String, Failure> {
+pub(crate) async fn obtain(request: CommandRequest, args: &WaitArgs) -> Result<String, Failure> {
     let needs_ticket = matches!(
-        wish.command,
+        request.command,
         Command::Grant | Command::Revoke | Command::Move | Command::Pause | Command::Resume
     );
-    let mut wish = if needs_ticket { with_ticket(wish, &args.place).await? } else { wish };
-    if wish.command == Command::Revoke && wish.site.is_some() {
+    let mut request = if needs_ticket { with_ticket(request, &args.place).await? } else { request };
+    if request.command == Command::Revoke && request.site.is_some() {
         // Members ignore `site` when they revoke a single leased `ticket`. With `tickets`, they refuse a misplaced `--site`.
-        wish.tickets.extend(wish.ticket.take());
+        request.tickets.extend(request.ticket.take());
     }
-    Change::Command(wish).obtain(args).await
+    Change::Command(request).obtain(args).await
 }
 
 /// A request whose answer is a stream of [`Progress`]. Its number and timeout are set when it is given.
@@ -121,7 +121,7 @@ impl Change {
         | Self::Config(ApplyRequest { request, timeout_ms, .. })) = &mut self;
         *request = Some(random()?);
         *timeout_ms = Some(u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX));
-        let mut giving = Giving {
+        let mut running = Running {
             change: self,
             json: args.json,
             no_wait: args.no_wait,
@@ -134,10 +134,10 @@ impl Change {
             holds: String::new(),
         };
         let outcome = tokio::select! {
-            outcome = giving.run(&client) => Some(outcome),
+            outcome = running.run(&client) => Some(outcome),
             _ = tokio::signal::ctrl_c() => None,
         };
-        outcome.unwrap_or_else(|| Err(giving.interrupted())).map(|()| giving.holds)
+        outcome.unwrap_or_else(|| Err(running.interrupted())).map(|()| running.holds)
     }
 
     async fn send(&self, client: &Client) -> Result<Lines<Progress>, sitegate_api::Error> {
@@ -182,14 +182,14 @@ pub(crate) fn too_old(failure: impl Into<Failure>) -> Failure {
 }
 
 /// The same about the only ticket there is, if it names none.
-async fn with_ticket(wish: CommandRequest, place: &PlaceArgs) -> Result<CommandRequest, Failure> {
-    if wish.ticket.is_some() || !wish.tickets.is_empty() {
-        return Ok(wish);
+async fn with_ticket(request: CommandRequest, place: &PlaceArgs) -> Result<CommandRequest, Failure> {
+    if request.ticket.is_some() || !request.tickets.is_empty() {
+        return Ok(request);
     }
     let status = client_of(place.resolve()?).status(&StatusQuery::first(2)).await?;
     match &status.tickets[..] {
-        [only] => Ok(CommandRequest { ticket: Some(only.ticket.clone()), ..wish }),
-        _ => Err(Failure::new(Exit::Usage, format!("say which ticket to {}", wish.command))
+        [only] => Ok(CommandRequest { ticket: Some(only.ticket.clone()), ..request }),
+        _ => Err(Failure::new(Exit::Usage, format!("say which ticket to {}", request.command))
             .hint("`sitegate status` lists them")),
     }
 }
@@ -203,7 +203,7 @@ fn random() -> Result<u64, Failure> {
 }
 
 /// A command under way.
-struct Giving {
+struct Running {
     /// The same for every attempt: its number makes them one command.
     change: Change,
     json: bool,
@@ -221,7 +221,7 @@ struct Giving {
     holds: String,
 }
 
-impl Giving {
+impl Running {
     async fn run(&mut self, client: &Client) -> Result<(), Failure> {
         loop {
             let failure = match self.attempt(client).await {

@@ -1,13 +1,14 @@
 //! Names of tickets in which `*` and `?` may stand for any characters.
 
+use sitegate_host::diagnostic::Rejected;
 use sitegate_member::config::parse_ticket;
 
 /// Checks one.
 ///
 /// # Errors
 /// It could be no ticket's.
-pub(super) fn parse_pattern(text: &str) -> Result<String, String> {
-    parse_ticket(&text.replace(['*', '?'], "x")).map_err(|error| error.to_string())?;
+pub(super) fn parse_pattern(text: &str) -> Result<String, Rejected> {
+    parse_ticket(&text.replace(['*', '?'], "x"))?;
     Ok(text.to_owned())
 }
 

@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use super::ground::{Ground, MEMBERS, SITES};
+use super::directory::{MEMBERS, RootDirectory, SITES};
 use super::processes::{MARK, mark_of, send};
 use super::timeline::Timeline;
 use crate::terminal::exit::Exit;
@@ -76,17 +76,17 @@ struct CommandLine {
 }
 
 /// The five daemons of the playground: the fence daemons first, since the sites' daemons ask for them.
-pub(super) fn daemons_of(ground: &Ground, timeline: &Timeline) -> Result<Vec<Daemon>, Failure> {
+pub(super) fn daemons_of(root: &RootDirectory, timeline: &Timeline) -> Result<Vec<Daemon>, Failure> {
     let fenced = SITES.iter().map(|site| (*site, Program::Fenced));
     let members = MEMBERS.iter().map(|member| {
         (*member, if SITES.contains(member) { Program::Sitegated } else { Program::Arbitrator })
     });
-    fenced.chain(members).map(|(member, program)| Daemon::new(ground, member, program, timeline)).collect()
+    fenced.chain(members).map(|(member, program)| Daemon::new(root, member, program, timeline)).collect()
 }
 
 /// The program of that name, beside this one.
-fn binary(ground: &Ground, program: Program) -> Result<PathBuf, Failure> {
-    let binary = ground.program().with_file_name(program.name());
+fn binary(root: &RootDirectory, program: Program) -> Result<PathBuf, Failure> {
+    let binary = root.program().with_file_name(program.name());
     if binary.is_file() {
         return Ok(binary);
     }
@@ -97,16 +97,16 @@ fn binary(ground: &Ground, program: Program) -> Result<PathBuf, Failure> {
 
 impl Daemon {
     fn new(
-        ground: &Ground,
+        root: &RootDirectory,
         member: &'static str,
         program: Program,
         timeline: &Timeline,
     ) -> Result<Self, Failure> {
-        let directory = ground.of(member);
+        let directory = root.of(member);
         let command = CommandLine {
-            binary: binary(ground, program)?,
+            binary: binary(root, program)?,
             configuration: program.configuration(&directory),
-            mark: mark_of(ground.path(), member),
+            mark: mark_of(root.path(), member),
             log: directory.join(format!("{}.log", program.name())),
             pid_file: directory.join(format!("{}.pid", program.name())),
         };

@@ -5,20 +5,20 @@
 
 use serde::Serialize;
 
-use super::ground::Hooks;
-use super::stage::{Played, Stage, Unmet};
+use super::directory::Hooks;
+use super::harness::{Harness, ScenarioError, ScenarioResult};
 use super::timeline::Timeline;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{print, print_json_line};
 
-mod ask;
+mod commands;
 mod distribution;
 mod idle;
 mod loss;
 mod proc;
+mod requests;
 mod start;
-mod wishes;
 
 use distribution::Figure;
 
@@ -40,30 +40,30 @@ struct Figures {
 /// What is measured together, in a formation of its own.
 #[derive(Clone, Copy, Debug)]
 enum Part {
-    Wishes,
+    Commands,
     Loss,
     Start,
     Idle,
 }
 
 impl Part {
-    const ALL: [Self; 4] = [Self::Wishes, Self::Loss, Self::Start, Self::Idle];
+    const ALL: [Self; 4] = [Self::Commands, Self::Loss, Self::Start, Self::Idle];
 
     const fn title(self) -> &'static str {
         match self {
-            Self::Wishes => "memory, grants, moves and revokes",
+            Self::Commands => "memory, grants, moves and revokes",
             Self::Loss => "failovers",
             Self::Start => "starts",
             Self::Idle => "idle tickets",
         }
     }
 
-    async fn measure(self, stage: &mut Stage, runs: u16) -> Result<Vec<Figure>, Unmet> {
+    async fn measure(self, harness: &mut Harness, runs: u16) -> Result<Vec<Figure>, ScenarioError> {
         match self {
-            Self::Wishes => wishes::measure(stage, runs).await,
-            Self::Loss => loss::measure(stage, runs.div_ceil(3)).await,
-            Self::Start => start::measure(stage, runs.div_ceil(3)).await,
-            Self::Idle => idle::measure(stage).await,
+            Self::Commands => commands::measure(harness, runs).await,
+            Self::Loss => loss::measure(harness, runs.div_ceil(3)).await,
+            Self::Start => start::measure(harness, runs.div_ceil(3)).await,
+            Self::Idle => idle::measure(harness).await,
         }
     }
 }
@@ -87,13 +87,13 @@ pub(super) async fn run(runs: u16, json: bool, keep: bool, timeline: Timeline) -
 }
 
 async fn perform(part: Part, runs: u16, keep: bool, timeline: Timeline) -> Result<Vec<Figure>, Failure> {
-    let mut stage = Stage::set(Hooks::Plain, timeline)?;
-    let measured = part.measure(&mut stage, runs).await;
-    let report = stage.judge(part.title(), played(&measured));
-    let cleared = stage.clear().await;
+    let mut harness = Harness::new(Hooks::Plain, timeline)?;
+    let measured = part.measure(&mut harness, runs).await;
+    let report = harness.judge(part.title(), played(&measured));
+    let cleared = harness.clear().await;
     if keep || !report.ok {
-        let directory = stage.ground.keep();
-        stage.timeline.say(&format!("  kept: {}\n", directory.display()));
+        let directory = harness.root.keep();
+        harness.timeline.say(&format!("  kept: {}\n", directory.display()));
     }
     cleared.map_err(|error| Failure::machine("end what was started", &error))?;
     match (measured, report.why) {
@@ -104,7 +104,7 @@ async fn perform(part: Part, runs: u16, keep: bool, timeline: Timeline) -> Resul
     }
 }
 
-fn played(measured: &Result<Vec<Figure>, Unmet>) -> Played {
+fn played(measured: &Result<Vec<Figure>, ScenarioError>) -> ScenarioResult {
     measured.as_ref().map(|_| ()).map_err(Clone::clone)
 }
 

@@ -8,10 +8,10 @@ use sitegate_host::clock::boot_ns;
 use sitegate_host::process::{self, Stat};
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::ground::{Ground, Hooks, MEMBERS, SITES};
+use super::directory::{Hooks, MEMBERS, RootDirectory, SITES};
+use super::harness::{Harness, ScenarioError};
 use super::interrupt::interrupted;
 use super::processes::{arguments, of_member};
-use super::stage::{Stage, Unmet};
 use super::timeline::{Timeline, To};
 use super::writers::Writer;
 use crate::terminal::exit::Exit;
@@ -29,35 +29,35 @@ const WRITES_NOW_NS: u64 = 200_000_000;
 /// It could not be started, or something could not be ended.
 pub(super) async fn run(keep: bool) -> Result<(), Failure> {
     let timeline = Timeline::new(To::Data);
-    let mut stage = Stage::set(Hooks::Plain, timeline.clone())?;
+    let mut harness = Harness::new(Hooks::Plain, timeline.clone())?;
     let shown = tokio::select! {
-        shown = show(&mut stage) => shown,
-        result = interrupted() => result.map_err(Unmet::from),
+        shown = show(&mut harness) => shown,
+        result = interrupted() => result.map_err(ScenarioError::from),
     };
     timeline.say("\n");
-    let ended = stage.clear().await.map_err(|error| Failure::machine("end what was started", &error))?;
+    let ended = harness.clear().await.map_err(|error| Failure::machine("end what was started", &error))?;
     if keep || shown.is_err() {
-        timeline.say(&format!("{ended} processes ended; kept: {}\n", stage.ground.keep().display()));
+        timeline.say(&format!("{ended} processes ended; kept: {}\n", harness.root.keep().display()));
     } else {
-        timeline.say(&format!("{ended} processes ended; {} removed\n", stage.ground.path().display()));
+        timeline.say(&format!("{ended} processes ended; {} removed\n", harness.root.path().display()));
     }
-    shown.map_err(|unmet| Failure::new(Exit::Refused, unmet.0))
+    shown.map_err(|error| Failure::new(Exit::Refused, error.0))
 }
 
-async fn show(stage: &mut Stage) -> Result<(), Unmet> {
-    let timeline = stage.timeline.clone();
+async fn show(harness: &mut Harness) -> Result<(), ScenarioError> {
+    let timeline = harness.timeline.clone();
     timeline
-        .say(&format!("Two sites and an arbitrator are starting in {}.\n\n", stage.ground.path().display()));
-    stage.begin().await?;
-    stage.grant("paris").await?;
-    timeline.say(&commands(&stage.ground));
-    if io::stdout().is_terminal() { redraw(stage).await } else { tell_changes(stage).await }
+        .say(&format!("Two sites and an arbitrator are starting in {}.\n\n", harness.root.path().display()));
+    harness.begin().await?;
+    harness.grant("paris").await?;
+    timeline.say(&commands(&harness.root));
+    if io::stdout().is_terminal() { redraw(harness).await } else { tell_changes(harness).await }
 }
 
 /// What to try, for a second terminal.
-fn commands(ground: &Ground) -> String {
-    let [program, directory] = [ground.program(), ground.path()].map(|path| path.display().to_string());
-    let bin = ground.program().parent().unwrap_or(ground.path()).display().to_string();
+fn commands(root: &RootDirectory) -> String {
+    let [program, directory] = [root.program(), root.path()].map(|path| path.display().to_string());
+    let bin = root.program().parent().unwrap_or(root.path()).display().to_string();
     format!(
         "\nIn a second terminal:\n\n\
          \x20 export SITEGATE_SOCKET={directory}/lyon/member.sock\n\
@@ -76,39 +76,39 @@ fn commands(ground: &Ground) -> String {
          \x20 tail -f {directory}/writes\n\
          \x20 sitegate status --member {address} --cert {directory}/pki/operator-you/you.pem\n\n\
          Ctrl-C here ends it all.\n\n",
-        address = ground.address("tiebreak"),
+        address = root.address("tiebreak"),
     )
 }
 
-async fn redraw(stage: &Stage) -> Result<(), Unmet> {
+async fn redraw(harness: &Harness) -> Result<(), ScenarioError> {
     let mut every = interval(EVERY);
     every.set_missed_tick_behavior(MissedTickBehavior::Skip);
     loop {
         every.tick().await;
-        let mut lines: Vec<String> = MEMBERS.iter().map(|member| member_line(stage, member)).collect();
-        lines.push(ticket_line(stage).await);
-        stage.timeline.show_block(&lines);
+        let mut lines: Vec<String> = MEMBERS.iter().map(|member| member_line(harness, member)).collect();
+        lines.push(ticket_line(harness).await);
+        harness.timeline.show_block(&lines);
     }
 }
 
-async fn tell_changes(stage: &Stage) -> Result<(), Unmet> {
+async fn tell_changes(harness: &Harness) -> Result<(), ScenarioError> {
     let mut every = interval(EVERY);
     let mut last = String::new();
     loop {
         every.tick().await;
-        let now = match stage.writers().first() {
+        let now = match harness.writers().first() {
             Some(writer) => format!("the writer of {} runs", writer.site),
             None => "no writer runs".to_owned(),
         };
         if now != last {
-            stage.timeline.note(&now);
+            harness.timeline.note(&now);
             last = now;
         }
     }
 }
 
-fn member_line(stage: &Stage, member: &str) -> String {
-    let processes = of_member(stage.ground.path(), member);
+fn member_line(harness: &Harness, member: &str) -> String {
+    let processes = of_member(harness.root.path(), member);
     let daemon = |name: &str| {
         let found = processes.iter().find(|process| is_main(process.pid, name));
         match found {
@@ -121,7 +121,7 @@ fn member_line(stage: &Stage, member: &str) -> String {
         return format!("{member:10}{}", daemon("sitegate-arbitrator"));
     }
     let daemons = format!("{:24}{:32}", daemon("sitegated"), daemon("sitegate-fenced"));
-    format!("{member:10}{daemons}{}", writer_text(stage, member))
+    format!("{member:10}{daemons}{}", writer_text(harness, member))
 }
 
 /// Whether this is the daemon itself: sitegate-fenced runs a keeper beside each program.
@@ -135,9 +135,9 @@ fn is_stopped(pid: i32) -> bool {
     process::stat(pid).is_some_and(|stat: Stat| matches!(stat.state, b'T' | b't'))
 }
 
-fn writer_text(stage: &Stage, site: &str) -> String {
-    let writers: Vec<Writer> = stage.writers().into_iter().filter(|writer| writer.site == site).collect();
-    let last = stage.last_write(site);
+fn writer_text(harness: &Harness, site: &str) -> String {
+    let writers: Vec<Writer> = harness.writers().into_iter().filter(|writer| writer.site == site).collect();
+    let last = harness.last_write(site);
     match (&writers[..], last) {
         ([], _) => "nothing runs".to_owned(),
         ([writer, ..], Some(write)) if boot_ns().saturating_sub(write.boot_ns) < WRITES_NOW_NS => {
@@ -148,10 +148,10 @@ fn writer_text(stage: &Stage, site: &str) -> String {
 }
 
 /// The ticket as the first member that answers sees it; the holder first, which knows most.
-async fn ticket_line(stage: &Stage) -> String {
+async fn ticket_line(harness: &Harness) -> String {
     let mut answer = None;
     for member in MEMBERS {
-        let Ok(status) = stage.status(member).await else { continue };
+        let Ok(status) = harness.status(member).await else { continue };
         let Some(ticket) = status.tickets.into_iter().next() else { continue };
         let holds = ticket.holder.as_deref() == Some(member);
         if answer.is_none() || holds {

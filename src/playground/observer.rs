@@ -44,15 +44,15 @@ pub(super) struct Seen {
 
 impl Observer {
     /// Begins to watch.
-    pub(super) fn start(ground: &Path, timeline: Timeline) -> io::Result<Self> {
-        let writes = Writes::of(ground.join(WRITES_FILE));
+    pub(super) fn start(root: &Path, timeline: Timeline) -> io::Result<Self> {
+        let writes = Writes::of(root.join(WRITES_FILE));
         let seen =
             Arc::new(Mutex::new(Seen { writes, beside: Vec::new(), blind: None, tenures: 0, silent: false }));
         let stop = Arc::new(AtomicBool::new(false));
-        let (shared, stopped, ground) = (Arc::clone(&seen), Arc::clone(&stop), ground.to_owned());
+        let (shared, stopped, root) = (Arc::clone(&seen), Arc::clone(&stop), root.to_owned());
         let thread = std::thread::Builder::new().name("observer".to_owned()).spawn(move || {
             while !stopped.load(Ordering::Relaxed) {
-                lock(&shared).look(&ground, &timeline);
+                lock(&shared).look(&root, &timeline);
                 std::thread::sleep(LOOK_AGAIN);
             }
         })?;
@@ -80,7 +80,7 @@ fn lock(seen: &Mutex<Seen>) -> MutexGuard<'_, Seen> {
 }
 
 impl Seen {
-    fn look(&mut self, ground: &Path, timeline: &Timeline) {
+    fn look(&mut self, root: &Path, timeline: &Timeline) {
         match self.writes.read_on() {
             Ok(0) => return self.look_for_an_end(timeline),
             Ok(_) => self.silent = false,
@@ -94,8 +94,8 @@ impl Seen {
         self.tenures = tenures.len();
         let Some(newest) = new.last() else { return };
         // At once, while what should be gone could still be there.
-        let beside = writers(ground).into_iter().map(|writer| (writer, "writes"));
-        let beside = beside.chain(start_hooks(ground).into_iter().map(|hook| (hook, "starts")));
+        let beside = writers(root).into_iter().map(|writer| (writer, "writes"));
+        let beside = beside.chain(start_hooks(root).into_iter().map(|hook| (hook, "starts")));
         for (other, does) in beside {
             if other.site != newest.site {
                 self.beside.push(format!(

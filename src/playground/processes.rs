@@ -14,8 +14,8 @@ use sitegate_host::process::{self, Process, Stat};
 pub(super) const MARK: &str = "TMPDIR";
 
 /// The value of [`MARK`] for what belongs to `member`.
-pub(super) fn mark_of(ground: &Path, member: &str) -> std::path::PathBuf {
-    ground.join(member).join("tmp")
+pub(super) fn mark_of(root: &Path, member: &str) -> std::path::PathBuf {
+    root.join(member).join("tmp")
 }
 
 /// The command line of a process; empty if it has ended.
@@ -27,9 +27,9 @@ pub(super) fn arguments(pid: i32) -> Vec<Vec<u8>> {
 
 /// Everything that belongs to a member: what bears its mark, daemons that somebody else started with its configuration,
 /// and all that descends from these. Never this process.
-pub(super) fn of_member(ground: &Path, member: &str) -> Vec<Process> {
-    let mark = mark_of(ground, member);
-    let configuration = ground.join(member);
+pub(super) fn of_member(root: &Path, member: &str) -> Vec<Process> {
+    let mark = mark_of(root, member);
+    let configuration = root.join(member);
     let all = process::all().unwrap_or_default();
     let mut children: HashMap<i32, Vec<&Stat>> = HashMap::new();
     for stat in &all {
@@ -114,20 +114,20 @@ mod tests {
 
     #[test]
     fn sees_what_bears_the_mark_and_kills_it() {
-        let ground = tempfile::tempdir().unwrap();
+        let root = tempfile::tempdir().unwrap();
         let mut child = std::process::Command::new("sleep")
             .arg("60")
-            .env(MARK, mark_of(ground.path(), "paris"))
+            .env(MARK, mark_of(root.path(), "paris"))
             .spawn()
             .unwrap();
         // A process that has only just come to its exec shows no environment yet.
         let until = std::time::Instant::now() + std::time::Duration::from_secs(10);
-        while of_member(ground.path(), "paris").is_empty() {
+        while of_member(root.path(), "paris").is_empty() {
             assert!(std::time::Instant::now() < until, "it is not seen");
             std::thread::yield_now();
         }
-        assert!(of_member(ground.path(), "lyon").is_empty());
-        assert_eq!(kill_all(|| of_member(ground.path(), "paris")).unwrap(), 1);
+        assert!(of_member(root.path(), "lyon").is_empty());
+        assert_eq!(kill_all(|| of_member(root.path(), "paris")).unwrap(), 1);
         assert!(!child.wait().unwrap().success());
     }
 }

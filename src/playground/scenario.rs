@@ -2,17 +2,17 @@
 
 use clap::ValueEnum;
 
-use super::ground::Hooks;
+use super::directory::Hooks;
+use super::harness::{Harness, ScenarioResult};
 use super::report::Report;
-use super::stage::{Played, Stage};
 use super::timeline::Timeline;
 use crate::terminal::failure::Failure;
 
+mod commands;
 mod disk;
 mod fencing;
 mod loss;
 mod restart;
-mod wishes;
 
 /// One scenario. `docs/cli.md` says what each is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -61,22 +61,22 @@ impl Scenario {
         }
     }
 
-    async fn play(self, stage: &mut Stage) -> Played {
+    async fn play(self, harness: &mut Harness) -> ScenarioResult {
         match self {
-            Self::Grant => wishes::grant(stage).await,
-            Self::Revoke => wishes::revoke(stage).await,
-            Self::Move => wishes::move_away(stage).await,
-            Self::AsBooth => wishes::as_booth(stage).await,
-            Self::DaemonKilled => loss::daemon_killed(stage).await,
-            Self::DaemonFrozen => loss::daemon_frozen(stage).await,
-            Self::SiteKilled => loss::site_killed(stage).await,
-            Self::Returns => loss::returns(stage).await,
-            Self::ArbitratorDown => loss::arbitrator_down(stage).await,
-            Self::FenceFails => fencing::fence_fails(stage).await,
-            Self::StartHangs => fencing::start_hangs(stage).await,
-            Self::FullRestart => restart::full(stage).await,
-            Self::RollingRestart => restart::rolling(stage).await,
-            Self::WipedDisk => disk::wiped(stage).await,
+            Self::Grant => commands::grant(harness).await,
+            Self::Revoke => commands::revoke(harness).await,
+            Self::Move => commands::move_away(harness).await,
+            Self::AsBooth => commands::as_booth(harness).await,
+            Self::DaemonKilled => loss::daemon_killed(harness).await,
+            Self::DaemonFrozen => loss::daemon_frozen(harness).await,
+            Self::SiteKilled => loss::site_killed(harness).await,
+            Self::Returns => loss::returns(harness).await,
+            Self::ArbitratorDown => loss::arbitrator_down(harness).await,
+            Self::FenceFails => fencing::fence_fails(harness).await,
+            Self::StartHangs => fencing::start_hangs(harness).await,
+            Self::FullRestart => restart::full(harness).await,
+            Self::RollingRestart => restart::rolling(harness).await,
+            Self::WipedDisk => disk::wiped(harness).await,
         }
     }
 }
@@ -86,17 +86,17 @@ impl Scenario {
 /// # Errors
 /// It could not be played: a file could not be written, a program is missing.
 pub(super) async fn perform(scenario: Scenario, keep: bool, timeline: Timeline) -> Result<Report, Failure> {
-    let mut stage = Stage::set(scenario.hooks(), timeline)?;
-    let played = match stage.begin().await {
-        Ok(()) => scenario.play(&mut stage).await,
-        unmet => unmet,
+    let mut harness = Harness::new(scenario.hooks(), timeline)?;
+    let played = match harness.begin().await {
+        Ok(()) => scenario.play(&mut harness).await,
+        error => error,
     };
-    let mut report = stage.judge(&scenario.name(), played);
-    let cleared = stage.clear().await;
-    report.add_journals(&stage.ground.journals());
+    let mut report = harness.judge(&scenario.name(), played);
+    let cleared = harness.clear().await;
+    report.add_journals(&harness.root.journals());
     if keep || !report.ok {
-        let directory = stage.ground.keep();
-        stage.timeline.say(&format!("  kept: {}\n", directory.display()));
+        let directory = harness.root.keep();
+        harness.timeline.say(&format!("  kept: {}\n", directory.display()));
     }
     cleared.map_err(|error| Failure::machine("end what was started", &error))?;
     Ok(report)

@@ -22,23 +22,23 @@ pub(super) struct Writer {
     pub(super) token: Option<u64>,
 }
 
-/// The processes that write to `ground`'s file.
-pub(super) fn writers(ground: &Path) -> Vec<Writer> {
-    with_step(ground, RUN)
+/// The processes that write to the shared file under `root`.
+pub(super) fn writers(root: &Path) -> Vec<Writer> {
+    with_step(root, RUN)
 }
 
 /// The start hooks that run.
-pub(super) fn start_hooks(ground: &Path) -> Vec<Writer> {
-    with_step(ground, START)
+pub(super) fn start_hooks(root: &Path) -> Vec<Writer> {
+    with_step(root, START)
 }
 
-fn with_step(ground: &Path, step: &str) -> Vec<Writer> {
+fn with_step(root: &Path, step: &str) -> Vec<Writer> {
     let all = process::all().unwrap_or_default();
     let living = all.into_iter().filter(Stat::alive);
-    living.filter_map(|stat| as_writer(stat.process, &arguments(stat.process.pid), ground, step)).collect()
+    living.filter_map(|stat| as_writer(stat.process, &arguments(stat.process.pid), root, step)).collect()
 }
 
-fn as_writer(process: Process, arguments: &[Vec<u8>], ground: &Path, step: &str) -> Option<Writer> {
+fn as_writer(process: Process, arguments: &[Vec<u8>], root: &Path, step: &str) -> Option<Writer> {
     let [_, subcommand, is, options @ ..] = arguments else { return None };
     if subcommand != SUBCOMMAND.as_bytes() || is != step.as_bytes() {
         return None;
@@ -46,7 +46,7 @@ fn as_writer(process: Process, arguments: &[Vec<u8>], ground: &Path, step: &str)
     let option = |name: &str| {
         options.chunks_exact(2).find(|pair| pair[0] == name.as_bytes()).map(|pair| pair[1].clone())
     };
-    if option("--dir")? != ground.as_os_str().as_bytes() {
+    if option("--dir")? != root.as_os_str().as_bytes() {
         return None;
     }
     let site = String::from_utf8(option("--site")?).ok()?;

@@ -15,7 +15,6 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 mod apply;
-mod asked;
 mod commands;
 mod conditions;
 mod configuration;
@@ -28,7 +27,8 @@ mod limits;
 mod majority;
 mod members;
 mod metrics;
-mod places;
+mod permits;
+mod query;
 mod refusal;
 mod selection;
 mod series;
@@ -43,11 +43,11 @@ mod warnings;
 mod watch;
 mod who;
 
-pub use asked::Asked;
 pub use connections::{Connections, TooMany};
 pub use error::ApiError;
 pub use http::serve_connection;
 pub use limits::Limits;
+pub use query::ApiQuery;
 pub use serve::{Server, serve_socket};
 pub use state::{Api, Observed, Reload, observe};
 #[cfg(test)]

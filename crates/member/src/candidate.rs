@@ -1,26 +1,50 @@
 //! Whether this host could run with a text that somebody wants to commit.
 
 use sitegate_host::diagnostic::{ConfigError, Source};
-use tokio::task::spawn_blocking;
+use tokio::task::{JoinError, spawn_blocking};
 
 use crate::config::{Configuration, FORMATION_FILE, Formation, Local, MEMBER_FILE, Strictness};
 use crate::settings::late_plans;
 use crate::shared::{HostFiles, Shared};
+
+/// Why this host cannot run with a text. Every message begins with `error: `, like a diagnostic.
+#[derive(Debug, thiserror::Error)]
+pub enum CandidateError {
+    /// The text is invalid, or does not fit this host's files.
+    #[error(transparent)]
+    Invalid(#[from] ConfigError),
+    /// The text names another formation.
+    #[error("error: the text is for formation `{found}`, not `{expected}`")]
+    OtherFormation {
+        /// The name in the text.
+        found: String,
+        /// The name of the running formation.
+        expected: String,
+    },
+    /// A fence plan in force takes longer than the text's `acquire-after` allows; with the warning that the status would show.
+    #[error("error: {0}")]
+    PlanTooLong(String),
+    /// The check has panicked, or the daemon is stopping.
+    #[error("error: the check did not finish: {0}")]
+    Aborted(#[from] JoinError),
+}
 
 /// Checks `text` as a reload would check it as formation.toml, and against the fence plans in force. Returns warnings.
 ///
 /// The members are taken as written. A text that does not list this host only has to be valid.
 ///
 /// # Errors
-/// The cause, with a hint.
-pub async fn check(shared: &Shared, text: String) -> Result<Vec<String>, String> {
+/// Why this host cannot run with the text.
+pub async fn check(shared: &Shared, text: String) -> Result<Vec<String>, CandidateError> {
     let (running, site, files) = (shared.configuration.get(), shared.site(), shared.files.get().cloned());
     let checking = spawn_blocking(move || {
-        let formation = Formation::parse_candidate(&Source::new(FORMATION_FILE, text));
-        let formation = formation.map_err(|error| error.to_string())?;
+        let formation = Formation::parse_candidate(&Source::new(FORMATION_FILE, text))?;
         let name = &running.formation.name;
         if formation.name != *name {
-            return Err(format!("error: the text is for formation `{}`, not `{name}`", formation.name));
+            return Err(CandidateError::OtherFormation {
+                found: formation.name.to_string(),
+                expected: name.to_string(),
+            });
         }
         let Some(files) = files.filter(|_| formation.member(&running.local.name).is_some()) else {
             return Ok(Vec::new());
@@ -28,10 +52,10 @@ pub async fn check(shared: &Shared, text: String) -> Result<Vec<String>, String>
         let late =
             site.runnable.as_ref().and_then(|plans| late_plans(&formation, plans).into_values().next());
         // The error goes to callers, and commands in this host's files may contain passwords.
-        let warnings = check_files(&files, formation).map_err(|error| error.without_text().to_string())?;
-        late.map_or(Ok(warnings), |late| Err(format!("error: {late}")))
+        let warnings = check_files(&files, formation).map_err(ConfigError::without_text)?;
+        late.map_or(Ok(warnings), |late| Err(CandidateError::PlanTooLong(late)))
     });
-    checking.await.map_err(|error| error.to_string())?
+    checking.await?
 }
 
 fn check_files(files: &HostFiles, formation: Formation) -> Result<Vec<String>, ConfigError> {

@@ -14,7 +14,7 @@ use super::hooks::{Run, complaint};
 
 /// What a check found, if that matters.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Ill {
+pub(super) struct Unhealthy {
     pub(super) ticket: TicketName,
     pub(super) token: Token,
     /// What the last failure said.
@@ -33,7 +33,7 @@ impl Checking {
         every: Duration,
         failures: NonZeroU32,
         runner: Runner,
-        ill: mpsc::Sender<Ill>,
+        unhealthy: mpsc::Sender<Unhealthy>,
     ) -> Self {
         let task = tokio::spawn(async move {
             // The resources have only just come up: they get a full period.
@@ -52,8 +52,8 @@ impl Checking {
                 let why = complaint(&outcome);
                 warn!(ticket = %run.ticket, in_a_row, of = failures, why, "the health check failed");
                 if in_a_row == failures.get() {
-                    // The end of the desk is the end of this process.
-                    let _ = ill.send(Ill { ticket: run.ticket.clone(), token, why }).await;
+                    // The end of the driver is the end of this process.
+                    let _ = unhealthy.send(Unhealthy { ticket: run.ticket.clone(), token, why }).await;
                     return;
                 }
             }

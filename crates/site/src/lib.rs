@@ -12,12 +12,13 @@ use sitegate_host::program::Runner;
 use sitegate_member::init::SiteIdentity;
 use sitegate_member::site::SitePort;
 
+mod attributes;
 mod budget;
 mod checks;
 mod convert;
 mod departure;
 pub mod deputy;
-mod desk;
+mod driver;
 mod hooks;
 mod link;
 mod plans;
@@ -27,7 +28,7 @@ mod routes;
 
 pub use budget::check;
 
-use desk::Desk;
+use driver::SiteDriver;
 
 /// Begins to do a site's work; gives the routes that only a site has. Needs the runtime that it will run in.
 pub fn attach(port: SitePort) -> Router {
@@ -37,7 +38,7 @@ pub fn attach(port: SitePort) -> Router {
         SiteIdentity { identity: format!("{:032x}", port.identity.0), incarnation: port.incarnation.0 };
     let routes = reload::router(&port).merge(departure::router(port.handle.clone()));
     match Runner::new(&mark(&state_dir)) {
-        Ok(runner) => drop(tokio::spawn(Desk::new(port, runner).serve())),
+        Ok(runner) => drop(tokio::spawn(SiteDriver::new(port, runner).serve())),
         // Without a thread that kills, no hook may run; nor will anything be acquired.
         Err(error) => tracing::error!(%error, "cannot run hooks: this site takes no tickets"),
     }

@@ -20,7 +20,7 @@ use tokio::task::spawn_blocking;
 struct Host {
     shared: Arc<Shared>,
     handle: Handle,
-    desk: SiteReload,
+    reload: SiteReload,
     directory: PathBuf,
 }
 
@@ -31,7 +31,7 @@ pub(super) fn router(port: &SitePort) -> Router {
         .route("/v1/fence/allow", post(allow))
         .route("/v1/fence/allowances", get(async |State(host): State<Host>| Json(host.allowances().await)))
         .route("/v1/deputy/reload", post(reload_deputy))
-        .with_state(Host { shared, handle, desk: port.reload.clone(), directory: port.directory.clone() })
+        .with_state(Host { shared, handle, reload: port.reload.clone(), directory: port.directory.clone() })
 }
 
 /// Loads this host's files, and checks that the fence plans fit the tickets.
@@ -71,7 +71,7 @@ impl Host {
     async fn ask_fence_daemon(&self, request: &Request) -> Outcome {
         let outcome = ask(&self.shared.configuration.get().local.fence_socket, request).await;
         if matches!(&outcome, Outcome::Reloaded(report) if !report.changes.is_empty()) {
-            self.desk.tell().await;
+            self.reload.tell().await;
         }
         outcome
     }

@@ -12,7 +12,7 @@ use sitegate_fence_client::status::{Deadlines, HistoryEntry, Status};
 use sitegate_fence_client::wire::Name;
 use sitegate_fence_client::{Client, ClientError};
 use sitegate_member::api::types::HistoryQuery;
-use sitegate_member::api::{ApiError, Asked, Who};
+use sitegate_member::api::{ApiError, ApiQuery, Who};
 use sitegate_member::config::Committed;
 use sitegate_member::init::SiteIdentity;
 use sitegate_member::shared::Shared;
@@ -29,16 +29,16 @@ const LIMIT_DEFAULT: usize = 200;
 /// Questions of readers that are under way at a time: they take places that a site daemon needs to connect again.
 const AT_ONCE: usize = 4;
 
-/// The way to the fence daemon, for readers. Each has a connection of its own: what it is told must not hold up what the site daemon is.
+/// Relays readers' requests to the fence daemon. Each has a connection of its own: what it is told must not hold up what the site daemon is.
 #[derive(Clone, Debug)]
-struct Way {
+struct FenceRelay {
     shared: Arc<Shared>,
     for_readers: Arc<Semaphore>,
     /// The other nodes of this site do not wait for readers: their deadlines would pass.
     for_nodes: Arc<Semaphore>,
 }
 
-impl Way {
+impl FenceRelay {
     async fn ask<T: Send + 'static, A>(
         &self,
         who: &Who,
@@ -79,7 +79,7 @@ pub(super) fn router(shared: Arc<Shared>, identity: SiteIdentity) -> Router {
         .route("/v1/fence/status", get(status))
         .route("/v1/fence/deadlines", get(deadlines))
         .route("/v1/fence/history", get(history))
-        .with_state(Way { shared: Arc::clone(&shared), for_readers: places(), for_nodes: places() })
+        .with_state(FenceRelay { shared: Arc::clone(&shared), for_readers: places(), for_nodes: places() })
         // For another node that is to run this member, too (`sitegate site join`).
         .route("/v1/site/identity", get(async |who| only_for_nodes(who).map(|()| Json(identity))))
         .merge(
@@ -102,7 +102,7 @@ fn only_for_nodes(Extension(who): Extension<Who>) -> Result<(), ApiError> {
 async fn store(
     State(shared): State<Arc<Shared>>,
     who: Extension<Who>,
-    Asked(next): Asked<Successor>,
+    ApiQuery(next): ApiQuery<Successor>,
 ) -> Result<Vec<u8>, ApiError> {
     if !matches!(who, Extension(Who::Node(_))) {
         return Err(ApiError::forbidden("only another node of this site may go on with its store", ""));
@@ -120,7 +120,7 @@ struct Successor {
 async fn committed(
     State(shared): State<Arc<Shared>>,
     who: Extension<Who>,
-    Asked(Known { tag }): Asked<Known>,
+    ApiQuery(Known { tag }): ApiQuery<Known>,
 ) -> Result<Json<Option<Committed>>, ApiError> {
     only_for_nodes(who)?;
     let configuration = shared.configuration.get();
@@ -143,21 +143,24 @@ struct Deputy {
     in_step: bool,
 }
 
-async fn status(State(way): State<Way>, Extension(who): Extension<Who>) -> Result<Json<Status>, ApiError> {
-    way.ask(&who, async move |client| client.status().await).await.map(Json)
+async fn status(
+    State(relay): State<FenceRelay>,
+    Extension(who): Extension<Who>,
+) -> Result<Json<Status>, ApiError> {
+    relay.ask(&who, async move |client| client.status().await).await.map(Json)
 }
 
 async fn deadlines(
-    State(way): State<Way>,
+    State(relay): State<FenceRelay>,
     Extension(who): Extension<Who>,
-    Asked(deputy): Asked<Deputy>,
+    ApiQuery(deputy): ApiQuery<Deputy>,
     headers: HeaderMap,
 ) -> Result<Json<Deadlines>, ApiError> {
     if let (Some(node), Who::Node(_)) = (deputy.node, &who) {
         let plans = headers.get(plans::HEADER).and_then(|value| plans::parse(value.to_str().ok()?));
-        way.shared.deputies.ask(&node, deputy.in_step, plans);
+        relay.shared.deputies.ask(&node, deputy.in_step, plans);
     }
-    way.ask(&who, async move |client| client.deadlines().await).await.map(Json)
+    relay.ask(&who, async move |client| client.deadlines().await).await.map(Json)
 }
 
 // BRIDGE: replace with `sitegate_api::FenceHistory` once this package depends on sitegate-api with the feature `fence`.
@@ -169,13 +172,13 @@ struct History {
 }
 
 async fn history(
-    State(way): State<Way>,
+    State(relay): State<FenceRelay>,
     Extension(who): Extension<Who>,
-    Asked(question): Asked<HistoryQuery>,
+    ApiQuery(question): ApiQuery<HistoryQuery>,
 ) -> Result<Json<History>, ApiError> {
     let resource = question.ticket.map(|name| Name::new(&name)).transpose();
     let resource = resource.map_err(|error| ApiError::bad_request(error.to_string(), ""))?;
     let limit = Some(question.limit.unwrap_or(LIMIT_DEFAULT));
-    let entries = way.ask(&who, async move |client| client.history(resource, limit).await).await?;
+    let entries = relay.ask(&who, async move |client| client.history(resource, limit).await).await?;
     Ok(Json(History { entries }))
 }

@@ -10,7 +10,7 @@ use sitegate_member::config::{Configuration, FORMATION_FILE, MEMBER_FILE};
 use super::own::Own;
 use super::settings::Settings;
 use super::units::{systemctl, unit};
-use crate::as_booth::say;
+use crate::as_booth::log;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::{Failure, with_causes};
 
@@ -18,18 +18,17 @@ use crate::terminal::failure::{Failure, with_causes};
 ///
 /// # Errors
 /// The files are wrong, or do not go together; then they are as before. Or the fence daemon has refused its new one.
-pub(super) async fn take_over(own: &Own) -> Result<bool, String> {
+pub(super) async fn take_over(own: &Own) -> Result<bool, Failure> {
     let directory = &own.directory;
-    let changes = changes(own, directory)
-        .map_err(|failure| failure.to_string().trim_start_matches("error: ").to_owned())?;
+    let changes = changes(own, directory)?;
     for change in &changes {
-        say::info(&format!("{}: {change}", own.file.display()));
+        log::info(&format!("{}: {change}", own.file.display()));
     }
     if !changes.is_empty() && directory.join("fenced.toml").exists() {
         if let Some(unit) = unit("sitegate-fenced", directory) {
             systemctl("reload", &unit).await?;
         } else {
-            say::info("have sitegate-fenced read its file again: send it SIGHUP");
+            log::info("have sitegate-fenced read its file again: send it SIGHUP");
         }
     }
     Ok(!changes.is_empty())

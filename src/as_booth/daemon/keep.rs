@@ -9,7 +9,7 @@ use super::follow;
 use super::lock::Taken;
 use super::member::{Member, answers};
 use super::own::Own;
-use crate::as_booth::say;
+use crate::as_booth::log;
 use crate::terminal::failure::Failure;
 
 /// A member that has found out that it has to start anew exits with this.
@@ -35,7 +35,7 @@ pub(super) async fn run(own: &Own, mut lock: Taken) -> Result<(), Failure> {
         if let Member::Missing(why) = &member
             && *why != said
         {
-            say::error_text(why);
+            log::error_text(why);
             said.clone_from(why);
         }
         let answers = !matches!(member, Member::Missing(_)) && answers(own).await;
@@ -71,7 +71,7 @@ async fn ended(member: &mut Member, answers: bool) -> bool {
             if status.is_ok_and(|status| status.code() == Some(START_AGAIN)) {
                 return true;
             }
-            say::info("the member has ended, and is started again");
+            log::info("the member has ended, and is started again");
             sleep(AGAIN).await;
             true
         }
@@ -87,9 +87,9 @@ async fn ended(member: &mut Member, answers: bool) -> bool {
 }
 
 /// What came of it; none if it has failed, which is told.
-fn take<T: Default>(done: Result<T, String>) -> T {
-    done.unwrap_or_else(|why| {
-        say::error_text(&why);
+fn take<T: Default>(done: Result<T, Failure>) -> T {
+    done.unwrap_or_else(|failure| {
+        log::error(&failure);
         T::default()
     })
 }

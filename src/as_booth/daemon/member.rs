@@ -12,6 +12,7 @@ use super::own::Own;
 use super::set_up::set_up;
 use super::units::{systemctl, unit};
 use crate::api::place::configured_socket;
+use crate::terminal::failure::Failure;
 
 pub(super) enum Member {
     /// This process has started it, and it ends with this one.
@@ -38,7 +39,8 @@ impl Member {
         let name = if is_site { "sitegated" } else { "sitegate-arbitrator" };
         if let Some(unit) = unit(name, directory) {
             let started = systemctl("start", &unit).await;
-            return started.map_or_else(Self::Missing, |()| Self::Unit(unit));
+            return started
+                .map_or_else(|failure| Self::Missing(failure.text().to_owned()), |()| Self::Unit(unit));
         }
         if UnixStream::connect(&configuration.local.socket).await.is_ok() {
             return Self::Beside;
@@ -53,7 +55,7 @@ impl Member {
     }
 
     /// Has it read its files again.
-    pub(super) async fn reload(&self) -> Result<(), String> {
+    pub(super) async fn reload(&self) -> Result<(), Failure> {
         match self {
             Self::Child(child) => pass_on(child, Signal::HUP),
             Self::Unit(name) => systemctl("reload", name).await?,
@@ -63,11 +65,11 @@ impl Member {
     }
 
     /// Stopping is not losing: what it holds stays armed until it is back.
-    pub(super) async fn stop(self) -> Result<(), String> {
+    pub(super) async fn stop(self) -> Result<(), Failure> {
         match self {
             Self::Child(mut child) => {
                 pass_on(&child, Signal::TERM);
-                child.wait().await.map(drop).map_err(|error| error.to_string())
+                child.wait().await.map(drop).map_err(|error| Failure::machine("wait for the member", &error))
             }
             Self::Unit(name) => systemctl("stop", &name).await,
             Self::Beside | Self::Missing(_) => Ok(()),

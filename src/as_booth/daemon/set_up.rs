@@ -14,7 +14,7 @@ use sitegate_member::tls::Principal;
 
 use super::own::Own;
 use super::settings::Settings;
-use crate::as_booth::say;
+use crate::as_booth::log;
 use crate::pki::{Authority, MEMBER_DAYS};
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::{Failure, with_causes};
@@ -28,14 +28,14 @@ pub(super) fn set_up(own: &Own, directory: &Path) -> Result<(), Failure> {
     let Some(settings) = settings.filter(|settings| settings.authfile_is_enough) else { return Ok(()) };
     if !directory.join(FORMATION_FILE).exists() {
         make_files(own, directory, &settings)?;
-        say::info(&format!(
+        log::info(&format!(
             "{} is made of {} and booth's key: whoever has that key can be any member",
             directory.display(),
             own.file.display()
         ));
     }
     match init(&Configuration::load(directory)?) {
-        Ok(done) => say::info(&done),
+        Ok(done) => log::info(&done),
         Err(InitError::Create(CreateError::Exists(_))) => {}
         Err(error) => return Err(failed(&error)),
     }
@@ -71,7 +71,7 @@ fn make_files(own: &Own, directory: &Path, settings: &Settings) -> Result<(), Fa
     let files = fenced.into_iter().chain([(MEMBER_FILE, &local), (FORMATION_FILE, &imported.formation)]);
     for (path, text) in files.map(|(name, text)| (directory.join(name), text)) {
         if path.exists() {
-            say::info(&format!("{} was there already and is left as it is", path.display()));
+            log::info(&format!("{} was there already and is left as it is", path.display()));
         } else {
             durable::write(&path, text.as_bytes()).map_err(|error| failed(&error))?;
         }

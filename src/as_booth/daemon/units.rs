@@ -6,6 +6,9 @@ use sitegate_host::instance;
 use sitegate_member::config::DIRECTORY_DEFAULT;
 use tokio::process::Command;
 
+use crate::terminal::exit::Exit;
+use crate::terminal::failure::Failure;
+
 /// The unit that runs `program` with the files in `directory`, if systemd runs here and there is one.
 pub(super) fn unit(program: &str, directory: &Path) -> Option<String> {
     if !Path::new("/run/systemd/system").is_dir() {
@@ -21,15 +24,13 @@ pub(super) fn unit(program: &str, directory: &Path) -> Option<String> {
 ///
 /// # Errors
 /// What systemctl says in its first line.
-pub(super) async fn systemctl(what: &str, unit: &str) -> Result<(), String> {
+pub(super) async fn systemctl(what: &str, unit: &str) -> Result<(), Failure> {
     let output = Command::new("systemctl").args([what, unit]).output().await;
-    let output = output.map_err(|error| format!("cannot run systemctl: {error}"))?;
+    let output = output.map_err(|error| Failure::machine("run systemctl", &error))?;
     if output.status.success() {
         return Ok(());
     }
     let why = String::from_utf8_lossy(&output.stderr);
-    Err(format!(
-        "systemctl {what} {unit} has failed: {}",
-        why.lines().next().unwrap_or("it does not say why")
-    ))
+    let why = why.lines().next().unwrap_or("it does not say why");
+    Err(Failure::new(Exit::Failed, format!("systemctl {what} {unit} has failed: {why}")))
 }

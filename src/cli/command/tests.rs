@@ -10,13 +10,13 @@ use tokio::net::{UnixListener, UnixStream};
 use super::*;
 
 /// What the member answers to one request: status, lines, and whether it then stays silent instead of closing.
-struct Answer(&'static str, Vec<String>, bool);
+struct CannedResponse(&'static str, Vec<String>, bool);
 
-fn answer(status: &'static str, lines: &[&str]) -> Answer {
-    Answer(status, lines.iter().map(|&line| line.to_owned()).collect(), false)
+fn canned(status: &'static str, lines: &[&str]) -> CannedResponse {
+    CannedResponse(status, lines.iter().map(|&line| line.to_owned()).collect(), false)
 }
 
-impl Answer {
+impl CannedResponse {
     fn then_silent(self) -> Self {
         Self(self.0, self.1, true)
     }
@@ -29,13 +29,13 @@ struct FakeMember {
 }
 
 impl FakeMember {
-    fn answering(answers: Vec<Answer>) -> Self {
+    fn answering(answers: Vec<CannedResponse>) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let listener = UnixListener::bind(directory.path().join("sock")).unwrap();
         let asked = Arc::new(Mutex::new(Vec::new()));
         let log = Arc::clone(&asked);
         tokio::spawn(async move {
-            for Answer(status, lines, silent) in answers {
+            for CannedResponse(status, lines, silent) in answers {
                 let (mut stream, _) = listener.accept().await.unwrap();
                 let request = read_request(&mut stream).await;
                 log.lock().unwrap().push(request);
@@ -58,7 +58,7 @@ impl FakeMember {
     }
 
     async fn give(&self, no_wait: bool, timeout: &str) -> Result<(), Failure> {
-        let wish = CommandRequest {
+        let request = CommandRequest {
             ticket: Some("db".into()),
             site: Some("paris".into()),
             ..CommandRequest::new(Command::Grant)
@@ -69,7 +69,7 @@ impl FakeMember {
             json: false,
             place: PlaceArgs::at_socket(self.socket()),
         };
-        give(wish, &args).await
+        give(request, &args).await
     }
 
     fn bodies(&self) -> Vec<Value> {
@@ -101,7 +101,7 @@ async fn some_of_many_refused_is_refused() {
     let refused = r#"{"event":"ticket-refused","ticket":"web","code":"paused","text":"web is paused","hint":"resume it"}"#;
     let last = r#"{"event":"refused","code":"some-refused","text":"1 of 2 tickets was refused; paris holds 1 ticket","hint":""}"#;
     let lines = [r#"{"event":"accepted","request":7}"#, refused, r#"{"event":"recorded"}"#, last];
-    let member = FakeMember::answering(vec![answer("200 OK", &lines)]);
+    let member = FakeMember::answering(vec![canned("200 OK", &lines)]);
     let failure = member.give(false, "5s").await.unwrap_err();
     assert_eq!(failure.exit, Exit::Refused);
     assert!(failure.to_string().contains("paris holds 1 ticket"), "{failure}");
@@ -110,18 +110,18 @@ async fn some_of_many_refused_is_refused() {
 #[tokio::test]
 async fn a_member_that_was_just_started_is_asked_again() {
     let refused = r#"{"event":"refused","code":"not-voting","text":"paris does not vote now","hint":"wait"}"#;
-    let member = FakeMember::answering(vec![answer(OK, &[refused]), answer(OK, &[RECORDED, DONE])]);
+    let member = FakeMember::answering(vec![canned(OK, &[refused]), canned(OK, &[RECORDED, DONE])]);
     member.give(false, "30s").await.unwrap();
     let bodies = member.bodies();
     assert_eq!((bodies.len(), &bodies[0]["request"]), (2, &bodies[1]["request"]));
     // But not for ever.
-    let member = FakeMember::answering(vec![answer(OK, &[refused])]);
+    let member = FakeMember::answering(vec![canned(OK, &[refused])]);
     assert_eq!(member.give(false, "0s").await.unwrap_err().exit, Exit::Refused);
 }
 
 #[tokio::test]
 async fn waits_until_it_holds() {
-    let member = FakeMember::answering(vec![answer(
+    let member = FakeMember::answering(vec![canned(
         OK,
         &[
             r#"{"event":"accepted","request":7}"#,
@@ -143,7 +143,7 @@ async fn waits_until_it_holds() {
 
 #[tokio::test]
 async fn no_wait_returns_once_it_is_recorded() {
-    let member = FakeMember::answering(vec![answer(OK, &[RECORDED]).then_silent()]);
+    let member = FakeMember::answering(vec![canned(OK, &[RECORDED]).then_silent()]);
     member.give(true, "5s").await.unwrap();
 }
 
@@ -151,7 +151,7 @@ async fn no_wait_returns_once_it_is_recorded() {
 async fn a_refusal_has_its_hint() {
     let refused =
         r#"{"event":"refused","code":"held-elsewhere","text":"lyon holds db","hint":"use `sitegate move`"}"#;
-    let member = FakeMember::answering(vec![answer(OK, &[refused])]);
+    let member = FakeMember::answering(vec![canned(OK, &[refused])]);
     let failure = member.give(false, "5s").await.unwrap_err();
     assert_eq!(failure.exit, Exit::Refused);
     assert_eq!(failure.to_string(), "error: lyon holds db\nhint: use `sitegate move`");
@@ -160,7 +160,7 @@ async fn a_refusal_has_its_hint() {
 #[tokio::test]
 async fn a_timeout_says_that_it_may_still_come_true() {
     let timed_out = r#"{"event":"timeout","text":"no majority answers"}"#;
-    let member = FakeMember::answering(vec![answer(OK, &[RECORDED, timed_out])]);
+    let member = FakeMember::answering(vec![canned(OK, &[RECORDED, timed_out])]);
     let failure = member.give(false, "0ms").await.unwrap_err();
     assert_eq!(failure.exit, Exit::Unfinished);
     assert!(failure.to_string().contains("not done in time: no majority answers"), "{failure}");
@@ -169,7 +169,7 @@ async fn a_timeout_says_that_it_may_still_come_true() {
 #[tokio::test]
 async fn a_member_that_goes_away_is_asked_again_for_the_same_command() {
     let ends = r#"{"event":"timeout","text":"this member is ending"}"#;
-    let answers = vec![answer(OK, &[RECORDED]), answer(OK, &[RECORDED, ends]), answer(OK, &[DONE])];
+    let answers = vec![canned(OK, &[RECORDED]), canned(OK, &[RECORDED, ends]), canned(OK, &[DONE])];
     let member = FakeMember::answering(answers);
     member.give(false, "5s").await.unwrap();
     let bodies = member.bodies();
@@ -179,7 +179,7 @@ async fn a_member_that_goes_away_is_asked_again_for_the_same_command() {
 
 #[tokio::test]
 async fn a_member_that_says_nothing_is_not_waited_for_for_ever() {
-    let member = FakeMember::answering(vec![answer(OK, &[]).then_silent()]);
+    let member = FakeMember::answering(vec![canned(OK, &[]).then_silent()]);
     let failure = member.give(false, "100ms").await.unwrap_err();
     assert_eq!(failure.exit, Exit::Unfinished);
 }
@@ -212,7 +212,7 @@ async fn errors_of_the_api_have_their_exit_codes() {
         ("404 Not Found", unknown, Exit::Refused, "there is no such thing"),
         ("500 Oops", "not json", Exit::Refused, "answered 500"),
     ] {
-        let member = FakeMember::answering(vec![answer(status, &[body])]);
+        let member = FakeMember::answering(vec![canned(status, &[body])]);
         let failure = member.give(false, "5s").await.unwrap_err();
         assert_eq!(failure.exit, exit);
         assert!(failure.to_string().contains(shown), "{failure}");

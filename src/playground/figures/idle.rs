@@ -8,11 +8,11 @@ use sitegate_host::clock::boot_ns;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::ask::{Counts, client, counts, give_to, wish};
 use super::distribution::{Figure, count, ms};
 use super::proc::{Memory, looked_at, processor_ns};
-use crate::playground::ground::{HEARTBEAT, MEMBERS};
-use crate::playground::stage::{SETTLED, Stage, Unmet};
+use super::requests::{Counts, client, counts, give_to, request};
+use crate::playground::directory::{HEARTBEAT, MEMBERS};
+use crate::playground::harness::{Harness, SETTLED, ScenarioError};
 
 /// The tickets beside `db`, which gate nothing.
 const OTHERS: u16 = 999;
@@ -24,16 +24,16 @@ const NUMBERS_GROW: u32 = 128;
 const WINDOW: Duration = Duration::from_secs(15);
 
 /// Looks at the formation while paris holds `db`, grants it the other tickets, and looks again.
-pub(super) async fn measure(stage: &mut Stage) -> Result<Vec<Figure>, Unmet> {
-    stage.ground.add_tickets(&(0..OTHERS).map(name).collect::<Vec<_>>())?;
-    stage.begin().await?;
-    stage.grant("paris").await?;
+pub(super) async fn measure(harness: &mut Harness) -> Result<Vec<Figure>, ScenarioError> {
+    harness.root.add_tickets(&(0..OTHERS).map(name).collect::<Vec<_>>())?;
+    harness.begin().await?;
+    harness.grant("paris").await?;
     sleep(HEARTBEAT * NUMBERS_GROW).await;
-    let mut figures = idle(stage, "1 idle ticket").await?;
-    figures.extend(grant_others(stage).await?);
-    figures.extend(idle(stage, "1000 idle tickets").await?);
-    all_held(stage).await?;
-    for (name, process) in looked_at(stage)? {
+    let mut figures = idle(harness, "1 idle ticket").await?;
+    figures.extend(grant_others(harness).await?);
+    figures.extend(idle(harness, "1000 idle tickets").await?);
+    all_held(harness).await?;
+    for (name, process) in looked_at(harness)? {
         figures.push(Figure::once(
             format!("1000 idle tickets: {name}, resident"),
             "KiB",
@@ -48,8 +48,8 @@ fn name(number: u16) -> String {
 }
 
 /// Grants the others, some at once, each as soon as one before it is done.
-async fn grant_others(stage: &Stage) -> Result<Vec<Figure>, Unmet> {
-    let client = Arc::new(client(stage, "paris")?);
+async fn grant_others(harness: &Harness) -> Result<Vec<Figure>, ScenarioError> {
+    let client = Arc::new(client(harness, "paris")?);
     let began = boot_ns();
     let mut lanes = JoinSet::new();
     for first in 0..AT_ONCE {
@@ -58,7 +58,7 @@ async fn grant_others(stage: &Stage) -> Result<Vec<Figure>, Unmet> {
     }
     let mut took = Vec::new();
     while let Some(lane) = lanes.join_next().await {
-        took.extend(lane.map_err(|error| Unmet(error.to_string()))??);
+        took.extend(lane.map_err(|error| ScenarioError(error.to_string()))??);
     }
     let in_all = ms(began, boot_ns());
     Ok(vec![
@@ -69,10 +69,10 @@ async fn grant_others(stage: &Stage) -> Result<Vec<Figure>, Unmet> {
 }
 
 /// Grants every [`AT_ONCE`]th of the others, from `first`, and says how long each took in ms.
-async fn grant_every(client: &Client, first: u16) -> Result<Vec<f64>, Unmet> {
+async fn grant_every(client: &Client, first: u16) -> Result<Vec<f64>, ScenarioError> {
     let mut took = Vec::new();
     for number in (first..OTHERS).step_by(AT_ONCE.into()) {
-        let given = give_to(client, &wish(Command::Grant, &name(number), Some("paris"))).await?;
+        let given = give_to(client, &request(Command::Grant, &name(number), Some("paris"))).await?;
         took.push(ms(given.sent_ns, given.done_ns));
     }
     Ok(took)
@@ -86,14 +86,14 @@ struct Look {
 }
 
 impl Look {
-    async fn now(stage: &mut Stage) -> Result<Self, Unmet> {
+    async fn now(harness: &mut Harness) -> Result<Self, ScenarioError> {
         let mut members = Vec::new();
         for member in MEMBERS {
-            members.push(counts(stage, member).await?);
+            members.push(counts(harness, member).await?);
         }
-        let processors = looked_at(stage)?.into_iter();
+        let processors = looked_at(harness)?.into_iter();
         let processors = processors.map(|(name, process)| Ok((name, processor_ns(process)?)));
-        let processors = processors.collect::<Result<Vec<_>, Unmet>>()?;
+        let processors = processors.collect::<Result<Vec<_>, ScenarioError>>()?;
         Ok(Self { at_ns: boot_ns(), members, processors })
     }
 
@@ -104,12 +104,12 @@ impl Look {
 }
 
 /// Traffic between the members, commits, and what each daemon takes of a processor.
-async fn idle(stage: &mut Stage, with: &str) -> Result<Vec<Figure>, Unmet> {
+async fn idle(harness: &mut Harness, with: &str) -> Result<Vec<Figure>, ScenarioError> {
     // What the last command set off has gone by then.
     sleep(SETTLED).await;
-    let before = Look::now(stage).await?;
+    let before = Look::now(harness).await?;
     sleep(WINDOW).await;
-    let after = Look::now(stage).await?;
+    let after = Look::now(harness).await?;
     let span_ms = ms(before.at_ns, after.at_ns);
     let rate = |what: &str, family: &str| {
         let more = after.sum(family).saturating_sub(before.sum(family));
@@ -128,10 +128,10 @@ async fn idle(stage: &mut Stage, with: &str) -> Result<Vec<Figure>, Unmet> {
 }
 
 /// Paris must hold all of them.
-async fn all_held(stage: &Stage) -> Result<(), Unmet> {
-    let status = stage.status("paris").await?;
+async fn all_held(harness: &Harness) -> Result<(), ScenarioError> {
+    let status = harness.status("paris").await?;
     match status.summary.held.get("paris").copied().unwrap_or_default() {
         1000 => Ok(()),
-        n => Err(Unmet(format!("paris holds {n} of 1000 tickets"))),
+        n => Err(ScenarioError(format!("paris holds {n} of 1000 tickets"))),
     }
 }

@@ -7,7 +7,7 @@ use sitegate_host::process::Process;
 
 use super::distribution::{Figure, count};
 use crate::playground::daemon::Program;
-use crate::playground::stage::{Stage, Unmet};
+use crate::playground::harness::{Harness, ScenarioError};
 use crate::terminal::failure::Failure;
 
 /// The load average of the last minute.
@@ -69,10 +69,10 @@ pub(super) const LOOKED_AT: [(&str, Program); 3] =
     [("paris", Program::Sitegated), ("paris", Program::Fenced), ("tiebreak", Program::Arbitrator)];
 
 /// Their processes.
-pub(super) fn looked_at(stage: &mut Stage) -> Result<Vec<(&'static str, Process)>, Unmet> {
+pub(super) fn looked_at(harness: &mut Harness) -> Result<Vec<(&'static str, Process)>, ScenarioError> {
     let found = LOOKED_AT.iter().map(|(member, program)| {
-        let process = stage.daemon(member, *program)?.process();
-        let gone = || Unmet(format!("{} does not run", program.name()));
+        let process = harness.daemon(member, *program)?.process();
+        let gone = || ScenarioError(format!("{} does not run", program.name()));
         Ok((program.name(), process.ok_or_else(gone)?))
     });
     found.collect()

@@ -7,11 +7,11 @@ use sitegate_host::clock::{boot_ns, duration_ns};
 use sitegate_member::config::ClockDrift;
 use tokio::time::{Instant, sleep};
 
-use super::ask::any_phase;
 use super::distribution::{Figure, ms};
+use super::requests::any_phase;
 use crate::playground::daemon::Program;
-use crate::playground::ground::{EXPIRE, MEMBERS};
-use crate::playground::stage::{Stage, Unmet};
+use crate::playground::directory::{EXPIRE, MEMBERS};
+use crate::playground::harness::{Harness, ScenarioError};
 
 /// For a daemon to answer, or to renew.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
@@ -19,25 +19,26 @@ const ANSWER_MAX: Duration = Duration::from_secs(30);
 const ASK_AGAIN: Duration = Duration::from_millis(1);
 
 /// Starts everything at once, a number of times, then the holder's sitegated as often.
-pub(super) async fn measure(stage: &mut Stage, runs: u16) -> Result<Vec<Figure>, Unmet> {
-    stage.begin().await?;
+pub(super) async fn measure(harness: &mut Harness, runs: u16) -> Result<Vec<Figure>, ScenarioError> {
+    harness.begin().await?;
     let (mut answers, mut votes) = (Vec::new(), Vec::new());
     for _ in 0..runs {
-        for (member, program) in stage.daemons() {
-            stage.terminate(member, program).await?;
+        for (member, program) in harness.daemons() {
+            harness.terminate(member, program).await?;
         }
         let began = boot_ns();
-        stage.start_all()?;
-        let (a, b, c) = tokio::try_join!(came(stage, "paris"), came(stage, "lyon"), came(stage, "tiebreak"))?;
+        harness.start_all()?;
+        let (a, b, c) =
+            tokio::try_join!(came(harness, "paris"), came(harness, "lyon"), came(harness, "tiebreak"))?;
         let last = |moment: fn(&Came) -> u64| [&a, &b, &c].map(moment).into_iter().max().unwrap_or(began);
         answers.push(ms(began, last(|came| came.answered_ns)));
         votes.push(ms(began, last(|came| came.voting_ns)));
-        stage.ready(&MEMBERS).await?;
+        harness.ready(&MEMBERS).await?;
     }
-    stage.grant("paris").await?;
+    harness.grant("paris").await?;
     let (mut from_start, mut from_end) = (Vec::new(), Vec::new());
     for _ in 0..runs {
-        let renewal = restart_holder(stage).await?;
+        let renewal = restart_holder(harness).await?;
         from_start.push(ms(renewal.started_ns, renewal.renewed_ns));
         from_end.push(ms(renewal.told_ns, renewal.renewed_ns));
     }
@@ -55,11 +56,11 @@ struct Came {
     voting_ns: u64,
 }
 
-async fn came(stage: &Stage, member: &str) -> Result<Came, Unmet> {
+async fn came(harness: &Harness, member: &str) -> Result<Came, ScenarioError> {
     let until = Instant::now() + ANSWER_MAX;
     let mut answered_ns = None;
     while Instant::now() < until {
-        if let Ok(status) = stage.status(member).await {
+        if let Ok(status) = harness.status(member).await {
             let now = boot_ns();
             let answered_ns = *answered_ns.get_or_insert(now);
             if status.standing == Standing::Voting {
@@ -68,7 +69,7 @@ async fn came(stage: &Stage, member: &str) -> Result<Came, Unmet> {
         }
         sleep(ASK_AGAIN).await;
     }
-    Err(Unmet(format!("{member} does not vote within {} s", ANSWER_MAX.as_secs())))
+    Err(ScenarioError(format!("{member} does not vote within {} s", ANSWER_MAX.as_secs())))
 }
 
 /// A restart of a holder's sitegated.
@@ -78,35 +79,35 @@ struct Renewal {
     renewed_ns: u64,
 }
 
-async fn restart_holder(stage: &mut Stage) -> Result<Renewal, Unmet> {
-    stage.ready(&["paris"]).await?;
+async fn restart_holder(harness: &mut Harness) -> Result<Renewal, ScenarioError> {
+    harness.ready(&["paris"]).await?;
     any_phase().await?;
-    let token = stage.newest_token();
+    let token = harness.newest_token();
     let told_ns = boot_ns();
-    stage.terminate("paris", Program::Sitegated).await?;
+    harness.terminate("paris", Program::Sitegated).await?;
     let started_ns = boot_ns();
-    stage.daemon("paris", Program::Sitegated)?.start()?;
+    harness.daemon("paris", Program::Sitegated)?.start()?;
     // No heartbeat of the earlier life gave a deadline after this.
     let old_deadline = started_ns + duration_ns(ClockDrift::DEFAULT.shortened(EXPIRE));
     let until = Instant::now() + ANSWER_MAX;
     while Instant::now() < until {
-        if deadline(stage).await.is_some_and(|deadline| deadline > old_deadline) {
+        if deadline(harness).await.is_some_and(|deadline| deadline > old_deadline) {
             let renewed_ns = boot_ns();
-            return if stage.newest_token() == token {
+            return if harness.newest_token() == token {
                 Ok(Renewal { told_ns, started_ns, renewed_ns })
             } else {
-                Err(Unmet("the ticket was lost in a proven restart".to_owned()))
+                Err(ScenarioError("the ticket was lost in a proven restart".to_owned()))
             };
         }
         sleep(ASK_AGAIN).await;
     }
-    Err(Unmet(format!("paris does not renew its ticket within {} s", ANSWER_MAX.as_secs())))
+    Err(ScenarioError(format!("paris does not renew its ticket within {} s", ANSWER_MAX.as_secs())))
 }
 
 /// The deadline with which paris' fence daemon is armed, on `CLOCK_BOOTTIME`, as paris says; rather too early than too late.
-async fn deadline(stage: &Stage) -> Option<u64> {
+async fn deadline(harness: &Harness) -> Option<u64> {
     let asked_ns = boot_ns();
-    let status = stage.status("paris").await.ok()?;
+    let status = harness.status("paris").await.ok()?;
     let left_ms = status.tickets.first()?.local.as_ref()?.remaining_ms?;
     Some(asked_ns + left_ms * 1_000_000)
 }

@@ -5,10 +5,10 @@ use std::time::Duration;
 use rustix::process::Signal;
 use sitegate_api::{Standing, Status};
 
-use super::wishes::A_WHILE;
+use super::commands::A_WHILE;
 use crate::playground::daemon::Program;
-use crate::playground::ground::EXPIRE;
-use crate::playground::stage::{FAILOVER_MAX, Played, SETTLED, Stage};
+use crate::playground::directory::EXPIRE;
+use crate::playground::harness::{FAILOVER_MAX, Harness, SETTLED, ScenarioResult};
 
 /// Until a member learns that the others know another identity for it.
 const QUARANTINE_MAX: Duration = Duration::from_secs(10);
@@ -17,40 +17,40 @@ const READMITTED_MAX: Duration = Duration::from_secs(20);
 
 /// Lyon's state is deleted. It comes back with a new identity: quarantined, loud, and without a vote, which shows when the
 /// arbitrator goes: paris has no majority and must stop. Readmitted, it votes: now paris goes on without the arbitrator.
-pub(super) async fn wiped(stage: &mut Stage) -> Played {
-    stage.grant("paris").await?;
-    stage.steady("paris", A_WHILE).await?;
-    stage.kill_members(&["lyon"]).await?;
-    stage.ground.wipe("lyon")?;
-    stage.timeline.note("lyon's state is deleted; it is initialised again");
-    stage.init("lyon").await?;
-    stage.start_member("lyon")?;
-    stage.standing("lyon", Standing::Quarantined, QUARANTINE_MAX).await?;
-    loud(stage).await?;
-    stage.steady("paris", A_WHILE).await?;
+pub(super) async fn wiped(harness: &mut Harness) -> ScenarioResult {
+    harness.grant("paris").await?;
+    harness.steady("paris", A_WHILE).await?;
+    harness.kill_members(&["lyon"]).await?;
+    harness.root.wipe("lyon")?;
+    harness.timeline.note("lyon's state is deleted; it is initialised again");
+    harness.init("lyon").await?;
+    harness.start_member("lyon")?;
+    harness.standing("lyon", Standing::Quarantined, QUARANTINE_MAX).await?;
+    loud(harness).await?;
+    harness.steady("paris", A_WHILE).await?;
 
-    let before = stage.newest_token();
-    stage.signal("tiebreak", Program::Arbitrator, Signal::KILL)?;
-    let stopped = || stage.nothing_runs().ok();
-    stage.until("paris stopping without a majority", FAILOVER_MAX, stopped).await?;
-    stage.timeline.note("paris has stopped: lyon's vote does not count");
-    stage.quiet(SETTLED).await?;
-    stage.start_member("tiebreak")?;
-    stage.first_write("paris", before, FAILOVER_MAX).await?;
+    let before = harness.newest_token();
+    harness.signal("tiebreak", Program::Arbitrator, Signal::KILL)?;
+    let stopped = || harness.nothing_runs().ok();
+    harness.until("paris stopping without a majority", FAILOVER_MAX, stopped).await?;
+    harness.timeline.note("paris has stopped: lyon's vote does not count");
+    harness.quiet(SETTLED).await?;
+    harness.start_member("tiebreak")?;
+    harness.first_write("paris", before, FAILOVER_MAX).await?;
 
-    stage.command("paris", &["member", "readmit", "lyon", "--reason", "new disk"]).await?;
-    stage.standing("lyon", Standing::Voting, READMITTED_MAX).await?;
-    stage.command("paris", &["member", "readmit", "lyon"]).await?; // repeating it succeeds
-    stage.says("lyon", "it guards paris's lease", READMITTED_MAX, guards).await?;
-    stage.timeline.note("lyon votes again");
-    stage.signal("tiebreak", Program::Arbitrator, Signal::KILL)?;
-    stage.steady("paris", SETTLED).await
+    harness.command("paris", &["member", "readmit", "lyon", "--reason", "new disk"]).await?;
+    harness.standing("lyon", Standing::Voting, READMITTED_MAX).await?;
+    harness.command("paris", &["member", "readmit", "lyon"]).await?; // repeating it succeeds
+    harness.wait_for_status("lyon", "it guards paris's lease", READMITTED_MAX, guards).await?;
+    harness.timeline.note("lyon votes again");
+    harness.signal("tiebreak", Program::Arbitrator, Signal::KILL)?;
+    harness.steady("paris", SETTLED).await
 }
 
 /// The quarantine must show on every member, once it has heard lyon.
-async fn loud(stage: &Stage) -> Played {
+async fn loud(harness: &Harness) -> ScenarioResult {
     for member in ["paris", "lyon", "tiebreak"] {
-        stage.says(member, "lyon is quarantined", QUARANTINE_MAX, marks_lyon).await?;
+        harness.wait_for_status(member, "lyon is quarantined", QUARANTINE_MAX, marks_lyon).await?;
     }
     Ok(())
 }

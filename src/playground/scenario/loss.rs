@@ -2,57 +2,57 @@
 
 use rustix::process::Signal;
 
-use super::wishes::A_WHILE;
+use super::commands::A_WHILE;
 use crate::playground::daemon::Program;
-use crate::playground::stage::{Played, SETTLED, Stage};
+use crate::playground::harness::{Harness, SETTLED, ScenarioResult};
 
 /// Kills sitegated at the holder: the fence daemon stops its writer before lyon's starts.
-pub(super) async fn daemon_killed(stage: &mut Stage) -> Played {
-    stage.grant("paris").await?;
-    stage.steady("paris", A_WHILE).await?;
-    let failed = stage.signal("paris", Program::Sitegated, Signal::KILL)?;
-    stage.failover("lyon", failed).await?;
-    stage.steady("lyon", A_WHILE).await
+pub(super) async fn daemon_killed(harness: &mut Harness) -> ScenarioResult {
+    harness.grant("paris").await?;
+    harness.steady("paris", A_WHILE).await?;
+    let failed = harness.signal("paris", Program::Sitegated, Signal::KILL)?;
+    harness.failover("lyon", failed).await?;
+    harness.steady("lyon", A_WHILE).await
 }
 
 /// Stops sitegated at the holder for longer than expire, then lets it go on: it must find that its ticket is gone.
-pub(super) async fn daemon_frozen(stage: &mut Stage) -> Played {
-    stage.grant("paris").await?;
-    stage.steady("paris", A_WHILE).await?;
-    let failed = stage.signal("paris", Program::Sitegated, Signal::STOP)?;
-    stage.timeline.note_at(failed, "paris: sitegated is stopped");
-    stage.failover("lyon", failed).await?;
-    stage.steady("lyon", A_WHILE).await?;
-    stage.signal("paris", Program::Sitegated, Signal::CONT)?;
-    stage.timeline.note("paris: sitegated goes on");
-    stage.steady("lyon", SETTLED).await
+pub(super) async fn daemon_frozen(harness: &mut Harness) -> ScenarioResult {
+    harness.grant("paris").await?;
+    harness.steady("paris", A_WHILE).await?;
+    let failed = harness.signal("paris", Program::Sitegated, Signal::STOP)?;
+    harness.timeline.note_at(failed, "paris: sitegated is stopped");
+    harness.failover("lyon", failed).await?;
+    harness.steady("lyon", A_WHILE).await?;
+    harness.signal("paris", Program::Sitegated, Signal::CONT)?;
+    harness.timeline.note("paris: sitegated goes on");
+    harness.steady("lyon", SETTLED).await
 }
 
 /// Kills all that runs at the holder, its writer too.
-pub(super) async fn site_killed(stage: &mut Stage) -> Played {
-    stage.grant("paris").await?;
-    stage.steady("paris", A_WHILE).await?;
-    let failed = stage.kill_members(&["paris"]).await?;
-    stage.failover("lyon", failed).await?;
-    stage.steady("lyon", A_WHILE).await
+pub(super) async fn site_killed(harness: &mut Harness) -> ScenarioResult {
+    harness.grant("paris").await?;
+    harness.steady("paris", A_WHILE).await?;
+    let failed = harness.kill_members(&["paris"]).await?;
+    harness.failover("lyon", failed).await?;
+    harness.steady("lyon", A_WHILE).await
 }
 
 /// As [`site_killed`], and the lost site comes back: nothing moves.
-pub(super) async fn returns(stage: &mut Stage) -> Played {
-    site_killed(stage).await?;
-    stage.start_member("paris")?;
-    stage.ready(&["paris"]).await?;
-    stage.timeline.note("paris votes again");
-    stage.steady("lyon", SETTLED).await
+pub(super) async fn returns(harness: &mut Harness) -> ScenarioResult {
+    site_killed(harness).await?;
+    harness.start_member("paris")?;
+    harness.ready(&["paris"]).await?;
+    harness.timeline.note("paris votes again");
+    harness.steady("lyon", SETTLED).await
 }
 
 /// Kills the arbitrator, and lets it come back: the holder goes on.
-pub(super) async fn arbitrator_down(stage: &mut Stage) -> Played {
-    stage.grant("paris").await?;
-    stage.steady("paris", A_WHILE).await?;
-    stage.signal("tiebreak", Program::Arbitrator, Signal::KILL)?;
-    stage.steady("paris", SETTLED).await?;
-    stage.start_member("tiebreak")?;
-    stage.ready(&["tiebreak"]).await?;
-    stage.steady("paris", SETTLED).await
+pub(super) async fn arbitrator_down(harness: &mut Harness) -> ScenarioResult {
+    harness.grant("paris").await?;
+    harness.steady("paris", A_WHILE).await?;
+    harness.signal("tiebreak", Program::Arbitrator, Signal::KILL)?;
+    harness.steady("paris", SETTLED).await?;
+    harness.start_member("tiebreak")?;
+    harness.ready(&["tiebreak"]).await?;
+    harness.steady("paris", SETTLED).await
 }

@@ -30,13 +30,13 @@ use crate::settings::Names;
 use crate::snapshot::Ticket;
 
 mod many;
+mod messages;
 mod purge;
 mod repeated;
-mod words;
 
 use many::Many;
+pub(super) use messages::LOOK_EVERY;
 use repeated::already_holds;
-pub(super) use words::LOOK_EVERY;
 
 /// How long a question to a majority may take.
 const ASK_WITHIN: Duration = Duration::from_secs(5);
@@ -181,36 +181,6 @@ fn change(asked: &CommandRequest, set: bool) -> Result<Change, ApiError> {
     Ok(Change { name, value, at: Date(unix_ms()) })
 }
 
-impl Api {
-    /// Whether `asked` revokes a single `ticket` that is not manual. Its `site` is ignored then, as it was before manual tickets
-    /// existed. With `tickets` it is not: a pattern that is meant for one site's manual tickets must not revoke every lease.
-    fn revokes_one_lease(&self, asked: &CommandRequest) -> bool {
-        let configuration = self.shared.configuration.get();
-        let ticket = asked.ticket.as_deref().and_then(|name| TicketName::new(name).ok());
-        let terms = ticket.and_then(|ticket| configuration.formation.tickets.get(&ticket));
-        asked.command == Kind::Revoke
-            && asked.tickets.is_empty()
-            && terms.is_some_and(|terms| terms.manual.is_none())
-    }
-
-    /// Whether all of these are in no file any more, as far as this member knows: who holds a ticket that its files do not have gives it
-    /// up by itself.
-    async fn may_forget(&self, tickets: impl Iterator<Item = TicketName>) -> Result<(), ApiError> {
-        let observed = self.look().await?;
-        for name in tickets {
-            let Some(ticket) = observed.snapshot.tickets.get(&name) else { continue };
-            let error = match ticket.view.ownership.held() {
-                _ if ticket.view.listed => format!("{name} is in formation.toml"),
-                Some(tenancy) => format!("{} holds {name}", self.shared.names.name(tenancy.site)),
-                None => continue,
-            };
-            let hint = "remove it from formation.toml first, with `sitegate config apply`";
-            return Err(ApiError::unprocessable(error, hint));
-        }
-        Ok(())
-    }
-}
-
 fn missing(command: &Kind, field: &str) -> ApiError {
     ApiError::bad_request(format!("{command} needs `{field}`"), SEE_MANUAL)
 }
@@ -244,6 +214,34 @@ pub(super) fn no_such_member(name: &str, known: &[String]) -> ApiError {
 }
 
 impl Api {
+    /// Whether `asked` revokes a single `ticket` that is not manual. Its `site` is ignored then, as it was before manual tickets
+    /// existed. With `tickets` it is not: a pattern that is meant for one site's manual tickets must not revoke every lease.
+    fn revokes_one_lease(&self, asked: &CommandRequest) -> bool {
+        let configuration = self.shared.configuration.get();
+        let ticket = asked.ticket.as_deref().and_then(|name| TicketName::new(name).ok());
+        let terms = ticket.and_then(|ticket| configuration.formation.tickets.get(&ticket));
+        asked.command == Kind::Revoke
+            && asked.tickets.is_empty()
+            && terms.is_some_and(|terms| terms.manual.is_none())
+    }
+
+    /// Whether all of these are in no file any more, as far as this member knows: who holds a ticket that its files do not have gives it
+    /// up by itself.
+    async fn may_forget(&self, tickets: impl Iterator<Item = TicketName>) -> Result<(), ApiError> {
+        let observed = self.look().await?;
+        for name in tickets {
+            let Some(ticket) = observed.snapshot.tickets.get(&name) else { continue };
+            let error = match ticket.view.ownership.held() {
+                _ if ticket.view.listed => format!("{name} is in formation.toml"),
+                Some(tenancy) => format!("{} holds {name}", self.shared.names.name(tenancy.site)),
+                None => continue,
+            };
+            let hint = "remove it from formation.toml first, with `sitegate config apply`";
+            return Err(ApiError::unprocessable(error, hint));
+        }
+        Ok(())
+    }
+
     /// The tickets that these names and patterns stand for.
     async fn choose(&self, asked: &CommandRequest) -> Result<BTreeSet<TicketName>, ApiError> {
         let observed = self.look().await?;
@@ -333,7 +331,7 @@ impl Watched {
                 () = self.lines.closed() => return self.api.abandon(self.id).await,
                 () = sleep_until(self.until) => {
                     self.api.abandon(self.id).await;
-                    return self.end(accepted, words::out_of_time(recorded, &waiting)).await;
+                    return self.end(accepted, messages::out_of_time(recorded, &waiting)).await;
                 }
                 _ = look.tick() => match self.waits_for(recorded).await {
                     Some(text) if text != waiting => { waiting.clone_from(&text); Progress::Waiting { text } }
@@ -357,13 +355,13 @@ impl Watched {
 
     async fn waits_for(&self, recorded: bool) -> Option<String> {
         let observed = self.api.look().await.ok()?;
-        Some(words::waits_for(&self.api, &self.command, recorded, &observed))
+        Some(messages::waits_for(&self.api, &self.command, recorded, &observed))
     }
 
     async fn done(&self, done: &Done) -> Progress {
         let observed = self.api.look().await.ok();
         let tickets = observed.as_ref().map(|observed| &observed.snapshot.tickets);
-        let last = words::done(&self.command, self.request, done, tickets, &self.api.shared.names);
+        let last = messages::done(&self.command, self.request, done, tickets, &self.api.shared.names);
         purge::after(&self.api, std::iter::once(&self.command), last).await
     }
 

@@ -8,9 +8,9 @@ use axum::extract::rejection::JsonRejection;
 use sitegate_api::{CheckRequest, ConfigHistory, ConfigQuery, ConfigText, ConfigVersion, Verdict};
 use sitegate_protocol::Revision;
 
-use super::asked::Asked;
 use super::conditions::moment;
 use super::error::ApiError;
+use super::query::ApiQuery;
 use super::state::{Api, Observed};
 use crate::candidate;
 use crate::config::with_members;
@@ -20,7 +20,7 @@ pub(super) const CHECK_PATH: &str = "/v1/config/check";
 
 pub(super) async fn show(
     State(api): State<Arc<Api>>,
-    Asked(question): Asked<ConfigQuery>,
+    ApiQuery(question): ApiQuery<ConfigQuery>,
 ) -> Result<Json<ConfigText>, ApiError> {
     if let Some(version) = question.version {
         return Ok(Json(ConfigText { version, text: text_of(version, &api.look().await?)? }));
@@ -68,6 +68,6 @@ pub(super) async fn check(
 pub(super) async fn verdict(api: &Api, text: String) -> Verdict {
     match candidate::check(&api.shared, text).await {
         Ok(warnings) => Verdict { problem: None, warnings },
-        Err(problem) => Verdict { problem: Some(problem), warnings: Vec::new() },
+        Err(problem) => Verdict { problem: Some(problem.to_string()), warnings: Vec::new() },
     }
 }

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use super::error::ApiError;
 use super::http::serve_connection;
-use super::places::Places;
+use super::permits::Permits;
 use super::who::Who;
 
 /// Connections that are being told that there are too many. Further ones are just closed.
@@ -21,9 +21,9 @@ const REFUSAL_WITHIN: Duration = Duration::from_secs(2);
 /// The connections of the members' port, or of the local socket.
 #[derive(Debug)]
 pub struct Connections {
-    open: Places,
+    open: Permits,
     /// An open connection waits for one of these, because an answer can take megabytes.
-    served: Places,
+    served: Permits,
     refusals: Semaphore,
 }
 
@@ -35,15 +35,15 @@ impl Connections {
     /// For the members' port.
     #[must_use]
     pub fn remote() -> Self {
-        Self::new(Places::new(4, 32), Places::new(4, 32))
+        Self::new(Permits::new(4, 32), Permits::new(4, 32))
     }
 
     /// For the local socket, where scripts start many commands at once and expect them to queue.
     pub(super) fn local() -> Self {
-        Self::new(Places::new(8, 256), Places::new(8, 64))
+        Self::new(Permits::new(8, 256), Permits::new(8, 64))
     }
 
-    const fn new(open: Places, served: Places) -> Self {
+    const fn new(open: Permits, served: Permits) -> Self {
         Self { open, served, refusals: Semaphore::const_new(REFUSALS_MAX) }
     }
 

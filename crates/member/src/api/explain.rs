@@ -415,7 +415,7 @@ impl Explainer {
         }
         match (&self.status.holder, &self.status.wanted) {
             (Some(holder), Wanted::Revoked) => {
-                step(format!("{holder} stops it, fences it and gives it up."), None)
+                step(format!("{holder} stops it, fences it and gives it up."), None);
             }
             (Some(holder), _) if *holder != self.me => {
                 if let Some(guard) = self.status.guard_remaining_ms {

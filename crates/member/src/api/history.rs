@@ -9,8 +9,8 @@ use sitegate_api::{History, HistoryQuery};
 use sitegate_host::durable::DurableError;
 use tracing::warn;
 
-use super::asked::Asked;
 use super::error::ApiError;
+use super::query::ApiQuery;
 use super::state::Api;
 use super::stream::lines;
 use crate::journal::{read_all, read_newest};
@@ -22,7 +22,7 @@ const LIMIT_MAX: usize = 5000;
 
 pub(super) async fn history(
     State(api): State<Arc<Api>>,
-    Asked(question): Asked<HistoryQuery>,
+    ApiQuery(question): ApiQuery<HistoryQuery>,
 ) -> Result<Json<History>, ApiError> {
     let limit = question.limit.unwrap_or(LIMIT_DEFAULT).min(LIMIT_MAX);
     let directory = api.journal.directory();

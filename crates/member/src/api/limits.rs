@@ -8,7 +8,7 @@ use governor::middleware::NoOpMiddleware;
 use governor::state::keyed::HashMapStateStore;
 use governor::{Quota, RateLimiter};
 
-use super::places::{Place, Places};
+use super::permits::{Permit, Permits};
 use super::who::Who;
 
 /// Requests a second of one caller, in the long run.
@@ -28,14 +28,14 @@ type Limiter = RateLimiter<Who, HashMapStateStore<Who>, MonotonicClock, NoOpMidd
 #[derive(Debug)]
 pub struct Limits {
     requests: Limiter,
-    watches: Places,
+    watches: Permits,
 }
 
 impl Default for Limits {
     fn default() -> Self {
         let quota = Quota::per_second(RATE).allow_burst(BURST);
         let requests = RateLimiter::new(quota, HashMapStateStore::default(), MonotonicClock);
-        Self { requests, watches: Places::new(WATCHES_RESERVED, WATCHES_MAX) }
+        Self { requests, watches: Permits::new(WATCHES_RESERVED, WATCHES_MAX) }
     }
 }
 
@@ -51,8 +51,8 @@ impl Limits {
         self.requests.check_key(who).map_err(|not_until| not_until.wait_time_from(MonotonicClock.now()))
     }
 
-    /// A place for another watch of `who`, if there is one.
-    pub(super) fn watch(&self, who: &Who) -> Option<Place> {
+    /// A permit for another watch of `who`, if there is one.
+    pub(super) fn watch(&self, who: &Who) -> Option<Permit> {
         self.watches.try_take(who)
     }
 }

@@ -2,16 +2,8 @@
 
 use sitegate_api::{MemberStatus, Vote};
 
-use super::state::{Api, Observed};
-
-impl Api {
-    /// Who is missing, if it is too many to agree on anything.
-    pub(super) fn lacks_majority(&self, observed: &Observed) -> Option<String> {
-        lacks_majority(&self.members(observed), self.shared.settings.get().majority())
-    }
-}
-
-fn lacks_majority(members: &[MemberStatus], majority: usize) -> Option<String> {
+/// Who is missing, if that is too many for a quorum.
+pub(super) fn lacks_majority(members: &[MemberStatus], majority: usize) -> Option<String> {
     let names = |which: fn(&&MemberStatus) -> bool| {
         members
             .iter()

@@ -21,8 +21,8 @@ use sitegate_api::{
     Vote, Wanted,
 };
 
-use super::asked::Asked;
 use super::error::ApiError;
+use super::query::ApiQuery;
 use super::selection::Selection;
 use super::state::{Api, Observed};
 use crate::metrics::{BUCKETS_US, Counter, Metrics, Times, Traffic};
@@ -31,7 +31,7 @@ use crate::wire::Lane;
 
 pub(super) async fn metrics(
     State(api): State<Arc<Api>>,
-    Asked(query): Asked<MetricsQuery>,
+    ApiQuery(query): ApiQuery<MetricsQuery>,
 ) -> Result<impl IntoResponse, ApiError> {
     let observed = api.look().await?;
     let member = MemberSeries {
@@ -49,7 +49,7 @@ pub(super) async fn metrics(
 /// Only the series of single tickets.
 pub(super) async fn tickets(
     State(api): State<Arc<Api>>,
-    Asked(query): Asked<TicketMetricsQuery>,
+    ApiQuery(query): ApiQuery<TicketMetricsQuery>,
 ) -> Result<impl IntoResponse, ApiError> {
     let selection =
         Selection::parse(query.ticket.as_deref(), query.holder.as_deref(), None, &api.shared.names)?;

@@ -15,9 +15,10 @@ use sitegate_protocol::{
     TicketView,
 };
 
-use super::asked::Asked;
 use super::error::ApiError;
+use super::majority::lacks_majority;
 use super::members::obstacles::survives;
+use super::query::ApiQuery;
 use super::selection::Selection;
 use super::state::{Api, Observed};
 use super::ticket::{Context, ticket_status};
@@ -36,7 +37,7 @@ const HEARD_LATELY_MS: u64 = 2000;
 
 pub(super) async fn status(
     State(api): State<Arc<Api>>,
-    Asked(question): Asked<StatusQuery>,
+    ApiQuery(question): ApiQuery<StatusQuery>,
 ) -> Result<Json<Status>, ApiError> {
     let StatusQuery { consistent, ticket, holder, state, after, limit } = question;
     let parsed = |name: &str| parse_ticket(name).map_err(|error| ApiError::bad_request(error.cause(), ""));
@@ -148,6 +149,11 @@ impl Api {
     pub(super) fn members(&self, observed: &Observed) -> Vec<MemberStatus> {
         let links = self.peers.states();
         self.shared.names.all().map(|(id, _)| self.member(id, links.get(&id), observed)).collect()
+    }
+
+    /// Who is missing, if that is too many for a quorum.
+    pub(super) fn lacks_majority(&self, observed: &Observed) -> Option<String> {
+        lacks_majority(&self.members(observed), self.shared.settings.get().majority())
     }
 
     /// How long a member counts as reachable after its last message.

@@ -8,8 +8,8 @@ use axum::response::Response;
 use sitegate_api::{Changes, WatchQuery};
 use tokio::time::sleep;
 
-use super::asked::Asked;
 use super::error::ApiError;
+use super::query::ApiQuery;
 use super::selection::Selection;
 use super::state::{Api, Observed};
 use super::stream::{Lines, lines};
@@ -47,7 +47,7 @@ impl std::fmt::Display for Position {
 pub(super) async fn watch(
     State(api): State<Arc<Api>>,
     Extension(who): Extension<Who>,
-    Asked(question): Asked<WatchQuery>,
+    ApiQuery(question): ApiQuery<WatchQuery>,
 ) -> Result<Response, ApiError> {
     let WatchQuery { ticket, position } = question;
     let selection = Selection::parse(ticket.as_deref(), None, None, &api.shared.names)?;

@@ -1,10 +1,12 @@
 //! The way to the node of a site that runs `sitegated`, with the site's own certificate.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use rustls::ClientConfig;
 use rustls::pki_types::CertificateDer;
+use sitegate_host::diagnostic::ConfigError;
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
 
@@ -21,6 +23,33 @@ pub struct WayToSeat {
     addresses: Vec<Address>,
     config: Arc<ClientConfig>,
     credentials: Arc<Credentials>,
+}
+
+/// Why the site's active node cannot be reached.
+#[derive(Debug, thiserror::Error)]
+pub enum SeatError {
+    /// The site's own certificate or key is unusable.
+    #[error(transparent)]
+    Credentials(#[from] ConfigError),
+    /// There is nothing to call.
+    #[error("the site has no address in formation.toml")]
+    NoAddress,
+    /// The error of each address.
+    #[error("{}", describe(.0))]
+    Unreachable(Vec<(Address, io::Error)>),
+}
+
+fn describe(attempts: &[(Address, io::Error)]) -> String {
+    let attempts =
+        attempts.iter().map(|(address, error)| format!("the seat at {address}: {}", explain(error)));
+    attempts.collect::<Vec<_>>().join("; ")
+}
+
+// BRIDGE: give crates/site/src/deputy/line.rs an error type that wraps `SeatError`.
+impl From<SeatError> for String {
+    fn from(error: SeatError) -> Self {
+        error.to_string()
+    }
 }
 
 /// The certificates that the seat showed on a connection.
@@ -40,9 +69,9 @@ impl WayToSeat {
     ///
     /// # Errors
     /// The certificate cannot be read.
-    pub fn of(configuration: &Configuration) -> Result<Self, String> {
+    pub fn of(configuration: &Configuration) -> Result<Self, SeatError> {
         let local = &configuration.local;
-        let credentials = Credentials::load(&local.tls).map_err(|error| error.to_string())?;
+        let credentials = Credentials::load(&local.tls)?;
         let config = credentials.client_to(&local.name, Service::Api);
         Ok(Self {
             addresses: configuration.me().addresses.clone(),
@@ -60,19 +89,19 @@ impl WayToSeat {
     /// Calls all nodes at once: only the seat listens, and one without power does not even refuse.
     ///
     /// # Errors
-    /// What each of them says.
-    pub async fn call(&self, resolver: &Resolver) -> Result<TlsStream<TcpStream>, String> {
+    /// The site has no address, or no node accepts the connection.
+    pub async fn call(&self, resolver: &Resolver) -> Result<TlsStream<TcpStream>, SeatError> {
         if self.addresses.is_empty() {
-            return Err("the site has no address in formation.toml".to_owned());
+            return Err(SeatError::NoAddress);
         }
         let one = |address: &Address| {
             let (resolver, address, config) = (resolver.clone(), address.clone(), Arc::clone(&self.config));
             async move {
                 let called = call(&resolver, &address, config, ACCEPT_WITHIN).await;
-                called.map_err(|error| format!("the seat at {address}: {}", explain(&error)))
+                called.map_err(|error| (address, error))
             }
         };
         let calls = self.addresses.iter().map(one).collect();
-        first_success(Duration::ZERO, calls).await.map_err(|whys| whys.join("; "))
+        first_success(Duration::ZERO, calls).await.map_err(SeatError::Unreachable)
     }
 }

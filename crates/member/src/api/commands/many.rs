@@ -14,8 +14,8 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, sleep_until};
 use super::super::refusal::refused;
 use super::super::state::Api;
 use super::super::stream::Lines;
+use super::messages::{self, LOOK_EVERY};
 use super::repeated::already_holds;
-use super::words::{self, LOOK_EVERY};
 
 /// Under way at a time.
 const AT_ONCE: usize = 256;
@@ -159,8 +159,13 @@ impl Many {
     }
 
     async fn last(&self) -> Progress {
-        let last =
-            words::many(&self.commands[0].1, self.done, self.refused, &self.silent, &self.api.shared.names);
+        let last = messages::many(
+            &self.commands[0].1,
+            self.done,
+            self.refused,
+            &self.silent,
+            &self.api.shared.names,
+        );
         super::purge::after(&self.api, self.commands.iter().map(|(_, command)| command), last).await
     }
 
@@ -178,11 +183,14 @@ impl Many {
         let (Some((ticket, command)), Ok(observed)) = (under_way.iter().next(), self.api.look().await) else {
             return text;
         };
-        format!("{text}; {ticket}: {}", words::waits_for(&self.api, command, self.are_recorded(), &observed))
+        format!(
+            "{text}; {ticket}: {}",
+            messages::waits_for(&self.api, command, self.are_recorded(), &observed)
+        )
     }
 
     async fn out_of_time(&self, under_way: &BTreeMap<TicketName, Command>) -> Progress {
-        words::out_of_time(self.are_recorded(), &self.obstacle(under_way).await)
+        messages::out_of_time(self.are_recorded(), &self.obstacle(under_way).await)
     }
 
     /// This member is ending, or nobody reads.

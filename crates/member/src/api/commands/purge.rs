@@ -14,6 +14,17 @@ use crate::config::profiles;
 /// How long the purge of all tickets of one command may take.
 const PURGED_WITHIN: Duration = Duration::from_secs(60);
 
+/// Why the registers of forgotten tickets are kept.
+#[derive(Debug, thiserror::Error)]
+enum NotPurged {
+    #[error("registers are not freed before the first `sitegate config apply`")]
+    NeverApplied,
+    #[error("registers are not freed while {member} does not answer: repeat the command later")]
+    Unreachable { member: String },
+    #[error("registers are not freed yet: repeat the command")]
+    Unfinished,
+}
+
 /// Purges the tickets if `commands` have forgotten them, and adds to the final line if their registers are kept.
 pub(super) async fn after<'a>(
     api: &Api,
@@ -27,18 +38,18 @@ pub(super) async fn after<'a>(
         && !tickets.is_empty()
         && let Err(why) = purge(api, tickets).await
     {
-        text.push_str(&format!("; registers are not freed {why}"));
+        text.push_str(&format!("; {why}"));
     }
     last
 }
 
-async fn purge(api: &Api, tickets: Vec<TicketName>) -> Result<(), String> {
+async fn purge(api: &Api, tickets: Vec<TicketName>) -> Result<(), NotPurged> {
     let configuration = api.shared.configuration.get();
     // A purge stores the member list, and formation.toml must stay in force for those who manage it by hand.
     if !configuration.committed().is_changed() {
-        return Err("before the first `sitegate config apply`".into());
+        return Err(NotPurged::NeverApplied);
     }
-    let again = || "yet: repeat the command".to_owned();
+
     let request = MemberRequest {
         change: MemberChange::Purge(tickets),
         listed: profiles(&configuration.formation),
@@ -46,7 +57,7 @@ async fn purge(api: &Api, tickets: Vec<TicketName>) -> Result<(), String> {
     };
     let caller = Caller { who: "sitegate".into(), reason: "tickets were forgotten".into(), request: 0 };
     let (id, mut replies) =
-        api.begin(Command::Members(Box::new(request)), caller).await.map_err(|_| again())?;
+        api.begin(Command::Members(Box::new(request)), caller).await.map_err(|_| NotPurged::Unfinished)?;
     let last_reply = async {
         loop {
             match replies.recv().await {
@@ -60,8 +71,8 @@ async fn purge(api: &Api, tickets: Vec<TicketName>) -> Result<(), String> {
     match reply {
         Ok(Some(Reply::Done(_))) => Ok(()),
         Ok(Some(Reply::Refused(CommandRefusal::Members(Obstacle::Silent(member))))) => {
-            Err(format!("while {} does not answer: repeat the command later", api.shared.names.name(member)))
+            Err(NotPurged::Unreachable { member: api.shared.names.name(member) })
         }
-        _ => Err(again()),
+        _ => Err(NotPurged::Unfinished),
     }
 }

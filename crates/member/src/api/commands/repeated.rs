@@ -4,7 +4,7 @@
 use sitegate_protocol::{Ballot, Change, Command, CommandRefusal, MemberId, TicketName};
 use tokio::time::{Instant, sleep};
 
-use super::words::LOOK_EVERY;
+use super::messages::LOOK_EVERY;
 use crate::api::state::Api;
 
 /// How many heartbeats a member has to show that it is alive under its current identity.

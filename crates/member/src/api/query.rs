@@ -1,4 +1,4 @@
-//! What a request asks for after its `?`.
+//! The extractor for a request's query string.
 
 use axum::extract::{FromRequestParts, Query};
 use axum::http::request::Parts;
@@ -8,9 +8,9 @@ use super::error::ApiError;
 
 /// The query of a request's URI. Unknown parameters are reported as every error is.
 #[derive(Clone, Copy, Debug)]
-pub struct Asked<T>(pub T);
+pub struct ApiQuery<T>(pub T);
 
-impl<S: Send + Sync, T: DeserializeOwned> FromRequestParts<S> for Asked<T> {
+impl<S: Send + Sync, T: DeserializeOwned> FromRequestParts<S> for ApiQuery<T> {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {

@@ -54,24 +54,24 @@ impl Hooks {
 
 /// A directory with everything that a formation needs.
 #[derive(Debug)]
-pub(super) struct Ground {
+pub(super) struct RootDirectory {
     directory: TempDir,
     program: PathBuf,
     ports: [u16; 3],
 }
 
-impl Ground {
+impl RootDirectory {
     /// Makes it. Nothing runs yet.
     pub(super) fn make(hooks: Hooks) -> Result<Self, Failure> {
         let failed = |error: io::Error| Failure::machine("make the playground's directory", &error);
         let directory = tempfile::Builder::new().prefix("sitegate-").tempdir().map_err(failed)?;
         let program = std::env::current_exe().map_err(failed)?;
-        let ground = Self { directory, program, ports: free_ports().map_err(failed)? };
-        ground.make_certificates()?;
+        let root = Self { directory, program, ports: free_ports().map_err(failed)? };
+        root.make_certificates()?;
         for member in MEMBERS {
-            ground.write_configuration(member, hooks).map_err(failed)?;
+            root.write_configuration(member, hooks).map_err(failed)?;
         }
-        Ok(ground)
+        Ok(root)
     }
 
     /// The directory.
@@ -278,10 +278,10 @@ mod tests {
     #[test]
     fn every_configuration_keeps_its_promises() {
         for hooks in [Hooks::Plain, Hooks::StartHangs(Duration::from_millis(8500)), Hooks::FenceFails] {
-            let ground = Ground::make(hooks).unwrap();
+            let root = RootDirectory::make(hooks).unwrap();
             for member in MEMBERS {
-                Configuration::load(&ground.of(member)).unwrap();
-                let checked = check(&ground.of(member)).unwrap();
+                Configuration::load(&root.of(member)).unwrap();
+                let checked = check(&root.of(member)).unwrap();
                 assert!(checked.is_good(), "{member} with {hooks:?}: {:?}", checked.problems);
             }
         }

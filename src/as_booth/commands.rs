@@ -1,4 +1,4 @@
-//! What booth's people want: grants, revokes, attributes.
+//! booth's commands that change something: grants, revokes and attributes.
 
 use std::fs::File;
 
@@ -8,10 +8,10 @@ use sitegate_api::{
 use sitegate_host::diagnostic::Period;
 use sitegate_member::config::Configuration;
 
-use super::args::{CommonArgs, Geostore, StoreArgs, StoreCommand, WishArgs};
+use super::args::{ChangeArgs, CommonArgs, Geostore, StoreArgs, StoreCommand};
 use super::instance::Instance;
 use super::length::{NAME_MAX, check_length};
-use super::{code, hints, say, show};
+use super::{code, hints, log, show};
 use crate::cli::command::{WaitArgs, obtain};
 use crate::cli::commit;
 use crate::terminal::exit::Exit;
@@ -106,7 +106,7 @@ fn other_site(status: &Status) -> Result<String, Failure> {
     }
 }
 
-impl WishArgs {
+impl ChangeArgs {
     async fn target(&self) -> Result<Target, Failure> {
         Target::find(&self.common, self.site.as_deref(), self.ticket.as_deref().or(self.last.as_deref()))
             .await
@@ -114,7 +114,7 @@ impl WishArgs {
 }
 
 /// `booth grant`.
-pub(super) async fn grant(args: &WishArgs) -> Result<u8, Failure> {
+pub(super) async fn grant(args: &ChangeArgs) -> Result<u8, Failure> {
     let target = args.target().await?;
     let site = target.site_or_own()?;
     let waits = args.wait_commit || site == target.status.member || target.can_ask_other_sites();
@@ -135,12 +135,12 @@ pub(super) async fn grant(args: &WishArgs) -> Result<u8, Failure> {
         })?;
         Ok(format!("grant succeeded! {holds}"))
     };
-    say::info(&granted.await.inspect_err(|_: &Failure| say::info("grant failed!"))?);
+    log::info(&granted.await.inspect_err(|_: &Failure| log::info("grant failed!"))?);
     Ok(code::OK)
 }
 
 /// `booth revoke`.
-pub(super) async fn revoke(args: &WishArgs) -> Result<u8, Failure> {
+pub(super) async fn revoke(args: &ChangeArgs) -> Result<u8, Failure> {
     if args.force || args.wait_commit {
         let option = if args.force { "-F" } else { "-C" };
         return Err(Failure::new(Exit::Usage, format!("{option} is only for `booth grant`"))
@@ -153,8 +153,8 @@ pub(super) async fn revoke(args: &WishArgs) -> Result<u8, Failure> {
     let holds = target
         .give(&target.request(Command::Revoke, only_at))
         .await
-        .inspect_err(|_| say::info("revoke failed!"))?;
-    say::info(&if holder.is_some() {
+        .inspect_err(|_| log::info("revoke failed!"))?;
+    log::info(&if holder.is_some() {
         format!("revoke succeeded! {holds}")
     } else {
         "ticket is not owned".to_owned()
@@ -167,10 +167,10 @@ impl Geostore {
     pub(super) async fn run(self) -> Result<u8, Failure> {
         match self.command {
             StoreCommand::Set { of, attribute, value } => {
-                say::info(&of.target().await?.change(attribute, Some(value)).await?);
+                log::info(&of.target().await?.change(attribute, Some(value)).await?);
             }
             StoreCommand::Delete { of, attribute } => {
-                say::info(&of.target().await?.change(attribute, None).await?);
+                log::info(&of.target().await?.change(attribute, None).await?);
             }
             StoreCommand::Get { of, attribute } => {
                 let target = of.target().await?;
@@ -181,7 +181,7 @@ impl Geostore {
             }
             StoreCommand::List { of } => {
                 let line = |AttributeStatus { name, value, age_ms, .. }: &AttributeStatus| {
-                    format!("{name} {value} {}\n", say::at(-i64::try_from(*age_ms).unwrap_or(i64::MAX)))
+                    format!("{name} {value} {}\n", log::at(-i64::try_from(*age_ms).unwrap_or(i64::MAX)))
                 };
                 let target = of.target().await?;
                 print(&target.attributes()?.map(line).collect::<String>())?;

@@ -5,10 +5,10 @@ use std::time::Duration;
 use sitegate_api::Command;
 use tokio::time::{Instant, sleep};
 
-use super::ask::{any_phase, give, wish};
 use super::distribution::{Figure, ms};
 use super::proc::{Memory, looked_at};
-use crate::playground::stage::{Stage, Unmet};
+use super::requests::{any_phase, give, request};
+use crate::playground::harness::{Harness, ScenarioError};
 
 /// From a command's success to the write that proves it.
 const WRITE_MAX: Duration = Duration::from_secs(5);
@@ -20,22 +20,22 @@ const STABLE_MAX: Duration = Duration::from_secs(60);
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
 /// Memory while one ticket is held; then grants at paris, moves to lyon, and revokes.
-pub(super) async fn measure(stage: &mut Stage, runs: u16) -> Result<Vec<Figure>, Unmet> {
-    stage.begin().await?;
-    stage.grant("paris").await?;
-    let mut figures = stable_memory(stage).await?;
-    give(stage, "paris", &wish(Command::Revoke, "db", None)).await?;
+pub(super) async fn measure(harness: &mut Harness, runs: u16) -> Result<Vec<Figure>, ScenarioError> {
+    harness.begin().await?;
+    harness.grant("paris").await?;
+    let mut figures = stable_memory(harness).await?;
+    give(harness, "paris", &request(Command::Revoke, "db", None)).await?;
     let mut spans = Spans::default();
     for _ in 0..runs {
-        spans.add(stage).await?;
+        spans.add(harness).await?;
     }
     figures.extend(spans.figures());
     Ok(figures)
 }
 
 /// The memory of the daemons once it does not change any more, or after a minute.
-async fn stable_memory(stage: &mut Stage) -> Result<Vec<Figure>, Unmet> {
-    let processes = looked_at(stage)?;
+async fn stable_memory(harness: &mut Harness) -> Result<Vec<Figure>, ScenarioError> {
+    let processes = looked_at(harness)?;
     let look = || processes.iter().map(|(_, process)| Memory::of(*process)).collect::<Result<Vec<_>, _>>();
     let until = Instant::now() + STABLE_MAX;
     let (mut last, mut since) = (look()?, Instant::now());
@@ -62,25 +62,25 @@ struct Spans {
 }
 
 impl Spans {
-    async fn add(&mut self, stage: &mut Stage) -> Result<(), Unmet> {
+    async fn add(&mut self, harness: &mut Harness) -> Result<(), ScenarioError> {
         any_phase().await?;
-        let before = stage.newest_token();
-        let given = give(stage, "paris", &wish(Command::Grant, "db", Some("paris"))).await?;
-        let tenure = stage.first_write("paris", before, WRITE_MAX).await?;
+        let before = harness.newest_token();
+        let given = give(harness, "paris", &request(Command::Grant, "db", Some("paris"))).await?;
+        let tenure = harness.first_write("paris", before, WRITE_MAX).await?;
         self.grant_write.push(ms(given.sent_ns, tenure.first_ns));
         self.grant_done.push(ms(given.sent_ns, given.done_ns));
 
         any_phase().await?;
-        let given = give(stage, "paris", &wish(Command::Move, "db", Some("lyon"))).await?;
-        let moved = stage.first_write("lyon", tenure.token, WRITE_MAX).await?;
-        let last = stage.last_write("paris").map_or(tenure.last_ns, |write| write.boot_ns);
+        let given = give(harness, "paris", &request(Command::Move, "db", Some("lyon"))).await?;
+        let moved = harness.first_write("lyon", tenure.token, WRITE_MAX).await?;
+        let last = harness.last_write("paris").map_or(tenure.last_ns, |write| write.boot_ns);
         self.move_write.push(ms(given.sent_ns, moved.first_ns));
         self.move_done.push(ms(given.sent_ns, given.done_ns));
         self.move_gap.push(ms(last, moved.first_ns));
 
         any_phase().await?;
-        let given = give(stage, "lyon", &wish(Command::Revoke, "db", None)).await?;
-        stage.nothing_runs()?;
+        let given = give(harness, "lyon", &request(Command::Revoke, "db", None)).await?;
+        harness.nothing_runs()?;
         self.revoke_done.push(ms(given.sent_ns, given.done_ns));
         Ok(())
     }

@@ -6,19 +6,19 @@ use sitegate_host::errln;
 use crate::terminal::failure::Failure;
 
 pub(super) fn info(text: &str) {
-    say("info", text);
+    write("info", text);
 }
 
 pub(super) fn error(failure: &Failure) {
     // Ours begins so, too.
-    say("ERROR", failure.to_string().trim_start_matches("error: "));
+    write("ERROR", failure.to_string().trim_start_matches("error: "));
 }
 
 pub(super) fn error_text(text: &str) {
-    say("ERROR", text);
+    write("ERROR", text);
 }
 
-fn say(level: &str, text: &str) {
+fn write(level: &str, text: &str) {
     let host = rustix::system::uname();
     let now = Zoned::now().strftime("%b %d %H:%M:%S").to_string();
     errln!("{now} {} booth: [{}]: {level}: {text}", host.nodename().to_string_lossy(), std::process::id());

@@ -9,8 +9,8 @@ use tokio::time::{sleep, timeout};
 
 use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
-use crate::playground::ground::HEARTBEAT;
-use crate::playground::stage::{Stage, Unmet};
+use crate::playground::directory::HEARTBEAT;
+use crate::playground::harness::{Harness, ScenarioError};
 
 /// For a command: the longest lease that it may have to wait for, and time for a loaded machine.
 const COMMAND_MAX: Duration = Duration::from_secs(20);
@@ -25,7 +25,7 @@ pub(super) struct Given {
 }
 
 /// A command about a ticket, and a site where it names one.
-pub(super) fn wish(command: Command, ticket: &str, site: Option<&str>) -> CommandRequest {
+pub(super) fn request(command: Command, ticket: &str, site: Option<&str>) -> CommandRequest {
     CommandRequest {
         ticket: Some(ticket.to_owned()),
         site: site.map(str::to_owned),
@@ -34,15 +34,19 @@ pub(super) fn wish(command: Command, ticket: &str, site: Option<&str>) -> Comman
 }
 
 /// Gives a command through a member, and waits until what it asks for holds.
-pub(super) async fn give(stage: &Stage, through: &str, wish: &CommandRequest) -> Result<Given, Unmet> {
-    give_to(&client(stage, through)?, wish).await
+pub(super) async fn give(
+    harness: &Harness,
+    through: &str,
+    request: &CommandRequest,
+) -> Result<Given, ScenarioError> {
+    give_to(&client(harness, through)?, request).await
 }
 
 /// As [`give`], through a client.
-pub(super) async fn give_to(client: &Client, wish: &CommandRequest) -> Result<Given, Unmet> {
+pub(super) async fn give_to(client: &Client, request: &CommandRequest) -> Result<Given, ScenarioError> {
     let sent_ns = boot_ns();
     let last = async {
-        let (mut lines, mut last) = (client.command(wish).await?, None);
+        let (mut lines, mut last) = (client.command(request).await?, None);
         while let Some(line) = lines.next().await? {
             last = Some(line);
         }
@@ -50,10 +54,10 @@ pub(super) async fn give_to(client: &Client, wish: &CommandRequest) -> Result<Gi
     };
     match timeout(COMMAND_MAX, last)
         .await
-        .map_err(|_| Unmet(format!("no end of {} in time", wish.command)))??
+        .map_err(|_| ScenarioError(format!("no end of {} in time", request.command)))??
     {
         Some(Progress::Done { .. }) => Ok(Given { sent_ns, done_ns: boot_ns() }),
-        last => Err(Unmet(format!("{} ended with {last:?}", wish.command))),
+        last => Err(ScenarioError(format!("{} ended with {last:?}", request.command))),
     }
 }
 
@@ -61,8 +65,8 @@ pub(super) async fn give_to(client: &Client, wish: &CommandRequest) -> Result<Gi
 pub(super) struct Counts(String);
 
 /// What a member has counted so far.
-pub(super) async fn counts(stage: &Stage, member: &str) -> Result<Counts, Unmet> {
-    Ok(Counts(client(stage, member)?.metrics(&MetricsQuery { tickets: Some(false) }).await?))
+pub(super) async fn counts(harness: &Harness, member: &str) -> Result<Counts, ScenarioError> {
+    Ok(Counts(client(harness, member)?.metrics(&MetricsQuery { tickets: Some(false) }).await?))
 }
 
 impl Counts {
@@ -76,16 +80,16 @@ impl Counts {
 }
 
 /// A client of a member.
-pub(super) fn client(stage: &Stage, member: &str) -> Result<Client, Unmet> {
-    Ok(client_of(PlaceArgs::at_socket(stage.ground.socket(member)).resolve()?))
+pub(super) fn client(harness: &Harness, member: &str) -> Result<Client, ScenarioError> {
+    Ok(client_of(PlaceArgs::at_socket(harness.root.socket(member)).resolve()?))
 }
 
 /// Waits for up to a heartbeat, so that what follows falls anywhere between two.
-pub(super) async fn any_phase() -> Result<(), Unmet> {
+pub(super) async fn any_phase() -> Result<(), ScenarioError> {
     let mut byte = [0; 1];
     SystemRandom::new()
         .fill(&mut byte)
-        .map_err(|_| Unmet("the system provides no random numbers".to_owned()))?;
+        .map_err(|_| ScenarioError("the system provides no random numbers".to_owned()))?;
     sleep(HEARTBEAT * u32::from(byte[0]) / 256).await;
     Ok(())
 }

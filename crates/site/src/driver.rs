@@ -1,0 +1,444 @@
+//! The task around [`SitePump`]: it carries the pump's actions to the fence daemon, to hooks and to the member's loop, and feeds the
+//! results back. It waits for none of them.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use sitegate_fence_client::status::Status;
+use sitegate_fence_client::wire::{Notice, Receipt};
+use sitegate_fence_client::{Client, Event as FencedEvent, Events};
+use sitegate_host::program::Runner;
+use sitegate_member::config::{Check, Hook, LocalTicket};
+use sitegate_member::driver::now;
+use sitegate_member::journal::content::{FenceLevel, Nothing, Receipt as ReceiptDetail, TokenDetail};
+use sitegate_member::journal::{Content, Draft, Moment};
+use sitegate_member::settings::late_plans;
+use sitegate_member::site::{SiteFacts, SitePort, SiteTask};
+use sitegate_protocol::{CheckId, CheckResult, Event, Order, TicketName, Token};
+use sitegate_sans_io::SitePump;
+use sitegate_sans_io::site::{Line, Notice as PumpNotice, OrderOutcome, Renewal, Renewed, SiteAction};
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::{JoinSet, yield_now};
+use tracing::{info, warn};
+
+use super::attributes::{SiteAttributes, forward};
+use super::checks::{Checking, Unhealthy};
+use super::convert::reports;
+use super::hooks::{Run, complaint};
+use super::link::{Linked, connect};
+use super::plans::in_force;
+use super::requests;
+
+/// Orders or answers that are dealt with before the member's loop, which shares this thread, has its turn.
+const AT_ONCE: usize = 1024;
+
+/// Findings that wait for the driver.
+const WAITING_MAX: usize = 64;
+
+/// Channel ends of a channel from background tasks to the driver.
+type Channel<T> = (mpsc::Sender<T>, mpsc::Receiver<T>);
+
+/// Channel ends of a channel for the fence daemon's replies: at most one for each request that is under way.
+type Replies<T> = (mpsc::UnboundedSender<T>, mpsc::UnboundedReceiver<T>);
+
+/// The task's state.
+#[derive(Debug)]
+pub(super) struct SiteDriver {
+    pump: SitePump,
+    port: SitePort,
+    /// To the loop.
+    events: mpsc::Sender<Event>,
+    runner: Runner,
+    link: Option<Link>,
+    /// What the loop is to be told, as soon as it takes it; [`SitePump`] says why there is never much of it.
+    outbox: VecDeque<Event>,
+    checking: BTreeMap<TicketName, Vec<Checking>>,
+    /// Tickets that the fence daemon's plans leave no time for, with why.
+    late: BTreeMap<TicketName, String>,
+    /// The tickets' attributes at this site.
+    attributes: watch::Sender<SiteAttributes>,
+    linked: Channel<(Line, Linked)>,
+    /// What the fence daemon says after a reload here, and how often it had reloaded its own file when it was asked.
+    compared: Channel<(Line, u64, Status, oneshot::Sender<()>)>,
+    /// Reloads that are done once the loop has been told all that waits for it.
+    reloaded: Vec<oneshot::Sender<()>>,
+    fenced_reloads: u64,
+    answers: Replies<(Line, Order, OrderOutcome)>,
+    renewed: Replies<(Line, Vec<Renewal>, Result<Renewed, String>)>,
+    checked: Channel<(TicketName, CheckId, CheckResult)>,
+    unhealthy: Channel<Unhealthy>,
+}
+
+#[derive(Debug)]
+struct Link {
+    line: Line,
+    client: Client,
+    events: Events,
+    /// Forwards the attributes over this link.
+    forwarding: JoinSet<()>,
+}
+
+impl SiteDriver {
+    pub(super) fn new(port: SitePort, runner: Runner) -> Self {
+        Self {
+            pump: SitePump::new(),
+            events: port.events.clone(),
+            port,
+            runner,
+            link: None,
+            outbox: VecDeque::new(),
+            checking: BTreeMap::new(),
+            late: BTreeMap::new(),
+            attributes: watch::Sender::default(),
+            linked: mpsc::channel(1),
+            compared: mpsc::channel(1),
+            reloaded: Vec::new(),
+            fenced_reloads: 0,
+            answers: mpsc::unbounded_channel(),
+            renewed: mpsc::unbounded_channel(),
+            checked: mpsc::channel(WAITING_MAX),
+            unhealthy: mpsc::channel(WAITING_MAX),
+        }
+    }
+
+    /// Works until the loop has ended.
+    pub(super) async fn serve(mut self) {
+        if let Err(left) = self.runner.kill_left_over().await {
+            warn!(%left, "hooks of an earlier daemon still run");
+        }
+        while self.once().await {}
+    }
+
+    /// Does one thing, and what it leads to; false once there is nobody to do it for.
+    async fn once(&mut self) -> bool {
+        let mut done = 0;
+        while let Some(action) = self.pump.next() {
+            self.carry_out(action);
+            done += 1;
+        }
+        if done >= AT_ONCE / 2 {
+            yield_now().await;
+        }
+        if self.outbox.is_empty() {
+            self.reloaded.clear();
+        }
+        let (mut work, mut answers) = (Vec::new(), Vec::new());
+        tokio::select! {
+            told = send_next(&self.events, &mut self.outbox), if !self.outbox.is_empty() => return told,
+            count = self.port.work.recv_many(&mut work, AT_ONCE) => {
+                work.into_iter().for_each(|work| self.take_on(work));
+                return count > 0;
+            }
+            (line, event) = next_event(&mut self.link) => match event {
+                Some(FencedEvent::Resource(notice)) => self.notice(line, &notice),
+                Some(FencedEvent::Reloaded(status)) => self.fenced_reloaded(&status),
+                None => self.unlinked(line),
+            },
+            Some((line, linked)) = self.linked.1.recv() => self.linked(line, linked),
+            Some((line, reloads, status, done)) = self.compared.1.recv() => {
+                self.compared(line, reloads, &status);
+                self.reloaded.push(done);
+            }
+            _ = self.answers.1.recv_many(&mut answers, AT_ONCE) => {
+                answers.into_iter().for_each(|(line, order, answer)| self.pump.answered(line, order, answer));
+            }
+            Some((line, renewals, answer)) = self.renewed.1.recv() => self.pump.renewed(line, renewals, answer),
+            Some((ticket, check, result)) = self.checked.1.recv() => self.pump.checked(ticket, check, result),
+            Some(unhealthy) = self.unhealthy.1.recv() => self.found_unhealthy(&unhealthy),
+            () = self.port.shared.deputies.plans_changed() => {
+                // Without a link the plans are compared at the next one.
+                if let Some(link) = &self.link {
+                    self.compare(link, oneshot::channel().0);
+                }
+            }
+        }
+        true
+    }
+
+    fn take_on(&mut self, work: SiteTask) {
+        match work {
+            SiteTask::Order(order) => self.pump.order(order),
+            SiteTask::Check(ticket, check) => self.pump.check(ticket, check),
+            SiteTask::Said(ticket, attributes) => {
+                self.attributes.send_modify(|all| drop(all.insert(ticket, attributes)))
+            }
+            SiteTask::Reload(done) => self.reload(done),
+        }
+    }
+
+    fn carry_out(&mut self, action: SiteAction) {
+        match action {
+            SiteAction::Tell(event) => self.outbox.push_back(event),
+            SiteAction::Connect(line) => self.connect(line),
+            SiteAction::Ask(line, order) => self.ask(line, order),
+            SiteAction::Renew(line, renewals) => self.renew(line, renewals),
+            SiteAction::Check(ticket, check) => self.check(ticket, check),
+            SiteAction::Watch(ticket, token) => self.begin_checking(&ticket, token),
+            SiteAction::Unwatch(ticket) => drop(self.checking.remove(&ticket)),
+            SiteAction::Complain(order, why) => requests::complain(&order, &why),
+        }
+    }
+
+    /// Asks in the background.
+    fn ask(&self, line: Line, order: Order) {
+        let Some(link) = self.link.as_ref().filter(|link| link.line == line) else { return };
+        let answers = self.answers.0.clone();
+        link.client.send(&requests::request(order.clone(), self.port.incarnation), move |reply| {
+            let answer = requests::answer(&order, reply);
+            // If the driver is gone, so is the process.
+            let _ = answers.send((line, order, answer));
+        });
+    }
+
+    /// Sets deadlines in the background.
+    fn renew(&self, line: Line, renewals: Vec<Renewal>) {
+        let Some(link) = self.link.as_ref().filter(|link| link.line == line) else { return };
+        let renewed = self.renewed.0.clone();
+        link.client.send(&requests::renewal(&renewals, self.port.incarnation), move |reply| {
+            let _ = renewed.send((line, renewals, requests::renewed(reply)));
+        });
+    }
+
+    fn note(&self, ticket: Option<&TicketName>, text: String, content: Content) {
+        let ticket = ticket.map(ToString::to_string);
+        let draft = Draft { ticket, member: None, text, content };
+        let lost = self.port.journal.write(vec![draft], Moment::new(now()));
+        self.port.shared.metrics.journal_lost.add(lost);
+    }
+
+    fn connect(&self, line: Line) {
+        let local = &self.port.shared.configuration.get().local;
+        let (path, site, linked) =
+            (local.fence_socket.clone(), local.name.to_string(), self.linked.0.clone());
+        // If the driver is gone, so is the process.
+        tokio::spawn(async move { linked.send((line, connect(&path, &site).await)).await });
+    }
+
+    fn linked(&mut self, line: Line, linked: Linked) {
+        let Linked { client, events, status } = linked;
+        self.learn(&status);
+        let forwarding = forward(client.clone(), &self.attributes);
+        self.link = Some(Link { line, client, events, forwarding });
+        let text = format!("the fence daemon answers (version {})", status.version);
+        self.note(None, text, Content::FenceUp(Nothing {}));
+        // What this site can run has to be known before the protocol acts on the rest.
+        self.renew_settings();
+        self.pump.linked(line, reports(&status));
+    }
+
+    /// The fence daemon works with another fenced.toml: this site may be able to run more, or less.
+    fn fenced_reloaded(&mut self, status: &Status) {
+        self.fenced_reloads += 1;
+        self.learn(status);
+        if let Some(link) = &mut self.link {
+            // Another ticket of Pacemaker may belong to a resource.
+            link.forwarding = forward(link.client.clone(), &self.attributes);
+        }
+        let text = "the fence daemon has reloaded fenced.toml".into();
+        self.note(None, text, Content::FenceReloaded(Nothing {}));
+        self.renew_settings();
+    }
+
+    /// Asks the fence daemon how it stands, to compare that with a new configuration of this daemon. One that does not answer is
+    /// connected to again, and says it then.
+    fn compare(&self, link: &Link, done: oneshot::Sender<()>) {
+        let (line, reloads) = (link.line, self.fenced_reloads);
+        let (client, compared) = (link.client.clone(), self.compared.0.clone());
+        tokio::spawn(async move {
+            if let Ok(status) = client.status().await {
+                // If the driver is gone, so is the process.
+                let _ = compared.send((line, reloads, status, done)).await;
+            }
+        });
+    }
+
+    /// Applies the fence daemon's status, unless a newer one has arrived meanwhile.
+    fn compared(&mut self, line: Line, reloads: u64, status: &Status) {
+        if self.link.as_ref().is_some_and(|link| link.line == line) && reloads == self.fenced_reloads {
+            self.learn(status);
+            self.renew_settings();
+        }
+    }
+
+    /// Tells the protocol what this site can run, if that has changed.
+    fn renew_settings(&mut self) {
+        if self.port.shared.renew_settings() {
+            self.pump.reconfigured(self.port.shared.settings.get());
+        }
+    }
+
+    /// What the fence daemon's status says about this site.
+    fn learn(&mut self, status: &Status) {
+        let configuration = self.port.shared.configuration.get();
+        let runnable = in_force(status, &self.port.shared.deputies);
+        self.late = late_plans(&configuration.formation, &runnable);
+        let unfenced = status.resources.iter().filter(|r| r.plan.levels.is_empty()).map(|r| r.name.clone());
+        let unknown = configuration.formation.tickets.keys().filter(|name| !runnable.contains_key(*name));
+        let mut warnings: Vec<String> = unknown
+            .map(|name| format!("sitegate-fenced has no [resource.{name}]: this site never acquires {name}"))
+            .collect();
+        warnings.extend(self.late.values().cloned());
+        if let Some(why) = &status.store_failed {
+            warnings
+                .push(format!("sitegate-fenced cannot write its state, so nothing is acquired here: {why}"));
+        }
+        self.port.shared.set_site(SiteFacts {
+            unfenced: unfenced.collect(),
+            runnable: Some(runnable),
+            nodes: status.nodes.clone(),
+            node: status.node.clone().unwrap_or_default(),
+            warnings,
+        });
+    }
+
+    fn unlinked(&mut self, line: Line) {
+        self.link = None;
+        // It may have been asked about them.
+        self.renew_settings();
+        self.note(None, "the fence daemon does not answer".into(), Content::FenceDown(Nothing {}));
+        warn!("the connection to the fence daemon is lost");
+        self.pump.unlinked(line);
+    }
+
+    fn notice(&mut self, line: Line, notice: &Notice) {
+        let name = notice.resource().clone();
+        self.record(&name, notice);
+        let notice = match notice {
+            Notice::Receipt(receipt) => PumpNotice::Receipt(name, receipt.token),
+            Notice::Fencing { .. } => PumpNotice::Fencing(name),
+            Notice::FenceFailed { token, rounds, .. } => {
+                PumpNotice::Failing(name, *token, u64::from(*rounds))
+            }
+            Notice::LevelFailed { .. }
+            | Notice::Armed { .. }
+            | Notice::Extended { .. }
+            | Notice::Started { .. }
+            | Notice::Stopped { .. } => return,
+        };
+        self.pump.notice(line, notice);
+    }
+
+    fn record(&self, name: &TicketName, notice: &Notice) {
+        match notice {
+            Notice::Receipt(receipt) => {
+                let Receipt { token, level, reason, proof, began, ended, .. } = receipt;
+                let text = format!(
+                    "{name} is fenced (token {token}, because of {}): {}",
+                    reason.as_str(),
+                    proof.what
+                );
+                let receipt =
+                    ReceiptDetail { token: *token, level: *level, began: Some(*began), ended: Some(*ended) };
+                self.note(Some(name), text, Content::Receipt(receipt));
+            }
+            Notice::Fencing { token, reason, .. } => {
+                let text = format!("fences {name} (token {token}): {}", reason.as_str());
+                self.note(Some(name), text, Content::Fencing(TokenDetail { token: *token }));
+            }
+            Notice::LevelFailed { token, level, why, .. } => {
+                let text = format!("level {level} of the fence plan of {name} (token {token}) failed: {why}");
+                warn!("{text}");
+                let detail = FenceLevel { token: *token, level: *level };
+                self.note(Some(name), text, Content::FenceLevelFailed(detail));
+            }
+            _ => {}
+        }
+    }
+
+    fn hooks(&self, ticket: &TicketName) -> Option<LocalTicket> {
+        let configuration = self.port.shared.configuration.get();
+        configuration.local.tickets.get(ticket).cloned()
+    }
+
+    fn run(&self, ticket: &TicketName, token: Option<Token>, reason: &'static str, hook: Hook) -> Run {
+        let site = self.port.shared.configuration.get().local.name.to_string();
+        Run { ticket: ticket.clone(), token, site, reason, hook }
+    }
+
+    /// Runs the check before acquiring; a ticket without one passes. One that could not be fenced in time does not.
+    fn check(&self, ticket: TicketName, check: CheckId) {
+        let late = self.late.get(&ticket).cloned();
+        let hook = self.hooks(&ticket).and_then(|hooks| hooks.before_acquire);
+        let run = hook.map(|hook| self.run(&ticket, None, "before-acquire", hook));
+        let (runner, checked) = (self.runner.clone(), self.checked.0.clone());
+        let shared = Arc::clone(&self.port.shared);
+        tokio::spawn(async move {
+            let failed = match (late, run) {
+                (Some(why), _) => {
+                    warn!("{why}");
+                    Some(why)
+                }
+                (None, None) => None,
+                (None, Some(run)) => {
+                    let outcome = run.run(&runner).await;
+                    (!outcome.succeeded()).then(|| {
+                        let why = complaint(&outcome);
+                        warn!(%ticket, why, "the check before acquiring failed");
+                        why
+                    })
+                }
+            };
+            let result = if failed.is_none() { CheckResult::Passed } else { CheckResult::Failed };
+            shared.checked(&ticket, failed);
+            // If the driver is gone, so is the process.
+            let _ = checked.send((ticket, check, result)).await;
+        });
+    }
+
+    fn begin_checking(&mut self, ticket: &TicketName, token: Token) {
+        let checks = self.hooks(ticket).map(|hooks| hooks.checks).unwrap_or_default();
+        let begin = |check: Check| {
+            let run = self.run(ticket, Some(token), "check", check.hook);
+            let (runner, unhealthy) = (self.runner.clone(), self.unhealthy.0.clone());
+            Checking::begin(run, token, check.every, check.failures, runner, unhealthy)
+        };
+        let checking: Vec<Checking> = checks.into_iter().map(begin).collect();
+        self.checking.remove(ticket);
+        if !checking.is_empty() {
+            self.checking.insert(ticket.clone(), checking);
+        }
+    }
+
+    fn found_unhealthy(&mut self, unhealthy: &Unhealthy) {
+        let Unhealthy { ticket, token, why } = unhealthy;
+        if !self.pump.ill(ticket, *token) {
+            return;
+        }
+        self.checking.remove(ticket);
+        let text = format!("the health check of {ticket} last said: {why}");
+        self.note(Some(ticket), text, Content::CheckFailedTooOften(Nothing {}));
+    }
+
+    /// Checks go on by the new configuration, which may also fit the fence daemon better, or worse: the protocol gets it when that
+    /// is known.
+    fn reload(&mut self, done: oneshot::Sender<()>) {
+        match &self.link {
+            Some(link) => self.compare(link, done),
+            None => {
+                self.renew_settings();
+                self.reloaded.push(done);
+            }
+        }
+        self.pump.watch_anew();
+        info!("hooks now follow the new configuration");
+    }
+}
+
+/// Tells the loop as much of what waits as it has room for; false if there is no loop any more. Safe to cancel.
+async fn send_next(events: &mpsc::Sender<Event>, outbox: &mut VecDeque<Event>) -> bool {
+    let count = events.capacity().max(1).min(outbox.len());
+    let Ok(places) = events.reserve_many(count).await else { return false };
+    places.zip(outbox.drain(..count)).for_each(|(place, event)| place.send(event));
+    if outbox.is_empty() {
+        outbox.shrink_to(WAITING_MAX);
+    }
+    true
+}
+
+async fn next_event(link: &mut Option<Link>) -> (Line, Option<FencedEvent>) {
+    match link {
+        Some(link) => (link.line, link.events.next().await),
+        // Somebody else will say when there is one.
+        None => std::future::pending().await,
+    }
+}

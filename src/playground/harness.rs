@@ -1,0 +1,498 @@
+//! What scenarios are made of: a formation, what is done to it, and what must hold.
+//!
+//! Commands are given with this very program as a person would give them. What must hold is read from the shared file and the
+//! process table; what daemons say is only asked to know when to go on.
+
+use std::fmt;
+use std::io;
+use std::process::Stdio;
+use std::time::Duration;
+
+use rustix::process::Signal;
+use sitegate_api::{FenceDaemon, Standing, Status, StatusQuery};
+use sitegate_host::clock::{boot_ns, duration_ns};
+use sitegate_host::process::Process;
+use tokio::process::{Child, Command};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::daemon::{Daemon, Program, daemons_of};
+use super::directory::{ACQUIRE_AFTER, EXPIRE, Hooks, MEMBERS, RootDirectory, SITES};
+use super::observer::Observer;
+use super::processes::{MARK, kill_all, mark_of, of_member};
+use super::report::Report;
+use super::timeline::Timeline;
+use super::writers::{SUBCOMMAND, Writer, writers};
+use super::writes::{TenureWrites, Write};
+use crate::api::client::client_of;
+use crate::api::place::{CONFIG_VARIABLE, PlaceArgs, SOCKET_VARIABLE};
+use crate::terminal::failure::Failure;
+
+/// What did not hold.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct ScenarioError(pub(super) String);
+
+/// Whether all held.
+pub(super) type ScenarioResult = Result<(), ScenarioError>;
+
+impl From<io::Error> for ScenarioError {
+    fn from(error: io::Error) -> Self {
+        Self(format!("this machine failed: {error}"))
+    }
+}
+
+impl From<Failure> for ScenarioError {
+    fn from(failure: Failure) -> Self {
+        Self(failure.to_string())
+    }
+}
+
+impl From<sitegate_api::Error> for ScenarioError {
+    fn from(error: sitegate_api::Error) -> Self {
+        Failure::from(error).into()
+    }
+}
+
+/// Until all members vote: after an unproven start they wait for `recovery-wait`, 6 s here.
+const READY_MAX: Duration = Duration::from_secs(30);
+/// For a daemon to end after SIGTERM.
+const END_MAX: Duration = Duration::from_secs(10);
+/// Long enough for anything that could still happen by itself to have happened: E + A, and a second.
+pub(super) const SETTLED: Duration = Duration::from_secs(EXPIRE.as_secs() + ACQUIRE_AFTER.as_secs() + 1);
+/// From the loss of the holder to the first write elsewhere: the bound in docs/dev/protocol.md, "Inequalities",
+/// and time for a loaded machine.
+pub(super) const FAILOVER_MAX: Duration = Duration::from_secs(20);
+/// From a command's success to the write that proves it.
+const WRITE_MAX: Duration = Duration::from_secs(5);
+/// For a command: the longest lease that it may have to wait for, and as long again.
+const COMMAND_MAX: Duration = Duration::from_secs(20);
+/// The longest silence of a writer that counts as going on: twenty of its periods, for a loaded machine.
+const SILENCE_MAX: Duration = Duration::from_secs(1);
+/// Interval between polls.
+const LOOK_AGAIN: Duration = Duration::from_millis(10);
+
+/// A formation with everybody who watches it.
+#[derive(Debug)]
+pub(super) struct Harness {
+    hooks: Hooks,
+    daemons: Vec<Daemon>,
+    /// For hooks that delegate.
+    launchers: Vec<Child>,
+    observer: Observer,
+    pub(super) timeline: Timeline,
+    grant_ms: Option<u64>,
+    failover_ms: Option<u64>,
+    /// Last, so that it is removed when all that uses it is gone.
+    pub(super) root: RootDirectory,
+}
+
+impl Harness {
+    /// Makes a formation. Nothing runs yet.
+    pub(super) fn new(hooks: Hooks, timeline: Timeline) -> Result<Self, Failure> {
+        let root = RootDirectory::make(hooks)?;
+        let daemons = daemons_of(&root, &timeline)?;
+        let observer = Observer::start(root.path(), timeline.clone())
+            .map_err(|error| Failure::machine("start a thread", &error))?;
+        let launchers = Vec::new();
+        Ok(Self { hooks, daemons, launchers, observer, timeline, grant_ms: None, failover_ms: None, root })
+    }
+
+    /// Initialises every member, starts every daemon, and waits until all vote.
+    pub(super) async fn begin(&mut self) -> ScenarioResult {
+        for member in MEMBERS {
+            self.init(member).await?;
+        }
+        if self.hooks == Hooks::FenceFails {
+            self.start_launchers()?;
+        }
+        self.start_all()?;
+        self.ready(&MEMBERS).await?;
+        self.timeline.note("paris, lyon and tiebreak have met, and vote");
+        Ok(())
+    }
+
+    /// Starts what hooks delegate to, as a service manager that is there before everything else.
+    fn start_launchers(&mut self) -> ScenarioResult {
+        for site in SITES {
+            let mut command = Command::new(self.root.program());
+            command.args([SUBCOMMAND, "launch", "--dir"]).arg(self.root.path()).args(["--site", site]);
+            command.env(MARK, mark_of(self.root.path(), site));
+            command.stdin(Stdio::null()).process_group(0).kill_on_drop(true);
+            self.launchers.push(command.spawn()?);
+        }
+        Ok(())
+    }
+
+    /// Creates a member's store.
+    pub(super) async fn init(&self, member: &str) -> ScenarioResult {
+        let directory = self.root.of(member);
+        self.sitegate(&["init", "--config", &directory.to_string_lossy()]).await
+    }
+
+    /// Starts what does not run.
+    pub(super) fn start_all(&mut self) -> ScenarioResult {
+        self.daemons.iter_mut().filter(|daemon| daemon.process().is_none()).try_for_each(Daemon::start)?;
+        Ok(())
+    }
+
+    /// Starts those of a member's daemons that do not run.
+    pub(super) fn start_member(&mut self, member: &str) -> ScenarioResult {
+        self.timeline.note(&format!("{member} is started again"));
+        let own =
+            self.daemons.iter_mut().filter(|daemon| daemon.member == member && daemon.process().is_none());
+        own.into_iter().try_for_each(Daemon::start)?;
+        Ok(())
+    }
+
+    /// A daemon.
+    pub(super) fn daemon(&mut self, member: &str, program: Program) -> Result<&mut Daemon, ScenarioError> {
+        let found =
+            self.daemons.iter_mut().find(|daemon| daemon.member == member && daemon.program == program);
+        found.ok_or_else(|| ScenarioError(format!("{member} has no {}", program.name())))
+    }
+
+    /// All daemons, for those who restart them in turn.
+    pub(super) fn daemons(&self) -> Vec<(&'static str, Program)> {
+        self.daemons.iter().map(|daemon| (daemon.member, daemon.program)).collect()
+    }
+
+    /// Sends a signal to a daemon. Gives the moment, in ns on `CLOCK_BOOTTIME`.
+    pub(super) fn signal(
+        &mut self,
+        member: &str,
+        program: Program,
+        signal: Signal,
+    ) -> Result<u64, ScenarioError> {
+        let daemon = self.daemon(member, program)?;
+        if daemon.process().is_none() {
+            return Err(ScenarioError(format!("{member}: {} does not run any more", program.name())));
+        }
+        let at = boot_ns();
+        daemon.signal(signal)?;
+        Ok(at)
+    }
+
+    /// Ends a daemon with SIGTERM and waits until it has gone.
+    pub(super) async fn terminate(&mut self, member: &str, program: Program) -> ScenarioResult {
+        self.signal(member, program, Signal::TERM)?;
+        let daemon = self.daemon(member, program)?;
+        if timeout(END_MAX, daemon.ended()).await.is_err() {
+            return Err(ScenarioError(format!("{member}: {} does not end on SIGTERM", program.name())));
+        }
+        Ok(())
+    }
+
+    /// Kills every process of these members, whatever it is. Gives the moment before.
+    pub(super) async fn kill_members(&mut self, members: &[&str]) -> Result<u64, ScenarioError> {
+        let at = boot_ns();
+        let path = self.root.path();
+        let killed = kill_all(|| members.iter().flat_map(|member| of_member(path, member)).collect())?;
+        for daemon in self.daemons.iter_mut().filter(|daemon| members.contains(&daemon.member)) {
+            daemon.ended().await;
+        }
+        self.timeline.note_at(at, &format!("all {killed} processes of {} are killed", members.join(", ")));
+        Ok(at)
+    }
+
+    /// Waits until these members vote and say so.
+    pub(super) async fn ready(&self, members: &[&str]) -> ScenarioResult {
+        for member in members {
+            self.standing(member, Standing::Voting, READY_MAX).await?;
+        }
+        Ok(())
+    }
+
+    /// Waits until a member says that it stands so.
+    pub(super) async fn standing(
+        &self,
+        member: &str,
+        standing: Standing,
+        within: Duration,
+    ) -> ScenarioResult {
+        let check = |status: &Status| {
+            let stands = status.standing == standing && status.fence != FenceDaemon::Down;
+            stands
+                .then_some(())
+                .ok_or_else(|| format!("it is {}, its fence daemon {}", status.standing, status.fence))
+        };
+        self.wait_for_status(member, standing.as_str(), within, check).await
+    }
+
+    /// Waits until the status of a member passes `check`, whose error describes what it found instead.
+    pub(super) async fn wait_for_status(
+        &self,
+        member: &str,
+        what: &str,
+        within: Duration,
+        check: impl Fn(&Status) -> Result<(), String>,
+    ) -> ScenarioResult {
+        let until = Instant::now() + within;
+        let mut last = "it does not answer".to_owned();
+        while Instant::now() < until {
+            match self
+                .status(member)
+                .await
+                .map_err(|failure| failure.to_string())
+                .and_then(|status| check(&status))
+            {
+                Ok(()) => return Ok(()),
+                Err(instead) => last = instead,
+            }
+            sleep(LOOK_AGAIN).await;
+        }
+        Err(ScenarioError(format!("{member} does not say \"{what}\" within {} s: {last}", within.as_secs())))
+    }
+
+    /// What a member says.
+    pub(super) async fn status(&self, member: &str) -> Result<Status, Failure> {
+        let place = PlaceArgs::at_socket(self.root.socket(member)).resolve()?;
+        Ok(client_of(place).status(&StatusQuery::default()).await?)
+    }
+
+    /// Looks until there is something.
+    pub(super) async fn until<T>(
+        &self,
+        what: impl fmt::Display,
+        within: Duration,
+        mut look: impl FnMut() -> Option<T>,
+    ) -> Result<T, ScenarioError> {
+        let until = Instant::now() + within;
+        loop {
+            if let Some(found) = look() {
+                return Ok(found);
+            }
+            if Instant::now() > until {
+                return Err(ScenarioError(format!("no sign of {what} within {} s", within.as_secs())));
+            }
+            sleep(LOOK_AGAIN).await;
+        }
+    }
+
+    /// Ends all that was started, whoever started it, and sees that nothing is left. Gives how many processes there were.
+    pub(super) async fn clear(&mut self) -> io::Result<usize> {
+        let found = self.everything().len();
+        // Supervisors first, so that none starts anything again.
+        for daemon in &mut self.daemons {
+            daemon.abandon().await?;
+        }
+        kill_all(|| self.everything())?;
+        Ok(found)
+    }
+
+    fn everything(&self) -> Vec<Process> {
+        MEMBERS.iter().flat_map(|member| of_member(self.root.path(), member)).collect()
+    }
+
+    /// Runs this program with these arguments; it must exit with 0.
+    pub(super) async fn sitegate(&self, arguments: &[&str]) -> ScenarioResult {
+        let mut command = Command::new(self.root.program());
+        command.args(arguments);
+        self.succeeds(command, &format!("sitegate {}", arguments.join(" "))).await
+    }
+
+    /// Runs one of booth's programs at a member, which this program is by that name.
+    pub(super) async fn booth(&self, at: &str, line: &[&str]) -> ScenarioResult {
+        self.timeline.note(&format!("$ {}", line.join(" ")));
+        let mut command = Command::new(self.root.program());
+        command.arg0(line[0]).args(&line[1..]).env_remove(SOCKET_VARIABLE);
+        command.env(CONFIG_VARIABLE, self.root.socket(at).with_file_name(""));
+        self.succeeds(command, &line.join(" ")).await
+    }
+
+    async fn succeeds(&self, mut command: Command, line: &str) -> ScenarioResult {
+        command.stdin(Stdio::null()).kill_on_drop(true);
+        let Ok(output) = timeout(COMMAND_MAX, command.output()).await else {
+            return Err(ScenarioError(format!(
+                "`{line}` does not return within {} s",
+                COMMAND_MAX.as_secs()
+            )));
+        };
+        let output = output?;
+        if output.status.success() {
+            return Ok(());
+        }
+        let said = String::from_utf8_lossy(&output.stderr);
+        let said = said.trim().replace('\n', "; ");
+        Err(ScenarioError(format!("`{line}` ended with {}: {said}", output.status)))
+    }
+
+    /// Gives a command through a member.
+    pub(super) async fn command(&self, through: &str, arguments: &[&str]) -> ScenarioResult {
+        self.timeline.note(&format!("$ sitegate {}", arguments.join(" ")));
+        let socket = self.root.socket(through);
+        let whom = ["--socket", &socket.to_string_lossy()];
+        self.sitegate(&[arguments, &whom].concat()).await
+    }
+
+    /// Grants `db` to a site, and waits for the write that proves it.
+    pub(super) async fn grant(&mut self, site: &str) -> ScenarioResult {
+        let before = self.newest_token();
+        let began = boot_ns();
+        self.command(site, &["grant", "db", "--site", site]).await?;
+        let tenure = self.first_write(site, before, WRITE_MAX).await?;
+        self.grant_ms = Some(tenure.first_ns.saturating_sub(began) / 1_000_000);
+        Ok(())
+    }
+
+    /// Waits for another site's first write, after a failure at `failed_ns`.
+    pub(super) async fn failover(&mut self, to: &str, failed_ns: u64) -> ScenarioResult {
+        let before = self.newest_token();
+        let tenure = self.first_write(to, before, FAILOVER_MAX).await?;
+        self.record_failover(&tenure, failed_ns);
+        Ok(())
+    }
+
+    /// Notes how long it took from a failure to the tenure that made good for it.
+    pub(super) fn record_failover(&mut self, tenure: &TenureWrites, failed_ns: u64) {
+        self.failover_ms = Some(tenure.first_ns.saturating_sub(failed_ns) / 1_000_000);
+    }
+
+    /// Waits for a write under a token above `above`; it must be of `site`.
+    pub(super) async fn first_write(
+        &self,
+        site: &str,
+        above: u64,
+        within: Duration,
+    ) -> Result<TenureWrites, ScenarioError> {
+        let tenure = self.any_first_write(above, within).await?;
+        if tenure.site == site {
+            return Ok(tenure);
+        }
+        Err(ScenarioError(format!("{} writes where {site} was expected", tenure.site)))
+    }
+
+    /// Waits for a write under a token above `above`.
+    pub(super) async fn any_first_write(
+        &self,
+        above: u64,
+        within: Duration,
+    ) -> Result<TenureWrites, ScenarioError> {
+        let newest = || self.newest().filter(|tenure| tenure.token > above);
+        self.until("a write under a new token", within, newest).await
+    }
+
+    /// For so long, one site must go on writing under one token, and nothing else may run.
+    pub(super) async fn steady(&self, site: &str, length: Duration) -> ScenarioResult {
+        let before = self.newest().ok_or_else(|| ScenarioError("nobody writes".to_owned()))?;
+        if before.site != site {
+            return Err(ScenarioError(format!("{} writes where {site} was expected", before.site)));
+        }
+        let from = boot_ns();
+        sleep(length).await;
+        let after = self.newest();
+        if after.as_ref().map(|tenure| tenure.token) != Some(before.token) {
+            let who =
+                after.map_or_else(String::new, |tenure| format!("{}, token {}", tenure.site, tenure.token));
+            return Err(ScenarioError(format!("{site} lost the ticket to {who}")));
+        }
+        self.went_on_since(from)?;
+        self.only_writes(site)
+    }
+
+    /// There may have been no longer silence than a loaded machine makes.
+    pub(super) fn went_on_since(&self, from_ns: u64) -> ScenarioResult {
+        let silence = self.observer.seen().writes.longest_silence_ns(from_ns, boot_ns());
+        if silence <= duration_ns(SILENCE_MAX) {
+            return Ok(());
+        }
+        Err(ScenarioError(format!("nobody wrote for {} ms", silence / 1_000_000)))
+    }
+
+    /// The process table must have exactly one writer, of `site`.
+    pub(super) fn only_writes(&self, site: &str) -> ScenarioResult {
+        match &self.writers()[..] {
+            [writer] if writer.site == site => Ok(()),
+            others => Err(ScenarioError(format!("{} run where only that of {site} should", named(others)))),
+        }
+    }
+
+    /// Nothing may run now, and nothing may be written for so long.
+    pub(super) async fn quiet(&self, length: Duration) -> ScenarioResult {
+        self.nothing_runs()?;
+        let from = boot_ns();
+        sleep(length).await;
+        if self.observer.seen().writes.lines().last().is_some_and(|write| write.boot_ns > from) {
+            return Err(ScenarioError("something writes again".to_owned()));
+        }
+        self.nothing_runs()
+    }
+
+    /// The process table must have no writer.
+    pub(super) fn nothing_runs(&self) -> ScenarioResult {
+        match &self.writers()[..] {
+            [] => Ok(()),
+            others => Err(ScenarioError(format!("{} run where none should", named(others)))),
+        }
+    }
+
+    /// The writers in the process table.
+    pub(super) fn writers(&self) -> Vec<Writer> {
+        writers(self.root.path())
+    }
+
+    /// The tenure that began to write last.
+    pub(super) fn newest(&self) -> Option<TenureWrites> {
+        self.observer.seen().writes.tenures().pop()
+    }
+
+    /// Its token; 0 before the first.
+    pub(super) fn newest_token(&self) -> u64 {
+        self.newest().map_or(0, |tenure| tenure.token)
+    }
+
+    /// All tenures so far.
+    pub(super) fn tenures(&self) -> Vec<TenureWrites> {
+        self.observer.seen().writes.tenures()
+    }
+
+    /// The last write of a site.
+    pub(super) fn last_write(&self, site: &str) -> Option<Write> {
+        self.observer.seen().writes.lines().iter().rev().find(|write| write.site == site).cloned()
+    }
+
+    /// The verdict: what was played, and what must hold in every scenario.
+    pub(super) fn judge(&self, scenario: &str, played: ScenarioResult) -> Report {
+        let seen = self.observer.seen();
+        let tenures = seen.writes.tenures();
+        let overlapping = seen.writes.overlapping();
+        let mut why = Vec::new();
+        why.extend(played.err().map(|error| error.0));
+        why.extend(seen.blind.clone());
+        why.extend(seen.beside.iter().cloned());
+        if overlapping > 0 {
+            why.push(format!("{overlapping} writes overlap"));
+        }
+        if let Some(pair) = tenures.windows(2).find(|pair| pair[1].token <= pair[0].token) {
+            why.push(format!("token {} came after {}", pair[1].token, pair[0].token));
+        }
+        Report {
+            scenario: scenario.to_owned(),
+            ok: why.is_empty(),
+            grant_ms: self.grant_ms,
+            failover_ms: self.failover_ms,
+            gap_ms: seen.writes.gap_ns().map(|gap| gap.div_euclid(1_000_000)),
+            overlapping_writes: overlapping,
+            tokens: tenures.iter().map(|tenure| tenure.token).collect(),
+            journals: None,
+            why: (!why.is_empty()).then(|| why.join("; ")),
+        }
+    }
+}
+
+impl Drop for Harness {
+    /// For those who were interrupted before they could [`clear`](Harness::clear): daemons that are killed are not started again.
+    fn drop(&mut self) {
+        if let Err(error) = kill_all(|| self.everything()) {
+            self.timeline.say(&format!("  something is left running: {error}\n"));
+        }
+    }
+}
+
+fn named(writers: &[Writer]) -> String {
+    if writers.is_empty() {
+        return "no writers".to_owned();
+    }
+    let names = writers
+        .iter()
+        .map(|writer| format!("the writer of {} (process {})", writer.site, writer.process.pid));
+    names.collect::<Vec<_>>().join(" and ")
+}
