@@ -68,28 +68,6 @@ fn shows_the_numbers() {
     assert_eq!(json["tickets"][1]["failover_ms"], serde_json::Value::Null);
 }
 
-/// Each full 1024 tickets add one commit of 50 ms to the delay between two ranks.
-#[test]
-fn check_and_simulate_report_the_same_failover_bound_for_many_tickets() {
-    for (tickets, bound_ms) in [(1023, 106_285), (1024, 106_335), (2048, 106_385)] {
-        let mut formation = FORMATION.to_owned();
-        formation.extend((2..tickets).map(|n| format!("[ticket.t{n}]\nacquire-after = \"45s\"\n")));
-        let directory = host(&[("formation.toml", &formation)]);
-        let checked = check(directory.path()).unwrap();
-        let db = &checked.tickets[0];
-        assert_eq!((db.failover_ms, db.failover_last_ms), (Some(105_685), Some(bound_ms)), "{tickets}");
-
-        let simulated = Command::new(env!("CARGO_BIN_EXE_sitegate"))
-            .args(["simulate", "--json", "--seconds", "100"])
-            .arg(directory.path().join("formation.toml"))
-            .output()
-            .unwrap();
-        let forecast: serde_json::Value = serde_json::from_slice(&simulated.stdout).unwrap();
-        let forecast_ms = forecast["tickets"][0]["bound_ms"].as_f64().unwrap();
-        assert_eq!(format!("{forecast_ms:.0}"), bound_ms.to_string(), "{tickets}");
-    }
-}
-
 #[test]
 fn a_plan_that_outlasts_acquire_after_is_a_problem() {
     let short = FORMATION.replace("\"45s\"", "\"10s\"");
@@ -269,4 +247,30 @@ fn what_a_daemon_refuses_is_a_problem_on_its_host_only() {
     }
     fs::remove_file(key).unwrap();
     assert!(check_host(host.path()).unwrap().is_good());
+}
+
+mod slow {
+    use super::*;
+
+    /// Each full 1024 tickets add one commit of 50 ms to the delay between two ranks.
+    #[test]
+    fn check_and_simulate_report_the_same_failover_bound_for_many_tickets() {
+        for (tickets, bound_ms) in [(1023, 106_285), (1024, 106_335), (2048, 106_385)] {
+            let mut formation = FORMATION.to_owned();
+            formation.extend((2..tickets).map(|n| format!("[ticket.t{n}]\nacquire-after = \"45s\"\n")));
+            let directory = host(&[("formation.toml", &formation)]);
+            let checked = check(directory.path()).unwrap();
+            let db = &checked.tickets[0];
+            assert_eq!((db.failover_ms, db.failover_last_ms), (Some(105_685), Some(bound_ms)), "{tickets}");
+
+            let simulated = Command::new(env!("CARGO_BIN_EXE_sitegate"))
+                .args(["simulate", "--json", "--seconds", "100"])
+                .arg(directory.path().join("formation.toml"))
+                .output()
+                .unwrap();
+            let forecast: serde_json::Value = serde_json::from_slice(&simulated.stdout).unwrap();
+            let forecast_ms = forecast["tickets"][0]["bound_ms"].as_f64().unwrap();
+            assert_eq!(format!("{forecast_ms:.0}"), bound_ms.to_string(), "{tickets}");
+        }
+    }
 }

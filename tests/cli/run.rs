@@ -82,21 +82,6 @@ async fn what_ends_a_command_is_passed_on() {
 }
 
 #[tokio::test]
-async fn a_command_is_told_to_end_before_its_deadline() {
-    let site = FenceSite::new("3s");
-    let client = site.connect().await;
-    client.arm(db(), Token(5), ahead(FAR_MS), Incarnation(1)).await.unwrap();
-    let run = Run::start(&site, &[], GRACEFUL);
-    eventually("it runs", || site.pid("pid").is_some()).await;
-    let deadline = ahead(6_000);
-    site.extend(&client, Token(5), deadline).await;
-    eventually("it is told", || site.text("ended") == "ended\n").await;
-    assert!(!deadline.has_passed(now()), "there was time left");
-    assert_eq!(run.code().await, Some(124));
-    assert!(site.text("said").contains("db was lost, and the command has ended"), "{}", site.text("said"));
-}
-
-#[tokio::test]
 async fn a_command_that_does_not_end_is_killed_at_its_deadline() {
     let site = FenceSite::new("10s");
     let client = site.connect().await;
@@ -155,29 +140,6 @@ async fn runs_again_when_the_ticket_comes_back() {
     assert_eq!(run.code().await, Some(128 + 15));
 }
 
-/// A tenure goes on after a renewal that came late, and after a restart of the resource.
-#[tokio::test]
-async fn runs_again_under_the_same_tenure() {
-    let site = FenceSite::new("30s");
-    let client = site.connect().await;
-    client.arm(db(), Token(5), ahead(FAR_MS), Incarnation(1)).await.unwrap();
-    let script = "trap 'exit 0' TERM; echo $SITEGATE_TOKEN >> $D/tokens; while :; do sleep 0.05; done";
-    let _run = Run::start(&site, &["--again"], script);
-    eventually("it runs", || site.text("tokens") == "5\n").await;
-    let waits = |times| site.text("said").matches("waiting for the ticket again").count() == times;
-    site.extend(&client, Token(5), ahead(8_000)).await;
-    eventually("it has ended ahead of the deadline", || waits(1)).await;
-    site.extend(&client, Token(5), ahead(FAR_MS)).await;
-    eventually("it runs again", || site.text("tokens") == "5\n5\n").await;
-
-    client.stop(db(), Token(5)).await.unwrap().unwrap();
-    eventually("it has ended", || waits(2)).await;
-    site.extend(&client, Token(5), ahead(FAR_MS)).await;
-    client.start(db(), Token(5)).await.unwrap().unwrap();
-    site.extend(&client, Token(5), ahead(FAR_MS)).await;
-    eventually("it runs once more", || site.text("tokens") == "5\n5\n5\n").await;
-}
-
 #[tokio::test]
 async fn says_why_nothing_can_run() {
     let site = FenceSite::new("10s");
@@ -204,4 +166,50 @@ async fn says_why_nothing_can_run() {
     drop(client);
     let site = FenceSite::down();
     assert_eq!(Run::command(&site, &[], &["/bin/true"]).code().await, Some(3));
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_command_is_told_to_end_before_its_deadline() {
+        let site = FenceSite::new("3s");
+        let client = site.connect().await;
+        client.arm(db(), Token(5), ahead(FAR_MS), Incarnation(1)).await.unwrap();
+        let run = Run::start(&site, &[], GRACEFUL);
+        eventually("it runs", || site.pid("pid").is_some()).await;
+        let deadline = ahead(6_000);
+        site.extend(&client, Token(5), deadline).await;
+        eventually("it is told", || site.text("ended") == "ended\n").await;
+        assert!(!deadline.has_passed(now()), "there was time left");
+        assert_eq!(run.code().await, Some(124));
+        assert!(
+            site.text("said").contains("db was lost, and the command has ended"),
+            "{}",
+            site.text("said")
+        );
+    }
+
+    /// A tenure goes on after a renewal that came late, and after a restart of the resource.
+    #[tokio::test]
+    async fn runs_again_under_the_same_tenure() {
+        let site = FenceSite::new("30s");
+        let client = site.connect().await;
+        client.arm(db(), Token(5), ahead(FAR_MS), Incarnation(1)).await.unwrap();
+        let script = "trap 'exit 0' TERM; echo $SITEGATE_TOKEN >> $D/tokens; while :; do sleep 0.05; done";
+        let _run = Run::start(&site, &["--again"], script);
+        eventually("it runs", || site.text("tokens") == "5\n").await;
+        let waits = |times| site.text("said").matches("waiting for the ticket again").count() == times;
+        site.extend(&client, Token(5), ahead(8_000)).await;
+        eventually("it has ended ahead of the deadline", || waits(1)).await;
+        site.extend(&client, Token(5), ahead(FAR_MS)).await;
+        eventually("it runs again", || site.text("tokens") == "5\n5\n").await;
+
+        client.stop(db(), Token(5)).await.unwrap().unwrap();
+        eventually("it has ended", || waits(2)).await;
+        site.extend(&client, Token(5), ahead(FAR_MS)).await;
+        client.start(db(), Token(5)).await.unwrap().unwrap();
+        site.extend(&client, Token(5), ahead(FAR_MS)).await;
+        eventually("it runs once more", || site.text("tokens") == "5\n5\n5\n").await;
+    }
 }

@@ -5,7 +5,7 @@ use std::fs;
 use sitegate_test_support::proxy::Proxy;
 use sitegate_test_support::wait::wait_for;
 
-use crate::ground::Ground;
+use crate::fixture::Fixture;
 
 /// Needs no Pacemaker. If this host has one, that does not know the ticket.
 const FENCED: &str = r#"
@@ -23,32 +23,32 @@ fence = [ { driver = "pacemaker", ticket = "only-in-a-test-of-sitegate", within 
 
 #[test]
 fn a_deputy_keeps_its_connections_over_a_reload_and_replaces_a_stalled_one() {
-    let (ground, proxy) = (Ground::new(), Proxy::default());
-    let file = ground.of("paris", "formation.toml");
+    let (fixture, proxy) = (Fixture::new(), Proxy::default());
+    let file = fixture.of("paris", "formation.toml");
     let formation = fs::read_to_string(&file).unwrap();
     let port = formation.split("127.0.0.1:").nth(1).unwrap().split('"').next().unwrap();
     let front = proxy.in_front_of(port.parse().unwrap());
     fs::write(&file, formation.replacen(&format!(":{port}\""), &format!(":{front}\""), 1)).unwrap();
-    fs::write(ground.of("paris", "fenced.toml"), FENCED).unwrap();
+    fs::write(fixture.of("paris", "fenced.toml"), FENCED).unwrap();
     let (_fenced, _seat, deputy) =
-        (ground.start_fenced("paris"), ground.start("paris"), ground.start_deputy("paris"));
+        (fixture.start_fenced("paris"), fixture.start("paris"), fixture.start_deputy("paris"));
     // The deputy writes this file after each answer.
-    let in_step = ground.of("paris", "run/in-step");
+    let in_step = fixture.of("paris", "run/in-step");
     let gets_answers = || {
         for _ in 0..3 {
             wait_for("an answer of the active node", || fs::remove_file(&in_step).ok());
         }
     };
-    let complaints = || ground.log("paris").matches("no answer within 4s").count();
+    let complaints = || fixture.log("paris").matches("no answer within 4s").count();
     gets_answers();
     let before = complaints();
 
     proxy.with(|faults| faults.refuses = true);
     deputy.hang_up();
-    ground.wait_for_log("paris", &["reloaded; changes"]);
+    fixture.wait_for_log("paris", &["reloaded; changes"]);
     gets_answers();
 
     proxy.with(|faults| (faults.refuses, faults.stalled) = (false, faults.accepted));
     gets_answers();
-    assert_eq!(complaints(), before, "{}", ground.log("paris"));
+    assert_eq!(complaints(), before, "{}", fixture.log("paris"));
 }

@@ -2,36 +2,38 @@
 
 use std::io::pipe;
 
-use crate::ground::sitegate;
-use crate::started;
+use super::started;
+use crate::fixture::sitegate;
 
 #[test]
 fn a_command_runs_to_its_end_without_a_reader() {
-    let (ground, _fence_daemons, _sites) = started(&["paris"]);
+    let (fixture, _fence_daemons, _sites) = started(&["paris"]);
     let unread = |words: &[&str]| {
         let (reader, writer) = pipe().unwrap();
         drop(reader);
-        let socket = ground.of("paris", "run/sitegate.sock");
+        let socket = fixture.of("paris", "run/sitegate.sock");
         sitegate().args(words).arg("--socket").arg(socket).stdout(writer).status().unwrap().code()
     };
     assert_eq!(unread(&["move", "db", "--to", "paris", "--json"]), Some(1));
     assert_eq!(unread(&["grant", "db", "--site", "paris", "--json"]), Some(0));
-    assert_eq!(ground.ticket("paris")["local"]["state"], "held");
+    assert_eq!(fixture.ticket("paris")["local"]["state"], "held");
     assert_eq!(unread(&["status", "--watch"]), Some(0));
-    let recorded = ground.shown("paris", &["revoke", "db", "--no-wait"]);
+    let recorded = fixture.shown("paris", &["revoke", "db", "--no-wait"]);
     assert!(recorded.starts_with("recorded: revoke db;"), "{recorded}");
 }
 
 #[test]
 fn a_reason_stays_on_its_line() {
-    let (ground, _fence_daemons, _sites) = started(&["paris"]);
+    let (fixture, _fence_daemons, _sites) = started(&["paris"]);
     let (reason, escaped) = ("ok\nforged\x1b[2J", r"ok\nforged\u{1b}[2J");
-    ground.shown("paris", &["grant", "db", "--site", "paris", "--reason", reason]);
-    assert_eq!(ground.ticket("paris")["intent_reason"], reason);
-    ground.wait_for_log("paris", &[escaped]);
-    for shown in
-        [ground.log("paris"), ground.shown("paris", &["history"]), ground.shown("paris", &["explain", "db"])]
-    {
+    fixture.shown("paris", &["grant", "db", "--site", "paris", "--reason", reason]);
+    assert_eq!(fixture.ticket("paris")["intent_reason"], reason);
+    fixture.wait_for_log("paris", &[escaped]);
+    for shown in [
+        fixture.log("paris"),
+        fixture.shown("paris", &["history"]),
+        fixture.shown("paris", &["explain", "db"]),
+    ] {
         assert!(shown.contains(escaped) && !shown.contains('\x1b') && !shown.contains("\nforged"), "{shown}");
     }
 }

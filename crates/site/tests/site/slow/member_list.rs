@@ -10,21 +10,21 @@ const REFUSAL: &str = "lists other members than the formation was bootstrapped w
 
 #[test]
 fn start_check_and_reload_refuse_another_member_list() {
-    let (ground, _fence_daemons, mut sites) = started(&["paris"]);
-    let (file, recorded) = (ground.of("paris", "formation.toml"), ground.of("paris", "state/members"));
+    let (fixture, _fence_daemons, mut sites) = started(&["paris"]);
+    let (file, recorded) = (fixture.of("paris", "formation.toml"), fixture.of("paris", "state/members"));
     wait_for("the list to be recorded", || recorded.exists().then_some(()));
     let original = fs::read_to_string(&file).unwrap();
     let (third, tickets) = (original.rfind("[[member]]").unwrap(), original.find("[ticket.").unwrap());
     let shorter = format!("{}{}", &original[..third], &original[tickets..]);
     let other_role = original.replace("\"nice\"\nrole = \"site\"", "\"nice\"\nrole = \"arbitrator\"");
     let assert_refused = |words: &[&str]| {
-        let (status, said) = ground.run("paris", words);
+        let (status, said) = fixture.run("paris", words);
         assert!(status.code() == Some(2) && said.contains(REFUSAL), "{words:?}: {said}");
     };
 
     for edited in [&shorter, &other_role] {
         fs::write(&file, edited).unwrap();
-        assert!(ground.reload("paris").body.contains(REFUSAL));
+        assert!(fixture.reload("paris").body.contains(REFUSAL));
         assert_refused(&["check"]);
         let checked = sitegate_check::check(file.parent().unwrap()).unwrap();
         assert!(checked.problems.iter().any(|problem| problem.contains(REFUSAL)), "{checked:?}");
@@ -37,7 +37,7 @@ fn start_check_and_reload_refuse_another_member_list() {
     fs::write(&file, shorter).unwrap();
     assert_refused(&[]);
     fs::write(&file, original).unwrap();
-    let _paris = ground.start("paris");
-    ground.wait_until_voting("paris");
+    let _paris = fixture.start("paris");
+    fixture.wait_until_voting("paris");
     assert!(fs::read_to_string(&recorded).unwrap().contains("member 3 site nice"));
 }

@@ -5,7 +5,7 @@ use std::fs::{self, File, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use crate::ground::{Ground, Process};
+use crate::fixture::{Fixture, Process};
 
 const DIRECTORIES: [&str; 4] = ["state", "run", "fstate", "frun"];
 
@@ -18,15 +18,15 @@ fn walk(path: &Path, found: &mut BTreeMap<PathBuf, u32>) {
     fs::read_dir(path).into_iter().flatten().for_each(|entry| walk(&entry.unwrap().path(), found));
 }
 
-fn modes(ground: &Ground) -> BTreeMap<PathBuf, u32> {
+fn modes(fixture: &Fixture) -> BTreeMap<PathBuf, u32> {
     let mut found = BTreeMap::new();
-    DIRECTORIES.iter().for_each(|name| walk(&ground.of("paris", name), &mut found));
+    DIRECTORIES.iter().for_each(|name| walk(&fixture.of("paris", name), &mut found));
     found
 }
 
-fn assert_modes(ground: &Ground) {
-    for (path, mode) in modes(ground) {
-        let name = path.strip_prefix(ground.of("paris", "")).unwrap().to_str().unwrap();
+fn assert_modes(fixture: &Fixture) {
+    for (path, mode) in modes(fixture) {
+        let name = path.strip_prefix(fixture.of("paris", "")).unwrap().to_str().unwrap();
         let expected = match name {
             "state" | "fstate" | "state/journal" => 0o700,
             "run" | "frun" | "frun/leases.d" => 0o755,
@@ -39,37 +39,37 @@ fn assert_modes(ground: &Ground) {
     }
 }
 
-fn start_paris(ground: &Ground, umask: &str) -> [Process; 2] {
-    ["sitegate-fenced", "sitegated"].map(|name| ground.start_under(umask, "paris", name, &[]))
+fn start_paris(fixture: &Fixture, umask: &str) -> [Process; 2] {
+    ["sitegate-fenced", "sitegated"].map(|name| fixture.start_under(umask, "paris", name, &[]))
 }
 
 #[test]
 fn modes_do_not_depend_on_the_umask_and_old_ones_are_corrected() {
     for umask in ["000", "077"] {
-        let ground = Ground::new();
-        fs::remove_dir_all(ground.of("paris", "state")).unwrap();
-        assert!(ground.start_under(umask, "paris", "sitegated", &["init"]).wait().success());
-        let _others = ["lyon", "nice"].map(|site| ground.start(site));
-        let paris = start_paris(&ground, umask);
-        ground.wait_until_voting("paris");
-        ground.grant("paris");
-        ground.wait_until_held("paris");
-        assert_modes(&ground);
+        let fixture = Fixture::new();
+        fs::remove_dir_all(fixture.of("paris", "state")).unwrap();
+        assert!(fixture.start_under(umask, "paris", "sitegated", &["init"]).wait().success());
+        let _others = ["lyon", "nice"].map(|site| fixture.start(site));
+        let paris = start_paris(&fixture, umask);
+        fixture.wait_until_voting("paris");
+        fixture.grant("paris");
+        fixture.wait_until_held("paris");
+        assert_modes(&fixture);
 
         paris.into_iter().for_each(Process::kill);
-        for path in modes(&ground).keys().filter(|path| path.is_file() || path.ends_with("frun")) {
+        for path in modes(&fixture).keys().filter(|path| path.is_file() || path.ends_with("frun")) {
             fs::set_permissions(path, Permissions::from_mode(if path.is_dir() { 0o777 } else { 0o666 }))
                 .unwrap();
         }
         // Locks that a reader of the old files can take.
         let _locks = ["state/lock", "state/store.redb", "fstate/lock", "frun/lock"].map(|name| {
-            let file = File::open(ground.of("paris", name)).unwrap();
+            let file = File::open(fixture.of("paris", name)).unwrap();
             file.lock().unwrap();
             file
         });
-        let _paris = start_paris(&ground, umask);
-        ground.wait_until_voting("paris");
-        ground.wait_until_held("paris");
-        assert_modes(&ground);
+        let _paris = start_paris(&fixture, umask);
+        fixture.wait_until_voting("paris");
+        fixture.wait_until_held("paris");
+        assert_modes(&fixture);
     }
 }

@@ -84,27 +84,27 @@ pub(crate) fn sitegate() -> Command {
 
 pub(crate) const SITES: [&str; 3] = ["paris", "lyon", "nice"];
 
-pub(crate) struct Ground {
+pub(crate) struct Fixture {
     directory: TempDir,
 }
 
-impl Ground {
+impl Fixture {
     /// All files, every member initialised.
     pub(crate) fn new() -> Self {
-        let ground = Self { directory: tempfile::tempdir().unwrap() };
-        fs::write(ground.path("formation.toml"), formation()).unwrap();
+        let fixture = Self { directory: tempfile::tempdir().unwrap() };
+        fs::write(fixture.path("formation.toml"), formation()).unwrap();
         let pki = ["pki", "init", "--formation", "@/formation.toml", "--out", "@/pki"];
-        let pki = pki.map(|word| word.replace('@', ground.directory.path().to_str().unwrap()));
+        let pki = pki.map(|word| word.replace('@', fixture.directory.path().to_str().unwrap()));
         let made = sitegate().args(pki).output().unwrap();
         assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
         for site in SITES {
-            fs::create_dir_all(ground.path(site)).unwrap();
-            fs::copy(ground.path("formation.toml"), ground.of(site, "formation.toml")).unwrap();
-            ground.write_member(site, "");
-            ground.write_fenced(site, "500ms");
-            assert!(ground.run(site, &["init"]).0.success());
+            fs::create_dir_all(fixture.path(site)).unwrap();
+            fs::copy(fixture.path("formation.toml"), fixture.of(site, "formation.toml")).unwrap();
+            fixture.write_member(site, "");
+            fixture.write_fenced(site, "500ms");
+            assert!(fixture.run(site, &["init"]).0.success());
         }
-        ground
+        fixture
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -280,6 +280,12 @@ impl Ground {
 
     pub(crate) fn reload(&self, site: &str) -> HttpReply {
         self.api(site).post("/v1/reload", &json!({}))
+    }
+
+    pub(crate) fn write_acquire_after(&self, after: &str) {
+        self.write_tickets(&format!(
+            "[ticket.db]\nexpire = \"5s\"\nacquire-after = \"{after}\"\norder = [\"paris\", \"lyon\"]\n"
+        ));
     }
 }
 

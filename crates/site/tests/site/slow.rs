@@ -1,0 +1,29 @@
+//! Tests that wait for a quorum or for timers.
+
+mod compatibility;
+mod deputy;
+mod member_list;
+mod modes;
+mod output;
+mod reload;
+mod tickets;
+
+use sitegate_test_support::wait::wait_for;
+
+use crate::fixture::{Fixture, Process, SITES};
+
+/// All sites, and fence daemons for these.
+fn started(fenced: &[&str]) -> (Fixture, Vec<Process>, Vec<Process>) {
+    let fixture = Fixture::new();
+    let fence_daemons = fenced.iter().map(|site| fixture.start_fenced(site)).collect();
+    let sites: Vec<Process> = SITES.iter().map(|site| fixture.start(site)).collect();
+    for site in SITES {
+        fixture.wait_until_voting(site);
+    }
+    for site in fenced {
+        wait_for("the fence daemon", || {
+            (fixture.get(site, "/v1/status").json()["fence"] == "up").then_some(())
+        });
+    }
+    (fixture, fence_daemons, sites)
+}

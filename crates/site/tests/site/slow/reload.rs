@@ -1,0 +1,63 @@
+//! `sitegate reload` against all daemons of a host.
+
+use sitegate_test_support::wait::wait_for;
+
+use super::started;
+use crate::fixture::{Fixture, SITES};
+
+fn plan_ms(fixture: &Fixture) -> u64 {
+    fixture.get("paris", "/v1/fence/status").json()["resources"][0]["plan"]["within_ms"].as_u64().unwrap()
+}
+
+#[test]
+fn one_reload_changes_plan_and_acquire_after_in_either_direction() {
+    let (fixture, _fence_daemons, _sites) = started(&["paris"]);
+    assert_eq!(fixture.grant("paris")["event"], "done");
+    let token = fixture.wait_until_held("paris");
+    assert_eq!(
+        fixture.reload_host("paris"),
+        (Some(0), "sitegated: unchanged\nsitegate-fenced: unchanged\n".to_owned())
+    );
+
+    fixture.write_fenced("paris", "4s");
+    let (code, said) = fixture.reload_host("paris");
+    assert!(
+        code == Some(5) && said.contains("sitegate-fenced: refused") && said.contains("raise acquire-after"),
+        "{said}"
+    );
+    assert_eq!(plan_ms(&fixture), 900);
+
+    fixture.write_acquire_after("6s");
+    let expected = "sitegated: reloaded\n  recovery-wait: 7s -> 12s\n  ticket.db.acquire-after: 1500ms -> 6s\n\
+                    sitegate-fenced: reloaded\n  \
+                    resource.db.fence: command 500ms (worst case 900ms) -> command 4s (worst case 4400ms)\n";
+    assert_eq!(fixture.reload_host("paris"), (Some(0), expected.to_owned()));
+    assert_eq!((plan_ms(&fixture), fixture.ticket("paris")["acquire_after_ms"].as_u64()), (4400, Some(6000)));
+
+    fixture.write_fenced("paris", "500ms");
+    fixture.write_acquire_after("2s");
+    assert_eq!((fixture.reload_host("paris").0, plan_ms(&fixture)), (Some(0), 900));
+    wait_for("the shorter acquire-after", || {
+        (fixture.ticket("paris")["acquire_after_ms"] == 2000).then_some(())
+    });
+    assert_eq!(fixture.wait_until_held("paris"), token);
+    let (code, said) = fixture.reload_host(SITES[2]);
+    assert!(code == Some(0) && said.contains("sitegate-fenced: not running"), "{said}");
+}
+
+#[test]
+fn a_reload_refuses_what_check_refuses_and_quotes_no_command() {
+    let (fixture, _fence_daemons, _sites) = started(&["paris"]);
+    let refused = |cause: &str| {
+        let (code, said) = fixture.reload_host("paris");
+        assert!(code == Some(5) && said.contains("sitegated: refused") && said.contains(cause), "{said}");
+        let (status, checked) = fixture.run("paris", &["check"]);
+        assert!(!status.success() && checked.contains(cause), "{checked}");
+        assert!(!(said + &fixture.log("paris")).contains("hunter2"));
+    };
+    fixture.write_tickets("[ticket-defaults]\nacquire-after = \"2s\"\n[ticket.db]\n[ticket.web]\n");
+    refused("has no [resource.web]");
+    fixture.write_acquire_after("2s");
+    std::fs::write(fixture.of("paris", "fenced.toml"), "[resource.db]\nfense = [\"hunter2\"]\n").unwrap();
+    refused("unknown key `fense`");
+}

@@ -1,0 +1,69 @@
+//! What the daemons of one host do without the other members.
+
+use std::fs;
+
+use crate::fixture::Fixture;
+
+#[test]
+fn too_little_time_to_fence_is_an_error_with_numbers() {
+    let fixture = Fixture::new();
+    let (status, said) = fixture.run("paris", &["check"]);
+    assert!(status.success(), "{said}");
+    fixture.write_fenced("paris", "30s");
+    let (status, said) = fixture.run("paris", &[]);
+    assert_eq!(status.code(), Some(2), "{said}");
+    for part in ["ticket db: acquire-after leaves", "hint: raise acquire-after to"] {
+        assert!(said.contains(part), "{part:?} is not in\n{said}");
+    }
+    // Where it cannot be read it cannot be checked, which is said.
+    fs::remove_file(fixture.of("paris", "fenced.toml")).unwrap();
+    let (status, said) = fixture.run("paris", &["check"]);
+    assert!(status.success() && said.contains("was not checked"), "{said}");
+}
+
+/// It would keep no deadline, and nobody would know before the seat dies.
+#[test]
+fn a_deputy_without_a_cluster_says_so() {
+    let fixture = Fixture::new();
+    let _fenced = fixture.start_fenced("paris");
+    let _deputy = fixture.start_deputy("paris");
+    fixture.wait_for_log("paris", &["WARN", "fenced.toml has no `nodes` in [pacemaker]"]);
+}
+
+#[test]
+fn files_of_a_later_version_are_refused_with_that_reason() {
+    let fixture = Fixture::new();
+    let assert_refused = |reason: &str| {
+        let (status, said) = fixture.run("paris", &[]);
+        assert!(!status.success() && said.contains(reason) && !said.contains("corrupt"), "{said}");
+    };
+    fs::write(fixture.of("paris", "state/members"), "sitegate formation 2\n").unwrap();
+    assert_refused("a later version of sitegate wrote it in format 2");
+    let store = fixture.of("paris", "state/store.redb");
+    let later = b"sitegate store\n\x05 and anything at all";
+    fs::write(&store, later).unwrap();
+    assert_refused("has format 5, but this version reads formats up to 4");
+    assert_eq!(fs::read(store).unwrap(), later);
+}
+
+#[test]
+fn a_node_without_sitegated_reloads_its_deputy_and_fence_daemon() {
+    let fixture = Fixture::new();
+    assert_eq!(fixture.reload_host("paris").0, Some(3));
+    let (_fenced, deputy) = (fixture.start_fenced("paris"), fixture.start_deputy("paris"));
+    fixture.wait_for_log("paris", &["fenced.toml has no `nodes`"]);
+    fixture.write_fenced("paris", "400ms");
+    fixture.write_acquire_after("2s");
+    let (code, said) = fixture.reload_host("paris");
+    assert_eq!(code, Some(0), "{said}");
+    for part in [
+        "sitegated: not running",
+        "-> command 400ms",
+        "sitegate-deputy: reloaded\n  recovery-wait: 7s -> 8s\n  ticket.db.acquire-after: 1500ms -> 2s",
+    ] {
+        assert!(said.contains(part), "{part:?} is not in\n{said}");
+    }
+    fixture.write_acquire_after("3s");
+    deputy.hang_up();
+    fixture.wait_for_log("paris", &["reloaded", "2s -> 3s"]);
+}
