@@ -35,10 +35,10 @@ const AT_ONCE: usize = 1024;
 /// Findings that wait for the driver.
 const WAITING_MAX: usize = 64;
 
-/// Channel ends of a channel from background tasks to the driver.
+/// Both ends of a channel from background tasks to the driver.
 type Channel<T> = (mpsc::Sender<T>, mpsc::Receiver<T>);
 
-/// Channel ends of a channel for the fence daemon's replies: at most one for each request that is under way.
+/// Both ends of a channel for the fence daemon's replies: at most one for each request that is under way.
 type Replies<T> = (mpsc::UnboundedSender<T>, mpsc::UnboundedReceiver<T>);
 
 /// The task's state.
@@ -160,7 +160,7 @@ impl SiteDriver {
             SiteTask::Order(order) => self.pump.order(order),
             SiteTask::Check(ticket, check) => self.pump.check(ticket, check),
             SiteTask::Said(ticket, attributes) => {
-                self.attributes.send_modify(|all| drop(all.insert(ticket, attributes)))
+                self.attributes.send_modify(|all| drop(all.insert(ticket, attributes)));
             }
             SiteTask::Reload(done) => self.reload(done),
         }
