@@ -176,16 +176,11 @@ def packages() -> list[str]:
 
 
 def words() -> list[str]:
-    """Words of the API, which programs depend on: those that the document lists are those that the code has."""
+    """The journal has the kinds that the document lists. A test of the package `api` checks the other words of the API."""
     api = (ROOT / "docs/api.md").read_text()
     kinds = set(re.findall(r'^    "([a-z-]+)" \w+\(', (ROOT / "crates/journal/src/content.rs").read_text(), re.MULTILINE))
     listed = set(re.findall(r"`([a-z-]+)`", re.search(r"Common kinds: ([^.]*)\.", api)[1]))
-    wrong = [f"docs/api.md: the journal has no kind {kind}" for kind in listed - kinds]
-    refusals = (ROOT / "crates/member/src/api/refusal.rs").read_text()
-    codes = set(re.findall(r'CommandRefusal::\w+(?:\([^)]*\))? => "([a-z-]+)"', refusals))
-    codes |= set(re.findall(r'const SOME_REFUSED: &str = "([a-z-]+)"', refusals))
-    listed = set(re.findall(r"`([a-z-]+)`", re.search(r"Codes: ([^.]*)\.", api)[1]))
-    return wrong + [f"docs/api.md: the code {code} is not in both, list and program" for code in codes ^ listed]
+    return [f"docs/api.md: the journal has no kind {kind}" for kind in listed - kinds]
 
 
 def metrics(text: str) -> set[str]:

@@ -5,13 +5,13 @@ use std::sync::{Arc, OnceLock};
 
 use axum::Router;
 use redb::backends::InMemoryBackend;
-use sitegate_member::api::types::{CommandRequest, Progress, Status};
+use sitegate_api::{CommandRequest, Progress, Status};
 use sitegate_member::api::{Api, Limits, Who, serve_connection};
 use sitegate_member::driver::{Driver, Parts};
 use sitegate_member::journal::Journal;
 use sitegate_member::peers::{Inbox, Peers};
 use sitegate_member::service::Service;
-use sitegate_member::store::{Loaded, Owner, CommitProof, Store};
+use sitegate_member::store::{CommitProof, Loaded, Owner, Store};
 use sitegate_protocol::{Identity, Nonce, Start};
 use tempfile::TempDir;
 

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use sitegate_member::peers::{Inbox, Peers, serve_stream};
 use sitegate_member::shared::Shared;
-use sitegate_member::wire::{Extras, Hello, Lane, PACKET_BYTES_MAX, Sender, encode};
+use sitegate_member::wire::{Extras, Hello, Lane, PACKET_BYTES_MAX, Sender, encode, encode_greeting};
 use sitegate_protocol::{Epoch, Identities, Identity, Membership, Profile, Role};
 
 use crate::fixture::{self, member};
@@ -49,7 +49,10 @@ pub fn seeds() -> Vec<(String, Vec<u8>)> {
 
 /// A hello with a sender. A caller whose membership is newer sends that next.
 fn handshakes() -> [(&'static str, Vec<u8>); 6] {
-    let from = |id, rank| Sender { id: member(id), rank }.after(Extras::ours().after(hello(Lane::Bulk)));
+    let from = |id, rank| {
+        let hello = Hello::new(&fixture::formation(), Lane::Bulk, 7);
+        encode_greeting(&hello, &Extras::ours(), Sender { id: member(id), rank })
+    };
     let ahead = |membership: &Membership| stream(&[from(2, Some(membership.rank())), encode(membership)]);
     let (_, packet) = fixture::golden().find(|(name, _)| name == "packet-heartbeat").expect("it is golden");
     let newer = membership(&[(1, "paris"), (2, "lyon"), (4, "rome")]);

@@ -10,7 +10,7 @@ use hyper::StatusCode;
 use sitegate_api::{Client, Connect, Connecting, Connection, Error};
 use sitegate_member::config::{Address, Configuration};
 use sitegate_member::net::Resolver;
-use sitegate_member::site::{SeatError, WayToSeat};
+use sitegate_member::site::{SeatCallError, WayToSeat};
 use sitegate_member::tls::{Credentials, Service, call, explain, is_tls};
 use tokio::net::UnixStream;
 
@@ -157,7 +157,7 @@ async fn call_other_node(
     directory: &Path,
     error: &io::Error,
     resolver: &Resolver,
-) -> Option<Result<impl Connection + 'static, SeatError>> {
+) -> Option<Result<impl Connection + 'static, SeatCallError>> {
     if !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused) {
         return None;
     }

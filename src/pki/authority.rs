@@ -11,9 +11,10 @@ use rcgen::{
 use ring::rand::{SecureRandom, SystemRandom};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
+use sitegate_api::MEMBER_DNS_NAME;
 use sitegate_host::diagnostic::Diagnostic;
 use sitegate_member::config::FormationName;
-use sitegate_member::tls::{MEMBER_DNS_NAME, Principal, Subject, Validity, validity_of};
+use sitegate_member::tls::{Principal, Subject, Validity, validity_of};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::FromDer;

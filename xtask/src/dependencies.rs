@@ -27,7 +27,7 @@ const NOT_IN: [(&str, &[&str]); 4] = [
 const PURE: [&str; 4] = ["sitegate-types", "sitegate-protocol", "sitegate-deadman", "sitegate-sans-io"];
 
 /// All that they may depend on beside each other, with what these bring along themselves.
-const IN_PURE: [&str; 18] = [
+const IN_PURE: [&str; 17] = [
     // A macro that is `false`, where no bugs are planted:
     "sitegate-mutant",
     "serde",
@@ -44,7 +44,7 @@ const IN_PURE: [&str; 18] = [
     "rustc-hash",
     "smallvec",
     // A lock that is only ever tried, around the texts of long names:
-    "spin",
+
     // Of serde's derive macro, at compile time:
     "proc-macro2",
     "quote",

@@ -56,9 +56,6 @@ pub(crate) use status::nothing_known;
 pub use thread::ApiThread;
 pub use who::Who;
 
-// BRIDGE: use `sitegate_api` in daemon/reload.rs, crates/fuzzing/src/api.rs and crates/site/src/{routes,departure}.rs.
-pub use sitegate_api as types;
-
 /// How long a reload may take: files are read and checked.
 const RELOAD_WITHIN: Duration = Duration::from_secs(30);
 

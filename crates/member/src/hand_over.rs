@@ -157,7 +157,7 @@ mod tests {
 
     use super::*;
     use crate::example;
-    use crate::init::{SiteIdentity, init, join};
+    use crate::init::{init, join};
     use crate::older::heed_mark;
 
     /// Two nodes of paris, of which the first has voted.
@@ -185,7 +185,8 @@ mod tests {
             .unwrap()
             .write(lsn)
             .unwrap();
-        let identity = SiteIdentity { identity: format!("{:x}", own.identity.0), incarnation: 4 };
+        let identity =
+            sitegate_api::SiteIdentity { identity: format!("{:x}", own.identity.0), incarnation: 4 };
         join(&two, &identity).unwrap();
         (dir, one, two)
     }

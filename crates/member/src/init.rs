@@ -1,6 +1,6 @@
 //! `init`: creates a member's identity and store.
 
-use serde::{Deserialize, Serialize};
+use sitegate_api::SiteIdentity;
 use sitegate_host::durable::DurableError;
 use sitegate_host::modes::{PRIVATE_DIRECTORY, prepare_directory};
 use sitegate_protocol::{Identity, Incarnation};
@@ -8,15 +8,6 @@ use sitegate_protocol::{Identity, Incarnation};
 use crate::config::{Committed, Configuration};
 use crate::older::mark_older;
 use crate::store::{CreateError, Owner, create, identity_in, is_there};
-
-/// Who the member of a site is, for a node that is to run it, too: `GET /v1/site/identity`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SiteIdentity {
-    /// What `init` made up, in hexadecimal.
-    pub identity: String,
-    /// How often it has started.
-    pub incarnation: u64,
-}
 
 /// Why `init` failed.
 #[derive(Debug, thiserror::Error)]

@@ -19,7 +19,7 @@ pub(crate) mod successors;
 
 pub use facts::SiteFacts;
 pub use nodes::{Deputies, PlanReport};
-pub use seat::{SeatChain, SeatError, WayToSeat};
+pub use seat::{SeatCallError, SeatChain, WayToSeat};
 
 /// Events of a site that wait for the loop.
 const EVENTS_WAITING_MAX: usize = 256;

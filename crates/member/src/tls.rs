@@ -25,7 +25,7 @@ mod service;
 mod trust;
 mod verifier;
 
-pub use call::{MEMBER_DNS_NAME, call, server_name};
+pub use call::{call, server_name};
 pub use certificate::{
     BY_AUTHFILE, CertificateReport, Fingerprint, Standing, Validity, fingerprint_of, subject_of, validity_of,
 };

@@ -4,7 +4,7 @@ use axum::extract::rejection::JsonRejection;
 use axum::extract::{Extension, State};
 use axum::routing::post;
 use axum::{Json, Router};
-use sitegate_member::api::types::Departure;
+use sitegate_api::Departure;
 use sitegate_member::api::{ApiError, Who, observe};
 use sitegate_member::driver::{Handle, Request};
 use tracing::info;

@@ -8,8 +8,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use axum::Router;
+use sitegate_api::SiteIdentity;
 use sitegate_host::program::Runner;
-use sitegate_member::init::SiteIdentity;
 use sitegate_member::site::SitePort;
 
 mod attributes;

@@ -2,7 +2,7 @@
 
 use sitegate_fence_client::ClientError;
 use sitegate_fence_client::request::{Reply, Request};
-use sitegate_protocol::{Incarnation, Order};
+use sitegate_protocol::{Arming, Incarnation, Order};
 use sitegate_sans_io::site::{OrderOutcome, Renewal, Renewed};
 use tracing::{debug, error, warn};
 
@@ -11,7 +11,9 @@ use super::convert::reason;
 /// The request that carries out `order`.
 pub(super) fn request(order: Order, incarnation: Incarnation) -> Request {
     match order {
-        Order::Arm(resource, token, deadline) => Request::Arm { resource, token, deadline, incarnation },
+        Order::Arm(Arming { resource, token, deadline }) => {
+            Request::Arm { resource, token, deadline, incarnation }
+        }
         Order::Start(resource, token) => Request::Start { resource, token },
         Order::Stop(resource, token) => Request::Stop { resource, token },
         Order::Fence(resource, token, why) => Request::Fence { resource, token, reason: reason(why) },
@@ -57,7 +59,7 @@ fn why_not(reply: Result<Reply, ClientError>) -> String {
 /// Tells the log what the fence daemon has not done.
 pub(super) fn complain(order: &Order, why: &str) {
     match order {
-        Order::Arm(ticket, token, _) => {
+        Order::Arm(Arming { resource: ticket, token, .. }) => {
             warn!(%ticket, token = token.0, why, "the fence daemon refused to arm");
         }
         Order::Extend(_) => warn!(why, "the fence daemon does not accept deadlines"),

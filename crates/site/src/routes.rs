@@ -7,14 +7,13 @@ use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::routing::get;
 use axum::{Extension, Json, Router};
-use serde::{Deserialize, Serialize};
-use sitegate_fence_client::status::{Deadlines, HistoryEntry, Status};
+use serde::Deserialize;
+use sitegate_api::{FenceHistory, HistoryQuery, SiteIdentity};
+use sitegate_fence_client::status::{Deadlines, Status};
 use sitegate_fence_client::wire::Name;
 use sitegate_fence_client::{Client, ClientError};
-use sitegate_member::api::types::HistoryQuery;
 use sitegate_member::api::{ApiError, ApiQuery, Who};
 use sitegate_member::config::Committed;
-use sitegate_member::init::SiteIdentity;
 use sitegate_member::shared::Shared;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -163,22 +162,14 @@ async fn deadlines(
     relay.ask(&who, async move |client| client.deadlines().await).await.map(Json)
 }
 
-// BRIDGE: replace with `sitegate_api::FenceHistory` once this package depends on sitegate-api with the feature `fence`.
-/// `GET /v1/fence/history`.
-#[derive(Debug, Serialize)]
-struct History {
-    /// Oldest first.
-    entries: Vec<HistoryEntry>,
-}
-
 async fn history(
     State(relay): State<FenceRelay>,
     Extension(who): Extension<Who>,
     ApiQuery(question): ApiQuery<HistoryQuery>,
-) -> Result<Json<History>, ApiError> {
+) -> Result<Json<FenceHistory>, ApiError> {
     let resource = question.ticket.map(|name| Name::new(&name)).transpose();
     let resource = resource.map_err(|error| ApiError::bad_request(error.to_string(), ""))?;
     let limit = Some(question.limit.unwrap_or(LIMIT_DEFAULT));
     let entries = relay.ask(&who, async move |client| client.history(resource, limit).await).await?;
-    Ok(Json(History { entries }))
+    Ok(Json(FenceHistory { entries }))
 }

@@ -23,8 +23,3 @@ pub use resource::{Activity, Notice, Phase, Proof, Receipt, Refusal, State};
 pub use time::{Boot, Deadline, Drift, Guard, Now, Raw, Span};
 pub use timers::{Timeouts, Timers};
 pub use token::{Incarnation, Token};
-
-// BRIDGE: use `BTreeMap` (`BTreeSet` where there is no value) in the packages `fence` and `member`, then delete this alias and its
-// re-export in `protocol`.
-/// A map in the order of its keys.
-pub type Table<K, V = ()> = alloc::collections::BTreeMap<K, V>;

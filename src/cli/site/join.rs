@@ -27,9 +27,7 @@ pub(crate) struct HereArgs {
 pub(super) async fn run(args: &HereArgs) -> Result<(), Failure> {
     let configuration = Configuration::load(&args.config)?;
     let seat = client_of(Place::Here(configuration.local.socket.clone(), args.config.clone()));
-    // BRIDGE: make `sitegate_member::init::join` take `sitegate_api::SiteIdentity`, delete its twin in init.rs, and pass the reply on as it is.
-    let sitegate_api::SiteIdentity { identity, incarnation } = seat.site_identity().await?;
-    let identity = sitegate_member::init::SiteIdentity { identity, incarnation };
+    let identity = seat.site_identity().await?;
     let done = join(&configuration, &identity).map_err(|error| not_created(&error))?;
     print(&format!("{done}\n"))
 }

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use sitegate_fence::pacemaker::drain::Node;
 use sitegate_host::diagnostic::Period;
 use sitegate_host::few::few;
+use sitegate_pacemaker::drain::Node;
 use tokio::time::{Instant, sleep};
 
 use super::join::HereArgs;

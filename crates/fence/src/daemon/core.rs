@@ -17,6 +17,7 @@ use sitegate_fence_config::Config;
 use sitegate_host::few::few;
 use sitegate_host::reload::{self as reload, Allowance, Changes, Outcome, Report};
 use sitegate_sans_io::fence::{ClientId, End, FenceAction, FenceReply};
+use sitegate_types::Arming;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tracing::{error, info, warn};
 
@@ -372,7 +373,8 @@ impl Core {
                 }
                 let requester =
                     Requester { nothing_to_start: self.has_nothing_to_start(&resource), ..requester };
-                self.pump.arm(leases::now(), requester, resource.clone(), token, deadline, incarnation);
+                let arming = Arming { resource: resource.clone(), token, deadline };
+                self.pump.arm(leases::now(), requester, arming, incarnation);
                 if requester.nothing_to_start {
                     self.pump.skip_start(&resource);
                 }

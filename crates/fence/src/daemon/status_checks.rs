@@ -1,5 +1,5 @@
-//! Finds resources that run although nothing is armed: enabled at boot, or started by hand (docs/fencing.md, "Resources that run
-//! without a ticket").
+//! Finds resources that run although nothing is armed: enabled at boot, or started by hand
+//! (docs/fencing.md, "Resources that run without a ticket").
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

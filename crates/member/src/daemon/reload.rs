@@ -8,7 +8,6 @@ use tracing::{error, info, warn};
 use super::follow;
 use super::load::{Setup, load};
 use crate::api::Reload;
-use crate::api::types::Reloaded;
 use crate::config::{Configuration, Formation, FormationDigest, Strictness};
 use crate::config::{compare_formations, compare_hooks, compare_tls};
 use crate::driver::{self, Gone, Handle, Request};
@@ -21,6 +20,7 @@ use crate::service::Service;
 use crate::shared::Shared;
 use crate::site::SiteReload;
 use crate::tls::MemberTls;
+use sitegate_api::Reloaded;
 use sitegate_host::log::LogFilter;
 use sitegate_host::reload::{Change, Changes, list};
 

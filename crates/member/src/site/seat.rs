@@ -27,7 +27,7 @@ pub struct WayToSeat {
 
 /// Why the site's active node cannot be reached.
 #[derive(Debug, thiserror::Error)]
-pub enum SeatError {
+pub enum SeatCallError {
     /// The site's own certificate or key is unusable.
     #[error(transparent)]
     Credentials(#[from] ConfigError),
@@ -43,13 +43,6 @@ fn describe(attempts: &[(Address, io::Error)]) -> String {
     let attempts =
         attempts.iter().map(|(address, error)| format!("the seat at {address}: {}", explain(error)));
     attempts.collect::<Vec<_>>().join("; ")
-}
-
-// BRIDGE: give crates/site/src/deputy/line.rs an error type that wraps `SeatError`.
-impl From<SeatError> for String {
-    fn from(error: SeatError) -> Self {
-        error.to_string()
-    }
 }
 
 /// The certificates that the seat showed on a connection.
@@ -69,7 +62,7 @@ impl WayToSeat {
     ///
     /// # Errors
     /// The certificate cannot be read.
-    pub fn of(configuration: &Configuration) -> Result<Self, SeatError> {
+    pub fn of(configuration: &Configuration) -> Result<Self, SeatCallError> {
         let local = &configuration.local;
         let credentials = Credentials::load(&local.tls)?;
         let config = credentials.client_to(&local.name, Service::Api);
@@ -90,9 +83,9 @@ impl WayToSeat {
     ///
     /// # Errors
     /// The site has no address, or no node accepts the connection.
-    pub async fn call(&self, resolver: &Resolver) -> Result<TlsStream<TcpStream>, SeatError> {
+    pub async fn call(&self, resolver: &Resolver) -> Result<TlsStream<TcpStream>, SeatCallError> {
         if self.addresses.is_empty() {
-            return Err(SeatError::NoAddress);
+            return Err(SeatCallError::NoAddress);
         }
         let one = |address: &Address| {
             let (resolver, address, config) = (resolver.clone(), address.clone(), Arc::clone(&self.config));
@@ -102,6 +95,6 @@ impl WayToSeat {
             }
         };
         let calls = self.addresses.iter().map(one).collect();
-        first_success(Duration::ZERO, calls).await.map_err(SeatError::Unreachable)
+        first_success(Duration::ZERO, calls).await.map_err(SeatCallError::Unreachable)
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
+use sitegate_api::MEMBER_DNS_NAME;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
@@ -55,10 +56,6 @@ async fn call_at(
         late(format!("it accepts the connection, but does not answer within {HANDSHAKE_WITHIN:?}"))
     })?
 }
-
-/// The DNS name in every member certificate that `sitegate pki` issues, for clients such as Prometheus and curl, which cannot verify a
-/// certificate without one. RFC 6761 reserves `.invalid`, so the name never resolves.
-pub const MEMBER_DNS_NAME: &str = "sitegate.invalid";
 
 /// The name to pass to rustls' clients. It goes nowhere: certificates are checked by identity, and no SNI is sent.
 pub fn server_name() -> ServerName<'static> {

@@ -45,9 +45,9 @@ pub fn attach(mut port: SitePort) -> Router {
 
 fn follow(order: Order, armed: &mut Armed) -> FenceEvent {
     match order {
-        Order::Arm(ticket, token, deadline) => {
-            armed.insert(ticket.clone(), (token, deadline));
-            FenceEvent::Armed(ticket, token, deadline)
+        Order::Arm(arming) => {
+            armed.insert(arming.resource.clone(), (arming.token, arming.deadline));
+            FenceEvent::Armed(arming)
         }
         Order::Extend(extensions) => {
             for extension in &extensions {

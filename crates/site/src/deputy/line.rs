@@ -10,10 +10,10 @@ use hyper::header::HOST;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
+use sitegate_api::{MEMBER_DNS_NAME, SiteIdentity};
 use sitegate_fence_client::status::{Deadlines, Status};
 use sitegate_fence_client::wire::Incarnation;
 use sitegate_member::config::{Committed, Configuration};
-use sitegate_member::init::SiteIdentity;
 use sitegate_member::net::Resolver;
 use sitegate_member::peers::Pace;
 use sitegate_member::site::{SeatChain, WayToSeat};
@@ -171,7 +171,7 @@ impl Connection {
         path: &str,
         plans: Option<&str>,
     ) -> Result<(Self, Response<Incoming>), SeatError> {
-        let mut request = Request::get(path).header(HOST, "sitegate.invalid");
+        let mut request = Request::get(path).header(HOST, MEMBER_DNS_NAME);
         if let Some(plans) = plans {
             request = request.header(crate::plans::HEADER, plans);
         }

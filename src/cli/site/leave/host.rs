@@ -4,10 +4,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use sitegate_api::{Client, StatusQuery};
-use sitegate_fence::config::Config;
+use sitegate_fence::accepted::in_force;
+use sitegate_fence::backends::registry;
 use sitegate_fence_client::status::ResourceState;
 use sitegate_fence_client::wire::{Name, Reason, Token};
 use sitegate_fence_client::{Client as FenceClient, ClientError};
+use sitegate_fence_config::{Config, load};
 use sitegate_host::diagnostic::Source;
 use sitegate_host::few::few;
 use sitegate_host::instance::default_path;
@@ -51,7 +53,7 @@ impl Host {
     /// armed, so the configuration in force comes first, and the default paths stand in for `member.toml`.
     pub(super) fn find(directory: &Path) -> Option<Self> {
         let fenced_path = directory.join("fenced.toml");
-        let fenced = Config::kept(&fenced_path).or_else(|| Config::load(&fenced_path).ok())?;
+        let fenced = in_force(&fenced_path, &registry()).or_else(|| load(&fenced_path, &registry()).ok())?;
         let local = Source::read(&directory.join(MEMBER_FILE)).and_then(|file| Local::parse(&file, None));
         let socket = default_path(SOCKET_DEFAULT, directory);
         let defaults = |_| (socket.clone(), socket.with_file_name(""));
@@ -90,7 +92,7 @@ impl Host {
                 Ok(Err(error)) => with_causes(&error),
                 Err(_) => "timed out".to_owned(),
             };
-            if Config::kept(&self.fenced_path).is_none() {
+            if in_force(&self.fenced_path, &registry()).is_none() {
                 return Ok(Armed::default());
             }
             if Instant::now() >= until {
