@@ -1,4 +1,4 @@
-//! The shell around the sitegate protocol that site daemons and arbitrators share.
+//! The daemon around the sitegate protocol that sites and arbitrators share.
 //!
 //! `driver` is the loop around the protocol; `store` what it must not forget; `peers` and `port` the network; `api` what
 //! people and programs see; `journal` what happened. `daemon` puts them together.
@@ -14,7 +14,6 @@ pub mod driver;
 #[cfg(test)]
 mod example;
 pub mod following;
-pub mod hand_over;
 pub mod init;
 pub mod journal;
 pub mod live;

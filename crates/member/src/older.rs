@@ -59,7 +59,7 @@ pub(crate) fn mark_copy(loaded: &Loaded, state_dir: &Path, proven: bool) -> Resu
 }
 
 /// What the mark says, if there is one.
-pub(crate) fn marked(state_dir: &Path) -> Result<Option<Incarnation>, DurableError> {
+pub fn marked(state_dir: &Path) -> Result<Option<Incarnation>, DurableError> {
     let text = durable::read(&state_dir.join(FILE))?;
     // Whatever cannot be read says no more than that it is there.
     let number = |text: Vec<u8>| String::from_utf8(text).ok()?.trim().parse().ok();
@@ -82,7 +82,7 @@ pub fn heed_mark(loaded: &mut Loaded, state_dir: &Path) -> Result<(), OlderError
 }
 
 /// Takes the mark away, if there is one.
-pub(crate) fn unmark(state_dir: &Path) -> Result<(), DurableError> {
+pub fn unmark(state_dir: &Path) -> Result<(), DurableError> {
     let file = state_dir.join(FILE);
     match fs::remove_file(&file) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(DurableError::on("remove", &file)(error)),

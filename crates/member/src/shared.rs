@@ -12,9 +12,7 @@ use crate::following::Following;
 use crate::live::Live;
 use crate::metrics::Metrics;
 use crate::settings::{Names, settings};
-use crate::site::facts::SiteFacts;
-use crate::site::nodes::Deputies;
-use crate::site::successors::Successors;
+use crate::site::facts::{SiteFacts, SiteNodes};
 use crate::suspicion::Suspicion;
 use crate::tls::{LiveTls, MemberTls};
 
@@ -43,10 +41,8 @@ pub struct Shared {
     pub boot: u128,
     /// What checks before acquiring said that failed last, by ticket.
     failed_checks: Mutex<BTreeMap<TicketName, String>>,
-    /// The site's other nodes.
-    pub deputies: Deputies,
-    /// Those that may be the next seat.
-    pub successors: Successors,
+    /// Set by a site as it starts.
+    pub nodes: OnceLock<Arc<dyn SiteNodes>>,
     /// Held during a reload, and while the fence daemon takes longer plans on the strength of the current configuration.
     pub reloading: tokio::sync::Mutex<()>,
     site: Live<SiteFacts>,
@@ -75,8 +71,7 @@ impl Shared {
             complaints: Complaints::default(),
             boot,
             failed_checks: Mutex::default(),
-            deputies: Deputies::default(),
-            successors: Successors::default(),
+            nodes: OnceLock::new(),
             reloading: tokio::sync::Mutex::default(),
             site: Live::new(SiteFacts::default()),
         }

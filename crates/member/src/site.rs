@@ -13,12 +13,9 @@ use crate::journal::Journal;
 use crate::shared::Shared;
 
 pub(crate) mod facts;
-pub(crate) mod nodes;
 mod seat;
-pub(crate) mod successors;
 
-pub use facts::SiteFacts;
-pub use nodes::{Deputies, PlanReport};
+pub use facts::{SiteFacts, SiteNodes};
 pub use seat::{SeatCallError, SeatChain, WayToSeat};
 
 /// Events of a site that wait for the loop.

@@ -30,8 +30,8 @@ mod tests;
 
 pub use commit_proof::{CommitProof, CommitProofError, withdraw_commit_proof};
 pub use database::{Loaded, Store};
-pub use directory::{create, open, open_with_faults};
-pub(crate) use directory::{identity_in, is_there, receive};
+pub use directory::{create, open, open_once_free, open_with_faults, receive};
+pub(crate) use directory::{identity_in, is_there};
 pub use error::{CommitError, CreateError, OpenError};
 pub use file::FaultPoint;
 pub use layout::FORMAT_VERSION;

@@ -26,6 +26,7 @@ use super::checks::{Checking, Unhealthy};
 use super::convert::reports;
 use super::hooks::{Run, complaint};
 use super::link::{Linked, connect};
+use super::nodes::Nodes;
 use super::plans::in_force;
 use super::requests;
 
@@ -46,6 +47,7 @@ type Replies<T> = (mpsc::UnboundedSender<T>, mpsc::UnboundedReceiver<T>);
 pub(super) struct SiteDriver {
     pump: SitePump,
     port: SitePort,
+    nodes: Arc<Nodes>,
     /// To the loop.
     events: mpsc::Sender<Event>,
     runner: Runner,
@@ -79,8 +81,9 @@ struct Link {
 }
 
 impl SiteDriver {
-    pub(super) fn new(port: SitePort, runner: Runner) -> Self {
+    pub(super) fn new(port: SitePort, nodes: Arc<Nodes>, runner: Runner) -> Self {
         Self {
+            nodes,
             pump: SitePump::new(),
             events: port.events.clone(),
             port,
@@ -145,7 +148,7 @@ impl SiteDriver {
             Some((line, renewals, answer)) = self.renewed.1.recv() => self.pump.renewed(line, renewals, answer),
             Some((ticket, check, result)) = self.checked.1.recv() => self.pump.checked(ticket, check, result),
             Some(unhealthy) = self.unhealthy.1.recv() => self.found_unhealthy(&unhealthy),
-            () = self.port.shared.deputies.plans_changed() => {
+            () = self.nodes.deputies.plans_changed() => {
                 // Without a link the plans are compared at the next one.
                 if let Some(link) = &self.link {
                     self.compare(link, oneshot::channel().0);
@@ -270,7 +273,7 @@ impl SiteDriver {
     /// What the fence daemon's status says about this site.
     fn learn(&mut self, status: &Status) {
         let configuration = self.port.shared.configuration.get();
-        let runnable = in_force(status, &self.port.shared.deputies);
+        let runnable = in_force(status, &self.nodes.deputies);
         self.late = late_plans(&configuration.formation, &runnable);
         let unfenced = status.resources.iter().filter(|r| r.plan.levels.is_empty()).map(|r| r.name.clone());
         let unknown = configuration.formation.tickets.keys().filter(|name| !runnable.contains_key(*name));

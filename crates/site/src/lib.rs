@@ -21,6 +21,7 @@ pub mod deputy;
 mod driver;
 mod hooks;
 mod link;
+mod nodes;
 mod plans;
 mod reload;
 mod requests;
@@ -29,20 +30,24 @@ mod routes;
 pub use budget::check;
 
 use driver::SiteDriver;
+use nodes::Nodes;
 
 /// Begins to do a site's work; gives the routes that only a site has. Needs the runtime that it will run in.
 pub fn attach(port: SitePort) -> Router {
-    let state_dir = port.shared.configuration.get().local.state_dir.clone();
-    let shared = Arc::clone(&port.shared);
+    let configuration = port.shared.configuration.get();
+    // Left over from a stop that came to nothing.
+    let _ = nodes::hand_over::successor(&configuration.local);
+    let (shared, nodes) = (Arc::clone(&port.shared), Arc::new(Nodes::default()));
+    shared.nodes.set(nodes.clone()).expect("a process attaches one site");
     let identity =
         SiteIdentity { identity: format!("{:032x}", port.identity.0), incarnation: port.incarnation.0 };
     let routes = reload::router(&port).merge(departure::router(port.handle.clone()));
-    match Runner::new(&mark(&state_dir)) {
-        Ok(runner) => drop(tokio::spawn(SiteDriver::new(port, runner).serve())),
+    match Runner::new(&mark(&configuration.local.state_dir)) {
+        Ok(runner) => drop(tokio::spawn(SiteDriver::new(port, Arc::clone(&nodes), runner).serve())),
         // Without a thread that kills, no hook may run; nor will anything be acquired.
         Err(error) => tracing::error!(%error, "cannot run hooks: this site takes no tickets"),
     }
-    routes::router(shared, identity).merge(routes)
+    routes::router(shared, nodes, identity).merge(routes)
 }
 
 /// What marks the programs of this daemon, so that the next one finds what a crash has left.

@@ -10,7 +10,8 @@ use sitegate_backend::{Entry, Reach};
 use sitegate_fence_client::status::{ResourceStatus, Status};
 use sitegate_fence_client::wire::Name;
 use sitegate_member::settings::Fencing;
-use sitegate_member::site::{Deputies, PlanReport};
+
+use crate::nodes::deputies::{Deputies, PlanReport};
 
 /// Carries a [`PlanReport`]. A header, because the last release refuses query parameters that it does not know.
 pub(crate) const HEADER: &str = "sitegate-plans";

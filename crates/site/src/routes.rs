@@ -18,6 +18,7 @@ use sitegate_member::shared::Shared;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
+use crate::nodes::Nodes;
 use crate::plans;
 
 /// How long the fence daemon may take to answer.
@@ -32,6 +33,7 @@ const AT_ONCE: usize = 4;
 #[derive(Clone, Debug)]
 struct FenceRelay {
     shared: Arc<Shared>,
+    nodes: Arc<Nodes>,
     for_readers: Arc<Semaphore>,
     /// The other nodes of this site do not wait for readers: their deadlines would pass.
     for_nodes: Arc<Semaphore>,
@@ -72,21 +74,22 @@ fn unavailable(error: &str) -> ApiError {
     ApiError::unavailable(error.into(), "is sitegate-fenced running on this host?")
 }
 
-pub(super) fn router(shared: Arc<Shared>, identity: SiteIdentity) -> Router {
+pub(super) fn router(shared: Arc<Shared>, nodes: Arc<Nodes>, identity: SiteIdentity) -> Router {
     let places = || Arc::new(Semaphore::new(AT_ONCE));
     Router::new()
         .route("/v1/fence/status", get(status))
         .route("/v1/fence/deadlines", get(deadlines))
         .route("/v1/fence/history", get(history))
-        .with_state(FenceRelay { shared: Arc::clone(&shared), for_readers: places(), for_nodes: places() })
+        .with_state(FenceRelay {
+            shared: Arc::clone(&shared),
+            nodes: Arc::clone(&nodes),
+            for_readers: places(),
+            for_nodes: places(),
+        })
         // For another node that is to run this member, too (`sitegate site join`).
         .route("/v1/site/identity", get(async |who| only_for_nodes(who).map(|()| Json(identity))))
-        .merge(
-            Router::new()
-                .route("/v1/site/store", get(store))
-                .route("/v1/site/committed", get(committed))
-                .with_state(shared),
-        )
+        .route("/v1/site/store", get(store).with_state(nodes))
+        .route("/v1/site/committed", get(committed).with_state(shared))
 }
 
 fn only_for_nodes(Extension(who): Extension<Who>) -> Result<(), ApiError> {
@@ -99,14 +102,14 @@ fn only_for_nodes(Extension(who): Extension<Who>) -> Result<(), ApiError> {
 
 /// For the node that is the next seat, once this one has ended. Nothing after five seconds, if this one goes on.
 async fn store(
-    State(shared): State<Arc<Shared>>,
+    State(nodes): State<Arc<Nodes>>,
     who: Extension<Who>,
     ApiQuery(next): ApiQuery<Successor>,
 ) -> Result<Vec<u8>, ApiError> {
     if !matches!(who, Extension(Who::Node(_))) {
         return Err(ApiError::forbidden("only another node of this site may go on with its store", ""));
     }
-    Ok(shared.successors.ask(next.node).await.unwrap_or_default())
+    Ok(nodes.successors.ask(next.node).await.unwrap_or_default())
 }
 
 #[derive(Debug, Deserialize)]
@@ -157,7 +160,7 @@ async fn deadlines(
 ) -> Result<Json<Deadlines>, ApiError> {
     if let (Some(node), Who::Node(_)) = (deputy.node, &who) {
         let plans = headers.get(plans::HEADER).and_then(|value| plans::parse(value.to_str().ok()?));
-        relay.shared.deputies.ask(&node, deputy.in_step, plans);
+        relay.nodes.deputies.ask(&node, deputy.in_step, plans);
     }
     relay.ask(&who, async move |client| client.deadlines().await).await.map(Json)
 }

@@ -25,7 +25,6 @@ use super::ticket::{Context, ticket_status};
 use crate::config::parse_ticket;
 use crate::peers::{LinkState, Version};
 use crate::settings::Names;
-use crate::site::nodes;
 use crate::snapshot::{Counts, Snapshot, Ticket};
 use crate::tls::Validity;
 use crate::wire::{Extras, VERSION_NEWEST};
@@ -115,9 +114,9 @@ impl Api {
             (true, false) => FenceDaemon::Down,
         };
         let site = self.shared.site();
-        let nodes = self.shared.deputies.of(&site.nodes, &site.node);
         let mut warnings = self.warnings(observed, &members, &links);
-        warnings.extend(nodes::warnings(&nodes));
+        let nodes =
+            self.shared.nodes.get().map(|nodes| nodes.status(&site, &mut warnings)).unwrap_or_default();
         let voters = members.iter().filter(|member| member.membership == Vote::Voter).count();
         Status {
             member: names.name(names.me()),

@@ -28,7 +28,6 @@ use crate::api::{Api, ApiThread, Limits, Server, serve_socket};
 use crate::arguments::Arguments;
 use crate::config::Configuration;
 use crate::driver::{self, Driver, Ended, Handle, Parts, Request};
-use crate::hand_over::{hand_over, open_once_free, successor};
 use crate::journal::content::{Nothing, Process};
 use crate::journal::formation::{RETIRED, describe_membership};
 use crate::journal::{Content, Draft, Journal, Moment};
@@ -39,7 +38,7 @@ use crate::port::{Port, listen};
 use crate::service::Service;
 use crate::shared::{HostFiles, Shared};
 use crate::site::{SitePort, SiteWires};
-use crate::store::{CommitProof, Loaded, OpenError};
+use crate::store::{CommitProof, Loaded, OpenError, open_once_free};
 use crate::tls::MemberTls;
 
 /// The journal's directory in the state directory.
@@ -132,8 +131,6 @@ fn find(configuration: Configuration, directory: &Path) -> Result<(Configuration
     })?;
     make_runtime_dir(&local.runtime_dir)
         .map_err(|e| machine(&e, "correct `runtime-dir` in member.toml, or its owner and mode"))?;
-    // Left over from a stop that came to nothing.
-    let _ = successor(local);
     let boot_id = boot_id().map_err(|e| machine(&e, "is /proc mounted?"))?;
     let proof = CommitProof::open(&local.runtime_dir, &boot_id, loaded.durable.own.identity)
         .map_err(|e| machine(&e, "correct the owner and mode of `runtime-dir`"))?;
@@ -200,8 +197,8 @@ async fn live(
         say_goodbye(&alive.handle, &alive.shared).await;
     }
     let exit = alive.end(&ended);
-    if exit == Exit::Success {
-        hand_over(&alive.shared).await;
+    if let (Exit::Success, Some(nodes)) = (exit, alive.shared.nodes.get()) {
+        nodes.hand_over(alive.shared.configuration.get()).await;
     }
     // A socket that nobody serves helps nobody.
     let _ = std::fs::remove_file(&socket);

@@ -1,9 +1,14 @@
 //! What a site knows of itself and the protocol does not.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
+use std::pin::Pin;
+use std::sync::Arc;
 
+use sitegate_api::NodeStatus;
 use sitegate_protocol::TicketName;
 
+use crate::config::Configuration;
 use crate::settings::Fencing;
 
 /// What a site tells about itself beyond the protocol, for status.
@@ -19,4 +24,13 @@ pub struct SiteFacts {
     pub node: String,
     /// What an operator should know.
     pub warnings: Vec<String>,
+}
+
+/// The nodes of a site's cluster. `sitegated` keeps track of them.
+pub trait SiteNodes: Debug + Send + Sync {
+    /// The state of each node in `facts`. Adds what is wrong with them to `warnings`.
+    fn status(&self, facts: &SiteFacts, warnings: &mut Vec<String>) -> Vec<NodeStatus>;
+
+    /// Called after the member has stopped cleanly: passes its store to the next active node, if there is one.
+    fn hand_over(&self, configuration: Arc<Configuration>) -> Pin<Box<dyn Future<Output = ()> + Send + '_>>;
 }

@@ -149,12 +149,12 @@ impl Store {
     ///
     /// The store remembers the creation time of its file (statx(2), `stx_btime`). No tool that copies files keeps that time. Renaming
     /// does, and so does a block device that is replicated or moved.
-    pub(crate) fn is_copy(&self) -> Result<bool, CommitError> {
+    pub fn is_copy(&self) -> Result<bool, CommitError> {
         self.was_in_other_file().map_err(|source| self.failed(source))
     }
 
     /// Makes the store's file the original, for [`Store::is_copy`].
-    pub(crate) fn adopt_file(&self) -> Result<(), CommitError> {
+    pub fn adopt_file(&self) -> Result<(), CommitError> {
         self.remember(&self.file).map_err(|source| self.failed(source))
     }
 
@@ -186,7 +186,7 @@ impl Store {
     ///
     /// # Errors
     /// If the file cannot be read.
-    pub(crate) fn into_bytes(self) -> Result<Vec<u8>, DurableError> {
+    pub fn into_bytes(self) -> Result<Vec<u8>, DurableError> {
         let Self { database, file, lock: _lock, .. } = self;
         drop(database);
         fs::read(&file).map_err(DurableError::on("read", &file))
@@ -196,7 +196,7 @@ impl Store {
     ///
     /// # Errors
     /// If a step fails; then either store may be in place.
-    pub(crate) fn take_place(self) -> Result<Option<LockFile>, DurableError> {
+    pub fn take_place(self) -> Result<Option<LockFile>, DurableError> {
         let Self { database, file: new, lock, .. } = self;
         drop(database);
         let file = new.with_file_name(FILE);

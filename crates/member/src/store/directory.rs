@@ -4,6 +4,8 @@ use std::fs::{self, File, Metadata};
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt, fchown};
 use std::path::Path;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
 
 use redb::backends::InMemoryBackend;
 use sitegate_host::durable::{DurableError, sync_parent};
@@ -18,6 +20,10 @@ use super::file::{FaultPoint, NO_FAULTS, StoreFile};
 use super::layout::{FILE, FILE_NEW, LOCK};
 use super::legacy::{self, MAGIC};
 use super::owner::Owner;
+use crate::config::Configuration;
+
+/// How soon to look again whether the store is free.
+const FREE_EVERY: Duration = Duration::from_millis(2);
 
 /// Whether there is a store in `directory`.
 pub(crate) fn is_there(directory: &Path) -> bool {
@@ -58,6 +64,20 @@ pub fn open(directory: &Path, owner: &Owner) -> Result<Loaded, OpenError> {
     open_with_faults(directory, owner, NO_FAULTS)
 }
 
+/// Opens the store of a member. Whoever has it may be about to close it.
+///
+/// # Errors
+/// Those of [`open`], also if the store is still locked after `within`.
+pub fn open_once_free(configuration: &Configuration, within: Duration) -> Result<Loaded, OpenError> {
+    let until = Instant::now() + within;
+    loop {
+        match open(&configuration.local.state_dir, &Owner::of(configuration)) {
+            Err(OpenError::Locked(LockError::Held { .. })) if Instant::now() < until => sleep(FREE_EVERY),
+            other => return other,
+        }
+    }
+}
+
 /// [`open`] for tests that inject faults.
 ///
 /// # Errors
@@ -96,7 +116,7 @@ pub fn open_with_faults(
 ///
 /// # Errors
 /// [`OpenError`], also if a daemon runs in `directory`. The store in `directory` is not touched.
-pub(crate) fn receive(directory: &Path, owner: &Owner, bytes: &[u8]) -> Result<Loaded, OpenError> {
+pub fn receive(directory: &Path, owner: &Owner, bytes: &[u8]) -> Result<Loaded, OpenError> {
     let lock = LockFile::acquire(&directory.join(LOCK))?;
     let new = directory.join(FILE_NEW);
     let created = modes::create_file(&new, PRIVATE_FILE).map_err(OpenError::failed(&new))?;

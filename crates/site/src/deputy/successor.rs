@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use hyper::body::Bytes;
 use sitegate_member::config::Configuration;
-use sitegate_member::hand_over::take;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use super::line::Line;
+use crate::nodes::hand_over::take;
 
 /// A seat whose node has died does not hang up: it is called anew after so long. One that lives answers within half of that.
 const ASK_FOR: Duration = Duration::from_secs(10);

@@ -14,7 +14,7 @@ const SILENT_AFTER: Duration = Duration::from_secs(5);
 
 /// Which deputies have asked this process.
 #[derive(Debug)]
-pub struct Deputies {
+pub(crate) struct Deputies {
     since: Instant,
     asked: Mutex<BTreeMap<String, Asked>>,
     plans_changed: Notify,
@@ -22,11 +22,11 @@ pub struct Deputies {
 
 /// How a deputy's fence plans compare with those of the active node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PlanReport {
+pub(crate) struct PlanReport {
     /// A digest of the active node's plans that the deputy compared its own with.
-    pub compared_with: u64,
+    pub(crate) compared_with: u64,
     /// The most by which one of the deputy's plans is longer.
-    pub excess: Duration,
+    pub(crate) excess: Duration,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -44,7 +44,7 @@ impl Default for Deputies {
 
 impl Deputies {
     /// The deputy on `node` asks, and says whether its fence daemon keeps the deadlines that it was told last.
-    pub fn ask(&self, node: &str, in_step: bool, plans: Option<PlanReport>) {
+    pub(crate) fn ask(&self, node: &str, in_step: bool, plans: Option<PlanReport>) {
         let Ok(mut asked) = self.asked.lock() else { return };
         if asked.len() < NODES_MAX || asked.contains_key(node) {
             let before = asked.get(node).and_then(|before| before.plans);
@@ -57,13 +57,12 @@ impl Deputies {
     }
 
     /// What the deputy on `node` has last reported of its fence plans.
-    #[must_use]
-    pub fn plans(&self, node: &str) -> Option<PlanReport> {
+    pub(crate) fn plans(&self, node: &str) -> Option<PlanReport> {
         self.asked.lock().ok()?.get(node)?.plans
     }
 
     /// Waits until a deputy reports something new of its fence plans. Safe to cancel.
-    pub async fn plans_changed(&self) {
+    pub(crate) async fn plans_changed(&self) {
         self.plans_changed.notified().await;
     }
 

@@ -1,27 +1,27 @@
 //! When a site's member moves to another node in order, it takes its store along, and needs no witnesses there.
 //!
-//! At most one node may have a store that counts as the newest. So the one that is handed over is marked as an [older](crate::older) one here before a byte
+//! At most one node may have a store that counts as the newest. So the one that is handed over is marked as an [older](sitegate_member::older) one here before a byte
 //! of it leaves. If it gets lost on the way, the next seat looks for witnesses, as if this node had died.
 
 use std::fs;
 use std::io;
-use std::thread::sleep;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use sitegate_host::clock::boot_id;
 use sitegate_host::durable::DurableError;
-use sitegate_host::lock::LockError;
+use sitegate_member::config::{Configuration, Local};
+use sitegate_member::older::{mark_older, marked, unmark};
+use sitegate_member::store::{
+    self, CommitError, CommitProof, CommitProofError, Loaded, OpenError, Owner, open_once_free,
+    withdraw_commit_proof,
+};
 use sitegate_protocol::{Duty, Record, Store as _};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
-use crate::config::{Configuration, Local};
-use crate::older::{mark_older, marked, unmark};
-use crate::shared::Shared;
-use crate::store::{
-    self, CommitError, CommitProof, CommitProofError, Loaded, OpenError, Owner, withdraw_commit_proof,
-};
+use super::successors::Successors;
 
 /// In the runtime directory: the node that goes on. Whoever stops the daemon in order to start it there has written it before (`conf/pacemaker/site`).
 const FILE: &str = "successor";
@@ -29,12 +29,10 @@ const FILE: &str = "successor";
 const ASKED_WITHIN: Duration = Duration::from_millis(300);
 /// How long closing the store may take, and how long the way to the node. Meanwhile nothing is renewed.
 const WITHIN: Duration = Duration::from_secs(2);
-/// How soon to look again whether the store is free.
-const FREE_EVERY: Duration = Duration::from_millis(2);
 
 /// Why a store was not handed over, or not taken.
 #[derive(Debug, thiserror::Error)]
-pub enum HandOverError {
+pub(crate) enum HandOverError {
     /// A store cannot be opened.
     #[error(transparent)]
     Open(#[from] OpenError),
@@ -67,10 +65,9 @@ pub(crate) fn successor(local: &Local) -> Option<String> {
 }
 
 /// Hands the store of the member that has ended here over, if another node is to go on with it.
-pub(crate) async fn hand_over(shared: &Shared) {
-    let configuration = shared.configuration.get();
+pub(super) async fn hand_over(successors: &Successors, configuration: Arc<Configuration>) {
     let Some(node) = successor(&configuration.local) else { return };
-    if timeout(ASKED_WITHIN, shared.successors.asked_by(&node)).await.is_err() {
+    if timeout(ASKED_WITHIN, successors.asked_by(&node)).await.is_err() {
         return warn!(
             "sitegate-deputy on {node} does not ask for this member's store: the store stays here, and the member has to ask the \
              others there"
@@ -81,7 +78,7 @@ pub(crate) async fn hand_over(shared: &Shared) {
         Ok(store) => store,
         Err(why) => return warn!("this member's store is not handed over to {node}: {why}"),
     };
-    if timeout(WITHIN, shared.successors.give(&node, store)).await.is_ok() {
+    if timeout(WITHIN, successors.give(&node, store)).await.is_ok() {
         info!("this member's store was handed over to {node}");
     } else {
         warn!(
@@ -108,22 +105,11 @@ fn give(configuration: &Configuration, within: Duration) -> Result<Vec<u8>, Hand
     Ok(store.into_bytes()?)
 }
 
-/// Opens the store of a member. Whoever has it may be about to close it.
-pub(crate) fn open_once_free(configuration: &Configuration, within: Duration) -> Result<Loaded, OpenError> {
-    let until = Instant::now() + within;
-    loop {
-        match store::open(&configuration.local.state_dir, &Owner::of(configuration)) {
-            Err(OpenError::Locked(LockError::Held { .. })) if Instant::now() < until => sleep(FREE_EVERY),
-            other => return other,
-        }
-    }
-}
-
 /// Has the member of `configuration` go on here with the store that its last seat has handed over.
 ///
 /// # Errors
 /// [`HandOverError`]. Then the next seat looks for witnesses.
-pub fn take(configuration: &Configuration, store: &[u8]) -> Result<(), HandOverError> {
+pub(crate) fn take(configuration: &Configuration, store: &[u8]) -> Result<(), HandOverError> {
     let (local, owner) = (&configuration.local, Owner::of(configuration));
     let here = match store::open(&local.state_dir, &owner) {
         Ok(loaded) => Some(loaded.durable.own),
@@ -152,19 +138,31 @@ pub fn take(configuration: &Configuration, store: &[u8]) -> Result<(), HandOverE
 mod tests {
     use std::collections::BTreeMap;
 
+    use sitegate_host::diagnostic::Source;
+    use sitegate_member::config::Formation;
+    use sitegate_member::init::{init, join};
+    use sitegate_member::older::heed_mark;
     use sitegate_protocol::{Epoch, Identities, Incarnation, Own};
     use tempfile::TempDir;
 
     use super::*;
-    use crate::example;
-    use crate::init::{init, join};
-    use crate::older::heed_mark;
+
+    fn paris() -> Configuration {
+        let members = Source::new("formation.toml", include_str!("../../../member/tests/acme.toml"));
+        let formation = Formation::parse(&members).unwrap();
+        let local = Source::new(
+            "member.toml",
+            "name = \"paris\"\n[tls]\nca = \"ca\"\ncert = \"cert\"\nkey = \"key\"\n",
+        );
+        let local = Local::parse(&local, Some(&formation)).unwrap();
+        Configuration::new(formation, local)
+    }
 
     /// Two nodes of paris, of which the first has voted.
     fn nodes() -> (TempDir, Configuration, Configuration) {
         let dir = tempfile::tempdir().unwrap();
         let [one, two] = ["one", "two"].map(|node| {
-            let mut paris = example::configuration("paris", "");
+            let mut paris = paris();
             let place = dir.path().join(node);
             fs::create_dir(&place).unwrap();
             (paris.local.state_dir, paris.local.runtime_dir) = (place.join("state"), place);

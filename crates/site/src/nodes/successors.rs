@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
-use super::nodes::NODES_MAX;
+use super::deputies::NODES_MAX;
 
 /// How long a question may wait: a node that is gone does not hang up.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
@@ -16,11 +16,11 @@ type Waiting = BTreeMap<String, oneshot::Sender<Vec<u8>>>;
 
 /// Who waits for the store.
 #[derive(Debug, Default)]
-pub struct Successors(watch::Sender<Waiting>);
+pub(crate) struct Successors(watch::Sender<Waiting>);
 
 impl Successors {
     /// The store, if it is handed over to `node` within five seconds.
-    pub async fn ask(&self, node: String) -> Option<Vec<u8>> {
+    pub(crate) async fn ask(&self, node: String) -> Option<Vec<u8>> {
         let (give, given) = oneshot::channel();
         self.0.send_modify(|waiting| {
             if waiting.len() < NODES_MAX || waiting.contains_key(&node) {
