@@ -17,10 +17,10 @@ pub(crate) struct RecoverArgs {
     /// The members that are gone for good, separated by commas
     #[arg(long, value_name = "NAMES", value_delimiter = ',', required = true)]
     dead: Vec<MemberName>,
-    /// How you know, for the history
+    /// Evidence that the members are gone; recorded in the history
     #[arg(long, value_name = "TEXT")]
     reason: String,
-    /// Do not ask: for scripts that have checked it themselves
+    /// Skip the confirmation prompts
     #[arg(long)]
     yes_they_are_gone_for_good: bool,
     /// Check whether the survivors could continue, but change nothing
@@ -43,8 +43,13 @@ pub(super) async fn run(args: &RecoverArgs) -> Result<(), Failure> {
     };
     if !args.dry_run && !args.yes_they_are_gone_for_good {
         if !is_interactive() {
-            return Err(Failure::new(Exit::Usage, "recover asks twice, and there is no terminal to ask on")
-                .hint("see `sitegate recover --help` for what you vouch for, then add --yes-they-are-gone-for-good"));
+            return Err(Failure::new(
+                Exit::Usage,
+                "recover needs confirmation, but standard input is not a terminal",
+            )
+            .hint(
+                "see `sitegate recover --help` for what you vouch for, then add --yes-they-are-gone-for-good",
+            ));
         }
         // Nobody should vouch for what is refused anyway.
         change(true).rehearse(&args.wait).await?;

@@ -14,7 +14,7 @@ pub enum CandidateError {
     #[error(transparent)]
     Invalid(#[from] ConfigError),
     /// The text names another formation.
-    #[error("error: the text is for formation `{found}`, not `{expected}`")]
+    #[error("error: the configuration is for formation `{found}`, not `{expected}`")]
     OtherFormation {
         /// The name in the text.
         found: String,

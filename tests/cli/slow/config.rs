@@ -15,7 +15,7 @@ fn a_text_is_checked_everywhere_committed_and_rolled_back() {
     formation.write("new.toml", &format!("{first}{}", "# padding\n".repeat(80_000)));
     formation.fails("paris", APPLY, 5, &["768 KiB"]);
     formation.write("new.toml", &format!("{first}[ticket.mail]\nnever = \"paris\"\n"));
-    formation.fails("tiebreak", APPLY, 1, &["lyon cannot run with this text", "resource.mail"]);
+    formation.fails("tiebreak", APPLY, 1, &["lyon cannot run with this configuration", "resource.mail"]);
 
     // Edited in place, and longer than any other request.
     let second = format!("{first}\n# the shop\n[ticket.web]\n{}", "# \"padding\"\n".repeat(10_000));
@@ -35,7 +35,7 @@ fn a_text_is_checked_everywhere_committed_and_rolled_back() {
     assert!(
         formation
             .ok("lyon", "config apply paris/formation.toml")
-            .starts_with("version 2 already has this text")
+            .starts_with("version 2 already has this configuration")
     );
     formation.boot("tiebreak");
     formation.wait_until("tiebreak", "the new version", |status| status["config_version"] == 2);
@@ -50,7 +50,7 @@ fn a_text_is_checked_everywhere_committed_and_rolled_back() {
     formation.write("lyon/formation.toml", &first.replace("\"8s\"", "\"9s\""));
     formation.fails("lyon", "reload", 5, &["sitegate config apply"]);
     formation.fails("lyon", "config apply lyon/formation.toml --replaces 1", 1, &["no longer at version 1"]);
-    formation.fails("lyon", "config rollback 1", 1, &["stops tickets that are held", "web", "--force"]);
+    formation.fails("lyon", "config rollback 1", 1, &["would stop the resources of held tickets", "web", "--force"]);
     for _ in 0..2 {
         formation.ok("lyon", "config rollback 1 --force");
         assert_eq!(formation.status("paris")["config_version"], 3);

@@ -58,7 +58,7 @@ pub(super) async fn apply(
         _ => return Err(ApiError::bad_request("give either `text` or `rollback`", "see docs/api.md")),
     };
     if text.len() > Revision::TEXT_BYTES_MAX {
-        let error = format!("the text is longer than {} KiB", Revision::TEXT_BYTES_MAX / 1024);
+        let error = format!("the configuration is longer than {} KiB", Revision::TEXT_BYTES_MAX / 1024);
         return Err(ApiError::unprocessable(error, "move repeated keys into [ticket-defaults]"));
     }
     let formation = Formation::parse_candidate(&Source::new(FORMATION_FILE, text.as_str()))
@@ -94,7 +94,7 @@ impl Candidate {
         };
         if plan.changes.is_empty() && self.is_in_force(api) {
             let version = api.config_version();
-            let result = format!("version {version} already has this text");
+            let result = format!("version {version} already has this configuration");
             return Ok(done(&result, voters(&api.membership(&observed)), version, self.dry_run));
         }
         series.may_change(&plan.leaving()).await?;
@@ -113,7 +113,7 @@ impl Candidate {
         if !behind.is_empty() {
             series
                 .note(format!(
-                    "{} did not confirm version {version} yet; see `sitegate status` there",
+                    "{} has not confirmed version {version} yet; see `sitegate status` there",
                     behind.join(", ")
                 ))
                 .await;
@@ -154,7 +154,12 @@ impl Candidate {
         } else {
             self.formation.members.iter().map(|member| member.name.to_string()).collect()
         };
-        Ok(done("every reachable member accepts the text", voters, series.api.config_version(), true))
+        Ok(done(
+            "every reachable member accepts the configuration",
+            voters,
+            series.api.config_version(),
+            true,
+        ))
     }
 
     /// A site stops a ticket that the configuration drops, or whose `manual` it changes. That must not happen by accident, as in a
@@ -171,8 +176,9 @@ impl Candidate {
         if stopped.is_empty() {
             return Ok(());
         }
-        let text =
-            format!("the text stops tickets that are held, by dropping them or changing `manual`: {stopped}");
+        let text = format!(
+            "this configuration would stop the resources of held tickets, because it drops them or changes `manual`: {stopped}"
+        );
         if !self.force {
             return Err(Stop::refused(RefusalCode::HoldsTickets, text, "revoke them first, or add --force"));
         }
@@ -221,7 +227,7 @@ impl Candidate {
             } else {
                 let why = differing.map_or_else(
                     || "it is too long".to_owned(),
-                    |site| format!("{site} runs with another one"),
+                    |site| format!("{site} has a different formation.toml"),
                 );
                 series.note(format!("the previous formation.toml is not kept as a version: {why}")).await;
             }
@@ -285,7 +291,7 @@ async fn configure(series: &Series, replaces: u64, text: String, caller: Caller)
 fn overruled(replaces: u64) -> Stop {
     Stop::refused(
         RefusalCode::Overruled,
-        format!("the configuration is no longer at version {replaces}, so this text was not applied"),
+        format!("the configuration is no longer at version {replaces}, so your change was not applied"),
         "`sitegate config history` shows who changed it; merge your change into the output of `sitegate config show`",
     )
 }
@@ -295,7 +301,7 @@ fn after_member_changes(stop: Stop) -> Stop {
         Stop::Refused { code, text, .. } => Stop::refused(
             code,
             text,
-            "the members are changed, but the text is not committed; fix the cause and repeat the command",
+            "the members are changed, but the configuration is not committed; fix the cause and repeat the command",
         ),
         Stop::Unavailable => stop,
     }

@@ -209,8 +209,8 @@ async fn recover(series: &Series, dead: BTreeSet<MemberId>, dry_run: bool) -> Re
         ));
     }
     report_tickets(series, &before, &after).await?;
-    let advice = "the survivors' state may be stale: check each ticket's data, then run `sitegate resume TICKET`. \
-                  `sitegate member add` rebuilds the formation";
+    let advice = "the survivors' state may be stale: check each ticket's data, then run `sitegate resume` and `sitegate grant`. \
+                  Restore redundancy with `sitegate member add`";
     series.note(advice).await;
     Ok(series.done(&format!("the formation continues without {dead}"), voters(&after), false))
 }

@@ -40,7 +40,7 @@ pub(super) async fn check(series: &Series, text: &str, members: &[Member]) -> Re
     let names = &series.api.shared.names;
     let me = names.name(names.me());
     let checking = [&me].into_iter().chain(reachable.iter().map(|other| &other.name));
-    series.waits_for(format!("checking the text on {}", few(checking))).await;
+    series.waits_for(format!("checking the configuration on {}", few(checking))).await;
     let ask = |other: Other| {
         let (name, request) = (other.name.clone(), CheckRequest { text: text.to_owned() });
         let asking =
@@ -55,7 +55,7 @@ pub(super) async fn check(series: &Series, text: &str, members: &[Member]) -> Re
             Ok(verdict) => notes.extend(warnings(&name, verdict)?),
             Err(_) if has_just_failed(series, &name).await? => unreachable.push(name),
             Err(why) => {
-                let text = format!("{name} could not be asked to check the text: {}", shown(&why));
+                let text = format!("{name} could not be asked to check the configuration: {}", shown(&why));
                 return Err(Stop::refused(
                     RefusalCode::Unreachable,
                     text,
@@ -66,7 +66,7 @@ pub(super) async fn check(series: &Series, text: &str, members: &[Member]) -> Re
     }
     if !unreachable.is_empty() {
         notes.push(format!(
-            "not checked on {}: an unreachable member checks the text when it returns",
+            "not checked on {}: an unreachable member checks the configuration when it returns",
             unreachable.join(", ")
         ));
     }
@@ -90,7 +90,8 @@ async fn has_just_failed(series: &Series, member: &str) -> Result<bool, Stop> {
 fn warnings(member: &str, Verdict { problem, warnings }: Verdict) -> Result<Vec<String>, Stop> {
     if let Some(problem) = problem {
         let problem = shown(problem.trim_start_matches("error: ").trim_end());
-        let text = format!("{member} cannot run with this text, so it was not committed:\n{problem}");
+        let text =
+            format!("{member} cannot run with this configuration, so it was not committed:\n{problem}");
         return Err(Stop::refused(RefusalCode::CheckFailed, text, ""));
     }
     let first =

@@ -65,7 +65,7 @@ impl Plan {
 fn check_id(current: &Membership, id: MemberId, wanted: &Profile) -> Result<(), Stop> {
     let text = match (current.members.get(&id), current.retired.get(&id)) {
         (Some(entry), _) if entry.status == MemberStatus::Leaving => {
-            format!("the text lists id {id}, but {} is being removed", entry.profile.name)
+            format!("the configuration lists id {id}, but {} is being removed", entry.profile.name)
         }
         (Some(entry), _) if entry.profile.name != wanted.name => {
             format!("id {id} belongs to {}", entry.profile.name)
@@ -74,7 +74,10 @@ fn check_id(current: &Membership, id: MemberId, wanted: &Profile) -> Result<(), 
             format!("{} (id {id}) cannot change its role", wanted.name)
         }
         (None, Some(retired)) => {
-            format!("the text lists id {id}, but {} was removed and ids are never reused", retired.name)
+            format!(
+                "the configuration lists id {id}, but {} was removed and ids are never reused",
+                retired.name
+            )
         }
         _ => return Ok(()),
     };

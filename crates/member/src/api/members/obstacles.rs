@@ -128,11 +128,9 @@ impl<'a> Blocked<'a> {
             Obstacle::Unsettled if self.membership.phase == MembershipPhase::AfterRecovery => {
                 "the survivors are merging their state and pausing the tickets".to_owned()
             }
-            Obstacle::Unsettled => {
-                "the voters are carrying their state over to the new membership".to_owned()
-            }
+            Obstacle::Unsettled => "the voters are copying their state to the new membership".to_owned(),
             Obstacle::Alive(id) if *id == self.api.shared.names.me() => {
-                format!("{} is the member that you are asking", name(id))
+                format!("this command runs on {}", name(id))
             }
             Obstacle::Alive(id) => format!("{} is reachable, so it is not dead", name(id)),
             Obstacle::HasMajority => {
