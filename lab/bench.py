@@ -260,6 +260,7 @@ def fail_over(crowd):
 
 def lose_all(crowd):
     """From the deadline of a site that is left alone until it has a receipt for each ticket."""
+    since_s = time.clock_gettime(time.CLOCK_BOOTTIME)
     crowd.end(["tiebreak"])
     time.sleep(SETTLED_S)
     runtime = crowd.fenced_run("lyon")
@@ -267,7 +268,7 @@ def lose_all(crowd):
     until("lyon has lost all", lambda: crowd.metric("lyon", "sitegate_tickets_armed ") == 0, ANSWER_S_MAX)
     # As long as others would wait.
     time.sleep(crowd.acquire_after_s)
-    return last_s(crowd, "lyon", "receipt", 0) - deadline_s
+    return last_s(crowd, "lyon", "receipt", since_s) - deadline_s
 
 
 def last_taken_s(crowd, site, since_s):

@@ -50,7 +50,12 @@ fn a_text_is_checked_everywhere_committed_and_rolled_back() {
     formation.write("lyon/formation.toml", &first.replace("\"8s\"", "\"9s\""));
     formation.fails("lyon", "reload", 5, &["sitegate config apply"]);
     formation.fails("lyon", "config apply lyon/formation.toml --replaces 1", 1, &["no longer at version 1"]);
-    formation.fails("lyon", "config rollback 1", 1, &["would stop the resources of held tickets", "web", "--force"]);
+    formation.fails(
+        "lyon",
+        "config rollback 1",
+        1,
+        &["would stop the resources of held tickets", "web", "--force"],
+    );
     for _ in 0..2 {
         formation.ok("lyon", "config rollback 1 --force");
         assert_eq!(formation.status("paris")["config_version"], 3);
