@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 use sitegate_mutant::planted;
 use sitegate_types::{
     Activity, Arming, CohortId, Deadline, Incarnation, Name, Notice, Now, Proof, Reason, Receipt, Refusal,
-    Span, State, Timers, Token,
+    Span, State, Table, Timers, Token,
 };
 
 use crate::cohort::{Cohort, NotExtended};
@@ -27,7 +27,7 @@ pub const RETRY_PAUSE_NS: u64 = 2_000_000_000;
 /// The deadman of one site: all its resources. The contract is at the head of this crate.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Deadman {
-    resources: BTreeMap<Name, Resource>,
+    resources: Table<Name, Resource>,
     cohorts: BTreeMap<CohortId, Cohort>,
     last_cohort: CohortId,
     plans: Plans,
@@ -69,7 +69,7 @@ impl Deadman {
         leases: &Leases,
     ) -> Self {
         let mut open = Vec::new();
-        let mut resources = BTreeMap::new();
+        let mut resources = Table::new();
         for (name, schedule) in schedules {
             let record = records.remove(&name).unwrap_or_default();
             if let Some(token) = record.open {
@@ -848,7 +848,9 @@ impl Deadman {
     /// Adds a resource of which nothing is armed, with its last receipt, so that its tokens go on growing. One that is there
     /// already stays as it is.
     pub fn add(&mut self, name: Name, schedule: Schedule, receipt: Option<Arc<Receipt>>) {
-        self.resources.entry(name).or_insert(Resource { schedule, tenure: Tenure::Unarmed, receipt });
+        if !self.resources.contains_key(&name) {
+            self.resources.insert(name, Resource { schedule, tenure: Tenure::Unarmed, receipt });
+        }
     }
 
     /// Forgets a resource of which nothing is armed or being fenced. Gives its last receipt, which [`add`](Self::add) has to be

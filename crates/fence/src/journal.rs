@@ -16,6 +16,7 @@ use sitegate_fence_client::wire::{Name, Receipt, Token};
 use sitegate_host::durable::{self, DurableError};
 use sitegate_host::format;
 use sitegate_host::modes::PRIVATE_FILE;
+use sitegate_types::Table;
 
 use sitegate_deadman::Record;
 
@@ -36,7 +37,7 @@ pub struct Journal {
     file: File,
     length: u64,
     rewritten_length: u64,
-    records: BTreeMap<Name, Record>,
+    records: Table<Name, Record>,
     receipts: VecDeque<Receipt>,
     /// This boot of the machine.
     boot: Arc<str>,
@@ -44,7 +45,7 @@ pub struct Journal {
 }
 
 /// In which boot of the machine each open token was first written down.
-pub type Boots = BTreeMap<Name, (Token, Arc<str>)>;
+pub type Boots = Table<Name, (Token, Arc<str>)>;
 
 /// What was found in the state directory.
 #[derive(Debug)]
@@ -104,7 +105,7 @@ impl Journal {
     /// # Errors
     /// If it cannot be written.
     pub fn begin(dir: &Path, loaded: &Loaded, boot: &str) -> Result<Self, DurableError> {
-        let records: BTreeMap<_, _> =
+        let records: Table<_, _> =
             loaded.records.iter().map(|(name, record)| (name.clone(), record.clone())).collect();
         let receipts = loaded.receipts.clone();
         let (boot, mut boots) = (Arc::from(boot), loaded.boots.clone());
@@ -315,12 +316,7 @@ impl<'a, R: Iterator<Item = (&'a Name, &'a Record)> + Clone> Serialize for Batch
 }
 
 /// A journal with the same content: first the receipts that are history, then the newest records.
-fn whole(
-    boot: &str,
-    records: &BTreeMap<Name, Record>,
-    receipts: &VecDeque<Receipt>,
-    boots: &Boots,
-) -> Vec<u8> {
+fn whole(boot: &str, records: &Table<Name, Record>, receipts: &VecDeque<Receipt>, boots: &Boots) -> Vec<u8> {
     let past: Vec<(&Name, Record)> = receipts
         .iter()
         .map(|receipt| (&receipt.resource, Record { open: None, receipt: Some(Arc::new(receipt.clone())) }))

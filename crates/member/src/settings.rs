@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sitegate_protocol::{
-    Conditions, Drift, LocalTicket, MemberId, Membership, Plans, Role, Settings, Span, Takeover, TicketName,
+    Conditions, Drift, LocalTicket, MemberId, Membership, Plans, Role, Settings, Span, Table, Takeover,
+    TicketName,
 };
 use sitegate_protocol::{TicketSettings, Timing, Twice};
 
@@ -187,7 +188,7 @@ pub fn failover_max(formation: &Formation, terms: &Terms, still_sends: bool, ran
 
 /// The tickets.
 #[must_use]
-pub fn tickets(formation: &Formation) -> BTreeMap<TicketName, Arc<TicketSettings>> {
+pub fn tickets(formation: &Formation) -> Table<TicketName, Arc<TicketSettings>> {
     let mut last: Option<(&Arc<Terms>, Arc<TicketSettings>)> = None;
     let tickets = formation.tickets.iter().map(|(name, terms)| {
         last.take_if(|(before, _)| *before != terms);
@@ -237,9 +238,9 @@ fn conditions(terms: &Terms, formation: &Formation) -> Option<Arc<Conditions>> {
 fn local_tickets(
     configuration: &Configuration,
     runnable: Option<&BTreeMap<TicketName, Fencing>>,
-) -> BTreeMap<TicketName, LocalTicket> {
+) -> Table<TicketName, LocalTicket> {
     if configuration.me().role == config::Role::Arbitrator {
-        return BTreeMap::new();
+        return Table::new();
     }
     let of = |name: &TicketName, terms: &Terms| {
         let written = configuration.local.tickets.get(name);

@@ -10,6 +10,7 @@ use crate::ids::{Identity, Incarnation, Life, Lsn, MemberId, TicketName};
 use crate::key::Key;
 use crate::membership::{Identities, Membership};
 use crate::register::Register;
+use sitegate_types::Table;
 
 /// What a member must not forget.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -21,7 +22,7 @@ pub struct Durable {
     /// The newest life of every other member that it has heard from itself.
     pub lives: BTreeMap<MemberId, Life>,
     /// All registers. Only a purge deletes any.
-    pub registers: BTreeMap<Key, Register>,
+    pub registers: Table<Key, Register>,
     /// Tickets that this site does not want for now, each with the version of the intent at the time.
     pub resting: BTreeMap<TicketName, u64>,
     /// The members of its epoch; `None` while they are those of the bootstrap.
@@ -73,7 +74,7 @@ impl Durable {
             },
             met: BTreeMap::new(),
             lives: BTreeMap::new(),
-            registers: BTreeMap::new(),
+            registers: Table::new(),
             resting: BTreeMap::new(),
             membership: None,
         }
@@ -104,10 +105,7 @@ impl Durable {
             Record::Register(key, register) => {
                 let mut register = register.clone();
                 // One command has the same wish for many tickets: they are neighbours, and share it.
-                if matches!(key, Key::Intent(_)) {
-                    let before = self.registers.range(..key).rev().take(2);
-                    before.for_each(|(_, neighbour)| register.share(neighbour));
-                }
+                self.registers.neighbours(key).take(2).for_each(|neighbour| register.share(neighbour));
                 self.registers.insert(key.clone(), register);
             }
             Record::Resting(ticket, version) => {

@@ -10,7 +10,7 @@ use smallvec::SmallVec;
 use crate::digest::{Digest, entry_hash};
 use crate::ids::{Ballot, Nonce, TicketName};
 use crate::support::Page;
-use sitegate_types::Now;
+use sitegate_types::{Now, Table};
 
 /// States of a mirror that are kept: more than the frames of one peer that can be on their way within E.
 const STATES_MAX: usize = 32;
@@ -23,7 +23,7 @@ const UNMATCHED_MAX: usize = 8;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Mirror {
     nonce: Nonce,
-    entries: BTreeMap<TicketName, Mirrored>,
+    entries: Table<TicketName, Mirrored>,
     digest: Digest,
     version: u64,
     states: VecDeque<State>,
@@ -35,7 +35,7 @@ pub(crate) struct Mirror {
     /// A listing that is being collected.
     listing: Option<BTreeMap<TicketName, Ballot>>,
     /// What pages have shown and renewed, whether the listings were torn or not.
-    listed: BTreeMap<TicketName, (Ballot, Now)>,
+    listed: Table<TicketName, (Ballot, Now)>,
     /// Whose entries have changed since this was last asked for.
     changed: SmallVec<[TicketName; 1]>,
 }
@@ -72,7 +72,7 @@ impl Mirror {
         let first = State { version: 0, digest: Digest::default(), base: None };
         Self {
             nonce,
-            entries: BTreeMap::new(),
+            entries: Table::new(),
             digest: Digest::default(),
             version: 0,
             states: VecDeque::from([first]),
@@ -80,7 +80,7 @@ impl Mirror {
             newest: None,
             behind: 0,
             listing: None,
-            listed: BTreeMap::new(),
+            listed: Table::new(),
             changed: SmallVec::new(),
         }
     }

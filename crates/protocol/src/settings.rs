@@ -12,7 +12,7 @@ use crate::ids::{MemberId, TicketName};
 use crate::membership::{MemberStatus, Membership, Role};
 use crate::ownership::{Takeover, Tenancy};
 use crate::quorum::majority;
-use sitegate_types::{Drift, Span};
+use sitegate_types::{Drift, Span, Table};
 
 /// Messages in a frame and timers in an event at most, and records and orders that fill a turn. What concerns thousands of tickets goes through the members in
 /// slices, so that all of them and the fence daemon work at the same time, and heartbeats pass in between.
@@ -32,9 +32,9 @@ pub struct Settings {
     /// Whether to trust the own disk after an unproven start when too few answer within `Timing::recovery_wait`.
     pub trust_disk: bool,
     /// The tickets of the formation. Most have the same settings, and share them.
-    pub tickets: BTreeMap<TicketName, Arc<TicketSettings>>,
+    pub tickets: Table<TicketName, Arc<TicketSettings>>,
     /// What this site can run; nothing on an arbitrator.
-    pub local: BTreeMap<TicketName, LocalTicket>,
+    pub local: Table<TicketName, LocalTicket>,
 }
 
 /// The pace, and the bounds on the network and on disks.

@@ -3,7 +3,6 @@
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use core::ops::Bound;
 
 use sitegate_mutant::planted;
 
@@ -15,7 +14,7 @@ use crate::register::Register;
 use crate::settings::Settings;
 use crate::touched::Touched;
 use crate::view::GuardView;
-use sitegate_types::{Guard, Now, Span};
+use sitegate_types::{Guard, Now, Span, Table};
 
 /// A part of what an acceptor supports.
 #[derive(Clone, Debug)]
@@ -33,9 +32,9 @@ pub(crate) struct Support {
     /// Steps up to this serial are committed.
     committed: u64,
     sites: BTreeMap<MemberId, SiteSupport>,
-    guards: BTreeMap<TicketName, Lease>,
+    guards: Table<TicketName, Lease>,
     /// What its holder counts on no more, though the registers still say so.
-    forgone: BTreeMap<TicketName, Ballot>,
+    forgone: Table<TicketName, Ballot>,
     /// Tickets of whose guard something has changed but the heartbeats that renew it.
     pub(crate) touched: Touched,
     /// Tickets that have left a set since this was last asked for.
@@ -47,7 +46,7 @@ pub(crate) struct Support {
 struct SiteSupport {
     incarnation: Incarnation,
     last_heartbeat: Option<Now>,
-    entries: BTreeMap<TicketName, Entry>,
+    entries: Table<TicketName, Entry>,
     /// Of the entries that are committed.
     digest: Digest,
     /// Entries not committed yet, by the serial of their step.
@@ -78,8 +77,8 @@ impl Support {
             nonce,
             committed: 0,
             sites: BTreeMap::new(),
-            guards: BTreeMap::new(),
-            forgone: BTreeMap::new(),
+            guards: Table::new(),
+            forgone: Table::new(),
             touched: Touched::default(),
             unsupported: Vec::new(),
         }
@@ -137,7 +136,7 @@ impl Support {
         let fresh = || SiteSupport {
             incarnation: tenancy.incarnation,
             last_heartbeat: None,
-            entries: BTreeMap::new(),
+            entries: Table::new(),
             digest: Digest::default(),
             pending: BTreeMap::new(),
         };
@@ -263,9 +262,9 @@ impl Support {
         let Some(support) = self.sites.get(&site) else {
             return Page { entries: Vec::new(), digest: Digest::default(), last: true };
         };
-        let later =
-            support.entries.range((after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
-        let rest = later.filter(|(_, entry)| entry.pending.is_none()).take(LIST_PAGE + 1);
+        let rest = support
+            .entries
+            .first(LIST_PAGE + 1, |ticket, entry| Some(ticket) > after && entry.pending.is_none());
         let mut entries: Vec<_> = rest.map(|(ticket, entry)| (ticket.clone(), entry.ballot)).collect();
         let last = entries.len() <= LIST_PAGE;
         entries.truncate(LIST_PAGE);

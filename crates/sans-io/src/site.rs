@@ -1,14 +1,14 @@
 //! The protocol's orders on their way to the fence daemon, and what comes back.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use sitegate_mutant::planted;
 use sitegate_protocol::{
-    Arming, CheckId, CheckResult, Deadline, Event, FenceEvent, FenceReport, Order, Settings, TicketName,
-    Token,
+    Arming, CheckId, CheckResult, Deadline, Event, FenceEvent, FenceReport, Order, Settings, Table,
+    TicketName, Token,
 };
 
 mod deadlines;
@@ -85,8 +85,8 @@ pub struct SitePump {
     linked: bool,
     deadlines: Deadlines,
     /// The newest receipt that the protocol was told of: the fence daemon may tell of one twice.
-    receipts: BTreeMap<TicketName, Token>,
-    watched: BTreeMap<TicketName, Token>,
+    receipts: Table<TicketName, Token>,
+    watched: Table<TicketName, Token>,
     actions: VecDeque<SiteAction>,
 }
 
@@ -297,7 +297,7 @@ impl SitePump {
     /// The same receipt may come as an answer and as a notice: the protocol is told once.
     fn receipt(&mut self, ticket: TicketName, token: Token) {
         self.unwatch(&ticket);
-        let newest = self.receipts.entry(ticket.clone()).or_default();
+        let newest = self.receipts.or_default(ticket.clone());
         if token > *newest && !(planted!(OneReceiptTold) && *newest != Token::default()) {
             *newest = token;
             self.tell(Event::Fence(FenceEvent::Receipt(ticket, token)));

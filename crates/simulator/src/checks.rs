@@ -24,6 +24,7 @@ mod wishes;
 use std::collections::{BTreeMap, BTreeSet};
 
 use sitegate_protocol::{Deadline, LeaseView, Now, TicketName, TicketView, Token};
+use sitegate_types::Table;
 
 use crate::clock::{Clocks, Time};
 use crate::plan::Plan;
@@ -42,7 +43,7 @@ pub(crate) struct Checks {
     /// By node.
     seen: Vec<Seen>,
     /// The newest tenure under which something was started.
-    newest: BTreeMap<TicketName, (Token, usize)>,
+    newest: Table<TicketName, (Token, usize)>,
     proposals: Proposals,
     choices: Choices,
     renewals: Renewals,
@@ -125,7 +126,7 @@ impl Checks {
             violation: None,
             places: Places::new(plan),
             seen: (0..n).map(|_| Seen::new(plan.tickets.len())).collect(),
-            newest: BTreeMap::new(),
+            newest: Table::new(),
             proposals: Proposals::default(),
             choices: Choices::default(),
             renewals: Renewals::new(n, plan.tickets.len()),
@@ -153,7 +154,7 @@ impl Checks {
 
     /// Tokens need not be above those of an earlier formation: its sites have had no time to tell of their receipts.
     pub(crate) fn excuse_tokens(&mut self) {
-        self.newest = BTreeMap::new();
+        self.newest = Table::new();
     }
 
     /// The fence daemon of `i` tells of a deadline.

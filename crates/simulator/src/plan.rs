@@ -4,11 +4,10 @@ mod fence;
 mod manual;
 mod terms;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sitegate_protocol::{
-    Asked, Comparison, Conditions, Drift, LocalTicket, MemberId, Prerequisite, Role, Settings, Span,
+    Asked, Comparison, Conditions, Drift, LocalTicket, MemberId, Prerequisite, Role, Settings, Span, Table,
     Takeover, TicketName, TicketSettings, Timing,
 };
 
@@ -54,7 +53,7 @@ pub struct Plan {
     pub(crate) manual: Option<ManualPlan>,
     pub(crate) settings: Settings,
     /// The tickets as the configuration had and will have them: other E, A and takeover.
-    pub(crate) editions: Vec<BTreeMap<TicketName, Arc<TicketSettings>>>,
+    pub(crate) editions: Vec<Table<TicketName, Arc<TicketSettings>>>,
     pub(crate) network: NetworkPlan,
     pub(crate) fence: FencePlan,
     pub(crate) faults: FaultPlan,
@@ -165,7 +164,7 @@ impl Plan {
         let mut editions = draw_editions(&mut rng, &tickets, &settings);
         // The last edition is the one that goes with the longer plan.
         let long = Span::from_nanos(fence.stretched(true).within(drift_ppm) + 100);
-        for ticket in editions.iter_mut().last().into_iter().flat_map(BTreeMap::values_mut) {
+        for ticket in editions.iter_mut().last().into_iter().flat_map(Table::values_mut) {
             if ticket.acquire_after < long {
                 Arc::make_mut(ticket).acquire_after = long;
             }
@@ -182,7 +181,7 @@ impl Plan {
     /// The settings as `member` has them, after it has read edition `edition` of the configuration.
     pub(crate) fn settings_of(&self, member: MemberId, edition: usize) -> Settings {
         let site = self.settings.members.get(&member) == Some(&Role::Site);
-        let local = if site { self.settings.local.clone() } else { BTreeMap::new() };
+        let local = if site { self.settings.local.clone() } else { Table::new() };
         let tickets = self.editions[edition % self.editions.len()].clone();
         Settings { me: member, local, tickets, ..self.settings.clone() }
     }

@@ -1,6 +1,5 @@
 //! One run: a stormy phase, in which safety must hold, and a calm one, in which progress must follow.
 
-use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use sitegate_protocol::{Command, MemberId, StandbyMode, Takeover, TicketName, Token, Wanted};
@@ -255,7 +254,7 @@ impl World {
     }
 
     pub(crate) fn longest_lease(&self) -> Time {
-        let tickets = self.plan.editions.iter().flat_map(BTreeMap::values);
+        let tickets = self.plan.editions.iter().flat_map(sitegate_protocol::Table::values);
         let leases = tickets.map(|t| t.expire.plus(t.acquire_after).as_nanos());
         leases.max().unwrap_or(0) * 5 / 4
     }

@@ -8,10 +8,8 @@ use core::mem::replace;
 use indexmap::IndexMap;
 use rustc_hash::FxBuildHasher;
 
+use crate::table::{shrink, sorted};
 use crate::time::{Boot, Deadline, Now, Raw};
-
-/// Timers that there stays room for when they are gone. Beyond that, the memory that a burst has needed is given back.
-const SPARE_MAX: usize = 256;
 
 /// The earliest time on each clock at which somebody wants to be called.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -117,9 +115,7 @@ impl<T: Hash + Ord + Clone> Timers<T> {
         if let Some(parent) = parent(self.nodes.len()) {
             self.update(parent);
         }
-        if self.nodes.capacity() > SPARE_MAX + 8 * self.nodes.len() {
-            self.nodes.shrink_to(2 * self.nodes.len());
-        }
+        shrink(&mut self.nodes);
     }
 
     /// Takes out those that are due, in their own order; beyond `most` they stay due.
@@ -179,9 +175,7 @@ const fn children(place: usize) -> [usize; 2] {
 
 impl<T: Hash + Ord> Timers<T> {
     fn times(&self) -> impl Iterator<Item = (&T, Times)> {
-        let mut times: Vec<_> = self.nodes.iter().map(|(timer, node)| (timer, node.at)).collect();
-        times.sort_unstable_by_key(|(timer, _)| *timer);
-        times.into_iter()
+        sorted(self.nodes.iter().map(|(timer, node)| (timer, node.at)))
     }
 }
 

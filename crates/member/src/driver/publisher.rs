@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use sitegate_protocol::{Attributes, Member, MemberId, Now, TicketName, TicketView};
+use sitegate_protocol::{Attributes, Member, MemberId, Now, Table, TicketName, TicketView};
 use tokio::sync::watch;
 
 use super::burst::Burst;
@@ -15,7 +15,7 @@ pub(super) struct Publisher {
     /// As of the last [`Publisher::freeze`].
     latest: Snapshot,
     /// What may have changed since.
-    changed: BTreeSet<TicketName>,
+    changed: Table<TicketName>,
     /// Tickets whose fencing fails.
     failing: BTreeSet<TicketName>,
     readers: watch::Sender<Option<Arc<Snapshot>>>,
@@ -28,7 +28,7 @@ impl Publisher {
     pub(super) fn new(member: &Member, now: Now) -> (Self, Published) {
         let (readers, reader) = watch::channel(None);
         let latest = Snapshot::new(member.view(), now);
-        let changed = member.tickets().into_iter().collect();
+        let changed = member.tickets().into_iter().map(|ticket| (ticket, ())).collect();
         (
             Self {
                 latest,
@@ -44,14 +44,14 @@ impl Publisher {
 
     /// The member has handled an event.
     pub(super) fn handled(&mut self, member: &Member) {
-        self.changed.extend(member.changed().cloned());
+        member.changed().for_each(|ticket| _ = self.changed.insert(ticket.clone(), ()));
     }
 
     /// Fencing `ticket` fails, or has succeeded.
     pub(super) fn fencing(&mut self, ticket: &TicketName, fails: bool) {
         let news = if fails { self.failing.insert(ticket.clone()) } else { self.failing.remove(ticket) };
         if news {
-            self.changed.insert(ticket.clone());
+            self.changed.insert(ticket.clone(), ());
         }
     }
 
@@ -62,7 +62,7 @@ impl Publisher {
         self.latest.position += 1;
         self.burst.count(self.changed.len());
         let mut news = false;
-        for ticket in std::mem::take(&mut self.changed) {
+        for (ticket, ()) in std::mem::take(&mut self.changed) {
             let view = member.ticket_view(&ticket);
             let said = said_at(&view, self.latest.view.me);
             if said.is_some()

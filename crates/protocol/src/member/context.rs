@@ -163,7 +163,7 @@ impl Context {
     /// All tickets that are configured here or were ever heard of.
     pub(super) fn known_tickets(&self) -> Vec<TicketName> {
         let mut tickets: Vec<TicketName> = self.settings.tickets.keys().cloned().collect();
-        for key in self.memory.durable().registers.keys() {
+        for (key, _) in self.memory.durable().registers.unordered() {
             if let Key::Ownership(ticket) | Key::Intent(ticket) | Key::Claim(ticket, _) = key
                 && !self.settings.tickets.contains_key(ticket)
             {

@@ -1,8 +1,9 @@
 //! What a member knows for good: all that survives a crash, which of it is on the disk, and which is known to be chosen.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use core::ops::{Bound, RangeBounds};
+use core::ops::Bound;
+
+use sitegate_types::Table;
 
 use crate::digest::{Digest, chosen_hash};
 use crate::durable::{Durable, Own, Record};
@@ -19,9 +20,9 @@ pub(super) struct Memory {
     /// Whether this life and the epoch are on the disk: before that it says nothing at all.
     header_durable: bool,
     /// Registers whose last change is not durable yet, and the step that made it.
-    unsaved: BTreeMap<Key, u64>,
+    unsaved: Table<Key, u64>,
     /// Registers of which the accepted value is not known to be chosen: mostly few.
-    open: BTreeSet<Key>,
+    open: Table<Key>,
     /// The register that sorts last, apart from the configuration.
     last: Option<Key>,
     chosen_digest: Digest,
@@ -29,19 +30,20 @@ pub(super) struct Memory {
 }
 
 impl Memory {
-    pub(super) fn new(durable: Durable, lsn: Lsn) -> Self {
+    pub(super) fn new(mut durable: Durable, lsn: Lsn) -> Self {
+        durable.registers.tidy();
         let last = durable.registers.keys().rfind(|key| !matches!(key, Key::Configuration(_))).cloned();
         let mut memory = Self {
-            open: durable.registers.keys().cloned().collect(),
+            open: durable.registers.keys().map(|key| (key.clone(), ())).collect(),
             last,
             durable,
             lsn,
             header_durable: false,
-            unsaved: BTreeMap::new(),
+            unsaved: Table::new(),
             chosen_digest: Digest(0),
             touched: Touched::default(),
         };
-        let claims = memory.open.iter().filter(|key| matches!(key, Key::Claim(..)));
+        let claims = memory.open.keys().filter(|key| matches!(key, Key::Claim(..)));
         for claim in claims.cloned().collect::<Vec<_>>() {
             memory.mark_claim(&claim);
         }
@@ -94,7 +96,7 @@ impl Memory {
         if let Some(ballot) = self.chosen_at(key) {
             self.chosen_digest.remove(chosen_hash(key, ballot));
         }
-        self.open.insert(key.clone());
+        self.open.insert(key.clone(), ());
     }
 
     /// Everything up to step `serial` is durable, as the store's commit `lsn`.
@@ -151,7 +153,7 @@ impl Memory {
     /// What was accepted last at `ballot` is chosen. True if that is news.
     pub(super) fn mark_chosen(&mut self, key: &Key, ballot: Ballot) -> bool {
         let current = self.accepted(key).is_some_and(|accepted| accepted.ballot == ballot);
-        if !current || !self.open.remove(key) {
+        if !current || self.open.remove(key).is_none() {
             return false;
         }
         self.touched.add_key(key);
@@ -161,7 +163,7 @@ impl Memory {
 
     /// The ballot at which the accepted value is known to be chosen.
     pub(super) fn chosen_at(&self, key: &Key) -> Option<Ballot> {
-        self.accepted(key).filter(|_| !self.open.contains(key)).map(|accepted| accepted.ballot)
+        self.accepted(key).filter(|_| !self.open.contains_key(key)).map(|accepted| accepted.ballot)
     }
 
     /// The same of all registers within `keys`.
@@ -170,15 +172,11 @@ impl Memory {
         keys: (Bound<Key>, Bound<Key>),
     ) -> impl Iterator<Item = (&'m Key, Ballot)> {
         let accepted = |(key, register): (&'m Key, &'m Register)| Some((key, register.accepted()?.ballot));
-        // A peer chooses the bounds, and `range` panics on reversed ones.
-        let (begin, end) = keys;
-        let up_to = (Bound::Unbounded, end);
         self.durable
             .registers
-            .range((begin, Bound::Unbounded))
-            .take_while(move |(key, _)| up_to.contains(*key))
+            .range(keys)
             .filter_map(accepted)
-            .filter(|(key, _)| !self.open.contains(*key))
+            .filter(|(key, _)| !self.open.contains_key(*key))
     }
 
     /// A digest of all that is known to be chosen, at which ballot.

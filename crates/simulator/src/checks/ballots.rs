@@ -6,7 +6,9 @@ mod proposals;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, Range};
 
-use sitegate_protocol::{Ballot, Durable, Epoch, Key, Record, Register, Takeover, TicketName, Token, Value};
+use sitegate_protocol::{
+    Ballot, Durable, Epoch, Key, Record, Register, Table, Takeover, TicketName, Token, Value,
+};
 
 use super::voters::{Machines, Voters};
 use crate::clock::Time;
@@ -15,9 +17,9 @@ use crate::clock::Time;
 #[derive(Default)]
 pub(super) struct Proposals {
     /// One value per ballot.
-    values: BTreeMap<Key, BTreeMap<Ballot, Value>>,
+    values: Table<Key, BTreeMap<Ballot, Value>>,
     /// The terms of each tenure: the least A, and the newest takeover.
-    terms: BTreeMap<(TicketName, Token), (Time, Takeover)>,
+    terms: Table<(TicketName, Token), (Time, Takeover)>,
     /// Tenures that were freed, and by which proof.
     freed: BTreeSet<(TicketName, Token, String)>,
 }
@@ -41,12 +43,12 @@ pub(super) struct Choices {
     /// The voters of the epoch that each process is in.
     voters: BTreeMap<u64, Voters>,
     /// The ballots of the final values of purged registers.
-    purged: BTreeMap<Key, Ballot>,
-    votes: BTreeMap<Key, BTreeMap<Ballot, Votes>>,
+    purged: Table<Key, Ballot>,
+    votes: Table<Key, BTreeMap<Ballot, Votes>>,
     /// Tenures that were proposed along with the wish that they rest on, and its ballot.
-    wishes: BTreeMap<(TicketName, Ballot), Ballot>,
+    wishes: Table<(TicketName, Ballot), Ballot>,
     /// When each round about who holds a ticket was begun.
-    begun: BTreeMap<(TicketName, Ballot), Time>,
+    begun: Table<(TicketName, Ballot), Time>,
 }
 
 struct Vote {
@@ -145,7 +147,7 @@ impl Choices {
 
     /// The disk of `i` was put back: what it does not know any more is no vote.
     pub(super) fn forgotten(&mut self, i: usize, disk: &Durable) {
-        for (key, votes) in &mut self.votes {
+        for (key, votes) in self.votes.iter_mut() {
             let known = accepted(disk, key);
             for (_, votes) in votes.range_mut((Bound::Excluded(known), Bound::Unbounded)) {
                 votes.remembered.remove(i);
@@ -155,7 +157,7 @@ impl Choices {
 
     /// The majority is gone, and with it whatever none of these disks knows.
     pub(super) fn keep_only(&mut self, disks: &[&Durable]) {
-        for (key, votes) in &mut self.votes {
+        for (key, votes) in self.votes.iter_mut() {
             let known = disks.iter().map(|disk| accepted(disk, key)).max();
             votes.retain(|ballot, _| Some(*ballot) <= known);
         }

@@ -1,10 +1,10 @@
 //! I1, I2, I3, I9, I12: who holds, what runs, and until when the deadman waits.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use sitegate_deadman::{Changes, Lease, Leases};
 use sitegate_protocol::{
-    Arming, Deadline, Extension, FenceEvent, LeaseView, Now, Order, Takeover, TicketName, Token,
+    Arming, Deadline, Extension, FenceEvent, LeaseView, Now, Order, Table, Takeover, TicketName, Token,
 };
 use sitegate_sans_io::fence::FenceReply;
 use sitegate_types::Name;
@@ -93,10 +93,10 @@ impl World {
 
     /// I12: after anything that the deadman of `i` was told, by which some of its leases have changed.
     pub(crate) fn checks_deadman(&mut self, i: usize, changes: &Changes) {
-        let cohorts: BTreeSet<_> =
-            changes.cohorts().filter_map(|(id, deadline)| deadline.map(|_| id)).collect();
+        let cohorts: Table<_> =
+            changes.cohorts().filter_map(|(id, deadline)| deadline.map(|_| (id, ()))).collect();
         if !cohorts.is_empty() {
-            self.checks_leases(i, |lease| lease.cohort.is_some_and(|id| cohorts.contains(&id)));
+            self.checks_leases(i, |lease| lease.cohort.is_some_and(|id| cohorts.contains_key(&id)));
         }
         let now = self.nodes[i].now(self.time);
         for (name, _) in changes.resources() {

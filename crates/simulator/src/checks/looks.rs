@@ -1,16 +1,14 @@
 //! Which tickets the observer looks at after an event of a site. Each deadline of each ticket is judged by itself, also where a cohort shares
 //! it; but of thousands the member is asked only what may have changed.
 
-use std::collections::BTreeMap;
-
-use sitegate_protocol::{Deadline, LeaseView, Step, Tickets};
+use sitegate_protocol::{Deadline, LeaseView, Step, Table, Tickets};
 
 use super::Checks;
 use crate::plan::KINDS_MAX;
 use crate::world::World;
 
 /// The deadlines that a step orders and takes back in the same breath, by ticket.
-struct Superseded(BTreeMap<usize, Vec<Deadline>>);
+struct Superseded(Table<usize, Vec<Deadline>>);
 
 impl World {
     /// Site `i` has handled an event.
@@ -121,14 +119,14 @@ impl World {
 
 impl Superseded {
     fn by(step: &Step, checks: &mut Checks) -> Self {
-        let (mut newest, mut superseded) = (BTreeMap::new(), Self(BTreeMap::new()));
+        let (mut newest, mut superseded) = (Table::new(), Self(Table::new()));
         if step.extensions().count() < 2 {
             return superseded;
         }
         for extension in step.extensions().flatten() {
             for &t in checks.places.of_all(&extension.tickets).iter().flatten() {
                 if let Some(before) = newest.insert(t, extension.deadline) {
-                    superseded.0.entry(t).or_default().push(before);
+                    superseded.0.or_default(t).push(before);
                 }
             }
         }

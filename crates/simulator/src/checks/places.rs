@@ -1,9 +1,8 @@
 //! The tickets of a run, numbered: what the observer keeps of each lies in arrays.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use sitegate_protocol::{Key, TicketName, Tickets};
+use sitegate_protocol::{Key, Table, TicketName, Tickets};
 
 use crate::plan::Plan;
 
@@ -13,9 +12,9 @@ type List = Arc<[Option<usize>]>;
 /// Tickets and their numbers.
 pub(super) struct Places {
     names: Vec<TicketName>,
-    places: BTreeMap<TicketName, usize>,
+    places: Table<TicketName, usize>,
     /// The last list that began with each ticket: that of a cohort comes again with every heartbeat.
-    lists: BTreeMap<TicketName, (Tickets, List)>,
+    lists: Table<TicketName, (Tickets, List)>,
 }
 
 impl Places {
@@ -25,9 +24,9 @@ impl Places {
         names.sort_by_cached_key(|name| {
             (plan.settings.tickets.get(name).map(|terms| terms.expire), name.clone())
         });
-        let places = names.iter().cloned().zip(0..).collect();
-
-        Self { names, places, lists: BTreeMap::new() }
+        let mut places: Table<_, _> = names.iter().cloned().zip(0..).collect();
+        places.tidy();
+        Self { names, places, lists: Table::new() }
     }
 
     pub(super) const fn len(&self) -> usize {
@@ -55,7 +54,7 @@ impl Places {
     /// Of each of these, in their order.
     pub(super) fn of_all(&mut self, tickets: &Tickets) -> List {
         let Some((first, _)) = tickets.first() else { return Arc::default() };
-        let (known, places) = self.lists.entry(first.clone()).or_default();
+        let (known, places) = self.lists.or_default(first.clone());
         if !Arc::ptr_eq(known, tickets) {
             *known = Arc::clone(tickets);
             *places = tickets.iter().map(|(ticket, _)| self.places.get(ticket).copied()).collect();

@@ -1,6 +1,6 @@
 //! L1, L2, L3: what must come true once faults stop, and by when.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::sync::Arc;
 
@@ -57,7 +57,7 @@ impl World {
         let of_ticket = |t: &Arc<sitegate_protocol::TicketSettings>| {
             self.failover_within(t.expire, t.acquire_after, true) + t.acquire_after.as_nanos()
         };
-        let tickets = self.plan.editions.iter().flat_map(BTreeMap::values);
+        let tickets = self.plan.editions.iter().flat_map(sitegate_protocol::Table::values);
         let failover = tickets.map(of_ticket).max().unwrap_or(0);
         let local = self.plan.settings.local.values();
         let check = local.clone().filter_map(|l| l.check).max().map_or(0, Span::as_nanos);
@@ -94,7 +94,7 @@ impl World {
     /// of the two rounds may lose once to another.
     fn revoke_within(&self) -> Time {
         let timing = &self.plan.settings.timing;
-        let tickets = self.plan.editions.iter().flat_map(BTreeMap::values);
+        let tickets = self.plan.editions.iter().flat_map(sitegate_protocol::Table::values);
         let fencing = tickets.map(|t| t.acquire_after.as_nanos()).max().unwrap_or(0);
         let round = 4 * timing.retry().as_nanos();
         self.plan.faults.stop_max + fencing + 6 * round + LOOK

@@ -5,7 +5,7 @@ mod quorums;
 
 use std::collections::BTreeMap;
 
-use sitegate_protocol::{Ballot, Epoch, Identity, Key, Nonce};
+use sitegate_protocol::{Ballot, Epoch, Identity, Key, Nonce, Table};
 
 use crate::clock::Time;
 
@@ -15,7 +15,7 @@ const BALLOTS_MAX: usize = 1024;
 /// Who has promised what, and who has forgotten something.
 pub(super) struct Standings {
     memory: Vec<Memory>,
-    rounds: BTreeMap<Key, BTreeMap<Ballot, Round>>,
+    rounds: Table<Key, BTreeMap<Ballot, Round>>,
 }
 
 /// What the observer remembers of a member's memory.
@@ -52,7 +52,7 @@ struct Promised {
 
 impl Standings {
     pub(super) fn new(n: usize) -> Self {
-        Self { memory: vec![Memory::default(); n], rounds: BTreeMap::new() }
+        Self { memory: vec![Memory::default(); n], rounds: Table::new() }
     }
 
     pub(super) fn installed(&mut self, i: usize) {

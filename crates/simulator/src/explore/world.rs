@@ -6,7 +6,7 @@ use std::sync::Arc;
 use sitegate_deadman::Schedule;
 use sitegate_protocol::{
     Boot, Command, Deadline, Drift, LocalTicket, MemberChange, MemberId, MemberRequest, MemberStatus,
-    Membership, Now, Profile, Raw, Role, Settings, Span, Takeover, TicketName, TicketSettings, Timing,
+    Membership, Now, Profile, Raw, Role, Settings, Span, Table, Takeover, TicketName, TicketSettings, Timing,
 };
 
 use crate::node::machine_name;
@@ -216,8 +216,8 @@ impl World {
             check_hold: Span::from_nanos(EXPIRE),
             plans: sitegate_protocol::Plans::default(),
         };
-        let local: BTreeMap<TicketName, LocalTicket> =
-            if self.is_site(i) { BTreeMap::from([(db(), local)]) } else { BTreeMap::new() };
+        let local: Table<TicketName, LocalTicket> =
+            if self.is_site(i) { Table::from([(db(), local)]) } else { Table::new() };
         Settings {
             me: id(i),
             members,
@@ -230,7 +230,7 @@ impl World {
             },
             membership: None,
             trust_disk: false,
-            tickets: BTreeMap::from([(db(), ticket)]),
+            tickets: Table::from([(db(), ticket)]),
             local,
         }
     }

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use sitegate_protocol::{LocalTicket, MemberId, Role, Settings, Span, TicketName, TicketSettings, Timing};
+use sitegate_protocol::{
+    LocalTicket, MemberId, Role, Settings, Span, Table, TicketName, TicketSettings, Timing,
+};
 
 use crate::clock::{Clock, Clocks, MS, SECOND, Time};
 use crate::plan::{FaultPlan, FencePlan, MemberPlan, NetworkPlan, Options, Plan, Theme, draw_rate};
@@ -23,7 +25,7 @@ pub struct Setup {
     /// Whether members ever trust an unproven disk.
     pub trust_disk: bool,
     /// The tickets. Each is granted to the first site of its order.
-    pub tickets: BTreeMap<TicketName, Arc<TicketSettings>>,
+    pub tickets: Table<TicketName, Arc<TicketSettings>>,
     /// What a frame takes from member to member: at least, and at most.
     pub delay: (Span, Span),
     /// How many frames of a million are lost for good.

@@ -1,9 +1,8 @@
 //! A manual ticket beside the others.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use sitegate_protocol::{Settings, TicketName, TicketSettings, Twice};
+use sitegate_protocol::{Settings, Table, TicketName, TicketSettings, Twice};
 
 use crate::rng::Rng;
 
@@ -21,7 +20,7 @@ pub(crate) struct ManualPlan {
 pub(super) fn draw_manual(
     seed: u64,
     settings: &mut Settings,
-    editions: &mut [BTreeMap<TicketName, Arc<TicketSettings>>],
+    editions: &mut [Table<TicketName, Arc<TicketSettings>>],
 ) -> Option<ManualPlan> {
     let mut rng = Rng::new(seed.rotate_left(32) ^ 0x6d61);
     let (name, like) = settings.tickets.iter().next().filter(|_| rng.percent(30))?;

@@ -1,9 +1,8 @@
 //! The terms of tickets, and how they change in a run.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use sitegate_protocol::{Settings, Span, TicketName, TicketSettings};
+use sitegate_protocol::{Settings, Span, Table, TicketName, TicketSettings};
 
 use crate::rng::Rng;
 
@@ -14,9 +13,11 @@ pub(crate) const KINDS_MAX: usize = 12;
 pub(super) fn draw_terms(
     tickets: &[TicketName],
     draw: impl FnMut(&TicketName) -> TicketSettings,
-) -> BTreeMap<TicketName, Arc<TicketSettings>> {
+) -> Table<TicketName, Arc<TicketSettings>> {
     let kinds: Vec<_> = tickets.iter().take(KINDS_MAX).map(draw).map(Arc::new).collect();
-    tickets.iter().cloned().zip(kinds.into_iter().cycle()).collect()
+    let mut terms: Table<_, _> = tickets.iter().cloned().zip(kinds.into_iter().cycle()).collect();
+    terms.tidy();
+    terms
 }
 
 /// Administrators change their minds about times, now to more, now to less.
@@ -24,7 +25,7 @@ pub(super) fn draw_editions(
     rng: &mut Rng,
     tickets: &[TicketName],
     settings: &Settings,
-) -> Vec<BTreeMap<TicketName, Arc<TicketSettings>>> {
+) -> Vec<Table<TicketName, Arc<TicketSettings>>> {
     let first = settings.tickets.clone();
     let mut edition = || {
         let change = |ticket: &TicketSettings, rng: &mut Rng| TicketSettings {
@@ -32,8 +33,8 @@ pub(super) fn draw_editions(
             acquire_after: ticket.acquire_after.plus(Span::from_millis(rng.range(0, 2000))),
             ..ticket.clone()
         };
-        let kinds: BTreeMap<_, _> = tickets.iter().take(KINDS_MAX).map(|name| (name, &first[name])).collect();
-        let changed: BTreeMap<_, _> =
+        let kinds: Table<_, _> = tickets.iter().take(KINDS_MAX).map(|name| (name, &first[name])).collect();
+        let changed: Table<_, _> =
             kinds.into_iter().map(|(name, terms)| (name, change(terms, rng))).collect();
         draw_terms(tickets, |name| changed[&name].clone())
     };

@@ -1,12 +1,11 @@
 //! The acceptor: promises, votes, and the guards of leases (docs/dev/protocol.md, "Messages").
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use litemap::LiteMap;
 use sitegate_mutant::planted;
-use sitegate_types::{Guard, Now, Span};
+use sitegate_types::{Guard, Now, Span, Table};
 
 use crate::durable::Record;
 use crate::ids::{Ballot, Life, MemberId, Nonce, TicketName, Token};
@@ -26,11 +25,11 @@ use crate::value::{Intent, StandbyMode, Value, Wanted};
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Acceptor {
     support: Support,
-    parked: BTreeMap<TicketName, LiteMap<MemberId, Parked>>,
+    parked: Table<TicketName, LiteMap<MemberId, Parked>>,
     /// Who was passed over when the last guard of a ticket ended: the same proposal, sent again, is late.
-    passed_over: BTreeMap<TicketName, Vec<(MemberId, Ballot)>>,
+    passed_over: Table<TicketName, Vec<(MemberId, Ballot)>>,
     /// Promises that this very process gave and nobody has used yet: repeated if asked again.
-    answered: BTreeMap<Key, (Ballot, Nonce)>,
+    answered: Table<Key, (Ballot, Nonce)>,
     pub(crate) touched: Touched,
 }
 
@@ -56,9 +55,9 @@ impl Acceptor {
         }
         Self {
             support,
-            parked: BTreeMap::new(),
-            passed_over: BTreeMap::new(),
-            answered: BTreeMap::new(),
+            parked: Table::new(),
+            passed_over: Table::new(),
+            answered: Table::new(),
             touched: Touched::default(),
         }
     }
@@ -243,7 +242,7 @@ impl Acceptor {
         guard: Guard,
     ) {
         self.touched.add(ticket);
-        let parked = self.parked.entry(ticket.clone()).or_default();
+        let parked = self.parked.or_default(ticket.clone());
         let remaining = guard.remaining(now);
         if parked.get(&from).is_none_or(|old| old.ballot < candidate.ballot || old.nonce != candidate.nonce) {
             parked.insert(from, candidate);
@@ -326,7 +325,7 @@ impl Acceptor {
 
     /// `member` lives this life now: what an earlier one has asked for is void.
     pub(crate) fn outlived(&mut self, member: MemberId, life: Life) {
-        for (ticket, parked) in &mut self.parked {
+        for (ticket, parked) in self.parked.iter_mut() {
             if parked.get(&member).is_some_and(|candidate| candidate.nonce != life.nonce) {
                 parked.remove(&member);
                 self.touched.add(ticket);

@@ -1,13 +1,13 @@
 //! The proposer: one round at a time per register, from Prepare to chosen (docs/dev/protocol.md, "Messages"). What it proposes and what
 //! follows from a choice is the member's business.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use litemap::LiteMap;
 use sitegate_mutant::planted;
-use sitegate_types::{Boot, Now, Span};
+use sitegate_types::{Boot, Now, Span, Table};
 
 use super::round::{Aim, Found, Knowledge, Phase, Promised, Promises, Round};
 use super::votes::Votes;
@@ -37,8 +37,8 @@ const ROUNDS_PER_MS: usize = 4;
 /// The rounds of this member, and how long it stays out of its rivals' way.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Proposer {
-    rounds: BTreeMap<Key, Round>,
-    contention: BTreeMap<Key, Contention>,
+    rounds: Table<Key, Round>,
+    contention: Table<Key, Contention>,
     pub(crate) touched: Touched,
 }
 
@@ -152,7 +152,7 @@ impl Proposer {
     pub(crate) fn give_way(&mut self, cx: &Context, now: Now, key: &Key, candidate: MemberId) {
         if candidate != cx.me() && cx.is_site() {
             let until = now.boot.plus(cx.settings.step().times(2));
-            let contention = self.contention.entry(key.clone()).or_default();
+            let contention = self.contention.or_default(key.clone());
             contention.until = contention.until.max(until);
         }
     }
@@ -210,7 +210,7 @@ impl Proposer {
     /// Nothing to propose now; whoever tries again at once would find the same.
     pub(crate) fn abandon(&mut self, cx: &mut Context, now: Now, key: &Key) {
         cx.timers.cancel(&Timer::Round(key.clone()));
-        self.contention.entry(key.clone()).or_default().until = now.boot.plus(cx.settings.timing.retry());
+        self.contention.or_default(key.clone()).until = now.boot.plus(cx.settings.timing.retry());
     }
 
     /// Counts a vote. True if it was for the round that runs.
@@ -249,7 +249,7 @@ impl Proposer {
 
     /// Somebody has accepted something at this ballot: the next round has to be above it.
     pub(crate) fn saw(&mut self, key: &Key, ballot: Ballot) {
-        let contention = self.contention.entry(key.clone()).or_default();
+        let contention = self.contention.or_default(key.clone());
         contention.seen = contention.seen.max(ballot);
     }
 
@@ -270,7 +270,7 @@ impl Proposer {
         let Some(round) = self.rounds.get_mut(key).filter(|round| round.ballot == ballot) else {
             return Refused::Late;
         };
-        let contention = self.contention.entry(key.clone()).or_default();
+        let contention = self.contention.or_default(key.clone());
         contention.seen = contention.seen.max(promised);
         round.nacks.insert(from);
         let settings = &cx.settings;
@@ -304,7 +304,7 @@ impl Proposer {
     /// won, and better ones, the time to finish: a higher ballot now would only split the votes.
     pub(crate) fn lose(&mut self, cx: &mut Context, now: Now, key: &Key) {
         let timing = cx.settings.timing;
-        let contention = self.contention.entry(key.clone()).or_default();
+        let contention = self.contention.or_default(key.clone());
         contention.failures = (contention.failures + 1).min(BACKOFF_DOUBLINGS_MAX);
         let longest = timing.retry().times(1 << contention.failures).as_nanos();
         contention.until = now.boot.plus(Span::from_nanos(cx.rng.below(longest.max(1))));

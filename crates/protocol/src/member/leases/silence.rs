@@ -4,7 +4,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use sitegate_mutant::planted;
-use sitegate_types::{Boot, Now, Span};
+use sitegate_types::{Boot, Now, Span, Table};
 
 use crate::ids::{MemberId, TicketName};
 use crate::member::consensus::acceptor::Acceptor;
@@ -14,7 +14,7 @@ use crate::timer::Timer;
 /// Tickets that are to be looked at so long after the last heartbeat of their holder.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Silences {
-    of: BTreeMap<TicketName, (MemberId, Span)>,
+    of: Table<TicketName, (MemberId, Span)>,
     by_site: BTreeMap<MemberId, BTreeSet<(Span, TicketName)>>,
 }
 

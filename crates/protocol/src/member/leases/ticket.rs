@@ -1,10 +1,9 @@
 //! What a site keeps about each of its tickets, and their states (docs/dev/protocol.md, "A site's ticket").
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use sitegate_types::{Boot, Deadline, Now};
+use sitegate_types::{Boot, Deadline, Now, Table};
 
 use super::tenure::Tenure;
 use crate::event::CheckId;
@@ -18,9 +17,9 @@ use crate::touched::Touched;
 /// A map that remembers what was changed: neither heartbeats nor checkers of invariants need to look at the rest.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Locals {
-    /// Boxed: the nodes of the tree have room for more entries than there are, and a `Local` is large.
-    of: BTreeMap<TicketName, Box<Local>>,
-    loose: BTreeSet<TicketName>,
+    /// Boxed: the table has room for more than there are, and a `Local` is large.
+    of: Table<TicketName, Box<Local>>,
+    loose: Table<TicketName>,
     pub(crate) touched: Touched,
 }
 
@@ -153,7 +152,7 @@ impl Locals {
     pub(crate) fn or_default(&mut self, ticket: &TicketName) -> &mut Local {
         self.touched.add(ticket);
         self.loosen(ticket);
-        self.of.entry(ticket.clone()).or_default()
+        self.of.or_default(ticket.clone())
     }
 
     pub(crate) fn names(&self) -> Vec<TicketName> {
@@ -163,17 +162,17 @@ impl Locals {
     /// The tickets that heartbeats and acks look at one by one: those whose tenure is in no cohort, and all of which something
     /// has changed since the last heartbeat.
     pub(crate) fn loose(&self) -> Vec<TicketName> {
-        self.loose.iter().cloned().collect()
+        self.loose.keys().cloned().collect()
     }
 
-    /// What is kept about those.
+    /// What is kept about those, in no particular order.
     pub(crate) fn loose_ones(&self) -> impl Iterator<Item = &Local> {
-        self.loose.iter().filter_map(|ticket| self.get(ticket))
+        self.loose.unordered().filter_map(|(ticket, ())| self.get(ticket))
     }
 
     /// Has the next heartbeats and acks look at `ticket`.
     fn loosen(&mut self, ticket: &TicketName) {
-        self.loose.insert(ticket.clone());
+        self.loose.insert(ticket.clone(), ());
     }
 
     /// Nothing about `ticket` concerns heartbeats until something changes.

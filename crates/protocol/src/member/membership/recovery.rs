@@ -2,7 +2,6 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use core::ops::Bound;
 
 use sitegate_mutant::planted;
 use sitegate_types::{Guard, Now};
@@ -90,7 +89,7 @@ fn finish(cx: &mut Context, acceptor: &mut Acceptor, now: Now) -> bool {
     let mut registers = cx.memory.durable().registers.clone();
     registers.values_mut().for_each(Register::doubt);
     for (key, witness) in recovery.registers() {
-        registers.entry(key.clone()).or_default().recover(witness);
+        registers.or_default(key.clone()).recover(witness);
     }
     for (key, mut register) in registers {
         let own = register.clone();
@@ -217,9 +216,7 @@ pub(crate) fn on_ask(cx: &mut Context, from: MemberId, nonce: Nonce, after: Opti
         return;
     }
     let all = &cx.memory.durable().registers;
-    let later = all
-        .range((after.as_ref().map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded))
-        .take(RECOVER_PAGE + 1);
+    let later = all.first(RECOVER_PAGE + 1, |key, _| Some(key) > after.as_ref());
     let mut registers: Vec<(Key, Register)> =
         later.map(|(key, register)| (key.clone(), register.clone())).collect();
     // A configuration may fill a packet by itself.

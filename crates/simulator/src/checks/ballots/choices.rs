@@ -29,7 +29,7 @@ impl World {
     fn check_vote(&mut self, i: usize, vote: Vote) {
         let Vote { key, ballot, value, voters } = vote;
         let (ever, remembered) = (Machines::default(), Machines::default());
-        let of_key = self.checks.choices.votes.entry(key.clone()).or_default();
+        let of_key = self.checks.choices.votes.or_default(key.clone());
         let votes = of_key.entry(ballot).or_insert_with(|| Votes {
             value: value.clone(),
             voters,
@@ -76,7 +76,7 @@ impl World {
     /// A round begins.
     pub(crate) fn record_begin(&mut self, key: &Key, ballot: Ballot) {
         if let Key::Ownership(ticket) = key {
-            self.checks.choices.begun.entry((ticket.clone(), ballot)).or_insert(self.time);
+            self.checks.choices.begun.or_insert_with((ticket.clone(), ballot), || self.time);
         }
     }
 

@@ -7,7 +7,7 @@ use crate::world::World;
 impl World {
     /// I4: whoever speaks of `ballot` means the same value. True if nobody had spoken of it.
     pub(crate) fn check_one_value(&mut self, key: &Key, ballot: Ballot, value: &Value) -> bool {
-        let values = self.checks.proposals.values.entry(key.clone()).or_default();
+        let values = self.checks.proposals.values.or_default(key.clone());
         let Some(known) = values.get(&ballot) else {
             values.insert(ballot, value.clone());
             return true;
@@ -35,7 +35,7 @@ impl World {
                 let terms = (tenancy.acquire_after.as_nanos(), tenancy.takeover);
                 // A may change under way; the least that was agreed is what the plan was given.
                 let key = (ticket.clone(), tenancy.token);
-                let known = self.checks.proposals.terms.entry(key).or_insert(terms);
+                let known = self.checks.proposals.terms.or_insert_with(key, || terms);
                 *known = (known.0.min(terms.0), terms.1);
             }
             Ownership::Free { last_token, proof, .. } => {

@@ -41,7 +41,7 @@ impl World {
     }
 
     fn record_promise(&mut self, by: usize, header: &Header, key: &Key, ballot: Ballot) {
-        let of_key = self.checks.standings.rounds.entry(key.clone()).or_default();
+        let of_key = self.checks.standings.rounds.or_default(key.clone());
         let promised = Promised {
             by,
             nonce: header.life.nonce,
