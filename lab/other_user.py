@@ -29,11 +29,13 @@ with contextlib.suppress(BrokenPipeError):
     s.sendall(sys.argv[2].encode() + b"\\n")
 print(s.makefile().readline())
 """
+# It keeps connecting, because a probe may occupy the last place for a moment.
 HOLD = """import socket, sys, time
-held = [socket.socket(socket.AF_UNIX) for _ in range(100)]
-for s in held:
-    s.connect(sys.argv[1])
-time.sleep(120)
+held = []
+for number in range(500):
+    held.append(socket.socket(socket.AF_UNIX))
+    held[-1].connect(sys.argv[1])
+    time.sleep(0.1 if number >= 100 else 0)
 """
 
 
