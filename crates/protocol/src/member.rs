@@ -1308,7 +1308,7 @@ impl Member {
                 self.cx.forget_life(member);
             }
         }
-        // Votes of the older epoch are void: whatever was asked is asked anew.
+        // Votes of the older epoch are void: every open request is sent again.
         for key in self.proposer.end_all(&mut self.cx) {
             match &key {
                 Key::Ownership(ticket) => self.ownership_round_ended(now, ticket),

@@ -437,7 +437,7 @@ impl Core {
                 return self.reply(requester, &Reply::Error { why });
             }
             if self.machine.role.next.is_none() {
-                info!(here, "sitegated runs on another node than before: starting anew");
+                info!(here, "the site's active node has changed; restarting sitegate-fenced");
             }
             self.machine.role.next = Some(here);
         } else {

@@ -208,7 +208,7 @@ mod slow {
     #[tokio::test]
     async fn a_plan_whose_levels_all_fail_starts_over_until_one_succeeds() {
         let mut site = Site::new();
-        site.configure_db("exit 0", "exit 0", "test -e $D/mended");
+        site.configure_db("exit 0", "exit 0", "test -e $D/fixed");
         let (client, mut events) = site.up().await;
         let fence = tokio::spawn({
             let client = client.clone();
@@ -224,7 +224,7 @@ mod slow {
             matches!(refused, ClientError::Refused(Refusal::BeingFenced { fencing: Token(5) })),
             "{refused}"
         );
-        fs::write(site.path("mended"), "").unwrap();
+        fs::write(site.path("fixed"), "").unwrap();
         assert_eq!(fence.await.unwrap().unwrap().token, Token(5));
     }
 

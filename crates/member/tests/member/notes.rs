@@ -1,7 +1,7 @@
 //! What a member writes down of every note of the protocol, of votes and of commands, byte for byte: programs read it, and
 //! `sitegate verify` proves by it.
 //!
-//! `SITEGATE_WRITE_GOLDEN=1 cargo test -p sitegate-member --test member notes::` writes the file anew; what it changes, readers of
+//! `SITEGATE_WRITE_GOLDEN=1 cargo test -p sitegate-member --test member notes::` rewrites the file; what it changes, readers of
 //! journals have to learn.
 
 use std::collections::BTreeMap;

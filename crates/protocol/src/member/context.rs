@@ -275,7 +275,7 @@ impl Context {
         site == self.me() || self.peers.get(site).is_some_and(|peer| peer.heard >= Some(since))
     }
 
-    /// How long a member may answer without supporting a tenure before that is proposed anew.
+    /// How long a member may answer without supporting a tenure before the tenure is proposed again.
     pub(super) fn support_within(&self) -> Span {
         let timing = self.settings.timing;
         timing.heartbeat.times(3).plus(timing.retry())

@@ -352,7 +352,7 @@ impl Proposer {
     }
 
     /// Sends again what was not answered by the process that runs today; while heartbeats are `barred`, nothing that would renew a
-    /// lease. False if the round was outbid and is still not through, or its wish was: it is to begin anew.
+    /// lease. False if the round was outbid and is still not through, or its wish was: the caller starts a new round.
     pub(crate) fn repeat(&mut self, cx: &mut Context, now: Now, key: &Key, barred: bool) -> bool {
         if self.has_lost_its_wish(cx, key) {
             return false;

@@ -396,7 +396,7 @@ impl Renewer<'_> {
         self.cx.drive_soon(now, ticket);
     }
 
-    /// Every tenure counts for itself, by what the fence daemon reports of it, until cohorts form anew.
+    /// Every tenure counts for itself, by what the fence daemon reports of it, until cohorts form again.
     pub(crate) fn dissolve_cohorts(&mut self) {
         for (id, cohort) in self.cx.cohorts.take_all() {
             self.cx.timers.cancel(&Timer::Cohort(id));
