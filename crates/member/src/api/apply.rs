@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Json;
 use axum::extract::rejection::JsonRejection;
@@ -15,7 +16,7 @@ use sitegate_host::few::few;
 use sitegate_protocol::{
     Caller, Command, CommandRefusal, Date, Done, Draft, MemberChange, MemberId, Obstacle, Reply, Revision,
 };
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::commands::{LOOK_EVERY, caller};
 use super::configuration::text_of;
@@ -33,6 +34,9 @@ use plan::Plan;
 
 /// The reason of the version that the first apply makes of the file.
 const FILE_BEFORE: &str = "formation.toml before the first apply";
+
+/// How long members may take to exchange their digests after a change of members.
+const DIGESTS_WITHIN: Duration = Duration::from_secs(10);
 
 /// A valid text, and what to do with it.
 struct Candidate {
@@ -218,8 +222,7 @@ impl Candidate {
         }
         let file = configuration.text().to_owned();
         if replaces == 0 && file != self.text {
-            let Status { config_differs, summary, .. } = series.api.status(&series.api.look().await?);
-            let differing = config_differs.iter().find(|site| summary.held.contains_key(*site));
+            let differing = holder_with_other_file(series).await?;
             if differing.is_none() && file.len() <= Revision::TEXT_BYTES_MAX {
                 let caller = Caller { reason: FILE_BEFORE.to_owned(), ..series.caller.clone() };
                 replaces = configure(series, replaces, file, caller).await?;
@@ -236,6 +239,24 @@ impl Candidate {
         series.until_applied(|_| series.api.config_version() >= version).await?;
         series.recorded().await;
         Ok(version)
+    }
+}
+
+/// A site that holds tickets and runs with another formation.toml than this member. After a change of members, digests differ until
+/// both sides have followed it and reconnected, so a difference counts only if it lasts.
+async fn holder_with_other_file(series: &Series) -> Result<Option<String>, Stop> {
+    let api = &series.api;
+    let members_changed = api.shared.configuration.get().committed().membership.is_some();
+    let until = Instant::now() + if members_changed { DIGESTS_WITHIN } else { Duration::ZERO };
+    loop {
+        let Status { config_differs, summary, .. } = api.status(&api.look().await?);
+        match config_differs.into_iter().find(|site| summary.held.contains_key(site)) {
+            Some(site) if Instant::now() < until => {
+                series.waits_for(format!("comparing formation.toml with {site}")).await;
+                sleep(LOOK_EVERY).await;
+            }
+            differing => return Ok(differing),
+        }
     }
 }
 
