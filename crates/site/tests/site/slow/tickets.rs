@@ -255,6 +255,9 @@ fn a_manual_ticket_is_where_people_want_it() {
     let refused = give("paris", "grant", "lyon", false);
     assert_eq!((&refused["event"], &refused["code"]), (&json!("refused"), &json!("held-elsewhere")));
     assert_eq!(give("nice", "move", "lyon", false)["holder"], "lyon");
+    wait_for("paris to learn of the move", || {
+        (fixture.ticket("paris")["holders"] == json!(["lyon"])).then_some(())
+    });
     // Its site has gone, and nobody takes it over; nor does anybody else have a majority.
     sites.truncate(1);
     let refused = give("paris", "grant", "paris", false);
@@ -268,7 +271,7 @@ fn a_manual_ticket_is_where_people_want_it() {
         let holders = fixture.ticket("lyon")["holders"].clone();
         (holders == json!(["paris"])).then_some(())
     });
-    assert!(fixture.log("lyon").contains("paris AND lyon HOLD db AT ONCE"), "{}", fixture.log("lyon"));
+    wait_for("the log line", || fixture.log("lyon").contains("paris AND lyon HOLD db AT ONCE").then_some(()));
 }
 
 /// As under a journald that was stopped: nothing that the daemons do may wait for their log.
