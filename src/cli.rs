@@ -19,14 +19,18 @@ mod booth;
 pub(crate) mod command;
 pub(crate) mod commit;
 mod config;
+pub(crate) mod dashboard;
 mod fence;
+mod history;
 mod host;
 mod init;
 mod look;
 mod member;
+mod notify;
 mod pattern;
 mod recover;
 mod reload;
+mod report;
 mod run;
 mod site;
 mod status;
@@ -72,7 +76,10 @@ async fn carry_out(command: &Command) -> Result<(), Failure> {
         Command::RunJoined(args) => run::join(args).await,
         Command::Status(args) => status::run(args).await,
         Command::Explain(args) => look::explain(args).await,
-        Command::History(args) => look::history(args).await,
+        Command::History(args) => history::run(args).await,
+        Command::Dashboard(args) => dashboard::run(args).await,
+        Command::Report(args) => report::run(args).await,
+        Command::Notify(command) => notify::run(command).await,
         Command::Ticket(TicketCommand::Forget(args)) => {
             let (request, wait) = about_ticket(Kind::Forget, args, None);
             give(request, wait).await

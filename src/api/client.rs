@@ -10,8 +10,8 @@ use hyper::StatusCode;
 use sitegate_api::{Client, Connect, Connecting, Connection, Error};
 use sitegate_member::config::{Address, Configuration};
 use sitegate_member::net::Resolver;
-use sitegate_member::site::{SeatCallError, WayToSeat};
 use sitegate_member::tls::{Credentials, Service, call, explain, is_tls};
+use sitegate_site::seat::{SeatCallError, WayToSeat};
 use tokio::net::UnixStream;
 
 use super::place::Place;

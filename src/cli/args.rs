@@ -11,14 +11,18 @@ use super::attr::AttrCommand;
 use super::booth::{ExportCommand, ImportCommand};
 use super::command::{HowArgs, WaitArgs};
 use super::config::ConfigCommand;
+use super::dashboard::DashboardArgs;
 use super::fence::FenceCommand;
+use super::history::HistoryArgs;
 use super::host::CheckArgs;
 use super::init::InitArgs;
-use super::look::{ExplainArgs, HistoryArgs, MemberListArgs};
+use super::look::{ExplainArgs, MemberListArgs};
 use super::member::{AddArgs, HostArgs, MemberArgs};
+use super::notify::NotifyCommand;
 use super::pattern::parse_pattern;
 use super::recover::RecoverArgs;
 use super::reload::ReloadArgs;
+use super::report::ReportArgs;
 use super::run::{RunArgs, RunJoinedArgs};
 use super::site::SiteCommand;
 use super::status::StatusArgs;
@@ -58,8 +62,14 @@ pub(crate) enum Command {
     #[command(after_long_help = text::EXPLAIN)]
     Explain(ExplainArgs),
     /// Show what happened lately, and why
-    #[command(after_long_help = text::HISTORY)]
     History(HistoryArgs),
+    /// Serve a live web page of the formation on loopback
+    Dashboard(DashboardArgs),
+    /// Write an archive for a bug report or a post-mortem, without secrets
+    Report(ReportArgs),
+    /// Test notifications
+    #[command(subcommand)]
+    Notify(NotifyCommand),
     /// The commands that change the desired state.
     #[command(flatten)]
     Control(ControlCommand),

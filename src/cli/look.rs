@@ -1,11 +1,10 @@
-//! Commands that look at the formation: `explain`, `history`, `member list`.
+//! Commands that look at the formation: `explain`, `member list`.
 
 use std::fmt::Write as _;
 
 use clap::Args;
-use sitegate_api::{Explanation, HistoryQuery, Members, NextStep};
+use sitegate_api::{Explanation, Members, NextStep};
 use sitegate_host::clock::length;
-use sitegate_host::errln;
 use sitegate_host::text::one_line;
 use sitegate_member::config::parse_ticket;
 use sitegate_protocol::TicketName;
@@ -14,7 +13,7 @@ use super::status::{learner, version};
 use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
 use crate::terminal::failure::Failure;
-use crate::terminal::output::{print, print_json, print_json_line};
+use crate::terminal::output::{print, print_json};
 use crate::terminal::style::Style;
 use crate::terminal::table::Table;
 
@@ -60,46 +59,6 @@ fn in_sentences(headline: &str, reasons: &[String], next: &[NextStep], style: St
         writeln!(text, "  - {when}{}", one_line(&step.what)).expect("writing to a String cannot fail");
     }
     text
-}
-
-/// `sitegate history`.
-#[derive(Debug, Args)]
-pub(crate) struct HistoryArgs {
-    /// Only entries about this ticket
-    #[arg(value_parser = parse_ticket)]
-    ticket: Option<TicketName>,
-    /// How many entries to show, the newest ones
-    #[arg(long, value_name = "N", default_value_t = 100)]
-    limit: usize,
-    /// Print every entry as one JSON object a line
-    #[arg(long)]
-    json: bool,
-    #[command(flatten)]
-    place: PlaceArgs,
-}
-
-/// Says what happened lately.
-///
-/// # Errors
-/// Nobody answers, or the member refuses.
-pub(crate) async fn history(args: &HistoryArgs) -> Result<(), Failure> {
-    let client = client_of(args.place.resolve()?);
-    let query =
-        HistoryQuery { ticket: args.ticket.as_ref().map(ToString::to_string), limit: Some(args.limit) };
-    let history = client.history(&query).await?;
-    if args.json {
-        return history.entries.iter().try_for_each(print_json_line);
-    }
-    if history.entries.is_empty() {
-        errln!("nothing yet");
-    }
-    let mut text = String::new();
-    for entry in &history.entries {
-        let ticket = entry.ticket.as_deref().unwrap_or("-");
-        writeln!(text, "{}  {ticket:12}  {}", entry.at, one_line(&entry.text))
-            .expect("writing to a String cannot fail");
-    }
-    print(&text)
 }
 
 /// `sitegate member list`.

@@ -44,14 +44,6 @@ Example:
 Says who has promised what, which lease or guard runs until when, which check failed, and what would happen next and when, \
 as the member you ask sees it.";
 
-pub(crate) const HISTORY: &str = "\
-Examples:
-  sitegate history
-  sitegate history db --limit 20
-  sitegate history --json | jq .text
-
-Every member keeps its own history: what it decided and why, and who gave which command.";
-
 pub(crate) const SIMULATE_ABOUT: &str = "\
 Simulate a formation: failovers, losses, what failures cost
 

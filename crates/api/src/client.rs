@@ -17,6 +17,7 @@ use sitegate_host::reload::{self, Allowance};
 use sitegate_journal::History;
 
 use crate::command::{CommandRequest, Progress};
+use crate::event::{Story, StoryQuery};
 use crate::formation::{
     ApplyRequest, CheckRequest, ConfigHistory, ConfigText, MembersRequest, ReloadAnswer, Verdict,
 };
@@ -129,6 +130,11 @@ impl Client {
     /// `GET /v1/history`.
     pub fn history(&self, query: &HistoryQuery) -> Call<'_, History> {
         self.call(Request::get("/v1/history").query(query))
+    }
+
+    /// `GET /v1/story`.
+    pub fn story(&self, query: &StoryQuery) -> Call<'_, Story> {
+        self.call(Request::get("/v1/story").query(query))
     }
 
     /// `GET /v1/journal`. To verify the hash chain, read it with [`Lines::next_bytes`].

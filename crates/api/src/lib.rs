@@ -5,20 +5,24 @@
 
 mod client;
 mod command;
+mod event;
 mod formation;
 mod http;
 mod open_enum;
+mod problem;
 mod query;
 mod site;
 mod status;
 
 pub use client::{BoxError, Call, Client, Connect, Connecting, Connection, Error, Lines};
 pub use command::{Command, CommandRequest, Progress, RefusalCode};
+pub use event::*;
 pub use formation::{
     ApplyRequest, CheckRequest, ConfigHistory, ConfigText, ConfigVersion, MembersChange, MembersRequest,
     Outcome, ReloadAnswer, Reloaded, Verdict,
 };
 pub use http::{ErrorBody, KEEP_ALIVE_HEADER, MEMBER_DNS_NAME, SUDO_HEADER};
+pub use problem::*;
 pub use query::{
     ConfigQuery, HistoryQuery, MetricsQuery, StatusQuery, TicketFilter, TicketMetricsQuery, WatchQuery,
 };
@@ -26,8 +30,4 @@ pub use query::{
 pub use site::FenceHistory;
 pub use site::{Departure, SiteIdentity};
 pub use sitegate_journal::History;
-pub use status::{
-    Aim, AttributeStatus, Bar, Changes, CheckState, Explanation, FenceDaemon, FreeReason, LeasedStatus,
-    LocalState, LocalStatus, MemberStatus, Members, NextStep, NodeStatus, RetiredMember, Role, RoundStatus,
-    Standby, Standing, Status, Summary, Takeover, TicketStatus, Vote, Wanted,
-};
+pub use status::*;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::open_enum::open_enum;
+use crate::problem::Problem;
 
 /// `GET /v1/status`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -50,6 +51,9 @@ pub struct Status {
     pub bar: Option<Bar>,
     /// What needs an operator's attention, a sentence each.
     pub warnings: Vec<String>,
+    /// The formation's problems, the most urgent first. Null from an older member, which has only `warnings`.
+    #[serde(default)]
+    pub problems: Option<Vec<Problem>>,
     /// All members, by number.
     pub members: Vec<MemberStatus>,
     /// The nodes of this site's cluster; empty if it has but one.
@@ -129,6 +133,32 @@ pub struct MemberStatus {
     /// The version of the members' protocol that it speaks with the one that answers; null if not known.
     #[serde(default)]
     pub protocol_version: Option<u16>,
+    /// Where it listens, as `HOST:PORT`.
+    #[serde(default)]
+    pub addresses: Vec<String>,
+    /// What it last reported about itself; null if it has not, as an older member never does.
+    #[serde(default)]
+    pub report: Option<MemberReport>,
+}
+
+/// What a member reports about itself to the others.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct MemberReport {
+    /// Whether its fence daemon answers.
+    pub fence: FenceDaemon,
+    /// Its links to the other members.
+    pub links: Vec<LinkReport>,
+}
+
+/// One member's view of its link to another.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct LinkReport {
+    /// The other member.
+    pub member: String,
+    /// Whether that member is reachable.
+    pub reachable: bool,
+    /// The round trip; null if not measured.
+    pub round_trip_ms: Option<f64>,
 }
 
 /// One node of a site's cluster.
@@ -199,6 +229,37 @@ pub struct TicketStatus {
     /// The ticket's attributes at all sites.
     #[serde(default)]
     pub attributes: Vec<AttributeStatus>,
+    /// The state of the gated service at the holder; null if the ticket is free or the state is not known.
+    #[serde(default)]
+    pub service: Option<ServiceState>,
+    /// What would happen if the holder failed, or what happens now that it has. Null unless a site holds a leased ticket.
+    #[serde(default)]
+    pub forecast: Option<Forecast>,
+}
+
+/// The next failover of a ticket, from live state.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Forecast {
+    /// How long the holder has been unreachable; null while it is reachable.
+    pub holder_unreachable_ms: Option<u64>,
+    /// The site that takes over; null if none would.
+    pub successor: Option<String>,
+    /// The longest time until the successor has the ticket, counted from now.
+    pub within_ms: Option<u64>,
+    /// Why no site would take over by itself.
+    pub obstacle: Option<String>,
+}
+
+open_enum! {
+    /// The state of a gated service at the holder.
+    ServiceState {
+        /// The holder is starting the service.
+        Starting = "starting",
+        /// The service has started, and its `status`, if it has one, succeeds.
+        Running = "running",
+        /// The service has failed to start, or has died.
+        Down = "down",
+    }
 }
 
 /// An attribute of a ticket at one site.

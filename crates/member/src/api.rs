@@ -45,6 +45,7 @@ mod who;
 
 pub use connections::{Connections, TooMany};
 pub use error::ApiError;
+pub(crate) use history::record_events;
 pub use http::serve_connection;
 pub use limits::Limits;
 pub use query::ApiQuery;
@@ -71,8 +72,7 @@ impl Api {
             .route(configuration::CHECK_PATH, post(configuration::check))
             .route("/v1/watch", get(watch::watch))
             .route("/v1/explain/{ticket}", get(explain::explain))
-            .route("/v1/history", get(history::history))
-            .route("/v1/journal", get(history::journal))
+            .merge(history::routes())
             .route("/v1/commands", post(commands::give))
             .route("/v1/reload", post(reload))
             .route("/healthz", get(status::healthz))

@@ -321,7 +321,7 @@ impl Driver {
         self.publisher.publish(now());
         let said = self.publisher.take_said();
         if let Some(site) = &self.site {
-            site.give(said.into_iter().map(|(ticket, said)| SiteTask::Said(ticket, said)));
+            site.give(said.into_iter().map(|(ticket, said)| SiteTask::Attributes(ticket, said)));
         }
     }
 

@@ -54,6 +54,8 @@ pub(crate) fn member_status(name: &str) -> MemberStatus {
         problem: None,
         version: None,
         protocol_version: None,
+        addresses: Vec::new(),
+        report: None,
     }
 }
 
@@ -81,6 +83,8 @@ pub(crate) fn ticket_status(name: &str) -> TicketStatus {
         intent_reason: String::new(),
         holder: Some("paris".into()),
         lost_holder: None,
+        service: None,
+        forecast: None,
         holders: Vec::new(),
         token: 257,
         proof: None,

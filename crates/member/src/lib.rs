@@ -9,8 +9,8 @@ pub mod candidate;
 pub mod complaints;
 pub mod config;
 pub mod daemon;
-pub mod departure;
 pub mod driver;
+pub mod events;
 #[cfg(test)]
 mod example;
 pub mod following;
@@ -20,6 +20,7 @@ pub mod live;
 pub mod member_list;
 pub mod metrics;
 pub mod net;
+pub mod notify;
 pub mod older;
 pub mod peers;
 pub mod port;

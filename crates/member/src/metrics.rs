@@ -40,6 +40,12 @@ pub struct Metrics {
     pub commands: Counter,
     /// Entries that the journal could not take.
     pub journal_lost: Counter,
+    /// How long fences took at this site, from their beginning to the receipt.
+    pub fences: Times,
+    /// Notifications that were delivered.
+    pub notifications_sent: Counter,
+    /// Notifications that were given up, or dropped from a full queue.
+    pub notifications_lost: Counter,
 }
 
 /// Traffic by lane.

@@ -4,10 +4,13 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, OnceLock};
 
+use sitegate_api::Problem;
 use sitegate_protocol::{Settings, TicketName};
+use tokio::sync::watch;
 
 use crate::complaints::Complaints;
 use crate::config::{Configuration, HostCheck};
+use crate::events::Events;
 use crate::following::Following;
 use crate::live::Live;
 use crate::metrics::Metrics;
@@ -45,6 +48,12 @@ pub struct Shared {
     pub nodes: OnceLock<Arc<dyn SiteNodes>>,
     /// Held during a reload, and while the fence daemon takes longer plans on the strength of the current configuration.
     pub reloading: tokio::sync::Mutex<()>,
+    /// The current problems; `None` until they have been assessed after the start.
+    pub problems: watch::Sender<Option<Arc<[Problem]>>>,
+    /// What happened.
+    pub events: Events,
+    /// Why notifications cannot be delivered, if they cannot.
+    pub notify_failure: Live<Option<String>>,
     site: Live<SiteFacts>,
 }
 
@@ -73,6 +82,9 @@ impl Shared {
             failed_checks: Mutex::default(),
             nodes: OnceLock::new(),
             reloading: tokio::sync::Mutex::default(),
+            problems: watch::Sender::default(),
+            events: Events::default(),
+            notify_failure: Live::new(None),
             site: Live::new(SiteFacts::default()),
         }
     }

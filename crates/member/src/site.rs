@@ -13,10 +13,8 @@ use crate::journal::Journal;
 use crate::shared::Shared;
 
 pub(crate) mod facts;
-mod seat;
 
-pub use facts::{SiteFacts, SiteNodes};
-pub use seat::{SeatCallError, SeatChain, WayToSeat};
+pub use facts::{Finding, SiteFacts, SiteNodes};
 
 /// Events of a site that wait for the loop.
 const EVENTS_WAITING_MAX: usize = 256;
@@ -30,8 +28,8 @@ pub enum SiteTask {
     Order(Order),
     /// Run the check before acquiring.
     Check(TicketName, CheckId),
-    /// Something else is said about the ticket at this site.
-    Said(TicketName, Arc<Attributes>),
+    /// The ticket's attributes at this site have changed.
+    Attributes(TicketName, Arc<Attributes>),
     /// The configuration has changed: the site renews the settings, and tells the protocol if they are others.
     /// It drops the sender when that is done.
     Reload(oneshot::Sender<()>),

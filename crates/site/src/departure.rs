@@ -1,5 +1,7 @@
 //! `POST /v1/departure`: a node of this site announces that the site is going down in order, or is back.
 
+use std::path::Path;
+
 use axum::extract::rejection::JsonRejection;
 use axum::extract::{Extension, State};
 use axum::routing::post;
@@ -8,6 +10,17 @@ use sitegate_api::Departure;
 use sitegate_member::api::{ApiError, Who, observe};
 use sitegate_member::driver::{Handle, Request};
 use tracing::info;
+
+mod mark;
+
+pub use mark::mark;
+
+/// A site that had handed its tickets over takes none after a restart of `sitegated` either.
+pub(super) fn resume(runtime_dir: &Path, handle: &Handle) {
+    if mark::is_marked(runtime_dir) {
+        handle.ask_at_start(Request::Departing(true));
+    }
+}
 
 pub(super) fn router(handle: Handle) -> Router {
     Router::new().route("/v1/departure", post(set)).with_state(handle)

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use sitegate_api::ProblemId;
 use sitegate_fence_client::status::Status;
 use sitegate_fence_client::wire::{Notice, Receipt};
 use sitegate_fence_client::{Client, Event as FencedEvent, Events};
@@ -13,6 +14,7 @@ use sitegate_member::driver::now;
 use sitegate_member::journal::content::{FenceLevel, Nothing, Receipt as ReceiptDetail, TokenDetail};
 use sitegate_member::journal::{Content, Draft, Moment};
 use sitegate_member::settings::late_plans;
+use sitegate_member::site::Finding;
 use sitegate_member::site::{SiteFacts, SitePort, SiteTask};
 use sitegate_protocol::{CheckId, CheckResult, Event, Order, TicketName, Token};
 use sitegate_sans_io::SitePump;
@@ -162,7 +164,7 @@ impl SiteDriver {
         match work {
             SiteTask::Order(order) => self.pump.order(order),
             SiteTask::Check(ticket, check) => self.pump.check(ticket, check),
-            SiteTask::Said(ticket, attributes) => {
+            SiteTask::Attributes(ticket, attributes) => {
                 self.attributes.send_modify(|all| drop(all.insert(ticket, attributes)));
             }
             SiteTask::Reload(done) => self.reload(done),
@@ -290,7 +292,10 @@ impl SiteDriver {
             runnable: Some(runnable),
             nodes: status.nodes.clone(),
             node: status.node.clone().unwrap_or_default(),
-            warnings,
+            findings: warnings
+                .into_iter()
+                .map(|text| Finding { id: ProblemId::CannotAcquire, ticket: None, text })
+                .collect(),
         });
     }
 

@@ -16,7 +16,7 @@ mod attributes;
 mod budget;
 mod checks;
 mod convert;
-mod departure;
+pub mod departure;
 pub mod deputy;
 mod driver;
 mod hooks;
@@ -26,6 +26,7 @@ mod plans;
 mod reload;
 mod requests;
 mod routes;
+pub mod seat;
 
 pub use budget::check;
 
@@ -41,6 +42,7 @@ pub fn attach(port: SitePort) -> Router {
     shared.nodes.set(nodes.clone()).expect("a process attaches one site");
     let identity =
         SiteIdentity { identity: format!("{:032x}", port.identity.0), incarnation: port.incarnation.0 };
+    departure::resume(&configuration.local.runtime_dir, &port.handle);
     let routes = reload::router(&port).merge(departure::router(port.handle.clone()));
     match Runner::new(&mark(&configuration.local.state_dir)) {
         Ok(runner) => drop(tokio::spawn(SiteDriver::new(port, Arc::clone(&nodes), runner).serve())),

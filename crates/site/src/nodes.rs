@@ -3,8 +3,9 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
-use sitegate_api::NodeStatus;
+use sitegate_api::{NodeStatus, ProblemId};
 use sitegate_member::config::Configuration;
+use sitegate_member::site::Finding;
 use sitegate_member::site::{SiteFacts, SiteNodes};
 
 pub(crate) mod deputies;
@@ -22,9 +23,13 @@ pub(crate) struct Nodes {
 }
 
 impl SiteNodes for Nodes {
-    fn status(&self, facts: &SiteFacts, warnings: &mut Vec<String>) -> Vec<NodeStatus> {
+    fn status(&self, facts: &SiteFacts, findings: &mut Vec<Finding>) -> Vec<NodeStatus> {
         let nodes = self.deputies.of(&facts.nodes, &facts.node);
-        warnings.extend(deputies::warnings(&nodes));
+        findings.extend(deputies::warnings(&nodes).map(|text| Finding {
+            id: ProblemId::DeputySilent,
+            ticket: None,
+            text,
+        }));
         nodes
     }
 

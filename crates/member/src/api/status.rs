@@ -115,8 +115,10 @@ impl Api {
         };
         let site = self.shared.site();
         let mut warnings = self.warnings(observed, &members, &links);
+        let mut findings = Vec::new();
         let nodes =
-            self.shared.nodes.get().map(|nodes| nodes.status(&site, &mut warnings)).unwrap_or_default();
+            self.shared.nodes.get().map(|nodes| nodes.status(&site, &mut findings)).unwrap_or_default();
+        warnings.extend(findings.into_iter().map(|finding| finding.text));
         let voters = members.iter().filter(|member| member.membership == Vote::Voter).count();
         Status {
             member: names.name(names.me()),
@@ -137,6 +139,7 @@ impl Api {
             fence,
             bar: view.bar.map(bar),
             warnings,
+            problems: None,
             members,
             nodes,
             summary: summary(&observed.snapshot, names),
@@ -202,6 +205,8 @@ impl Api {
             problem: link.and_then(|link| link.refused.clone().or_else(|| link.failure().map(str::to_owned))),
             protocol_version: version.as_ref().map(|version| version.wire),
             version: version.and_then(|version| version.release),
+            addresses: Vec::new(),
+            report: None,
         }
     }
 

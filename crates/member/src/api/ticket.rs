@@ -78,6 +78,8 @@ pub(super) fn ticket_status(name: &TicketName, ticket: &Ticket, context: &Contex
             unfenced: context.unfenced.contains(name),
         }),
         attributes: attributes(view, names),
+        service: None,
+        forecast: None,
         round: view.round.as_ref().map(|round| RoundStatus {
             aim: round.aim.into(),
             ballot: round.ballot.to_string(),

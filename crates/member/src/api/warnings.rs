@@ -131,7 +131,7 @@ impl Api {
             );
         }
         warnings.extend(tickets::troubles(observed, members));
-        warnings.extend(self.shared.site().warnings.iter().cloned());
+        warnings.extend(self.shared.site().findings.iter().map(|finding| finding.text.clone()));
         warnings
     }
 

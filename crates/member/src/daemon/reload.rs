@@ -110,7 +110,7 @@ impl Reloader {
             let site = self.site.as_ref().filter(|_| old.digest() != new.digest());
             let is_new_text = old.version() != new.version();
             if self.put_in_force(new, site).await.is_ok() && is_new_text {
-                self.shared.site().warnings.iter().for_each(|warning| warn!("{warning}"));
+                self.shared.site().findings.iter().for_each(|finding| warn!("{}", finding.text));
             }
         }
         self.shared.following.followed(&reported);

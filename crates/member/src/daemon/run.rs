@@ -172,11 +172,7 @@ async fn live(
     })?;
     let socket = configuration.local.socket.clone();
     let socket_group = configuration.local.socket_group.clone();
-    let departing = crate::departure::is_marked(&configuration.local.runtime_dir);
     let (driver, alive, router) = assemble(setup, configuration, filter, found, listeners)?;
-    if departing {
-        alive.handle.ask(Request::Departing(true)).await.map_err(|e| failed(&e, ""))?;
-    }
     let bound = {
         let _there = alive.api.enter();
         Server::bind(&socket, router)
@@ -262,8 +258,9 @@ fn assemble(
         commands: AtomicU64::new(1),
         limits: Limits::default(),
     });
-    let router = api.router(more.unwrap_or_default());
+    let router = Arc::clone(&api).router(more.unwrap_or_default());
     let thread = ApiThread::start().map_err(|error| machine(&error))?;
+    thread.spawn(crate::api::record_events(api));
     let port = Port::new(Arc::clone(&shared), Arc::clone(&peers), router.clone(), thread.clone());
     let port = Arc::new(port);
     for listener in listeners {

@@ -54,6 +54,14 @@ impl Handle {
         self.requests.send(request).await.map_err(|_| Gone)
     }
 
+    /// Queues a request before the loop runs.
+    ///
+    /// # Panics
+    /// If the queue is full or closed, which it is not by then.
+    pub fn ask_at_start(&self, request: Request) {
+        self.requests.try_send(request).expect("the queue has room before the loop runs");
+    }
+
     /// How it all stands. Waits for nothing but the first commit of this process.
     ///
     /// # Errors

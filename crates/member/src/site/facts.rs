@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use sitegate_api::NodeStatus;
+use sitegate_api::{NodeStatus, ProblemId};
 use sitegate_protocol::TicketName;
 
 use crate::config::Configuration;
@@ -22,14 +22,25 @@ pub struct SiteFacts {
     pub nodes: Vec<String>,
     /// This one.
     pub node: String,
-    /// What an operator should know.
-    pub warnings: Vec<String>,
+    /// The problems that only the site can see.
+    pub findings: Vec<Finding>,
+}
+
+/// A problem that a site has found in itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Finding {
+    /// The kind of problem.
+    pub id: ProblemId,
+    /// The ticket, if it is about one.
+    pub ticket: Option<TicketName>,
+    /// One sentence that names the site, because other members show it too.
+    pub text: String,
 }
 
 /// The nodes of a site's cluster. `sitegated` keeps track of them.
 pub trait SiteNodes: Debug + Send + Sync {
-    /// The state of each node in `facts`. Adds what is wrong with them to `warnings`.
-    fn status(&self, facts: &SiteFacts, warnings: &mut Vec<String>) -> Vec<NodeStatus>;
+    /// The state of each node in `facts`. Adds what is wrong with them to `findings`.
+    fn status(&self, facts: &SiteFacts, findings: &mut Vec<Finding>) -> Vec<NodeStatus>;
 
     /// Called after the member has stopped cleanly: passes its store to the next active node, if there is one.
     fn hand_over(&self, configuration: Arc<Configuration>) -> Pin<Box<dyn Future<Output = ()> + Send + '_>>;

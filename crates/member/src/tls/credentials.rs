@@ -107,7 +107,7 @@ impl Credentials {
     }
 
     /// Checks a chain that another side has shown, as of now.
-    pub(crate) fn check(&self, chain: &[CertificateDer<'_>], role: Role) -> Result<(), Refusal> {
+    pub fn check(&self, chain: &[CertificateDer<'_>], role: Role) -> Result<(), Refusal> {
         let (certificate, intermediates) =
             chain.split_first().ok_or_else(|| Refusal::Unusable("none was shown".to_owned()))?;
         let usage = match role {

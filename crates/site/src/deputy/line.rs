@@ -16,10 +16,10 @@ use sitegate_fence_client::wire::Incarnation;
 use sitegate_member::config::{Committed, Configuration};
 use sitegate_member::net::Resolver;
 use sitegate_member::peers::Pace;
-use sitegate_member::site::{SeatChain, WayToSeat};
 use tokio::time::sleep;
 
 use super::error::SeatError;
+use crate::seat::{SeatChain, WayToSeat};
 
 /// The longest answer, in bytes: the status of 10 000 tickets is a fifth of this.
 const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;

@@ -14,7 +14,7 @@ use sitegate_host::diagnostic::Source;
 use sitegate_host::few::few;
 use sitegate_host::instance::default_path;
 use sitegate_member::config::{Local, MEMBER_FILE};
-use sitegate_member::departure;
+use sitegate_site::departure;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 

@@ -10,9 +10,9 @@ use sitegate_host::diagnostic::ConfigError;
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
 
-use crate::config::{Address, Configuration};
-use crate::net::{Resolver, first_success};
-use crate::tls::{Credentials, Role, Service, call, explain};
+use sitegate_member::config::{Address, Configuration};
+use sitegate_member::net::{Resolver, first_success};
+use sitegate_member::tls::{Credentials, Role, Service, call, explain};
 
 /// How long a node may take to accept a connection: two round trips around the world, and a packet that is lost.
 const ACCEPT_WITHIN: Duration = Duration::from_millis(1500);

@@ -9,8 +9,7 @@ use sitegate_host::durable::{self, DurableError};
 const FILE: &str = "departing";
 
 /// Whether `sitegated` on this host must start as a site that takes no tickets.
-#[must_use]
-pub fn is_marked(runtime_dir: &Path) -> bool {
+pub(super) fn is_marked(runtime_dir: &Path) -> bool {
     runtime_dir.join(FILE).exists()
 }
 

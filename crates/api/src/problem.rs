@@ -1,0 +1,90 @@
+//! Problems: what needs an operator's attention.
+
+use serde::{Deserialize, Serialize};
+
+use crate::open_enum::open_enum;
+
+/// Something that needs an operator's attention.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Problem {
+    /// The kind of problem.
+    pub id: ProblemId,
+    /// How urgent it is.
+    pub severity: Severity,
+    /// The ticket, if it is about one.
+    pub ticket: Option<String>,
+    /// The member, if it is about one.
+    pub member: Option<String>,
+    /// When it began.
+    pub started_at: String,
+    /// One sentence.
+    pub text: String,
+    /// The page and section of the manual that say what to do.
+    pub runbook: String,
+    /// Identifies this occurrence. It is the same on all members that see it, and stays the same while the problem lasts.
+    pub occurrence: String,
+}
+
+open_enum! {
+    /// How urgent a problem is.
+    Severity {
+        /// A service is down or about to stop, or may run at two sites.
+        Critical = "critical",
+        /// Services run, but redundancy is reduced or will be.
+        Warning = "warning",
+    }
+}
+
+open_enum! {
+    /// The kinds of problems. Each has a section of that name in `docs/runbooks.md`.
+    ProblemId {
+        /// Several sites hold a manual ticket.
+        GrantedTwice = "granted-twice",
+        /// Every level of a fence plan fails, so the resources may still run.
+        FencingFails = "fencing-fails",
+        /// A site's fence daemon does not answer.
+        FenceDaemonDown = "fence-daemon-down",
+        /// This member reaches no quorum.
+        QuorumLost = "quorum-lost",
+        /// A site that holds tickets is unreachable.
+        HolderUnreachable = "holder-unreachable",
+        /// A granted ticket is not running anywhere.
+        TicketNotRunning = "ticket-not-running",
+        /// A takeover waits for a receipt or an attestation.
+        TakeoverUnconfirmed = "takeover-unconfirmed",
+        /// The gated service is down at the holder, or has failed to start.
+        ServiceDown = "service-down",
+        /// A ticket was paused after too many failovers.
+        AutoPaused = "auto-paused",
+        /// A site has suspended renewals.
+        RenewalsSuspended = "renewals-suspended",
+        /// No site could take a ticket over now.
+        NoFailoverTarget = "no-failover-target",
+        /// One more failover pauses a ticket.
+        NearAutoPause = "near-auto-pause",
+        /// One more failure costs the quorum.
+        QuorumAtRisk = "quorum-at-risk",
+        /// A member that holds no tickets is unreachable.
+        MemberUnreachable = "member-unreachable",
+        /// A member does not vote.
+        MemberNotVoting = "member-not-voting",
+        /// Two members do not reach each other, in one direction or both.
+        LinkDown = "link-down",
+        /// A site's configuration or fence daemon keeps it from acquiring tickets.
+        CannotAcquire = "cannot-acquire",
+        /// A node's deputy does not contact the site's active node.
+        DeputySilent = "deputy-silent",
+        /// A fence plan failed its last test.
+        FenceTestFailed = "fence-test-failed",
+        /// A member's configuration differs.
+        ConfigDiffers = "config-differs",
+        /// Members run different versions of sitegate.
+        VersionDiffers = "version-differs",
+        /// A member's clock drifts too much, or shows another time.
+        ClockDiffers = "clock-differs",
+        /// A certificate expires soon, or has expired.
+        CertificateExpiring = "certificate-expiring",
+        /// A member cannot deliver its notifications.
+        NotificationsFail = "notifications-fail",
+    }
+}

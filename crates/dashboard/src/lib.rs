@@ -1,0 +1,1 @@
+//! The web page of `sitegate dashboard`, and its server.

@@ -1,0 +1,1 @@
+//! Notifications: `[notify]` of `member.toml`.
