@@ -2,6 +2,8 @@
 
 mod api;
 mod config;
+mod dashboard;
 mod formation;
+mod history;
 mod members;
 mod recover;

@@ -15,7 +15,8 @@ use tempfile::TempDir;
 
 const SITEGATE: &str = env!("CARGO_BIN_EXE_sitegate");
 
-const TICKETS: &str = "
+/// The ticket `db`, which paris prefers. More terms of `db`, or more tickets, can be appended.
+pub(super) const TICKETS: &str = "
 [ticket-defaults]
 expire = \"8s\" # long enough for a busy machine
 acquire-after = \"2s\"
@@ -24,12 +25,32 @@ acquire-after = \"2s\"
 order = [\"paris\", \"lyon\"]
 ";
 
+const FENCED: &str = "state-dir = \"fence-state\"\nruntime-dir = \"fence-run\"\ncontainment = \"tree\"\n";
+
 /// Every site can run `db` and `web`, with a plan that fits the default `acquire-after`.
-const FENCED: &str = "state-dir = \"fence-state\"\nruntime-dir = \"fence-run\"\ncontainment = \"tree\"
-[resource.db]\nfence = []\nunfenced = true\n[resource.web]\nfence = []\nunfenced = true\n";
+const RESOURCES: &str =
+    "[resource.db]\nfence = []\nunfenced = true\n[resource.web]\nfence = []\nunfenced = true\n";
+
+/// The parts of the configuration that a test may choose. In `member` and `resources`, `{host}` stands for the host's directory and
+/// `{name}` for its member's name.
+#[derive(Clone, Debug)]
+pub(super) struct Setup {
+    /// The end of formation.toml. It must define `db`.
+    pub(super) tickets: String,
+    /// Tables that are appended to every member.toml.
+    pub(super) member: String,
+    /// The end of every fenced.toml.
+    pub(super) resources: String,
+}
+
+impl Default for Setup {
+    fn default() -> Self {
+        Self { tickets: TICKETS.to_owned(), member: String::new(), resources: RESOURCES.to_owned() }
+    }
+}
 
 /// A process that ends with the test.
-pub(super) struct Process(Child);
+pub(super) struct Process(pub(super) Child);
 
 impl Drop for Process {
     fn drop(&mut self) {
@@ -43,6 +64,7 @@ pub(super) struct Formation {
     /// By host, which is the name of its directory.
     daemons: BTreeMap<String, Vec<Process>>,
     directory: TempDir,
+    setup: Setup,
 }
 
 /// How a command ended.
@@ -59,7 +81,11 @@ pub(super) fn free_address() -> String {
 
 impl Formation {
     pub(super) fn start() -> Self {
-        let mut formation = Self { daemons: BTreeMap::new(), directory: tempfile::tempdir().unwrap() };
+        Self::start_with(Setup::default())
+    }
+
+    pub(super) fn start_with(setup: Setup) -> Self {
+        let mut formation = Self { daemons: BTreeMap::new(), directory: tempfile::tempdir().unwrap(), setup };
         let members = [("paris", "site"), ("lyon", "site"), ("tiebreak", "arbitrator")]
             .map(|(name, role)| (name, role, free_address()));
         let mut text =
@@ -70,7 +96,7 @@ impl Formation {
                 "\n[[member]]\nid = {id}\nname = \"{name}\"\nrole = \"{role}\"\naddress = [\"{address}\"]\n"
             );
         }
-        text += TICKETS;
+        text += &formation.setup.tickets;
         formation.write("formation.toml", &text);
         formation.ok("", "pki init --formation formation.toml");
         for (name, role, address) in &members {
@@ -95,9 +121,11 @@ impl Formation {
             "name = \"{name}\"\nstate-dir = \"state\"\nruntime-dir = \"run\"\nlisten = \"{address}\"\n{fence}
 [tls]\nca = \"../pki/{name}/ca.pem\"\ncert = \"../pki/{name}/{name}.pem\"\nkey = \"../pki/{name}/{name}.key\"\n"
         );
-        self.write(&format!("{host}/member.toml"), &member);
+        let fill =
+            |text: &str| text.replace("{host}", self.path(host).to_str().unwrap()).replace("{name}", name);
+        self.write(&format!("{host}/member.toml"), &(member + &fill(&self.setup.member)));
         if role == "site" {
-            self.write(&format!("{host}/fenced.toml"), FENCED);
+            self.write(&format!("{host}/fenced.toml"), &(FENCED.to_owned() + &fill(&self.setup.resources)));
         }
         self.ok(host, "init");
         self.boot(host);
@@ -138,7 +166,8 @@ impl Formation {
         fs::write(self.path(name), text).unwrap();
     }
 
-    fn command(&self, host: &str, line: &str) -> Command {
+    /// `sitegate` on `host` with the words of `line`, for a test that handles the output itself.
+    pub(super) fn command(&self, host: &str, line: &str) -> Command {
         let mut command = Command::new(SITEGATE);
         command.args(line.split(' ')).current_dir(self.directory.path()).stdin(Stdio::null());
         command.env("SITEGATE_CONFIG", self.path(host)).env_remove("SITEGATE_SOCKET");

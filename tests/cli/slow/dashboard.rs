@@ -1,0 +1,1 @@
+//! `sitegate dashboard` against real daemons.

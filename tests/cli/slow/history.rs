@@ -1,0 +1,1 @@
+//! `sitegate history`, `report` and `notify` against real daemons.
