@@ -2,6 +2,7 @@
 
 mod config;
 mod disk;
+mod events;
 mod golden;
 mod members;
 mod names;

@@ -1,0 +1,1 @@
+//! Events and notifications of real members.
