@@ -178,7 +178,7 @@ pub enum ProbeError {
         source: io::Error,
     },
     /// The kernel cannot kill a whole group.
-    #[error("cgroup.kill is missing: this needs Linux 5.14")]
+    #[error("cgroup.kill is missing: Linux 5.14 or later is required")]
     KillUnsupported,
 }
 

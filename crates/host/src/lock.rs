@@ -26,7 +26,7 @@ pub struct LockFile {
 #[derive(Debug, thiserror::Error)]
 pub enum LockError {
     /// Somebody else holds it.
-    #[error("{} is locked by process {holder}: stop that one first", path.display())]
+    #[error("{} is locked by process {holder}: stop that process first", path.display())]
     Held {
         /// The lock file.
         path: PathBuf,

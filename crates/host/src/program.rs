@@ -81,7 +81,7 @@ pub enum Ended {
     #[error(transparent)]
     NotStarted(#[from] SpawnError),
     /// Its end could not be learned.
-    #[error("cannot be waited for: {0}")]
+    #[error("has an unknown exit status: {0}")]
     Lost(io::Error),
 }
 
@@ -98,7 +98,7 @@ impl From<ExitStatus> for Ended {
         match (status.code(), status.signal()) {
             (Some(code), _) => Self::Exited(code),
             (None, Some(signal)) => Self::Signalled(signal),
-            (None, None) => Self::Lost(io::Error::other(format!("unknown end {status}"))),
+            (None, None) => Self::Lost(io::Error::other(format!("unrecognized status {status}"))),
         }
     }
 }

@@ -112,6 +112,6 @@ fn parse(line: &str) -> Outcome {
         Ok(Error { why }) if why.contains("unknown variant") => Outcome::TooOld,
         Ok(Error { why }) if why.contains("may not use this socket") => Outcome::Forbidden { why },
         Ok(Error { why }) => Outcome::Unanswered { why },
-        Err(_) => Outcome::Unanswered { why: format!("the answer is not understood: {error}") },
+        Err(_) => Outcome::Unanswered { why: format!("cannot parse the daemon's reply: {error}") },
     })
 }

@@ -29,7 +29,7 @@ impl ServiceManager {
         let socket = std::env::var_os("NOTIFY_SOCKET").and_then(|name| match address(&name) {
             Ok(address) => Some(address),
             Err(error) => {
-                warn!("systemd is not notified: NOTIFY_SOCKET is not the name of a socket: {error}");
+                warn!("cannot notify systemd: NOTIFY_SOCKET is not a valid socket address: {error}");
                 None
             }
         });
@@ -78,7 +78,7 @@ impl ServiceManager {
         match send(socket, what) {
             Ok(()) => true,
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                debug!("systemd does not read its notifications: {what} was not sent");
+                debug!("systemd is not reading its notification socket: {what} was not sent");
                 false
             }
             // It would fail again.

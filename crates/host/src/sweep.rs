@@ -108,16 +108,16 @@ impl Sweeper {
     ) -> Result<Swept, NotSwept> {
         let (done, result) = oneshot::channel();
         let job = Job { successors, ..Job::new(target, Instant::now() + within, done) };
-        let gone = || NotSwept("the thread that kills has ended".to_owned());
+        let gone = || NotSwept("the kill thread has exited".to_owned());
         self.jobs.try_send(job).map_err(|refused| match refused {
             TrySendError::Full(_) => {
-                NotSwept(format!("{JOBS_MAX} kills wait for the thread that kills: it hangs"))
+                NotSwept(format!("the kill thread is stuck, with {JOBS_MAX} requests queued"))
             }
             TrySendError::Closed(_) => gone(),
         })?;
         match timeout(within + ANSWER_AFTER, result).await {
             Ok(answer) => answer.map_err(|_| gone())?,
-            Err(_elapsed) => Err(NotSwept("the thread that kills does not answer".to_owned())),
+            Err(_elapsed) => Err(NotSwept("the kill thread is not responding".to_owned())),
         }
     }
 }

@@ -70,13 +70,13 @@ impl fmt::Display for Misbehaved {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::WrongSender { authenticated, claimed } => {
-                write!(f, "member {authenticated} speaks for member {claimed}")
+                write!(f, "member {authenticated} claims to be member {claimed}")
             }
             Self::UnknownMember(member) => write!(f, "member {member} is not in the formation"),
-            Self::WrongKind(key) => write!(f, "a value of another kind for register {key:?}"),
-            Self::ForeignBallot(ballot) => write!(f, "a proposal at somebody else's ballot {ballot}"),
-            Self::OutOfRange => f.write_str("a ballot round or a time out of range"),
-            Self::Unsorted => f.write_str("a page whose entries are not in order"),
+            Self::WrongKind(key) => write!(f, "wrong kind of value for register {key:?}"),
+            Self::ForeignBallot(ballot) => write!(f, "proposal under another member's ballot {ballot}"),
+            Self::OutOfRange => f.write_str("ballot round or time out of range"),
+            Self::Unsorted => f.write_str("page entries out of order"),
         }
     }
 }

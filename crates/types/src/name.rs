@@ -214,7 +214,7 @@ pub enum NameError {
         name: String,
     },
     /// Not a reason.
-    #[error("a reason is one line of 1 to {REASON_BYTES_MAX} bytes")]
+    #[error("a reason must be one line of 1 to {REASON_BYTES_MAX} bytes")]
     Reason,
 }
 

@@ -86,7 +86,7 @@ pub enum Refusal {
         receipted: Token,
     },
     /// A newer incarnation of the client has spoken for this tenure.
-    #[error("incarnation {newest} of the client has taken over")]
+    #[error("a newer instance of the client (incarnation {newest}) has taken over")]
     OlderIncarnation {
         /// The newest incarnation seen.
         newest: Incarnation,
@@ -99,7 +99,7 @@ pub enum Refusal {
     Stopping,
     /// The configuration does not let this user do that.
     #[error(
-        "user {uid} may not do that: list the user in `join` of the resource in fenced.toml, or in allow-uid, and reload"
+        "permission denied for user {uid}: add the user to the resource's `join` or to allow-uid in fenced.toml, and reload"
     )]
     NotAllowed {
         /// Who asked.

@@ -78,7 +78,7 @@ impl Source {
             lookalike::find(self, line.start..line.start + code.len())
         };
         let hint = match code.trim_start() {
-            _ if is_duplicate => "write it once; the name of a table counts as a key too",
+            _ if is_duplicate => "remove the duplicate; table names count as keys too",
             code if code.starts_with(';') || code.starts_with("//") => "start comments with #",
             code if code.starts_with('[') && code.contains('/') && !code.contains('"') => {
                 "quote a name that contains `/`, as in \"db/main\""
@@ -103,7 +103,7 @@ impl Source {
             let hint = match meant.or_else(misplaced) {
                 Some(hint) => hint,
                 None if known.is_empty() => "remove it".to_owned(),
-                None => format!("known here: {}", known.join(", ")),
+                None => format!("expected one of: {}", known.join(", ")),
             };
             return lookalike::find(self, span.clone()).unwrap_or_else(|| {
                 Diagnostic::at(self, span, format!("unknown {what} `{word}`")).hint(hint)
@@ -125,12 +125,11 @@ impl Source {
                 "sequence" => "a list",
                 _ => found,
             };
-            return Diagnostic::at(self, span, format!("{found} does not belong here"))
+            return Diagnostic::at(self, span, format!("{found} is not valid here"))
                 .hint(format!("write {}", in_words(expected)));
         }
         if message == "wanted string or table" {
-            return Diagnostic::at(self, span, "one of certain words belongs here")
-                .hint("write it in quotes");
+            return Diagnostic::at(self, span, "expected a keyword").hint("put the keyword in quotes");
         }
         lookalike::find(self, span.clone()).unwrap_or_else(|| Rejected::from_text(message).at(self, span))
     }
@@ -313,7 +312,7 @@ error: shop.toml:1:1: unknown key `opens_within`
   | ^^^^^^^^^^^^
 hint: did you mean `opens-within`?
 
-error: shop.toml:4:6: text does not belong here
+error: shop.toml:4:6: text is not valid here
   |
 4 | id = "one"
   |      ^^^^^
@@ -329,21 +328,21 @@ error: shop.toml:6:1: unknown key `colour`
   |
 6 | colour = "red"
   | ^^^^^^
-hint: known here: id, side
+hint: expected one of: id, side
 
-error: shop.toml:8:6: integer `300` does not belong here
+error: shop.toml:8:6: integer `300` is not valid here
   |
 8 | id = 300
   |      ^^^
 hint: write a whole number from 0 to 255
 
-error: shop.toml:9:8: one of certain words belongs here
+error: shop.toml:9:8: expected a keyword
   |
 9 | side = 7
   |        ^
-hint: write it in quotes
+hint: put the keyword in quotes
 
-error: shop.toml:12:9: "2 dais" is not a length of time
+error: shop.toml:12:9: "2 dais" is not a duration
    |
 12 | clean = "2 dais"
    |         ^^^^^^^^
@@ -355,7 +354,7 @@ error: shop.toml:13:1: `size` is missing here
    | ^^^^^^^^^^^^
 hint: add `size = …`
 
-error: shop.toml:16:8: integer `1` does not belong here
+error: shop.toml:16:8: integer `1` is not valid here
    |
 16 | hall = 1
    |        ^

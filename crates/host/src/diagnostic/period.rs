@@ -49,10 +49,7 @@ impl FromStr for Period {
         let plain = text.trim().replace(char::is_whitespace, " ");
         let rejected = |cause: &str, hint: &str| Rejected::new(format!("\"{text}\" {cause}"), hint);
         let malformed = || {
-            rejected(
-                "is not a length of time",
-                &format!("write it like \"30s\", \"1.5s\" or \"1m30s\"; {UNITS}"),
-            )
+            rejected("is not a duration", &format!("write it like \"30s\", \"1.5s\" or \"1m30s\"; {UNITS}"))
         };
         if plain.starts_with(|c: char| c.is_ascii_digit())
             && plain.chars().all(|c| c.is_ascii_digit() || c == '.')
@@ -82,8 +79,8 @@ impl FromStr for Period {
 
 fn no_unit(number: impl fmt::Display) -> Rejected {
     Rejected::new(
-        format!("the length of time {number} has no unit"),
-        format!("write \"{number}s\" if seconds are meant; {UNITS}"),
+        format!("the duration {number} has no unit"),
+        format!("write \"{number}s\" if you mean seconds; {UNITS}"),
     )
 }
 
@@ -111,7 +108,7 @@ impl Visitor<'_> for PeriodVisitor {
     type Value = Period;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a length of time such as \"30s\"")
+        f.write_str("a duration such as \"30s\"")
     }
 
     fn visit_str<E: de::Error>(self, text: &str) -> Result<Period, E> {
@@ -165,16 +162,16 @@ mod tests {
     #[test]
     fn teaches_units() {
         for (text, cause, hint) in [
-            ("30", "the length of time 30 has no unit", "write \"30s\" if seconds are meant"),
-            ("1.5", "the length of time 1.5 has no unit", "write \"1.5s\""),
+            ("30", "the duration 30 has no unit", "write \"30s\" if you mean seconds"),
+            ("1.5", "the duration 1.5 has no unit", "write \"1.5s\""),
             ("1,500s", "\"1,500s\" has an ambiguous comma", "decimal point"),
             ("5us", "\"5us\" is not a whole number of milliseconds", "round it"),
             ("1mo", "\"1mo\" counts months or years, whose length varies", "the units are"),
-            ("1M", "\"1M\" is not a length of time", "the units are"),
-            ("1m30", "\"1m30\" is not a length of time", "\"1m30s\""),
-            ("-5s", "\"-5s\" is not a length of time", "write it like"),
-            ("5s ago", "\"5s ago\" is not a length of time", "write it like"),
-            ("", "\"\" is not a length of time", "write it like"),
+            ("1M", "\"1M\" is not a duration", "the units are"),
+            ("1m30", "\"1m30\" is not a duration", "\"1m30s\""),
+            ("-5s", "\"-5s\" is not a duration", "write it like"),
+            ("5s ago", "\"5s ago\" is not a duration", "write it like"),
+            ("", "\"\" is not a duration", "write it like"),
             ("99999999h", "\"99999999h\" is longer than a year", "check the unit"),
         ] {
             let rejected = text.parse::<Period>().unwrap_err();

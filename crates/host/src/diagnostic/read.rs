@@ -43,10 +43,10 @@ fn cannot_read(file: &Path, error: &io::Error) -> ConfigError {
                 .hint("check that this is the right file")
                 .into();
         }
-        io::ErrorKind::NotADirectory => "name the directory that contains the file",
-        io::ErrorKind::NotFound => "create it, or say where it is",
-        io::ErrorKind::PermissionDenied => "let the user that this runs as read it",
-        io::ErrorKind::IsADirectory => "name a file",
+        io::ErrorKind::NotADirectory => "give the directory that contains the file",
+        io::ErrorKind::NotFound => "create the file, or correct the path",
+        io::ErrorKind::PermissionDenied => "make the file readable by the user that runs this program",
+        io::ErrorKind::IsADirectory => "give the path of a file, not of a directory",
         _ => "check the file and the disk it is on",
     };
     Diagnostic::of_file(file, format!("cannot be read: {error}")).hint(hint).into()
@@ -71,9 +71,9 @@ mod tests {
         assert_eq!(
             missing,
             "error: /nonexistent/shop.toml: cannot be read: No such file or directory (os error 2)\n\
-             hint: create it, or say where it is"
+             hint: create the file, or correct the path"
         );
         let directory = Source::read(Path::new("/")).unwrap_err().to_string();
-        assert!(directory.ends_with("hint: name a file"), "{directory}");
+        assert!(directory.ends_with("hint: give the path of a file, not of a directory"), "{directory}");
     }
 }

@@ -40,11 +40,11 @@ pub(super) fn wrong_brackets<T: DeserializeOwned>(
         let diagnostic = match (entry.value.get_ref(), expected::<T>(path)) {
             (DeValue::Table(_), Expected::List) if heading.starts_with('[') => needs_two_brackets(source, at),
             (DeValue::Array(_), Expected::Settings | Expected::Names) if heading.starts_with("[[") => {
-                Diagnostic::at(source, at, "double brackets start a list, but a single table belongs here")
+                Diagnostic::at(source, at, "double brackets start a list, but a single table is expected")
                     .hint(format!("write [{}]", heading.trim_matches(['[', ']'])))
             }
             (DeValue::Array(_), Expected::Settings | Expected::Names) => {
-                Diagnostic::at(source, at, "a list does not belong here")
+                Diagnostic::at(source, at, "expected a table, found a list")
                     .hint("write a table: { key = value }")
             }
             _ => return None,
@@ -70,7 +70,7 @@ const DEPTH_MAX: usize = 8;
 
 fn needs_two_brackets(source: &Source, heading: Range<usize>) -> Diagnostic {
     let hint = format!("write [{}] above each entry", &source.text()[heading.clone()]);
-    Diagnostic::at(source, heading, "single brackets start one table, but a list of tables belongs here")
+    Diagnostic::at(source, heading, "single brackets start one table, but a list of tables is expected")
         .hint(hint)
 }
 
