@@ -185,12 +185,12 @@ async fn a_thread_that_hangs_is_not_waited_for() {
     let (jobs, queue) = mpsc::channel(1);
     let sweeper = Sweeper { jobs };
     let waits = sweeper.kill(target(&mark("hangs")), Duration::ZERO).await.unwrap_err();
-    assert!(waits.0.contains("does not answer"), "{waits}");
+    assert!(waits.0.contains("is not responding"), "{waits}");
     let full = sweeper.kill(target(&mark("full")), WITHIN).await.unwrap_err();
-    assert!(full.0.contains("it hangs"), "{full}");
+    assert!(full.0.contains("is stuck"), "{full}");
     drop(queue);
     let gone = sweeper.kill(target(&mark("gone")), WITHIN).await.unwrap_err();
-    assert!(gone.0.contains("has ended"), "{gone}");
+    assert!(gone.0.contains("has exited"), "{gone}");
 }
 
 #[tokio::test]
