@@ -1,17 +1,17 @@
-# For resource agents that tell the other site how its copy of the data is, by an attribute of a ticket: the functions of booth's file of this name.
+# Functions for resource agents that report the state of the other site's replica in a ticket attribute. Compatible with booth's geo_attr.sh.
 # Install it as /usr/lib/ocf/lib/booth/geo_attr.sh.
 #
 # An agent prints geo_attr_meta_data among its parameters, calls geo_attr_validate_all in validate-all, and geo_attr_geo_attr after each change: with
-# 0 if the other site must not take over, else with anything else. Where there are more than two sites it defines get_site_name, which prints the one meant.
+# 0 if the other site must not take over, else with anything else. With more than two sites, the agent defines get_site_name to print the target site.
 : "${OCF_RESKEY_booth_config:=/etc/booth/booth.conf}"
 
 geo_attr_meta_data() {
     cat <<'END'
-<parameter name="booth_ticket"><longdesc lang="en">The ticket whose attribute tells whether the other site may take over. Without it nothing is told.</longdesc>
+<parameter name="booth_ticket"><longdesc lang="en">The ticket whose attribute shows whether the other site may take over. If empty, no attribute is set.</longdesc>
 <shortdesc lang="en">ticket</shortdesc><content type="string" default=""/></parameter>
 <parameter name="booth_config"><longdesc lang="en">booth's configuration, by name or path, in which the ticket has an attr-prereq.</longdesc>
 <shortdesc lang="en">booth's configuration</shortdesc><content type="string" default="/etc/booth/booth.conf"/></parameter>
-<parameter name="geo_attribute"><longdesc lang="en">Which attribute, if the ticket has several: the first one else.</longdesc>
+<parameter name="geo_attribute"><longdesc lang="en">The attribute to set if the ticket has several. Defaults to the first.</longdesc>
 <shortdesc lang="en">attribute</shortdesc><content type="string" default=""/></parameter>
 END
 }
@@ -25,7 +25,7 @@ geo_attr_file() {
     esac
 }
 
-# Prints the attribute and the value that lets a site take over: what `attr-prereq = auto NAME eq VALUE` says of the ticket.
+# Prints the attribute and the value that lets a site take over: NAME and VALUE of the ticket's `attr-prereq = auto NAME eq VALUE`.
 geo_attr_get_attr() {
     { LC_ALL=C sed "s/=/ /; s/[\"'\r]/ /g" "$(geo_attr_file)" && echo; } | while read -r key what name operator value _; do
         case $key in
@@ -72,7 +72,7 @@ geo_attr_read_attr() {
 geo_attr_validate_all() {
     [ -n "$OCF_RESKEY_booth_ticket" ] || return 0
     if [ ! -r "$(geo_attr_file)" ]; then
-        ocf_log err "there is no $(geo_attr_file)"
+        ocf_log err "cannot read $(geo_attr_file)"
     elif [ -z "$(geo_attr_get_attr)" ]; then
         ocf_log err "ticket $OCF_RESKEY_booth_ticket has no \`attr-prereq = auto NAME eq VALUE\` in $OCF_RESKEY_booth_config"
     else

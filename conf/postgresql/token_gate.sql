@@ -1,9 +1,9 @@
--- A PostgreSQL database that refuses whoever has lost the ticket: docs/clients.md, "Storage that checks tokens".
+-- A PostgreSQL database that rejects writes from a site that has lost the ticket: docs/clients.md, "Storage that checks tokens".
 --
 --     psql --no-psqlrc --set ON_ERROR_STOP=1 --dbname DATABASE --file token_gate.sql
 --
--- As a superuser, once in each database. All of it is made, or nothing. Then, still as a superuser: each ticket that is checked
--- here, and each table that only its holder may write.
+-- Run it as a superuser, once per database; it is a single transaction. Then, still as a superuser, register each ticket
+-- and add the trigger to each table that only the ticket's holder may write.
 --
 --     INSERT INTO sitegate.ticket (ticket) VALUES ('db');
 --     CREATE TRIGGER token BEFORE INSERT OR UPDATE OR DELETE OR TRUNCATE ON accounts
@@ -11,15 +11,15 @@
 
 BEGIN;
 
--- Roles belong to all databases of a server, and may be there from another one.
+-- Roles belong to all databases of a server, so they may already exist.
 DO $$
 BEGIN
     -- Owns everything here. Nobody logs in as it.
     IF NOT EXISTS (SELECT FROM pg_catalog.pg_roles WHERE rolname = 'sitegate_gate') THEN
         CREATE ROLE sitegate_gate NOLOGIN;
     END IF;
-    -- What is granted to applications, so that they can check tokens themselves. Those that only write to tables with the trigger
-    -- need nothing.
+    -- Grant this role to applications that call check_token themselves. Applications that only write to tables with the trigger
+    -- do not need it.
     IF NOT EXISTS (SELECT FROM pg_catalog.pg_roles WHERE rolname = 'sitegate_writer') THEN
         CREATE ROLE sitegate_writer NOLOGIN;
     END IF;
@@ -30,24 +30,24 @@ CREATE SCHEMA sitegate AUTHORIZATION sitegate_gate;
 SET LOCAL ROLE sitegate_gate;
 GRANT USAGE ON SCHEMA sitegate TO sitegate_writer;
 
--- What hooks find in SITEGATE_TOKEN: a number of 64 bits without a sign, for which bigint is one bit too short.
+-- The value of SITEGATE_TOKEN in hooks: an unsigned 64-bit number, for which bigint is one bit too short.
 CREATE DOMAIN sitegate.token AS numeric
     CONSTRAINT whole_and_of_64_bits CHECK (VALUE >= 0 AND VALUE < 18446744073709551616 AND VALUE = pg_catalog.trunc(VALUE));
 
--- Made by an administrator and never by a check: a check that misspells the ticket has to fail, not to begin another one.
+-- Only administrators add rows: a check with a misspelled ticket must fail instead of creating that ticket.
 CREATE TABLE sitegate.ticket (
     ticket text COLLATE "C" PRIMARY KEY CHECK (ticket ~ '^[A-Za-z0-9._/-]{1,64}$'),
-    -- The greatest that was accepted; 0, which no tenure has, before the first.
+    -- The highest accepted token. It starts at 0, which no lease uses.
     token sitegate.token NOT NULL DEFAULT 0,
     raised timestamptz
 );
 GRANT SELECT ON sitegate.ticket TO sitegate_writer;
 
--- Refuses a token smaller than the greatest, accepts that one, and remembers a greater one. What it answers holds until the end
--- of the transaction: while a transaction that was let in is open, no greater token is accepted, so none of its writes comes
--- after the first under a greater token.
+-- Rejects a token below the highest one seen, accepts an equal one, and records a higher one. The result holds until the end
+-- of the transaction: a higher token waits for all admitted transactions to finish, so no write under an old token comes
+-- after the first write under a new one.
 --
--- SG001: the token is too old. Trying again is of no use, so it is none of the SQLSTATEs for which libraries do.
+-- SG001: the token is too old. A retry cannot succeed, so this is not a SQLSTATE that libraries retry.
 -- SG002: there is no token.
 -- SG003: there is no such ticket.
 CREATE FUNCTION sitegate.check_token(ticket text, token sitegate.token) RETURNS void
@@ -60,8 +60,8 @@ BEGIN
     IF check_token.token IS NULL OR check_token.token = 0 THEN
         RAISE EXCEPTION USING ERRCODE = 'SG002',
             MESSAGE = format('no fencing token for ticket "%s"', check_token.ticket),
-            HINT = 'Pass on what the start hook finds in SITEGATE_TOKEN: SET sitegate.token = ''257'', or as an argument. 0 is '
-                'the token of a test, not of a tenure.';
+            HINT = 'Pass the SITEGATE_TOKEN of the start hook: SET sitegate.token = ''257'', or as an argument. 0 is '
+                'used only in tests, never for a lease.';
     END IF;
 
     -- Without a lock, to know which one to take: two that shared it, and then both wanted it for themselves, would wait for
@@ -82,14 +82,14 @@ BEGIN
 
     IF known IS NULL THEN
         RAISE EXCEPTION USING ERRCODE = 'SG003',
-            MESSAGE = format('no ticket "%s" is checked in this database', check_token.ticket),
-            HINT = 'An administrator adds one: INSERT INTO sitegate.ticket (ticket) VALUES (''db'').';
+            MESSAGE = format('ticket "%s" is not registered in this database', check_token.ticket),
+            HINT = 'Register it as a superuser: INSERT INTO sitegate.ticket (ticket) VALUES (''db'').';
     END IF;
     IF known > check_token.token THEN
         RAISE EXCEPTION USING ERRCODE = 'SG001',
-            MESSAGE = format('fencing token %s of ticket "%s" is too old: the greatest is %s', check_token.token,
+            MESSAGE = format('fencing token %s of ticket "%s" is too old: the current token is %s', check_token.token,
                 check_token.ticket, known),
-            HINT = 'The ticket is or was held by somebody else since. This process should have been fenced: end it, and do not '
+            HINT = 'The ticket has since been acquired with a newer token. This process should have been fenced: stop it, and do not '
                 'try again.';
     END IF;
     IF known < check_token.token THEN
@@ -104,7 +104,7 @@ $$;
 REVOKE ALL ON FUNCTION sitegate.check_token FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION sitegate.check_token TO sitegate_writer;
 
--- The same as a trigger, whose argument is the ticket. The token is the session's setting sitegate.token.
+-- check_token as a trigger, whose argument is the ticket. The token is the session's setting sitegate.token.
 CREATE FUNCTION sitegate.check_session_token() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -112,7 +112,7 @@ BEGIN
     -- For each row, what is returned here would have it left out of the write, silently.
     IF TG_LEVEL <> 'STATEMENT' OR TG_NARGS <> 1 THEN
         RAISE EXCEPTION USING ERRCODE = 'trigger_protocol_violated',
-            MESSAGE = format('the trigger %I is FOR EACH STATEMENT, and has one argument, the ticket', TG_NAME);
+            MESSAGE = format('the trigger %I must be FOR EACH STATEMENT, with the ticket as its only argument', TG_NAME);
     END IF;
     PERFORM sitegate.check_token(TG_ARGV[0], nullif(current_setting('sitegate.token', true), '')::sitegate.token);
     RETURN NULL;
