@@ -30,19 +30,19 @@ const EXAMPLE: &str = include_str!("simulate/formation.toml");
 pub(crate) struct SimulateArgs {
     /// The formation file [default: the example in docs/install.md]
     formation: Option<PathBuf>,
-    /// How many seconds to simulate, half of them losses of holders and half an undisturbed formation
+    /// Seconds to simulate: half with holder failures, half without
     #[arg(long, value_name = "N", default_value_t = 200_000, value_parser = clap::value_parser!(u64).range(1..=10_000_000_000))]
     seconds: u64,
-    /// The random seed: the same seed gives the same result
+    /// Random seed: the same seed gives the same result
     #[arg(long, value_name = "N", default_value_t = 0)]
     seed: u64,
-    /// How many of the frames between members are lost
+    /// Percentage of messages between members that are lost
     #[arg(long, value_name = "PERCENT", default_value = "1%")]
     loss: Loss,
-    /// The shortest delay of a frame between members; the longest is a quarter more
+    /// Minimum one-way delay between members; the maximum is 25% more
     #[arg(long, value_name = "TIME", default_value = "10ms")]
     delay: Period,
-    /// How many simulations to run at a time; the result is the same [default: one for each processor]
+    /// Simulations to run in parallel; does not affect the result [default: one per CPU]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
     threads: Option<u16>,
     /// Print one JSON object
@@ -89,8 +89,8 @@ pub(crate) fn run(args: &SimulateArgs) -> Result<(), Failure> {
     };
     let formation = Formation::parse(&source)?;
     if formation.tickets.is_empty() {
-        let why = "the formation has no [ticket.…]: there is nothing to hold, and nothing to lose";
-        return Err(Failure::new(Exit::Configuration, why).hint("add the tickets that it is to have"));
+        let why = "the formation has no [ticket.…], so there is nothing to simulate";
+        return Err(Failure::new(Exit::Configuration, why).hint("add at least one ticket"));
     }
     let began = Instant::now();
     let forecast = forecast(args, &formation);
@@ -105,7 +105,7 @@ pub(crate) fn run(args: &SimulateArgs) -> Result<(), Failure> {
             Exit::Violated,
             format!("the simulation broke an invariant of the protocol: {violation}"),
         )
-        .hint("report it with the formation, the options and this message: this must never happen")),
+        .hint("this is a bug: report it with the formation file, the options and this message")),
     }
 }
 

@@ -8,7 +8,7 @@ use sitegate_member::daemon::{Program, main as daemon, nothing_to_check};
 fn main() -> ExitCode {
     daemon(&Program {
         name: "sitegate-arbitrator",
-        what: "the lightweight daemon of a member that votes and never holds a ticket",
+        what: "Run an arbitrator: a lightweight member that votes but never holds a ticket",
         role: Role::Arbitrator,
         check: nothing_to_check,
         attach: None,

@@ -2,7 +2,7 @@
 
 use clap::{Args, Parser, Subcommand};
 
-const ABOUT: &str = "booth's command line, answered by sitegate";
+const ABOUT: &str = "booth-compatible command line for sitegate";
 
 /// `booth`.
 #[derive(Debug, Parser)]
@@ -15,15 +15,15 @@ pub(super) struct Booth {
 /// What it does.
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
-    /// List all tickets, and who holds them
+    /// List all tickets and their holders
     List(ShowArgs),
-    /// Give a ticket to a site, and wait until it has it
+    /// Grant a ticket to a site, and wait until the site holds it
     Grant(ChangeArgs),
-    /// Take a ticket away, and wait until nobody has it
+    /// Revoke a ticket, and wait until its resources have stopped
     Revoke(ChangeArgs),
-    /// List the other members, and when they were last heard
+    /// List the other members and the time of their last message
     Peers(ShowArgs),
-    /// Say whether the daemon runs here
+    /// Show whether the daemon is running on this host
     Status(StatusArgs),
     /// Print the version
     Version,
@@ -71,7 +71,7 @@ pub(super) struct StatusArgs {
 #[command(
     name = "boothd",
     version,
-    about = "booth's daemon, by sitegate: keeps this host's member running",
+    about = "booth-compatible daemon that keeps this host's sitegate member running",
     subcommand_required = true,
     arg_required_else_help = true
 )]
@@ -110,22 +110,22 @@ pub(super) struct DaemonArgs {
 pub(super) struct ChangeArgs {
     #[command(flatten)]
     pub(super) common: CommonArgs,
-    /// The site, by address or name; `other` is the other one of two [default: this one]
+    /// The site, by address or name; `other` selects the other of two sites [default: this site]
     #[arg(short = 's', value_name = "SITE")]
     pub(super) site: Option<String>,
     /// Grant only: grant a manual ticket without asking the other sites. No effect on other tickets
     #[arg(short = 'F')]
     pub(super) force: bool,
-    /// No effect: it always waits
+    /// No effect: the command always waits
     #[arg(short = 'w')]
     pub(super) wait: bool,
     /// Grant only: fail if this user cannot see whether another site has started the resources
     #[arg(short = 'C')]
     pub(super) wait_commit: bool,
-    /// The ticket [default: the only one there is]
+    /// The ticket [default: the only ticket]
     #[arg(short = 't', value_name = "TICKET", conflicts_with = "last")]
     pub(super) ticket: Option<String>,
-    /// The same
+    /// The ticket, as an alternative to -t
     #[arg(value_name = "TICKET")]
     pub(super) last: Option<String>,
 }
@@ -145,23 +145,23 @@ pub(super) enum StoreCommand {
     Set {
         #[command(flatten)]
         of: StoreArgs,
-        /// Its name
+        /// The attribute's name
         attribute: String,
-        /// What it is from now on
+        /// The new value
         value: String,
     },
     /// Print an attribute
     Get {
         #[command(flatten)]
         of: StoreArgs,
-        /// Its name
+        /// The attribute's name
         attribute: String,
     },
     /// Delete an attribute
     Delete {
         #[command(flatten)]
         of: StoreArgs,
-        /// Its name
+        /// The attribute's name
         attribute: String,
     },
     /// List all attributes
@@ -176,10 +176,10 @@ pub(super) enum StoreCommand {
 pub(super) struct StoreArgs {
     #[command(flatten)]
     pub(super) common: CommonArgs,
-    /// The site, by address or name; `other` is the other one of two [default: this one]
+    /// The site, by address or name; `other` selects the other of two sites [default: this site]
     #[arg(short = 's', value_name = "SITE")]
     pub(super) site: Option<String>,
-    /// The ticket [default: the only one there is]
+    /// The ticket [default: the only ticket]
     #[arg(short = 't', value_name = "TICKET")]
     pub(super) ticket: Option<String>,
 }

@@ -56,7 +56,7 @@ impl Target {
         CommandRequest {
             ticket: Some(self.ticket.ticket.clone()),
             site,
-            reason: Some("by booth's command line".to_owned()),
+            reason: Some("requested with booth's command line".to_owned()),
             ..CommandRequest::new(command)
         }
     }
@@ -100,9 +100,8 @@ fn other_site(status: &Status) -> Result<String, Failure> {
         status.members.iter().filter(|member| member.role == Role::Site && member.name != status.member);
     match (others.next(), others.next()) {
         (Some(other), None) => Ok(other.name.clone()),
-        _ => {
-            Err(Failure::new(Exit::Usage, "there is no single other site").hint("give its address after -s"))
-        }
+        _ => Err(Failure::new(Exit::Usage, "`-s other` needs exactly one other site")
+            .hint("give the site's address after -s")),
     }
 }
 

@@ -41,7 +41,7 @@ pub(super) async fn run(args: &DaemonArgs, arguments: &[OsString]) -> Result<u8,
         return Ok(code::OK);
     }
     if lock.holder().is_some() {
-        log::info("boothd runs already");
+        log::info("boothd is already running");
         return Ok(code::OK);
     }
     begin(&own, &lock, arguments)?;
@@ -61,15 +61,18 @@ fn begin(own: &Own, lock: &Lock, arguments: &[OsString]) -> Result<(), Failure> 
     let is_ready = |held: Held| held.pid == pid && (held.line.contains(lock::STARTED) || !is_set_up);
     while !lock.held().is_some_and(is_ready) {
         if let Ok(Some(status)) = daemon.try_wait() {
-            return Err(Failure::new(Exit::Failed, format!("boothd has ended at once: {status}"))
-                .hint("with -S it stays in the foreground and says why"));
+            return Err(Failure::new(Exit::Failed, format!("boothd exited during startup: {status}"))
+                .hint("run boothd with -S to keep it in the foreground and see the error"));
         }
         if began.elapsed() > START_WITHIN {
             if lock.holder() == Some(pid) {
-                log::info("boothd runs, and its member does not answer yet: the log says why");
+                log::info(
+                    "boothd is running, but its sitegate daemon is not responding yet; see the system log",
+                );
                 break;
             }
-            return Err(Failure::new(Exit::Failed, "boothd does not start").hint("with -S it says why"));
+            return Err(Failure::new(Exit::Failed, "boothd did not start in time")
+                .hint("run boothd with -S to see the error"));
         }
         std::thread::sleep(LOOK_EVERY);
     }

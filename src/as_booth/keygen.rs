@@ -19,7 +19,10 @@ const KEY_BYTES: usize = 64;
 
 /// `booth-keygen`.
 #[derive(Debug, Parser)]
-#[command(name = "booth-keygen", about = "Writes a key for booth. sitegate does not use it.")]
+#[command(
+    name = "booth-keygen",
+    about = "Generate a booth authentication key, which sitegate uses only with `authfile-is-enough`"
+)]
 struct Keygen {
     /// The file to create
     #[arg(default_value = "/etc/booth/authkey")]
@@ -39,7 +42,7 @@ pub(super) fn run(arguments: &[OsString]) -> Result<u8, Failure> {
     };
     let mut key = [0; KEY_BYTES];
     let filled = SystemRandom::new().fill(&mut key);
-    filled.map_err(|_| Failure::new(Exit::Failed, "the system provides no random numbers"))?;
+    filled.map_err(|_| Failure::new(Exit::Failed, "cannot get random numbers from the operating system"))?;
     let write = || OpenOptions::new().write(true).create_new(true).mode(0o400).open(file)?.write_all(&key);
     write().map_err(|error| Failure::machine(format!("write {}", file.display()), &error))?;
     Ok(code::OK)

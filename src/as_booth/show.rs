@@ -138,7 +138,8 @@ pub(super) async fn status(args: &StatusArgs) -> Result<u8, Failure> {
         Err(_) => return Ok(code::NOT_RUNNING),
     };
     let credentials = rustix::net::sockopt::socket_peercred(&daemon);
-    let pid = credentials.map_err(|error| Failure::machine("ask who the daemon is", &error.into()))?.pid;
+    let pid =
+        credentials.map_err(|error| Failure::machine("get the daemon's process id", &error.into()))?.pid;
     let client = client_of(PlaceArgs::at_socket(local.socket.clone()).resolve()?);
     let status = client
         .status(&StatusQuery::first(1))
@@ -186,8 +187,7 @@ pub(super) async fn ticket(
     match (found.next(), found.next(), name) {
         (Some(only), None, _) => Ok((status, only)),
         (_, _, Some(name)) => Err(Failure::new(Exit::Refused, format!("ticket \"{name}\" does not exist"))),
-        (_, _, None) => {
-            Err(Failure::new(Exit::Usage, "No ticket given.").hint("name one: there are several, or none"))
-        }
+        (_, _, None) => Err(Failure::new(Exit::Usage, "No ticket given.")
+            .hint("name a ticket; the name is optional only if there is exactly one ticket")),
     }
 }

@@ -13,20 +13,21 @@ pub(super) fn text(forecast: &Forecast, took: Duration, style: Style) -> String 
     put(
         &mut text,
         format_args!(
-            "{}\n{:.0} s simulated in {:.1} s, {} events; seed {seed}, {loss_percent} % of all frames lost, {delay_min_ms} to {delay_max_ms} ms each way\n",
+            "{}\n{:.0} s simulated in {:.1} s, {} events; seed {seed}, {loss_percent} % message loss, {delay_min_ms} to \
+             {delay_max_ms} ms each way\n",
             style.bold(&format!("{formation}: {members} members, {sites} of them sites")),
             forecast.simulated_seconds,
             took.as_secs_f64(),
             forecast.events,
         ),
     );
-    let heading = "The holder's machine is lost: until another site holds the ticket";
+    let heading = "Failover time after the holder's host fails";
     put(&mut text, format_args!("\n{}\n{}", style.bold(heading), failovers(&forecast.tickets)));
-    let heading = "Nothing fails, but frames are lost: tickets lost by that alone";
+    let heading = "Leases lost to message loss alone";
     put(&mut text, format_args!("\n{}\n{}", style.bold(heading), losses(&forecast.tickets)));
     put(
         &mut text,
-        format_args!("\n{}\n{}", style.bold("What a failure costs"), failures(&forecast.failures)),
+        format_args!("\n{}\n{}", style.bold("Impact of each failure"), failures(&forecast.failures)),
     );
     text
 }
@@ -34,21 +35,21 @@ pub(super) fn text(forecast: &Forecast, took: Duration, style: Style) -> String 
 fn named(ticket: &Ticket) -> String {
     match ticket.like.len() {
         0 => ticket.ticket.clone(),
-        more => format!("{} (and {more} like it)", ticket.ticket),
+        more => format!("{} (and {more} with the same settings)", ticket.ticket),
     }
 }
 
 fn failovers(tickets: &[Ticket]) -> Table {
-    let mut table = Table::new(&["TICKET", "LOSSES", "MEDIAN", "P99", "WORST", "BOUND", "NEVER", ""]);
+    let mut table = Table::new(&["TICKET", "RUNS", "MEDIAN", "P99", "WORST", "BOUND", "NO FAILOVER", ""]);
     let seconds = |ms: Option<f64>| ms.map_or_else(|| "-".to_owned(), |ms| format!("{:.1} s", ms / 1000.0));
     for ticket in tickets {
         let late = matches!((ticket.worst_ms, ticket.bound_ms), (Some(worst), Some(bound)) if worst > bound);
         let remark = match (ticket.takeover, late) {
-            ("confirmed", _) => "waits for a receipt or an operator's word",
+            ("confirmed", _) => "waits for a fence receipt or an attestation",
             ("timed", _) if ticket.never > 0 && ticket.never == ticket.failovers => {
-                "no other site is left, or no majority"
+                "no other site is left, or quorum is lost"
             }
-            (_, true) => "the bound is that of a network that loses nothing",
+            (_, true) => "the bound assumes no message loss",
             _ => "",
         };
         table.row([
@@ -66,13 +67,13 @@ fn failovers(tickets: &[Ticket]) -> Table {
 }
 
 fn losses(tickets: &[Ticket]) -> Table {
-    let mut table = Table::new(&["TICKET", "LOST", "IN", "A YEAR", "AT 95 %", ""]);
+    let mut table = Table::new(&["TICKET", "LOST", "IN", "PER YEAR", "95 % INTERVAL", ""]);
     for ticket in tickets {
         let interval = match ticket.lost {
             0 => format!("fewer than {:.1}", ticket.lost_per_year_high),
             _ => format!("{:.1} to {:.1}", ticket.lost_per_year_low, ticket.lost_per_year_high),
         };
-        let remark = if ticket.lost == 0 { "none was seen; more --seconds say more" } else { "" };
+        let remark = if ticket.lost == 0 { "none seen; raise --seconds for a tighter bound" } else { "" };
         table.row([
             named(ticket),
             ticket.lost.to_string(),
@@ -87,7 +88,7 @@ fn losses(tickets: &[Ticket]) -> Table {
 
 /// What costs something, and in one line what does not.
 fn failures(failures: &[Failed]) -> String {
-    let mut table = Table::new(&["LOST", "TICKET", "WHAT HAPPENS"]);
+    let mut table = Table::new(&["FAILURE", "TICKET", "WHAT HAPPENS"]);
     let mut harmless = Vec::new();
     for failed in failures {
         let name = match failed.kind {
@@ -108,15 +109,15 @@ fn failures(failures: &[Failed]) -> String {
         }
     }
     let harmless = if harmless.is_empty() { "nothing".to_owned() } else { harmless.join(", ") };
-    format!("{table}No ticket is touched by the loss of: {harmless}\n")
+    format!("{table}No ticket is affected by the loss of: {harmless}\n")
 }
 
 fn what_happens(cost: &Cost) -> String {
     match (cost.outcome, &cost.site, cost.unheld_ms) {
         ("stays", Some(site), _) => format!("stays at {site}"),
-        ("moves", Some(site), Some(ms)) => format!("held by nobody for {:.1} s, then by {site}", ms / 1000.0),
-        ("unheld", ..) => "held by nobody until what was lost is back".to_owned(),
-        _ => "was never held: no site could be granted it".to_owned(),
+        ("moves", Some(site), Some(ms)) => format!("down for {:.1} s, then runs at {site}", ms / 1000.0),
+        ("unheld", ..) => "down until the failure is repaired".to_owned(),
+        _ => "never ran: no site could acquire the ticket".to_owned(),
     }
 }
 

@@ -90,13 +90,13 @@ fn a_ticket_without_a_plan_is_a_problem_and_a_plan_without_a_ticket_a_warning() 
     assert_eq!(
         checked.problems,
         [
-            "ticket db: fenced.toml has no [resource.db], so this site could not fence it and never acquires it"
+            "ticket db: fenced.toml has no [resource.db], so this site cannot fence the ticket and will never acquire it"
         ]
     );
     assert!(
         checked
             .warnings
-            .contains(&"[resource.web] of fenced.toml belongs to no ticket of the formation".to_owned())
+            .contains(&"[resource.web] in fenced.toml matches no ticket of the formation".to_owned())
     );
 }
 
@@ -113,7 +113,7 @@ fn what_is_missing_on_this_host_is_a_warning() {
     let directory = host(&[("formation.toml", FORMATION), ("member.toml", &member)]);
     let checked = check(directory.path()).unwrap();
     let warnings = checked.warnings.join("\n").replace(&directory.path().display().to_string(), "DIR");
-    assert!(warnings.starts_with("no fenced.toml here: nothing says how this site fences"), "{warnings}");
+    assert!(warnings.starts_with("no fenced.toml found: cannot check that acquire-after"), "{warnings}");
     assert!(warnings.contains("ticket db: ") && warnings.contains("/nonexistent/ready"), "{warnings}");
     assert!(warnings.contains("DIR/pki/paris/none.key: cannot be read"), "{warnings}");
 }
@@ -134,7 +134,7 @@ fn two_members_and_one_site_are_warned_about() {
     let mut two = FORMATION.to_owned();
     two.replace_range(tiebreak, "");
     let warnings = checked(&[("formation.toml", &two)]).warnings.join("\n");
-    assert!(warnings.contains("2 members are a majority only together"), "{warnings}");
+    assert!(warnings.contains("with 2 members, quorum needs both"), "{warnings}");
     assert!(warnings.contains("there is only one site"), "{warnings}");
 }
 

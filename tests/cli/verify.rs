@@ -162,10 +162,7 @@ fn what_is_no_journal_is_said() {
     let output = run(std::slice::from_ref(&file), &[]);
     let said = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(9));
-    assert!(
-        said.contains("notes.txt:1: this is not a line of a journal") && said.contains("hint:"),
-        "{said}"
-    );
+    assert!(said.contains("notes.txt:1: not a journal entry") && said.contains("hint:"), "{said}");
     assert_eq!(verify(&[directory.path().to_path_buf()]).0, 9);
     assert_eq!(verify(&[directory.path().join("nowhere")]).0, 7);
 }

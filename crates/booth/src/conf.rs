@@ -157,7 +157,7 @@ impl<'s> Reading<'s> {
             "port" => match entry.value[..digits(entry.value)].parse() {
                 Ok(port @ 1..) => self.conf.port = port,
                 _ => {
-                    let cause = format!("`{}` is no port", entry.value.escape_debug());
+                    let cause = format!("`{}` is not a valid port", entry.value.escape_debug());
                     return Err(at(cause).hint("write 1 to 65535"));
                 }
             },
@@ -179,17 +179,18 @@ impl<'s> Reading<'s> {
                 address.host
             }
             _ => {
-                let cause = format!("`{}` is no address", entry.value.escape_debug());
+                let cause = format!("`{}` is not a valid address", entry.value.escape_debug());
                 return Err(
-                    at(cause).hint("write an IP address, without port, brackets or a comment behind it")
+                    at(cause).hint("write an IP address, without a port, brackets or a trailing comment")
                 );
             }
         };
         if self.conf.peers.iter().any(|peer| peer.host == host) {
-            return Err(at(format!("{host} stands here twice")).hint("list each member once"));
+            return Err(at(format!("{host} is listed twice")).hint("list each member once"));
         }
         if self.conf.peers.len() == PEERS_MAX {
-            return Err(at(format!("more than {PEERS_MAX} members")).hint("booth takes no more"));
+            return Err(at(format!("more than {PEERS_MAX} members"))
+                .hint("remove members to stay within booth's limit"));
         }
         self.conf.peers.push(Peer { is_site, host });
         Ok(())
@@ -230,7 +231,7 @@ impl<'s> Reading<'s> {
     fn unknown(&self, entry: &Entry<'_>, how: &str) -> Diagnostic {
         let cause = format!("{how} keyword \"{}\"", entry.key);
         let hint = if OF_TICKETS.contains(&entry.key) {
-            "put it below the line `ticket = …` that it is about".to_owned()
+            "move the key below the `ticket = …` line that it belongs to".to_owned()
         } else {
             match nearest(entry.key, GLOBAL.iter().chain(&OF_TICKETS).copied()) {
                 Some(near) => format!("did you mean `{near}`?"),

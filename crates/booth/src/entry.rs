@@ -57,22 +57,20 @@ fn entry<'s>(
     let value = value.trim_ascii_start();
     let value_begin = text.len() - value.len();
     let (value, value_begin) = match value.chars().next() {
-        None => return wrong(indent..text.len(), "no value", "write one after the `=`, or remove the line"),
+        None => {
+            return wrong(indent..text.len(), "no value", "add a value after the `=`, or remove the line");
+        }
         Some(quote @ ('"' | '\'')) => {
             let Some((quoted, after)) = value[1..].split_once(quote) else {
-                return wrong(
-                    value_begin..text.len(),
-                    "unterminated quoted string",
-                    "end it with the quote it begins with",
-                );
+                return wrong(value_begin..text.len(), "unterminated quoted string", "add the closing quote");
             };
             let after = after.trim_ascii_start();
             if !after.is_empty() && !after.starts_with('#') {
                 let at = text.len() - after.len()..text.len();
                 return wrong(
                     at,
-                    "surplus text after the value",
-                    "begin a comment with `#`, or quote all of the value",
+                    "unexpected text after the value",
+                    "begin a comment with `#`, or quote the whole value",
                 );
             }
             (quoted, value_begin + 1)
@@ -129,7 +127,7 @@ mod tests {
             ("expire", "expected `=` after the key"),
             ("expire =", "no value"),
             ("ticket = \"a", "unterminated quoted string"),
-            ("ticket = \"a\" b", "surplus text after the value"),
+            ("ticket = \"a\" b", "unexpected text after the value"),
             (&format!("authfile = /{}", "x".repeat(1024)), "key or value is longer than 1024 bytes"),
         ] {
             assert_eq!(read(line), [Err(cause.to_owned())], "{line}");

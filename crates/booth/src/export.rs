@@ -34,7 +34,7 @@ pub fn export(formation: &Formation, local: Option<&Local>) -> Exported {
     writing.say("authfile", AUTHFILE);
     writing
         .lost
-        .push(format!("authfile: nobody here knows booth's key; {AUTHFILE} is where booth-keygen writes it"));
+        .push(format!("authfile: sitegate does not have booth's key; create {AUTHFILE} with booth-keygen"));
     for (name, terms) in &formation.tickets {
         writing.ticket(name, terms, formation);
         let hook =
@@ -60,11 +60,13 @@ impl Exported {
         let key = if member.role == Role::Site { "site" } else { "arbitrator" };
         self.say(key, &member.addresses[0].host.to_string());
         if member.addresses.iter().any(|address| address.port != port) {
-            self.lost.push(format!("{}: all members of booth have the same port", member.name));
+            self.lost.push(format!("{}: booth requires the same port for all members", member.name));
         }
         if member.addresses.len() > 1 {
-            self.lost
-                .push(format!("{}: booth knows one address: give a cluster a floating one", member.name));
+            self.lost.push(format!(
+                "{}: booth supports one address per member; give a cluster a floating address",
+                member.name
+            ));
         }
     }
 
@@ -74,7 +76,7 @@ impl Exported {
         if let Some(twice) = terms.manual {
             self.say("mode", "manual");
             if twice == GrantedTwice::Fence {
-                self.lost.push(format!("{name}: where two sites hold it at once, booth only warns"));
+                self.lost.push(format!("{name}: booth only warns if two sites hold the ticket at once"));
             }
         }
         self.say("expire", &time(terms.expire.as_millis()));
@@ -88,11 +90,13 @@ impl Exported {
             self.prerequisite(name, prerequisite);
         }
         if !name.as_str().chars().all(|c| c.is_ascii_alphanumeric() || "-/".contains(c)) {
-            self.lost.push(format!("{name}: booth takes letters, digits, `-` and `/` in a name"));
+            self.lost
+                .push(format!("{name}: booth allows only letters, digits, `-` and `/` in a ticket name"));
         }
         if terms.takeover == Takeover::Confirmed && terms.manual.is_none() {
-            self.lost
-                .push(format!("{name}: booth takes it over without proof that the lost site has stopped it"));
+            self.lost.push(format!(
+                "{name}: booth fails over without proof that the lost site has stopped its resources"
+            ));
         }
         let by_id = formation.sites().map(|site| &site.name).eq(&terms.order);
         for (is_lost, what) in
@@ -109,7 +113,7 @@ impl Exported {
         if known && prerequisite.asked != Asked::Always && prerequisite.max_age.is_none() {
             self.say("attr-prereq", &prerequisite.to_string());
         } else {
-            self.lost.push(format!("{ticket}: booth has no prerequisite like `{prerequisite}`"));
+            self.lost.push(format!("{ticket}: booth cannot express the prerequisite `{prerequisite}`"));
         }
     }
 }

@@ -53,7 +53,7 @@ pub(crate) fn formation(
     tickets: &[Terms<'_>],
 ) -> Result<String, fmt::Error> {
     let mut text = String::from(
-        "# What all members share: keep it the same everywhere. docs/configuration.md explains each key.\n",
+        "# Settings shared by all members: keep this file identical everywhere. docs/configuration.md explains each key.\n",
     );
     write!(text, "formation = {}\nheartbeat = \"{heartbeat}\"\n", quoted(name))?;
     for (id, Named { peer, name }) in (1..).zip(members) {
@@ -88,7 +88,7 @@ pub(crate) fn member(
     Named { peer, name }: &Named<'_>,
     handlers: &[Handler<'_>],
 ) -> Result<String, fmt::Error> {
-    let mut text = format!("# What is this host's own.\nname = \"{name}\"\n");
+    let mut text = format!("# Settings of this host.\nname = \"{name}\"\n");
     if peer.is_site {
         text.push_str("# For Hawk. It gives every user in this group full control of the tickets:\n# socket-group = \"haclient\"\n");
     }
@@ -111,8 +111,8 @@ pub(crate) fn fenced(tickets: &[&TicketName], stop_within: Period) -> Result<Str
     /// As many plans run at once unless the file says otherwise; with fewer than tickets, `acquire-after` has to be longer.
     const AT_ONCE: usize = 32;
     let mut text = String::from(
-        "# How this site makes sure that nothing runs any more: the ticket is revoked in Pacemaker, and should that not prove in time that\n\
-         # all is stopped, this machine is restarted. docs/pacemaker.md, docs/fencing.md.\n\
+        "# How this site fences: revoke the ticket in Pacemaker, and reboot this host unless Pacemaker confirms in time that\n\
+         # all resources have stopped. See docs/pacemaker.md and docs/fencing.md.\n\
          # Booth allows tickets that no constraint names. Remove `allow-empty` to make that an error.\n",
     );
     if tickets.len() > AT_ONCE {

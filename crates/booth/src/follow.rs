@@ -63,7 +63,7 @@ pub fn follow(
     let checked = check_sources(&files.formation, Some(&files.member), files.fenced.as_ref())?;
     match checked.problems.first() {
         Some(problem) => Err(Diagnostic::of_file(source.file(), problem.clone())
-            .hint("change it there, or in sitegate's own files: nothing was taken over")
+            .hint("fix booth.conf or sitegate's own files; no changes were applied")
             .into()),
         None => Ok(changes),
     }
@@ -79,12 +79,12 @@ fn terms(have: &mut Table, wanted: &Table) -> Vec<String> {
     let mut changes = Vec::new();
     for name in gone(have, wanted) {
         have.remove(&name);
-        changes.push(format!("ticket {name} is gone"));
+        changes.push(format!("ticket {name} removed"));
     }
     for (name, wanted) in wanted {
         let Some(own) = have.get_mut(name).and_then(Item::as_table_like_mut) else {
             have.insert(name, wanted.clone());
-            changes.push(format!("ticket {name} is new"));
+            changes.push(format!("ticket {name} added"));
             continue;
         };
         let said = |key: &str| wanted.get(key).filter(|value| !value.is_none());
@@ -96,7 +96,7 @@ fn terms(have: &mut Table, wanted: &Table) -> Vec<String> {
             }
             changes.push(match said(key) {
                 Some(value) => format!("ticket {name}: {key} = {}", text(Some(value))),
-                None => format!("ticket {name}: no {key}"),
+                None => format!("ticket {name}: {key} removed"),
             });
             set(own, key, said(key));
         }
@@ -117,7 +117,7 @@ fn programs(have: &mut Table, wanted: &Table) -> Vec<String> {
             Some(own) => set(own, KEY, wanted.get(KEY)),
             None => drop(have.insert(name, wanted.clone())),
         }
-        changes.push(format!("ticket {name}: another {KEY}"));
+        changes.push(format!("ticket {name}: {KEY} changed"));
     }
     changes
 }
@@ -127,11 +127,11 @@ fn plans(have: &mut Table, wanted: &Table) -> Vec<String> {
     let mut changes = Vec::new();
     for name in gone(have, wanted) {
         have.remove(&name);
-        changes.push(format!("ticket {name} is fenced no more, once it is given up"));
+        changes.push(format!("ticket {name}: fence plan removed, effective once the ticket is released"));
     }
     for (name, plan) in wanted.iter().filter(|(name, _)| !have.contains_key(name)).collect::<Vec<_>>() {
         have.insert(name, plan.clone());
-        changes.push(format!("ticket {name} has a fence plan"));
+        changes.push(format!("ticket {name}: fence plan added"));
     }
     changes
 }
@@ -203,9 +203,9 @@ mod tests {
             changes,
             [
                 "ticket db: expire = \"40s\"",
-                "ticket web is new",
-                "ticket web: another before-acquire",
-                "ticket web has a fence plan"
+                "ticket web added",
+                "ticket web: before-acquire changed",
+                "ticket web: fence plan added"
             ]
         );
         assert!(
@@ -216,9 +216,9 @@ mod tests {
         assert!(files.fenced.as_ref().unwrap().text().contains("[resource.web]"));
         let gone = followed(CONF, &mut files);
         let changes = [
-            "ticket web is gone",
+            "ticket web removed",
             "ticket db: expire = \"30s\"",
-            "ticket web is fenced no more, once it is given up",
+            "ticket web: fence plan removed, effective once the ticket is released",
         ];
         assert_eq!(gone.unwrap(), changes);
     }
@@ -229,6 +229,6 @@ mod tests {
         let text = files.fenced.as_ref().unwrap().text().replace("within = \"20s\"", "within = \"90s\"");
         files.fenced = Some(Source::new("fenced.toml", text));
         let refused = followed(CONF, &mut files).unwrap_err().to_string();
-        assert!(refused.contains("nothing was taken over"), "{refused}");
+        assert!(refused.contains("no changes were applied"), "{refused}");
     }
 }

@@ -71,12 +71,15 @@ pub fn import(source: &Source, conf: &Conf, choices: &Choices) -> Result<Importe
     let mut wrong = |cause: String, hint: &str| problems.add(Diagnostic::of_file(file, cause).hint(hint));
     if FormationName::from_str(&conf.name).is_err() {
         wrong(
-            format!("the name `{}` is not possible here", conf.name.escape_debug()),
+            format!("`{}` is not a valid formation name", conf.name.escape_debug()),
             "write `name = …` with letters, digits, `-`, `_`, `.`",
         );
     }
     if conf.peers.len() < 2 || !conf.peers.iter().any(|peer| peer.is_site) {
-        wrong("fewer than two members, or no site".into(), "list the sites and the arbitrator");
+        wrong(
+            "a formation needs at least two members, and one must be a site".into(),
+            "list the sites and the arbitrator",
+        );
     }
     let named = name_all(conf, choices, &mut wrong);
     let heartbeat = problems.take(heartbeat(source, conf));
@@ -128,7 +131,7 @@ const WRITES: &str = "writing to a String cannot fail";
 fn name_all<'c>(conf: &'c Conf, choices: &Choices, wrong: &mut impl FnMut(String, &str)) -> Vec<Named<'c>> {
     let known = |host: &&Host| !conf.peers.iter().any(|peer| peer.host == **host);
     for host in choices.names.keys().filter(known) {
-        wrong(format!("there is no member {host}"), "name those that the file lists");
+        wrong(format!("there is no member {host}"), "use an address that booth.conf lists");
     }
     let (mut sites, mut arbitrators, mut taken) = (0, 0, BTreeSet::new());
     let name = |peer: &'c Peer| {
@@ -139,7 +142,7 @@ fn name_all<'c>(conf: &'c Conf, choices: &Choices, wrong: &mut impl FnMut(String
             || MemberName::from_str(&format!("{what}{count}")).expect("it has only letters and digits");
         let name = choices.names.get(&peer.host).cloned().unwrap_or_else(numbered);
         if !taken.insert(name.clone()) {
-            wrong(format!("two members are named {name}"), "give each a name of its own");
+            wrong(format!("two members are named {name}"), "give each member a unique name");
         }
         Named { peer, name }
     };
@@ -230,15 +233,15 @@ fn became(
 ) -> Became {
     let Said { line, key, value, .. } = said;
     let (now, attention) = match (key.as_str(), ticket) {
-        ("transport", _) => ("not needed: members speak TLS over TCP".into(), false),
+        ("transport", _) => ("not needed: members use TLS over TCP".into(), false),
         ("port", _) => (format!("the members' addresses: TCP {}", conf.port), false),
         ("name", _) => (format!("formation = {}", files::quoted(value)), false),
         ("authfile" | "enable-authfile", _) => {
-            ("not kept: members know each other by certificates, from `sitegate pki init`".into(), true)
+            ("not kept: members authenticate with certificates from `sitegate pki init`".into(), true)
         }
-        ("maxtimeskew", _) => ("not needed: the members' clocks may show different times".into(), false),
-        ("debug", _) => ("not kept: see `filter` of [log] in member.toml".into(), false),
-        ("site-user" | "site-group" | "arbitrator-user" | "arbitrator-group", _) => ("ignored, as by booth".into(), false),
+        ("maxtimeskew", _) => ("not needed: the members' clocks need not be synchronized".into(), false),
+        ("debug", _) => ("not kept: see `filter` under [log] in member.toml".into(), false),
+        ("site-user" | "site-group" | "arbitrator-user" | "arbitrator-group", _) => ("ignored, as in booth".into(), false),
         ("site" | "arbitrator", _) => {
             let member = named.iter().find(|member| member.peer.host.to_string() == *value || host_is(&member.peer.host, value));
             (member.map_or_else(String::new, |member| format!("member {}", member.name)), false)
@@ -246,39 +249,39 @@ fn became(
         ("expire" | "acquire-after", Some(Ticket { manual: true, .. })) => ("not needed: a manual ticket has no lease".into(), false),
         ("ticket", Some(ticket)) if !ticket.manual && ticket.acquire_after == Period::from_millis(0) => {
             let now = acquire_after(ticket);
-            (format!("[ticket.{}], with acquire-after = \"{now}\", which is 0 with booth", ticket.name), true)
+            (format!("[ticket.{}], with acquire-after = \"{now}\" instead of booth's 0", ticket.name), true)
         }
         ("ticket", Some(ticket)) => (format!("[ticket.{}]", ticket.name), false),
-        ("ticket", None) => ("the tickets below say it themselves".into(), false),
+        ("ticket", None) => ("applied to each ticket below".into(), false),
         ("before-acquire-handler" | "attr-prereq" | "renewal-freq", None) => {
-            ("ignored, as by booth: write it below each ticket".into(), true)
+            ("ignored, as in booth: set it for each ticket".into(), true)
         }
         ("renewal-freq", Some(ticket)) if is_usable(&ticket.handler) => ("`every` of before-acquire in member.toml".into(), false),
         ("timeout" | "retries" | "renewal-freq", _) => ("not needed: one heartbeat renews all tickets".into(), false),
-        ("weights", _) => ("not kept: `order` of the ticket says who takes it over first".into(), true),
-        (_, None) => ("the tickets below say it themselves".into(), false),
+        ("weights", _) => ("not kept: the ticket's `order` sets which site takes over first".into(), true),
+        (_, None) => ("applied to each ticket below".into(), false),
         ("expire", Some(ticket)) => (format!("expire = \"{}\"", ticket.expire), false),
         ("acquire-after", Some(ticket)) => {
             let now = acquire_after(ticket);
             let raised = now > ticket.acquire_after;
-            let why = if raised { ": the fence plan takes so long at worst" } else { "" };
+            let why = if raised { ": raised to cover the fence plan's worst case" } else { "" };
             (format!("acquire-after = \"{now}\"{why}"), raised)
         }
         ("before-acquire-handler", Some(ticket)) if !is_usable(&ticket.handler) => {
-            ("not kept: it has no absolute path".into(), true)
+            ("not kept: the handler's path is not absolute".into(), true)
         }
         ("before-acquire-handler", Some(ticket)) => {
             let within = handler_within(ticket);
-            let now = format!("before-acquire in the member.toml of each site: has {within}, and of booth's variables BOOTH_TICKET alone");
+            let now = format!("before-acquire in each site's member.toml, with a timeout of {within}; of booth's variables, only BOOTH_TICKET is set");
             (now, !is_service_runnable(&ticket.handler))
         }
-        ("attr-prereq", Some(_)) => ("one of its prerequisites: have the attribute set anew".into(), true),
+        ("attr-prereq", Some(_)) => ("added to the ticket's `prerequisites`; set the attribute again".into(), true),
         ("mode", Some(Ticket { manual: true, .. })) => (
-            "manual = true: people alone decide who holds it. Unlike in booth, of two sites that hold it at once one fences it".into(),
+            "manual = true: only operators move the ticket. Unlike in booth, if two sites hold it at once, one of them fences".into(),
             true,
         ),
-        ("mode", Some(_)) => ("as ever".into(), false),
-        (_, Some(_)) => ("ignored, as by booth".into(), false),
+        ("mode", Some(_)) => ("automatic, the default".into(), false),
+        (_, Some(_)) => ("ignored, as in booth".into(), false),
     };
     Became { line: *line, said: format!("{key} = {value}"), now, attention }
 }

@@ -73,7 +73,8 @@ impl Draft {
         let time = |least: u64| {
             let ms = time_ms(entry.value).filter(|ms| *ms >= least);
             ms.ok_or_else(|| {
-                let cause = format!("`{}` is no time for `{}`", entry.value.escape_debug(), entry.key);
+                let cause =
+                    format!("`{}` is not a valid duration for `{}`", entry.value.escape_debug(), entry.key);
                 let hint = if least == 0 {
                     "write whole seconds, or milliseconds as in 500ms"
                 } else {
@@ -96,7 +97,7 @@ impl Draft {
                 let words: Vec<&str> = entry.value.split_ascii_whitespace().collect();
                 // What stands behind the value is overlooked.
                 if !matches!(words[..], ["auto" | "manual", name, "eq" | "ne", _, ..] if !is_foreign(name)) {
-                    let cause = format!("`{}` is no prerequisite", entry.value.escape_debug());
+                    let cause = format!("`{}` is not a valid prerequisite", entry.value.escape_debug());
                     return wrong(
                         cause,
                         "write `auto` or `manual`, the attribute, `eq` or `ne`, and a value",

@@ -203,7 +203,7 @@ impl<'a> Host<'a> {
         let Some(fence) = &self.fence else {
             if self.my_role() == Some(Role::Site) {
                 checked.warnings.push(format!(
-                    "no {FENCED_FILE} here: nothing says how this site fences, and inequality 2 was not checked"
+                    "no {FENCED_FILE} found: cannot check that acquire-after leaves this site enough time to fence"
                 ));
             }
             return;
@@ -215,13 +215,13 @@ impl<'a> Host<'a> {
         for ticket in checked.tickets.iter().filter(|ticket| ticket.lacks_plan) {
             let name = &ticket.name;
             checked.problems.push(format!(
-                "ticket {name}: {FENCED_FILE} has no [resource.{name}], so this site could not fence it and never acquires it"
+                "ticket {name}: {FENCED_FILE} has no [resource.{name}], so this site cannot fence the ticket and will never acquire it"
             ));
         }
         for name in fence.resources.keys() {
             if !self.formation.tickets.contains_key(name) {
                 let warning =
-                    format!("[resource.{name}] of {FENCED_FILE} belongs to no ticket of the formation");
+                    format!("[resource.{name}] in {FENCED_FILE} matches no ticket of the formation");
                 checked.warnings.push(warning);
             }
         }
@@ -240,25 +240,25 @@ impl<'a> Host<'a> {
         if is_cluster && members == 3 {
             warnings.push(
                 "with 3 members sitegated cannot move to another node of this site while another member is down; \
-                 a second arbitrator covers that"
+                 add a second arbitrator to allow that"
                     .to_owned(),
             );
         }
         if members == 1 {
             warnings.push(
-                "the formation has a single member, and survives no loss; run `sitegate member add`"
+                "the formation has a single member and cannot survive a failure; run `sitegate member add`"
                     .to_owned(),
             );
         } else if members == 2 {
             warnings.push(
-                "2 members are a majority only together: when either fails, the other loses its tickets; \
+                "with 2 members, quorum needs both: if either fails, the other loses its tickets; \
                  add an arbitrator"
                     .to_owned(),
             );
         } else if members.is_multiple_of(2) && !is_cluster {
             let survives = members - formation.majority();
             warnings.push(format!(
-                "{members} members survive the loss of {survives}, as {} do; one more would make it {}",
+                "{members} members survive the loss of {survives}, no more than {} members do; add a member to survive the loss of {}",
                 members - 1,
                 survives + 1
             ));
@@ -290,10 +290,8 @@ impl<'a> Host<'a> {
                 let path = Path::new(&command[0]);
                 let found = programs(path);
                 if found.is_empty() {
-                    warnings.push(format!(
-                        "ticket {name}: {} has no program in it that can be run",
-                        path.display()
-                    ));
+                    warnings
+                        .push(format!("ticket {name}: {} contains no executable program", path.display()));
                 }
                 let unusable = found.iter().filter_map(|program| inspect(program).err());
                 warnings.extend(unusable.map(|error| format!("ticket {name}: {error}")));

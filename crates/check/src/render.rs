@@ -12,7 +12,7 @@ impl fmt::Display for Checked {
     /// Several lines, with a newline at the end.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "formation {}, digest {}", self.formation, &self.digest[..12])?;
-        writeln!(f, "{} members, of which {} are a majority", self.members, self.majority)?;
+        writeln!(f, "{} members, quorum is {}", self.members, self.majority)?;
         if let Some(me) = &self.me {
             writeln!(f, "this host is {me}")?;
         }
@@ -51,7 +51,7 @@ impl Checked {
         )?;
         writeln!(
             f,
-            "  renewal   ({LOST_HEARTBEATS_MIN}+1)·{} heartbeat + 2·{} rtt-max + {} margin = {} <= {} = expire·(1−ρ): \
+            "  renewal   ({LOST_HEARTBEATS_MIN}+1)·{} heartbeat + 2·{} rtt-max + {} margin = {} <= {} = expire·(1−drift): \
              survives {} lost heartbeats",
             length(self.heartbeat_ms),
             length(self.rtt_max_ms),
@@ -61,14 +61,18 @@ impl Checked {
             ticket.renewal.lost_heartbeats
         )?;
         match &ticket.fencing {
-            None => writeln!(f, "  fencing   no fence plan for it here")?,
+            None => writeln!(f, "  fencing   no fence plan on this host")?,
             Some(fencing) => fmt_fencing(fencing, ticket, f)?,
         }
         match (ticket.failover_ms, ticket.failover_last_ms, ticket.deaf_failover_ms) {
             (Some(first), Some(last), Some(deaf)) => {
                 writeln!(f, "  failover  at most {} after the holder is lost,", length(first))?;
-                writeln!(f, "            {} if only the last in the order is willing,", length(last))?;
-                writeln!(f, "            {} if the holder can send but not hear", length(deaf))
+                writeln!(
+                    f,
+                    "            {} if only the last site in the order can take over,",
+                    length(last)
+                )?;
+                writeln!(f, "            {} if the holder can send but not receive", length(deaf))
             }
             _ => writeln!(f, "  failover  after a fence receipt or an attestation, however long that takes"),
         }
@@ -79,20 +83,24 @@ fn fmt_fencing(fencing: &CheckedFencing, ticket: &CheckedTicket, f: &mut fmt::Fo
     let relation = if fencing.holds { "<=" } else { ">" };
     writeln!(
         f,
-        "  fencing   {} plan + {} margin = {} {relation} {} = acquire-after·(1−ρ): the minimum of acquire-after is {}{}",
+        "  fencing   {} plan + {} margin = {} {relation} {} = acquire-after·(1−drift): acquire-after must be at least {}{}",
         length(fencing.plan_ms),
         length_of(FENCE_MARGIN),
         length(fencing.needed_ms),
         length(fencing.available_ms),
         length(fencing.acquire_after_min_ms),
-        if ticket.takeover == "confirmed" { ", but takeover waits for the receipt" } else { "" }
+        if ticket.takeover == "confirmed" {
+            " for a timed takeover; this ticket waits for the receipt"
+        } else {
+            ""
+        }
     )
 }
 
 /// What broke inequality 2.
 pub(super) fn fence_too_long(ticket: &CheckedTicket, fencing: &CheckedFencing) -> String {
     format!(
-        "ticket {}: fencing may take {} ({} plan + {} margin), longer than acquire-after·(1−ρ) = {}; raise acquire-after to {} \
+        "ticket {}: fencing may take {} ({} plan + {} margin), longer than acquire-after·(1−drift) = {}; raise acquire-after to {} \
          or more, or shorten the {}",
         ticket.name,
         length(fencing.needed_ms),

@@ -10,7 +10,7 @@ use crate::tenure::{Tenure, now};
 
 /// A critical section that was entered. Dropped, it is left without a look.
 #[derive(Debug)]
-#[must_use = "what was done in it counts only if `leave` says so"]
+#[must_use = "work done in a section is valid only if `leave` succeeds"]
 pub struct Section {
     token: Token,
     known: watch::Receiver<Known>,
@@ -23,7 +23,7 @@ pub enum NotHeld {
     #[error("the ticket is not held here")]
     Elsewhere,
     /// Not for as long as the section needs.
-    #[error("the ticket is held here for {} ms more, and {} ms are needed", left.as_millis(), needed.as_millis())]
+    #[error("the lease has {} ms left, but {} ms are needed", left.as_millis(), needed.as_millis())]
     TooShort {
         /// What is left.
         left: Duration,
@@ -34,7 +34,7 @@ pub enum NotHeld {
 
 /// The tenure has ended within the section: another site may have acted meanwhile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the tenure with token {token} has ended before the section had")]
+#[error("the lease with token {token} ended during the critical section")]
 pub struct Lost {
     /// Of the tenure that has ended.
     pub token: Token,

@@ -41,7 +41,7 @@ pub enum WatchError {
         source: ClientError,
     },
     /// It does not answer.
-    #[error("sitegate-fenced at {} does not answer within {} s", socket.display(), ANSWER_WITHIN.as_secs())]
+    #[error("sitegate-fenced at {} did not answer within {} s", socket.display(), ANSWER_WITHIN.as_secs())]
     Silent {
         /// Where it was asked.
         socket: PathBuf,

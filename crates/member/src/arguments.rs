@@ -11,10 +11,10 @@ const EXIT_CODES: &str = "\
 Exit codes:
   0   stopped on request
   1   failed
-  2   wrong usage or configuration
+  2   invalid usage or configuration
   3   no usable store
   74  the disk failed
-  75  must be started again, which a service manager should do";
+  75  restart needed (normally done by the service manager)";
 
 /// A daemon's command line.
 #[derive(Clone, Debug, PartialEq, Eq, Parser)]

@@ -62,8 +62,10 @@ impl Complaints {
     /// Says that a connection of a member has ended, as loudly as the reason deserves.
     pub fn note_end(&self, address: IpAddr, member: &MemberName, lane: Lane, why: Option<String>) {
         match why {
-            None => info!(%member, lane = lane.name(), "an accepted connection ended"),
-            Some(why) => self.about(address, || format!("the {} lane of {member} ended: {why}", lane.name())),
+            None => info!(%member, lane = lane.name(), "incoming connection closed"),
+            Some(why) => {
+                self.about(address, || format!("connection from {member} ({}) closed: {why}", lane.name()))
+            }
         }
     }
 

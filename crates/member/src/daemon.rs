@@ -85,7 +85,7 @@ fn act(program: &Program, arguments: &Arguments) -> Result<Exit, Failure> {
                 Failure::new(
                     Exit::Store,
                     &error,
-                    "a member is initialised once; look into state-dir of member.toml",
+                    "a member is initialized only once; check the directory that `state-dir` in member.toml names",
                 )
             })?;
             outln!("{done}");

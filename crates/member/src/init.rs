@@ -16,10 +16,10 @@ pub enum InitError {
     #[error(transparent)]
     Create(#[from] CreateError),
     /// The system gives no random numbers for an identity; the machine's fault.
-    #[error("the system provides no random numbers")]
+    #[error("cannot get random numbers from the operating system")]
     NoRandomness(#[from] getrandom::Error),
     /// Another node has told something else than an identity.
-    #[error("sitegated on the other node has told no identity that this version understands")]
+    #[error("sitegated on the other node sent an identity that this version cannot parse")]
     NoIdentity,
     /// A file beside the store cannot be written or removed.
     #[error(transparent)]
@@ -46,7 +46,7 @@ pub fn join(configuration: &Configuration, seat: &SiteIdentity) -> Result<String
     mark_older(state_dir, Incarnation(seat.incarnation))?;
     Committed::clear(state_dir)?;
     create(state_dir, &owner, Identity(identity))?;
-    Ok(format!("{owner} can run here too, with its store in {}", state_dir.display()))
+    Ok(format!("{owner} can now run on this node too; created its store in {}", state_dir.display()))
 }
 
 /// Like [`init`], but succeeds without a change if this member has an intact store.
@@ -76,7 +76,10 @@ pub fn init(configuration: &Configuration) -> Result<String, InitError> {
     create(&configuration.local.state_dir, &owner, Identity(u128::from_le_bytes(identity)))?;
     crate::member_list::clear(&configuration.local.state_dir)?;
     Committed::clear(&configuration.local.state_dir)?;
-    Ok(format!("{owner} has its identity and its store in {}", configuration.local.state_dir.display()))
+    Ok(format!(
+        "initialized {owner}: created its identity and store in {}",
+        configuration.local.state_dir.display()
+    ))
 }
 
 #[cfg(test)]

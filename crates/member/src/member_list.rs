@@ -26,7 +26,8 @@ pub const ADVICE: &str = "restore the [[member]] entries in formation.toml; addr
 /// formation.toml has other members than the formation.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "formation.toml lists other members than the formation was bootstrapped with ({recorded}): two member lists can make two majorities"
+    "the members in formation.toml differ from those the formation was bootstrapped with ({recorded}): two member lists \
+     could form two quorums (split brain)"
 )]
 pub struct OtherMembers {
     recorded: String,
@@ -135,7 +136,7 @@ pub(crate) async fn record_once_bootstrapped(mut handle: Handle, shared: Arc<Sha
     }
     tokio::task::spawn_blocking(move || {
         if let Err(error) = record(&configuration.local.state_dir, &configuration.formation) {
-            tracing::warn!(%error, "cannot record the member list; the next start tries again");
+            tracing::warn!(%error, "cannot record the member list; will retry at the next start");
         }
     });
 }

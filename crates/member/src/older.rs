@@ -25,7 +25,7 @@ pub enum OlderError {
     #[error(transparent)]
     Commit(#[from] CommitError),
     /// It has never been anything but empty.
-    #[error("this disk has never voted: it is not the newest")]
+    #[error("the store on this disk has never voted, so it cannot be the newest")]
     Empty,
     /// The mark cannot be removed.
     #[error(transparent)]
@@ -49,8 +49,8 @@ pub(crate) fn mark_copy(loaded: &Loaded, state_dir: &Path, proven: bool) -> Resu
     let own = &loaded.durable.own;
     if !proven && own.formation.is_some() && loaded.store.is_copy()? {
         warn!(
-            "the store in {} is a copy, and may lack votes: this member asks the others before it votes. If too few of them can \
-             answer and it was copied after the daemon last ran, stop the daemon and run `sitegate site vouch --newest-disk`",
+            "the store in {} is a copy and may be stale: recovering state from peers before voting. If too few peers \
+             are reachable and the copy was made after the daemon last ran, stop the daemon and run `sitegate site vouch --newest-disk`",
             state_dir.display()
         );
         mark_older(state_dir, own.incarnation)?;

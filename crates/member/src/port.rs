@@ -131,7 +131,7 @@ impl Port {
             self.shared.metrics.turned_away.add(1);
             self.shared
                 .complaints
-                .about(address.ip(), || "too many connections that did not say who they are".into());
+                .about(address.ip(), || "rejected a connection: too many unauthenticated connections".into());
             return;
         };
         let port = Arc::clone(self);
@@ -154,7 +154,7 @@ impl Port {
         thread.spawn(async move {
             match moved.and_then(TcpStream::from_std) {
                 Ok(stream) => self.shake(StartHandshake::from_parts(accepted, stream), address, pass).await,
-                Err(error) => warn!(%error, "cannot hand a connection over to the API's thread"),
+                Err(error) => warn!(%error, "cannot pass a connection to the API thread"),
             }
         });
     }
@@ -178,7 +178,7 @@ impl Port {
 
     fn turn_away(&self, address: SocketAddr, why: &impl Display) {
         self.shared.metrics.turned_away.add(1);
-        self.shared.complaints.about(address.ip(), || format!("turned a connection away: {why}"));
+        self.shared.complaints.about(address.ip(), || format!("rejected a connection: {why}"));
     }
 
     async fn serve_known(

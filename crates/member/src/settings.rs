@@ -129,8 +129,8 @@ pub fn late_plans(
         |(name, terms)| {
             let budget = in_force.get(name)?.budget(terms, formation)?;
             let text = || format!(
-                "ticket {name}: sitegate-fenced works with a plan that takes up to {} ms with its margin, and acquire-after \
-                 leaves {} ms: this site does not acquire it, and a lease that it holds keeps a longer acquire-after; reload \
+                "ticket {name}: the fence plan loaded in sitegate-fenced takes up to {} ms with its margin, but \
+                 acquire-after allows {} ms: this site will not acquire the ticket, and a lease that it already holds keeps a longer acquire-after; reload \
                  sitegate-fenced with a shorter plan on every node, or raise acquire-after to {} ms or more on every member",
                 budget.needed.as_millis(),
                 budget.available.as_millis(),

@@ -41,7 +41,7 @@ pub use trust::{Peer, Refusal, Role};
 /// Who is at the other end of a connection that [`Credentials`] let through.
 pub fn principal_of(chain: &[CertificateDer<'_>]) -> Result<Peer, Rejected> {
     let certificate = chain.first().ok_or_else(|| {
-        Rejected::new("the other side showed no certificate", "connect with a client certificate")
+        Rejected::new("the peer presented no certificate", "connect with a client certificate")
     })?;
     Ok(Peer { principal: subject_of(certificate)?.principal, validity: validity_of(certificate)? })
 }

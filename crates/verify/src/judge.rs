@@ -227,8 +227,7 @@ fn entries_of(case: &Case<'_>, token: Token, says: &dyn Fn(&What) -> bool) -> Ve
 fn overlap(case: &Case<'_>, succeeded: &Succeeded, by_ns: i128) -> Finding {
     let Succeeded { from, to, basis, .. } = succeeded;
     let text = format!(
-        "{} still held it with token {} when {} had acquired it with token {}, at least {} ms before the last sign of that \
-         (by {})",
+        "split brain: {} still held the ticket (token {}) after {} had acquired it (token {}); they overlapped for at least {} ms (by {})",
         from.site,
         from.token,
         to.site,
@@ -249,11 +248,11 @@ fn tokens(name: &str, id: Option<u8>, facts: &[Fact]) -> Vec<Finding> {
         let What::Acquired(token) = fact.what else { continue };
         let wrong = match last {
             _ if id.is_some_and(|id| id != site_of(token)) => {
-                Some(format!("{name} acquired it with token {token}, which is not one of its own"))
+                Some(format!("{name} acquired the ticket with token {token}, which belongs to another site"))
             }
-            Some(last) if token <= last => {
-                Some(format!("{name} acquired it with token {token} after token {last}: tokens must grow"))
-            }
+            Some(last) if token <= last => Some(format!(
+                "{name} acquired the ticket with token {token} after token {last}: tokens must grow"
+            )),
             _ => None,
         };
         last = last.max(Some(token));
@@ -276,7 +275,7 @@ fn shared_tokens(case: &Case<'_>) -> Vec<Finding> {
     shared
         .map(|(token, by)| {
             let names: Vec<&str> = by.keys().copied().collect();
-            let text = format!("{} acquired it with the same token {token}", names.join(" and "));
+            let text = format!("{} acquired the ticket with the same token {token}", names.join(" and "));
             let at = by.into_iter().map(|(name, seq)| (name.to_owned(), seq)).collect();
             Finding::new(Kind::Token, text, at)
         })
@@ -296,7 +295,7 @@ fn releases(name: &str, facts: &[Fact], starts: &[Fact]) -> Vec<Finding> {
                 let Some(since) = acquired.get(&token) else { continue };
                 let began_anew = starts.iter().any(|start| *since < start.seq && start.seq < fact.seq);
                 if !began_anew {
-                    let text = format!("{name} released it (token {token}) without a receipt");
+                    let text = format!("{name} released the ticket (token {token}) without a fence receipt");
                     found.push(Finding::new(Kind::Release, text, vec![(name.to_owned(), fact.seq)]));
                 }
             }
@@ -345,7 +344,7 @@ fn wishes(name: &str, facts: &[Fact], epochs: &[Epoch]) -> Vec<Finding> {
             && !is_lifted(version, &facts[place..])
         {
             let text = format!(
-                "{name} voted for a new tenure (token {token}) although it knew that none was wanted (version {version} of the wish)"
+                "{name} voted for a new lease (token {token}) although it knew that the desired state (version {version}) ruled that out"
             );
             found.push(Finding::new(Kind::Wish, text, vec![(name.to_owned(), fact.seq)]));
         }

@@ -127,7 +127,7 @@ pub fn verify(journals: &[Journal], uncertainty: Duration, only: Option<&str>) -
             }
         };
         missing.push(format!(
-            "whole journals of {} {whose}, so that each tenure is in one of them",
+            "complete journals of {} {whose}, so that every lease appears in at least one",
             voters.blocking()
         ));
         worst = worst.max(Verdict::Consistent);
@@ -224,11 +224,12 @@ fn missing(
             Condition::Whole => {}
             Condition::Rotated => {
                 let first = journal.entries.first().map_or(0, |entry| entry.seq);
-                missing.push(format!("the journal of {name} begins with entry {first}: older ones are gone"));
+                missing
+                    .push(format!("the journal of {name} begins with entry {first}: older entries are gone"));
             }
             Condition::Partial => {
                 missing.push(format!(
-                    "entries of {name} were left out by whoever exported them: its chain is not shown to be whole"
+                    "the export from {name} omits entries, so its hash chain cannot be verified"
                 ));
             }
             Condition::Broken(why) => missing.push(format!("the journal of {name} is broken {why}")),
@@ -246,7 +247,7 @@ fn missing(
         }
         if read.members.is_empty() {
             missing.push(format!(
-                "no start in the journal of {name} says who the members are: it is from an older version, or too short"
+                "the journal of {name} has no start entry that lists the members: it is from an older version, or too short"
             ));
         }
     }

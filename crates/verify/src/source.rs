@@ -62,7 +62,7 @@ pub enum SourceError {
     #[error("{}:{}: the line is longer than {} MiB", .0.display(), .1, LINE_BYTES_MAX >> 20)]
     LineTooLong(PathBuf, usize),
     /// A file with a line, counted from 1, that no journal has.
-    #[error("{}:{}: this is not a line of a journal", .0.display(), .1)]
+    #[error("{}:{}: not a journal entry", .0.display(), .1)]
     NotALine(PathBuf, usize),
 }
 
@@ -132,7 +132,7 @@ fn namesakes(name: &str, pieces: Vec<Piece>) -> Vec<Journal> {
                 journal.entries.push(entry);
             } else {
                 journal.condition =
-                    Condition::Broken(format!("at entry {}: two hosts have this member's number", entry.seq));
+                    Condition::Broken(format!("at entry {}: two hosts have this member's id", entry.seq));
             }
         }
     }

@@ -82,7 +82,7 @@ pub(crate) fn relate(
 ) -> (Relation, Option<String>) {
     let scene = case.scene(from, to);
     let Some(begin) = scene.begin else {
-        let why = format!("nobody's journal says when the tenure {to} began");
+        let why = format!("no journal records when the lease with token {to} began");
         return (Relation::Consistent { why }, None);
     };
     let holder = case.witnesses.iter().position(|witness| witness.id == Some(site_of(from)));
@@ -140,8 +140,8 @@ impl Succession<'_, '_> {
         let same_boot = receipt.at.clock == held.at.clock;
         let late = after.later_than(*node).filter(|later| *later < 0 && same_boot)?;
         Some(format!(
-            "the receipt for token {} came at least {} ms after the next tenure ({}) had begun: its fence plan took longer than \
-             acquire-after, or was not begun in time, so what it gates may have run on until then",
+            "the receipt for token {} came at least {} ms after the next lease (token {}) had begun: fencing started \
+             late or took longer than acquire-after, so the resources may have run at two sites",
             self.from,
             -late / 1_000_000,
             self.to
@@ -250,7 +250,7 @@ impl Succession<'_, '_> {
     /// What a proof lacks, in a sentence.
     fn missing(&self, contradicted: bool) -> String {
         if contradicted {
-            return "entries contradict each other in time".to_owned();
+            return "the timestamps of the entries contradict each other".to_owned();
         }
         if self.case.is_attested(self.from) {
             return format!("an operator attested that the site of token {} was dead", self.from);
@@ -268,16 +268,15 @@ impl Succession<'_, '_> {
         };
         match self.of_holder().iter().find(ended) {
             None if self.holder.is_none() => format!(
-                "the journal of the site that held token {} was not given, and those of the others do not suffice",
+                "the journal of the site that held token {} was not given, and the other journals are not enough",
                 self.from
             ),
             None => format!(
-                "no journal says how the tenure {} ended, and too few say how long its site had not been heard",
+                "no journal records how the lease with token {} ended, and too few record how long its holder was silent",
                 self.from
             ),
             Some(_) => {
-                "no message between the members bounds how their clocks lie to each other closely enough"
-                    .to_owned()
+                "the messages between the members do not bound their clock offset tightly enough".to_owned()
             }
         }
     }

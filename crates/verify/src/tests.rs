@@ -334,7 +334,7 @@ fn an_overlap_is_found_by_order_alone() {
     let lines = &found.tickets[0].findings[0].lines;
     assert!(lines.iter().any(|line| line.member == "paris" && line.text == "relinquishing"), "{lines:?}");
     assert!(lines.iter().any(|line| line.member == "lyon" && line.text == "acquired"), "{lines:?}");
-    assert!(found.problem().unwrap().contains("still held it"), "{found:?}");
+    assert!(found.problem().unwrap().contains("still held the ticket"), "{found:?}");
 }
 
 #[test]

@@ -28,7 +28,7 @@ pub(super) async fn take_over(own: &Own) -> Result<bool, Failure> {
         if let Some(unit) = unit("sitegate-fenced", directory) {
             systemctl("reload", &unit).await?;
         } else {
-            log::info("have sitegate-fenced read its file again: send it SIGHUP");
+            log::info("fenced.toml may have changed: send SIGHUP to sitegate-fenced to reload it");
         }
     }
     Ok(!changes.is_empty())
@@ -53,7 +53,7 @@ fn changes(own: &Own, directory: &Path) -> Result<Vec<String>, Failure> {
     if !changes.is_empty() {
         if Configuration::load(directory).is_ok_and(|configuration| configuration.version() > 0) {
             let text = format!(
-                "{} is not followed: the formation runs with a committed configuration",
+                "ignoring the changes in {}: the formation runs with a committed configuration",
                 own.file.display()
             );
             return Err(Failure::new(Exit::Configuration, text).hint(

@@ -71,7 +71,7 @@ async fn ended(member: &mut Member, answers: bool) -> bool {
             if status.is_ok_and(|status| status.code() == Some(START_AGAIN)) {
                 return true;
             }
-            log::info("the member has ended, and is started again");
+            log::info("the sitegate daemon exited; restarting it");
             sleep(AGAIN).await;
             true
         }

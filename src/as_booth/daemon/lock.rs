@@ -76,7 +76,8 @@ impl Lock {
         }
         let taken = || {
             let why = format!("another boothd holds {}", path.display());
-            Failure::new(Exit::Failed, why).hint("end it first, or name another file with -l")
+            Failure::new(Exit::Failed, why)
+                .hint("stop that boothd first, or choose another lock file with -l")
         };
         let private = match LockFile::acquire(&path.with_added_extension("lock")) {
             Ok(private) => private,

@@ -50,7 +50,7 @@ impl Member {
         command.args(["--pdeathsig", "TERM", "--"]).arg(program(name)).arg("--config").arg(directory);
         match command.spawn() {
             Ok(child) => Self::Child(Box::new(child)),
-            Err(error) => Self::Missing(format!("cannot run setpriv, which util-linux has: {error}")),
+            Err(error) => Self::Missing(format!("cannot run setpriv (from util-linux): {error}")),
         }
     }
 
@@ -69,7 +69,11 @@ impl Member {
         match self {
             Self::Child(mut child) => {
                 pass_on(&child, Signal::TERM);
-                child.wait().await.map(drop).map_err(|error| Failure::machine("wait for the member", &error))
+                child
+                    .wait()
+                    .await
+                    .map(drop)
+                    .map_err(|error| Failure::machine("wait for the sitegate daemon", &error))
             }
             Self::Unit(name) => systemctl("stop", &name).await,
             Self::Beside | Self::Missing(_) => Ok(()),
@@ -96,8 +100,8 @@ fn program(name: &str) -> PathBuf {
 fn not_set_up(own: &Own, directory: &Path, why: &str) -> String {
     let why = why.lines().next().unwrap_or(why).trim_start_matches("error: ");
     format!(
-        "this host votes on nothing and holds nothing, as sitegate is not set up: {why}. `sitegate import booth {} --out DIR` makes the files \
-         for {} of every member; docs/from-booth.md goes on from there",
+        "sitegate is not set up, so this host cannot vote or hold tickets: {why}. Run `sitegate import booth {} --out \
+         DIR` to generate every member's files for {}; see docs/from-booth.md",
         own.file.display(),
         directory.display()
     )

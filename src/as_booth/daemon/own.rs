@@ -28,7 +28,7 @@ impl Own {
         let conf = Conf::parse(&source)?;
         let Some(peer) = conf.peers.iter().find(|peer| is_here(peer)).cloned() else {
             return Err(Failure::new(Exit::Configuration, "Cannot find myself in the configuration.").hint(
-                format!("{} has to list an address of this host as `site` or `arbitrator`", file.display()),
+                format!("{} must list an address of this host as `site` or `arbitrator`", file.display()),
             ));
         };
         Ok(Self { conf, file, peer, directory })

@@ -29,7 +29,7 @@ pub(super) fn set_up(own: &Own, directory: &Path) -> Result<(), Failure> {
     if !directory.join(FORMATION_FILE).exists() {
         make_files(own, directory, &settings)?;
         log::info(&format!(
-            "{} is made of {} and booth's key: whoever has that key can be any member",
+            "generated {} from {} and booth's key: anyone with that key can impersonate any member",
             directory.display(),
             own.file.display()
         ));
@@ -55,7 +55,7 @@ fn make_files(own: &Own, directory: &Path, settings: &Settings) -> Result<(), Fa
     let formation = Formation::parse(&Source::new(FORMATION_FILE, imported.formation.clone()))?;
     let authfile = own.conf.authfile().ok_or_else(|| {
         Failure::new(Exit::Configuration, format!("{} names no authfile", own.file.display()))
-            .hint("make a key with `booth-keygen`, and have the same file on all hosts")
+            .hint("create a key with `booth-keygen`, and copy it to all hosts")
     })?;
 
     let pki = directory.join(PKI);
@@ -71,7 +71,7 @@ fn make_files(own: &Own, directory: &Path, settings: &Settings) -> Result<(), Fa
     let files = fenced.into_iter().chain([(MEMBER_FILE, &local), (FORMATION_FILE, &imported.formation)]);
     for (path, text) in files.map(|(name, text)| (directory.join(name), text)) {
         if path.exists() {
-            log::info(&format!("{} was there already and is left as it is", path.display()));
+            log::info(&format!("{} already exists and was left unchanged", path.display()));
         } else {
             durable::write(&path, text.as_bytes()).map_err(|error| failed(&error))?;
         }

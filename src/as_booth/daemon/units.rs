@@ -31,6 +31,6 @@ pub(super) async fn systemctl(what: &str, unit: &str) -> Result<(), Failure> {
         return Ok(());
     }
     let why = String::from_utf8_lossy(&output.stderr);
-    let why = why.lines().next().unwrap_or("it does not say why");
-    Err(Failure::new(Exit::Failed, format!("systemctl {what} {unit} has failed: {why}")))
+    let why = why.lines().next().unwrap_or("no error message");
+    Err(Failure::new(Exit::Failed, format!("systemctl {what} {unit} failed: {why}")))
 }

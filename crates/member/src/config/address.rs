@@ -135,8 +135,8 @@ fn bad_ipv6(text: &str) -> Rejected {
 fn reachable(text: &str, ip: IpAddr) -> Result<Host, Rejected> {
     if ip.is_unspecified() || ip.is_multicast() {
         return Err(Rejected::new(
-            format!("\"{text}\" is not the address of one machine"),
-            "write an address at which the other members reach this one",
+            format!("\"{text}\" is a wildcard or multicast address"),
+            "use an address at which the other members can reach this member",
         ));
     }
     Ok(Host::Ip(ip))
@@ -165,7 +165,7 @@ fn parse_port(text: &str, port: &str) -> Result<u16, Rejected> {
     port.parse().ok().filter(|port| *port != 0).ok_or_else(|| {
         Rejected::new(
             format!("\"{port}\" in \"{text}\" is not a port"),
-            format!("write a number from 1 to 65535, or leave it out for {PORT_DEFAULT}"),
+            format!("write a number from 1 to 65535, or omit the port to use {PORT_DEFAULT}"),
         )
     })
 }
@@ -205,9 +205,9 @@ mod tests {
             ("2001:db8::g", "\"2001:db8::g\" is not an IPv6 address"),
             ("[2001:db8::3", "\"[2001:db8::3\" is not an IPv6 address"),
             ("[2001:db8::3]77", "\"[2001:db8::3]77\" is not an IPv6 address"),
-            ("0.0.0.0", "\"0.0.0.0\" is not the address of one machine"),
-            ("[::]:9929", "\"[::]:9929\" is not the address of one machine"),
-            ("ff02::1", "\"ff02::1\" is not the address of one machine"),
+            ("0.0.0.0", "\"0.0.0.0\" is a wildcard or multicast address"),
+            ("[::]:9929", "\"[::]:9929\" is a wildcard or multicast address"),
+            ("ff02::1", "\"ff02::1\" is a wildcard or multicast address"),
         ] {
             assert_eq!(bad.parse::<Address>().unwrap_err().cause(), cause);
         }

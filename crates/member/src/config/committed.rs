@@ -58,12 +58,14 @@ impl Committed {
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied) => {
                 return Ok(Self::default());
             }
-            Err(error) => return Err(damaged(format!("cannot read it: {error}"))),
+            Err(error) => return Err(damaged(format!("cannot read the file: {error}"))),
         };
         format::check(&bytes, PREFIX, FORMAT)
             .map_err(|later| failed(later.to_string(), "run the version of sitegate that wrote it"))?;
         let stored = serde_json::from_slice::<Stored>(&bytes);
-        stored.map(|stored| stored.committed).map_err(|error| damaged(format!("it is damaged: {error}")))
+        stored
+            .map(|stored| stored.committed)
+            .map_err(|error| damaged(format!("the file is corrupt: {error}")))
     }
 
     /// Replaces the copy in `state_dir`, durably.

@@ -20,26 +20,30 @@ impl FromStr for WrittenPrerequisite {
 
     fn from_str(text: &str) -> Result<Self, Rejected> {
         let wrong = |what: String| {
-            Rejected::new(format!("\"{}\" is no prerequisite: {what}", text.escape_debug()), SHAPE)
+            Rejected::new(format!("\"{}\" is not a valid prerequisite: {what}", text.escape_debug()), SHAPE)
         };
         let words: Vec<&str> = text.split_whitespace().collect();
         let (asked, name, comparison, value, max_age) = match words[..] {
             [asked, name, comparison, value] => (asked, name, comparison, value, None),
             [asked, name, comparison, value, "max-age", age] => (asked, name, comparison, value, Some(age)),
-            _ => return Err(wrong("it has four words, and may end in max-age and a time".into())),
+            _ => {
+                return Err(wrong(
+                    "expected four words, optionally followed by max-age and a duration".into(),
+                ));
+            }
         };
         let asked = match asked {
             "manual" => Asked::Granted,
             "auto" => Asked::Takeover,
             "always" => Asked::Always,
-            other => return Err(wrong(format!("it begins with `{other}`"))),
+            other => return Err(wrong(format!("unknown scope `{other}`"))),
         };
         let comparison = match comparison {
             "eq" => Comparison::Equal,
             "ne" => Comparison::NotEqual,
             "lt" => Comparison::Less,
             "gt" => Comparison::Greater,
-            other => return Err(wrong(format!("it compares with `{other}`"))),
+            other => return Err(wrong(format!("unknown operator `{other}`"))),
         };
         let number = value.parse::<f64>().is_ok_and(f64::is_finite);
         if matches!(comparison, Comparison::Less | Comparison::Greater) && !number {
@@ -68,12 +72,13 @@ impl<'de> Deserialize<'de> for WrittenPrerequisite {
 pub fn check_value(value: &str) -> Result<(), Rejected> {
     let hint = format!("write one line of at most {} bytes", Attributes::VALUE_MAX);
     if value.len() > Attributes::VALUE_MAX {
-        return Err(Rejected::new(format!("the value of an attribute is {} bytes long", value.len()), hint));
+        return Err(Rejected::new(format!("the attribute value is too long ({} bytes)", value.len()), hint));
     }
     match value.chars().find(|c| c.is_control()) {
-        Some(bad) => {
-            Err(Rejected::new(format!("`{}` in the value of an attribute", bad.escape_debug()), hint))
-        }
+        Some(bad) => Err(Rejected::new(
+            format!("invalid character `{}` in the attribute value", bad.escape_debug()),
+            hint,
+        )),
         None => Ok(()),
     }
 }

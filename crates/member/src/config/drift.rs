@@ -66,8 +66,8 @@ impl FromStr for ClockDrift {
             Self::PPM_MAX
         );
         let rejected = |cause| Rejected::new(format!("\"{text}\" {cause}"), hint.clone());
-        let number = text.strip_suffix("ppm").ok_or_else(|| rejected("is not in the unit ppm"))?;
-        let ppm = number.trim_end().parse().map_err(|_| rejected("has no whole number of ppm"))?;
+        let number = text.strip_suffix("ppm").ok_or_else(|| rejected("does not end in ppm"))?;
+        let ppm = number.trim_end().parse().map_err(|_| rejected("is not a whole number of ppm"))?;
         if (1..=Self::PPM_MAX).contains(&ppm) { Ok(Self { ppm }) } else { Err(rejected("is out of range")) }
     }
 }
@@ -108,8 +108,8 @@ mod tests {
     #[test]
     fn says_what_is_wrong() {
         for (bad, cause) in [
-            ("0.1%", "\"0.1%\" is not in the unit ppm"),
-            ("ppm", "\"ppm\" has no whole number of ppm"),
+            ("0.1%", "\"0.1%\" does not end in ppm"),
+            ("ppm", "\"ppm\" is not a whole number of ppm"),
             ("0ppm", "\"0ppm\" is out of range"),
             ("200000ppm", "\"200000ppm\" is out of range"),
         ] {

@@ -114,8 +114,8 @@ impl FormationFile {
             drift: self.max_clock_drift.unwrap_or(ClockDrift::DEFAULT),
         };
         if self.ticket.len() > TICKETS_MAX {
-            let cause = format!("{} tickets, but at most {TICKETS_MAX} are possible", self.ticket.len());
-            let hint = "let one ticket gate what always moves together";
+            let cause = format!("{} tickets exceed the limit of {TICKETS_MAX}", self.ticket.len());
+            let hint = "use one ticket for resources that always move together";
             problems.add(Diagnostic::of_file(source.file(), cause).hint(hint));
         }
         let mut tickets = Vec::new();
@@ -156,7 +156,7 @@ fn in_range(
     let Some(written) = written else { return default.get() };
     let period = *written.get_ref();
     if period < least || period > most {
-        let cause = format!("{period} is out of range here");
+        let cause = format!("{period} is out of range");
         let hint = format!("write {least} to {most}; the default is {default}");
         problems.add(Diagnostic::at(source, written.span(), cause).hint(hint));
     }
@@ -182,9 +182,9 @@ fn resolve_recovery_wait(
     let wait = written.get_ref().get();
     if let Some(least) = longest_guard.filter(|least| wait < *least) {
         let cause = format!(
-            "recovery-wait is shorter than the longest guard of a ticket, (expire + acquire-after)·(1+ρ) = {least:?}"
+            "recovery-wait is shorter than the longest takeover delay of any ticket: (expire + acquire-after)·(1+drift) = {least:?}"
         );
-        let hint = format!("write \"{}s\" or more, or leave it out", least.as_secs());
+        let hint = format!("write \"{}s\" or more, or remove the key", least.as_secs());
         problems.add(Diagnostic::at(setting.source, written.span(), cause).hint(hint));
     }
     wait

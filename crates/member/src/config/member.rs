@@ -120,20 +120,20 @@ pub(super) fn resolve_members(
     let file = |cause: String| Diagnostic::of_file(source.file(), cause);
     if entries.is_empty() || (origin == Origin::File && entries.len() < MEMBERS_MIN) {
         let cause =
-            format!("{} [[member]]: no majority is possible without at least {MEMBERS_MIN}", entries.len());
+            format!("found {} [[member]], but a formation needs at least {MEMBERS_MIN}", entries.len());
         problems
             .add(file(cause).hint("list every site and arbitrator; three members survive the loss of one"));
     }
     if entries.len() > MEMBERS_MAX {
-        let cause = format!("{} [[member]], but at most {MEMBERS_MAX} are possible", entries.len());
-        problems.add(file(cause).hint("remove some; five members already survive the loss of two"));
+        let cause = format!("found {} [[member]], but the limit is {MEMBERS_MAX}", entries.len());
+        problems.add(file(cause).hint("remove some members; five members already survive the loss of two"));
     }
     if origin != Origin::Stored
         && !entries.is_empty()
         && !entries.iter().any(|entry| entry.role == Role::Site)
     {
-        let cause = "no member is a site, so nobody could ever hold a ticket".to_owned();
-        problems.add(file(cause).hint("give the members that run resources `role = \"site\"`"));
+        let cause = "no member is a site, and only sites can hold tickets".to_owned();
+        problems.add(file(cause).hint("set `role = \"site\"` for the members that run resources"));
     }
     let mut members: Vec<Member> = Vec::new();
     let mut owners = BTreeMap::new();
@@ -152,7 +152,7 @@ impl MemberEntry {
         let addresses = self.address.get_ref();
         if addresses.is_empty() {
             let cause = format!("member `{}` has no address", self.name.get_ref());
-            let hint = "write at least one name or address at which the other members reach it";
+            let hint = "add a host name or IP address at which the other members can reach this member";
             problems.add(Diagnostic::at(source, self.address.span(), cause).hint(hint));
         }
         Member {
@@ -172,21 +172,20 @@ impl MemberEntry {
     ) -> Vec<Diagnostic> {
         let mut clashes = Vec::new();
         if let Some(other) = before.iter().find(|other| other.id == *self.id.get_ref()) {
-            let cause = format!("`{}` has the id {} already", other.name, other.id);
-            let hint = "give every member an id of its own, which no other member ever had";
+            let cause = format!("id {} is already used by `{}`", other.id, other.name);
+            let hint = "give each member a unique id, and never reuse the id of a removed member";
             clashes.push(Diagnostic::at(source, self.id.span(), cause).hint(hint));
         }
         let name = self.name.get_ref();
         if let Some(other) = before.iter().find(|other| other.name == *name) {
-            let cause = format!("the member with id {} is named `{name}` already", other.id);
-            clashes.push(
-                Diagnostic::at(source, self.name.span(), cause).hint("give every member a name of its own"),
-            );
+            let cause = format!("the name `{name}` is already used by the member with id {}", other.id);
+            clashes
+                .push(Diagnostic::at(source, self.name.span(), cause).hint("give each member a unique name"));
         }
         for address in self.address.get_ref() {
             if let Some(owner) = owners.insert(address.get_ref(), name) {
-                let cause = format!("{} is an address of `{owner}` already", address.get_ref());
-                let hint = "give every address once; members on one machine need different ports";
+                let cause = format!("{} is already an address of `{owner}`", address.get_ref());
+                let hint = "list each address once; members on one machine need different ports";
                 clashes.push(Diagnostic::at(source, address.span(), cause).hint(hint));
             }
         }

@@ -71,14 +71,17 @@ fn check(text: &str, what: &str, extra: &str) -> Result<(), Rejected> {
         return Err(Rejected::new(format!("the name of {what} is empty"), hint()));
     }
     if text.len() > NAME_LENGTH_MAX {
-        let cause = format!("the name of {what} is {} bytes long", text.len());
+        let cause = format!("the name of {what} is too long ({} bytes)", text.len());
         return Err(Rejected::new(cause, hint()));
     }
     match text.chars().find(|c| !c.is_ascii_alphanumeric() && !extra.contains(*c)) {
-        Some(bad) => Err(Rejected::new(format!("`{}` in the name of {what}", bad.escape_debug()), hint())),
+        Some(bad) => Err(Rejected::new(
+            format!("invalid character `{}` in the name of {what}", bad.escape_debug()),
+            hint(),
+        )),
         // As a name of a directory these mean another one.
         None if matches!(text, "." | "..") => {
-            Err(Rejected::new(format!("`{text}` as the name of {what}"), hint()))
+            Err(Rejected::new(format!("`{text}` is not allowed as the name of {what}"), hint()))
         }
         None => Ok(()),
     }
@@ -100,8 +103,9 @@ pub fn parse_ticket(text: &str) -> Result<TicketName, Rejected> {
 pub fn parse_attribute(text: &str) -> Result<String, Rejected> {
     check(text, "an attribute", "-_.")?;
     if is_foreign(text) {
-        let cause = format!("clusters cannot keep an attribute `{text}` of a ticket");
-        let hint = "begin with a letter, and choose none that Pacemaker or sitegate use there themselves";
+        let cause = format!("the attribute name `{text}` is reserved or invalid in Pacemaker");
+        let hint =
+            "start with a letter, and avoid the names that Pacemaker and sitegate use for a ticket's state";
         return Err(Rejected::new(cause, hint));
     }
     Ok(text.to_owned())
@@ -141,11 +145,11 @@ mod tests {
     fn says_what_is_wrong_with_a_name() {
         for (bad, cause) in [
             ("", "the name of a member is empty"),
-            ("a b", "` ` in the name of a member"),
-            ("a/b", "`/` in the name of a member"),
-            ("zürich", "`ü` in the name of a member"),
-            ("a\nb", "`\\n` in the name of a member"),
-            ("..", "`..` as the name of a member"),
+            ("a b", "invalid character ` ` in the name of a member"),
+            ("a/b", "invalid character `/` in the name of a member"),
+            ("zürich", "invalid character `ü` in the name of a member"),
+            ("a\nb", "invalid character `\\n` in the name of a member"),
+            ("..", "`..` is not allowed as the name of a member"),
         ] {
             let rejected = bad.parse::<MemberName>().unwrap_err();
             assert_eq!(rejected.cause(), cause);

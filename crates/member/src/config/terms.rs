@@ -121,10 +121,10 @@ impl TermsEntry {
             return Some(self.manual_terms(defaults, setting, problems));
         }
         if let Some(twice) = &self.granted_twice {
-            let cause = "only manual tickets are granted twice";
+            let cause = "`granted-twice` applies only to manual tickets";
             problems.add(
                 Diagnostic::at(setting.source, twice.span(), cause)
-                    .hint("leave it out, or write `manual = true` beside it"),
+                    .hint("remove `granted-twice`, or add `manual = true`"),
             );
         }
         let expire = self.expire.as_ref().or(defaults.expire.as_ref());
@@ -160,7 +160,7 @@ impl TermsEntry {
         };
         if list.get_ref().len() > PREREQUISITES_MAX {
             let cause = format!("more than {PREREQUISITES_MAX} prerequisites");
-            let hint = "let a script combine the conditions into one attribute";
+            let hint = "combine the conditions into one attribute with a script";
             problems.add(Diagnostic::at(source, list.span(), cause).hint(hint));
         }
         list.get_ref().iter().take(PREREQUISITES_MAX).map(|written| written.get_ref().0.clone()).collect()
@@ -179,12 +179,11 @@ impl TermsEntry {
             ("never", self.never.as_deref().map(Spanned::span)),
         ];
         for (key, at) in written.into_iter().filter_map(|(key, at)| Some((key, at?))) {
-            let cause = format!(
-                "`{key}` means nothing for a manual ticket: it has no lease, and no site takes it by itself"
-            );
+            let cause =
+                format!("`{key}` does not apply to a manual ticket, which has no lease and never fails over");
             problems.add(
                 Diagnostic::at(setting.source, at, cause)
-                    .hint(format!("leave out `{key}`, or `manual`: then a majority decides who holds it")),
+                    .hint(format!("remove `{key}`, or remove `manual` for automatic failover")),
             );
         }
         let twice = self.granted_twice.as_ref().or(defaults.granted_twice.as_ref());
@@ -204,16 +203,16 @@ impl TermsEntry {
 
 fn no_acquire_after(source: &Source, name: &TicketName, heading: Range<usize>) -> Diagnostic {
     Diagnostic::at(source, heading, format!("ticket `{name}` has no acquire-after")).hint(
-        "write how long the other members must leave a lost site to fence, on top of expire, as in \
-         `acquire-after = \"45s\"`, here or in [ticket-defaults]; `sitegate check` then shows the least that fenced.toml allows",
+        "add `acquire-after = \"45s\"` here or in [ticket-defaults]: the time a site gets for fencing after its lease \
+         expires; `sitegate check` then shows the minimum for the plans in fenced.toml",
     )
 }
 
 impl Setting<'_> {
     fn bounded(&self, period: Period, at: Range<usize>, problems: &mut Problems) {
         if period > LEASE_MAX {
-            let cause = format!("{period} is longer than the {LEASE_MAX} that a lease may take");
-            problems.add(Diagnostic::at(self.source, at, cause).hint("write a shorter time"));
+            let cause = format!("{period} exceeds the limit of {LEASE_MAX}");
+            problems.add(Diagnostic::at(self.source, at, cause).hint("use a shorter duration"));
         }
     }
 
@@ -225,7 +224,7 @@ impl Setting<'_> {
         }
         let cause = format!(
             "expire is too short to survive {k} lost heartbeats: ({k}+1)·{:?} heartbeat + 2·{:?} rtt-max + {WAKE_LATENESS_MAX:?} \
-             margin = {:?}, but expire·(1−ρ) = {:?}",
+             margin = {:?}, but expire·(1−drift) = {:?}",
             self.heartbeat,
             self.rtt_max,
             budget.needed,
@@ -246,8 +245,8 @@ impl Setting<'_> {
         let names = written.get_ref();
         if names.is_empty() {
             problems.add(
-                Diagnostic::at(self.source, written.span(), "an empty order")
-                    .hint("list sites, best first; those left out come after them, by id"),
+                Diagnostic::at(self.source, written.span(), "`order` is empty")
+                    .hint("list sites in order of preference; unlisted sites follow, by id"),
             );
         }
         self.sites_once(names, "order", problems)
@@ -258,8 +257,12 @@ impl Setting<'_> {
         let never = self.sites_once(written.get_ref(), "never", problems);
         if self.origin != Origin::Stored && self.sites().iter().all(|site| never.contains(site)) {
             problems.add(
-                Diagnostic::at(self.source, written.span(), "no site is left that could hold the ticket")
-                    .hint("leave out one site at least"),
+                Diagnostic::at(
+                    self.source,
+                    written.span(),
+                    "`never` excludes every site, so no site could hold the ticket",
+                )
+                .hint("remove at least one site from `never`"),
             );
         }
         never
@@ -303,7 +306,7 @@ impl Setting<'_> {
             ),
             Some(Role::Site) => {
                 let twice = before.iter().any(|earlier| earlier.get_ref() == name.get_ref());
-                twice.then(|| at(format!("`{name}` stands in `{key}` twice")).hint("list each site once"))
+                twice.then(|| at(format!("`{name}` is listed twice in `{key}`")).hint("list each site once"))
             }
         }
     }

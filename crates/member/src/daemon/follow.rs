@@ -30,7 +30,9 @@ pub(super) fn next(old: &Configuration, reported: &Committed, directory: &Path) 
     }
     let port = |it: &Configuration| it.me().addresses.first().map(|address| address.port);
     if port(old) != port(&new) {
-        warn!("this member's port has changed: restart the daemon, unless it listens there already");
+        warn!(
+            "this member's port has changed: restart the daemon, unless it already listens on the new port"
+        );
     }
     keep_copy(&new);
     Some(new)
@@ -39,7 +41,7 @@ pub(super) fn next(old: &Configuration, reported: &Committed, directory: &Path) 
 fn usable(old: &Configuration, committed: Committed, directory: &Path) -> Result<Configuration, String> {
     let new = old.following(committed, directory).map_err(|error| error.to_string())?;
     if new.formation.name != old.formation.name {
-        return Err(format!("it is for formation `{}`", new.formation.name));
+        return Err(format!("the configuration is for formation `{}`", new.formation.name));
     }
     if new.committed().membership.is_none() {
         OtherMembers::between(&old.formation, &new.formation).map_err(|error| error.to_string())?;
@@ -74,6 +76,6 @@ pub(super) fn at_start(
 
 fn keep_copy(configuration: &Configuration) {
     if let Err(error) = configuration.committed().write(&configuration.local.state_dir) {
-        warn!(%error, "cannot keep a copy of the committed configuration; `check` will use an older one");
+        warn!(%error, "cannot save a copy of the committed configuration; `sitegate check` will use an older version");
     }
 }

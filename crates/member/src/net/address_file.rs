@@ -33,7 +33,7 @@ pub(super) fn load(file: &Path) -> Known {
     };
     match read() {
         Ok(Contents { format: FORMAT, names }) => return names,
-        Ok(Contents { format, .. }) => warn!("ignoring {}: it has format {format}", file.display()),
+        Ok(Contents { format, .. }) => warn!("ignoring {}: unsupported format {format}", file.display()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => warn!("ignoring {}: {error}", file.display()),
     }

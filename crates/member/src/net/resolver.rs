@@ -153,7 +153,7 @@ impl Resolver {
         let is_slow = state.running_since.is_some_and(|since| since.elapsed() >= SLOW_AFTER);
         let trouble = match &state.error {
             Some(error) => Some(format!("the DNS lookup failed: {error}")),
-            None => is_slow.then(|| "the DNS lookup has not been answered yet".to_owned()),
+            None => is_slow.then(|| "the DNS lookup is still pending".to_owned()),
         };
         (state.addresses.clone(), trouble)
     }
@@ -238,7 +238,7 @@ fn record(name: &str, state: &watch::Sender<Name>, found: io::Result<Vec<SocketA
                 has_changed = BTreeSet::from_iter(&addresses) != BTreeSet::from_iter(&state.addresses);
                 (state.addresses, state.error) = (addresses, None);
                 if state.repeats.succeeded() > 0 {
-                    info!(name, "the DNS lookup succeeds again");
+                    info!(name, "the DNS lookup is working again");
                 }
             }
             Err(error) => {

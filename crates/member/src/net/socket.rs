@@ -31,7 +31,7 @@ pub async fn connect(address: SocketAddr, packets: Packets) -> io::Result<TcpStr
     if packets == Packets::Small
         && let Err(error) = SockRef::from(&socket).set_tcp_mss(PACKET_BYTES_SMALL - HEADER_BYTES)
     {
-        debug!(%error, "cannot limit the size of packets");
+        debug!(%error, "cannot limit the TCP segment size");
     }
     socket.connect(address).await
 }

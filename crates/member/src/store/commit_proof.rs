@@ -36,7 +36,7 @@ pub fn withdraw_commit_proof(runtime_dir: &Path) {
 
 /// The proof cannot be read or written; the machine's fault.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot {operation} the proof {}", path.display())]
+#[error("cannot {operation} the commit proof {}", path.display())]
 pub struct CommitProofError {
     operation: &'static str,
     path: PathBuf,

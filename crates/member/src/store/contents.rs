@@ -29,7 +29,7 @@ pub(super) fn read_all(database: &Database, log: &[u8]) -> Result<Contents, Read
     let meta = transaction.open_table(META)?;
     let fact = |name: &str| -> Result<Vec<u8>, ReadError> {
         let value = meta.get(name)?.map(|value| value.value().to_vec());
-        value.ok_or_else(|| ReadError::Corrupt(format!("it has no {name}")))
+        value.ok_or_else(|| ReadError::Corrupt(format!("the field `{name}` is missing")))
     };
     let format = u32::from_le_bytes(number(META_FORMAT, &fact(META_FORMAT)?)?);
     if !matches!(format, FORMAT_PLAIN | FORMAT_BACKLOG | FORMAT_VERSION) {
@@ -40,8 +40,8 @@ pub(super) fn read_all(database: &Database, log: &[u8]) -> Result<Contents, Read
     sum.add((META_LSN.as_bytes(), &lsn));
     sum.add((META_OWNER.as_bytes(), &owner));
     let lsn = Lsn(u64::from_le_bytes(number(META_LSN, &lsn)?));
-    let owner: OwnerRecord =
-        postcard::from_bytes(&owner).map_err(|_| ReadError::Corrupt("its owner is unreadable".into()))?;
+    let owner: OwnerRecord = postcard::from_bytes(&owner)
+        .map_err(|_| ReadError::Corrupt("the owner record is unreadable".into()))?;
     let mut durable = Durable::new(owner.identity());
     for entry in transaction.open_table(RECORDS)?.iter()? {
         let (key, value) = entry?;
@@ -52,7 +52,7 @@ pub(super) fn read_all(database: &Database, log: &[u8]) -> Result<Contents, Read
 
     let mut unmerged = read_backlog(&transaction, &mut sum)?;
     if sum != Sum::from_bytes(number(META_SUM, &fact(META_SUM)?)?) {
-        return Err(ReadError::Corrupt("its entries do not match their checksum".into()));
+        return Err(ReadError::Corrupt("checksum mismatch".into()));
     }
     let (logged, newest) = read_log(log, lsn, sum)?;
     unmerged.extend(logged);
@@ -62,16 +62,16 @@ pub(super) fn read_all(database: &Database, log: &[u8]) -> Result<Contents, Read
 }
 
 fn number<const BYTES: usize>(name: &str, bytes: &[u8]) -> Result<[u8; BYTES], ReadError> {
-    bytes
-        .try_into()
-        .map_err(|_| ReadError::Corrupt(format!("its {name} has {} bytes, not {BYTES}", bytes.len())))
+    bytes.try_into().map_err(|_| {
+        ReadError::Corrupt(format!("the field `{name}` has {} bytes instead of {BYTES}", bytes.len()))
+    })
 }
 
 fn decode(key: &[u8], value: &[u8]) -> Result<Record, ReadError> {
     let slot: Slot = postcard::from_bytes(key)
-        .map_err(|error| ReadError::Corrupt(format!("an entry without a usable key: {error}")))?;
+        .map_err(|error| ReadError::Corrupt(format!("an entry has an invalid key: {error}")))?;
     let record: Record = postcard::from_bytes(value)
-        .map_err(|error| ReadError::Corrupt(format!("the entry {slot:?}: {error}")))?;
+        .map_err(|error| ReadError::Corrupt(format!("cannot decode the entry {slot:?}: {error}")))?;
     if record.slot() != slot {
         return Err(ReadError::Corrupt(format!("the entry {slot:?} holds {record:?}")));
     }

@@ -183,7 +183,7 @@ fn create_like(old: &Metadata, new: &Path, fault_point: FaultPoint) -> Result<St
             if matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::Unsupported) =>
         {
             warn!(
-                "cannot keep the owner, group and mode of the store, so it is private to this user: {error}"
+                "cannot preserve the store's owner, group and mode, so only this user can read it: {error}"
             );
         }
         kept => kept?,

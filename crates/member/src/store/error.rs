@@ -82,8 +82,8 @@ impl OpenError {
     pub fn advice(&self) -> &'static str {
         match self {
             Self::Missing(_) => {
-                "create it, once, with `sitegate init` on a site or `sitegate-arbitrator init` on an arbitrator; if this \
-                 member had one, it has lost its votes: read \"Lost disks\" in docs/operations.md first"
+                "run `sitegate init` on a new site or `sitegate-arbitrator init` on a new arbitrator; if this member \
+                 had a store before, its votes are lost: read \"Lost disks\" in docs/operations.md first"
             }
             Self::Corrupt { .. } => {
                 "do not restore an old copy; move the state directory away, run `init` and then `sitegate member readmit` \
@@ -93,12 +93,12 @@ impl OpenError {
             Self::NotOurs { .. } => {
                 "check `name` and `state-dir` in member.toml, and `formation` in formation.toml"
             }
-            Self::Locked(LockError::Held { .. }) => "only one daemon may work with a state directory",
+            Self::Locked(LockError::Held { .. }) => "only one daemon can use a state directory",
             Self::Migration { .. } => {
-                "the state directory must be writable, and have room for two more copies of the store; then start again"
+                "make sure that the state directory is writable and has room for two more copies of the store, then restart"
             }
             Self::Locked(LockError::Failed(_)) | Self::Failed { .. } => {
-                "the state directory must exist and be writable for the user that this runs as"
+                "the state directory must exist and be writable by the daemon's user"
             }
         }
     }
@@ -114,7 +114,7 @@ pub(super) enum ReadError {
 
 impl ReadError {
     pub(super) fn truncated() -> Self {
-        Self::Corrupt("it ends too early".into())
+        Self::Corrupt("the file is truncated".into())
     }
 
     pub(super) fn in_file(self, file: &Path) -> OpenError {
@@ -145,7 +145,7 @@ impl<E: Into<redb::Error>> From<E> for ReadError {
             error @ (Error::TableDoesNotExist(_) | Error::TableTypeMismatch { .. }) => {
                 Self::Corrupt(error.to_string())
             }
-            Error::RepairAborted => Self::Corrupt("it cannot be repaired".into()),
+            Error::RepairAborted => Self::Corrupt("the file cannot be repaired".into()),
             Error::UpgradeRequired(version) => Self::Corrupt(format!(
                 "its header names redb's file format {version}, which sitegate has never written"
             )),
@@ -158,7 +158,7 @@ impl<E: Into<redb::Error>> From<E> for ReadError {
 #[derive(Debug, thiserror::Error)]
 pub enum CreateError {
     /// There is one, and it stays.
-    #[error("{} has a store already: this member was initialised before", .0.display())]
+    #[error("{} already has a store: this member is already initialized", .0.display())]
     Exists(PathBuf),
     /// Another process works there.
     #[error(transparent)]

@@ -34,7 +34,7 @@ pub(super) fn read_backlog(transaction: &ReadTransaction, sum: &mut Sum) -> Resu
         let (lsn, commit) = entry?;
         sum.add((lsn.value(), commit.value()));
         let commit: Vec<Record> = postcard::from_bytes(commit.value())
-            .map_err(|error| ReadError::Corrupt(format!("a commit in its backlog: {error}")))?;
+            .map_err(|error| ReadError::Corrupt(format!("cannot decode a commit in the backlog: {error}")))?;
         records.extend(commit);
     }
     Ok(records)
@@ -59,8 +59,9 @@ pub(super) fn split(file: &[u8]) -> Result<(&[u8], &[u8]), ReadError> {
 pub(super) fn read_log(log: &[u8], mut lsn: Lsn, base: Sum) -> Result<(Vec<Record>, Lsn), ReadError> {
     let mut later = BTreeMap::new();
     for body in log.chunks(BLOCK_BYTES).filter_map(intact_body) {
-        let entry: LogEntry = postcard::from_bytes(body)
-            .map_err(|error| ReadError::Corrupt(format!("a commit in its write-ahead log: {error}")))?;
+        let entry: LogEntry = postcard::from_bytes(body).map_err(|error| {
+            ReadError::Corrupt(format!("cannot decode a commit in the write-ahead log: {error}"))
+        })?;
         if entry.lsn > lsn {
             later.insert(entry.lsn, entry);
         }
@@ -68,7 +69,7 @@ pub(super) fn read_log(log: &[u8], mut lsn: Lsn, base: Sum) -> Result<(Vec<Recor
     let mut records = Vec::new();
     for entry in later.into_values() {
         if entry.lsn.0 - lsn.0 > 1 || entry.base != base.to_bytes() {
-            let why = format!("it has commit {}, but not all that came before", entry.lsn.0);
+            let why = format!("commits before commit {} are missing", entry.lsn.0);
             return Err(ReadError::Corrupt(why));
         }
         records.extend(entry.records);

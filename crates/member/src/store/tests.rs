@@ -243,7 +243,7 @@ fn only_the_newest_entry_of_a_write_ahead_log_may_be_missing() {
     assert_eq!(without(30).unwrap().lsn, Lsn(29));
     for lsn in 27..30 {
         let error = without(lsn).unwrap_err().to_string();
-        let expected = format!("it has commit {}, but not all that came before", lsn + 1);
+        let expected = format!("commits before commit {} are missing", lsn + 1);
         assert!(error.ends_with(&expected), "{error}");
     }
 }
@@ -256,7 +256,7 @@ fn the_write_ahead_log_of_another_history_is_refused() {
     let ours = fs::read(directory.path().join(FILE)).unwrap();
     let mixed = [&legacy_file(3)[..DATABASE_OFFSET], &ours].concat();
     let error = Store::open_copy(&mixed, InMemoryBackend::new(), &paris()).unwrap_err().to_string();
-    assert!(error.ends_with("it has commit 27, but not all that came before"), "{error}");
+    assert!(error.ends_with("commits before commit 27 are missing"), "{error}");
 }
 
 #[test]

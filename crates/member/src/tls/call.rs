@@ -49,12 +49,11 @@ async fn call_at(
 ) -> io::Result<TlsStream<TcpStream>> {
     let late = |why: String| io::Error::new(io::ErrorKind::TimedOut, why);
     let tcp = timeout(accept_within, hedged(STAGGER, || connect(socket, Packets::Small))).await;
-    let tcp = tcp.map_err(|_| late(format!("it does not answer within {accept_within:?}")))??;
+    let tcp = tcp.map_err(|_| late(format!("connection timed out after {accept_within:?}")))??;
     tcp.set_nodelay(true)?;
     let shaken = timeout(HANDSHAKE_WITHIN, TlsConnector::from(config).connect(server_name(), tcp)).await;
-    shaken.map_err(|_| {
-        late(format!("it accepts the connection, but does not answer within {HANDSHAKE_WITHIN:?}"))
-    })?
+    shaken
+        .map_err(|_| late(format!("connected, but the TLS handshake timed out after {HANDSHAKE_WITHIN:?}")))?
 }
 
 /// The name to pass to rustls' clients. It goes nowhere: certificates are checked by identity, and no SNI is sent.

@@ -109,7 +109,7 @@ impl Credentials {
     /// Checks a chain that another side has shown, as of now.
     pub fn check(&self, chain: &[CertificateDer<'_>], role: Role) -> Result<(), Refusal> {
         let (certificate, intermediates) =
-            chain.split_first().ok_or_else(|| Refusal::Unusable("none was shown".to_owned()))?;
+            chain.split_first().ok_or_else(|| Refusal::Unusable("none was presented".to_owned()))?;
         let usage = match role {
             Role::Client => KeyUsage::client_auth(),
             Role::Server => KeyUsage::server_auth(),
@@ -176,13 +176,13 @@ fn pair(
     let subject = subject_of(&chain[0]).map_err(|error| error.of_file(&files.cert))?;
     let signing_key = any_supported_type(key).map_err(|error| {
         Diagnostic::of_file(&files.key, format!("not a usable private key: {error}"))
-            .hint("issue a certificate with `sitegate pki issue`; it makes an ECDSA P-256 key")
+            .hint("issue a certificate with `sitegate pki issue`; it generates an ECDSA P-256 key")
     })?;
     let pair = CertifiedKey::new(chain, signing_key);
     pair.keys_match().map_err(|_| {
-        let cause = format!("this is not the key of {}", files.cert.display());
+        let cause = format!("the private key does not match the certificate {}", files.cert.display());
         Diagnostic::of_file(&files.key, cause)
-            .hint("copy key and certificate from one pack of `sitegate pki`")
+            .hint("copy the key and the certificate from the same certificate bundle")
     })?;
     Ok((pair, subject))
 }
@@ -204,7 +204,8 @@ fn check_own(
         let (cause, hint) = match &refusal {
             Refusal::OtherCa(_) => (
                 format!("not signed by the CA in {}", files.ca.display()),
-                "copy ca.pem and certificate from one pack of `sitegate pki`; if an intermediate CA issued the certificate, append the intermediate to it".to_owned(),
+                "copy ca.pem and the certificate from the same certificate bundle; if an intermediate CA issued the \
+                 certificate, append the intermediate to it".to_owned(),
             ),
             Refusal::Expired(who, days) => (
                 format!("the certificate of {who} expired {days} days ago"),
@@ -214,7 +215,7 @@ fn check_own(
                 format!("the certificate of {who} was revoked"),
                 "issue a new one with `sitegate pki renew`".to_owned(),
             ),
-            Refusal::NotYetValid(_) => (refusal.to_string(), "set this host's clock".to_owned()),
+            Refusal::NotYetValid(_) => (refusal.to_string(), "check this host's clock".to_owned()),
             Refusal::Unusable(why) => (
                 format!("the certificate is unusable: {why}"),
                 "see \"Use your own CA\" in docs/operations.md, or issue one with `sitegate pki issue`".to_owned(),

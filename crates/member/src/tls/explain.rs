@@ -10,7 +10,7 @@ use super::trust::Refusal;
 pub fn explain(error: &io::Error) -> String {
     match error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) {
         Some(error) => explain_tls(error),
-        None if error.kind() == io::ErrorKind::UnexpectedEof => "the other side hung up".to_owned(),
+        None if error.kind() == io::ErrorKind::UnexpectedEof => "the peer closed the connection".to_owned(),
         None => error.to_string(),
     }
 }
@@ -30,14 +30,14 @@ pub fn explain_tls(error: &Error) -> String {
             }
         }
         Error::AlertReceived(alert) => match refused_because(*alert) {
-            Some(why) => format!("the other side refused our certificate: {why}"),
+            Some(why) => format!("the peer rejected our certificate: {why}"),
             None => error.to_string(),
         },
-        Error::InvalidMessage(_) => format!("the other side does not speak TLS ({error})"),
-        Error::PeerIncompatible(_) => format!("the other side does not speak TLS 1.3 ({error})"),
-        Error::NoCertificatesPresented => "the other side showed no certificate".to_owned(),
+        Error::InvalidMessage(_) => format!("the peer is not using TLS ({error})"),
+        Error::PeerIncompatible(_) => format!("the peer does not support TLS 1.3 ({error})"),
+        Error::NoCertificatesPresented => "the peer presented no certificate".to_owned(),
         Error::NoApplicationProtocol => {
-            "the other side wants neither the members' protocol nor HTTP/1.1".to_owned()
+            "the peer supports neither the member protocol nor HTTP/1.1".to_owned()
         }
         _ => error.to_string(),
     }
@@ -48,13 +48,13 @@ const fn refused_because(alert: AlertDescription) -> Option<&'static str> {
     match alert {
         AlertDescription::CertificateExpired => Some("it has expired, or one of the clocks is wrong"),
         AlertDescription::CertificateRevoked => Some("it was revoked"),
-        AlertDescription::UnknownCA => Some("another CA signed it"),
+        AlertDescription::UnknownCA => Some("it was signed by a different CA"),
         AlertDescription::AccessDenied => {
-            Some("it is of another formation, or of no member that is known there")
+            Some("it belongs to another formation, or to a member that the peer does not know")
         }
-        AlertDescription::CertificateRequired => Some("we showed none"),
+        AlertDescription::CertificateRequired => Some("none was presented"),
         AlertDescription::BadCertificate => Some("it has no usable identity"),
-        AlertDescription::CertificateUnknown => Some("its log says why"),
+        AlertDescription::CertificateUnknown => Some("see the peer's log for the reason"),
         _ => None,
     }
 }

@@ -40,7 +40,7 @@ pub(super) fn read_key(file: &Path) -> Result<PrivateKeyDer<'static>, ConfigErro
         .any(|mark| String::from_utf8_lossy(&text).contains(mark))
     {
         let hint = format!(
-            "decrypt it with `openssl pkey -in {} -out NEW_FILE`, and protect it by its mode",
+            "decrypt it with `openssl pkey -in {} -out NEW_FILE`, and protect the new file with `chmod 0600`",
             file.display()
         );
         let cause = "the private key is encrypted, and sitegate cannot ask for a passphrase";
@@ -62,18 +62,18 @@ pub(super) fn read_revoked(
     let wrong = |cause: String| ConfigError::from(Diagnostic::of_file(file, cause).hint(HINT_CRL));
     let mut lists: Vec<(CertRevocationList<'static>, Fingerprint)> = Vec::new();
     for der in CertificateRevocationListDer::pem_slice_iter(&text) {
-        let der = der.map_err(|error| not_pem(file, "list of revoked certificates", &error))?;
+        let der = der.map_err(|error| not_pem(file, "revocation list", &error))?;
         let parsed = CertificateRevocationList::from_der(&der).ok().map(|(_, parsed)| parsed);
         let list = OwnedCertRevocationList::from_der(&der).map_err(|error| {
             let is_bare = parsed.as_ref().is_some_and(|parsed| parsed.extensions().is_empty());
             let why = if is_bare { CRL_VERSION.to_owned() } else { in_words(&error) };
-            wrong(format!("not a usable list of revoked certificates: {why}"))
+            wrong(format!("not a usable revocation list: {why}"))
         })?;
         let list = CertRevocationList::from(list);
         if !anchors.iter().chain(&intermediates).any(|known| &*known.subject == list.issuer()) {
             let issuer = parsed.map(|parsed| parsed.issuer().to_string()).unwrap_or_default();
             let cause = format!(
-                "a list of certificates that another CA revoked: {issuer:?} is in neither `ca` nor `cert`"
+                "the revocation list is from an unknown CA: {issuer:?} is in neither `ca` nor `cert`"
             );
             let hint = format!(
                 "if that is an intermediate of your CA, append its certificate to `ca`; otherwise {HINT_CRL}"
@@ -81,12 +81,12 @@ pub(super) fn read_revoked(
             return Err(Diagnostic::of_file(file, cause).hint(hint).into());
         }
         if lists.iter().any(|(earlier, _)| earlier.issuer() == list.issuer()) {
-            return Err(wrong("two lists of one CA".to_owned()));
+            return Err(wrong("two revocation lists from the same CA".to_owned()));
         }
         lists.push((list, fingerprint_of(&der)));
     }
     if lists.is_empty() {
-        return Err(not_pem(file, "list of revoked certificates", &pem::Error::NoItemsFound));
+        return Err(not_pem(file, "revocation list", &pem::Error::NoItemsFound));
     }
     Ok(lists)
 }
@@ -104,7 +104,7 @@ pub(super) fn read_authority(file: &Path) -> Result<Authority, ConfigError> {
     let certificates = read_certificates(file)?;
     let anchors: Result<Vec<_>, _> = certificates.iter().map(anchor_from_trusted_cert).collect();
     let anchors = anchors.map_err(|error| {
-        Diagnostic::of_file(file, format!("not the certificate of a CA: {}", in_words(&error)))
+        Diagnostic::of_file(file, format!("not a CA certificate: {}", in_words(&error)))
             .hint("copy the ca.pem that `sitegate pki init` wrote")
     })?;
     let anchors = anchors.iter().map(TrustAnchor::to_owned).collect();
@@ -120,12 +120,12 @@ fn read(file: &Path, forbidden_mode: Option<u32>) -> Result<Vec<u8>, ConfigError
     });
     let mode = open.map_err(|error| {
         Diagnostic::of_file(file, format!("cannot be read: {error}"))
-            .hint("check the path in [tls], and that the user that this runs as may read the file")
+            .hint("check the path in [tls], and that the user who runs this program can read the file")
     })?;
     if let Some(forbidden) = forbidden_mode.filter(|forbidden| mode & forbidden != 0) {
-        let cause = format!("the private key has mode {mode:04o}: others than its owner can get at it");
+        let cause = format!("the private key has mode {mode:04o}: other users can access it");
         let hint = format!(
-            "run `chmod {:04o} {}`; if they may have read it, renew it",
+            "run `chmod {:04o} {}`; if the key may have leaked, renew the certificate",
             mode & !forbidden,
             file.display()
         );
@@ -139,7 +139,7 @@ fn read(file: &Path, forbidden_mode: Option<u32>) -> Result<Vec<u8>, ConfigError
     if matches!(bytes[..], [0x30, 0x81..=0x83, ..]) {
         let hint =
             "convert it to PEM with `openssl x509`, `openssl crl` or `openssl pkey`, and `-inform DER`";
-        return Err(Diagnostic::of_file(file, "this file is in DER or PKCS #12 form, not in PEM form")
+        return Err(Diagnostic::of_file(file, "the file is in DER or PKCS #12 format, not PEM")
             .hint(hint)
             .into());
     }
@@ -148,8 +148,8 @@ fn read(file: &Path, forbidden_mode: Option<u32>) -> Result<Vec<u8>, ConfigError
 
 fn not_pem(file: &Path, what: &str, error: &pem::Error) -> ConfigError {
     let cause = match error {
-        pem::Error::NoItemsFound => format!("no {what} in PEM form in this file"),
-        error => format!("no {what} in PEM form: {error}"),
+        pem::Error::NoItemsFound => format!("the file contains no PEM {what}"),
+        error => format!("invalid PEM {what}: {error}"),
     };
     Diagnostic::of_file(file, cause).hint("check that the paths in [tls] are not mixed up").into()
 }

@@ -70,7 +70,7 @@ impl FromStr for Subject {
         let wrong = || {
             let hint =
                 format!("identities are {SCHEME}FORMATION/member/NAME, …/operator/NAME and …/viewer/NAME");
-            Rejected::new(format!("`{}` is not an identity", uri.escape_debug()), hint)
+            Rejected::new(format!("`{}` is not a valid identity", uri.escape_debug()), hint)
         };
         let rest = uri.strip_prefix(SCHEME).ok_or_else(wrong)?;
         let [formation, kind, name] =

@@ -62,13 +62,13 @@ pub enum Refusal {
     #[error("its certificate was not signed by the CA of formation {0}")]
     OtherCa(FormationName),
     /// Of another formation, although our CA signed it.
-    #[error("it is {0}, but this is formation {1}")]
+    #[error("its certificate is for {0}, but this is formation {1}")]
     OtherFormation(Subject, FormationName),
     /// A person's certificate where a member's was expected.
-    #[error("{0} answered, and is not a member")]
+    #[error("expected a member, but the peer is {0}")]
     NotAMember(Principal),
     /// Not whom we meant to call.
-    #[error("{found} answered where {expected} was expected")]
+    #[error("expected {expected}, but the peer is {found}")]
     SomebodyElse {
         /// Who answered.
         found: Principal,
@@ -85,7 +85,7 @@ pub enum Refusal {
     #[error("the certificate of {0} was revoked")]
     Revoked(Principal),
     /// Only members speak with members.
-    #[error("{0} asked for the members' protocol")]
+    #[error("{0} is not a member and cannot use the member protocol")]
     NotForPeers(Principal),
 }
 

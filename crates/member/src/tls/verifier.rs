@@ -144,5 +144,5 @@ fn algorithms() -> WebPkiSupportedAlgorithms {
 
 /// rustls never asks, as TLS 1.2 is not built in; were it to, the answer is no.
 fn only_tls13() -> Error {
-    Error::General("only TLS 1.3 is spoken here".to_owned())
+    Error::General("only TLS 1.3 is supported".to_owned())
 }
