@@ -115,9 +115,9 @@ fn failures(failures: &[Failed]) -> String {
 fn what_happens(cost: &Cost) -> String {
     match (cost.outcome, &cost.site, cost.unheld_ms) {
         ("stays", Some(site), _) => format!("stays at {site}"),
-        ("moves", Some(site), Some(ms)) => format!("down for {:.1} s, then runs at {site}", ms / 1000.0),
-        ("unheld", ..) => "down until the failure is repaired".to_owned(),
-        _ => "never ran: no site could acquire the ticket".to_owned(),
+        ("moves", Some(site), Some(ms)) => format!("no holder for {:.1} s, then held by {site}", ms / 1000.0),
+        ("unheld", ..) => "no holder until the failure is repaired".to_owned(),
+        _ => "never held: no site could acquire the ticket".to_owned(),
     }
 }
 

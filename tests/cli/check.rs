@@ -77,7 +77,7 @@ fn a_plan_that_outlasts_acquire_after_is_a_problem() {
     assert_eq!(
         checked.problems,
         [
-            "ticket db: fencing may take 14.6s (14.5s plan + 100ms margin), longer than acquire-after·(1−ρ) = 9.99s; raise \
+            "ticket db: fencing may take 14.6s (14.5s plan + 100ms margin), longer than acquire-after·(1−drift) = 9.99s; raise \
           acquire-after to 14.7s or more, or shorten the plan"
         ]
     );

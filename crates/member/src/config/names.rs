@@ -156,6 +156,6 @@ mod tests {
             assert_eq!(rejected.advice(), Some("use 1 to 63 letters, digits, `-`, `_`, `.`"));
         }
         let long = "x".repeat(64).parse::<WrittenTicket>().unwrap_err();
-        assert_eq!(long.cause(), "the name of a ticket is 64 bytes long");
+        assert_eq!(long.cause(), "the name of a ticket is too long (64 bytes)");
     }
 }
