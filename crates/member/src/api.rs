@@ -27,6 +27,7 @@ mod limits;
 mod majority;
 mod members;
 mod metrics;
+mod peer;
 mod permits;
 mod query;
 mod refusal;

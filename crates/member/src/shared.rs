@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, OnceLock};
 
 use sitegate_api::Problem;
-use sitegate_protocol::{Settings, TicketName};
-use tokio::sync::watch;
+use sitegate_protocol::{Settings, TicketName, Token};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::complaints::Complaints;
 use crate::config::{Configuration, HostCheck};
@@ -44,6 +44,10 @@ pub struct Shared {
     pub boot: u128,
     /// What checks before acquiring said that failed last, by ticket.
     failed_checks: Mutex<BTreeMap<TicketName, String>>,
+    /// The token and the error of each ticket whose last start at this site failed.
+    failed_starts: Mutex<BTreeMap<TicketName, (Token, String)>>,
+    /// Runs `before-acquire` checks for dry runs. Set by a site as it starts.
+    pub trial_checks: OnceLock<mpsc::Sender<TrialCheck>>,
     /// Set by a site as it starts.
     pub nodes: OnceLock<Arc<dyn SiteNodes>>,
     /// Held during a reload, and while the fence daemon takes longer plans on the strength of the current configuration.
@@ -56,6 +60,9 @@ pub struct Shared {
     pub notify_failure: Live<Option<String>>,
     site: Live<SiteFacts>,
 }
+
+/// A request to run a ticket's `before-acquire` check without acquiring the ticket. The reply is the error if the check fails.
+pub type TrialCheck = (TicketName, oneshot::Sender<Option<String>>);
 
 /// Where this host's configuration lies, and how its daemon checks it.
 #[derive(Clone, Debug)]
@@ -80,6 +87,8 @@ impl Shared {
             complaints: Complaints::default(),
             boot,
             failed_checks: Mutex::default(),
+            failed_starts: Mutex::default(),
+            trial_checks: OnceLock::new(),
             nodes: OnceLock::new(),
             reloading: tokio::sync::Mutex::default(),
             problems: watch::Sender::default(),
@@ -113,6 +122,21 @@ impl Shared {
     #[must_use]
     pub fn failed_check(&self, ticket: &TicketName) -> Option<String> {
         self.failed_checks.lock().ok()?.get(ticket).cloned()
+    }
+
+    /// Records the result of the `start` hook of `ticket`; `failed` is its error.
+    pub fn started(&self, ticket: &TicketName, token: Token, failed: Option<&str>) {
+        let Ok(mut failures) = self.failed_starts.lock() else { return };
+        match failed {
+            Some(why) => drop(failures.insert(ticket.clone(), (token, why.to_owned()))),
+            None => drop(failures.remove(ticket)),
+        }
+    }
+
+    /// The token and the error of the last start of `ticket` at this site, if that start failed.
+    #[must_use]
+    pub fn failed_start(&self, ticket: &TicketName) -> Option<(Token, String)> {
+        self.failed_starts.lock().ok()?.get(ticket).cloned()
     }
 
     /// Derives the settings again from the configuration and what the site can run; the protocol has to get them. Returns

@@ -1,0 +1,69 @@
+//! The API of another member, over its members' port and with this member's certificate.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustls::ClientConfig;
+use sitegate_api::{Client, Connect, Connecting, Connection};
+use sitegate_protocol::MemberId;
+
+use super::state::Api;
+use crate::config::{Address, Member};
+use crate::net::{Resolver, first_success};
+use crate::tls::{Service, call, explain};
+
+/// How long a member may take to accept a connection.
+const ACCEPT_WITHIN: Duration = Duration::from_secs(5);
+/// How long one address is tried alone.
+const STAGGER: Duration = Duration::from_millis(300);
+/// The longest reply, in bytes: a sentence for each of 10 000 tickets fits.
+const REPLY_BYTES_MAX: usize = 8 * 1024 * 1024;
+
+impl Api {
+    /// A client of the member `id`, at its configured addresses; `None` if the formation has no such member.
+    pub(super) fn peer(&self, id: MemberId) -> Option<Client> {
+        let configuration = self.shared.configuration.get();
+        let member = configuration.formation.members.iter().find(|member| member.id.get() == id.get())?;
+        Some(self.peer_at(member, member.addresses.clone()))
+    }
+
+    /// A client of `member`, at `addresses`.
+    pub(super) fn peer_at(&self, member: &Member, addresses: Vec<Address>) -> Client {
+        let peer = Peer {
+            name: member.name.to_string(),
+            addresses,
+            tls: self.shared.tls.get().credentials.client_to(&member.name, Service::Api),
+            resolver: self.peers.resolver().clone(),
+        };
+        Client::new(peer).with_reply_limit(REPLY_BYTES_MAX)
+    }
+}
+
+#[derive(Debug)]
+struct Peer {
+    name: String,
+    addresses: Vec<Address>,
+    tls: Arc<ClientConfig>,
+    resolver: Resolver,
+}
+
+impl Connect for Peer {
+    fn connect(&self) -> Connecting<'_> {
+        let connect = |address: &Address| {
+            let (resolver, address, tls) = (self.resolver.clone(), address.clone(), Arc::clone(&self.tls));
+            async move {
+                let called = call(&resolver, &address, tls, ACCEPT_WITHIN).await;
+                called.map_err(|error| format!("{address}: {}", explain(&error)))
+            }
+        };
+        let attempts = self.addresses.iter().map(connect).collect();
+        Box::pin(async move {
+            let stream = first_success(STAGGER, attempts).await.map_err(|errors| errors.join("; "))?;
+            Ok(Box::new(stream) as Box<dyn Connection>)
+        })
+    }
+
+    fn name(&self) -> String {
+        self.name.clone()
+    }
+}
