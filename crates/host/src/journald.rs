@@ -2,7 +2,9 @@
 //! no time, since journald notes that itself. Everything about an event is in the line: the fields of a native
 //! entry are not shown by `journalctl`, and an operator who reads it at night needs the name of the member that is gone.
 
-use std::fmt;
+use std::fmt::{self, Write as _};
+use std::io;
+use std::os::fd::AsFd;
 
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::fmt::format::Writer;
@@ -26,9 +28,41 @@ where
     ) -> fmt::Result {
         let mut text = String::new();
         context.format_fields(Writer::new(&mut text), event)?;
-        let priority = priority(*event.metadata().level());
-        text.lines().try_for_each(|line| writeln!(writer, "<{priority}>{line}"))
+        writer.write_str(&with_priority(*event.metadata().level(), &text))
     }
+}
+
+/// Whether standard error is connected to the journal.
+pub(crate) fn is_stderr() -> bool {
+    std::env::var("JOURNAL_STREAM").is_ok_and(|stream| is_stream(io::stderr(), &stream))
+}
+
+/// `JOURNAL_STREAM` is `DEVICE:INODE` (systemd.exec(5)). That it is set proves nothing: a redirected child inherits it.
+fn is_stream(file: impl AsFd, stream: &str) -> bool {
+    rustix::fs::fstat(file).is_ok_and(|stat| stream == format!("{}:{}", stat.st_dev, stat.st_ino))
+}
+
+/// Puts the priority before each line, because journald makes an entry of each.
+pub(crate) fn with_priority(level: Level, text: &str) -> String {
+    text.lines().fold(String::new(), |mut lines, line| {
+        let _ = writeln!(lines, "<{}>{line}", priority(level));
+        lines
+    })
+}
+
+/// Gives diagnostics their priorities: a line that begins with `error:` or `warning:` sets the priority of itself and of the
+/// lines after it. Lines before the first of these are left at the unit's default.
+pub(crate) fn diagnostics_with_priorities(text: &str) -> String {
+    let mut level = None;
+    let marked = text.lines().map(|line| {
+        level = match line.split_once(':') {
+            Some(("error", _)) => Some(Level::ERROR),
+            Some(("warning", _)) => Some(Level::WARN),
+            _ => level,
+        };
+        level.map_or_else(|| format!("{line}\n"), |level| with_priority(level, line))
+    });
+    marked.collect()
 }
 
 /// As syslog(3) counts.
@@ -43,7 +77,8 @@ const fn priority(level: Level) -> u8 {
 
 #[cfg(test)]
 mod tests {
-    use std::io::{self, Write};
+    use std::io::Write;
+    use std::os::unix::fs::MetadataExt;
     use std::sync::{Arc, Mutex};
 
     use tracing_subscriber::fmt;
@@ -63,6 +98,24 @@ mod tests {
         fn flush(&mut self) -> io::Result<()> {
             Ok(())
         }
+    }
+
+    #[test]
+    fn only_the_named_stream_is_the_journal() {
+        let (journal, other) = (tempfile::tempfile().unwrap(), tempfile::tempfile().unwrap());
+        let metadata = journal.metadata().unwrap();
+        let stream = format!("{}:{}", metadata.dev(), metadata.ino());
+        assert!(is_stream(&journal, &stream));
+        assert!(!is_stream(&other, &stream));
+        assert!(!is_stream(&journal, ""));
+    }
+
+    #[test]
+    fn a_diagnostic_keeps_its_priority_on_all_lines() {
+        assert_eq!(
+            diagnostics_with_priorities("waiting\nwarning: slow\nhint: tune\nerror: no file\n  | x\n"),
+            "waiting\n<4>warning: slow\n<4>hint: tune\n<3>error: no file\n<3>  | x\n"
+        );
     }
 
     #[test]

@@ -3,22 +3,24 @@
 
 use std::io::{self, Write};
 use std::panic::PanicHookInfo;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::Duration;
 
 use serde::Deserialize;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
+use tracing::Level;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, Registry, fmt, reload};
 
+use crate::clock::monotonic_us;
 use crate::diagnostic::nearest;
-use crate::journald::JournalLines;
+use crate::journald::{self, JournalLines};
 
 mod fields;
 
@@ -28,6 +30,11 @@ use fields::PrintableFields;
 const LINES_MAX: usize = 8192;
 /// How long the last lines may take at the end.
 const FLUSH_WITHIN: Duration = Duration::from_secs(1);
+/// How long one write may take before the log counts as blocked. A busy journald takes a fraction of this.
+const BLOCKED_AFTER: Duration = Duration::from_secs(3);
+
+/// The progress of this process's log, for [`is_blocked`].
+static PROGRESS: OnceLock<Arc<Progress>> = OnceLock::new();
 
 /// What is logged, and how.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,16 +46,22 @@ pub struct Log {
 }
 
 /// The form of a log, on standard error.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum LogFormat {
     /// Lines for people.
-    #[default]
     Text,
     /// One JSON object a line.
     Json,
     /// For journald: with priorities and without times.
     Journald,
+}
+
+impl Default for LogFormat {
+    /// [`Self::Journald`] if standard error is connected to the journal, else [`Self::Text`].
+    fn default() -> Self {
+        if journald::is_stderr() { Self::Journald } else { Self::Text }
+    }
 }
 
 /// Logging that has begun.
@@ -65,8 +78,9 @@ pub struct LogFilter(reload::Handle<Targets, Registry>);
 impl LogFilter {
     /// Logs from now on what `log` says. Its format stays what it was.
     pub fn change(&self, log: &Log) {
-        let warn =
-            |error: &dyn std::error::Error| tracing::warn!("the log's filter stays what it was: {error}");
+        let warn = |error: &dyn std::error::Error| {
+            tracing::warn!("cannot change the log filter; keeping the previous filter: {error}")
+        };
         match parse_filter(&log.filter) {
             Ok(filter) => self.0.reload(filter).unwrap_or_else(|error| warn(&error)),
             Err(error) => warn(&error),
@@ -115,7 +129,7 @@ fn is_module(word: &str) -> bool {
 pub fn start(log: &Log) -> io::Result<Logging> {
     let filter = parse_filter(&log.filter).map_err(io::Error::other)?;
     let (filter, handle) = reload::Layer::new(filter);
-    let lines = Lines::start(io::stderr())?;
+    let lines = Lines::start(io::stderr(), log.format)?;
     let layer = fmt::layer().with_writer(lines.clone()).with_ansi(false);
     let layer: Box<dyn Layer<_> + Send + Sync> = match log.format {
         LogFormat::Text => layer.fmt_fields(PrintableFields).with_target(false).with_ansi(colours()).boxed(),
@@ -123,9 +137,17 @@ pub fn start(log: &Log) -> io::Result<Logging> {
         LogFormat::Journald => layer.fmt_fields(PrintableFields).event_format(JournalLines).boxed(),
     };
     Registry::default().with(filter).with(layer).try_init().map_err(io::Error::other)?;
+    PROGRESS.get_or_init(|| Arc::clone(&lines.progress));
     let panics = lines.clone();
     std::panic::set_hook(Box::new(move |panic| panics.panicked(panic)));
     Ok(Logging { lines, filter: LogFilter(handle) })
+}
+
+/// Whether a write to this process's log has been blocked for three seconds. Lines queue up meanwhile, and are dropped once
+/// 8192 are waiting. Costs one clock reading at most, so callers may poll.
+#[must_use]
+pub fn is_blocked() -> bool {
+    PROGRESS.get().is_some_and(|progress| progress.is_writing_for(BLOCKED_AFTER))
 }
 
 /// Colours are for terminals, and for those who did not decline.
@@ -140,9 +162,9 @@ impl Logging {
         self.filter.clone()
     }
 
-    /// Says something as it is, after all that was logged: why a process ends.
+    /// Writes the error that ends the process, unformatted and after all earlier lines.
     pub fn say(&self, text: &str) {
-        self.lines.push(format!("{text}\n").into_bytes());
+        self.lines.push(unformatted(self.lines.format, Level::ERROR, text));
     }
 
     /// Waits until what was logged is written, with a bound.
@@ -154,7 +176,24 @@ impl Logging {
 #[derive(Clone, Debug)]
 struct Lines {
     queue: Sender<Message>,
-    dropped: Arc<AtomicU64>,
+    format: LogFormat,
+    progress: Arc<Progress>,
+}
+
+/// How well the writing thread keeps up.
+#[derive(Debug, Default)]
+struct Progress {
+    /// Lines dropped since the last line that was written.
+    dropped: AtomicU64,
+    /// When the current write began, by [`monotonic_us`]; 0 between writes.
+    writing_since_us: AtomicU64,
+}
+
+impl Progress {
+    fn is_writing_for(&self, time: Duration) -> bool {
+        let since_us = self.writing_since_us.load(Ordering::Relaxed);
+        since_us != 0 && Duration::from_micros(monotonic_us().saturating_sub(since_us)) >= time
+    }
 }
 
 #[derive(Debug)]
@@ -164,17 +203,19 @@ enum Message {
 }
 
 impl Lines {
-    fn start(to: impl Write + Send + 'static) -> io::Result<Self> {
+    fn start(to: impl Write + Send + 'static, format: LogFormat) -> io::Result<Self> {
         let (queue, messages) = channel(LINES_MAX);
-        let dropped = Arc::new(AtomicU64::new(0));
-        let lost = Arc::clone(&dropped);
-        thread::Builder::new().name("log".to_owned()).spawn(move || write_lines(to, messages, &lost))?;
-        Ok(Self { queue, dropped })
+        let progress = Arc::new(Progress::default());
+        let shared = Arc::clone(&progress);
+        thread::Builder::new()
+            .name("log".to_owned())
+            .spawn(move || write_lines(to, format, messages, &shared))?;
+        Ok(Self { queue, format, progress })
     }
 
     fn push(&self, line: Vec<u8>) {
         if self.queue.try_send(Message::Line(line)).is_err() {
-            self.dropped.fetch_add(1, Ordering::Relaxed);
+            self.progress.dropped.fetch_add(1, Ordering::Relaxed);
         }
     }
 
@@ -191,24 +232,33 @@ impl Lines {
         let backtrace = std::backtrace::Backtrace::capture();
         let thread = thread::current();
         let name = thread.name().unwrap_or("<unnamed>");
-        self.push(format!("thread '{name}' {panic}\n{backtrace}\n").into_bytes());
+        self.push(unformatted(self.format, Level::ERROR, &format!("thread '{name}' {panic}\n{backtrace}")));
         self.flush();
     }
 }
 
-fn write_lines(mut to: impl Write, mut messages: Receiver<Message>, dropped: &AtomicU64) {
+/// Text that bypasses the formatter and the filter, with its priority if the log is for journald.
+fn unformatted(format: LogFormat, level: Level, text: &str) -> Vec<u8> {
+    match format {
+        LogFormat::Journald => journald::with_priority(level, text).into_bytes(),
+        LogFormat::Text | LogFormat::Json => format!("{text}\n").into_bytes(),
+    }
+}
+
+fn write_lines(mut to: impl Write, format: LogFormat, mut messages: Receiver<Message>, progress: &Progress) {
     while let Some(message) = messages.blocking_recv() {
         match message {
             Message::Line(line) => {
-                let lost = dropped.swap(0, Ordering::Relaxed);
+                progress.writing_since_us.store(monotonic_us().max(1), Ordering::Relaxed);
+                let lost = progress.dropped.swap(0, Ordering::Relaxed);
                 // There is nowhere left to complain to.
                 if lost > 0 {
-                    let _ = writeln!(
-                        to,
-                        "{lost} lines are missing here: they came faster than they could be written"
-                    );
+                    let text =
+                        format!("{lost} log lines were dropped because the log was blocked or too slow");
+                    let _ = to.write_all(&unformatted(format, Level::WARN, &text));
                 }
                 let _ = to.write_all(&line);
+                progress.writing_since_us.store(0, Ordering::Relaxed);
             }
             Message::Flush(done) => {
                 let _ = to.flush();
@@ -247,33 +297,40 @@ mod tests {
     #[test]
     fn a_log_that_hangs_holds_up_nobody() {
         let (read, write) = io::pipe().unwrap();
-        let lines = Lines::start(write).unwrap();
+        let lines = Lines::start(write, LogFormat::Journald).unwrap();
+        let progress = Arc::clone(&lines.progress);
+        assert!(!progress.is_writing_for(Duration::ZERO));
         let line = [b"x".repeat(1000), b"\n".to_vec()].concat();
         // More than the pipe and the queue hold, and nobody reads.
         for _ in 0..LINES_MAX + 1000 {
             (&lines).write_all(&line).unwrap();
         }
-        assert!(lines.dropped.load(Ordering::Relaxed) > 0);
+        let began = std::time::Instant::now();
+        while !progress.is_writing_for(Duration::from_millis(20)) {
+            assert!(began.elapsed() < Duration::from_secs(60), "the blocked write is not noticed");
+            thread::sleep(Duration::from_millis(5));
+        }
         drop(lines);
         let (mut written, mut lost) = (0, 0);
         for text in BufReader::new(read).lines().map(Result::unwrap) {
             // Told where it happened, and more than once if it happened more than once.
-            match text.strip_suffix(" lines are missing here: they came faster than they could be written") {
-                Some(count) => lost += count.parse::<u64>().unwrap(),
+            match text.strip_suffix(" log lines were dropped because the log was blocked or too slow") {
+                Some(count) => lost += count.strip_prefix("<4>").unwrap().parse::<u64>().unwrap(),
                 None => written += 1,
             }
         }
         assert!(lost > 0);
         assert_eq!(written + lost, LINES_MAX as u64 + 1000);
+        assert!(!progress.is_writing_for(Duration::ZERO));
     }
 
     #[test]
     fn a_bare_module_logs_everything_and_silences_no_other() {
         let filter = parse_filter("sitegate_member::peers,rustls").unwrap();
-        assert!(filter.would_enable("sitegate_member::peers::dial", &tracing::Level::TRACE));
-        assert!(filter.would_enable("rustls", &tracing::Level::TRACE));
-        assert!(filter.would_enable("sitegate_site", &tracing::Level::INFO));
-        assert!(!filter.would_enable("sitegate_site", &tracing::Level::DEBUG));
+        assert!(filter.would_enable("sitegate_member::peers::dial", &Level::TRACE));
+        assert!(filter.would_enable("rustls", &Level::TRACE));
+        assert!(filter.would_enable("sitegate_site", &Level::INFO));
+        assert!(!filter.would_enable("sitegate_site", &Level::DEBUG));
         for wrong in ["warning", "debgu", "info debug"] {
             assert!(parse_filter(wrong).is_err(), "{wrong}");
         }
@@ -282,14 +339,10 @@ mod tests {
     #[test]
     fn a_misspelt_level_does_not_silence_the_log() {
         assert_eq!(parse_filter("inof").unwrap_err().to_string(), "\"inof\" is not a level");
-        assert!(
-            parse_filter("sitegate_membr=debug,")
-                .unwrap()
-                .would_enable("sitegate_member", &tracing::Level::INFO)
-        );
+        assert!(parse_filter("sitegate_membr=debug,").unwrap().would_enable("sitegate_member", &Level::INFO));
         let filter = parse_filter("warn, sitegate_member=debug").unwrap();
-        assert!(filter.would_enable("sitegate_member::driver", &tracing::Level::DEBUG));
-        assert!(filter.would_enable("rustls", &tracing::Level::WARN));
-        assert!(!filter.would_enable("rustls", &tracing::Level::INFO));
+        assert!(filter.would_enable("sitegate_member::driver", &Level::DEBUG));
+        assert!(filter.would_enable("rustls", &Level::WARN));
+        assert!(!filter.would_enable("rustls", &Level::INFO));
     }
 }

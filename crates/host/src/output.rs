@@ -76,7 +76,7 @@ impl Collector {
     fn report_dropped(&self) {
         if self.dropped > 0 {
             let (ticket, program) = (&self.ticket, &self.program);
-            warn!(%ticket, %program, dropped_bytes = self.dropped, "wrote more than is logged of one run; the rest was dropped");
+            warn!(%ticket, %program, dropped_bytes = self.dropped, "the program's output exceeded the log limit; the rest was dropped");
         }
     }
 

@@ -271,7 +271,7 @@ mod slow {
         let agent = agent(&site, "off) yes flood | head -c 20000000 ;;\nstatus) exit 2 ;;");
         configure(&site, &agent, "within = \"60s\"");
         assert_eq!(fenced(&mut site).await.level, Some(1));
-        eventually("the rest is counted", || site.text("log").contains("wrote more than is logged")).await;
+        eventually("the rest is counted", || site.text("log").contains("exceeded the log limit")).await;
         let log = site.text("log").len();
         assert!(log < 200_000, "{log} bytes");
     }
