@@ -79,7 +79,7 @@ impl LogFilter {
     /// Logs from now on what `log` says. Its format stays what it was.
     pub fn change(&self, log: &Log) {
         let warn = |error: &dyn std::error::Error| {
-            tracing::warn!("cannot change the log filter; keeping the previous filter: {error}")
+            tracing::warn!("cannot change the log filter; keeping the previous filter: {error}");
         };
         match parse_filter(&log.filter) {
             Ok(filter) => self.0.reload(filter).unwrap_or_else(|error| warn(&error)),
