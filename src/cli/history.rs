@@ -1,64 +1,228 @@
 //! `sitegate history`.
 
-use std::fmt::Write as _;
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
 
 use clap::Args;
-use sitegate_api::HistoryQuery;
+use jiff::tz::TimeZone;
+use jiff::{SignedDuration, Timestamp};
+use serde::Serialize;
+use sitegate_api::{Client, Error, HistoryQuery, StatusQuery, Story, StoryQuery};
 use sitegate_host::errln;
-use sitegate_host::text::one_line;
 use sitegate_member::config::parse_ticket;
+use sitegate_member::events::{Merger, Reader, Selection};
 use sitegate_protocol::TicketName;
 
 use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
+use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
-use crate::terminal::output::{print, print_json_line};
+use crate::terminal::output::print_while_read;
+
+mod render;
+mod since;
+
+pub(crate) use render::line_in;
 
 const HISTORY: &str = "\
 Examples:
   sitegate history
-  sitegate history db --limit 20
-  sitegate history --json | jq .text
+  sitegate history db --since 2h
+  sitegate history --since 'yesterday 21:00' --all
+  sitegate history --follow
+  sitegate history --events | jq .text
 
-Every member keeps its own history: what it decided and why, and who gave which command.";
+Merges the journals of all reachable members. Times are local.";
+
+const LIMIT_DEFAULT: usize = 100;
+/// The most lines that a member returns at once.
+const LIMIT_MAX: usize = 5000;
+/// The shortest pause between two requests of `--follow`.
+const FOLLOW_EVERY: Duration = Duration::from_secs(1);
+/// The longest such pause, where the journals take long to read.
+const FOLLOW_PAUSE_MAX: Duration = Duration::from_secs(10);
+/// How far before the newest event `--follow` looks for events that arrive late, as from a member whose clock is behind.
+const FOLLOW_OVERLAP: SignedDuration = SignedDuration::from_mins(5);
 
 /// `sitegate history`.
 #[derive(Debug, Args)]
 #[command(after_long_help = HISTORY)]
 pub(crate) struct HistoryArgs {
-    /// Only entries about this ticket
+    /// Show only this ticket
     #[arg(value_parser = parse_ticket)]
     ticket: Option<TicketName>,
-    /// How many entries to show, the newest ones
-    #[arg(long, value_name = "N", default_value_t = 100)]
-    limit: usize,
-    /// Print every entry as one JSON object a line
+    /// Start at this time: 30m, 2h, 3d, 21:30, yesterday, 2027-01-15, '2027-01-15 21:30'
+    #[arg(long, value_name = "WHEN", value_parser = since::parse, allow_hyphen_values = true)]
+    since: Option<Timestamp>,
+    /// Show the newest N lines [default: 100, or 5000 with --since]
+    #[arg(long, value_name = "N")]
+    limit: Option<usize>,
+    /// Keep running, and print new events as they happen
+    #[arg(long, short)]
+    follow: bool,
+    /// Add every journal entry of every reachable member, including ballots and votes
+    #[arg(long)]
+    all: bool,
+    /// Print the events as JSON, one per line
+    #[arg(long, conflicts_with = "json")]
+    events: bool,
+    /// Print this member's journal entries as JSON, one per line
     #[arg(long)]
     json: bool,
     #[command(flatten)]
     place: PlaceArgs,
 }
 
-/// Says what happened lately.
+/// A line of the output.
+struct Line {
+    /// Tells `--follow` whether the line was printed.
+    key: String,
+    at: Timestamp,
+    text: String,
+}
+
+/// Prints the history, and with `--follow` what is added to it.
 ///
 /// # Errors
-/// Nobody answers, or the member refuses.
+/// The member is unreachable at the start, or refuses.
 pub(crate) async fn run(args: &HistoryArgs) -> Result<(), Failure> {
     let client = client_of(args.place.resolve()?);
-    let query =
-        HistoryQuery { ticket: args.ticket.as_ref().map(ToString::to_string), limit: Some(args.limit) };
-    let history = client.history(&query).await?;
-    if args.json {
-        return history.entries.iter().try_for_each(print_json_line);
+    let limit =
+        args.limit.unwrap_or(if args.since.is_some() { LIMIT_MAX } else { LIMIT_DEFAULT }).min(LIMIT_MAX);
+    let (lines, missing) = args.fetch(&client, args.since, limit.max(1)).await?;
+    warn_of(&missing);
+    if lines.is_empty() && !args.json && !args.events && !args.follow {
+        errln!("no events");
+    } else if args.since.is_some() && lines.len() == limit {
+        errln!("note: showing only the newest {limit} lines");
     }
-    if history.entries.is_empty() {
-        errln!("nothing yet");
+    if print(&lines[lines.len().saturating_sub(limit)..])? && args.follow {
+        args.follow(&client, lines, missing).await?;
     }
-    let mut text = String::new();
-    for entry in &history.entries {
-        let ticket = entry.ticket.as_deref().unwrap_or("-");
-        writeln!(text, "{}  {ticket:12}  {}", entry.at, one_line(&entry.text))
-            .expect("writing to a String cannot fail");
+    Ok(())
+}
+
+impl HistoryArgs {
+    /// The lines from `since` on, and the members whose journals are missing from them.
+    async fn fetch(
+        &self,
+        client: &Client,
+        since: Option<Timestamp>,
+        limit: usize,
+    ) -> Result<(Vec<Line>, Vec<String>), Failure> {
+        let (ticket, limit) = (self.ticket.as_ref().map(ToString::to_string), Some(limit));
+        let line =
+            |id: &str, at: &str, text| Line { key: id.to_owned(), at: at.parse().unwrap_or_default(), text };
+        if self.json {
+            let entries = client.history(&HistoryQuery { ticket, limit }).await?.entries;
+            let lines = entries.iter().map(|entry| line(&entry.hash, &entry.at, json(entry)));
+            return Ok((lines.filter(|line| Some(line.at) >= since).collect(), Vec::new()));
+        }
+        let since = since.map(|since| since.to_string());
+        let query =
+            StoryQuery { ticket, since, limit, all: self.all.then_some(true), ..StoryQuery::default() };
+        let (Story { events, missing }, zone) = (story(client, &query).await?, TimeZone::system());
+        let mut lines: Vec<Line> = Vec::new();
+        for event in &events {
+            let text = if self.events { json(event) } else { line_in(event, &zone, self.all) };
+            // A problem can begin again under the same id.
+            let key =
+                if event.problem.is_some() { format!("{} {}", event.id, event.at) } else { event.id.clone() };
+            lines.push(line(&key, &event.at, text));
+        }
+        Ok((lines, missing))
     }
-    print(&text)
+
+    /// Prints what follows `first`, until the reader has gone. Waits for a member that is unreachable.
+    async fn follow(
+        &self,
+        client: &Client,
+        first: Vec<Line>,
+        mut missing: Vec<String>,
+    ) -> Result<(), Failure> {
+        let mut since = first.first().map(|line| line.at).or(self.since);
+        // Lines of the same millisecond may have been cut off by the limit.
+        let mut cut_at = first.first().map(|line| line.at);
+        let mut printed: BTreeSet<String> = first.into_iter().map(|line| line.key).collect();
+        let (mut pause, mut is_connected) = (FOLLOW_EVERY, true);
+        loop {
+            tokio::time::sleep(pause).await;
+            let began = Instant::now();
+            let (mut lines, now_missing) = match self.fetch(client, since, LIMIT_MAX).await {
+                Ok(fetched) => fetched,
+                Err(failure) if matches!(failure.exit, Exit::Unreachable | Exit::Refused) => {
+                    if std::mem::replace(&mut is_connected, false) {
+                        errln!("warning: {}; retrying", failure.text());
+                    }
+                    continue;
+                }
+                Err(failure) => return Err(failure),
+            };
+            pause = (began.elapsed() * 10).clamp(FOLLOW_EVERY, FOLLOW_PAUSE_MAX);
+            if !std::mem::replace(&mut is_connected, true) {
+                errln!("reconnected");
+            }
+            if now_missing.iter().any(|member| !missing.contains(member)) {
+                warn_of(&now_missing);
+            }
+            missing = now_missing;
+            since = since.max(lines.last().and_then(|line| line.at.checked_sub(FOLLOW_OVERLAP).ok()));
+            if printed.len() > 4 * LIMIT_MAX {
+                let current: BTreeSet<&String> = lines.iter().map(|line| &line.key).collect();
+                printed.retain(|key| current.contains(key));
+            }
+            lines.retain(|line| printed.insert(line.key.clone()) && Some(line.at) > cut_at);
+            cut_at = None;
+            if !print(&lines)? {
+                return Ok(());
+            }
+        }
+    }
+}
+
+/// The story that `client`'s member tells. For a member of an older release, that of its own journal.
+pub(crate) async fn story(client: &Client, query: &StoryQuery) -> Result<Story, Error> {
+    let selection = match (client.story(query).await, Selection::of(query)) {
+        (Err(error), Some(selection)) if error.is_not_found() => selection,
+        (told, _) => return told,
+    };
+    let status = client.status(&StatusQuery::first(1)).await?;
+    let entries = client
+        .history(&HistoryQuery { ticket: selection.only_ticket(), limit: Some(LIMIT_MAX) })
+        .await?
+        .entries;
+    let (own, others): (Vec<_>, Vec<_>) =
+        status.members.iter().partition(|member| member.name == status.member);
+    let id = own.first().map_or(0, |own| own.id);
+    let (mut reader, mut merger) =
+        (Reader::new(status.member.clone(), id, selection.clone()), Merger::default());
+    entries.iter().for_each(|entry| reader.take(entry));
+    merger.add(id, reader.finish());
+    if query.all == Some(true) {
+        merger.add_entries(&status.member, entries);
+    }
+    let name = |id| {
+        let member = status.members.iter().find(|member| member.id == id);
+        member.map_or_else(|| format!("member {id}"), |member| member.name.clone())
+    };
+    let missing = others.iter().map(|member| member.name.clone()).collect();
+    Ok(Story { events: merger.tell(&selection, 1, &name), missing })
+}
+
+fn warn_of(missing: &[String]) {
+    if !missing.is_empty() {
+        errln!(
+            "warning: cannot read the journal of {}; events and causes may be missing",
+            missing.join(", ")
+        );
+    }
+}
+
+fn json(value: &impl Serialize) -> String {
+    serde_json::to_string(value).expect("events and entries have nothing that JSON cannot hold")
+}
+
+/// Returns false once the reader has gone.
+fn print(lines: &[Line]) -> Result<bool, Failure> {
+    print_while_read(&lines.iter().flat_map(|line| [&line.text, "\n"]).collect::<String>())
 }

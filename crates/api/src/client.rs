@@ -17,7 +17,7 @@ use sitegate_host::reload::{self, Allowance};
 use sitegate_journal::History;
 
 use crate::command::{CommandRequest, Progress};
-use crate::event::{Story, StoryQuery};
+use crate::event::{EventLine, EventsQuery, NotifyTest, Story, StoryQuery};
 use crate::formation::{
     ApplyRequest, CheckRequest, ConfigHistory, ConfigText, MembersRequest, ReloadAnswer, Verdict,
 };
@@ -36,7 +36,7 @@ pub use error::{BoxError, Error};
 pub use lines::Lines;
 use transport::{Request, Transport};
 
-/// How long a reload or the check of a text may take: longer than the member waits for the daemon that it asks.
+/// How long a reply may take for which the member has to ask another daemon: longer than the member waits.
 const SLOW_REPLY_WITHIN: Duration = Duration::from_secs(40);
 /// The default limit of a reply, in bytes: the status of 10 000 tickets is a tenth of this.
 const REPLY_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -47,7 +47,7 @@ const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b
 
 /// A client of one member. Every request opens a connection of its own, and needs a tokio runtime.
 ///
-/// A plain reply must arrive within 10 seconds, that of a reload or a check within 40. If the member answers 429, the client waits and
+/// A plain reply must arrive within 10 seconds, that of a reload, check, story or test within 40. If the member answers 429, the client waits and
 /// asks again within that time. Streams have no time limit. Every method fails with an [`Error`]; an arbitrator answers the routes of a
 /// site, and an older member the routes that it lacks, with [`Error::is_not_found`].
 #[derive(Clone, Debug)]
@@ -134,7 +134,28 @@ impl Client {
 
     /// `GET /v1/story`.
     pub fn story(&self, query: &StoryQuery) -> Call<'_, Story> {
-        self.call(Request::get("/v1/story").query(query))
+        self.call(Request::get("/v1/story").query(query).within(SLOW_REPLY_WITHIN))
+    }
+
+    /// `GET /v1/events`: changes of holders, and problems that begin or end.
+    pub async fn events(&self, query: &EventsQuery) -> Result<Lines<EventLine>, Error> {
+        self.0.stream(&Request::get("/v1/events").query(query), self.0.reply_bytes_max).await
+    }
+
+    /// `POST /v1/notify/test`.
+    pub fn notify_test(&self) -> Call<'_, NotifyTest> {
+        self.call(Request::post("/v1/notify/test", &json!({})).within(SLOW_REPLY_WITHIN))
+    }
+
+    /// `GET /v1/story/account`: what one member's journal contributes to a story. The format of the lines belongs to the members.
+    pub async fn account<T: DeserializeOwned>(&self, query: &StoryQuery) -> Result<Lines<T>, Error> {
+        self.0.stream(&Request::get("/v1/story/account").query(query), self.0.reply_bytes_max).await
+    }
+
+    /// `GET /v1/members/NAME/journal`: the [`journal`](Self::journal) of any reachable member.
+    pub async fn journal_of(&self, member: &str) -> Result<Lines<Value>, Error> {
+        let path = format!("/v1/members/{}/journal", utf8_percent_encode(member, RESERVED));
+        self.0.stream(&Request::get(path), self.0.reply_bytes_max).await
     }
 
     /// `GET /v1/journal`. To verify the hash chain, read it with [`Lines::next_bytes`].

@@ -26,6 +26,26 @@ pub struct Event {
     /// Set if a problem began or ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<Problem>,
+    /// Set if the event stands for the same event about many tickets. `ticket` is null then, and `transfer` or `problem` is an example.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub folded: Option<Folded>,
+}
+
+impl Event {
+    /// An event without a ticket, a member or details.
+    #[must_use]
+    pub const fn new(id: String, at: String, kind: EventKind, text: String) -> Self {
+        Self { id, at, kind, ticket: None, member: None, text, transfer: None, problem: None, folded: None }
+    }
+}
+
+/// The tickets of a folded event.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Folded {
+    /// How many tickets there are.
+    pub count: usize,
+    /// The first 100 of their names.
+    pub tickets: Vec<String>,
 }
 
 /// A change of a ticket's holder.
@@ -41,6 +61,9 @@ pub struct Transfer {
     pub cause: String,
     /// How long the ticket was not running; null if not known.
     pub down_ms: Option<u64>,
+    /// The previous holder's last renewal, if its lease expired. `cause` and the event's `text` give this time as `21:30:41 UTC`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub silent_since: Option<String>,
 }
 
 /// `GET /v1/story`: the events of all reachable members, merged.
@@ -56,12 +79,63 @@ pub struct Story {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct StoryQuery {
-    /// Only events about this ticket.
+    /// Only events about these tickets: comma-separated names, with `*` and `?` as wildcards.
     pub ticket: Option<String>,
     /// Only events from this time on.
     pub since: Option<String>,
-    /// At most so many events.
+    /// How many of the newest events; 200 by default, at most 5000.
     pub limit: Option<usize>,
+    /// Whether the same event about many tickets becomes one event. By default it does, unless `ticket` is set.
+    pub fold: Option<bool>,
+    /// True selects only changes of holders.
+    pub transfers: Option<bool>,
+    /// True adds the entries of all journals, as events of the kind `entry`.
+    pub all: Option<bool>,
+}
+
+impl StoryQuery {
+    /// The last change of the holder of `ticket`.
+    #[must_use]
+    pub fn last_transfer(ticket: &str) -> Self {
+        Self { ticket: Some(ticket.to_owned()), limit: Some(1), transfers: Some(true), ..Self::default() }
+    }
+}
+
+/// The parameters of `GET /v1/events`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct EventsQuery {
+    /// The `cursor` of the last line that was read from this member. By default, the stream begins with the next event.
+    pub cursor: Option<String>,
+}
+
+/// A line of `GET /v1/events`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EventLine {
+    /// Where to resume after this line.
+    pub cursor: String,
+    /// Whether events before this line were missed: the cursor was too old, or came from another member.
+    pub missed: bool,
+    /// Null in the first line, and in a line that reports missed events.
+    pub event: Option<Event>,
+}
+
+/// `POST /v1/notify/test`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NotifyTest {
+    /// One result for each receiver in `[notify]`.
+    pub receivers: Vec<Delivery>,
+}
+
+/// The result of sending an event to one receiver.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Delivery {
+    /// The receiver, without secrets: `command /path`, or `webhook https://host`.
+    pub receiver: String,
+    /// Why the delivery failed; null if it succeeded.
+    pub error: Option<String>,
+    /// How long the attempt took.
+    pub took_ms: u64,
 }
 
 open_enum! {
@@ -79,5 +153,35 @@ open_enum! {
         ProblemBegan = "problem-began",
         /// A problem ended.
         ProblemEnded = "problem-ended",
+        /// A site lost a ticket and acquired it again.
+        Reacquired = "reacquired",
+        /// A grant, move or revoke that has not changed the holder.
+        Requested = "requested",
+        /// A ticket was paused.
+        Paused = "paused",
+        /// A paused ticket was resumed.
+        Resumed = "resumed",
+        /// An operator attested that a ticket's holder is dead.
+        Attested = "attested",
+        /// A site went on standby, or came back online.
+        Standby = "standby",
+        /// Every level of a fence plan failed.
+        FencingFailed = "fencing-failed",
+        /// A ticket's resources failed to start, or were restarted at their site.
+        ServiceFailed = "service-failed",
+        /// A member's daemon started.
+        Started = "started",
+        /// A member's daemon stopped.
+        Stopped = "stopped",
+        /// The formation was bootstrapped, or its members changed.
+        MembersChanged = "members-changed",
+        /// A configuration was applied or reloaded.
+        ConfigChanged = "config-changed",
+        /// A member's stored state, clock or journal was found unreliable.
+        MemberFault = "member-fault",
+        /// An entry of the journal of `member`.
+        Entry = "entry",
+        /// `sitegate notify test`.
+        Test = "test",
     }
 }

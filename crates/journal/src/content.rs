@@ -13,8 +13,8 @@ mod vote;
 
 pub use detail::{
     Acquiring, Armed, Ballot, Changes, Command, Count, EpochDetail, FenceLevel, GivingUp, Holders, Intent,
-    Leap, Life, Mode, Nothing, Offset, Parked, ParseError, Process, Receipt, Silence, TokenDetail, Until,
-    Wanted, Witnesses,
+    Leap, Life, Mode, Nothing, Offset, Parked, ParseError, Problem, Process, Receipt, Silence, TokenDetail,
+    Until, Wanted, Witnesses,
 };
 pub use formation::{Configured, ListedMember, MemberList, MemberState};
 pub use vote::{Proposal, Register, Renewal, Value as ChosenValue, Vote};
@@ -195,4 +195,10 @@ contents! {
     "retired" Retired(Nothing),
     /// A version of the configuration is committed. Each process repeats the newest.
     "configured" Configured(Configured),
+
+    // Problems.
+    /// A problem began.
+    "problem-began" ProblemBegan(Problem),
+    /// A problem ended.
+    "problem-ended" ProblemEnded(Problem),
 }

@@ -106,6 +106,19 @@ impl Entry {
         }
     }
 
+    /// The kind of a stored line, without the cost of parsing the line.
+    #[must_use]
+    pub fn kind_in(line: &str) -> Option<&str> {
+        // Quotes inside strings are escaped, so this cannot match a user's text.
+        line.split_once(r#"},"kind":""#)?.1.split('"').next()
+    }
+
+    /// The ticket of a stored line, without the cost of parsing the line. Names of tickets need no escapes.
+    #[must_use]
+    pub fn ticket_in(line: &str) -> Option<&str> {
+        line.rsplit_once(r#","ticket":"#)?.1.strip_prefix('"')?.split('"').next()
+    }
+
     /// What it says, for programs.
     ///
     /// # Errors

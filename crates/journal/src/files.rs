@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use sitegate_host::durable::{DurableError, sync_parent};
 use sitegate_host::modes::{self, PRIVATE_DIRECTORY, PRIVATE_FILE};
@@ -175,7 +176,9 @@ fn read_line(reader: &mut impl BufRead) -> std::io::Result<Option<(String, u64)>
     if line.pop() != Some(b'\n') {
         return Ok(None);
     }
-    Ok(Some((String::from_utf8_lossy(&line).into_owned(), bytes)))
+    let line = String::from_utf8(line)
+        .unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned());
+    Ok(Some((line, bytes)))
 }
 
 /// The journal's files, oldest first.
@@ -206,20 +209,15 @@ pub fn read_newest(directory: &Path, ticket: Option<&str>, limit: usize) -> Resu
         if newest.len() >= limit {
             break;
         }
-        let mut of_file: VecDeque<Entry> = VecDeque::new();
+        let mut lines = Vec::new();
         for_each_line(path, |line| {
-            let entry = serde_json::from_str::<Entry>(&line).ok();
-            let wanted = |entry: &Entry| ticket.is_none_or(|ticket| entry.ticket.as_deref() == Some(ticket));
-            if let Some(entry) = entry.filter(wanted) {
-                of_file.push_back(entry);
-                if of_file.len() > limit - newest.len() {
-                    of_file.pop_front();
-                }
+            if ticket.is_none() || Entry::ticket_in(&line) == ticket {
+                lines.push(line);
             }
             true
         })?;
-        of_file.append(&mut newest);
-        newest = of_file;
+        let entries = lines.iter().rev().filter_map(|line| serde_json::from_str(line).ok());
+        entries.take(limit - newest.len()).for_each(|entry| newest.push_front(entry));
     }
     Ok(newest.into())
 }
@@ -229,8 +227,24 @@ pub fn read_newest(directory: &Path, ticket: Option<&str>, limit: usize) -> Resu
 ///
 /// # Errors
 /// If a file cannot be read.
-pub fn read_all(directory: &Path, mut take: impl FnMut(String) -> bool) -> Result<(), DurableError> {
-    for path in list(directory)? {
+pub fn read_all(directory: &Path, take: impl FnMut(String) -> bool) -> Result<(), DurableError> {
+    read_since(directory, SystemTime::UNIX_EPOCH, take)
+}
+
+/// Like [`read_all`], but begins with the first file that was written to at `since` or later, or else with the newest file.
+///
+/// # Errors
+/// If a file cannot be read.
+pub fn read_since(
+    directory: &Path,
+    since: SystemTime,
+    mut take: impl FnMut(String) -> bool,
+) -> Result<(), DurableError> {
+    let mut files = list(directory)?;
+    let newest = files.pop();
+    let is_older =
+        |path: &PathBuf| fs::metadata(path).and_then(|file| file.modified()).is_ok_and(|at| at < since);
+    for path in files.into_iter().skip_while(is_older).chain(newest) {
         let mut wanted = true;
         for_each_line(&path, |line| {
             wanted = take(line);

@@ -9,11 +9,11 @@ use serde_json::{Value, json};
 use sitegate_journal::content::{
     Acquiring, Armed, Ballot, Changes, ChosenValue, Command, Configured, Count, EpochDetail, FenceLevel,
     GivingUp, Holders, Intent, Leap, Life, ListedMember, MemberList, MemberState, Mode, Nothing, Offset,
-    Parked, Process, Proposal, Receipt, Register, Renewal, Silence, TokenDetail, Until, Vote, Wanted,
-    Witnesses,
+    Parked, Problem, Process, Proposal, Receipt, Register, Renewal, Silence, TokenDetail, Until, Vote,
+    Wanted, Witnesses,
 };
 use sitegate_journal::{Content, Draft, Entry, Journal, Moment, Unread, read_all, read_newest, verify};
-use sitegate_protocol::{Bar, Boot, FreeReason, Incarnation, Now, Raw, StandbyMode, Token};
+use sitegate_protocol::{Bar, Boot, FreeReason, GiveUp, Incarnation, Now, Raw, StandbyMode, Token};
 
 const GOLDEN: &str = include_str!("kinds.jsonl");
 const TOKEN: Token = Token(257);
@@ -103,8 +103,8 @@ fn all() -> Vec<Content> {
         Content::Candidate(Acquiring { ballot: ballot(3) }),
         Content::Held(Armed { token: TOKEN, until: Some(UNTIL), remaining_ms: 3000 }),
         Content::Parked(Parked { remaining_ms: 1234 }),
-        Content::Relinquishing(GivingUp { token: TOKEN, until: None }),
-        Content::Relinquishing(GivingUp { token: TOKEN, until: Some(UNTIL) }),
+        Content::Relinquishing(GivingUp { token: TOKEN, until: None, why: None }),
+        Content::Relinquishing(GivingUp { token: TOKEN, until: Some(UNTIL), why: None }),
         Content::FenceLevelFailed(FenceLevel { token: TOKEN, level: 2 }),
         Content::Receipt(Receipt { token: TOKEN, level: None, began: reading(1), ended: reading(5) }),
         Content::Receipt(Receipt { token: TOKEN, level: Some(2), began: reading(1), ended: reading(5) }),
@@ -156,7 +156,20 @@ fn all() -> Vec<Content> {
     all.extend(intents());
     all.push(Content::GrantedTwice(Holders { holders: vec!["paris".into(), "lyon".into()] }));
     all.extend(changes());
+    all.push(Content::Relinquishing(GivingUp { token: TOKEN, until: None, why: Some(GiveUp::Standby) }));
+    all.extend([Content::ProblemBegan, Content::ProblemEnded].map(|kind| kind(problem())));
     all
+}
+
+fn problem() -> Problem {
+    Problem {
+        id: "holder-unreachable".into(),
+        occurrence: "paris/4".into(),
+        runbook: "runbooks.md#holder-unreachable".into(),
+        severity: "critical".into(),
+        started_at: "2027-01-15T08:00:00Z".into(),
+        text: "paris is unreachable".into(),
+    }
 }
 
 fn changes() -> [Content; 4] {

@@ -296,6 +296,8 @@ impl Read {
             | Content::Barred(_)
             | Content::Retired(_)
             | Content::Configured(_)
+            | Content::ProblemBegan(_)
+            | Content::ProblemEnded(_)
             | Content::Unbarred(_) => return,
         };
         if let Some(ticket) = &entry.ticket {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize, Serializer};
-use sitegate_protocol::{Bar, Deadline, Incarnation, Now, StandbyMode, Token};
+use sitegate_protocol::{Bar, Deadline, GiveUp, Incarnation, Now, StandbyMode, Token};
 
 /// A field of an entry that cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -156,6 +156,9 @@ pub struct GivingUp {
     pub until: Option<Until>,
     /// Its token.
     pub token: Token,
+    /// Why; none in journals of old versions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub why: Option<GiveUp>,
 }
 
 /// Whether anybody should hold a ticket.
@@ -272,4 +275,21 @@ pub struct Mode {
 pub struct Silence {
     /// Why.
     pub bar: Bar,
+}
+
+/// A problem, with the fields of the API that the entry does not have itself.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Problem {
+    /// The kind of problem.
+    pub id: String,
+    /// Identifies this occurrence on all members.
+    pub occurrence: String,
+    /// The page and section of the manual that say what to do.
+    pub runbook: String,
+    /// `critical` or `warning`.
+    pub severity: String,
+    /// When the problem began, RFC 3339.
+    pub started_at: String,
+    /// The problem in one sentence.
+    pub text: String,
 }

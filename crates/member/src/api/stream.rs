@@ -1,6 +1,6 @@
 //! A body that grows while it is read: lines of JSON, each sent at once.
 
-use std::convert::Infallible;
+use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -21,7 +21,7 @@ const LINES_WAITING_MAX: usize = 16;
 
 /// The writing end.
 #[derive(Clone, Debug)]
-pub(super) struct Lines(mpsc::Sender<Bytes>);
+pub(super) struct Lines(mpsc::Sender<io::Result<Bytes>>);
 
 impl Lines {
     /// Writes `value` as a line. False once nobody reads any more.
@@ -29,7 +29,17 @@ impl Lines {
         let mut line =
             serde_json::to_vec(value).expect("what the API says has nothing that JSON cannot hold");
         line.push(b'\n');
-        self.0.send(line.into()).await.is_ok()
+        self.write_bytes(line).await
+    }
+
+    /// Writes a line that ends with its line feed. False once nobody reads any more.
+    pub(super) async fn write_bytes(&self, line: Vec<u8>) -> bool {
+        self.0.send(Ok(line.into())).await.is_ok()
+    }
+
+    /// Breaks the response off, so that the client does not take it for complete.
+    pub(super) async fn abort(self) {
+        let _ = self.0.send(Err(io::ErrorKind::UnexpectedEof.into())).await;
     }
 
     /// If the request has [`KEEP_ALIVE_HEADER`], writes an empty line now and again and again until the response ends.
@@ -41,7 +51,7 @@ impl Lines {
         tokio::spawn(async move {
             while let Some(lines) = weak.upgrade() {
                 // A full queue has lines for the client anyway.
-                let _ = lines.try_send(Bytes::from_static(b"\n"));
+                let _ = lines.try_send(Ok(Bytes::from_static(b"\n")));
                 drop(lines);
                 tokio::time::sleep(KEEP_ALIVE_EVERY).await;
             }
@@ -51,7 +61,7 @@ impl Lines {
     /// Writes a line that is one already, from outside of the loop's thread. False once nobody reads any more.
     pub(super) fn write_blocking(&self, mut line: String) -> bool {
         line.push('\n');
-        self.0.blocking_send(line.into()).is_ok()
+        self.0.blocking_send(Ok(line.into())).is_ok()
     }
 
     /// Waits until nobody reads any more: the connection was closed.
@@ -61,17 +71,17 @@ impl Lines {
 }
 
 /// The reading end, as hyper wants it. Dropping it closes the writing end.
-struct LinesBody(mpsc::Receiver<Bytes>);
+struct LinesBody(mpsc::Receiver<io::Result<Bytes>>);
 
 impl hyper::body::Body for LinesBody {
     type Data = Bytes;
-    type Error = Infallible;
+    type Error = io::Error;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        self.0.poll_recv(context).map(|line| line.map(|line| Ok(Frame::data(line))))
+    ) -> Poll<Option<Result<Frame<Bytes>, io::Error>>> {
+        self.0.poll_recv(context).map(|line| line.map(|line| line.map(Frame::data)))
     }
 }
 

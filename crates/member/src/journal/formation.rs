@@ -34,14 +34,26 @@ pub(crate) fn describe_membership(membership: &Membership) -> (String, MemberLis
         settled: membership.is_settled(),
         voters_before: before,
     };
+    (
+        format!(
+            "the members in epoch {} are {}; {phase}{}",
+            list.epoch,
+            names(&list),
+            by(&list.by, &list.reason)
+        ),
+        list,
+    )
+}
+
+/// The current members of `list`, for people.
+pub(crate) fn names(list: &MemberList) -> String {
     let names = list.members.iter().filter_map(|member| match member.state {
         MemberState::Voter => Some(member.name.clone()),
         MemberState::Joining => Some(format!("{} (joining)", member.name)),
         MemberState::Leaving => Some(format!("{} (leaving)", member.name)),
         MemberState::Retired => None,
     });
-    let names = names.collect::<Vec<_>>().join(", ");
-    (format!("the members in epoch {} are {names}; {phase}{}", list.epoch, by(&list.by, &list.reason)), list)
+    names.collect::<Vec<_>>().join(", ")
 }
 
 /// A committed text. The text itself is not written down.

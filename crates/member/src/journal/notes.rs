@@ -94,7 +94,9 @@ fn content(note: &Note, names: &Names, now: Now) -> Content {
         }),
         Note::Resumed(_, token) => Content::Resumed(TokenDetail { token: *token }),
         Note::Lost(_, token) => Content::Lost(TokenDetail { token: *token }),
-        Note::Relinquishing(_, token, _) => Content::Relinquishing(GivingUp { token: *token, until: None }),
+        Note::Relinquishing(_, token, why) => {
+            Content::Relinquishing(GivingUp { token: *token, until: None, why: Some(*why) })
+        }
         Note::Fenced(_, token) => Content::Fenced(TokenDetail { token: *token }),
         Note::FenceFailing(_, token) => Content::FenceFailing(TokenDetail { token: *token }),
         Note::Released(_, token) => Content::Released(TokenDetail { token: *token }),

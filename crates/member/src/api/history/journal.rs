@@ -1,0 +1,98 @@
+//! The journals of this member and the others, entry by entry.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::response::Response;
+use sitegate_api::{History, HistoryQuery};
+use sitegate_host::durable::DurableError;
+use tokio::time::timeout;
+use tracing::warn;
+
+use super::remote::Remote;
+use crate::api::error::ApiError;
+use crate::api::query::ApiQuery;
+use crate::api::state::Api;
+use crate::api::stream::lines;
+use crate::journal::{read_all, read_newest};
+
+/// How many entries are returned by default.
+const LIMIT_DEFAULT: usize = 200;
+/// How many entries are returned at most; `/v1/journal` has them all.
+const LIMIT_MAX: usize = 5000;
+/// How long another member may take to send the next line of its journal.
+const LINE_WITHIN: Duration = Duration::from_secs(15);
+
+pub(super) async fn history(
+    State(api): State<Arc<Api>>,
+    ApiQuery(question): ApiQuery<HistoryQuery>,
+) -> Result<Json<History>, ApiError> {
+    let limit = question.limit.unwrap_or(LIMIT_DEFAULT).min(LIMIT_MAX);
+    let directory = api.journal.directory();
+    let read = move || {
+        api.journal.catch_up();
+        read_newest(&directory, question.ticket.as_deref(), limit)
+    };
+    Ok(Json(History { entries: in_background(read).await? }))
+}
+
+/// The whole journal as it is stored, for `verify` and for archives. It is read as fast as the client takes it.
+pub(super) async fn journal(State(api): State<Arc<Api>>) -> Response {
+    let directory = api.journal.directory();
+    let (lines, response) = lines();
+    tokio::task::spawn_blocking(move || {
+        api.journal.catch_up();
+        if let Err(error) = read_all(&directory, |line| lines.write_blocking(line)) {
+            warn!(%error, source = %error.source, "cannot read the journal");
+        }
+    });
+    response
+}
+
+/// The whole journal of any reachable member.
+pub(super) async fn journal_of(
+    State(api): State<Arc<Api>>,
+    Path(member): Path<String>,
+) -> Result<Response, ApiError> {
+    let names = &api.shared.names;
+    let Some(id) = names.id(&member) else {
+        return Err(ApiError::not_found(format!("no member is named `{member}`"), "see `sitegate status`"));
+    };
+    if id == names.me() {
+        return Ok(journal(State(api)).await);
+    }
+    let unreachable = || ApiError::unavailable(format!("{member} is unreachable"), "ask that member itself");
+    let (reachable, _) = Remote::all(&api, &api.look().await?);
+    let client = reachable.into_iter().find(|remote| remote.id == id.get()).ok_or_else(unreachable)?.client();
+    let mut theirs =
+        timeout(LINE_WITHIN, client.journal()).await.ok().and_then(Result::ok).ok_or_else(unreachable)?;
+    let (lines, response) = lines();
+    tokio::spawn(async move {
+        loop {
+            match timeout(LINE_WITHIN, theirs.next_bytes()).await {
+                Ok(Ok(Some(line))) => {
+                    if !lines.write_bytes(line).await {
+                        return;
+                    }
+                }
+                Ok(Ok(None)) => return,
+                _ => return lines.abort().await,
+            }
+        }
+    });
+    Ok(response)
+}
+
+/// Reads the journal without holding up other requests.
+pub(super) async fn in_background<T: Send + 'static>(
+    read: impl FnOnce() -> Result<T, DurableError> + Send + 'static,
+) -> Result<T, ApiError> {
+    let hint = "check the disk under state-dir";
+    match tokio::task::spawn_blocking(read).await {
+        Ok(Ok(read)) => Ok(read),
+        Ok(Err(error)) => Err(ApiError::internal(format!("{error}: {}", error.source), hint)),
+        Err(error) => Err(ApiError::internal(format!("reading the journal failed: {error}"), hint)),
+    }
+}

@@ -1,0 +1,87 @@
+//! Folds the same event about many tickets into one event.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::Hasher;
+
+use siphasher::sip::SipHasher13;
+use sitegate_api::{Event, Folded};
+use sitegate_host::few::{few, same_for};
+
+use super::time;
+
+/// Events that are further apart, in ms, are not folded together.
+const GAP_MS_MAX: u64 = 10_000;
+/// How many tickets a folded event names.
+const NAMES_MAX: usize = 100;
+
+#[derive(Default)]
+struct Group {
+    /// With their places among all events.
+    events: Vec<(usize, Event)>,
+    tickets: BTreeSet<String>,
+    last_ms: u64,
+}
+
+/// Replaces each run of more than `single_max` alike events by one event, in the place of the first.
+pub(crate) fn fold(events: Vec<Event>, single_max: usize) -> Vec<Event> {
+    let mut open: BTreeMap<String, Group> = BTreeMap::new();
+    let mut result = Vec::new();
+    for (place, event) in events.into_iter().enumerate() {
+        let Some(ticket) = event.ticket.clone() else {
+            result.push((place, event));
+            continue;
+        };
+        let at_ms = time::parse(&event.at).unwrap_or_default();
+        let group = open.entry(likeness(&event, &ticket)).or_default();
+        if at_ms > group.last_ms + GAP_MS_MAX || group.tickets.contains(&ticket) {
+            result.extend(std::mem::take(group).close(single_max));
+        }
+        group.tickets.insert(ticket);
+        group.events.push((place, event));
+        group.last_ms = at_ms;
+    }
+    result.extend(open.into_values().flat_map(|group| group.close(single_max)));
+    result.sort_unstable_by_key(|(place, _)| *place);
+    result.into_iter().map(|(_, event)| event).collect()
+}
+
+/// Equal for events that differ only in their tickets, tokens and times.
+fn likeness(event: &Event, ticket: &str) -> String {
+    let what = match (&event.transfer, &event.problem) {
+        (Some(transfer), _) => {
+            let since = transfer.silent_since.as_deref().and_then(time::parse).map(time::in_text);
+            let cause =
+                since.map_or_else(|| transfer.cause.clone(), |since| transfer.cause.replace(&since, ""));
+            format!("{} {cause}", transfer.from.as_deref().unwrap_or_default())
+        }
+        (None, Some(problem)) => format!("{} {}", problem.id, problem.severity),
+        (None, None) => event.text.strip_prefix(ticket).unwrap_or(&event.text).to_owned(),
+    };
+    format!("{} {} {what}", event.kind, event.member.as_deref().unwrap_or_default())
+}
+
+impl Group {
+    fn close(self, single_max: usize) -> Vec<(usize, Event)> {
+        let down_ms = |event: &&Event| event.transfer.as_ref().and_then(|transfer| transfer.down_ms);
+        let worst = self.events.iter().rev().map(|(_, event)| event).max_by_key(down_ms);
+        let (Some(worst), true) = (worst, self.events.len() > single_max) else { return self.events };
+        let (count, ticket) = (self.tickets.len(), worst.ticket.as_deref().unwrap_or_default());
+        let text = match worst.text.strip_prefix(ticket).filter(|_| worst.problem.is_none()) {
+            Some(rest) => format!("{count} tickets ({}){rest}", few(self.tickets.iter())),
+            None => {
+                let others: Vec<&String> = self.tickets.iter().filter(|other| *other != ticket).collect();
+                worst.text.clone() + &same_for(&others)
+            }
+        };
+        // Members that fold the same events get the same id, in whatever order they saw them.
+        let digest = self.events.iter().fold(0, |digest, (_, event)| {
+            let mut hasher = SipHasher13::new();
+            hasher.write(event.id.as_bytes());
+            digest ^ hasher.finish()
+        });
+        let (place, first) = &self.events[0];
+        let folded = Folded { count, tickets: self.tickets.iter().take(NAMES_MAX).cloned().collect() };
+        let (id, at) = (format!("folded:{digest:016x}"), first.at.clone());
+        vec![(*place, Event { id, at, text, ticket: None, folded: Some(folded), ..worst.clone() })]
+    }
+}

@@ -1,0 +1,45 @@
+//! Problems that begin or end, as events and as entries of the journal.
+
+use sitegate_api::{Event, EventKind, Problem};
+
+use crate::journal::content::Problem as Detail;
+use crate::journal::{Content, Draft, Entry};
+
+/// Identifies an occurrence of a problem among all others.
+pub(super) fn key(problem: &Problem) -> String {
+    let Problem { id, ticket, member, occurrence, .. } = problem;
+    let (ticket, member) = (ticket.as_deref().unwrap_or_default(), member.as_deref().unwrap_or_default());
+    format!("{id}:{ticket}:{member}:{occurrence}")
+}
+
+/// The event that `problem` began, or ended, at `at`.
+pub(super) fn event(problem: Problem, has_ended: bool, at: String) -> Event {
+    let (kind, state) = match has_ended {
+        true => (EventKind::ProblemEnded, "resolved"),
+        false => (EventKind::ProblemBegan, problem.severity.as_str()),
+    };
+    let (id, text) = (format!("{kind}:{}", key(&problem)), format!("{state}: {}", problem.text));
+    let (ticket, member) = (problem.ticket.clone(), problem.member.clone());
+    Event { ticket, member, problem: Some(problem), ..Event::new(id, at, kind, text) }
+}
+
+/// The journal's entry for `event`, if it is about a problem.
+pub fn draft(event: &Event) -> Option<Draft> {
+    let Problem { id, severity, ticket, member, started_at, text, runbook, occurrence } =
+        event.problem.clone()?;
+    let (id, severity) = (id.to_string(), severity.to_string());
+    let detail = Detail { id, occurrence, runbook, severity, started_at, text };
+    let content = match event.kind {
+        EventKind::ProblemEnded => Content::ProblemEnded(detail),
+        _ => Content::ProblemBegan(detail),
+    };
+    Some(Draft { ticket, member, text: event.text.clone(), content })
+}
+
+/// The problem of an entry that [`draft`] made.
+pub(super) fn read(entry: &Entry, detail: Detail) -> Problem {
+    let Detail { id, occurrence, runbook, severity, started_at, text } = detail;
+    let (id, severity) = (id.as_str().into(), severity.as_str().into());
+    let (ticket, member) = (entry.ticket.clone(), entry.member.clone());
+    Problem { id, severity, ticket, member, started_at, text, runbook, occurrence }
+}

@@ -1,0 +1,81 @@
+//! `--since`: a point in time, as people type it.
+
+use jiff::civil::{Date, DateTime, Time};
+use jiff::{Span, Timestamp, Zoned};
+
+/// Parses `text`, relative to the current time in the local time zone.
+pub(crate) fn parse(text: &str) -> Result<Timestamp, String> {
+    resolve(text.trim(), &Zoned::now()).ok_or_else(|| {
+        "expected a duration (30m, 2h, 3d), a time (21:30), a date (2027-01-15), both, `today` or `yesterday`".into()
+    })
+}
+
+fn resolve(text: &str, now: &Zoned) -> Option<Timestamp> {
+    let local = |at: DateTime| at.to_zoned(now.time_zone().clone()).ok().map(|at| at.timestamp());
+    if let Ok(at) = text.replace(" UTC", "Z").parse::<Timestamp>() {
+        return Some(at);
+    }
+    if let Some(time) = time_of_day(text) {
+        // The last time that a clock showed this.
+        let today = local(now.date().to_datetime(time))?;
+        return if today <= now.timestamp() {
+            Some(today)
+        } else {
+            local(now.date().yesterday().ok()?.to_datetime(time))
+        };
+    }
+    if let Ok(span) = text.parse::<Span>() {
+        return Some(now.checked_sub(span.abs()).map_or(Timestamp::UNIX_EPOCH, |at| at.timestamp()));
+    }
+    let (day, time) = text.split_once([' ', 'T']).unwrap_or((text, "00:00"));
+    let date: Date = match day {
+        "now" if day == text => return Some(now.timestamp()),
+        "today" => now.date(),
+        "yesterday" => now.date().yesterday().ok()?,
+        _ => day.parse().ok()?,
+    };
+    local(date.to_datetime(time_of_day(time.trim())?))
+}
+
+/// `9:30`, `21:30` or `21:30:41`.
+fn time_of_day(text: &str) -> Option<Time> {
+    ["%H:%M", "%H:%M:%S%.f"].into_iter().find_map(|format| Time::strptime(format, text).ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use jiff::tz::{TimeZone, offset};
+
+    use super::*;
+
+    #[test]
+    fn durations_times_and_dates_are_understood() {
+        let now = "2027-01-15T12:00:00Z".parse::<Timestamp>().unwrap().to_zoned(TimeZone::fixed(offset(1)));
+        for (text, expected) in [
+            ("2h", "15T10:00:00"),
+            ("1h30m", "15T10:30:00"),
+            ("90 min", "15T10:30:00"),
+            ("2 days ago", "13T12:00:00"),
+            ("1w", "08T12:00:00"),
+            ("9:30", "15T08:30:00"),
+            ("21:30:41", "14T20:30:41"),
+            ("now", "15T12:00:00"),
+            ("today", "14T23:00:00"),
+            ("yesterday 21:30", "14T20:30:00"),
+            ("2027-01-10", "09T23:00:00"),
+            ("2027-01-10 08:15", "10T07:15:00"),
+            ("2027-01-10T08:15:30", "10T07:15:30"),
+            ("2027-01-10T08:15:30Z", "10T08:15:30"),
+            ("2027-01-10 08:15:30 UTC", "10T08:15:30"),
+        ] {
+            assert_eq!(
+                resolve(text, &now).map(|at| at.to_string()),
+                Some(format!("2027-01-{expected}Z")),
+                "{text}"
+            );
+        }
+        for text in ["", "5", "soon", "25:00", "2027-13-01", "today noon"] {
+            assert_eq!(resolve(text, &now), None, "{text}");
+        }
+    }
+}
