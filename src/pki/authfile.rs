@@ -3,7 +3,7 @@
 //! Its own key is Ed25519, of the seed HKDF-SHA512 (RFC 5869) with the salt [`SALT`], the bytes of the file without white space at its
 //! end, and the formation's name. Names, number and dates are fixed, so each host makes the same certificate, byte for byte.
 //!
-//! It protects no better than booth's key does: whoever has read the file on one host can make himself any member, or an operator.
+//! It protects no better than booth's key does: whoever has read the file on one host can impersonate any member or operator.
 
 use std::path::Path;
 use std::time::{Duration, SystemTime};
@@ -34,13 +34,16 @@ impl Authority {
     pub fn of_authfile(pki: &Path, formation: &FormationName, authfile: &Path) -> Result<Self, PkiError> {
         let wrong = |cause: String| {
             Diagnostic::of_file(authfile, cause)
-                .hint("make a key with `booth-keygen`, and have the same file on all hosts")
+                .hint("generate a key with `booth-keygen`, and copy the file to all hosts")
         };
         let bytes = read_at_most(authfile, FILE_BYTES_MAX)
-            .map_err(|error| wrong(format!("cannot read it: {error}")))?;
+            .map_err(|error| wrong(format!("cannot be read: {error}")))?;
         let secret = bytes.trim_ascii_end();
         if secret.len() < KEY_BYTES_MIN {
-            let cause = format!("a key of {} bytes can be guessed: it takes {KEY_BYTES_MIN}", secret.len());
+            let cause = format!(
+                "a key of {} bytes can be guessed: the minimum is {KEY_BYTES_MIN} bytes",
+                secret.len()
+            );
             return Err(wrong(cause).into());
         }
         let key = KeyPair::try_from([&PKCS8[..], &seed(secret, formation)].concat());

@@ -11,7 +11,6 @@ use rcgen::{
 use ring::rand::{SecureRandom, SystemRandom};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
-use sitegate_api::MEMBER_DNS_NAME;
 use sitegate_host::diagnostic::Diagnostic;
 use sitegate_member::config::FormationName;
 use sitegate_member::tls::{Principal, Subject, Validity, validity_of};
@@ -22,6 +21,7 @@ use x509_parser::prelude::FromDer;
 use super::days::CA_DAYS;
 use super::error::PkiError;
 use super::files::{self, Readers};
+use super::hosts::Hosts;
 
 const CERTIFICATE_FILE: &str = "ca.pem";
 const KEY_FILE: &str = "ca.key";
@@ -33,7 +33,7 @@ const BACKDATED: Duration = Duration::from_secs(3600);
 pub(super) const DAY: Duration = Duration::from_secs(24 * 3600);
 
 const HINT_INIT: &str =
-    "make a CA with `sitegate pki init`, or name the directory that holds `ca/` with --pki";
+    "create a CA with `sitegate pki init`, or pass the directory that contains `ca/` as --pki";
 
 /// The CA of one formation, with its key, in the directory `ca/` of a PKI directory.
 pub struct Authority {
@@ -86,7 +86,7 @@ impl Authority {
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let key = root.key;
-        let certificate = params.self_signed(&key).map_err(PkiError::making("certificate of the CA"))?;
+        let certificate = params.self_signed(&key).map_err(PkiError::making("CA certificate"))?;
         files::make_directory(&directory, Readers::Owner)?;
         // The key first: a certificate without a key looks like a CA, and is none.
         files::write(&directory.join(KEY_FILE), &key.serialize_pem(), Readers::Owner)?;
@@ -97,8 +97,7 @@ impl Authority {
     /// Where a new CA goes, if there is none yet.
     pub(super) fn check_place(pki: &Path) -> Result<PathBuf, PkiError> {
         let directory = pki.join("ca");
-        let hint =
-            "use `sitegate pki issue` and `renew` with the existing CA, or another directory for a new one";
+        let hint = "use `sitegate pki issue` and `renew` with the existing CA, or choose another directory for a new CA";
         files::must_be_free(&directory, hint)?;
         Ok(directory)
     }
@@ -112,7 +111,7 @@ impl Authority {
         let certificate = CertificateDer::from_pem_slice(certificate_pem.as_bytes())
             .map_err(|error| not_ours(format!("no certificate in PEM form: {error}")))?;
         let formation = formation_of(&certificate)
-            .ok_or_else(|| not_ours("not the certificate of a CA that sitegate made".to_owned()))?;
+            .ok_or_else(|| not_ours("not the certificate of a CA that sitegate created".to_owned()))?;
         let validity = validity_of(&certificate).map_err(|error| error.of_file(&certificate_file))?;
         let key = read_key(&directory.join(KEY_FILE))?;
         if !is_key_of(&key, &certificate) {
@@ -159,9 +158,11 @@ impl Authority {
     }
 
     /// Signs a certificate for `principal`, valid for `days` or as long as the CA is. Makes a new key unless `key` is given.
+    /// Only a member's certificate gets `hosts`.
     pub(super) fn issue(
         &self,
         principal: &Principal,
+        hosts: &Hosts,
         days: u32,
         key: Option<KeyPair>,
     ) -> Result<Issued, PkiError> {
@@ -181,8 +182,7 @@ impl Authority {
         params.distinguished_name.push(DnType::CommonName, principal.name());
         params.subject_alt_names = vec![uri(&subject.to_string())?];
         if let Principal::Member(_) = principal {
-            let name = MEMBER_DNS_NAME.try_into().map_err(PkiError::making("DNS name"))?;
-            params.subject_alt_names.push(SanType::DnsName(name));
+            params.subject_alt_names.extend(hosts.alternative_names()?);
         }
         params.serial_number = Some(new_serial()?);
         params.not_before = (now - BACKDATED).into();
@@ -203,16 +203,19 @@ impl Authority {
 
 /// Reads a private key that only its owner may be able to read.
 fn read_key(file: &Path) -> Result<KeyPair, PkiError> {
-    let text = files::read(file, "fetch the CA's key from where it is kept")?;
+    let text = files::read(file, "copy the CA's key back from its offline storage")?;
     let mode = file.metadata().map_or(0, |metadata| metadata.mode() & 0o777);
     if mode & 0o077 != 0 {
-        let cause = format!("the key of the CA has mode {mode:04o}: others than its owner can get at it");
-        let hint = format!("run `chmod 600 {}`; if they may have read it, make a new CA", file.display());
+        let cause = format!("the CA's key has mode {mode:04o}, so other users can access it");
+        let hint = format!(
+            "run `chmod 600 {}`; if another user may have read the key, create a new CA",
+            file.display()
+        );
         return Err(Diagnostic::of_file(file, cause).hint(hint).into());
     }
     KeyPair::from_pem(&text).map_err(|error| {
         Diagnostic::of_file(file, format!("no usable private key in PEM form: {error}"))
-            .hint("restore it from a backup")
+            .hint("restore the key from a backup")
             .into()
     })
 }

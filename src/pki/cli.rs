@@ -5,42 +5,47 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use clap::{Args, Subcommand};
-use sitegate_host::diagnostic::Source;
-use sitegate_member::config::{Formation, MemberName, PersonName, formation_file};
+use sitegate_host::diagnostic::{Diagnostic, Source};
+use sitegate_host::text::one_line;
+use sitegate_member::config::{Address, Formation, MemberName, PersonName, formation_file};
 use sitegate_member::tls::Principal;
 
 use super::authority::Authority;
 use super::days::{DAYS_MAX, MEMBER_DAYS, PERSON_DAYS};
 use super::error::PkiError;
-use super::pack::{FormationCertificates, Pack, usual_days};
+use super::hosts::Hosts;
+use super::pack::{FormationCertificates, Pack, certificate_in, usual_days};
 use super::show::{self, rfc3339};
+
+/// The formation file that is used unless --formation names another.
+const FORMATION_DEFAULT: &str = "/etc/sitegate/formation.toml";
 
 /// The commands of `sitegate pki`.
 #[derive(Debug, Subcommand)]
 pub enum PkiCommand {
-    /// Make a CA, and a certificate for every member and one operator
+    /// Create a CA, and certificates for all members and one operator
     #[command(long_about = INIT_ABOUT, after_long_help = INIT_EXAMPLES)]
     Init(InitArgs),
-    /// Make a certificate for one more member, operator or viewer
+    /// Issue a certificate for another member, operator or viewer
     #[command(long_about = ISSUE_ABOUT, after_long_help = ISSUE_EXAMPLES)]
     Issue(IssueArgs),
-    /// Replace certificates by new ones with the same names
+    /// Renew certificates, or change their host names
     #[command(long_about = RENEW_ABOUT, after_long_help = RENEW_EXAMPLES)]
     Renew(RenewArgs),
     /// Revoke certificates
     #[command(long_about = REVOKE_ABOUT, after_long_help = REVOKE_EXAMPLES)]
     Revoke(RevokeArgs),
-    /// Show whose they are, how long they are valid, and whether keys match
+    /// Show each certificate's owner, hosts and expiry date, and check its key
     #[command(after_long_help = SHOW_EXAMPLES)]
     Show(ShowArgs),
 }
 
 const INIT_ABOUT: &str = "\
-Make a CA, and a certificate for every member and one operator
+Create a CA, and certificates for all members and one operator
 
-Reads the names from the formation file and makes, in one directory, `ca/` with the key of the CA, and for everybody a \
-pack of three files: ca.pem, NAME.pem and NAME.key. Copy each pack to /etc/sitegate/pki/ of its host, then move `ca/` \
-to a safe place offline: anyone who has it can impersonate any member or operator of this formation. No member needs it.";
+Reads the members' names and addresses from the formation file. Creates `ca/` with the CA's key, and a certificate bundle \
+for each member and operator: ca.pem, NAME.pem and NAME.key. Copy each bundle to /etc/sitegate/pki/ on its host. Then move \
+`ca/` to safe offline storage: no member needs the CA's key, and anyone who has it can impersonate any member or operator.";
 
 const INIT_EXAMPLES: &str = "\
 Examples:
@@ -48,33 +53,39 @@ Examples:
   sitegate pki init --formation formation.toml --operator alice --operator bob";
 
 const ISSUE_ABOUT: &str = "\
-Make a certificate for one more member, operator or viewer
+Issue a certificate for another member, operator or viewer
 
-Operators may give commands remotely, viewers may only look; neither is needed on a member's own host. The pack goes \
-beside the others. A new member must also be added with `sitegate member add`.";
+Operators can run commands remotely, and viewers have read-only access. Neither needs a certificate on a member's own host. \
+A new member must also be added with `sitegate member add`.
+
+A member's certificate lists its host names and IP addresses, so that curl and Prometheus can verify the member. They come \
+from --formation and --host, or else from /etc/sitegate/formation.toml if that file lists the member.";
 
 const ISSUE_EXAMPLES: &str = "\
 Examples:
   sitegate pki issue --pki pki --operator alice
-  sitegate pki issue --pki pki --viewer grafana --days 90
-  sitegate pki issue --pki pki --member rome";
+  sitegate pki issue --pki pki --viewer prometheus --days 90
+  sitegate pki issue --pki pki --member rome --host rome.example.net --host 192.0.2.30";
 
 const RENEW_ABOUT: &str = "\
-Replace certificates by new ones with the same names
+Renew certificates, or change their host names
 
-Makes a new key too, unless --keep-key. What was there stays beside it as .old. Copy the new pack to its host and run \
-`sitegate reload` there: connections change over one by one, and no ticket is lost.";
+Also generates a new key, unless you pass --keep-key. The previous files are kept with the suffix .old. Copy the new bundle \
+to its host and run `sitegate reload` there. Connections are replaced one at a time, and no ticket is lost.
+
+A member's certificate keeps its host names and IP addresses, unless --formation or --host replaces them. A certificate that \
+has none gets them from /etc/sitegate/formation.toml if that file lists the member.";
 
 const RENEW_EXAMPLES: &str = "\
 Examples:
   sitegate pki renew --pki pki pki/paris
-  sitegate pki renew --pki pki pki/paris pki/lyon pki/tiebreak";
+  sitegate pki renew --pki pki --formation formation.toml pki/paris pki/lyon pki/tiebreak";
 
 const REVOKE_ABOUT: &str = "\
 Revoke certificates
 
-Adds them to the CA's list, ca/crl.pem. Copy that to every member, name it as `crl` in [tls] of member.toml, and run \
-`sitegate reload`: only then is the certificate refused.";
+Adds the certificates to the CA's revocation list, ca/crl.pem. Members accept them until you copy the list to every member, \
+set `crl` under [tls] in member.toml, and run `sitegate reload`.";
 
 const REVOKE_EXAMPLES: &str = "\
 Example:
@@ -88,7 +99,7 @@ Examples:
 /// Where `ca/` and the packs are.
 #[derive(Debug, Args)]
 struct PkiDirectory {
-    /// The directory that `sitegate pki init` made
+    /// The directory that `sitegate pki init` created
     #[arg(long, value_name = "DIR", default_value = "pki")]
     pki: PathBuf,
 }
@@ -96,13 +107,13 @@ struct PkiDirectory {
 /// `sitegate pki init`.
 #[derive(Debug, Args)]
 pub struct InitArgs {
-    /// The file that says who the members are
-    #[arg(long, value_name = "FILE", default_value = "/etc/sitegate/formation.toml")]
+    /// The formation file, which lists the members and their addresses
+    #[arg(long, value_name = "FILE", default_value = FORMATION_DEFAULT)]
     formation: PathBuf,
-    /// Where to put the CA and the packs
+    /// The directory for the CA and the certificate bundles
     #[arg(long, value_name = "DIR", default_value = "pki")]
     out: PathBuf,
-    /// Who gets an operator's certificate; may be given several times
+    /// Issue an operator certificate with this name; can be repeated
     #[arg(long, value_name = "NAME", default_value = "admin")]
     operator: Vec<PersonName>,
     /// How long the members' certificates are valid
@@ -120,7 +131,9 @@ pub struct IssueArgs {
     directory: PkiDirectory,
     #[command(flatten)]
     who: Who,
-    /// How long it is valid [default: 1826 for a member, 365 for an operator or viewer]
+    #[command(flatten)]
+    hosts: HostArgs,
+    /// How long the certificate is valid [default: 1826 for a member, 365 for an operator or viewer]
     #[arg(long, value_name = "DAYS", value_parser = days())]
     days: Option<u32>,
 }
@@ -128,14 +141,14 @@ pub struct IssueArgs {
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 struct Who {
-    /// For a daemon that votes
+    /// For a site or an arbitrator
     #[arg(long, value_name = "NAME")]
     member: Option<MemberName>,
-    /// For somebody who may give commands
-    #[arg(long, value_name = "NAME")]
+    /// For a user who can run commands
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["formation", "host"])]
     operator: Option<PersonName>,
-    /// For somebody who may only look
-    #[arg(long, value_name = "NAME")]
+    /// For a user or monitoring system with read-only access
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["formation", "host"])]
     viewer: Option<PersonName>,
 }
 
@@ -148,15 +161,38 @@ impl Who {
     }
 }
 
+/// Where the hosts in a member's certificate come from.
+#[derive(Debug, Args)]
+struct HostArgs {
+    /// Put the member's addresses from this formation file into its certificate
+    #[arg(long, value_name = "FILE")]
+    formation: Option<PathBuf>,
+    /// Put this host name or IP address into the member's certificate; can be repeated
+    #[arg(long, value_name = "HOST")]
+    host: Vec<Address>,
+}
+
+impl HostArgs {
+    /// The hosts that the flags give `principal`; none without flags, and for operators and viewers.
+    fn given(&self, authority: &Authority, principal: &Principal) -> Result<Option<Hosts>, PkiError> {
+        let Principal::Member(name) = principal else { return Ok(None) };
+        let listed = self.formation.as_deref().map(|path| addresses_in(path, authority, name)).transpose()?;
+        let is_given = listed.is_some() || !self.host.is_empty();
+        Ok(is_given.then(|| Hosts::of(listed.iter().flatten().chain(&self.host))))
+    }
+}
+
 /// `sitegate pki renew`.
 #[derive(Debug, Args)]
 pub struct RenewArgs {
     #[command(flatten)]
     directory: PkiDirectory,
-    /// The packs
-    #[arg(required = true, value_name = "PACK")]
+    /// The certificate bundles to renew
+    #[arg(required = true, value_name = "BUNDLE")]
     packs: Vec<PathBuf>,
-    /// How long they are valid [default: 1826 for a member, 365 for an operator or viewer]
+    #[command(flatten)]
+    hosts: HostArgs,
+    /// How long the certificates are valid [default: 1826 for a member, 365 for an operator or viewer]
     #[arg(long, value_name = "DAYS", value_parser = days())]
     days: Option<u32>,
     /// Keep the private key
@@ -169,15 +205,15 @@ pub struct RenewArgs {
 pub struct RevokeArgs {
     #[command(flatten)]
     directory: PkiDirectory,
-    /// The certificates, or the packs with them
-    #[arg(required = true, value_name = "CERT|PACK")]
+    /// The certificates or certificate bundles to revoke
+    #[arg(required = true, value_name = "CERT|BUNDLE")]
     certificates: Vec<PathBuf>,
 }
 
 /// `sitegate pki show`.
 #[derive(Debug, Args)]
 pub struct ShowArgs {
-    /// Certificates, packs, or the directory that `sitegate pki init` made
+    /// Certificates, certificate bundles, or the directory that `sitegate pki init` created
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<PathBuf>,
     /// Print a JSON array with an object for each certificate
@@ -204,10 +240,12 @@ const UNCHANGED: &str =
     "note: already issued, so nothing was changed; `sitegate pki renew` issues new keys and dates";
 
 fn init(args: &InitArgs, out: &mut dyn Write, talk: &mut dyn Write) -> Result<(), PkiError> {
-    let formation = Formation::parse(&Source::read(&formation_file(&args.formation))?)?;
+    let formation = read_formation(&args.formation)?;
+    let members = || formation.members.iter();
     let wanted = FormationCertificates {
-        formation: formation.name,
-        members: formation.members.into_iter().map(|member| member.name).collect(),
+        formation: formation.name.clone(),
+        members: members().map(|member| member.name.clone()).collect(),
+        hosts: members().map(|member| (member.name.clone(), Hosts::of(&member.addresses))).collect(),
         operators: args.operator.clone(),
         member_days: args.days,
         operator_days: args.operator_days,
@@ -224,50 +262,127 @@ fn init(args: &InitArgs, out: &mut dyn Write, talk: &mut dyn Write) -> Result<()
     say(out, &format!("{ca}: the CA of formation {}, valid until {until}", authority.formation()))?;
     for pack in &packs {
         say_pack(out, pack)?;
+        if let Some(cause) = lacking(pack, &wanted.hosts_of(&pack.principal)) {
+            let (pki, file, bundle) =
+                (args.out.display(), args.formation.display(), pack.directory.display());
+            let renew = format!("sitegate pki renew --pki {pki} --formation {file} {bundle}");
+            say(talk, &format!("warning: {cause}; run `{renew}`"))?;
+        }
     }
     say(
         talk,
-        "hint: copy each pack to /etc/sitegate/pki/ of its host, with a key that only the daemon's user reads",
+        "hint: copy each bundle to /etc/sitegate/pki/ on its host; only the daemon's user may read the key",
     )?;
-    say(talk, &format!("hint: then move {ca} to a safe place offline; no member needs it"))
+    say(talk, &format!("hint: then move {ca} to safe offline storage; no member needs the CA's key"))
 }
 
 fn issue(args: &IssueArgs, out: &mut dyn Write, talk: &mut dyn Write) -> Result<(), PkiError> {
     let authority = Authority::load(&args.directory.pki)?;
     let principal = args.who.principal();
     let days = args.days.unwrap_or_else(|| usual_days(&principal));
+    let given = args.hosts.given(&authority, &principal)?;
     if let Some(pack) = authority.existing_pack(&args.directory.pki, &principal, days) {
+        if let Some(cause) = given.and_then(|hosts| lacking(&pack, &hosts)) {
+            let hint = "change the hosts with `sitegate pki renew` and --host or --formation";
+            return Err(Diagnostic::of_file(&pack.directory, cause).hint(hint).into());
+        }
         say(talk, UNCHANGED)?;
         return say_pack(out, &pack);
     }
-    let pack = authority.make_pack(&args.directory.pki, &principal, days)?;
+    let hosts = given.unwrap_or_else(|| installed_hosts(&authority, &principal));
+    let pack = authority.make_pack(&args.directory.pki, &principal, hosts, days)?;
     say_pack(out, &pack)?;
+    note_if_without_hosts(&pack, talk)?;
     warn_if_cut_short(&authority, &pack, days, talk)
 }
 
 fn renew(args: &RenewArgs, out: &mut dyn Write, talk: &mut dyn Write) -> Result<(), PkiError> {
     let authority = Authority::load(&args.directory.pki)?;
+    // All bundles are checked before the first is changed.
+    let mut renewals = Vec::new();
     for path in &args.packs {
-        let pack = authority.renew_pack(path, args.days, args.keep_key)?;
+        let (principal, current) = authority.names_in(&certificate_in(path)?)?;
+        let is_one_member = args.packs.len() == 1 && matches!(principal, Principal::Member(_));
+        if !args.hosts.host.is_empty() && !is_one_member {
+            let hint = "renew each member separately, or take the hosts from --formation";
+            return Err(Diagnostic::of_file(path, "--host needs the bundle of exactly one member")
+                .hint(hint)
+                .into());
+        }
+        let hosts = match args.hosts.given(&authority, &principal)? {
+            Some(given) => given,
+            None if current.is_empty() => installed_hosts(&authority, &principal),
+            None => current,
+        };
+        renewals.push((path, principal, hosts));
+    }
+    for (path, principal, hosts) in renewals {
+        let days = args.days.unwrap_or_else(|| usual_days(&principal));
+        let pack = authority.renew_pack(path, principal, hosts, days, args.keep_key)?;
         say_pack(out, &pack)?;
-        warn_if_cut_short(&authority, &pack, args.days.unwrap_or_else(|| usual_days(&pack.principal)), talk)?;
+        note_if_without_hosts(&pack, talk)?;
+        warn_if_cut_short(&authority, &pack, days, talk)?;
     }
     say(
         talk,
-        "hint: copy each pack to its host and run `sitegate reload` there; the old files are beside it as .old",
+        "hint: copy each bundle to its host and run `sitegate reload` there; the previous files are kept as .old",
     )
+}
+
+fn read_formation(path: &Path) -> Result<Formation, PkiError> {
+    Ok(Formation::parse(&Source::read(&formation_file(path))?)?)
+}
+
+/// The addresses of the member `name` in the formation file at `path`.
+fn addresses_in(path: &Path, authority: &Authority, name: &MemberName) -> Result<Vec<Address>, PkiError> {
+    let formation = read_formation(path)?;
+    if formation.name != *authority.formation() {
+        let cause = format!(
+            "describes formation {}, but the CA belongs to formation {}",
+            formation.name,
+            authority.formation()
+        );
+        return Err(Diagnostic::of_file(path, cause).hint("check --formation and --pki").into());
+    }
+    let member = formation.members.into_iter().find(|member| member.name == *name);
+    member.map(|member| member.addresses).ok_or_else(|| {
+        let hint = "omit --formation, and pass the member's host names and IP addresses as --host";
+        Diagnostic::of_file(path, format!("lists no member named {name}")).hint(hint).into()
+    })
+}
+
+/// A member's hosts according to this machine's formation file. The machine with the CA need not have one.
+fn installed_hosts(authority: &Authority, principal: &Principal) -> Hosts {
+    let Principal::Member(name) = principal else { return Hosts::default() };
+    Hosts::of(&addresses_in(Path::new(FORMATION_DEFAULT), authority, name).unwrap_or_default())
+}
+
+/// Says which of the `wanted` hosts the certificate in `pack` lacks, if any.
+fn lacking(pack: &Pack, wanted: &Hosts) -> Option<String> {
+    let missing = wanted.missing_from(&pack.hosts).texts().join(", ");
+    (!missing.is_empty())
+        .then(|| format!("the existing certificate of {} is not valid for {missing}", pack.principal))
+}
+
+fn note_if_without_hosts(pack: &Pack, talk: &mut dyn Write) -> Result<(), PkiError> {
+    let who = &pack.principal;
+    if !matches!(who, Principal::Member(_)) || !pack.hosts.is_empty() {
+        return Ok(());
+    }
+    say(talk, &format!("note: the certificate of {who} lists no host, which only curl and Prometheus need"))?;
+    say(talk, "hint: add hosts with `sitegate pki renew` and --host or --formation")
 }
 
 fn revoke(args: &RevokeArgs, out: &mut dyn Write, talk: &mut dyn Write) -> Result<(), PkiError> {
     let authority = Authority::load(&args.directory.pki)?;
     for path in &args.certificates {
         let revoked = authority.revoke(path)?;
-        let how = if revoked.already { "was revoked before" } else { "is revoked" };
+        let how = if revoked.already { "was already revoked" } else { "is revoked" };
         say(out, &format!("{}: the certificate of {} {how}", revoked.list.display(), revoked.principal))?;
     }
     say(
         talk,
-        "hint: copy the list to every member, name it as `crl` in [tls] of member.toml, and run `sitegate reload`",
+        "hint: copy the list to every member, set `crl` under [tls] in member.toml, and run `sitegate reload`",
     )
 }
 
@@ -289,7 +404,12 @@ fn print_shown(args: &ShowArgs, out: &mut dyn Write) -> Result<(), PkiError> {
 
 fn say_pack(out: &mut dyn Write, pack: &Pack) -> Result<(), PkiError> {
     let until = rfc3339(pack.not_after);
-    say(out, &format!("{}: {}, valid until {until}", pack.directory.display(), pack.principal))
+    let hosts =
+        if pack.hosts.is_empty() { String::new() } else { format!(" for {}", pack.hosts.texts().join(", ")) };
+    say(
+        out,
+        &format!("{}: {}, valid until {until}{}", pack.directory.display(), pack.principal, one_line(&hosts)),
+    )
 }
 
 /// A certificate ends with its CA at the latest.
@@ -306,7 +426,9 @@ fn warn_if_cut_short(
     let who = &pack.principal;
     say(
         talk,
-        &format!("warning: the certificate of {who} ends with the CA, in {left} days; time for a new CA"),
+        &format!(
+            "warning: the certificate of {who} expires with the CA, in {left} days; replace the CA soon"
+        ),
     )
 }
 

@@ -25,7 +25,7 @@ pub enum PkiError {
     #[error("cannot write the output")]
     Output(#[source] io::Error),
     /// A certificate, key or list could not be made; our fault.
-    #[error("cannot make the {what}")]
+    #[error("cannot create the {what}")]
     Make {
         /// What was to be made.
         what: &'static str,

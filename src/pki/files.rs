@@ -35,10 +35,8 @@ pub(super) fn make_directory(path: &Path, readers: Readers) -> Result<(), PkiErr
 pub(super) fn must_be_free(path: &Path, hint: &str) -> Result<(), PkiError> {
     match path.symlink_metadata() {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(failed("look at", path)(error)),
-        Ok(_) => {
-            Err(Diagnostic::of_file(path, "exists already, and nothing is overwritten").hint(hint).into())
-        }
+        Err(error) => Err(failed("check", path)(error)),
+        Ok(_) => Err(Diagnostic::of_file(path, "already exists; nothing was overwritten").hint(hint).into()),
     }
 }
 
@@ -58,7 +56,7 @@ pub(super) fn write(path: &Path, text: &str, readers: Readers) -> Result<(), Pki
 /// Copies `path` to `path.old`, in place of an older one.
 pub(super) fn keep_old(path: &Path, readers: Readers) -> Result<PathBuf, PkiError> {
     let old = with_suffix(path, ".old");
-    let text = read(path, "check its permissions")?;
+    let text = read(path, "check the file's permissions")?;
     write(&old, &text, readers)?;
     Ok(old)
 }

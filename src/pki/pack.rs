@@ -1,5 +1,6 @@
-//! Packs: what one member, operator or viewer needs, in a directory of its own.
+//! Certificate bundles: what one member, operator or viewer needs, in a directory of its own.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
@@ -9,11 +10,14 @@ use rustls_pki_types::pem::PemObject;
 use sitegate_host::diagnostic::Diagnostic;
 use sitegate_member::config::{FormationName, MemberName, PersonName, TlsFiles};
 use sitegate_member::tls::{Credentials, Principal, Validity, subject_of};
+use x509_parser::certificate::X509Certificate;
+use x509_parser::prelude::FromDer;
 
 use super::authority::{Authority, DAY, Issued};
 use super::days::{MEMBER_DAYS, PERSON_DAYS};
 use super::error::PkiError;
 use super::files::{self, Readers};
+use super::hosts::Hosts;
 
 /// A directory with `ca.pem`, `NAME.pem` and `NAME.key`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,7 +26,9 @@ pub struct Pack {
     pub principal: Principal,
     /// Where it is.
     pub directory: PathBuf,
-    /// When its certificate ends.
+    /// The hosts in its certificate.
+    pub hosts: Hosts,
+    /// When its certificate expires.
     pub not_after: SystemTime,
 }
 
@@ -41,6 +47,8 @@ pub struct FormationCertificates {
     pub formation: FormationName,
     /// Its members.
     pub members: Vec<MemberName>,
+    /// The hosts to put into each member's certificate.
+    pub hosts: BTreeMap<MemberName, Hosts>,
     /// Who may give commands remotely.
     pub operators: Vec<PersonName>,
     /// How long the members' certificates are valid.
@@ -50,9 +58,23 @@ pub struct FormationCertificates {
 }
 
 impl FormationCertificates {
-    /// With the usual validities.
+    /// With the usual validities, and without hosts.
     pub fn new(formation: FormationName, members: Vec<MemberName>, operators: Vec<PersonName>) -> Self {
-        Self { formation, members, operators, member_days: MEMBER_DAYS, operator_days: PERSON_DAYS }
+        Self {
+            formation,
+            members,
+            hosts: BTreeMap::new(),
+            operators,
+            member_days: MEMBER_DAYS,
+            operator_days: PERSON_DAYS,
+        }
+    }
+
+    pub(super) fn hosts_of(&self, principal: &Principal) -> Hosts {
+        match principal {
+            Principal::Member(name) => self.hosts.get(name).cloned().unwrap_or_default(),
+            Principal::Operator(_) | Principal::Viewer(_) => Hosts::default(),
+        }
     }
 
     fn wanted(&self) -> Vec<(Principal, u32)> {
@@ -79,7 +101,9 @@ impl FormationCertificates {
             check_place(pki, principal)?;
         }
         let authority = Authority::create(pki, &self.formation)?;
-        let packs = wanted.iter().map(|(principal, days)| authority.make_pack(pki, principal, *days));
+        let packs = wanted
+            .iter()
+            .map(|(principal, days)| authority.make_pack(pki, principal, self.hosts_of(principal), *days));
         let packs = packs.collect::<Result<_, _>>()?;
         Ok((authority, packs))
     }
@@ -87,12 +111,18 @@ impl FormationCertificates {
 
 impl Authority {
     /// Issues a certificate and makes the pack for it in `pki`. There must be none yet.
-    pub fn make_pack(&self, pki: &Path, principal: &Principal, days: u32) -> Result<Pack, PkiError> {
+    pub fn make_pack(
+        &self,
+        pki: &Path,
+        principal: &Principal,
+        hosts: Hosts,
+        days: u32,
+    ) -> Result<Pack, PkiError> {
         let directory = check_place(pki, principal)?;
-        let issued = self.issue(principal, days, None)?;
+        let issued = self.issue(principal, &hosts, days, None)?;
         files::make_directory(&directory, Readers::All)?;
         self.write_pack(&directory, principal, &issued)?;
-        Ok(Pack { principal: principal.clone(), directory, not_after: issued.not_after })
+        Ok(Pack { principal: principal.clone(), directory, hosts, not_after: issued.not_after })
     }
 
     /// The pack of `principal` in `pki`, if this CA issued it for `days` and members would accept it.
@@ -104,25 +134,28 @@ impl Authority {
         let Validity { not_before, not_after } = Credentials::load(&files).ok()?.reports().first()?.validity;
         let issued_for = not_after.duration_since(not_before).ok()?.as_secs() / DAY.as_secs();
         let is_as_long = issued_for == u64::from(days) || not_after == self.validity().not_after;
-        let is_theirs = self.owner_of(&files.cert).ok()? == *principal;
-        (is_theirs && is_as_long).then(|| Pack { principal: principal.clone(), directory, not_after })
+        let (owner, hosts) = self.names_in(&files.cert).ok()?;
+        (owner == *principal && is_as_long).then_some(Pack { principal: owner, directory, hosts, not_after })
     }
 
-    /// Issues a new certificate for the owner of the one in `pack`, with a new key unless `keep_key`. The files that it
-    /// replaces are kept as `.old`.
-    pub fn renew_pack(&self, pack: &Path, days: Option<u32>, keep_key: bool) -> Result<Pack, PkiError> {
-        let certificate_file = certificate_in(pack)?;
-        let principal = self.owner_of(&certificate_file)?;
+    /// Replaces the certificate of `principal` in `pack`, and its key unless `keep_key`. The replaced files are kept as `.old`.
+    pub(super) fn renew_pack(
+        &self,
+        pack: &Path,
+        principal: Principal,
+        hosts: Hosts,
+        days: u32,
+        keep_key: bool,
+    ) -> Result<Pack, PkiError> {
         let [_, cert, key] = paths(pack, principal.name());
         let kept_key = if keep_key { Some(read_pack_key(&key)?) } else { None };
-        let days = days.unwrap_or_else(|| usual_days(&principal));
-        let issued = self.issue(&principal, days, kept_key)?;
+        let issued = self.issue(&principal, &hosts, days, kept_key)?;
         files::keep_old(&cert, Readers::All)?;
         if !keep_key && key.exists() {
             files::keep_old(&key, Readers::Owner)?;
         }
         self.write_pack(pack, &principal, &issued)?;
-        Ok(Pack { principal, directory: pack.to_owned(), not_after: issued.not_after })
+        Ok(Pack { principal, directory: pack.to_owned(), hosts, not_after: issued.not_after })
     }
 
     fn write_pack(&self, directory: &Path, principal: &Principal, issued: &Issued) -> Result<(), PkiError> {
@@ -134,28 +167,33 @@ impl Authority {
         files::write(&cert, &issued.certificate_pem, Readers::All)
     }
 
-    /// Who has the certificate in `file`, if it is of this CA's formation.
-    pub(super) fn owner_of(&self, file: &Path) -> Result<Principal, PkiError> {
-        let text = files::read(file, "name a pack, or a certificate in PEM form")?;
+    /// The owner and the hosts of the certificate in `file`, if it belongs to this CA's formation.
+    pub(super) fn names_in(&self, file: &Path) -> Result<(Principal, Hosts), PkiError> {
+        let text = files::read(file, "pass a certificate bundle, or a certificate in PEM form")?;
         let certificate = CertificateDer::from_pem_slice(text.as_bytes()).map_err(|error| {
             Diagnostic::of_file(file, format!("no certificate in PEM form: {error}"))
-                .hint("name a pack that `sitegate pki` made")
+                .hint("pass a certificate bundle that `sitegate pki` created")
         })?;
         let subject = subject_of(&certificate).map_err(|error| error.of_file(file))?;
         if subject.formation != *self.formation() {
-            let cause = format!("this is {subject}, but the CA is that of formation {}", self.formation());
+            let cause = format!(
+                "this certificate is for {subject}, but the CA belongs to formation {}",
+                self.formation()
+            );
             return Err(Diagnostic::of_file(file, cause)
-                .hint("name the PKI of its formation with --pki")
+                .hint("pass the PKI directory of the certificate's formation as --pki")
                 .into());
         }
-        Ok(subject.principal)
+        let hosts = X509Certificate::from_der(&certificate).map(|(_, parsed)| Hosts::in_certificate(&parsed));
+        Ok((subject.principal, hosts.unwrap_or_default()))
     }
 }
 
 /// The certificate of a pack: the one beside ca.pem.
 pub(super) fn certificate_in(pack: &Path) -> Result<PathBuf, PkiError> {
     let not_a_pack = |cause: String| {
-        Diagnostic::of_file(pack, cause).hint("name a directory that `sitegate pki init` or `issue` made")
+        Diagnostic::of_file(pack, cause)
+            .hint("pass a certificate bundle that `sitegate pki init` or `issue` created")
     };
     let entries = pack.read_dir().map_err(|error| not_a_pack(format!("cannot be read: {error}")))?;
     let files = entries.filter_map(|entry| entry.ok().map(|entry| entry.path()));
@@ -187,9 +225,9 @@ fn check_place(pki: &Path, principal: &Principal) -> Result<PathBuf, PkiError> {
     if matches!(principal, Principal::Member(name) if name.as_str() == "ca") {
         return Err(Diagnostic::of_file(
             &directory,
-            "the pack of a member named `ca` would lie where the CA is",
+            "the bundle of a member named `ca` would replace the CA's directory",
         )
-        .hint("name the member otherwise")
+        .hint("choose another name for the member")
         .into());
     }
     files::must_be_free(
@@ -204,10 +242,10 @@ fn paths(directory: &Path, name: &str) -> [PathBuf; 3] {
 }
 
 fn read_pack_key(file: &Path) -> Result<KeyPair, PkiError> {
-    let text = files::read(file, "leave --keep-key out to make a new key")?;
+    let text = files::read(file, "omit --keep-key to generate a new key")?;
     KeyPair::from_pem(&text).map_err(|error| {
         Diagnostic::of_file(file, format!("no usable private key in PEM form: {error}"))
-            .hint("leave --keep-key out to make a new key")
+            .hint("omit --keep-key to generate a new key")
             .into()
     })
 }

@@ -23,7 +23,7 @@ use super::pack::certificate_in;
 pub(super) struct Revoked {
     /// Whose certificate it was.
     pub(super) principal: Principal,
-    /// Whether it stood in the list before.
+    /// Whether it was already in the list.
     pub(super) already: bool,
     /// The list.
     pub(super) list: PathBuf,
@@ -38,7 +38,7 @@ impl Authority {
     /// Adds the certificate in `file`, or in the pack `file`, to the CA's list.
     pub(super) fn revoke(&self, file: &Path) -> Result<Revoked, PkiError> {
         let file = if file.is_dir() { certificate_in(file)? } else { file.to_owned() };
-        let principal = self.owner_of(&file)?;
+        let (principal, _) = self.names_in(&file)?;
         let serial = self.serial_of(&file)?;
         let list = self.revoked_file();
         let (number, mut entries) = self.read_list()?;
@@ -53,10 +53,10 @@ impl Authority {
 
     /// The serial number of a certificate that this CA signed.
     fn serial_of(&self, file: &Path) -> Result<Vec<u8>, PkiError> {
-        let text = files::read(file, "name a certificate in PEM form")?;
+        let text = files::read(file, "pass a certificate in PEM form")?;
         let wrong = |cause: &str| {
             Diagnostic::of_file(file, cause)
-                .hint("name a certificate that this CA signed, or its CA with --pki")
+                .hint("pass a certificate that this CA signed, or select the certificate's CA with --pki")
         };
         let der = CertificateDer::from_pem_slice(text.as_bytes())
             .map_err(|_| wrong("no certificate in PEM form"))?;
@@ -79,16 +79,17 @@ impl Authority {
         if !file.exists() {
             return Ok((0, Vec::new()));
         }
-        let wrong = |cause: &str| Diagnostic::of_file(&file, cause).hint("restore it from a backup");
-        let text = files::read(&file, "restore it from a backup")?;
+        let wrong =
+            |cause: &str| Diagnostic::of_file(&file, cause).hint("restore the revocation list from a backup");
+        let text = files::read(&file, "restore the revocation list from a backup")?;
         let der = CertificateRevocationListDer::from_pem_slice(text.as_bytes())
-            .map_err(|_| wrong("no list of revoked certificates in PEM form"))?;
-        let (_, list) = CertificateRevocationList::from_der(&der)
-            .map_err(|_| wrong("not a list of revoked certificates"))?;
+            .map_err(|_| wrong("no revocation list in PEM form"))?;
+        let (_, list) =
+            CertificateRevocationList::from_der(&der).map_err(|_| wrong("not a revocation list"))?;
         let signed = X509Certificate::from_der(self.certificate())
             .is_ok_and(|(_, own)| list.verify_signature(own.public_key()).is_ok());
         if !signed {
-            return Err(wrong("another CA signed this list").into());
+            return Err(wrong("another CA signed this revocation list").into());
         }
         let number = list.crl_number().and_then(|number| number.to_u64_digits().first().copied());
         let entries = list.iter_revoked_certificates().map(|entry| Entry {
@@ -116,7 +117,7 @@ impl Authority {
             revoked_certs: entries.collect(),
             key_identifier_method: KeyIdMethod::Sha256,
         };
-        let list = list.signed_by(&self.issuer).map_err(PkiError::making("list of revoked certificates"))?;
-        list.pem().map_err(PkiError::making("list of revoked certificates"))
+        let list = list.signed_by(&self.issuer).map_err(PkiError::making("revocation list"))?;
+        list.pem().map_err(PkiError::making("revocation list"))
     }
 }

@@ -17,6 +17,7 @@ use x509_parser::prelude::FromDer;
 use super::authority::hex;
 use super::error::PkiError;
 use super::files;
+use super::hosts::Hosts;
 
 /// One certificate, as `sitegate pki show` shows it; in JSON with the names of the fields.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -25,6 +26,8 @@ pub struct Shown {
     pub file: PathBuf,
     /// The identity URI; none in the certificate of a CA or of something else.
     pub subject: Option<String>,
+    /// The host names and IP addresses for which ordinary TLS clients accept it.
+    pub hosts: Vec<String>,
     /// The name of the CA that signed it.
     pub issuer: String,
     /// The serial number in hexadecimal.
@@ -67,7 +70,9 @@ pub(super) fn show(path: &Path, now: SystemTime) -> Result<Vec<Shown>, PkiError>
     }
     if found.is_empty() {
         return Err(Diagnostic::of_file(path, "there are no certificates in this directory")
-            .hint("name a certificate, a pack, or the directory that `sitegate pki init` made")
+            .hint(
+                "pass a certificate, a certificate bundle, or the directory that `sitegate pki init` created",
+            )
             .into());
     }
     found.iter().map(|file| show_file(file, now)).collect()
@@ -99,7 +104,7 @@ fn certificates_in(directory: &Path) -> Result<Vec<PathBuf>, PkiError> {
 
 fn show_file(file: &Path, now: SystemTime) -> Result<Shown, PkiError> {
     let text = files::read(file, "check the path")?;
-    let wrong = |cause: String| Diagnostic::of_file(file, cause).hint("name a certificate in PEM form");
+    let wrong = |cause: String| Diagnostic::of_file(file, cause).hint("pass a certificate in PEM form");
     let der = CertificateDer::from_pem_slice(text.as_bytes())
         .map_err(|error| wrong(format!("no certificate in PEM form: {error}")))?;
     let validity = validity_of(&der).map_err(|error| error.of_file(file))?;
@@ -109,6 +114,7 @@ fn show_file(file: &Path, now: SystemTime) -> Result<Shown, PkiError> {
     let signed_by_ca = if ca_file == file { None } else { has_signed(&ca_file, &certificate)? };
     Ok(Shown {
         subject: subject_of(&der).ok().map(|subject: Subject| subject.to_string()),
+        hosts: Hosts::in_certificate(&certificate).texts(),
         issuer: certificate.issuer().to_string(),
         serial: hex(certificate.raw_serial()),
         not_before: rfc3339(validity.not_before),
@@ -127,7 +133,7 @@ fn has_signed(ca_file: &Path, certificate: &X509Certificate<'_>) -> Result<Optio
     if !ca_file.exists() {
         return Ok(None);
     }
-    let text = files::read(ca_file, "check its permissions")?;
+    let text = files::read(ca_file, "check the file's permissions")?;
     let mut authorities = CertificateDer::pem_slice_iter(text.as_bytes()).flatten();
     Ok(Some(authorities.any(|der| {
         X509Certificate::from_der(&der)
@@ -140,7 +146,7 @@ fn find_key(file: &Path, certificate: &CertificateDer<'static>) -> Option<ShownK
     if !key_file.exists() {
         return None;
     }
-    let matches = files::read(&key_file, "check its permissions")
+    let matches = files::read(&key_file, "check the file's permissions")
         .ok()
         .and_then(|text| PrivateKeyDer::from_pem_slice(text.as_bytes()).ok())
         .and_then(|key| rustls::crypto::ring::sign::any_supported_type(&key).ok())
@@ -169,6 +175,9 @@ impl fmt::Display for Shown {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}", one_line(&self.file.to_string_lossy()))?;
         writeln!(f, "  subject      {}", self.subject.as_deref().unwrap_or("no sitegate identity"))?;
+        if !self.hosts.is_empty() {
+            writeln!(f, "  hosts        {}", one_line(&self.hosts.join(", ")))?;
+        }
         writeln!(f, "  issuer       {}", one_line(&self.issuer))?;
         let left = match self.days_left {
             days if days < 0 => format!("EXPIRED {} days ago", -days),
@@ -183,7 +192,7 @@ impl fmt::Display for Shown {
         writeln!(f, "  serial       {}", self.serial)?;
         writeln!(f, "  fingerprint  sha256:{}", self.fingerprint_sha256)?;
         match &self.key {
-            None => writeln!(f, "  key          none beside it")?,
+            None => writeln!(f, "  key          not in this directory")?,
             Some(key) => {
                 let matches = if key.matches { "matches" } else { "DOES NOT MATCH" };
                 writeln!(f, "  key          {}: {matches}", one_line(&key.file.to_string_lossy()))?;
@@ -191,8 +200,8 @@ impl fmt::Display for Shown {
         }
         match self.signed_by_ca {
             None => Ok(()),
-            Some(true) => writeln!(f, "  signed by    the ca.pem beside it"),
-            Some(false) => writeln!(f, "  signed by    NOT the ca.pem beside it"),
+            Some(true) => writeln!(f, "  signed by    the ca.pem in this directory"),
+            Some(false) => writeln!(f, "  signed by    NOT the ca.pem in this directory"),
         }
     }
 }

@@ -5,6 +5,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use clap::Parser;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
 use sitegate::pki::{Authority, FormationCertificates, PkiCommand, PkiError, run};
 use sitegate_member::config::TlsFiles;
 use sitegate_member::tls::{Credentials, Principal};
@@ -135,15 +137,15 @@ fn nothing_is_overwritten() {
         pki(directory.path(), "init --formation @/formation.toml --out @/pki --operator bob").unwrap_err();
     assert_eq!(
         again,
-        "error: @/pki/ca: exists already, and nothing is overwritten\n\
-         hint: use `sitegate pki issue` and `renew` with the existing CA, or another directory for a new one"
+        "error: @/pki/ca: already exists; nothing was overwritten\n\
+         hint: use `sitegate pki issue` and `renew` with the existing CA, or choose another directory for a new CA"
     );
     let other = pki(directory.path(), "issue --pki @/pki --operator admin --days 7").unwrap_err();
-    assert!(other.starts_with("error: @/pki/operator-admin: exists already"), "{other}");
+    assert!(other.starts_with("error: @/pki/operator-admin: already exists"), "{other}");
     // A directory that is in the way stops it before it makes anything.
     fs::create_dir_all(directory.path().join("new/tiebreak")).unwrap();
     let blocked = pki(directory.path(), "init --formation @/formation.toml --out @/new").unwrap_err();
-    assert!(blocked.starts_with("error: @/new/tiebreak: exists already"), "{blocked}");
+    assert!(blocked.starts_with("error: @/new/tiebreak: already exists"), "{blocked}");
     assert!(!directory.path().join("new/ca").exists());
     assert_eq!(fs::read(directory.path().join("pki/ca/ca.key")).unwrap(), key);
 }
@@ -163,22 +165,85 @@ fn issue_makes_one_more() {
     assert!(bad.contains("`/` in the name of a member"), "{bad}");
     // As long as the CA itself, and no longer.
     let cut = pki(directory.path(), "issue --pki @/pki --member rome --days 7305").unwrap();
-    assert!(cut.contains("warning: the certificate of member rome ends with the CA, in 7304 days"), "{cut}");
+    assert!(
+        cut.contains("warning: the certificate of member rome expires with the CA, in 7304 days"),
+        "{cut}"
+    );
 }
 
 #[test]
 fn ordinary_tls_clients_can_verify_a_member_but_take_nobody_else_for_one() {
-    use rustls::pki_types::{CertificateDer, pem::PemObject};
-
     let directory = initialised();
     pki(directory.path(), "issue --pki @/pki --viewer grafana").unwrap();
-    let has_name = |files: TlsFiles| {
-        let der = CertificateDer::from_pem_file(files.cert).unwrap();
-        let parsed = rustls::server::ParsedCertificate::try_from(&der).unwrap();
-        rustls::client::verify_server_name(&parsed, &"sitegate.invalid".try_into().unwrap()).is_ok()
-    };
-    assert!(has_name(pack(directory.path(), "paris", "paris")));
-    assert!(!has_name(pack(directory.path(), "viewer-grafana", "grafana")));
+    let [paris, lyon, tiebreak] =
+        ["paris", "lyon", "tiebreak"].map(|name| pack(directory.path(), name, name));
+    for host in ["sitegate.invalid", "paris.example.net", "192.0.2.10"] {
+        assert!(is_valid_for(&paris, host), "{host}");
+    }
+    assert!(is_valid_for(&tiebreak, "2001:db8::3"));
+    assert!(!is_valid_for(&lyon, "paris.example.net"));
+    assert!(!is_valid_for(&pack(directory.path(), "viewer-grafana", "grafana"), "sitegate.invalid"));
+}
+
+fn is_valid_for(files: &TlsFiles, host: &str) -> bool {
+    let der = CertificateDer::from_pem_file(&files.cert).unwrap();
+    let parsed = rustls::server::ParsedCertificate::try_from(&der).unwrap();
+    rustls::client::verify_server_name(&parsed, &host.try_into().unwrap()).is_ok()
+}
+
+/// The hosts in a member's certificate, according to `pki show`.
+fn hosts(directory: &Path, member: &str) -> Vec<String> {
+    let json = pki(directory, &format!("show @/pki/{member} --json")).unwrap();
+    let shown: serde_json::Value = serde_json::from_str(&json).unwrap();
+    serde_json::from_value(shown[0]["hosts"].clone()).unwrap()
+}
+
+#[test]
+fn issue_takes_hosts_from_flags_and_they_are_no_identity() {
+    let directory = initialised();
+    let issue = |flags: &str| pki(directory.path(), &format!("issue --pki @/pki {flags}"));
+    let rome = "--member rome --host Paris.Example.NET.:77 --host fe80::1%eth0";
+    assert!(issue(rome).unwrap().contains(" for fe80::1, paris.example.net\n"));
+    let credentials = Credentials::load(&pack(directory.path(), "rome", "rome")).unwrap();
+    assert_eq!(credentials.subject().to_string(), "sitegate://acme/member/rome");
+    assert!(issue(rome).unwrap().contains("nothing was changed"));
+    assert!(issue("--member oslo").unwrap().contains("member oslo lists no host"));
+    for (flags, cause) in [
+        ("--member rome --host rome", "the existing certificate of member rome is not valid for rome"),
+        ("--member bern --formation @", "lists no member named bern"),
+        ("--member bern --host *.example.net", "neither a DNS name nor an IP address"),
+        ("--viewer grafana --host grafana", "cannot be used with"),
+    ] {
+        let error = issue(flags).unwrap_err();
+        assert!(error.contains(cause), "{error}");
+    }
+}
+
+#[test]
+fn renew_keeps_or_replaces_the_hosts() {
+    let directory = initialised();
+    let at = directory.path();
+    let renew = |flags: &str| pki(at, &format!("renew --pki @/pki {flags}"));
+    fs::write(at.join("formation.toml"), FORMATION.replace("192.0.2.10", "192.0.2.11")).unwrap();
+    let again = pki(at, "init --formation @ --out @/pki").unwrap();
+    assert!(again.contains("member paris is not valid for 192.0.2.11; run `sitegate pki renew"), "{again}");
+    renew("@/pki/paris").unwrap();
+    assert_eq!(hosts(at, "paris"), ["192.0.2.10", "paris.example.net"]);
+    renew("--formation @ @/pki/paris @/pki/operator-admin").unwrap();
+    assert_eq!(hosts(at, "paris"), ["192.0.2.11", "paris.example.net"]);
+    renew("--formation @ --host lyon @/pki/lyon").unwrap();
+    assert_eq!(hosts(at, "lyon"), ["lyon", "lyon.example.net"]);
+
+    fs::write(at.join("other.toml"), FORMATION.replace("acme", "other")).unwrap();
+    for (flags, cause) in [
+        ("--host x @/pki/paris @/pki/lyon", "exactly one member"),
+        ("--host x @/pki/operator-admin", "exactly one member"),
+        ("--formation @/other.toml @/pki/paris", "describes formation other"),
+    ] {
+        let error = renew(flags).unwrap_err();
+        assert!(error.contains(cause), "{error}");
+    }
+    assert_eq!(hosts(at, "paris"), ["192.0.2.11", "paris.example.net"]);
 }
 
 #[test]
@@ -206,7 +271,7 @@ fn revoked_certificates_are_refused_and_renewed_ones_are_not() {
         pki(directory.path(), "revoke --pki @/pki @/pki/paris @/pki/operator-admin/admin.pem").unwrap();
     assert!(said.starts_with("@/pki/ca/crl.pem: the certificate of member paris is revoked\n"), "{said}");
     let again = pki(directory.path(), "revoke --pki @/pki @/pki/paris").unwrap();
-    assert!(again.contains("the certificate of member paris was revoked before"), "{again}");
+    assert!(again.contains("the certificate of member paris was already revoked"), "{again}");
 
     let with_list = |at: &str, name: &str| {
         let crl = Some(directory.path().join("pki/ca/crl.pem"));
@@ -232,15 +297,15 @@ fn what_does_not_fit_is_named() {
     let open = pki(directory.path(), "issue --pki @/pki --member rome").unwrap_err();
     assert_eq!(
         open,
-        "error: @/pki/ca/ca.key: the key of the CA has mode 0644: others than its owner can get at it\n\
-         hint: run `chmod 600 @/pki/ca/ca.key`; if they may have read it, make a new CA"
+        "error: @/pki/ca/ca.key: the CA's key has mode 0644, so other users can access it\n\
+         hint: run `chmod 600 @/pki/ca/ca.key`; if another user may have read the key, create a new CA"
     );
     fs::set_permissions(at("ca/ca.key"), fs::Permissions::from_mode(0o600)).unwrap();
     fs::copy(at("tiebreak/tiebreak.key"), at("ca/ca.key")).unwrap();
     let wrong = pki(directory.path(), "issue --pki @/pki --member rome").unwrap_err();
     assert!(wrong.starts_with("error: @/pki/ca/ca.key: this is not the key of @/pki/ca/ca.pem"), "{wrong}");
     let none = pki(directory.path(), "issue --pki @/none --member rome").unwrap_err();
-    assert!(none.contains("hint: make a CA with `sitegate pki init`"), "{none}");
+    assert!(none.contains("hint: create a CA with `sitegate pki init`"), "{none}");
     let empty = pki(directory.path(), "show @").unwrap_err();
     assert!(empty.starts_with("error: @: there are no certificates in this directory\nhint: "), "{empty}");
 }
@@ -257,7 +322,7 @@ fn certificates_of_another_formation_are_not_renewed_or_revoked() {
         let line = format!("{command} --pki @/pki {}", packs[0].directory.display());
         let error = pki(ours.path(), &line).unwrap_err();
         assert!(
-            error.contains("this is sitegate://other/member/rome, but the CA is that of formation acme"),
+            error.contains("is for sitegate://other/member/rome, but the CA belongs to formation acme"),
             "{error}"
         );
     }

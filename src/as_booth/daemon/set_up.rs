@@ -15,7 +15,7 @@ use sitegate_member::tls::Principal;
 use super::own::Own;
 use super::settings::Settings;
 use crate::as_booth::log;
-use crate::pki::{Authority, MEMBER_DAYS};
+use crate::pki::{Authority, Hosts, MEMBER_DAYS};
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::{Failure, with_causes};
 
@@ -65,7 +65,9 @@ fn make_files(own: &Own, directory: &Path, settings: &Settings) -> Result<(), Fa
     }
     ensure_directory(&pki, PUBLIC_DIRECTORY).map_err(|error| failed(&error))?;
     let authority = Authority::of_authfile(&pki, &formation.name, Path::new(authfile))?;
-    let pack = authority.make_pack(&pki, &Principal::Member(member.name.clone()), MEMBER_DAYS)?;
+    let listed = formation.members.iter().filter(|listed| listed.name == member.name);
+    let hosts = Hosts::of(listed.flat_map(|listed| &listed.addresses));
+    let pack = authority.make_pack(&pki, &Principal::Member(member.name.clone()), hosts, MEMBER_DAYS)?;
     let local = member.member.replace("\"pki/", &format!("\"{}/", pack.directory.display()));
     let fenced = member.fenced.as_ref().map(|text| ("fenced.toml", text));
     let files = fenced.into_iter().chain([(MEMBER_FILE, &local), (FORMATION_FILE, &imported.formation)]);
