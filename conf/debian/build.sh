@@ -3,7 +3,7 @@
 #
 #   conf/debian/build.sh target/dist OUT
 #
-# sitegate_VERSION_ARCH.deb   programs, units, Pacemaker's agent, manual
+# sitegate_VERSION_ARCH.deb   programs, units, Pacemaker's agent, manual, files for Prometheus and Grafana
 # sitegate-booth_VERSION_all.deb   booth's names, agents and files (docs/from-booth.md); takes the place of booth's packages
 # booth_1.2+sitegateVERSION_all.deb   nothing: for crmsh, which looks for a package of that name
 #
@@ -43,10 +43,12 @@ install -D -t "$to/usr/lib/ocf/resource.d/sitegate" conf/pacemaker/site
 install -Dm 644 -t "$to/usr/share/doc/sitegate" docs/*.md README.md CHANGELOG.md LICENSE-*
 install -Dm 644 -t "$to/usr/share/doc/sitegate/dev" docs/dev/*.md
 install -Dm 644 -t "$to/usr/share/doc/sitegate/examples" conf/*.toml
+install -Dm 644 -t "$to/usr/share/sitegate/prometheus" conf/prometheus/*
+install -Dm 644 -t "$to/usr/share/sitegate/grafana" conf/grafana/*
 install -dm 755 "$to/etc/sitegate"
 package sitegate "$(dpkg --print-architecture)" <<END
 Depends: libc6 (>= 2.34), libgcc-s1, util-linux
-Suggests: pacemaker, fence-agents
+Suggests: pacemaker, fence-agents, prometheus, prometheus-alertmanager
 Description: ticket arbiter for geo-redundant clusters
  Decides which one of several sites may run a set of resources, and makes sure
  that a site which has lost that right has stopped before another one starts.
