@@ -10,6 +10,7 @@ use sitegate_member::api::{Api, Limits, Who, serve_connection};
 use sitegate_member::driver::{Driver, Parts};
 use sitegate_member::journal::Journal;
 use sitegate_member::peers::{Inbox, Peers};
+use sitegate_member::problems::Monitor;
 use sitegate_member::service::Service;
 use sitegate_member::store::{CommitProof, Loaded, Owner, Store};
 use sitegate_protocol::{Identity, Nonce, Start};
@@ -71,7 +72,16 @@ fn api(directory: &TempDir) -> Api {
     drop(driver);
     let (reloads, _) = tokio::sync::mpsc::channel(1);
     let commands = AtomicU64::new(1);
-    Api { shared, peers, handle, journal, reloads, commands, limits: Limits::default() }
+    Api {
+        shared,
+        peers,
+        handle,
+        journal,
+        reloads,
+        commands,
+        limits: Limits::default(),
+        monitor: Monitor::default(),
+    }
 }
 
 /// One request of each kind, and the JSON of both directions.

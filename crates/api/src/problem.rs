@@ -25,6 +25,15 @@ pub struct Problem {
     pub occurrence: String,
 }
 
+/// `GET /v1/problems`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Problems {
+    /// The member that answers.
+    pub member: String,
+    /// The formation's problems, the most urgent first.
+    pub problems: Vec<Problem>,
+}
+
 open_enum! {
     /// How urgent a problem is.
     Severity {
@@ -42,6 +51,8 @@ open_enum! {
         GrantedTwice = "granted-twice",
         /// Every level of a fence plan fails, so the resources may still run.
         FencingFails = "fencing-fails",
+        /// A service runs at a site that does not hold its ticket.
+        RunsWithoutTicket = "runs-without-ticket",
         /// A site's fence daemon does not answer.
         FenceDaemonDown = "fence-daemon-down",
         /// This member reaches no quorum.
@@ -86,5 +97,58 @@ open_enum! {
         CertificateExpiring = "certificate-expiring",
         /// A member cannot deliver its notifications.
         NotificationsFail = "notifications-fail",
+        /// A member's disk is full, hangs or returns errors.
+        DiskFails = "disk-fails",
+        /// A site's fence daemon cannot rely on the watchdog.
+        WatchdogFails = "watchdog-fails",
+        /// The `status` check of a service gives no answer at the holder.
+        ServiceUnknown = "service-unknown",
+        /// A member has just restarted after a crash, or its fence daemon has.
+        MemberRestarted = "member-restarted",
+        /// A site has handed its tickets over, and takes none.
+        SiteDeparted = "site-departed",
+        /// Round trips between two members exceed `rtt-max`.
+        LinkSlow = "link-slow",
+        /// A connection between two members went silent and was replaced.
+        LinkStalls = "link-stalls",
+        /// The path between two members drops large packets.
+        MtuBlackHole = "mtu-black-hole",
+        /// A member cannot resolve the name of another.
+        DnsFails = "dns-fails",
+        /// A member rejects many connections.
+        ConnectionFlood = "connection-flood",
+        /// A daemon cannot write its log.
+        LogBlocked = "log-blocked",
+        /// A change of the members is waiting.
+        MemberChangeWaiting = "member-change-waiting",
+        /// A member's formation.toml differs from the configuration in force.
+        ConfigFileOutdated = "config-file-outdated",
+        /// A member's member.toml has settings without effect.
+        ConfigUnused = "config-unused",
+        /// A member nears the limit of its store.
+        RegisterLimit = "register-limit",
+        /// The members authenticate with booth's shared key.
+        SharedKey = "shared-key",
+    }
+}
+
+impl ProblemId {
+    /// The usual severity. Some critical problems are warnings while no service is affected.
+    #[must_use]
+    pub const fn severity(&self) -> Severity {
+        match self {
+            Self::GrantedTwice
+            | Self::FencingFails
+            | Self::RunsWithoutTicket
+            | Self::FenceDaemonDown
+            | Self::QuorumLost
+            | Self::HolderUnreachable
+            | Self::TicketNotRunning
+            | Self::TakeoverUnconfirmed
+            | Self::ServiceDown
+            | Self::AutoPaused
+            | Self::RenewalsSuspended => Severity::Critical,
+            _ => Severity::Warning,
+        }
     }
 }

@@ -49,7 +49,7 @@ pub struct Status {
     pub fence: FenceDaemon,
     /// Why this site has suspended renewals; null if it has not.
     pub bar: Option<Bar>,
-    /// What needs an operator's attention, a sentence each.
+    /// The texts of `problems`.
     pub warnings: Vec<String>,
     /// The formation's problems, the most urgent first. Null from an older member, which has only `warnings`.
     #[serde(default)]
@@ -136,7 +136,7 @@ pub struct MemberStatus {
     /// Where it listens, as `HOST:PORT`.
     #[serde(default)]
     pub addresses: Vec<String>,
-    /// What it last reported about itself; null if it has not, as an older member never does.
+    /// What it last reported about itself, which is stale while it is unreachable. Null if it has not, as an older member never does.
     #[serde(default)]
     pub report: Option<MemberReport>,
 }
@@ -148,6 +148,21 @@ pub struct MemberReport {
     pub fence: FenceDaemon,
     /// Its links to the other members.
     pub links: Vec<LinkReport>,
+    /// Whether it votes, or why it does not.
+    #[serde(default)]
+    pub standing: Option<Standing>,
+    /// Why it has suspended renewals; null if it has not.
+    #[serde(default)]
+    pub bar: Option<Bar>,
+    /// For how many tickets its fencing fails.
+    #[serde(default)]
+    pub fence_failing: usize,
+    /// Why the site would refuse every ticket; null if it would not, and for an arbitrator.
+    #[serde(default)]
+    pub refusal: Option<String>,
+    /// How far its time of day is ahead of that of the member that answers; null if not known.
+    #[serde(default)]
+    pub clock_ahead_ms: Option<i64>,
 }
 
 /// One member's view of its link to another.

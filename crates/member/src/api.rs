@@ -29,18 +29,18 @@ mod members;
 mod metrics;
 mod peer;
 mod permits;
+mod problems;
 mod query;
 mod refusal;
 mod selection;
 mod series;
 mod serve;
+mod standing;
 mod state;
 mod status;
 mod stream;
 mod thread;
 mod ticket;
-
-mod warnings;
 mod watch;
 mod who;
 
@@ -49,6 +49,7 @@ pub use error::ApiError;
 pub(crate) use history::record_events;
 pub use http::serve_connection;
 pub use limits::Limits;
+pub(crate) use problems::keep_assessing;
 pub use query::ApiQuery;
 pub use serve::{Server, serve_socket};
 pub use state::{Api, Observed, Reload, observe};
@@ -66,6 +67,7 @@ impl Api {
     pub fn router(self: Arc<Self>, more: Router) -> Router {
         Router::new()
             .route("/v1/status", get(status::status))
+            .route("/v1/problems", get(status::problems))
             .route("/v1/members", get(status::members))
             .route("/v1/members/change", post(members::change))
             .route("/v1/config", get(configuration::show).post(apply::apply))

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use sitegate_host::clock::{Alarm, boot_ns, duration_ns, raw_ns, unix_ms};
 use sitegate_protocol::{
-    Boot, Caller, Command, CommandId, Committing, Date, Durable, Effects, Event, Fatal, Frame, Life,
-    MemberId, Note, Now, Raw, Reply, Start, Timeouts, Turn,
+    Boot, Caller, Command, CommandId, Committing, Date, Durable, Effects, Event, Fatal, FenceEvent, Frame,
+    Life, MemberId, Note, Now, Raw, Reply, Start, Timeouts, Turn,
 };
 use sitegate_sans_io::MemberPump;
 use sitegate_sans_io::member::{Lane, MemberAction, Next};
@@ -231,6 +231,9 @@ impl Driver {
 
     /// Only where there is room: nothing is offered that would be refused.
     fn offer(&mut self, event: Event) {
+        if matches!(event, Event::Fence(FenceEvent::Down)) && self.publisher.was_fence_up() {
+            self.shared.metrics.fence_losses.add(1);
+        }
         let refused = self.pump.offer(event);
         assert!(refused.is_ok(), "there was room for it");
     }

@@ -1,7 +1,7 @@
 //! The formation of the unit tests: acme, as `tests/acme.toml` has it.
 
 use sitegate_api::{
-    CheckState, LocalState, LocalStatus, MemberStatus, Role, Standby, TicketStatus, Vote, Wanted,
+    CheckState, LocalState, LocalStatus, MemberStatus, Role, Standby, Standing, TicketStatus, Vote, Wanted,
 };
 use sitegate_host::diagnostic::Source;
 use sitegate_protocol::{
@@ -11,6 +11,7 @@ use sitegate_protocol::{
 
 use crate::config::{Configuration, Formation, Local};
 use crate::snapshot::Snapshot;
+use crate::wire::{Report, Runs};
 
 /// Sites paris and lyon, arbitrator tiebreak; no tickets.
 pub(crate) const MEMBERS: &str = include_str!("../tests/acme.toml");
@@ -98,6 +99,24 @@ pub(crate) fn ticket_status(name: &str) -> TicketStatus {
         local: Some(local),
         round: None,
         attributes: Vec::new(),
+    }
+}
+
+/// The report of a healthy site that holds nothing.
+pub(crate) fn report() -> Report {
+    Report {
+        presence: 1,
+        boot_began_ms: 0,
+        standing: Standing::Voting,
+        fence_up: true,
+        bar: None,
+        departing: false,
+        fence_failing: 0,
+        links: Vec::new(),
+        holdings: 0,
+        services: Runs::default(),
+        refusals: Runs::default(),
+        problems: Vec::new(),
     }
 }
 

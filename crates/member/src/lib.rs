@@ -1,7 +1,7 @@
 //! The daemon around the sitegate protocol that sites and arbitrators share.
 //!
-//! `driver` is the loop around the protocol; `store` what it must not forget; `peers` and `port` the network; `api` what
-//! people and programs see; `journal` what happened. `daemon` puts them together.
+//! `driver` is the loop around the protocol; `store` what it must not forget; `peers` and `port` the network; `problems` what is
+//! wrong; `api` what people and programs see; `journal` what happened. `daemon` puts them together.
 
 pub mod api;
 pub mod arguments;
@@ -24,6 +24,7 @@ pub mod notify;
 pub mod older;
 pub mod peers;
 pub mod port;
+pub mod problems;
 pub mod repeats;
 pub mod service;
 pub mod settings;

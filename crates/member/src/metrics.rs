@@ -1,6 +1,7 @@
 //! Counters, which `api/metrics.rs` exports. They are plain atomics: the histogram of `prometheus-client` has a lock, with which a scrape
 //! could delay the loop.
 
+use std::marker::PhantomData;
 use std::ops::Index;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -29,7 +30,7 @@ pub struct Metrics {
     /// Traffic with the other members.
     pub lanes: Lanes,
     /// Commits to the store.
-    pub commits: Times,
+    pub commits: Times<CommitScale>,
     /// Events that the protocol has handled.
     pub events: Counter,
     /// Connections from outside that were turned away.
@@ -41,7 +42,11 @@ pub struct Metrics {
     /// Entries that the journal could not take.
     pub journal_lost: Counter,
     /// How long fences took at this site, from their beginning to the receipt.
-    pub fences: Times,
+    pub fences: Times<FenceScale>,
+    /// Reports sent to other members.
+    pub reports_sent: Counter,
+    /// How often the connection to the fence daemon was lost.
+    pub fence_losses: Counter,
     /// Notifications that were delivered.
     pub notifications_sent: Counter,
     /// Notifications that were given up, or dropped from a full queue.
@@ -99,28 +104,79 @@ impl Traffic {
     }
 }
 
-/// The upper bounds of the buckets for times, in microseconds.
-pub const BUCKETS_US: [u64; 9] = [250, 500, 1_000, 2_500, 5_000, 10_000, 50_000, 250_000, 1_000_000];
+/// The most buckets of a histogram.
+const BUCKETS_MAX: usize = 12;
 
-/// How long something took, each time.
-#[derive(Debug, Default)]
-pub struct Times {
-    /// How often it took at most as long as the bound in [`BUCKETS_US`], and longer than the one before.
-    pub buckets: [Counter; BUCKETS_US.len()],
-    /// How often in all.
-    pub count: Counter,
-    /// How long in all, in microseconds.
-    pub sum_us: Counter,
+/// The buckets of a histogram.
+pub trait Scale {
+    /// Their upper bounds, in microseconds.
+    const BOUNDS_US: &[u64];
 }
 
-impl Times {
-    /// Counts one more time.
+/// From 0.25 ms to a second.
+#[derive(Debug, Default)]
+pub struct CommitScale;
+
+impl Scale for CommitScale {
+    const BOUNDS_US: &[u64] = &[250, 500, 1_000, 2_500, 5_000, 10_000, 50_000, 250_000, 1_000_000];
+}
+
+/// From 10 ms to five minutes.
+#[derive(Debug, Default)]
+pub struct FenceScale;
+
+impl Scale for FenceScale {
+    const BOUNDS_US: &[u64] = &[
+        10_000,
+        50_000,
+        250_000,
+        1_000_000,
+        2_500_000,
+        5_000_000,
+        10_000_000,
+        20_000_000,
+        30_000_000,
+        60_000_000,
+        120_000_000,
+        300_000_000,
+    ];
+}
+
+/// From 1 ms to 2.5 s.
+#[derive(Debug, Default)]
+pub struct RoundTripScale;
+
+impl Scale for RoundTripScale {
+    const BOUNDS_US: &[u64] =
+        &[1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000];
+}
+
+/// A histogram of durations.
+#[derive(Debug, Default)]
+pub struct Times<S> {
+    /// How many took at most as long as the bound, and longer than the bound before.
+    buckets: [Counter; BUCKETS_MAX],
+    /// How many there were.
+    pub count: Counter,
+    /// How long they took in all, in microseconds.
+    pub sum_us: Counter,
+    scale: PhantomData<S>,
+}
+
+impl<S: Scale> Times<S> {
+    /// Counts one more duration.
     pub fn took(&self, time: Duration) {
         let us = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
-        if let Some(bucket) = BUCKETS_US.iter().position(|most| us <= *most) {
-            self.buckets[bucket].add(1);
+        if let Some((_, bucket)) = self.buckets().find(|(most, _)| us <= *most) {
+            bucket.add(1);
         }
         self.count.add(1);
         self.sum_us.add(us);
+    }
+
+    /// Each bucket with its upper bound in microseconds.
+    pub fn buckets(&self) -> impl Iterator<Item = (u64, &Counter)> {
+        const { assert!(S::BOUNDS_US.len() <= BUCKETS_MAX) };
+        S::BOUNDS_US.iter().copied().zip(&self.buckets)
     }
 }

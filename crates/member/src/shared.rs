@@ -1,8 +1,9 @@
 //! What all parts of one process share.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, OnceLock};
+use std::time::{Duration, Instant};
 
 use sitegate_api::Problem;
 use sitegate_protocol::{Settings, TicketName, Token};
@@ -43,7 +44,7 @@ pub struct Shared {
     /// What tells this boot from others.
     pub boot: u128,
     /// What checks before acquiring said that failed last, by ticket.
-    failed_checks: Mutex<BTreeMap<TicketName, String>>,
+    failed_checks: Mutex<BTreeMap<TicketName, (String, Instant)>>,
     /// The token and the error of each ticket whose last start at this site failed.
     failed_starts: Mutex<BTreeMap<TicketName, (Token, String)>>,
     /// Runs `before-acquire` checks for dry runs. Set by a site as it starts.
@@ -113,7 +114,7 @@ impl Shared {
     pub fn checked(&self, ticket: &TicketName, failed: Option<String>) {
         let Ok(mut said) = self.failed_checks.lock() else { return };
         match failed {
-            Some(why) => drop(said.insert(ticket.clone(), why)),
+            Some(why) => drop(said.insert(ticket.clone(), (why, Instant::now()))),
             None => drop(said.remove(ticket)),
         }
     }
@@ -121,7 +122,18 @@ impl Shared {
     /// What it said when it failed last.
     #[must_use]
     pub fn failed_check(&self, ticket: &TicketName) -> Option<String> {
-        self.failed_checks.lock().ok()?.get(ticket).cloned()
+        self.failed_checks.lock().ok()?.get(ticket).map(|(why, _)| why.clone())
+    }
+
+    /// The tickets whose check has failed within `age`, and has not passed since.
+    pub(crate) fn failed_checks(&self, age: Duration) -> BTreeSet<TicketName> {
+        let Ok(failed) = self.failed_checks.lock() else { return BTreeSet::new() };
+        let now = Instant::now();
+        failed
+            .iter()
+            .filter(|(_, (_, at))| now.duration_since(*at) <= age)
+            .map(|(ticket, _)| ticket.clone())
+            .collect()
     }
 
     /// Records the result of the `start` hook of `ticket`; `failed` is its error.

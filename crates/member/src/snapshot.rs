@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use immutable_chunkmap::map::Map;
-use sitegate_protocol::{Intent, LocalView, MemberId, Now, Takeover, TicketName, TicketView, View, Wanted};
+use sitegate_protocol::{
+    Ballot, FreeReason, Intent, LocalView, MemberId, Now, Ownership, Takeover, TicketName, TicketView, View,
+    Wanted,
+};
 use tokio::sync::watch;
 
 /// One moment, all of it durable. A clone shares everything with what it is a clone of, so that the next one costs what has changed.
@@ -20,6 +23,8 @@ pub struct Snapshot {
     pub counts: Counts,
     /// Counts the publications that brought a change of some ticket: each ticket is at the position of its last.
     pub position: u64,
+    /// How often leased tickets have changed sites since this process started.
+    pub transfers: Transfers,
     /// What was put in last. Tickets that change together mostly stand alike, and share their memory.
     last: Option<Arc<Ticket>>,
 }
@@ -39,6 +44,26 @@ pub struct Ticket {
     pub failing: bool,
     /// Of its last change.
     pub position: u64,
+    /// Of the last change of its holder or token.
+    pub lease_position: u64,
+    /// Why its last lease ended, while the ticket is free and granted.
+    ended: Option<Transfer>,
+}
+
+/// Why a ticket leaves a site for another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Transfer {
+    Failover,
+    Move,
+}
+
+/// Changes of holders, counted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Transfers {
+    /// Because the holder, or the service there, has failed.
+    pub failovers: u64,
+    /// As planned: by a command, a standby, a shutdown or a failback.
+    pub moves: u64,
 }
 
 /// How many tickets stand how: kept, so that whoever only wants to know this need not look at them.
@@ -46,8 +71,6 @@ pub struct Ticket {
 pub struct Counts {
     /// By who holds them; nobody is `None`.
     pub holders: BTreeMap<Option<MemberId>, usize>,
-    /// Of those, the ones that nobody takes over without a receipt.
-    pub confirmed: BTreeMap<MemberId, usize>,
     /// That may run here: armed, or not yet fenced.
     pub here: usize,
     /// Of those, the ones that this site holds with its fence daemon armed.
@@ -66,7 +89,15 @@ impl Snapshot {
     /// Of a member with no tickets yet.
     #[must_use]
     pub fn new(view: View, at: Now) -> Self {
-        Self { at, view, tickets: Tickets::new(), counts: Counts::default(), position: 0, last: None }
+        Self {
+            at,
+            view,
+            tickets: Tickets::new(),
+            counts: Counts::default(),
+            position: 0,
+            transfers: Transfers::default(),
+            last: None,
+        }
     }
 
     /// What is known of `ticket`.
@@ -128,7 +159,14 @@ impl Snapshot {
         if let Some(before) = before {
             self.counts.count(before, false);
         }
-        let ticket = Ticket { view, failing, position };
+        let mut ticket = Ticket { failing, position, lease_position: self.position, ..Ticket::new(view) };
+        if let Some(before) = before {
+            match ticket.follow(before) {
+                Some(Transfer::Failover) => self.transfers.failovers += 1,
+                Some(Transfer::Move) => self.transfers.moves += 1,
+                None => {}
+            }
+        }
         self.counts.count(&ticket, true);
         let ticket = self.last.take().filter(|last| **last == ticket).unwrap_or_else(|| Arc::new(ticket));
         self.tickets.insert_cow(name.clone(), Arc::clone(&ticket));
@@ -147,10 +185,71 @@ fn reads_alike(one: &Intent, other: &Intent) -> bool {
 }
 
 impl Ticket {
-    /// Whether somebody should hold it.
+    /// A ticket without a past.
+    #[must_use]
+    pub const fn new(view: TicketView) -> Self {
+        Self { view, failing: false, position: 0, lease_position: 0, ended: None }
+    }
+
+    /// Carries over what is remembered of the ticket as it was `before`. Returns the transfer that this change completes, if any.
+    fn follow(&mut self, before: &Self) -> Option<Transfer> {
+        let (old, new) = (&before.view.ownership, &self.view.ownership);
+        if old.token() == new.token() && old.held().is_some() == new.held().is_some() {
+            self.lease_position = before.lease_position;
+        }
+        let has_failed =
+            matches!(new, Ownership::Free { proof: FreeReason::Waited | FreeReason::Attested, .. })
+                || new.takeovers().count > old.takeovers().under(new.takeovers().under).count;
+        let ended = match old {
+            Ownership::Held(_) => Some(if has_failed { Transfer::Failover } else { Transfer::Move }),
+            Ownership::Free { .. } => before.ended,
+        };
+        let Some(tenancy) = new.held() else {
+            self.ended = ended.filter(|_| self.is_granted());
+            return None;
+        };
+        let has_changed_sites = Ballot::of(old.token()).member() != tenancy.site.get();
+        ended.filter(|_| tenancy.token > old.token() && has_changed_sites && self.view.claims.is_empty())
+    }
+
+    /// Whether the desired state is that some site holds it.
+    #[must_use]
+    pub fn is_granted(&self) -> bool {
+        self.view.intent.as_ref().is_some_and(|intent| intent.version > 0 && intent.wanted != Wanted::Revoked)
+    }
+
+    /// Whether some site should acquire it if it is free.
     fn is_wanted(&self) -> bool {
-        let intent = self.view.intent.as_ref();
-        intent.is_some_and(|intent| intent.version > 0 && intent.wanted != Wanted::Revoked && !intent.paused)
+        self.is_granted() && !self.is_paused()
+    }
+
+    /// The version of its desired state.
+    #[must_use]
+    pub fn intent_version(&self) -> u64 {
+        self.view.intent.as_ref().map_or(0, |intent| intent.version)
+    }
+
+    /// Its takeovers since the last command.
+    #[must_use]
+    pub fn takeovers(&self) -> u32 {
+        self.view.ownership.takeovers().under(self.intent_version()).count
+    }
+
+    /// Why the protocol has paused a granted ticket, if it has. Its changes belong to no request.
+    #[must_use]
+    pub fn auto_pause(&self) -> Option<&str> {
+        let intent = self.view.intent.as_ref().filter(|_| self.is_granted())?;
+        (intent.paused && intent.author.who == "sitegate" && intent.request == 0).then_some(&intent.reason)
+    }
+
+    /// Whether a takeover would wait for a receipt or an attestation.
+    #[must_use]
+    pub fn needs_confirmation(&self) -> bool {
+        let is_attested = |token| self.view.intent.as_ref().is_some_and(|intent| intent.attests(token));
+        self.view
+            .ownership
+            .held()
+            .is_some_and(|it| it.takeover == Takeover::Confirmed && !is_attested(it.token))
     }
 
     /// Whether new tenures are held off.
@@ -235,9 +334,6 @@ impl Counts {
         let step = |count: &mut usize| *count = if add { *count + 1 } else { *count - 1 };
         let held = ticket.view.ownership.held();
         step(self.holders.entry(held.map(|tenancy| tenancy.site)).or_default());
-        if let Some(tenancy) = held.filter(|tenancy| tenancy.takeover == Takeover::Confirmed) {
-            step(self.confirmed.entry(tenancy.site).or_default());
-        }
         for (stands, count) in [
             (ticket.is_unserved(), &mut self.unserved),
             (ticket.is_paused(), &mut self.paused),

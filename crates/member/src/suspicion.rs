@@ -70,6 +70,13 @@ impl Suspicion {
         self.look(Witness::Member(member), run, sent.0, boot_ns());
     }
 
+    /// How far the boot clock of `member`, in its boot `run`, is ahead of ours, in ns. The least delayed of its recent messages tells.
+    pub fn ahead(&self, member: MemberId, run: u128) -> Option<i128> {
+        let (clocks, now) = (self.clocks.lock().unwrap_or_else(PoisonError::into_inner), boot_ns());
+        let clock = clocks.get(&Witness::Member(member)).filter(|clock| clock.run == run)?;
+        clock.ahead.iter().filter(|(at, _)| now.abs_diff(*at) <= WINDOW).map(|(_, ahead)| *ahead).max()
+    }
+
     /// Looks at the wall clock.
     pub fn look_at_wall(&self) {
         self.look(Witness::Wall, 0, unix_ms().saturating_mul(1_000_000), boot_ns());

@@ -3,6 +3,7 @@
 //! Every scrape encodes a snapshot through a collector. A registry of live series would keep one for each ticket between scrapes, and
 //! those of forgotten tickets for ever.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
@@ -17,16 +18,17 @@ use prometheus_client::encoding::{
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 use sitegate_api::{
-    FenceDaemon, MemberStatus, MetricsQuery, Standing, Status, Summary, TicketMetricsQuery, TicketStatus,
-    Vote, Wanted,
+    FenceDaemon, MemberStatus, MetricsQuery, Problem, ProblemId, Severity, Standing, Status, Summary,
+    TicketMetricsQuery, TicketStatus, Vote, Wanted,
 };
 
 use super::error::ApiError;
 use super::query::ApiQuery;
 use super::selection::Selection;
 use super::state::{Api, Observed};
-use crate::metrics::{BUCKETS_US, Counter, Metrics, Times, Traffic};
+use crate::metrics::{Counter, Metrics, RoundTripScale, Scale, Times, Traffic};
 use crate::shared::Shared;
+use crate::snapshot::Transfers;
 use crate::wire::Lane;
 
 pub(super) async fn metrics(
@@ -37,6 +39,8 @@ pub(super) async fn metrics(
     let member = MemberSeries {
         status: api.status(&observed),
         expiries: expiries(&api),
+        transfers: observed.snapshot.transfers,
+        round_trips: api.peers.round_trips(),
         shared: Arc::clone(&api.shared),
     };
     let mut page = with_padded_bounds(&encode(member));
@@ -102,6 +106,8 @@ fn with_padded_bounds(page: &str) -> String {
 struct MemberSeries {
     status: Status,
     expiries: Vec<(String, u64)>,
+    transfers: Transfers,
+    round_trips: Vec<(String, Arc<Times<RoundTripScale>>)>,
     shared: Arc<Shared>,
 }
 
@@ -117,7 +123,10 @@ impl Collector for MemberSeries {
             "Unix time at which a member's certificate expires.",
             expiries,
         )?;
+        page.problems(self.status.problems.as_deref().unwrap_or_default())?;
         page.summary(&self.status.summary)?;
+        page.transfers(self.transfers)?;
+        page.round_trips(&self.round_trips)?;
         page.counters(&self.shared.metrics)
     }
 }
@@ -218,6 +227,60 @@ impl Page<'_> {
         })
     }
 
+    /// Every known id has its series, so that an alert can resolve and a graph has no gaps.
+    fn problems(&mut self, problems: &[Problem]) -> fmt::Result {
+        let known = ProblemId::KNOWN
+            .iter()
+            .flat_map(|id| Severity::KNOWN.iter().map(move |severity| ((*id, *severity), 0_u64)));
+        let mut counts: BTreeMap<(&str, &str), u64> = known.collect();
+        for problem in problems {
+            *counts.entry((problem.id.as_str(), problem.severity.as_str())).or_default() += 1;
+        }
+        let counts =
+            counts.into_iter().map(|((id, severity), count)| ([("id", id), ("severity", severity)], count));
+        self.family("problem", "Current problems of one kind and severity.", counts)?;
+        let current: BTreeSet<_> = problems
+            .iter()
+            .map(|problem| {
+                [
+                    ("id", problem.id.as_str()),
+                    ("severity", problem.severity.as_str()),
+                    ("member", problem.member.as_deref().unwrap_or_default()),
+                    ("ticket", problem.ticket.as_deref().unwrap_or_default()),
+                ]
+            })
+            .collect();
+        let help = "1 for each current problem, with the member and ticket that it is about.";
+        self.family("problem_info", help, current.into_iter().map(|labels| (labels, 1_u64)))
+    }
+
+    fn transfers(&mut self, transfers: Transfers) -> fmt::Result {
+        let counters = [
+            (
+                "failovers_total",
+                "Leased tickets that changed sites after a failure, as seen by this member.",
+                transfers.failovers,
+            ),
+            (
+                "moves_total",
+                "Leased tickets that changed sites as planned, as seen by this member.",
+                transfers.moves,
+            ),
+        ];
+        counters.into_iter().try_for_each(|(name, help, count)| {
+            self.counter_encoder(name, help)?.encode_counter::<NoLabelSet, u64, u64>(&count, None)
+        })
+    }
+
+    fn round_trips(&mut self, peers: &[(String, Arc<Times<RoundTripScale>>)]) -> fmt::Result {
+        let help = "Round trips of heartbeats and probes to another member.";
+        let mut encoder =
+            self.0.encode_descriptor("round_trip_seconds", help, None, MetricType::Histogram)?;
+        peers.iter().try_for_each(|(peer, times)| {
+            observe(&mut encoder.encode_family(&[("peer", peer.as_str())])?, times)
+        })
+    }
+
     fn summary(&mut self, summary: &Summary) -> fmt::Result {
         let held = summary.held.iter().map(|(site, count)| ([("site", site.as_str())], *count));
         self.family("tickets_held", "Tickets that a site holds, as far as this member knows.", held)?;
@@ -285,6 +348,26 @@ impl Page<'_> {
         family("bytes_received_total", "Bytes received from other members.", |lane| &lane.bytes_received)?;
         family("frames_refused_total", "Frames that broke the protocol.", |lane| &lane.refused)?;
         self.histogram("commit_seconds", "Duration of commits to the store.", &metrics.commits)?;
+        self.histogram(
+            "fence_seconds",
+            "Duration of fencing at this site, from its start to the receipt.",
+            &metrics.fences,
+        )?;
+        self.counter(
+            "reports_sent_total",
+            "Reports of this member's state sent to other members.",
+            &metrics.reports_sent,
+        )?;
+        self.counter(
+            "notifications_sent_total",
+            "Notifications that were delivered.",
+            &metrics.notifications_sent,
+        )?;
+        self.counter(
+            "notifications_lost_total",
+            "Notifications that were given up, or dropped from a full queue.",
+            &metrics.notifications_lost,
+        )?;
         self.counter("events_total", "Events that the protocol has handled.", &metrics.events)?;
         self.counter(
             "connections_refused_total",
@@ -328,13 +411,15 @@ impl Page<'_> {
         self.0.encode_descriptor(name.trim_end_matches("_total"), help, None, MetricType::Counter)
     }
 
-    fn histogram(&mut self, name: &str, help: &str, times: &Times) -> fmt::Result {
-        let seconds = |us| Duration::from_micros(us).as_secs_f64();
-        let buckets: Vec<_> =
-            BUCKETS_US.into_iter().map(seconds).zip(times.buckets.iter().map(Counter::get)).collect();
-        let mut encoder = self.0.encode_descriptor(name, help, None, MetricType::Histogram)?;
-        encoder.encode_histogram::<NoLabelSet>(seconds(times.sum_us.get()), times.count.get(), &buckets, None)
+    fn histogram(&mut self, name: &str, help: &str, times: &Times<impl Scale>) -> fmt::Result {
+        observe(&mut self.0.encode_descriptor(name, help, None, MetricType::Histogram)?, times)
     }
+}
+
+fn observe(encoder: &mut MetricEncoder<'_>, times: &Times<impl Scale>) -> fmt::Result {
+    let seconds = |us| Duration::from_micros(us).as_secs_f64();
+    let buckets: Vec<_> = times.buckets().map(|(us, count)| (seconds(us), count.get())).collect();
+    encoder.encode_histogram::<NoLabelSet>(seconds(times.sum_us.get()), times.count.get(), &buckets, None)
 }
 
 fn count(encoder: &mut MetricEncoder<'_>, counter: &Counter) -> fmt::Result {

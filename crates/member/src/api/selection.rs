@@ -1,10 +1,13 @@
 //! Which tickets somebody wants to see, and how many at a time.
 
+use std::sync::Arc;
+
 use sitegate_api::TicketFilter;
 use sitegate_protocol::{MemberId, TicketName};
 use wildmatch::WildMatch;
 
 use super::error::ApiError;
+use crate::problems::Outlook;
 use crate::settings::Names;
 use crate::snapshot::{Snapshot, Ticket};
 
@@ -16,6 +19,8 @@ pub(super) struct Selection {
     /// Held by this site, or by nobody.
     holder: Option<Option<MemberId>>,
     state: Option<TicketFilter>,
+    /// Tells which further tickets need attention.
+    outlook: Option<Arc<Outlook>>,
 }
 
 /// A part of what was chosen.
@@ -46,7 +51,11 @@ impl Selection {
             return Err(ApiError::bad_request(error, "`held`, `free`, `paused` or `attention`"));
         }
         let patterns = ticket.into_iter().flat_map(|all| all.split(',')).map(WildMatch::new);
-        Ok(Self { names: patterns.collect(), holder, state })
+        Ok(Self { names: patterns.collect(), holder, state, outlook: None })
+    }
+
+    pub(super) fn with_outlook(self, outlook: Option<Arc<Outlook>>) -> Self {
+        Self { outlook, ..self }
     }
 
     pub(super) fn has(&self, snapshot: &Snapshot, name: &TicketName, ticket: &Ticket) -> bool {
@@ -58,7 +67,9 @@ impl Selection {
             Some(TicketFilter::Free) => holder.is_none(),
             Some(TicketFilter::Paused) => ticket.is_paused(),
             Some(TicketFilter::Attention) => {
-                ticket.needs_attention() || snapshot.lost_holder(ticket).is_some()
+                ticket.needs_attention()
+                    || snapshot.lost_holder(ticket).is_some()
+                    || self.outlook.as_ref().is_some_and(|outlook| outlook.needs_attention(name, ticket))
             }
         };
         stands

@@ -15,6 +15,7 @@ use crate::config::profiles;
 use crate::driver::{Handle, now};
 use crate::journal::Journal;
 use crate::peers::Peers;
+use crate::problems::Monitor;
 use crate::shared::Shared;
 use crate::snapshot::Snapshot;
 
@@ -44,6 +45,8 @@ pub struct Api {
     pub commands: AtomicU64,
     /// How often each caller has asked.
     pub limits: Limits,
+    /// Finds the problems.
+    pub monitor: Monitor,
 }
 
 /// What one answer is made from.

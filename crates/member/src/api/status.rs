@@ -7,12 +7,12 @@ use std::time::{Duration, SystemTime};
 use axum::Json;
 use axum::extract::State;
 use sitegate_api::{
-    FenceDaemon, MemberStatus, Members, RetiredMember, Standby, Standing, Status, StatusQuery, Summary,
-    TicketStatus, Vote,
+    FenceDaemon, LinkReport, MemberReport, MemberStatus, Members, Problems, RetiredMember, Standby, Status,
+    StatusQuery, Summary, TicketStatus, Vote,
 };
+use sitegate_host::clock::{boot_ns, unix_ms};
 use sitegate_protocol::{
-    Bar, CommandRefusal, Done, MemberId, Ownership, Reply, Role, StandbyMode, StandingView, TicketName,
-    TicketView,
+    CommandRefusal, Done, MemberId, Ownership, Reply, Role, StandbyMode, StandingView, TicketName, TicketView,
 };
 
 use super::error::ApiError;
@@ -20,6 +20,7 @@ use super::majority::lacks_majority;
 use super::members::obstacles::survives;
 use super::query::ApiQuery;
 use super::selection::Selection;
+use super::standing::{bar, standing};
 use super::state::{Api, Observed};
 use super::ticket::{Context, ticket_status};
 use crate::config::parse_ticket;
@@ -33,6 +34,8 @@ use crate::wire::{Extras, VERSION_NEWEST};
 const MISSED_MAX: u64 = 3;
 /// However short the heartbeat: a member that was heard so lately can be reached.
 const HEARD_LATELY_MS: u64 = 2000;
+/// The loop publishes a snapshot at least once a second, except during a commit.
+const SNAPSHOT_AGE_MS_MAX: u64 = 1200;
 
 pub(super) async fn status(
     State(api): State<Arc<Api>>,
@@ -47,9 +50,15 @@ pub(super) async fn status(
     let selection = Selection::parse(ticket.as_deref(), holder.as_deref(), state, names)?;
     let after = after.as_deref().map(parsed).transpose()?;
     let observed = api.look().await?;
-    let page = selection.page(&observed.snapshot, after.as_ref(), limit);
+    let status = api.status(&observed);
+    let page = selection.with_outlook(api.monitor.outlook()).page(&observed.snapshot, after.as_ref(), limit);
     let tickets = page.tickets.iter().map(|(name, ticket)| api.ticket(name, ticket, &observed)).collect();
-    Ok(Json(Status { tickets, more: page.more, ..api.status(&observed) }))
+    Ok(Json(Status { tickets, more: page.more, ..status }))
+}
+
+pub(super) async fn problems(State(api): State<Arc<Api>>) -> Result<Json<Problems>, ApiError> {
+    let (problems, names) = (api.problems(&api.look().await?).to_vec(), &api.shared.names);
+    Ok(Json(Problems { member: names.name(names.me()), problems }))
 }
 
 pub(super) async fn members(State(api): State<Arc<Api>>) -> Result<Json<Members>, ApiError> {
@@ -106,19 +115,9 @@ impl Api {
         let links = self.peers.states();
         let differs =
             |link: &LinkState| link.configuration.is_some_and(|theirs| theirs != *digest.as_bytes());
-        let is_site = names.role(names.me()) == Some(Role::Site);
+        let problems = self.problems(observed);
         let members = self.members(observed);
-        let fence = match (is_site, view.fence_up) {
-            (false, _) => FenceDaemon::None,
-            (true, true) => FenceDaemon::Up,
-            (true, false) => FenceDaemon::Down,
-        };
-        let site = self.shared.site();
-        let mut warnings = self.warnings(observed, &members, &links);
-        let mut findings = Vec::new();
-        let nodes =
-            self.shared.nodes.get().map(|nodes| nodes.status(&site, &mut findings)).unwrap_or_default();
-        warnings.extend(findings.into_iter().map(|finding| finding.text));
+        let nodes = self.shared.nodes.get().map(|nodes| nodes.status(&self.shared.site(), &mut Vec::new()));
         let voters = members.iter().filter(|member| member.membership == Vote::Voter).count();
         Status {
             member: names.name(names.me()),
@@ -136,12 +135,12 @@ impl Api {
             survives: survives(voters),
             change_waits_for: self.change_waits_for(observed),
             config_differs: names.list(links.iter().filter(|(_, link)| differs(link)).map(|(id, _)| id)),
-            fence,
+            fence: fence_daemon(names.role(names.me()), view.fence_up),
             bar: view.bar.map(bar),
-            warnings,
-            problems: None,
+            warnings: problems.iter().map(|problem| problem.text.clone()).collect(),
+            problems: Some(problems.to_vec()),
             members,
-            nodes,
+            nodes: nodes.unwrap_or_default(),
             summary: summary(&observed.snapshot, names),
             tickets: Vec::new(),
             more: None,
@@ -164,17 +163,27 @@ impl Api {
         Duration::from_millis(HEARD_LATELY_MS.max(MISSED_MAX * heartbeat_ms))
     }
 
-    fn member(&self, id: MemberId, link: Option<&LinkState>, observed: &Observed) -> MemberStatus {
+    pub(super) fn member(&self, id: MemberId, link: Option<&LinkState>, observed: &Observed) -> MemberStatus {
         let names = &self.shared.names;
         let peer = observed.snapshot.view.peers.get(&id);
         let heard = peer.and_then(|peer| peer.heard);
-        let heard_ago_ms = heard.map(|at| observed.now.boot.since(at).as_millis());
+        let mut heard_ago_ms = heard.map(|at| observed.now.boot.since(at).as_millis());
+        // The snapshot stands still while a commit runs, but frames keep arriving.
+        if observed.now.since_at_most(observed.snapshot.at).as_millis() > SNAPSHOT_AGE_MS_MAX
+            && peer.is_some_and(|peer| !peer.stranger)
+        {
+            let arrived = link.and_then(|link| u64::try_from(link.heard?.elapsed().as_millis()).ok());
+            heard_ago_ms =
+                heard_ago_ms.zip(arrived).map(|(handled, arrived)| handled.min(arrived)).or(heard_ago_ms);
+        }
         let lately = heard_ago_ms.is_some_and(|ago| Duration::from_millis(ago) <= self.reachable_for());
         // Two arbitrators have nothing to say to each other for hours: their connections have to tell.
         let silent = [id, names.me()].iter().all(|id| names.role(*id) == Some(Role::Arbitrator));
         let connected = link.is_some_and(LinkState::is_connected);
         let own = id == names.me();
-        let ours = self.shared.configuration.get().digest();
+        let configuration = self.shared.configuration.get();
+        let listed = configuration.formation.members.iter().find(|member| member.member_id() == id);
+        let ours = configuration.digest();
         let theirs = if own { Some(*ours.as_bytes()) } else { link.and_then(|link| link.configuration) };
         let version = match link {
             Some(link) => link.version.clone(),
@@ -205,9 +214,39 @@ impl Api {
             problem: link.and_then(|link| link.refused.clone().or_else(|| link.failure().map(str::to_owned))),
             protocol_version: version.as_ref().map(|version| version.wire),
             version: version.and_then(|version| version.release),
-            addresses: Vec::new(),
-            report: None,
+            addresses: listed.iter().flat_map(|member| &member.addresses).map(ToString::to_string).collect(),
+            report: self.report(id, link),
         }
+    }
+
+    fn report(&self, id: MemberId, link: Option<&LinkState>) -> Option<MemberReport> {
+        let names = &self.shared.names;
+        let (report, clock_ahead_ms) = match link {
+            None => (self.monitor.report().filter(|_| id == names.me())?, Some(0)),
+            Some(link) => {
+                let report = link.report.clone()?;
+                // Both boot clocks are compared by the member's packets, and its report says what time of day its boot clock began.
+                let boot_began_ms = i128::from(unix_ms()) - i128::from(boot_ns() / 1_000_000);
+                let ahead_ns = self.shared.suspicion.ahead(id, link.report_source.1);
+                let ahead_ms =
+                    ahead_ns.map(|ns| ns / 1_000_000 + i128::from(report.boot_began_ms) - boot_began_ms);
+                (report, ahead_ms.and_then(|ms| i64::try_from(ms).ok()))
+            }
+        };
+        let links = report.links.iter().map(|link| LinkReport {
+            member: names.name(link.member),
+            reachable: link.reachable,
+            round_trip_ms: link.round_trip_us.map(|us| f64::from(us.div_ceil(100)) / 10.0),
+        });
+        Some(MemberReport {
+            fence: fence_daemon(names.role(id), report.fence_up),
+            links: links.collect(),
+            standing: Some(report.standing.clone()),
+            bar: report.bar.clone(),
+            fence_failing: report.fence_failing,
+            refusal: self.monitor.outlook().and_then(|outlook| outlook.why_all_refused(id)),
+            clock_ahead_ms,
+        })
     }
 
     /// The validity of this member's certificate, or of the one that another member has shown last.
@@ -224,20 +263,39 @@ impl Api {
             settings: &self.shared.settings.get(),
             unfenced: &self.shared.site().unfenced,
             failed_check: self.shared.failed_check(name),
+            outlook: self.monitor.outlook(),
             observed,
         };
         ticket_status(name, ticket, &context)
+    }
+
+    /// Why `site` would refuse `ticket` if an operator gave it there now, as a clause that names the site. `None` if it would take it, as
+    /// far as its last report tells.
+    #[must_use]
+    pub fn why_refused(&self, site: MemberId, ticket: &TicketName, observed: &Observed) -> Option<String> {
+        self.problems(observed);
+        self.monitor.outlook()?.why_refused(site, (ticket, observed.snapshot.tickets.get(ticket)?))
+    }
+
+    /// Why the service of `ticket` is down at the holder, in a sentence; `None` unless it is down.
+    #[must_use]
+    pub fn why_service_down(&self, ticket: &TicketName, observed: &Observed) -> Option<String> {
+        self.monitor.outlook()?.why_service_down(ticket, observed.snapshot.tickets.get(ticket)?)
     }
 
     /// The status with what a majority knows of one ticket.
     async fn consistent(&self, name: TicketName) -> Result<Status, ApiError> {
         let (ownership, intent) = self.inspect(name.clone()).await?;
         let observed = self.look().await?;
+        let status = self.status(&observed);
         let known = observed.snapshot.tickets.get(&name).cloned().map(Arc::unwrap_or_clone);
-        let known = known.unwrap_or_else(|| Ticket { view: nothing_known(), failing: false, position: 0 });
-        let view = TicketView { ownership, intent: Some(Arc::new(intent)), chosen: true, ..known.view };
-        let tickets = vec![self.ticket(&name, &Ticket { view, ..known }, &observed)];
-        Ok(Status { tickets, ..self.status(&observed) })
+        let mut ticket = known.unwrap_or_else(|| Ticket::new(nothing_known()));
+        if ticket.view.ownership.token() != ownership.token() {
+            // No report is known to cover a lease that this member has not seen yet.
+            ticket.lease_position = u64::MAX;
+        }
+        ticket.view = TicketView { ownership, intent: Some(Arc::new(intent)), chosen: true, ..ticket.view };
+        Ok(Status { tickets: vec![self.ticket(&name, &ticket, &observed)], ..status })
     }
 
     /// What a majority knows of `ticket`.
@@ -284,22 +342,11 @@ fn summary(snapshot: &Snapshot, names: &Names) -> Summary {
     }
 }
 
-const fn standing(standing: &StandingView) -> Standing {
-    match standing {
-        StandingView::Unborn { .. } => Standing::Unborn,
-        StandingView::Recovering => Standing::Recovering,
-        StandingView::Settling => Standing::Settling,
-        StandingView::Voting => Standing::Voting,
-        StandingView::Quarantined => Standing::Quarantined,
-        StandingView::Retired => Standing::Retired,
-    }
-}
-
-const fn bar(bar: Bar) -> sitegate_api::Bar {
-    match bar {
-        Bar::Disk => sitegate_api::Bar::Disk,
-        Bar::Fence => sitegate_api::Bar::Fence,
-        Bar::Unheard => sitegate_api::Bar::Unheard,
+const fn fence_daemon(role: Option<Role>, is_up: bool) -> FenceDaemon {
+    match (role, is_up) {
+        (Some(Role::Site), true) => FenceDaemon::Up,
+        (Some(Role::Site), false) => FenceDaemon::Down,
+        _ => FenceDaemon::None,
     }
 }
 

@@ -1,6 +1,7 @@
 //! The status of one ticket.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use sitegate_api::{LeasedStatus, LocalStatus, RoundStatus, TicketStatus, Wanted};
 use sitegate_protocol::{FreeReason, Ownership, Settings, Span, Takeover, TicketName};
@@ -8,6 +9,7 @@ use sitegate_protocol::{FreeReason, Ownership, Settings, Span, Takeover, TicketN
 use super::conditions::attributes;
 use super::refusal::unwilling;
 use super::state::Observed;
+use crate::problems::Outlook;
 use crate::settings::Names;
 use crate::snapshot::Ticket;
 
@@ -19,6 +21,7 @@ pub(super) struct Context<'c> {
     pub(super) unfenced: &'c BTreeSet<TicketName>,
     /// What its check before acquiring said that failed last.
     pub(super) failed_check: Option<String>,
+    pub(super) outlook: Option<Arc<Outlook>>,
     pub(super) observed: &'c Observed,
 }
 
@@ -55,7 +58,7 @@ pub(super) fn ticket_status(name: &TicketName, ticket: &Ticket, context: &Contex
         holders: view.claims.iter().map(|(site, _)| names.name(*site)).collect(),
         token: view.ownership.token().0,
         proof: proof(&view.ownership),
-        takeovers: view.ownership.takeovers().under(intent.map_or(0, |intent| intent.version)).count,
+        takeovers: ticket.takeovers(),
         takeover: match takeover {
             _ if manual => sitegate_api::Takeover::Manual,
             Takeover::Timed => sitegate_api::Takeover::Timed,
@@ -78,8 +81,11 @@ pub(super) fn ticket_status(name: &TicketName, ticket: &Ticket, context: &Contex
             unfenced: context.unfenced.contains(name),
         }),
         attributes: attributes(view, names),
-        service: None,
-        forecast: None,
+        service: context.outlook.as_ref().and_then(|outlook| outlook.service(name, ticket)),
+        forecast: context
+            .outlook
+            .as_ref()
+            .and_then(|outlook| outlook.forecast((name, ticket), (member, observed.now))),
         round: view.round.as_ref().map(|round| RoundStatus {
             aim: round.aim.into(),
             ballot: round.ballot.to_string(),

@@ -6,6 +6,7 @@ use std::time::Duration;
 use axum::extract::{Extension, State};
 use axum::response::Response;
 use sitegate_api::{Changes, WatchQuery};
+use sitegate_protocol::TicketName;
 use tokio::time::sleep;
 
 use super::error::ApiError;
@@ -15,6 +16,7 @@ use super::state::{Api, Observed};
 use super::stream::{Lines, lines};
 use super::who::Who;
 use crate::driver::now;
+use crate::problems::Outlook;
 use crate::snapshot::{Snapshot, Ticket};
 
 /// Changes are gathered for so long: a takeover of thousands is a few lines.
@@ -25,22 +27,30 @@ const GATHER: Duration = Duration::from_millis(100);
 struct Position {
     incarnation: u64,
     count: u64,
+    /// The generation of the outlook; 0 before the first.
+    outlook: u64,
 }
 
 impl Position {
-    const fn of(snapshot: &Snapshot) -> Self {
-        Self { incarnation: snapshot.view.life.incarnation.0, count: snapshot.position }
+    fn of(snapshot: &Snapshot, outlook: Option<&Outlook>) -> Self {
+        let outlook = outlook.map_or(0, |outlook| outlook.generation);
+        Self { incarnation: snapshot.view.life.incarnation.0, count: snapshot.position, outlook }
     }
 
+    /// The positions of earlier releases have no outlook.
     fn parse(text: &str) -> Option<Self> {
-        let (incarnation, count) = text.split_once('.')?;
-        Some(Self { incarnation: incarnation.parse().ok()?, count: count.parse().ok()? })
+        let numbers: Vec<u64> = text.split('.').map(|number| number.parse().ok()).collect::<Option<_>>()?;
+        match numbers[..] {
+            [incarnation, count] => Some(Self { incarnation, count, outlook: 0 }),
+            [incarnation, count, outlook] => Some(Self { incarnation, count, outlook }),
+            _ => None,
+        }
     }
 }
 
 impl std::fmt::Display for Position {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}.{}", self.incarnation, self.count)
+        write!(f, "{}.{}.{}", self.incarnation, self.count, self.outlook)
     }
 }
 
@@ -79,40 +89,46 @@ async fn follow(
     first: Arc<Snapshot>,
     lines: &Lines,
 ) {
-    let mut handle = api.handle.clone();
-    let here = Position::of(&first);
+    let (mut handle, mut outlooks) = (api.handle.clone(), api.monitor.outlook.subscribe());
+    let here = Position::of(&first, None);
     // What was seen of another process, or of a later time than now, cannot be gone on from.
     let known =
         position.filter(|position| position.incarnation == here.incarnation && position.count <= here.count);
-    let mut seen = known.map(|position| position.count);
+    let mut seen = known.map(|position| (position, api.monitor.outlook_of(position.outlook)));
     let mut snapshot = first;
     loop {
-        if seen != Some(snapshot.position) {
-            let line = changes(api, selection, &snapshot, seen);
+        let observed = Observed { snapshot, now: now() };
+        let outlook = outlooks.borrow_and_update().clone();
+        let position = Position::of(&observed.snapshot, outlook.as_deref());
+        if seen.as_ref().is_none_or(|(seen, _)| *seen != position) {
+            let is_new = |name: &TicketName, ticket: &Ticket| match &seen {
+                None => !ticket.is_forgotten(),
+                // Whoever has seen a ticket is told that it is forgotten.
+                Some((seen, _)) if ticket.position > seen.count => true,
+                Some((seen, _)) if seen.outlook == position.outlook => false,
+                Some((_, earlier)) => match outlook.as_ref().zip(earlier.as_ref()) {
+                    Some((outlook, earlier)) => outlook.changes(earlier, name, ticket),
+                    None => ticket.view.ownership.held().is_some(),
+                },
+            };
+            let all = observed.snapshot.tickets.into_iter();
+            let new =
+                all.filter(|(name, it)| is_new(name, it) && selection.has(&observed.snapshot, name, it));
+            let tickets = new.map(|(name, ticket)| api.ticket(name, ticket, &observed)).collect();
+            let line = Changes { position: position.to_string(), whole: seen.is_none(), tickets };
             if (line.whole || !line.tickets.is_empty()) && !lines.write(&line).await {
                 return;
             }
-            seen = Some(snapshot.position);
+            seen = Some((position, outlook));
             sleep(GATHER).await;
         }
-        match handle.next().await {
-            Ok(next) => snapshot = next,
-            Err(_gone) => return,
-        }
+        let next = tokio::select! {
+            next = handle.next() => next,
+            Ok(()) = outlooks.changed() => api.handle.look().await,
+        };
+        let Ok(next) = next else { return };
+        snapshot = next;
     }
-}
-
-/// What has changed since the position `seen`, or everything.
-fn changes(api: &Api, selection: &Selection, snapshot: &Arc<Snapshot>, seen: Option<u64>) -> Changes {
-    let observed = Observed { snapshot: Arc::clone(snapshot), now: now() };
-    // Whoever has seen a ticket is told that it is forgotten.
-    let new = |ticket: &Ticket| seen.map_or(!ticket.is_forgotten(), |seen| ticket.position > seen);
-    let all = snapshot
-        .tickets
-        .into_iter()
-        .filter(|(name, ticket)| new(ticket) && selection.has(snapshot, name, ticket));
-    let tickets = all.map(|(name, ticket)| api.ticket(name, ticket, &observed)).collect();
-    Changes { position: Position::of(snapshot).to_string(), whole: seen.is_none(), tickets }
 }
 
 #[cfg(test)]
@@ -121,9 +137,10 @@ mod tests {
 
     #[test]
     fn a_position_is_given_back_as_it_was() {
-        let position = Position { incarnation: 7, count: 120 };
+        let position = Position { incarnation: 7, count: 120, outlook: 3 };
         assert_eq!(Position::parse(&position.to_string()), Some(position));
-        for wrong in ["", "7", "7.", "7.x", "x.7", "7.1.2"] {
+        assert_eq!(Position::parse("7.120"), Some(Position { outlook: 0, ..position }));
+        for wrong in ["", "7", "7.", "7.x", "x.7", "7.1.2.3"] {
             assert_eq!(Position::parse(wrong), None, "{wrong}");
         }
     }

@@ -35,6 +35,7 @@ use crate::member_list::{self, AdmitError};
 use crate::older::{heed_mark, mark_copy};
 use crate::peers::{Inbox, Peers};
 use crate::port::{Port, listen};
+use crate::problems::{DiskProbe, Monitor};
 use crate::service::Service;
 use crate::shared::{HostFiles, Shared};
 use crate::site::{SitePort, SiteWires};
@@ -157,6 +158,7 @@ struct Alive {
     service: Service,
     reloads: mpsc::Sender<crate::api::Reload>,
     api: ApiThread,
+    disk: Arc<DiskProbe>,
 }
 
 async fn live(
@@ -191,6 +193,7 @@ async fn live(
     alive.service.stopping();
     if matches!(ended, Ended::Stopped) {
         say_goodbye(&alive.handle, &alive.shared).await;
+        alive.disk.stop().await;
     }
     let exit = alive.end(&ended);
     if let (Exit::Success, Some(nodes)) = (exit, alive.shared.nodes.get()) {
@@ -257,9 +260,17 @@ fn assemble(
         reloads: reloads.clone(),
         commands: AtomicU64::new(1),
         limits: Limits::default(),
+        monitor: Monitor::default(),
     });
+    let counted = Arc::clone(&shared);
+    let disk = DiskProbe::start(&shared.configuration.get().local.state_dir, move || {
+        counted.metrics.commits.count.get()
+    });
+    let disk = Arc::new(disk.map_err(|error| machine(&error))?);
+    api.monitor.disk.get_or_init(|| Arc::clone(&disk));
     let router = Arc::clone(&api).router(more.unwrap_or_default());
     let thread = ApiThread::start().map_err(|error| machine(&error))?;
+    thread.spawn(crate::api::keep_assessing(Arc::clone(&api)));
     thread.spawn(crate::api::record_events(api));
     let port = Port::new(Arc::clone(&shared), Arc::clone(&peers), router.clone(), thread.clone());
     let port = Arc::new(port);
@@ -278,7 +289,7 @@ fn assemble(
         journal: journal.clone(),
     };
     tokio::spawn(reloader.serve(queue));
-    Ok((driver, Alive { shared, handle, journal, service, reloads, api: thread }, router))
+    Ok((driver, Alive { shared, handle, journal, service, reloads, api: thread, disk }, router))
 }
 
 /// Runs the loop, and hears signals, until it ends.

@@ -47,6 +47,11 @@ impl Publisher {
         member.changed().for_each(|ticket| _ = self.changed.insert(ticket.clone(), ()));
     }
 
+    /// Whether the fence daemon answered as of the last freeze.
+    pub(super) const fn was_fence_up(&self) -> bool {
+        self.latest.view.fence_up
+    }
+
     /// Fencing `ticket` fails, or has succeeded.
     pub(super) fn fencing(&mut self, ticket: &TicketName, fails: bool) {
         let news = if fails { self.failing.insert(ticket.clone()) } else { self.failing.remove(ticket) };

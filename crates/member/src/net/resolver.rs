@@ -57,6 +57,17 @@ struct Name {
     repeats: Repeats,
 }
 
+impl Name {
+    /// What is wrong with its lookup.
+    fn trouble(&self) -> Option<String> {
+        let is_slow = self.running_since.is_some_and(|since| since.elapsed() >= SLOW_AFTER);
+        match &self.error {
+            Some(error) => Some(format!("the DNS lookup failed: {error}")),
+            None => is_slow.then(|| "the DNS lookup is still pending".to_owned()),
+        }
+    }
+}
+
 /// Why no address of a host could be reached.
 #[derive(Debug)]
 pub struct Unreached<E> {
@@ -107,6 +118,15 @@ impl Resolver {
         }
     }
 
+    /// The names whose lookups fail or are slow, each with the reason.
+    #[must_use]
+    pub fn troubles(&self) -> Vec<(String, String)> {
+        self.names()
+            .iter()
+            .filter_map(|(name, state)| Some((name.clone(), state.borrow().trouble()?)))
+            .collect()
+    }
+
     /// Runs `attempt` on the socket addresses of `address`, as [`first_success`] does.
     ///
     /// # Errors
@@ -150,12 +170,7 @@ impl Resolver {
             }
         }
         let state = state.borrow();
-        let is_slow = state.running_since.is_some_and(|since| since.elapsed() >= SLOW_AFTER);
-        let trouble = match &state.error {
-            Some(error) => Some(format!("the DNS lookup failed: {error}")),
-            None => is_slow.then(|| "the DNS lookup is still pending".to_owned()),
-        };
-        (state.addresses.clone(), trouble)
+        (state.addresses.clone(), state.trouble())
     }
 
     /// Starts a lookup, unless one is running or has just finished.

@@ -10,10 +10,11 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::call::{Called, Introduction};
 use super::link::Link;
 use super::mesh::Peers;
+use super::reports::Reports;
 use super::silence::{Probes, SILENT_MAX, Step};
 use super::tcp::{expect_answers, time_to_send};
 use crate::tls::{Role, explain};
-use crate::wire::{Lane, VERSION_PROBES, probe};
+use crate::wire::{Lane, VERSION_PROBES, VERSION_REPORTS, probe};
 
 /// How long a connection that was replaced may take to deliver what it still holds.
 const DRAIN_WITHIN: Duration = Duration::from_secs(10);
@@ -67,6 +68,8 @@ impl Connection {
         let mut probes = Probes::new(lane, pace, Instant::now());
         let mut reloads = peers.reloads.subscribe();
         reloads.mark_changed();
+        let has_reports = lane == Lane::Bulk && self.called.version >= VERSION_REPORTS;
+        let mut reports = has_reports.then(|| Reports::new(peers));
         let (mut echoes, mut is_outdated) = ([0_u8; 64], false);
         // Set while TCP ends the connection if messages stay unacknowledged.
         let mut idle_at: Option<Instant> = None;
@@ -76,7 +79,12 @@ impl Connection {
                 biased;
                 read = self.called.stream.read(&mut echoes) => match read? {
                     0 => return Ok("the other side has closed it".into()),
-                    _ if has_probes => probes.echoed(),
+                    _ if has_probes => {
+                        // On the bulk lane, a probe waits behind messages.
+                        if let Some(round_trip) = probes.echoed(Instant::now()).filter(|_| lane == Lane::Pulse) {
+                            link.measured(round_trip);
+                        }
+                    }
                     _ => return Ok("the other side sent data out of turn".into()),
                 },
                 Ok(()) = reloads.changed() => {
@@ -87,7 +95,7 @@ impl Connection {
                     Step::Replace => {}
                     Step::Close => return Ok(format!("the connection was silent for {SILENT_MAX:?}")),
                 },
-                mut batch = link.outboxes[&lane].take() => {
+                mut batch = next_batch(link, lane, &mut reports) => {
                     let now = Instant::now();
                     if idle_at.replace(now + pace.idle_after()).is_none() {
                         expect_answers(self.called.stream.get_ref().0, Some(pace.unanswered_max))?;
@@ -135,5 +143,16 @@ impl Connection {
         };
         // The protocol repeats whatever is lost.
         let _ = timeout(DRAIN_WITHIN, drained).await;
+    }
+}
+
+/// Waits for messages of the protocol, or for a report if the connection carries any. Safe to cancel.
+async fn next_batch(link: &Link, lane: Lane, reports: &mut Option<Reports<'_>>) -> Vec<u8> {
+    let messages = link.outboxes[&lane].take();
+    let Some(reports) = reports else { return messages.await };
+    tokio::select! {
+        biased;
+        report = reports.next() => report,
+        batch = messages => batch,
     }
 }

@@ -58,10 +58,7 @@ impl Peers {
 async fn keep_looking_up(peers: Arc<Peers>) {
     let mut reloads = peers.reloads.subscribe();
     loop {
-        let configuration = peers.shared.configuration.get();
-        let others = configuration.formation.members.iter().filter(|it| it.name != configuration.local.name);
-        peers.resolver.track(others.flat_map(|member| &member.addresses));
-        drop(configuration);
+        peers.look_up();
         tokio::select! {
             () = sleep(LOOK_UP_EVERY) => {}
             _ = reloads.changed() => {}
@@ -85,6 +82,7 @@ async fn keep_connected(peers: Arc<Peers>, link: Arc<Link>, lane: Lane) {
         called = match ended {
             Ok(called) => {
                 if *health.borrow() == Health::Silent {
+                    link.with_state(|state| state.replaced_silent = Some(Instant::now().into_std()));
                     peers.shared.complaints.about_member(&link.name, || {
                         format!("replaced a silent connection on the {} lane", lane.name())
                     });

@@ -1,5 +1,7 @@
 //! Which heartbeats take both lanes. Where packets are lost a connection stands still for seconds, and two seldom do so at once.
 
+use std::time::{Duration, Instant};
+
 use sitegate_protocol::Body;
 
 use crate::wire::Lane;
@@ -11,6 +13,8 @@ pub(super) struct Heartbeats {
     is_unanswered: bool,
     /// The member's latest that came on the bulk lane.
     detoured: Option<u64>,
+    /// The heartbeat whose round trip is being measured. One at a time, so that a single stall is a single long round trip.
+    timed: Option<(u64, Instant)>,
 }
 
 impl Heartbeats {
@@ -19,7 +23,8 @@ impl Heartbeats {
     pub(super) fn take_both_lanes(&mut self, bodies: &[Body]) -> bool {
         bodies.iter().fold(false, |both, body| {
             both | match body {
-                Body::Heartbeat { .. } | Body::Ping { .. } => {
+                Body::Heartbeat { seq } | Body::Ping { seq } => {
+                    self.timed.get_or_insert_with(|| (*seq, Instant::now()));
                     std::mem::replace(&mut self.is_unanswered, true)
                 }
                 Body::Ack { seq, .. } | Body::Pong { seq } => self.detoured == Some(*seq),
@@ -28,17 +33,25 @@ impl Heartbeats {
         })
     }
 
-    /// Takes note of what came on `lane`.
-    pub(super) fn heard(&mut self, bodies: &[Body], lane: Lane) {
+    /// Takes note of what came on `lane`. Returns the round trip that this has completed, if any.
+    pub(super) fn heard(&mut self, bodies: &[Body], lane: Lane) -> Option<Duration> {
+        let mut round_trip = None;
         for body in bodies {
             match body {
-                Body::Ack { .. } | Body::Pong { .. } => self.is_unanswered = false,
+                Body::Ack { seq, .. } | Body::Pong { seq } => {
+                    self.is_unanswered = false;
+                    // An answer to a later heartbeat means that the timed one was lost.
+                    let answered =
+                        self.timed.take_if(|(timed, _)| *timed <= *seq).filter(|(timed, _)| timed == seq);
+                    round_trip = answered.map(|(_, sent)| sent.elapsed()).or(round_trip);
+                }
                 Body::Heartbeat { seq } | Body::Ping { seq } if lane == Lane::Bulk => {
                     self.detoured = Some(*seq);
                 }
                 _ => {}
             }
         }
+        round_trip
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use sitegate_protocol::{Body, MemberId};
@@ -10,16 +10,18 @@ use tokio::sync::{Notify, watch};
 
 use super::heartbeats::Heartbeats;
 use super::outbox::Outbox;
+use super::round_trips::{RoundTrips, Slowness};
 use crate::config::MemberName;
+use crate::metrics::{RoundTripScale, Times};
 use crate::net::PACKET_BYTES_SMALL;
 use crate::repeats::Repeats;
-use crate::wire::{Extras, Lane, VERSION_CHANGES};
+use crate::wire::{Extras, Lane, Report, VERSION_CHANGES, VERSION_REPORTS};
 
 /// What may take the pulse lane while the bulk lane is down, in bytes: votes and commands, no lists.
 const DETOUR_BYTES_MAX: usize = 4096;
 
 /// How long a member that we reach may take to reach us, before somebody should look why: it calls again every few seconds.
-const ONE_WAY_AFTER: Duration = Duration::from_secs(15);
+const ONE_WAY_AFTER: Duration = Duration::from_secs(7);
 
 /// The way to one member, and back.
 #[derive(Debug)]
@@ -29,6 +31,8 @@ pub(super) struct Link {
     pub(super) outboxes: BTreeMap<Lane, Outbox>,
     state: Mutex<LinkState>,
     heartbeats: Mutex<Heartbeats>,
+    round_trips: Mutex<RoundTrips>,
+    pub(super) histogram: Arc<Times<RoundTripScale>>,
     /// The member has shown itself: call it now.
     pub(super) shown: BTreeMap<Lane, Notify>,
     /// The numbers of the connections on which it reaches us. More than one is one that is dying and its successor, or
@@ -60,6 +64,18 @@ pub struct LinkState {
     pub version: Option<Version>,
     /// Set if the path to it drops large packets.
     pub black_hole: Option<BlackHole>,
+    /// When its last frame arrived, whether or not the loop has handled it.
+    pub heard: Option<Instant>,
+    /// The fastest recent round trip.
+    pub round_trip: Option<Duration>,
+    /// Set if round trips exceed `rtt-max`.
+    pub slowness: Option<Slowness>,
+    /// When a connection to it was last replaced because it had gone silent.
+    pub replaced_silent: Option<Instant>,
+    /// Its last report.
+    pub report: Option<Arc<Report>>,
+    /// The number of the connection that brought the report, and the boot of the member's host.
+    pub report_source: (u64, u128),
 }
 
 /// What a member runs.
@@ -159,6 +175,8 @@ impl Link {
             outboxes: Lane::ALL.map(|lane| (lane, Outbox::new(lane))).into(),
             state: Mutex::default(),
             heartbeats: Mutex::default(),
+            round_trips: Mutex::default(),
+            histogram: Arc::default(),
             shown: Lane::ALL.map(|lane| (lane, Notify::new())).into(),
             called: Lane::ALL.map(|lane| (lane, watch::Sender::default())).into(),
             path: watch::Sender::default(),
@@ -204,13 +222,32 @@ impl Link {
             self.outboxes.values().for_each(Outbox::clear);
         }
         self.with_state(|state| {
+            state.report.take_if(|_| version.wire < VERSION_REPORTS);
             (state.configuration, state.version, state.refused) = (Some(configuration), Some(version), None);
         });
     }
 
-    pub(super) fn state(&self) -> LinkState {
+    /// Records a report, unless a newer connection has brought one: a replaced connection still delivers what it holds.
+    pub(super) fn reported(&self, report: Report, connection: u64, boot: u128) {
+        self.with_state(|state| {
+            if connection >= state.report_source.0 {
+                (state.report, state.report_source) = (Some(Arc::new(report)), (connection, boot));
+            }
+        });
+    }
+
+    pub(super) fn measured(&self, round_trip: Duration) {
+        self.histogram.took(round_trip);
+        self.round_trips.lock().unwrap_or_else(PoisonError::into_inner).add(Instant::now(), round_trip);
+    }
+
+    pub(super) fn state(&self, rtt_max: Duration) -> LinkState {
+        let (round_trip, slowness) = {
+            let round_trips = self.round_trips.lock().unwrap_or_else(PoisonError::into_inner);
+            (round_trips.fastest(), round_trips.slowness(Instant::now(), rtt_max))
+        };
         let called = !self.called[&Lane::Pulse].borrow().is_empty();
-        LinkState { called, ..self.with_state(|state| state.clone()) }
+        LinkState { called, round_trip, slowness, ..self.with_state(|state| state.clone()) }
     }
 
     /// The lane that these messages take: their own, or while that is down the other one. Where half of all packets are lost
@@ -230,7 +267,10 @@ impl Link {
 
     /// Takes note of what the member says on `lane`.
     pub(super) fn heard(&self, bodies: &[Body], lane: Lane) {
-        self.with_heartbeats(|heartbeats| heartbeats.heard(bodies, lane));
+        self.with_state(|state| state.heard = Some(Instant::now()));
+        if let Some(round_trip) = self.with_heartbeats(|heartbeats| heartbeats.heard(bodies, lane)) {
+            self.measured(round_trip);
+        }
     }
 
     fn with_heartbeats<T>(&self, look: impl FnOnce(&mut Heartbeats) -> T) -> T {

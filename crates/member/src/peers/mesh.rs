@@ -11,9 +11,10 @@ use super::inbox::Inbox;
 use super::link::{Link, LinkState};
 use super::tcp::Pace;
 use crate::live::Live;
+use crate::metrics::{RoundTripScale, Times};
 use crate::net::Resolver;
 use crate::shared::Shared;
-use crate::wire::{self, Lane, VERSION_CHANGES};
+use crate::wire::{self, Lane, Report, VERSION_CHANGES};
 
 /// The file in the state directory with the last known addresses of the other members.
 const ADDRESSES_FILE: &str = "addresses.json";
@@ -27,6 +28,8 @@ pub struct Peers {
     pub(super) resolver: Resolver,
     /// Changes with each reload.
     pub(super) reloads: watch::Sender<()>,
+    /// This member's report; `None` until the first assessment.
+    pub(super) report: watch::Sender<Option<Arc<Report>>>,
 }
 
 impl Peers {
@@ -39,6 +42,7 @@ impl Peers {
             inbox,
             resolver,
             reloads: watch::Sender::new(()),
+            report: watch::Sender::default(),
             shared,
         };
         peers.renew_links();
@@ -98,7 +102,26 @@ impl Peers {
     /// How it stands with each of the others.
     #[must_use]
     pub fn states(&self) -> BTreeMap<MemberId, LinkState> {
-        self.links.get().iter().map(|(id, link)| (*id, link.state())).collect()
+        let rtt_max = self.shared.configuration.get().formation.rtt_max;
+        self.links.get().iter().map(|(id, link)| (*id, link.state(rtt_max))).collect()
+    }
+
+    /// Sends `report` to all members, unless they have it already.
+    pub fn report(&self, report: Arc<Report>) {
+        self.report.send_if_modified(|sent| sent.replace(Arc::clone(&report)) != Some(report));
+    }
+
+    /// All round trips to each of the others, by name.
+    #[must_use]
+    pub fn round_trips(&self) -> Vec<(String, Arc<Times<RoundTripScale>>)> {
+        self.links.get().values().map(|link| (link.name.to_string(), Arc::clone(&link.histogram))).collect()
+    }
+
+    /// Looks up the names of the other members in the background.
+    pub fn look_up(&self) {
+        let configuration = self.shared.configuration.get();
+        let others = configuration.formation.members.iter().filter(|it| it.name != configuration.local.name);
+        self.resolver.track(others.flat_map(|member| &member.addresses));
     }
 
     /// Looks up the addresses of members, and remembers the last known ones.

@@ -21,8 +21,8 @@ use crate::wire::{Extras, Lane, PADDING_BYTES_MAX, probe};
 
 /// How often a good path is checked, on average. A check costs about 7 kB.
 const CHECK_EVERY: Duration = Duration::from_secs(600);
-/// How often a path is checked that has a black hole, or whose check was inconclusive.
-const CHECK_AGAIN: Duration = Duration::from_secs(60);
+/// The first and the longest pause until a path is checked again that has a black hole, or whose check was inconclusive. It doubles.
+const CHECK_AGAIN: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60));
 /// The shortest pause between checks. Each new connection on the bulk lane causes one.
 const PAUSE_MIN: Duration = Duration::from_secs(10);
 /// The least time that a trial gets, in which TCP repeats a lost packet about six times.
@@ -37,6 +37,7 @@ const PADDING_BYTES_MIN: u16 = 2048;
 /// Checks the path to `link`'s member, for ever.
 pub(super) async fn keep_checking(peers: Arc<Peers>, link: Arc<Link>) {
     let mut path = link.path.subscribe();
+    let mut again = CHECK_AGAIN.0;
     loop {
         let address = *path.borrow_and_update();
         let found = match address {
@@ -56,7 +57,12 @@ pub(super) async fn keep_checking(peers: Arc<Peers>, link: Arc<Link>) {
         }
         // Spread out, so that the checks of all paths do not fill a slow line together.
         let spread = 0.75 + f64::from(getrandom::u32().unwrap_or(0)) / f64::from(u32::MAX) / 2.0;
-        let pause = if matches!(found, Ok(None)) { CHECK_EVERY } else { CHECK_AGAIN };
+        let pause;
+        (pause, again) = if matches!(found, Ok(None)) {
+            (CHECK_EVERY, CHECK_AGAIN.0)
+        } else {
+            (again, CHECK_AGAIN.1.min(again * 2))
+        };
         let _ = timeout(pause.mul_f64(spread), path.changed()).await;
     }
 }

@@ -24,8 +24,8 @@ use crate::repeats::Tally;
 use crate::tls::{Peer, Principal, Standing, explain};
 use crate::wire::{
     ECHO, Extras, HELLO_BYTES_MAX, Hello, HelloReply, Lane, PACKET_BYTES_MAX, PADDING_BYTES_MAX, Packet,
-    Refused, Sender, VERSION_PROBES, WireError, decode, encode_greeting, padding_of, read_length,
-    read_message, read_rest, write_message,
+    REPORT_BYTES_MAX, Refused, Report, Sender, VERSION_PROBES, VERSION_REPORTS, WireError, decode,
+    encode_greeting, padding_of, read_length, read_message, read_rest, report_length, write_message,
 };
 
 /// How often the caller gets an echo while the driver has no room for its frames, so that it does not replace the connection.
@@ -107,6 +107,7 @@ struct Greeted {
     lane: Lane,
     boot: u128,
     has_probes: bool,
+    has_reports: bool,
     is_path_check: bool,
 }
 
@@ -150,7 +151,13 @@ async fn greet(
             let has_probes = version >= VERSION_PROBES;
             return Ok(Some((
                 link,
-                Greeted { lane: hello.lane, boot: hello.boot, has_probes, is_path_check },
+                Greeted {
+                    lane: hello.lane,
+                    boot: hello.boot,
+                    has_probes,
+                    has_reports: version >= VERSION_REPORTS,
+                    is_path_check,
+                },
             )));
         }
         (HelloReply::Refused(why), Some(link)) => note_refusal(&link, in_our_words(why, &hello)),
@@ -247,8 +254,12 @@ impl<'p> Served<'p> {
                 Err(error) => return Some(wire_error(&error)),
             };
             let padding = padding_of(length).filter(|_| has_probes);
-            let (length, most) =
-                padding.map_or((length, PACKET_BYTES_MAX), |padding| (padding, PADDING_BYTES_MAX.into()));
+            let report = report_length(length).filter(|_| self.greeted.has_reports);
+            let (length, most) = match (padding, report) {
+                (Some(padding), _) => (padding, PADDING_BYTES_MAX.into()),
+                (None, Some(length)) => (length, REPORT_BYTES_MAX),
+                (None, None) => (length, PACKET_BYTES_MAX),
+            };
             let message = match timeout(MESSAGE_WITHIN, read_rest(stream, length, most)).await {
                 Ok(Ok(message)) => message,
                 Ok(Err(error)) => return Some(wire_error(&error)),
@@ -256,6 +267,10 @@ impl<'p> Served<'p> {
             };
             if padding.is_some() {
                 echo(stream).await;
+                continue;
+            }
+            if report.is_some() {
+                self.take_report(&message);
                 continue;
             }
             let mut taking = pin!(self.take(&message));
@@ -267,6 +282,18 @@ impl<'p> Served<'p> {
                     Err(_elapsed) => {}
                 }
             }
+        }
+    }
+
+    /// A bad report does not end the connection, which also carries votes.
+    fn take_report(&self, message: &[u8]) {
+        match Report::decode(message) {
+            Ok(report) => self.link.reported(report, self.number, self.greeted.boot),
+            Err(error) => self
+                .peers
+                .shared
+                .complaints
+                .about_member(&self.link.name, || format!("dropped a report: {error}")),
         }
     }
 

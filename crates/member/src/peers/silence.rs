@@ -86,8 +86,10 @@ impl Probes {
         is_due
     }
 
-    pub(super) fn echoed(&mut self) {
-        self.state = State::Answered;
+    /// Returns the round trip, if a probe was under way.
+    pub(super) fn echoed(&mut self, now: Instant) -> Option<Duration> {
+        let before = std::mem::replace(&mut self.state, State::Answered);
+        (!matches!(before, State::Answered)).then(|| now - self.last_probe)
     }
 
     pub(super) fn is_silent(&self) -> bool {
@@ -118,7 +120,7 @@ mod tests {
         assert!(!probes.sending(100, probes.next_timeout()), "one probe at a time");
         assert_eq!(probes.timed_out(probes.next_timeout()), Step::Replace);
         assert!(probes.is_silent());
-        probes.echoed();
+        assert!(probes.echoed(now + pace.probe_every * 3).is_some());
         assert!(!probes.is_silent());
         let steps = [(); 3].map(|()| probes.timed_out(probes.next_timeout()));
         assert_eq!(steps, [Step::Probe, Step::Replace, Step::Close]);

@@ -252,7 +252,7 @@ fn both_files_are_reported_at_once() {
     write("member.toml", replaced(MEMBER, "\"5s\"", "5"));
     assert_eq!(
         heads(),
-        ["formation.toml: `lyon` has the id 2 already", "member.toml: the length of time 5 has no unit"]
+        ["formation.toml: id 2 is already used by `lyon`", "member.toml: the duration 5 has no unit"]
     );
 }
 
@@ -274,7 +274,8 @@ fn the_manual_lists_every_key() {
         broken_member("db-healthy\"]", "db-healthy\"], zzzzzzzzzzzzzzzz = 1"),
     ];
     for shown in files {
-        let (_, keys) = shown.split_once("hint: known here: ").expect("an unknown key lists the known ones");
+        let (_, keys) =
+            shown.split_once("hint: expected one of: ").expect("an unknown key lists the known ones");
         for key in keys.split(", ") {
             let listed = [format!("`{key}`"), format!(".{key}`"), format!("[{key}]"), format!("[{key}.")];
             assert!(listed.iter().any(|form| manual.contains(form)), "`{key}` of: {keys}");

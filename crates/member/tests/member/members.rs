@@ -217,7 +217,7 @@ fn a_reload_takes_all_or_nothing() {
     let answer = reload();
     assert_eq!(answer.status, 422);
     assert!(
-        answer.json()["error"].as_str().unwrap().contains("lists other members than the formation"),
+        answer.json()["error"].as_str().unwrap().contains("the members in formation.toml differ"),
         "{}",
         answer.body
     );

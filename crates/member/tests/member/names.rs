@@ -128,10 +128,7 @@ mod slow {
             answers.lock().unwrap().recv().map_err(io::Error::other)
         });
         for _ in 0..20 {
-            assert_eq!(
-                first(&resolver, &lyon()).await.unwrap_err(),
-                "the DNS lookup has not been answered yet"
-            );
+            assert_eq!(first(&resolver, &lyon()).await.unwrap_err(), "the DNS lookup is still pending");
         }
         assert_eq!(lookups.load(Ordering::Relaxed), 1);
         answer.send(vec![at(1)]).unwrap();

@@ -139,7 +139,7 @@ fn a_member_that_talks_nonsense_is_cut_off_or_passed_over() {
         metrics.contains("sitegate_frames_refused_total{lane=\"pulse\"} 1").then_some(())
     });
     write_message(&mut stream, &encode(&frame_of(1)));
-    held.formation.members[0].wait_for_log(&["a frame was dropped", "member 2 speaks for member 1"]);
+    held.formation.members[0].wait_for_log(&["a frame was dropped", "member 2 claims to be member 1"]);
     held.is_unharmed();
 }
 

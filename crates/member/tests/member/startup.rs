@@ -29,7 +29,7 @@ fn without_a_store_nothing_begins() {
     said(
         paris.run(&[]),
         NO_STORE,
-        &["error: there is no store in", "hint: create it, once, with `sitegate init`"],
+        &["error: there is no store in", "hint: run `sitegate init` on a new site"],
     );
     assert!(!paris.state_dir().join("store.redb").exists(), "a daemon makes no store");
 }
@@ -54,7 +54,7 @@ fn a_store_of_another_member_or_formation_is_refused() {
         "hint: check",
     ];
     said(paris.run(&[]), NO_STORE, &parts);
-    said(paris.run(&["init"]), NO_STORE, &["has a store already"]);
+    said(paris.run(&["init"]), NO_STORE, &["already has a store"]);
 }
 
 #[test]
@@ -63,7 +63,7 @@ fn a_corrupt_store_is_never_a_first_boot() {
     assert!(paris.run(&["init"]).0.success());
     std::fs::write(paris.state_dir().join("store.redb"), "not a store").unwrap();
     said(paris.run(&[]), NO_STORE, &["is corrupt", "hint: do not restore an old copy"]);
-    said(paris.run(&["init"]), NO_STORE, &["has a store already"]);
+    said(paris.run(&["init"]), NO_STORE, &["already has a store"]);
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn a_second_daemon_is_told_who_the_first_is() {
     let first = paris.start();
     wait_for("the first to serve", || paris.api().try_get("/v1/status"));
     let holder = format!("is locked by process {}", first.pid());
-    said(paris.run(&[]), FAILED, &[&holder, "hint: only one daemon may work with a state directory"]);
+    said(paris.run(&[]), FAILED, &[&holder, "hint: only one daemon can use a state directory"]);
     // The first one goes on.
     assert_eq!(first.get("/v1/status").json()["standing"], "unborn");
     assert_eq!(first.get("/healthz").status, 503);
@@ -132,8 +132,8 @@ fn wrong_words_and_files_are_told_with_the_way_out() {
     let formation_file = paris.directory.join("formation.toml");
     let sound = std::fs::read_to_string(&formation_file).unwrap();
     for (what, with, cause) in [
-        ("id = 2", "id = 1", "`paris` has the id 1 already"),
-        ("name = \"lyon\"", "name = \"paris\"", "is named `paris` already"),
+        ("id = 2", "id = 1", "id 1 is already used by `paris`"),
+        ("name = \"lyon\"", "name = \"paris\"", "the name `paris` is already used"),
         ("heartbeat = ", "heartbeet = ", "heartbeet"),
         ("expire = \"2s\"", "expire = \"200ms\"", "expire is too short"),
     ] {

@@ -117,7 +117,7 @@ fn another_ca_is_refused_by_both_sides() {
     assert_eq!(outcome.server.unwrap_err(), Error::InvalidCertificate(CertificateError::UnknownIssuer));
     assert_eq!(
         explain_tls(&outcome.client.unwrap_err()),
-        "the other side refused our certificate: another CA signed it"
+        "the peer rejected our certificate: it was signed by a different CA"
     );
     let mixed = TlsFiles { ca: ours.path("ca.pem"), ..files };
     assert!(load_error(&mixed, theirs.directory()).contains("not signed by the CA in"));
@@ -278,13 +278,13 @@ fn somebody_else_at_the_address_is_not_spoken_to() {
     let mut ca = Authority::alone();
     let paris = load(&ca.member("paris"), "paris");
     let met = handshake(paris.client(&name("lyon")), &paris);
-    assert_eq!(explain_tls(&met.client.unwrap_err()), "member paris answered where member lyon was expected");
+    assert_eq!(explain_tls(&met.client.unwrap_err()), "expected member lyon, but the peer is member paris");
     // An operator's certificate does not make a server.
     let alice = Credentials::load(&ca.issue("sitegate://acme/operator/alice", -1..9)).unwrap();
     let mut impostor = load(&ca.member("lyon"), "lyon");
     impostor.server = alice.server();
     let met = handshake(paris.client(&name("lyon")), &impostor);
-    assert_eq!(explain_tls(&met.client.unwrap_err()), "operator alice answered, and is not a member");
+    assert_eq!(explain_tls(&met.client.unwrap_err()), "expected a member, but the peer is operator alice");
 }
 
 #[test]
@@ -343,19 +343,19 @@ fn files_that_do_not_fit_are_named() {
             files.key = text.clone();
         }),
         "error: DIR/none: cannot be read: No such file or directory (os error 2)\n\
-         hint: check the path in [tls], and that the user that this runs as may read the file\n\n\
-         error: DIR/text: the private key has mode 0644: others than its owner can get at it\n\
-         hint: run `chmod 0640 DIR/text`; if they may have read it, renew it"
+         hint: check the path in [tls], and that the user who runs this program can read the file\n\n\
+         error: DIR/text: the private key has mode 0644: other users can access it\n\
+         hint: run `chmod 0640 DIR/text`; if the key may have leaked, renew the certificate"
     );
     assert_eq!(
         with(&|files| files.cert = text.clone()),
-        "error: DIR/text: no certificate in PEM form in this file\n\
+        "error: DIR/text: the file contains no PEM certificate\n\
          hint: check that the paths in [tls] are not mixed up"
     );
     assert_eq!(
         with(&|files| files.key = other.key.clone()),
-        "error: DIR/2-lyon.key: this is not the key of DIR/1-paris.pem\n\
-         hint: copy key and certificate from one pack of `sitegate pki`"
+        "error: DIR/2-lyon.key: the private key does not match the certificate DIR/1-paris.pem\n\
+         hint: copy the key and the certificate from the same certificate bundle"
     );
     assert_eq!(
         with(&|files| (files.cert, files.key) = (other.cert.clone(), other.key.clone())),
@@ -363,9 +363,7 @@ fn files_that_do_not_fit_are_named() {
          sitegate://acme/member/paris\n\
          hint: copy the files that `sitegate pki init` made for paris, or check `name` in member.toml"
     );
-    assert!(
-        with(&|files| files.crl = Some(text.clone())).contains("no list of revoked certificates in PEM form")
-    );
+    assert!(with(&|files| files.crl = Some(text.clone())).contains("contains no PEM revocation list"));
 }
 
 #[test]

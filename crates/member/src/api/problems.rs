@@ -1,0 +1,97 @@
+//! Feeds the monitor with all that this member knows, and publishes what it finds.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
+use sitegate_api::Problem;
+use sitegate_host::clock::unix_ms;
+use tokio::time::sleep;
+
+use super::standing::{bar, standing};
+use super::state::{Api, Observed};
+use crate::driver::now;
+use crate::problems::{ASSESS_EVERY, Host, Inputs, Sighting};
+
+/// How old an assessment may be when a request shows it.
+const AGE_MAX: Duration = Duration::from_millis(20);
+/// How long a failed `before-acquire` check counts against this site. The hook runs only when the site is asked to take the ticket.
+const CHECK_COUNTS_FOR: Duration = Duration::from_secs(60);
+
+/// Assesses the formation until the process ends.
+pub(crate) async fn keep_assessing(api: Arc<Api>) {
+    while let Ok(snapshot) = api.handle.look().await {
+        api.assess(&Observed { snapshot, now: now() });
+        sleep(ASSESS_EVERY).await;
+    }
+}
+
+impl Api {
+    /// The current problems. Services and forecasts are current afterwards, too.
+    pub(super) fn problems(&self, observed: &Observed) -> Arc<[Problem]> {
+        if !self.monitor.is_current(&observed.snapshot, AGE_MAX) {
+            self.assess(observed);
+        }
+        self.shared.problems.borrow().clone().unwrap_or_default()
+    }
+
+    fn assess(&self, observed: &Observed) {
+        let (view, mut links) = (&observed.snapshot.view, self.peers.states());
+        let sighting = |(id, _)| {
+            let link = links.remove(&id);
+            let (status, certificate) =
+                (self.member(id, link.as_ref(), observed), self.certificate(id, link.as_ref()));
+            Sighting { id, status, certificate, link: link.unwrap_or_default() }
+        };
+        let inputs = Inputs {
+            snapshot: &observed.snapshot,
+            now: now(),
+            at: Instant::now(),
+            unix_ms: unix_ms(),
+            settings: self.shared.settings.get(),
+            members: self.shared.names.all().map(sighting).collect(),
+            standing: standing(&view.standing),
+            bar: view.bar.map(bar),
+            change_waits_for: self.change_waits_for(observed),
+            site: self.shared.site(),
+            failed_checks: self.shared.failed_checks(CHECK_COUNTS_FOR),
+            host: self.host(observed),
+        };
+        let Some(assessment) = self.monitor.assess(&inputs) else { return };
+        if assessment.doubts_dns {
+            self.peers.look_up();
+        }
+        self.peers.report(assessment.report);
+        self.shared.problems.send_if_modified(|shown| {
+            let has_changed = shown.as_deref() != Some(&assessment.problems);
+            if has_changed {
+                *shown = Some(assessment.problems.into());
+            }
+            has_changed
+        });
+    }
+
+    fn host(&self, observed: &Observed) -> Host {
+        let (shared, now) = (&self.shared, SystemTime::now());
+        let (configuration, tls) = (shared.configuration.get(), shared.tls.get());
+        let certificates = tls.credentials.reports();
+        let authorities = certificates.iter().skip(1).map(|authority| authority.validity);
+        let mut node_findings = Vec::new();
+        if let Some(nodes) = shared.nodes.get() {
+            nodes.status(&shared.site(), &mut node_findings);
+        }
+        Host {
+            standing_detail: self.standing_detail(observed),
+            is_commit_stuck: observed.stuck_for().is_some(),
+            is_log_blocked: sitegate_host::log::is_blocked(),
+            notify_failure: Option::clone(&shared.notify_failure.get()),
+            outdated: configuration.outdated().map(|outdated| outdated.to_string()),
+            unused: self.monitor.unused_settings(&configuration),
+            authority_expires: authorities.filter(|it| it.is_due(now)).map(|it| it.not_after).min(),
+            has_shared_key: certificates.iter().any(|certificate| certificate.by_authfile),
+            dns: self.peers.resolver().troubles(),
+            node_findings,
+            rejected: shared.metrics.turned_away.get(),
+            fence_losses: shared.metrics.fence_losses.get(),
+        }
+    }
+}

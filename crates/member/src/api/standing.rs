@@ -1,0 +1,101 @@
+//! Whether this member votes, and what a change of the members waits for, in words.
+
+use sitegate_api::Standing;
+use sitegate_host::few::few;
+use sitegate_protocol::{Bar, Obstacle, StandingView};
+
+use super::members::obstacles::{Blocked, name};
+use super::state::{Api, Observed};
+
+impl Api {
+    pub(super) fn standing_detail(&self, observed: &Observed) -> String {
+        let names = &self.shared.names;
+        match &observed.snapshot.view.standing {
+            StandingView::Unborn { left_over, .. } if !left_over.is_empty() => format!(
+                "bootstrapping waits until sitegate-fenced has fenced what an earlier formation left running here: {}; `sitegate fence status` shows the deadlines",
+                few(left_over.iter().map(ToString::to_string))
+            ),
+            StandingView::Unborn { met, .. } => {
+                let missing: Vec<String> = names
+                    .others()
+                    .filter(|(id, _)| !met.contains(id))
+                    .map(|(_, name)| name.to_string())
+                    .collect();
+                if missing.is_empty() {
+                    "it has met all members, and waits until they have all met each other".into()
+                } else {
+                    format!("not all members have met yet; it waits for {}", missing.join(", "))
+                }
+            }
+            StandingView::Recovering => {
+                let wait = self.shared.configuration.get().formation.recovery_wait;
+                let trust = if self.shared.configuration.get().formation.trust_disk {
+                    format!("; if too few answer within {wait:?}, it trusts its disk")
+                } else {
+                    String::new()
+                };
+                format!("it may have forgotten, and asks the others what they know first{trust}")
+            }
+            StandingView::Settling => {
+                "it was readmitted, and waits until every lease that it may have supported is over".into()
+            }
+            StandingView::Voting if self.is_learner(observed) => {
+                "it is a learner: its votes do not count".into()
+            }
+            StandingView::Voting => "it votes".into(),
+            StandingView::Retired => {
+                "it was removed from the formation; stop its daemons. To use this host again, run \
+                `sitegate member add` on a current member, and `init` with an empty state directory here"
+                    .into()
+            }
+            StandingView::Quarantined => format!(
+                "the others know another identity for this member; if it has lost its disk, run `sitegate member readmit {}` \
+                 on another member",
+                names.name(names.me())
+            ),
+        }
+    }
+
+    /// What a change of the members waits for, if one is under way. Only the member that drives it may know the exact obstacle.
+    pub(super) fn change_waits_for(&self, observed: &Observed) -> Option<String> {
+        let view = &observed.snapshot.view;
+        let text = |obstacle: &Obstacle| Blocked::new(self, observed, obstacle).waiting();
+        view.obstacle.as_ref().map(text).or_else(|| {
+            let membership = view.membership.as_ref()?;
+            let joining =
+                membership.with_status(sitegate_protocol::MemberStatus::Joining).next().map(|member| {
+                    let is_seen = membership.identities.of.contains_key(&member);
+                    if is_seen { Obstacle::CatchingUp(member) } else { Obstacle::NotSeen(member) }
+                });
+            let leaving = membership.with_status(sitegate_protocol::MemberStatus::Leaving).next();
+            let obstacle = (!membership.is_settled()).then_some(Obstacle::Unsettled).or(joining);
+            obstacle.as_ref().map(text).or_else(|| Some(format!("{} is leaving", name(leaving?, membership))))
+        })
+    }
+
+    fn is_learner(&self, observed: &Observed) -> bool {
+        let view = &observed.snapshot.view;
+        view.membership.as_ref().is_some_and(|membership| {
+            membership.status(view.me) != Some(sitegate_protocol::MemberStatus::Voter)
+        })
+    }
+}
+
+pub(super) const fn standing(standing: &StandingView) -> Standing {
+    match standing {
+        StandingView::Unborn { .. } => Standing::Unborn,
+        StandingView::Recovering => Standing::Recovering,
+        StandingView::Settling => Standing::Settling,
+        StandingView::Voting => Standing::Voting,
+        StandingView::Quarantined => Standing::Quarantined,
+        StandingView::Retired => Standing::Retired,
+    }
+}
+
+pub(super) const fn bar(bar: Bar) -> sitegate_api::Bar {
+    match bar {
+        Bar::Disk => sitegate_api::Bar::Disk,
+        Bar::Fence => sitegate_api::Bar::Fence,
+        Bar::Unheard => sitegate_api::Bar::Unheard,
+    }
+}

@@ -1,0 +1,339 @@
+//! Which site would take a ticket over, or why none would.
+
+use std::sync::Arc;
+
+use sitegate_api::{Forecast, ProblemId, Standby, Vote};
+use sitegate_protocol::{
+    Date, MemberId, Now, Occasion, Refusal, Settings, Span, Tenancy, TicketName, TicketSettings, View,
+};
+
+use super::members::Seen;
+use crate::snapshot::Ticket;
+use crate::wire::Runs;
+
+/// All that a forecast depends on, apart from the ticket. It changes seldom.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Prospects {
+    pub(super) settings: Arc<Settings>,
+    pub(super) members: Vec<Participant>,
+    /// The time at which the ages of attributes are judged. It advances whenever one of them gets too old.
+    pub(super) today: Date,
+}
+
+/// The part of one member in failovers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Participant {
+    pub(super) id: MemberId,
+    pub(super) name: String,
+    pub(super) is_reachable: bool,
+    /// Whether it is absent here, but reaches a quorum of other members.
+    is_relayed: bool,
+    /// Whether it cannot renew its leases.
+    pub(super) is_silent: bool,
+    /// Whether its vote can be had.
+    votes: bool,
+    /// Whether its report is current.
+    pub(super) reports: bool,
+    /// The members that it reports as unreachable.
+    unreached: Vec<MemberId>,
+    /// Why it takes no ticket at all.
+    pub(super) hindrance: Option<Hindrance>,
+    refusals: Runs<Refusal>,
+}
+
+/// Why a site does not take a ticket.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Hindrance {
+    #[error("is not a site")]
+    NotASite,
+    #[error("is excluded by `never` in formation.toml")]
+    Excluded,
+    #[error("is unreachable")]
+    Unreachable,
+    #[error("does not vote")]
+    NotVoting,
+    #[error("is leaving the formation")]
+    Leaving,
+    #[error("is on standby")]
+    Standby,
+    #[error("has handed its tickets over (`sitegate site leave`, or a shutdown)")]
+    Departed,
+    #[error("has no working fence daemon")]
+    NoFence,
+    #[error("cannot arm its fence daemon")]
+    CannotArm,
+    #[error("has no usable fence plan for the ticket")]
+    NotConfigured,
+    #[error("is waiting after a failed start or health check")]
+    Resting,
+    #[error("fails its `before-acquire` check")]
+    CheckFailed,
+    #[error("does not meet the prerequisite on the attribute `{0}`")]
+    Unmet(String),
+}
+
+/// What happens if the holder fails.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Prediction {
+    /// This site takes over, with this rank.
+    Successor(MemberId, u8),
+    Blocked(Obstacle),
+}
+
+/// Why no site takes over by itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Obstacle {
+    Revoked,
+    Paused,
+    /// The holder is unreachable from here only.
+    Relayed,
+    /// This member has lost quorum, and cannot tell.
+    Isolated,
+    /// The formation has so few voters that it needs the holder.
+    TooFewVoters,
+    /// This site is willing, but cannot get the votes of these members.
+    NoQuorum(MemberId, Vec<MemberId>),
+    NoOtherSite,
+    /// Each of the other sites is hindered.
+    Hindered(Vec<(MemberId, Hindrance)>),
+    TakeoverLimit,
+    /// This site would take over once the loss is confirmed.
+    Unconfirmed(MemberId),
+}
+
+impl Participant {
+    /// The part of `member`, one of `all`.
+    pub(super) fn of(member: &Seen<'_>, all: &[Seen<'_>], majority: usize) -> Self {
+        let reached_by =
+            all.iter().filter(|other| other.is_voter() && other.reaches(member.id) == Some(true));
+        let is_relayed =
+            member.is_absent() && reached_by.count() + usize::from(member.is_voter()) >= majority;
+        let is_suspended = member.report.as_ref().is_some_and(|report| report.bar.is_some());
+        Self {
+            id: member.id,
+            name: member.name().to_owned(),
+            is_reachable: member.is_reachable,
+            is_relayed,
+            is_silent: (member.is_absent() && !is_relayed) || is_suspended,
+            votes: member.is_voter() && member.is_reachable && member.votes(),
+            reports: member.report.is_some(),
+            unreached: all
+                .iter()
+                .map(|other| other.id)
+                .filter(|id| member.reaches(*id) == Some(false))
+                .collect(),
+            hindrance: hindrance(member).filter(|why| !is_relayed || *why != Hindrance::Unreachable),
+            refusals: member.report.as_ref().map(|report| report.refusals.clone()).unwrap_or_default(),
+        }
+    }
+}
+
+fn hindrance(member: &Seen<'_>) -> Option<Hindrance> {
+    let (status, report) = (&member.sighting.status, member.report.as_deref());
+    let reports = |ids: &[ProblemId]| {
+        let mut problems = report.into_iter().flat_map(|report| &report.problems);
+        problems.any(|it| ids.contains(&it.id) && it.ticket.is_none() && !it.is_summary)
+    };
+    let hindrances = [
+        (status.standby.as_ref().is_some_and(|mode| *mode != Standby::Online), Hindrance::Standby),
+        (!member.is_reachable, Hindrance::Unreachable),
+        (status.membership == Vote::Leaving, Hindrance::Leaving),
+        (!member.votes(), Hindrance::NotVoting),
+        (report.is_some_and(|report| report.departing), Hindrance::Departed),
+        (report.is_some_and(|it| !it.fence_up) || reports(&[ProblemId::FenceDaemonDown]), Hindrance::NoFence),
+        (reports(&[ProblemId::CannotAcquire, ProblemId::WatchdogFails]), Hindrance::CannotArm),
+    ];
+    hindrances.into_iter().find_map(|(holds, why)| holds.then_some(why))
+}
+
+impl Prospects {
+    pub(super) fn member(&self, id: MemberId) -> Option<&Participant> {
+        self.members.iter().find(|member| member.id == id)
+    }
+
+    pub(super) fn name(&self, id: MemberId) -> &str {
+        self.member(id).map_or("a removed member", |member| &member.name)
+    }
+
+    /// Whether this member reaches a quorum.
+    pub(super) fn has_quorum(&self) -> bool {
+        self.members.iter().filter(|member| member.votes).count() >= self.settings.majority()
+    }
+
+    /// Why `site` would not take the ticket on this `occasion`.
+    pub(super) fn hindrance(
+        &self,
+        site: MemberId,
+        (name, ticket): (&TicketName, &Ticket),
+        occasion: Occasion,
+    ) -> Option<Hindrance> {
+        let Some(member) = self.member(site).filter(|_| self.settings.is_site(site)) else {
+            return Some(Hindrance::NotASite);
+        };
+        let conditions = self.settings.tickets.get(name).and_then(|terms| terms.conditions.as_deref());
+        if conditions.is_some_and(|conditions| conditions.never.contains(&site)) {
+            return Some(Hindrance::Excluded);
+        }
+        let refused = || match member.refusals.get(name)? {
+            Refusal::NotConfigured => Some(Hindrance::NotConfigured),
+            // An operator's grant ends the wait.
+            Refusal::Resting => (occasion != Occasion::Granted).then_some(Hindrance::Resting),
+            Refusal::CheckFailed => Some(Hindrance::CheckFailed),
+            Refusal::Standby | Refusal::NoFence | Refusal::NotVoting | Refusal::Unmet => None,
+        };
+        let unmet = || {
+            let attributes = ticket.view.attributes.iter().find(|(of, _)| *of == site);
+            let unmet = conditions?.prerequisites.iter().find(|asked| {
+                let attribute = attributes.and_then(|(_, attributes)| attributes.of.get(&asked.name));
+                asked.applies(occasion) && !asked.is_met(attribute, Some(self.today))
+            })?;
+            Some(Hindrance::Unmet(unmet.name.clone()))
+        };
+        member.hindrance.clone().or_else(unmet).or_else(refused)
+    }
+
+    /// The lease of a ticket that a current member holds, and the ticket's settings.
+    fn lease<'t>(&self, name: &TicketName, ticket: &'t Ticket) -> Option<(&'t Tenancy, &TicketSettings)> {
+        let tenancy = ticket.view.ownership.held().filter(|tenancy| self.member(tenancy.site).is_some())?;
+        Some((tenancy, self.settings.tickets.get(name).filter(|terms| terms.manual.is_none())?))
+    }
+
+    /// What happens if the holder fails; `None` unless a site holds a leased ticket.
+    pub(super) fn predict(&self, name: &TicketName, ticket: &Ticket) -> Option<Prediction> {
+        let (tenancy, terms) = self.lease(name, ticket)?;
+        Some(match self.successor((name, ticket), tenancy, terms) {
+            Ok((site, rank)) => Prediction::Successor(site, rank),
+            Err(obstacle) => Prediction::Blocked(obstacle),
+        })
+    }
+
+    fn successor(
+        &self,
+        (name, ticket): (&TicketName, &Ticket),
+        tenancy: &Tenancy,
+        terms: &TicketSettings,
+    ) -> Result<(MemberId, u8), Obstacle> {
+        let (holder, intent) = (tenancy.site, ticket.view.intent.as_deref());
+        let preferred =
+            intent.map_or(Some(None), |intent| intent.wanted.preferred()).ok_or(Obstacle::Revoked)?;
+        let others = || {
+            let never = terms.conditions.as_deref().map_or(&[][..], |conditions| &conditions.never);
+            self.settings.sites().filter(move |site| *site != holder && !never.contains(site))
+        };
+        let majority = self.settings.majority();
+        let obstacles = [
+            (ticket.is_paused(), Obstacle::Paused),
+            (others().next().is_none(), Obstacle::NoOtherSite),
+            (
+                self.settings.voters().filter(|voter| *voter != holder).count() < majority,
+                Obstacle::TooFewVoters,
+            ),
+            (self.member(holder).is_some_and(|holder| holder.is_relayed), Obstacle::Relayed),
+            (!self.has_quorum(), Obstacle::Isolated),
+        ];
+        if let Some((_, obstacle)) = obstacles.into_iter().find(|(holds, _)| *holds) {
+            return Err(obstacle);
+        }
+        let hindrance = |site| self.hindrance(site, (name, ticket), Occasion::Takeover);
+        let lacking = |site| self.voters_beyond_reach(site, holder);
+        let has_quorum = |site| {
+            self.settings.voters().filter(|it| *it != holder).count() - lacking(site).count() >= majority
+        };
+        let willing = others().filter(|site| hindrance(*site).is_none());
+        let ranked = willing.map(|site| (site, self.settings.rank(name, preferred, site)));
+        let Some((site, rank)) = ranked.min_by_key(|(site, rank)| (!has_quorum(*site), *rank)) else {
+            return Err(Obstacle::Hindered(
+                others().filter_map(|site| Some((site, hindrance(site)?))).collect(),
+            ));
+        };
+        if !has_quorum(site) {
+            Err(Obstacle::NoQuorum(site, lacking(site).collect()))
+        } else if ticket.takeovers() >= terms.takeover_limit {
+            Err(Obstacle::TakeoverLimit)
+        } else if ticket.needs_confirmation() {
+            Err(Obstacle::Unconfirmed(site))
+        } else {
+            Ok((site, rank))
+        }
+    }
+
+    /// The voters other than `holder` whose votes `site` could not get.
+    fn voters_beyond_reach(&self, site: MemberId, holder: MemberId) -> impl Iterator<Item = MemberId> {
+        let unreached = self.member(site).map_or(&[][..], |site| &site.unreached);
+        let works = |voter| self.member(voter).is_some_and(|it| it.votes || it.is_relayed);
+        self.settings
+            .voters()
+            .filter(move |voter| *voter != holder && (!works(*voter) || unreached.contains(voter)))
+    }
+
+    /// The forecast for people.
+    pub(super) fn forecast(
+        &self,
+        (name, ticket): (&TicketName, &Ticket),
+        (view, now): (&View, Now),
+    ) -> Option<Forecast> {
+        let (tenancy, terms) = self.lease(name, ticket)?;
+        let holder = self.member(tenancy.site)?;
+        let holder_unreachable_ms = (!holder.is_reachable).then(|| {
+            // A member that has started since the holder went away has guarded its lease from that start.
+            let heard = view.peers.get(&holder.id).and_then(|peer| peer.heard);
+            let since = heard.or_else(|| Some(ticket.view.guard.as_ref()?.arrival.boot));
+            since.map_or(0, |since| now.boot.since(since).as_millis())
+        });
+        let mut forecast =
+            Forecast { holder_unreachable_ms, successor: None, within_ms: None, obstacle: None };
+        match self.successor((name, ticket), tenancy, terms) {
+            Err(obstacle) => forecast.obstacle = Some(self.describe(&obstacle, holder.id)),
+            Ok((site, rank)) => {
+                let (timing, tickets) = (self.settings.timing, self.settings.tickets.len());
+                let longest = |expire, after| timing.failover_max(expire, after, false, rank.into(), tickets);
+                let within = if holder.is_reachable && !holder.is_silent {
+                    longest(tenancy.expire, tenancy.acquire_after)
+                } else {
+                    let guard = ticket.view.guard.as_ref().and_then(|guard| view.remaining(guard, now));
+                    longest(guard.unwrap_or(Span::ZERO), Span::ZERO)
+                };
+                forecast.successor = Some(self.name(site).to_owned());
+                forecast.within_ms = Some(within.as_millis());
+            }
+        }
+        Some(forecast)
+    }
+
+    /// `obstacle` as a clause.
+    pub(super) fn describe(&self, obstacle: &Obstacle, holder: MemberId) -> String {
+        let holder = self.name(holder);
+        match obstacle {
+            Obstacle::Revoked => "the ticket is revoked".into(),
+            Obstacle::Paused => "the ticket is paused".into(),
+            Obstacle::Relayed => format!("{holder} still reaches a quorum and keeps renewing its lease"),
+            Obstacle::Isolated => format!("{} has lost quorum", self.name(self.settings.me)),
+            Obstacle::TooFewVoters => {
+                format!("the formation has too few voters for a quorum without {holder}")
+            }
+            Obstacle::NoQuorum(site, lacking) => {
+                let lacking: Vec<&str> = lacking.iter().map(|voter| self.name(*voter)).collect();
+                format!(
+                    "{} would have no quorum without {holder} and {}",
+                    self.name(*site),
+                    lacking.join(" and ")
+                )
+            }
+            Obstacle::NoOtherSite => "no other site may hold the ticket".into(),
+            Obstacle::Hindered(sites) => self.describe_hindered(sites),
+            Obstacle::TakeoverLimit => {
+                "the ticket has reached its `takeover-limit` and would be paused".into()
+            }
+            Obstacle::Unconfirmed(site) => format!(
+                "takeover is `confirmed`, so {} waits for a fence receipt or `sitegate attest-dead {holder}`",
+                self.name(*site)
+            ),
+        }
+    }
+
+    pub(super) fn describe_hindered(&self, sites: &[(MemberId, Hindrance)]) -> String {
+        let clauses: Vec<String> =
+            sites.iter().map(|(site, why)| format!("{} {why}", self.name(*site))).collect();
+        clauses.join("; ")
+    }
+}

@@ -1,0 +1,131 @@
+//! The members as an assessment sees them. One late heartbeat does not make a member absent, and the report of a member that has just
+//! returned is not believed yet, because it still describes the outage.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use sitegate_api::{MemberStatus, Standing, Vote};
+use sitegate_protocol::MemberId;
+
+use super::tracker::Moment;
+use crate::peers::LinkState;
+use crate::tls::Validity;
+use crate::wire::Report;
+
+/// How long a member is unreachable until it counts as absent. By then the other members have reported whether they reach it.
+const ABSENT_AFTER: Duration = Duration::from_millis(1500);
+/// The same for a member that has not been reachable since this process started.
+const NEVER_SEEN_AFTER: Duration = Duration::from_secs(5);
+/// How long a member must be back until its report is believed.
+const SETTLED_AFTER: Duration = Duration::from_millis(2500);
+
+/// What this member sees of one member at one moment.
+#[derive(Clone, Debug)]
+pub(crate) struct Sighting {
+    pub(crate) id: MemberId,
+    pub(crate) status: MemberStatus,
+    /// Empty for this member itself.
+    pub(crate) link: LinkState,
+    pub(crate) certificate: Option<Validity>,
+}
+
+/// One member, with its recent past taken into account.
+#[derive(Clone, Debug)]
+pub(super) struct Seen<'s> {
+    pub(super) id: MemberId,
+    pub(super) sighting: &'s Sighting,
+    pub(super) is_reachable: bool,
+    /// The Unix time in ms of the last contact, if the member has been unreachable for longer than the grace.
+    pub(super) absent_since_ms: Option<u64>,
+    /// Its report, if that is current.
+    pub(super) report: Option<Arc<Report>>,
+    /// See [`Report::presence`].
+    pub(super) presence: Option<u64>,
+}
+
+impl Seen<'_> {
+    pub(super) fn name(&self) -> &str {
+        &self.sighting.status.name
+    }
+
+    pub(super) const fn is_absent(&self) -> bool {
+        self.absent_since_ms.is_some()
+    }
+
+    pub(super) fn is_voter(&self) -> bool {
+        self.sighting.status.membership == Vote::Voter
+    }
+
+    /// Whether it votes, as far as is known.
+    pub(super) fn votes(&self) -> bool {
+        !self.sighting.status.quarantined
+            && self.report.as_ref().is_none_or(|report| report.standing == Standing::Voting)
+    }
+
+    /// Whether it reports that it reaches `member`; `None` without a current report.
+    pub(super) fn reaches(&self, member: MemberId) -> Option<bool> {
+        Some(self.report.as_ref()?.link(member)?.reachable)
+    }
+}
+
+/// When each member came and went.
+#[derive(Debug, Default)]
+pub(super) struct Attendance {
+    members: BTreeMap<MemberId, Attending>,
+    /// How often a member has become reachable.
+    pub(super) returns: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Attending {
+    /// Since when it is unreachable, and the Unix time in ms of the last contact.
+    unreachable: Option<(Instant, u64)>,
+    /// When it ended its last absence; `None` if it was never reachable.
+    back_since: Option<Instant>,
+    is_absent: bool,
+}
+
+impl Attendance {
+    /// All members but this one, which `votes` or does not.
+    pub(super) fn see<'s>(&mut self, others: &[&'s Sighting], votes: bool, now: Moment) -> Vec<Seen<'s>> {
+        self.members.retain(|id, _| others.iter().any(|other| other.id == *id));
+        let mut seen: Vec<Seen<'s>> = others.iter().map(|other| self.see_one(other, votes, now)).collect();
+        let reports: Vec<Arc<Report>> = seen.iter().filter_map(|member| member.report.clone()).collect();
+        for member in seen.iter_mut().filter(|member| member.presence.is_none()) {
+            member.presence = reports.iter().find_map(|report| report.link(member.id)?.presence);
+        }
+        seen
+    }
+
+    fn see_one<'s>(&mut self, sighting: &'s Sighting, votes: bool, now: Moment) -> Seen<'s> {
+        let Sighting { id, status, link, .. } = sighting;
+        // A site that does not vote sends no heartbeats, so only the connections can tell.
+        let is_quiet = !votes
+            || status.quarantined
+            || link.report.as_ref().is_some_and(|report| report.standing != Standing::Voting);
+        let is_reachable = status.reachable || (is_quiet && link.is_connected());
+        let member = self.members.entry(*id).or_default();
+        if is_reachable {
+            self.returns += u64::from(member.unreachable.take().is_some());
+            if std::mem::take(&mut member.is_absent) || member.back_since.is_none() {
+                member.back_since = Some(now.at);
+            }
+        } else {
+            let last_contact_ms = now.unix_ms.saturating_sub(status.heard_ago_ms.unwrap_or(0));
+            let (since, _) = *member.unreachable.get_or_insert((now.at, last_contact_ms));
+            let grace = if member.back_since.is_some() { ABSENT_AFTER } else { NEVER_SEEN_AFTER };
+            member.is_absent = now.at - since >= grace;
+        }
+        let is_settled =
+            !member.is_absent && member.back_since.is_some_and(|since| now.at - since >= SETTLED_AFTER);
+        Seen {
+            id: *id,
+            sighting,
+            is_reachable,
+            absent_since_ms: member.unreachable.filter(|_| member.is_absent).map(|(_, ms)| ms),
+            report: link.report.clone().filter(|_| is_settled),
+            presence: link.report.as_ref().map(|report| report.presence),
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! What the last assessment knows about single tickets beyond the snapshot: their services and their next failover.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use sitegate_api::{Forecast, ProblemId, ServiceState};
+use sitegate_protocol::{MemberId, Now, Occasion, TicketName, View};
+
+use super::forecast::{Obstacle, Prediction, Prospects};
+use crate::site::facts::Finding;
+use crate::snapshot::Ticket;
+use crate::wire::Runs;
+
+/// One state of the members. With it, a ticket's service and forecast follow from the ticket alone.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Outlook {
+    /// Counts the outlooks of this process.
+    pub(crate) generation: u64,
+    pub(super) prospects: Arc<Prospects>,
+    pub(super) here: Arc<OwnServices>,
+    pub(super) elsewhere: BTreeMap<MemberId, ReportedServices>,
+}
+
+/// What this site has found out about its services.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct OwnServices {
+    /// Each with the reason.
+    down: BTreeMap<TicketName, String>,
+    unknown: BTreeSet<TicketName>,
+}
+
+/// The services at another site.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct ReportedServices {
+    pub(super) states: Runs<ServiceState>,
+    /// The reasons that the site's report had room for.
+    pub(super) reasons: BTreeMap<TicketName, String>,
+    /// The snapshot position at which the site and this member last agreed on what the site holds. The report may be older than
+    /// any lease that began later.
+    pub(super) agreed_at: u64,
+}
+
+impl OwnServices {
+    pub(super) fn of(findings: &[Finding]) -> Self {
+        let with = |id: ProblemId| {
+            let found = findings.iter().filter(move |finding| finding.id == id);
+            found.filter_map(|finding| Some((finding.ticket.clone()?, &finding.text)))
+        };
+        Self {
+            down: with(ProblemId::ServiceDown).map(|(ticket, text)| (ticket, text.clone())).collect(),
+            unknown: with(ProblemId::ServiceUnknown).map(|(ticket, _)| ticket).collect(),
+        }
+    }
+
+    /// The state of a ticket that this site holds.
+    pub(super) fn state(&self, name: &TicketName, ticket: &Ticket) -> Option<ServiceState> {
+        let local = ticket.view.local.as_ref()?;
+        match local.state {
+            _ if self.down.contains_key(name) => Some(ServiceState::Down),
+            "arming" => Some(ServiceState::Starting),
+            "held" if local.starting => Some(ServiceState::Starting),
+            "held" if !self.unknown.contains(name) => Some(ServiceState::Running),
+            _ => None,
+        }
+    }
+}
+
+impl Outlook {
+    pub(crate) fn service(&self, name: &TicketName, ticket: &Ticket) -> Option<ServiceState> {
+        let holder = ticket.view.ownership.held()?.site;
+        if holder == self.prospects.settings.me {
+            return self.here.state(name, ticket);
+        }
+        let reported = self.elsewhere.get(&holder).filter(|it| ticket.lease_position <= it.agreed_at)?;
+        reported.states.get(name).cloned()
+    }
+
+    /// Why the service is down at the holder, if it is.
+    pub(crate) fn why_service_down(&self, name: &TicketName, ticket: &Ticket) -> Option<String> {
+        let holder = ticket.view.ownership.held()?.site;
+        self.service(name, ticket).filter(|state| *state == ServiceState::Down)?;
+        let reasons = self.elsewhere.get(&holder).map_or(&self.here.down, |reported| &reported.reasons);
+        let unlisted = || format!("the service of {name} is down at {}", self.prospects.name(holder));
+        Some(reasons.get(name).cloned().unwrap_or_else(unlisted))
+    }
+
+    pub(crate) fn forecast(&self, ticket: (&TicketName, &Ticket), at: (&View, Now)) -> Option<Forecast> {
+        self.prospects.forecast(ticket, at)
+    }
+
+    /// Why `site` would refuse the ticket if an operator gave it there, as a clause that names the site.
+    pub(crate) fn why_refused(&self, site: MemberId, ticket: (&TicketName, &Ticket)) -> Option<String> {
+        let why = self.prospects.hindrance(site, ticket, Occasion::Granted)?;
+        Some(self.prospects.describe_hindered(&[(site, why)]))
+    }
+
+    /// Why `site` would refuse every ticket, as a clause that names the site.
+    pub(crate) fn why_all_refused(&self, site: MemberId) -> Option<String> {
+        let why = self.prospects.member(site)?.hindrance.clone()?;
+        self.prospects.settings.is_site(site).then(|| self.prospects.describe_hindered(&[(site, why)]))
+    }
+
+    /// Whether the ticket has a problem that its snapshot alone does not show.
+    pub(crate) fn needs_attention(&self, name: &TicketName, ticket: &Ticket) -> bool {
+        let is_blocked = matches!(
+            self.prospects.predict(name, ticket),
+            Some(Prediction::Blocked(
+                Obstacle::Hindered(_) | Obstacle::NoQuorum(..) | Obstacle::TakeoverLimit
+            ))
+        );
+        is_blocked
+            || self.is_holder_unreachable(ticket)
+            || self.service(name, ticket) == Some(ServiceState::Down)
+    }
+
+    /// Whether a reader who saw the ticket under `earlier` would see it differently now, countdowns aside.
+    pub(crate) fn changes(&self, earlier: &Self, name: &TicketName, ticket: &Ticket) -> bool {
+        let failover = |it: &Self| (it.is_holder_unreachable(ticket), it.prospects.predict(name, ticket));
+        self.service(name, ticket) != earlier.service(name, ticket)
+            || (!Arc::ptr_eq(&self.prospects, &earlier.prospects) && failover(self) != failover(earlier))
+    }
+
+    fn is_holder_unreachable(&self, ticket: &Ticket) -> bool {
+        let holder = ticket.view.ownership.held().and_then(|tenancy| self.prospects.member(tenancy.site));
+        holder.is_some_and(|holder| !holder.is_reachable)
+    }
+}

@@ -1,0 +1,243 @@
+//! The one pass over all tickets: their symptoms, and what this site's report says about them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::Hasher;
+use std::time::Duration;
+
+use siphasher::sip::SipHasher13;
+use sitegate_api::{ProblemId, ServiceState};
+use sitegate_protocol::{Date, MemberId, Now, Occasion, Refusal, Span, Tenancy, TicketName};
+
+use super::forecast::{Hindrance, Obstacle, Prediction, Prospects};
+use super::outlook::OwnServices;
+use super::symptom::{Folded, Scope, Symptom, TicketSample};
+use crate::snapshot::{Snapshot, Ticket};
+use crate::wire::Runs;
+
+/// How long a granted ticket may be free: it is during every grant and every move.
+const FREE_GRACE: Duration = Duration::from_secs(5);
+/// How long a ticket may lack a failover target: a site that restarts, or a new configuration, takes a moment.
+const TARGET_GRACE: Duration = Duration::from_secs(3);
+/// How long two claims may overlap: when a manual ticket moves, they reach a third member in any order.
+const TWICE_GRACE: Duration = Duration::from_secs(1);
+
+/// The result of one pass.
+#[derive(Debug, Default)]
+pub(super) struct Survey {
+    pub(super) symptoms: Vec<Symptom>,
+    /// What each site holds.
+    pub(super) held: BTreeMap<MemberId, Holdings>,
+    /// The tickets that may run at this site.
+    pub(super) here: TicketSample,
+    pub(super) services: Runs<ServiceState>,
+    pub(super) refusals: Runs<Refusal>,
+    /// Whether there are tickets, and all of them are manual.
+    pub(super) is_manual_only: bool,
+    /// When the next lease of a silent holder passes a limit.
+    pub(super) repeat_in: Option<Span>,
+    /// When the next attribute gets too old for a prerequisite.
+    pub(super) next_expiry: Option<Date>,
+}
+
+/// The tickets of one site.
+#[derive(Debug, Default)]
+pub(super) struct Holdings {
+    pub(super) tickets: TicketSample,
+    /// See [`Report::holdings`](crate::wire::Report::holdings).
+    pub(super) digest: u64,
+}
+
+/// What a pass reads.
+pub(super) struct Surveyor<'s> {
+    pub(super) snapshot: &'s Snapshot,
+    pub(super) now: Now,
+    pub(super) prospects: &'s Prospects,
+    pub(super) services: &'s OwnServices,
+    /// The tickets whose `before-acquire` check has recently failed here.
+    pub(super) failed_checks: &'s BTreeSet<TicketName>,
+}
+
+/// The symptoms so far, by kind.
+#[derive(Default)]
+struct Found {
+    twice: Folded,
+    failing: Folded,
+    not_running: Folded,
+    unconfirmed: Folded,
+    auto_paused: Folded,
+    no_target: Folded,
+    near_pause: Folded,
+}
+
+impl Surveyor<'_> {
+    pub(super) fn run(&self) -> Survey {
+        let (mut survey, mut found) = (Survey::default(), Found::default());
+        let terms = &self.prospects.settings.tickets;
+        survey.is_manual_only = !terms.is_empty() && terms.values().all(|terms| terms.manual.is_some());
+        for (name, ticket) in self.snapshot.tickets.into_iter().filter(|(_, it)| !it.is_forgotten()) {
+            self.count(name, ticket, &mut survey);
+            self.check_safety(name, ticket, &mut found);
+            self.check_running(name, ticket, &mut survey, &mut found);
+            self.check_failover(name, ticket, &mut found);
+        }
+        let Found { twice, failing, not_running, unconfirmed, auto_paused, no_target, near_pause } = found;
+        let kinds = [twice, failing, not_running, unconfirmed, auto_paused, no_target, near_pause];
+        survey.symptoms = kinds.into_iter().flat_map(Folded::into_symptoms).collect();
+        survey
+    }
+
+    fn count(&self, name: &TicketName, ticket: &Ticket, survey: &mut Survey) {
+        let settings = &self.prospects.settings;
+        if let Some(tenancy) = ticket.view.ownership.held() {
+            let mut hasher = SipHasher13::new_with_keys(tenancy.token.0, 0);
+            hasher.write(name.as_str().as_bytes());
+            let holdings = survey.held.entry(tenancy.site).or_default();
+            holdings.digest = holdings.digest.wrapping_add(hasher.finish());
+            holdings.tickets.add(name);
+            if tenancy.site == settings.me {
+                survey.services.push(name, self.services.state(name, ticket));
+            }
+        }
+        if ticket.may_run_here() {
+            survey.here.add(name);
+        }
+        if let Some(local) = ticket.view.local.as_ref().filter(|_| !settings.excludes(name, settings.me)) {
+            let refusals = [
+                (!local.configured, Refusal::NotConfigured),
+                (local.resting, Refusal::Resting),
+                (self.failed_checks.contains(name), Refusal::CheckFailed),
+            ];
+            survey.refusals.push(name, refusals.into_iter().find_map(|(holds, why)| holds.then_some(why)));
+        }
+        for (_, attributes) in &ticket.view.attributes {
+            let expiries = settings.prerequisites(name).iter().filter_map(|asked| {
+                let set_at = attributes.of.get(&asked.name)?.at;
+                Some(Date(set_at.0.saturating_add(asked.max_age?.as_millis()).saturating_add(1)))
+            });
+            let coming = expiries.filter(|expiry| expiry.0 > self.prospects.today.0);
+            survey.next_expiry = coming.chain(survey.next_expiry).min_by_key(|expiry| expiry.0);
+        }
+    }
+
+    fn check_safety(&self, name: &TicketName, ticket: &Ticket, found: &mut Found) {
+        if ticket.is_held_twice() {
+            found.twice.add(|| {
+                let claims = &ticket.view.claims;
+                let sites: Vec<&str> = claims.iter().map(|(site, _)| self.prospects.name(*site)).collect();
+                let tokens: Vec<String> = claims.iter().map(|(_, claim)| claim.token.to_string()).collect();
+                let text = format!(
+                    "split brain: {name} is granted twice, to {}; run `sitegate revoke {name} --site SITE` for the site that must stop",
+                    sites.join(" and ")
+                );
+                let symptom = Symptom::new(ProblemId::GrantedTwice, text).of_ticket(name);
+                symptom.common(Some(tokens.join(" "))).after(TWICE_GRACE)
+            });
+        }
+        if ticket.failing {
+            found.failing.add(|| {
+                let me = self.prospects.settings.me;
+                let text = format!(
+                    "fencing of {name} fails at {}, so it may still be running there; run `sitegate fence history {name}` there",
+                    self.prospects.name(me)
+                );
+                Symptom::new(ProblemId::FencingFails, text).of_ticket(name).of_member(me)
+            });
+        }
+    }
+
+    fn check_running(&self, name: &TicketName, ticket: &Ticket, survey: &mut Survey, found: &mut Found) {
+        let tenancy = ticket.view.ownership.held().filter(|it| self.prospects.member(it.site).is_some());
+        let has_expired = tenancy.is_some_and(|tenancy| self.has_expired(ticket, tenancy, survey));
+        let is_stopped = ticket.is_granted() && (tenancy.is_none() || has_expired);
+        if let Some(cause) = ticket.auto_pause() {
+            found.auto_paused.add(|| {
+                let text = format!("{name} was paused automatically ({cause}); remove the cause, then run `sitegate resume {name}`");
+                let symptom = Symptom::new(ProblemId::AutoPaused, text).of_ticket(name);
+                symptom.critical_if(is_stopped).common(Some(ticket.intent_version()))
+            });
+        }
+        match tenancy {
+            _ if !is_stopped => {}
+            Some(tenancy) if ticket.needs_confirmation() => found.unconfirmed.add(|| {
+                let holder = self.prospects.name(tenancy.site);
+                let text = format!(
+                    "no site takes {name} over: the lease of {holder} has expired, and takeover is `confirmed`; once you are sure that \
+                     nothing runs there, run `sitegate attest-dead {holder}`"
+                );
+                of_lease(ProblemId::TakeoverUnconfirmed, text, name, ticket).of_member(tenancy.site)
+            }),
+            _ => found.not_running.add(|| {
+                let text = format!("{name} is not running anywhere: {}", self.why_not_running(name, ticket, tenancy));
+                let grace = if has_expired || ticket.is_paused() { Duration::ZERO } else { FREE_GRACE };
+                of_lease(ProblemId::TicketNotRunning, text, name, ticket).after(grace)
+            }),
+        }
+    }
+
+    /// Whether the lease has certainly ended. A member without quorum cannot tell: the holder may be renewing with the others.
+    fn has_expired(&self, ticket: &Ticket, tenancy: &Tenancy, survey: &mut Survey) -> bool {
+        let is_silent = self.prospects.member(tenancy.site).is_some_and(|holder| holder.is_silent);
+        if !is_silent || !ticket.is_granted() || !self.prospects.has_quorum() {
+            return false;
+        }
+        let guard =
+            ticket.view.guard.as_ref().and_then(|guard| self.snapshot.view.remaining(guard, self.now));
+        let left_ns = guard.map_or(0, Span::as_nanos).saturating_sub(tenancy.acquire_after.as_nanos());
+        if left_ns > 0 {
+            survey.repeat_in = survey.repeat_in.into_iter().chain([Span::from_nanos(left_ns)]).min();
+        }
+        left_ns == 0
+    }
+
+    fn why_not_running(&self, name: &TicketName, ticket: &Ticket, expired: Option<&Tenancy>) -> String {
+        if ticket.is_paused() {
+            return format!("it is paused; run `sitegate resume {name}`");
+        }
+        if let Some(tenancy) = expired {
+            return format!("the lease of {} has expired", self.prospects.name(tenancy.site));
+        }
+        if !self.prospects.has_quorum() {
+            return self.prospects.describe(&Obstacle::Isolated, self.prospects.settings.me);
+        }
+        let hindered =
+            |site| Some((site, self.prospects.hindrance(site, (name, ticket), Occasion::Takeover)?));
+        match self.prospects.settings.sites().map(hindered).collect::<Option<Vec<(MemberId, Hindrance)>>>() {
+            Some(sites) if !sites.is_empty() => self.prospects.describe_hindered(&sites),
+            _ => format!("no site has acquired it; run `sitegate explain {name}`"),
+        }
+    }
+
+    fn check_failover(&self, name: &TicketName, ticket: &Ticket, found: &mut Found) {
+        let Some(holder) = ticket.view.ownership.held().map(|tenancy| tenancy.site) else { return };
+        // No fact that all members share tells one standby of a site from the next. So the holder raises the problem for all, if it can.
+        let is_mine = holder == self.prospects.settings.me;
+        if (is_mine || self.prospects.member(holder).is_some_and(|holder| !holder.reports))
+            && let Some(Prediction::Blocked(obstacle @ (Obstacle::Hindered(_) | Obstacle::NoQuorum(..)))) =
+                self.prospects.predict(name, ticket)
+        {
+            found.no_target.add(|| {
+                let (why, holder) = (self.prospects.describe(&obstacle, holder), self.prospects.name(holder));
+                let text = format!("no site could take {name} over from {holder} now: {why}");
+                let symptom = of_lease(ProblemId::NoFailoverTarget, text, name, ticket).after(TARGET_GRACE);
+                if is_mine { Symptom { scope: Scope::Reported, ..symptom } } else { symptom }
+            });
+        }
+        let takeovers = ticket.takeovers();
+        let is_at_limit =
+            || self.prospects.settings.tickets.get(name).is_some_and(|it| takeovers >= it.takeover_limit);
+        if takeovers > 0 && ticket.is_granted() && !ticket.is_paused() && is_at_limit() {
+            found.near_pause.add(|| {
+                let text = format!(
+                    "{name} has reached its `takeover-limit` of {takeovers}: one more failover pauses it, and it would run nowhere"
+                );
+                of_lease(ProblemId::NearAutoPause, text, name, ticket)
+            });
+        }
+    }
+}
+
+/// A symptom that occurs at most once for each token and desired state.
+fn of_lease(id: ProblemId, text: String, name: &TicketName, ticket: &Ticket) -> Symptom {
+    let facts = format!("{} {}", ticket.view.ownership.token(), ticket.intent_version());
+    Symptom::new(id, text).of_ticket(name).common(Some(facts))
+}

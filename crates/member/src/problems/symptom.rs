@@ -1,0 +1,159 @@
+//! Symptoms: what is wrong at one moment. A symptom that outlasts its grace is a problem.
+
+use std::fmt::Display;
+use std::hash::Hasher;
+use std::time::Duration;
+
+use siphasher::sip::SipHasher13;
+use sitegate_api::{ProblemId, Severity};
+use sitegate_host::few::few;
+use sitegate_protocol::{MemberId, TicketName};
+
+/// How many symptoms of one kind get an entry each. The rest share one.
+const LISTED_MAX: usize = 5;
+/// How many tickets a sentence names, as [`few`] does.
+const NAMED_MAX: usize = 3;
+
+/// Something that is wrong now.
+#[derive(Clone, Debug)]
+pub(super) struct Symptom {
+    pub(super) id: ProblemId,
+    pub(super) severity: Severity,
+    pub(super) ticket: Option<TicketName>,
+    pub(super) member: Option<MemberId>,
+    /// Tells apart symptoms that have the same id, ticket and member.
+    pub(super) detail: String,
+    /// Whether it stands for several that are not listed.
+    pub(super) is_summary: bool,
+    pub(super) text: String,
+    /// How long the symptom must last to be a problem.
+    pub(super) grace: Duration,
+    /// How long the problem outlasts the symptom, so that one that comes and goes is a single problem.
+    pub(super) linger: Duration,
+    /// The Unix time in ms at which it began, if that is known better than by its first sighting.
+    pub(super) since_ms: Option<u64>,
+    pub(super) scope: Scope,
+}
+
+/// Which members see a symptom.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Scope {
+    /// Only this one, which reports it to the others.
+    Reported,
+    /// Only this one, and it is not reported.
+    Local,
+    /// All of them. The number is a digest of facts that they share, and that differ between two occurrences.
+    Common(u64),
+}
+
+impl Symptom {
+    /// A symptom that this member reports, without any grace.
+    pub(super) fn new(id: ProblemId, text: String) -> Self {
+        Self {
+            severity: id.severity(),
+            id,
+            ticket: None,
+            member: None,
+            detail: String::new(),
+            is_summary: false,
+            text,
+            grace: Duration::ZERO,
+            linger: Duration::ZERO,
+            since_ms: None,
+            scope: Scope::Reported,
+        }
+    }
+
+    pub(super) fn of_member(self, member: MemberId) -> Self {
+        Self { member: Some(member), ..self }
+    }
+
+    pub(super) fn of_ticket(self, ticket: &TicketName) -> Self {
+        Self { ticket: Some(ticket.clone()), ..self }
+    }
+
+    pub(super) fn with_detail(self, detail: impl Display) -> Self {
+        Self { detail: detail.to_string(), ..self }
+    }
+
+    pub(super) fn after(self, grace: Duration) -> Self {
+        Self { grace, ..self }
+    }
+
+    pub(super) fn lingering(self, linger: Duration) -> Self {
+        Self { linger, ..self }
+    }
+
+    pub(super) fn critical_if(self, is_critical: bool) -> Self {
+        Self { severity: if is_critical { Severity::Critical } else { Severity::Warning }, ..self }
+    }
+
+    /// All members see the symptom. Without `facts` that they share, each has an occurrence of its own.
+    pub(super) fn common(self, facts: Option<impl Display>) -> Self {
+        Self { scope: facts.map_or(Scope::Local, |facts| Scope::Common(digest(facts))), ..self }
+    }
+
+    pub(super) fn local(self) -> Self {
+        Self { scope: Scope::Local, ..self }
+    }
+}
+
+/// A digest of a text that is the same on all machines.
+pub(super) fn digest(text: impl Display) -> u64 {
+    let mut hasher = SipHasher13::new();
+    hasher.write(text.to_string().as_bytes());
+    hasher.finish()
+}
+
+/// The first few of many tickets, and their number.
+#[derive(Clone, Debug, Default)]
+pub(super) struct TicketSample {
+    first: Vec<TicketName>,
+    pub(super) count: usize,
+}
+
+impl TicketSample {
+    pub(super) fn add(&mut self, ticket: &TicketName) {
+        if self.first.len() < NAMED_MAX {
+            self.first.push(ticket.clone());
+        }
+        self.count += 1;
+    }
+}
+
+impl Display for TicketSample {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let unnamed = std::iter::repeat_n("", self.count - self.first.len());
+        f.write_str(&few(self.first.iter().map(TicketName::as_str).chain(unnamed)))
+    }
+}
+
+/// Symptoms of one kind. However many there are, the list stays short.
+#[derive(Debug, Default)]
+pub(super) struct Folded {
+    listed: Vec<Symptom>,
+    /// The first symptom that is not listed, and how many others are not.
+    rest: Option<(Symptom, usize)>,
+}
+
+impl Folded {
+    /// Adds a symptom, which is only put into words if it is shown.
+    pub(super) fn add(&mut self, symptom: impl FnOnce() -> Symptom) {
+        match &mut self.rest {
+            Some((_, others)) => *others += 1,
+            None if self.listed.len() < LISTED_MAX => self.listed.push(symptom()),
+            None => self.rest = Some((symptom(), 0)),
+        }
+    }
+
+    pub(super) fn into_symptoms(self) -> impl Iterator<Item = Symptom> {
+        let rest = self.rest.map(|(first, others)| match others {
+            0 => first,
+            _ => {
+                let text = format!("{} more of this kind, starting with: {}", others + 1, first.text);
+                Symptom { ticket: None, is_summary: true, text, ..first }.with_detail("rest")
+            }
+        });
+        self.listed.into_iter().chain(rest)
+    }
+}

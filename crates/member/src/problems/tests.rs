@@ -1,0 +1,1 @@
+//! Assessments of a formation in memory.
