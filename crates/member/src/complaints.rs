@@ -64,7 +64,7 @@ impl Complaints {
         match why {
             None => info!(%member, lane = lane.name(), "incoming connection closed"),
             Some(why) => {
-                self.about(address, || format!("connection from {member} ({}) closed: {why}", lane.name()))
+                self.about(address, || format!("connection from {member} ({}) closed: {why}", lane.name()));
             }
         }
     }
