@@ -35,6 +35,8 @@ class Case:
     starts: bool = True
     # The first try of the plan runs out of time, and a later one succeeds.
     slow: bool = False
+    # Shell commands while the ticket is held, each with how the monitor must then describe the outage; with nothing, it must end.
+    monitored: tuple[tuple[str, str], ...] = ()
 
 
 JOIN = "[Install]\nWantedBy={target}\n"
@@ -67,6 +69,20 @@ PROVEN = [
     Case("exec-stop", ADDRESS),
     Case("exec-stop-orderly", ADDRESS, orderly=True),
     Case("exec-stop-post", service(f"ExecStartPre={{add}}\nExecStart={{daemon}}\nExecStopPost={SLOWLY}\n")),
+    Case(
+        "monitored",
+        service("ExecStartPre=/bin/sleep 0.7\nExecStart={daemon}\nExecReload=/bin/sleep 0.7\nKillSignal=SIGHUP\n")
+        | {
+            "{name}-job.service": "[Service]\nType=oneshot\nExecStart=/bin/true\n" + JOIN,
+            "{name}-skipped.service": "[Unit]\nConditionPathExists=/nowhere\n" + PLAIN + JOIN,
+        },
+        monitored=(
+            ("systemctl reload {name}; systemctl restart {name}; systemctl kill -s KILL {name}", "monitored.service is failed (failed)"),
+            ("systemctl start {name}", ""),
+            ("systemctl stop {name}", "monitored.service is inactive (dead)"),
+            ("systemctl start {name}", ""),
+        ),
+    ),
     Case("forking", service(FORKING), warns="if forking.service crashes"),
     Case("stop-waits-for-daemon", warns="crashes", units=service(
         "ExecStartPre={add}\nExecStart={daemon}\nExecStop=/bin/sh -c 'while kill -0 $MAINPID; do sleep 0.05; done; {delete}'\n")),

@@ -73,6 +73,7 @@ class Ticket:
         level = f'{{ driver = "systemd", unit = "{self.unit}", within = "4s"{self.fill(self.case.level)} }}'
         may_fail = "" if last_level else "last-level-may-fail = true\n"
         resource = f"[resource.{self.name}]\nstart = {hook}\nstop = {hook}\nfence = [{level}{last_level}]\n{may_fail}"
+        resource += f"status = {hook}\n" if self.case.monitored else ""
         self.machine.put(f"/etc/sitegate/{self.name}.toml", resource)
         return resource
 
@@ -133,6 +134,19 @@ def outcome(ticket: Ticket, client: Client) -> str:
     return ""
 
 
+def monitor(ticket: Ticket) -> None:
+    """Each step must cause exactly the next change of the fence daemon's findings, so a false alarm fails too."""
+    client = Client(ticket.machine, ticket.name)
+    client.socket.sendall(b'{"op":"findings"}\n')
+    expect(not (changes := client.next("findings")["changes"]), f"a false alarm after the start: {changes}")
+    for script, why in ticket.case.monitored:
+        ticket.shell(script)
+        changes = until("the monitor reports a change", lambda: client.next("findings")["changes"], 20)
+        found = [(change["kind"], (change["finding"] or {}).get("why", "")) for change in changes]
+        expect(found == [("service-down", why)], f"after `{script}`, the monitor reports {found}")
+    client.close()
+
+
 def play(ticket: Ticket) -> None:
     """Grants the ticket, does what the case says, and takes the ticket away."""
     case, client = ticket.case, Client(ticket.machine, ticket.name)
@@ -143,6 +157,8 @@ def play(ticket: Ticket) -> None:
         expect(not (why := client.next("started")["failed"]), f"start failed: {why}")
     ticket.shell(case.by_hand)
     until("it runs", ticket.left, 10)
+    if case.monitored:
+        monitor(ticket)
     ticket.shell(case.held)
     if case.orderly:
         client.send("stop", token=1)
@@ -175,7 +191,7 @@ def install_bench(lab: Any, machine: Machine, cases: list[Case]) -> list[Ticket]
     """Installs the fence daemon and the units of these cases on a machine that belongs to no formation."""
     shutil.copytree(lab.paris.disk / "upper", machine.disk / "upper", symlinks=True, ignore=shutil.ignore_patterns("sitegated"))
     tickets = [Ticket(case, CASES.index(case) + 1, machine) for case in cases]
-    machine.put("/etc/sitegate/fenced.toml", "".join(ticket.install() for ticket in tickets))
+    machine.put("/etc/sitegate/fenced.toml", 'monitor-every = "200ms"\n' + "".join(ticket.install() for ticket in tickets))
     return tickets
 
 

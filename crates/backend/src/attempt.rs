@@ -14,7 +14,7 @@ use crate::program::{Environment, Exited, Input, Role, Run, Runner};
 pub struct Attempt {
     /// The resource.
     pub resource: Name,
-    /// The token that it is started, stopped or fenced under; 0 for a status or a test.
+    /// The token that it is started, monitored, stopped or fenced under; 0 for a status or a test.
     pub token: Token,
     /// A number that no other attempt has.
     pub run: u64,

@@ -39,6 +39,18 @@ pub trait Backend: Send + Sync + 'static {
         unsupported::<Self::Settings, _>(Verb::Status)
     }
 
+    /// Tells whether a started resource is up, and fails if that is not known. `hook` is the `status` hook. Override this if the resource
+    /// has several parts: [`status`](Self::status) asks whether any of them runs.
+    fn monitor(&self, hook: &Self::Settings, attempt: Attempt) -> Outcome<Health> {
+        let (status, subject) = (self.status(hook, attempt), hook.subject());
+        Box::pin(async move {
+            Ok(match status.await? {
+                Presence::Running => Health::Up,
+                Presence::Stopped => Health::Down(format!("{subject} is not running")),
+            })
+        })
+    }
+
     /// Makes certain that the resource does not run, and returns the proof as a sentence for the receipt. Another site starts the
     /// resource on the strength of this success.
     fn fence(&self, level: &Self::Settings, attempt: Attempt, machine: &mut dyn Machine) -> Outcome<String>;
@@ -77,6 +89,17 @@ pub enum Presence {
     Running,
     /// None of it runs.
     Stopped,
+}
+
+/// The state of a started resource.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Health {
+    /// It runs.
+    Up,
+    /// Its service manager is stopping or starting it; the text names the part.
+    Changing(String),
+    /// It does not run, and why.
+    Down(String),
 }
 
 pub(crate) fn unsupported<S: Settings, T: Send + 'static>(verb: Verb) -> Outcome<T> {

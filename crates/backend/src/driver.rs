@@ -10,7 +10,7 @@ use sitegate_fence_client::status::Found;
 use sitegate_fence_client::wire::Name;
 
 use crate::attempt::Attempt;
-use crate::backend::{Backend, Outcome, Presence};
+use crate::backend::{Backend, Health, Outcome, Presence};
 use crate::check::{CheckContext, Findings, LevelSpans, Usage};
 use crate::cluster::{Cluster, ClusterSetup};
 use crate::keys::{Keys, Reported};
@@ -70,6 +70,7 @@ pub trait AnyDriver: Send + Sync {
     fn start(&self, attempt: Attempt) -> Outcome<()>;
     fn stop(&self, attempt: Attempt) -> Outcome<()>;
     fn status(&self, attempt: Attempt) -> Outcome<Presence>;
+    fn monitor(&self, attempt: Attempt) -> Outcome<Health>;
     fn fence(&self, attempt: Attempt, machine: &mut dyn Machine) -> Outcome<String>;
     fn test(&self, attempt: Attempt) -> BoxFuture<Found>;
     #[doc(hidden)]
@@ -125,6 +126,10 @@ impl<B: Backend> AnyDriver for Bound<B> {
 
     fn status(&self, attempt: Attempt) -> Outcome<Presence> {
         self.backend.status(&self.settings, attempt)
+    }
+
+    fn monitor(&self, attempt: Attempt) -> Outcome<Health> {
+        self.backend.monitor(&self.settings, attempt)
     }
 
     fn fence(&self, attempt: Attempt, machine: &mut dyn Machine) -> Outcome<String> {

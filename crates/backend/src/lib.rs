@@ -26,7 +26,7 @@ mod value;
 mod verb;
 
 pub use attempt::Attempt;
-pub use backend::{Backend, Outcome, Presence, found};
+pub use backend::{Backend, Health, Outcome, Presence, found};
 pub use causes::with_causes;
 pub use check::{CheckContext, Findings, LevelSpans, Usage};
 pub use cluster::{Cluster, Roster};

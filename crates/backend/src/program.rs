@@ -14,7 +14,7 @@ mod exit;
 mod role;
 
 pub use exit::{Abort, Exited, ProgramError};
-pub use role::{LEVEL_PREFIX, Role};
+pub use role::{LEVEL_PREFIX, MONITOR, Role};
 
 /// The program that runs, as whoever runs it sees itself; also when its file has been replaced by an upgrade.
 pub const OWN_PROGRAM: &str = "/proc/self/exe";

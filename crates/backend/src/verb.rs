@@ -21,6 +21,8 @@ pub enum Verb {
     Stop,
     /// Tell whether anything of it runs.
     Status,
+    /// Tell whether it is up, under a ticket that is held here.
+    Monitor,
     /// Make certain that nothing of it runs.
     Fence,
     /// Tell what a fence would do.
@@ -29,7 +31,8 @@ pub enum Verb {
 
 impl Verb {
     /// All verbs.
-    pub const ALL: [Self; 5] = [Self::Start, Self::Stop, Self::Status, Self::Fence, Self::Test];
+    pub const ALL: [Self; 6] =
+        [Self::Start, Self::Stop, Self::Status, Self::Monitor, Self::Fence, Self::Test];
 
     /// As a word.
     #[must_use]
@@ -38,6 +41,7 @@ impl Verb {
             Self::Start => "start",
             Self::Stop => "stop",
             Self::Status => "status",
+            Self::Monitor => "monitor",
             Self::Fence => "fence",
             Self::Test => "test",
         }

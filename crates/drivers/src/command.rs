@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use sitegate_backend::{
-    Attempt, Backend, BoxFuture, Descriptor, HookSyntax, Keys, Machine, Outcome, Presence, Reach, Reported,
-    Settings,
+    Attempt, Backend, BoxFuture, Descriptor, Health, HookSyntax, Keys, Machine, Outcome, Presence, Reach,
+    Reported, Settings,
 };
 use sitegate_fence_client::status::Found;
 use sitegate_host::diagnostic::Spanned;
@@ -91,6 +91,17 @@ impl Backend for CommandBackend {
     fn status(&self, hook: &Command, attempt: Attempt) -> Outcome<Presence> {
         let run = attempt.exit(hook.command.clone(), hook.subject());
         Box::pin(async { run.await?.try_into() })
+    }
+
+    fn monitor(&self, hook: &Command, attempt: Attempt) -> Outcome<Health> {
+        let (program, run) = (hook.subject(), attempt.exit(hook.command.clone(), hook.subject()));
+        Box::pin(async move {
+            let exited = run.await?;
+            Ok(match exited.clone().try_into()? {
+                Presence::Running => Health::Up,
+                Presence::Stopped => Health::Down(format!("{program} {exited}")),
+            })
+        })
     }
 
     fn fence(&self, level: &Command, attempt: Attempt, _machine: &mut dyn Machine) -> Outcome<String> {

@@ -30,6 +30,8 @@ pub(crate) const DEFAULT_LOG_FILTER: &str = "info";
 pub(crate) const DEFAULT_CONCURRENCY: NonZeroUsize = NonZeroUsize::new(32).unwrap();
 /// Often enough that nothing runs twice for long, rare enough not to be seen in the load.
 pub(crate) const DEFAULT_STATUS_EVERY: Duration = Duration::from_secs(60);
+/// With the check that confirms a failure, a dead service is reported within five seconds.
+pub(crate) const DEFAULT_MONITOR_EVERY: Duration = Duration::from_secs(3);
 /// How long killing a resource's processes may take each time. They die within milliseconds unless the kernel is stuck in
 /// I/O; then it is the plan's turn.
 pub(crate) const DEFAULT_KILL_WITHIN: Duration = Duration::from_millis(500);
@@ -53,8 +55,10 @@ pub struct Config {
     pub allow_uid: Vec<u32>,
     /// Users who may join a resource, of all resources that the file has.
     pub join_uid: Vec<u32>,
-    /// How often it is looked whether something runs that is not armed.
+    /// The interval between status checks of a resource that is not armed.
     pub status_every: Duration,
+    /// The interval between status checks of a started resource.
+    pub monitor_every: Duration,
     /// How what is started is held together.
     pub containment: ContainmentChoice,
     /// What resets the machine when nothing else ends.

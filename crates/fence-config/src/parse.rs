@@ -16,7 +16,8 @@ use sitegate_host::log::{Log, LogFormat, parse_filter};
 
 use crate::config::{
     Config, ContainmentChoice, DEFAULT_CONCURRENCY, DEFAULT_KILL_WITHIN, DEFAULT_LOG_FILTER,
-    DEFAULT_RUNTIME_DIR, DEFAULT_STATE_DIR, DEFAULT_STATUS_EVERY, SOCKET_NAME, SOCKET_PATH_BYTES_MAX,
+    DEFAULT_MONITOR_EVERY, DEFAULT_RUNTIME_DIR, DEFAULT_STATE_DIR, DEFAULT_STATUS_EVERY, SOCKET_NAME,
+    SOCKET_PATH_BYTES_MAX,
 };
 use crate::driver_keys;
 use crate::plan::{Level, Plan};
@@ -38,6 +39,7 @@ struct RawConfig {
     concurrency: Option<NonZeroUsize>,
     kill_within: Option<Spanned<Period>>,
     status_every: Option<Spanned<Period>>,
+    monitor_every: Option<Spanned<Period>>,
     allow_uid: Option<List<u32>>,
     containment: Option<Spanned<RawContainment>>,
     cgroup_parent: Option<Spanned<PathBuf>>,
@@ -80,6 +82,7 @@ struct RawResource {
     start: Option<Spanned<Table>>,
     stop: Option<Spanned<Table>>,
     status: Option<Spanned<Table>>,
+    failover_after: Option<Spanned<Period>>,
     join: Option<Spanned<RawJoin>>,
     fence: Spanned<Vec<Spanned<Table>>>,
     unfenced: Option<Spanned<bool>>,
@@ -125,6 +128,7 @@ pub fn parse(source: &Source, backends: &Registry) -> Result<Config, ConfigError
     check.watchdog.clone_from(&watchdog);
     let kill_within = raw.kill_within.map_or(DEFAULT_KILL_WITHIN, |within| check.limit(&within));
     let status_every = raw.status_every.map_or(DEFAULT_STATUS_EVERY, |every| check.status_every(&every));
+    let monitor_every = raw.monitor_every.map_or(DEFAULT_MONITOR_EVERY, |every| check.monitor_every(&every));
     let containment = check.containment(raw.containment, raw.cgroup_parent);
     if raw.resource.is_empty() {
         let nothing = Diagnostic::of_file(source.file(), "no resource: there is nothing to fence");
@@ -145,6 +149,7 @@ pub fn parse(source: &Source, backends: &Registry) -> Result<Config, ConfigError
         allow_uid: raw.allow_uid.map(List::into_items).unwrap_or_default(),
         join_uid: join_users(&resources),
         status_every,
+        monitor_every,
         containment,
         watchdog,
         roster,
@@ -232,6 +237,18 @@ impl Check<'_> {
         every.get_ref().get()
     }
 
+    fn monitor_every(&mut self, every: &Spanned<Period>) -> Duration {
+        let interval = every.get_ref().get();
+        if !(Duration::from_millis(100)..=Duration::from_secs(86_400)).contains(&interval) {
+            self.problem(
+                every.span(),
+                "`monitor-every` must be between 100ms and 24h",
+                "the default is \"3s\"",
+            );
+        }
+        interval
+    }
+
     fn containment(
         &mut self,
         choice: Option<Spanned<RawContainment>>,
@@ -284,12 +301,21 @@ impl Check<'_> {
         }
         let plan = Plan { levels: levels.into_iter().map(|(_, level)| level).collect() };
         let start = raw.start.and_then(|hook| self.start(&hook, is_complete.then_some(&plan)));
+        if let Some(after) = raw.failover_after.as_ref().filter(|_| raw.status.is_none()) {
+            let hint = "add a `status` hook to this resource, or remove `failover-after`";
+            self.problem(
+                after.span(),
+                "`failover-after` needs a `status` hook to detect a dead service",
+                hint,
+            );
+        }
+        let failover_after = raw.failover_after.map(|after| after.get_ref().get());
         let (stop, status) =
             (raw.stop.and_then(|hook| self.hook(&hook)), raw.status.and_then(|hook| self.hook(&hook)));
         let join = raw.join.map(|join| self.join(join));
         // Boxed, since thousands of resources may have none.
         let [start, stop, status] = [start, stop, status].map(|hook| hook.map(Box::new));
-        Resource { start, stop, status, join, plan }
+        Resource { start, stop, status, failover_after, join, plan }
     }
 
     /// When the last level fails too, the other site still acquires, and both run.

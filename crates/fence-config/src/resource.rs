@@ -19,6 +19,8 @@ pub struct Resource {
     pub stop: Option<Box<Hook>>,
     /// Tells whether it runs here: exits with 0 if so, with 3 if not.
     pub status: Option<Box<Hook>>,
+    /// How long `status` may report the started service as down before the site gives the ticket up; `None` to keep the ticket.
+    pub failover_after: Option<Duration>,
     /// Who may join it.
     pub join: Option<Join>,
     /// Makes certain that it no longer runs.

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
-use sitegate_backend::program::{LEVEL_PREFIX, OWN_PROGRAM, Role};
+use sitegate_backend::program::{LEVEL_PREFIX, MONITOR, OWN_PROGRAM, Role};
 use sitegate_deadman::Changes;
 use sitegate_fence_client::wire::Name;
 use sitegate_fence_config::ContainmentChoice;
@@ -49,6 +49,9 @@ const STARTING: &str = "the kernel has not yet come back from starting one more 
 const STRIKING: &str = "they may be, but the kernel has not yet come back from the strike at the deadline";
 /// The role that joined processes play, beside `start` and the others.
 const JOIN_ROLE: &str = "join";
+/// Holds the monitor's checks, outside their resources: a check that is stuck in the kernel must not fail a fence. No resource has
+/// this file name.
+const MONITORS: &str = "%monitor";
 
 /// Runs programs under keepers and kills them.
 #[derive(Clone, Debug)]
@@ -154,8 +157,8 @@ impl Containment {
         stdin: Stdio,
         cancel: &mut oneshot::Receiver<()>,
     ) -> Result<(Contained, bool), StartError> {
-        let (name, resource) = (role.name(), invocation.resource.file_name());
-        let group = self.parent.as_ref().map(|parent| parent.child(&resource).child(&name));
+        let name = role.name();
+        let group = self.parent.as_ref().map(|parent| group(parent, &invocation.resource, Some(&name)));
         invocation.cgroup = group.as_ref().map(|group| group.path().to_path_buf());
         env.insert(MARK_VARIABLE.to_owned(), self.mark(&invocation.resource, Some(&name)));
         let (keeper, arguments) = (self.keeper.clone(), invocation.arguments());
@@ -202,8 +205,7 @@ impl Containment {
     }
 
     pub(crate) fn mark(&self, resource: &Name, role: Option<&str>) -> String {
-        let (id, resource) = (&self.id, resource.file_name());
-        role.map_or_else(|| format!("{id}/{resource}"), |role| format!("{id}/{resource}/{role}"))
+        path(resource, role).fold(self.id.clone(), |mark, part| mark + "/" + &part)
     }
 
     /// Kills all that was run for a resource, in one role or in all, and waits until nothing is left.
@@ -216,11 +218,7 @@ impl Containment {
         role: Option<&str>,
         within: Duration,
     ) -> Result<Swept, NotSwept> {
-        let group = |parent: &Cgroup| {
-            let all = parent.child(&resource.file_name());
-            role.map_or(all.clone(), |role| all.child(role))
-        };
-        let cgroups = self.parents.iter().map(group).collect();
+        let cgroups = self.parents.iter().map(|parent| group(parent, resource, role)).collect();
         // Joined processes belong to no role that is killed alone.
         let processes = if role.is_none() { self.joined.of(resource) } else { BTreeSet::new() };
         let target = Target { mark: self.mark(resource, role), cgroups, processes: processes.clone() };
@@ -335,6 +333,19 @@ impl Containment {
     pub fn mark_of_joined(&self, resource: &Name) -> String {
         self.mark(resource, Some(JOIN_ROLE))
     }
+}
+
+/// The components that name the group and the mark of a resource, or of one of its roles.
+fn path(resource: &Name, role: Option<&str>) -> impl Iterator<Item = String> {
+    let (first, second) = match role {
+        Some(MONITOR) => (MONITORS.to_owned(), Some(resource.file_name())),
+        role => (resource.file_name(), role.map(str::to_owned)),
+    };
+    std::iter::once(first).chain(second)
+}
+
+fn group(parent: &Cgroup, resource: &Name, role: Option<&str>) -> Cgroup {
+    path(resource, role).fold(parent.clone(), |group, part| group.child(&part))
 }
 
 fn left_until(until: Instant) -> Duration {

@@ -9,6 +9,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use sitegate_backend::with_causes;
+use sitegate_fence_client::findings::HEARTBEAT;
 use sitegate_fence_config::Config;
 use sitegate_host::clock::{Alarm, boot_ns, raw_ns};
 use sitegate_host::log::LogFilter;
@@ -28,7 +29,9 @@ mod connection;
 mod core;
 mod deferred;
 mod error;
+mod failed_tests;
 mod files;
+mod findings;
 #[cfg(test)]
 mod fixture;
 mod history;
@@ -36,6 +39,7 @@ mod joined;
 mod launcher;
 mod listen;
 mod machine;
+mod monitor;
 mod node_role;
 mod open_files;
 mod plan_test;
@@ -97,6 +101,8 @@ pub async fn run(config: Config, path: &Path, filter: LogFilter) -> Result<(), D
     let mut watchdog = tokio::time::interval(watchdog_period(&reloader.manager));
     let mut status_checks = tokio::time::interval(core.plans.config.status_every);
     status_checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut heartbeat = tokio::time::interval(HEARTBEAT);
+    heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
     info!(socket = %core.plans.config.socket.display(), "sitegate-fenced is ready");
 
     let mut messages = Vec::new();
@@ -130,6 +136,8 @@ pub async fn run(config: Config, path: &Path, filter: LogFilter) -> Result<(), D
             _ = watchdog.tick() => reloader.manager.alive(),
             () = until(core.watchdog.due()) => core.keep_watchdog(),
             _ = status_checks.tick() => core.check_statuses(),
+            _ = heartbeat.tick() => core.heartbeat(),
+            () = until(core.monitor.due()) => core.check_service(),
             read = reloader.reread.done() => reloader.reload(&mut core, read),
             command = signals.next() => match command {
                 ServiceCommand::Reload => reloader.begin(),

@@ -8,7 +8,6 @@ use std::time::Duration;
 use sitegate_backend::program::{BoxFuture, Environment, Exited, ProgramError, Role, Run, Runner};
 use sitegate_fence_client::wire::{self, Deadline, Name, Span, Token};
 use sitegate_host::clock::{duration_ns, uptime_seconds};
-use sitegate_host::output::Collector;
 use sitegate_host::spawn::{Running, base_environment};
 use sitegate_host::sweep::NotSwept;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
@@ -21,9 +20,11 @@ use crate::keeper::{Invocation, Lease, Report};
 
 mod ending;
 mod inherited;
+mod output;
 mod places;
 
 use ending::Ending;
+use output::Output;
 
 pub(crate) use inherited::follow_inherited;
 pub use places::Places;
@@ -105,7 +106,8 @@ impl Programs {
         run.role.of_tenure().then(lease)
     }
 
-    async fn kill(&self, resource: &Name, role: &str) -> Result<(), NotSwept> {
+    /// Kills what is left of the runs in one role.
+    pub(crate) async fn kill(&self, resource: &Name, role: &str) -> Result<(), NotSwept> {
         self.containment.kill(resource, Some(role), self.kill_within).await.map(drop)
     }
 
@@ -118,7 +120,7 @@ impl Programs {
         cancel: oneshot::Receiver<()>,
     ) -> (Result<Exited, ProgramError>, bool) {
         let Contained { keeper, report, mut output } = contained;
-        let mut collector = Collector::new(run.resource.as_str(), &run.shown);
+        let mut collector = Output::of(run);
         let ending = {
             let mut report = pin!(timeout(left, read_report(report)));
             let mut cancel = pin!(cancel);
@@ -153,7 +155,7 @@ impl Programs {
 }
 
 /// Reads on as long as something is left of what was started.
-async fn keep_reading(keeper: Running, collector: Collector, mut output: pipe::Receiver) {
+async fn keep_reading(keeper: Running, collector: Output, mut output: pipe::Receiver) {
     collector.follow(&mut output).await;
     keeper.reap_when_ended().await;
 }

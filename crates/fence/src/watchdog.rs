@@ -48,6 +48,8 @@ pub struct WatchdogControl {
     due: Option<Instant>,
     runtime_dir: PathBuf,
     saved: Record,
+    /// Why the device could not be opened or relied on at the last attempt.
+    failure: Option<Arc<WatchdogError>>,
 }
 
 impl WatchdogControl {
@@ -76,6 +78,7 @@ impl WatchdogControl {
             due: None,
             runtime_dir: runtime_dir.to_owned(),
             saved,
+            failure: None,
         }
     }
 
@@ -97,6 +100,12 @@ impl WatchdogControl {
         self.device = held.stop();
         self.running = self.device.is_some();
         flaw.map_or(Ok(()), Err)
+    }
+
+    /// Why the device could not be opened or relied on at the last attempt.
+    #[must_use]
+    pub fn failure(&self) -> Option<&WatchdogError> {
+        self.failure.as_deref()
     }
 
     /// When [`keep`](Self::keep) is due, if at all.
@@ -192,7 +201,9 @@ impl WatchdogControl {
 
     fn open(&mut self) -> Result<(), Arc<WatchdogError>> {
         let Some(config) = self.config.as_ref().filter(|_| self.device.is_none()) else { return Ok(()) };
-        let held = Held::open(config)?;
+        let held =
+            Held::open(config).map_err(Arc::new).inspect_err(|why| self.failure = Some(Arc::clone(why)))?;
+        self.failure.clone_from(&held.flaw);
         match &held.flaw {
             None => {
                 info!(device = %config.device.display(), timeout_s = held.timeout.as_secs(), "the watchdog is running");

@@ -4,8 +4,8 @@ use std::sync::{Arc, OnceLock};
 
 use sitegate_backend::cluster::ClusterSetup;
 use sitegate_backend::{
-    Attempt, Backend, BackendError, BoxFuture, CheckContext, Cluster, Machine, Outcome, Presence, Usage,
-    found, report_by,
+    Attempt, Backend, BackendError, BoxFuture, CheckContext, Cluster, Health, Machine, Outcome, Presence,
+    Usage, found, report_by,
 };
 use sitegate_drivers::pacemaker::Pacemaker;
 use sitegate_fence_client::status::Found;
@@ -45,6 +45,14 @@ impl Backend for PacemakerBackend {
             let running = cluster.running(&tenure.ticket, until).await?;
             Ok(running.map_or(Presence::Stopped, |_| Presence::Running))
         })
+    }
+
+    fn monitor(&self, hook: &Pacemaker, attempt: Attempt) -> Outcome<Health> {
+        self.operation(
+            hook,
+            attempt,
+            |cluster, tenure, until| async move { cluster.health(&tenure, until).await },
+        )
     }
 
     fn fence(&self, level: &Pacemaker, attempt: Attempt, _machine: &mut dyn Machine) -> Outcome<String> {

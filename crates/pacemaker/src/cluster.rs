@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sitegate_backend::Cluster;
 use sitegate_backend::cluster::ClusterSetup;
+use sitegate_backend::{Cluster, Health};
 use sitegate_fence_client::wire::{Name, Token};
 use sitegate_host::clock::unix_ms;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -15,6 +15,7 @@ use crate::attributes::AttributeWriter;
 use crate::change::{Change, What};
 use crate::error::PacemakerError;
 use crate::gates::Gates;
+use crate::health::{CachedView, health};
 use crate::probe::probe_all;
 use crate::proof::{Proven, Scope, gates_something, is_proven, is_unwatched, listed, policies, runs, shown};
 use crate::started::{Started, started};
@@ -33,6 +34,7 @@ pub(crate) struct PacemakerCluster {
     tools: Tools,
     writer: Writer,
     viewer: Viewer,
+    monitored: CachedView,
     watch: Watch,
     attributes: AttributeWriter,
     /// `sitegated` runs on another node: then a fence ends with proof for this one.
@@ -84,7 +86,16 @@ impl PacemakerCluster {
         let writer = Writer::start(tools.clone(), leases.clone(), roster.clone(), cfg_name.into());
         let watch = Watch::start(tools.clone(), writer.clone(), leases.clone(), *is_seat, Arc::clone(notify));
         let (viewer, attributes) = (Viewer::start(tools.clone()), AttributeWriter::start(tools.clone()));
-        Self { viewer, writer, watch, attributes, tools, is_deputy: !is_seat, drained }
+        Self {
+            viewer,
+            monitored: CachedView::default(),
+            writer,
+            watch,
+            attributes,
+            tools,
+            is_deputy: !is_seat,
+            drained,
+        }
     }
 
     /// The level, with the sentence for its receipt. `stray`: what runs is not armed here, so any grant is revoked, not only those up
@@ -221,6 +232,14 @@ impl PacemakerCluster {
                 view.understands(ticket)?;
             }
             Ok(running.map(shown))
+        })
+        .await
+    }
+
+    /// Whether the cluster still runs what the granted ticket gates.
+    pub(crate) async fn health(&self, tenure: &Tenure, until: Instant) -> Result<Health, PacemakerError> {
+        within(until, async |_| {
+            Ok(health(&*self.monitored.get(&self.tools).await?, &tenure.ticket, tenure.token))
         })
         .await
     }

@@ -28,6 +28,7 @@ mod error;
 #[cfg(test)]
 mod fixture;
 mod gates;
+mod health;
 mod index;
 mod probe;
 mod proof;

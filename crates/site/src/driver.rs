@@ -1,8 +1,9 @@
 //! The task around [`SitePump`]: it carries the pump's actions to the fence daemon, to hooks and to the member's loop, and feeds the
 //! results back. It waits for none of them.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use sitegate_api::ProblemId;
 use sitegate_fence_client::status::Status;
@@ -26,6 +27,7 @@ use tracing::{info, warn};
 use super::attributes::{SiteAttributes, forward};
 use super::checks::{Checking, Unhealthy};
 use super::convert::reports;
+use super::findings::FenceFindings;
 use super::hooks::{Run, complaint};
 use super::link::{Linked, connect};
 use super::nodes::Nodes;
@@ -35,7 +37,7 @@ use super::requests;
 /// Orders or answers that are dealt with before the member's loop, which shares this thread, has its turn.
 const AT_ONCE: usize = 1024;
 
-/// Findings that wait for the driver.
+/// Results of checks that wait for the driver.
 const WAITING_MAX: usize = 64;
 
 /// Both ends of a channel from background tasks to the driver.
@@ -59,6 +61,11 @@ pub(super) struct SiteDriver {
     checking: BTreeMap<TicketName, Vec<Checking>>,
     /// Tickets that the fence daemon's plans leave no time for, with why.
     late: BTreeMap<TicketName, String>,
+    /// Why the configuration or the fence daemon keeps this site from acquiring tickets.
+    obstacles: Vec<Finding>,
+    findings: FenceFindings,
+    /// The fences whose receipt has not been counted. The fence daemon repeats a receipt to whoever asks for it.
+    fencing: BTreeSet<TicketName>,
     /// The tickets' attributes at this site.
     attributes: watch::Sender<SiteAttributes>,
     linked: Channel<(Line, Linked)>,
@@ -94,6 +101,9 @@ impl SiteDriver {
             outbox: VecDeque::new(),
             checking: BTreeMap::new(),
             late: BTreeMap::new(),
+            obstacles: Vec::new(),
+            findings: FenceFindings::new(),
+            fencing: BTreeSet::new(),
             attributes: watch::Sender::default(),
             linked: mpsc::channel(1),
             compared: mpsc::channel(1),
@@ -149,7 +159,8 @@ impl SiteDriver {
             }
             Some((line, renewals, answer)) = self.renewed.1.recv() => self.pump.renewed(line, renewals, answer),
             Some((ticket, check, result)) = self.checked.1.recv() => self.pump.checked(ticket, check, result),
-            Some(unhealthy) = self.unhealthy.1.recv() => self.found_unhealthy(&unhealthy),
+            Some(unhealthy) = self.unhealthy.1.recv() => drop(self.found_unhealthy(&unhealthy)),
+            () = self.findings.changed() => self.findings_changed(),
             () = self.nodes.deputies.plans_changed() => {
                 // Without a link the plans are compared at the next one.
                 if let Some(link) = &self.link {
@@ -178,7 +189,10 @@ impl SiteDriver {
             SiteAction::Ask(line, order) => self.ask(line, order),
             SiteAction::Renew(line, renewals) => self.renew(line, renewals),
             SiteAction::Check(ticket, check) => self.check(ticket, check),
-            SiteAction::Watch(ticket, token) => self.begin_checking(&ticket, token),
+            SiteAction::Watch(ticket, token) => {
+                self.begin_checking(&ticket, token);
+                self.fail_over_if_due(&ticket);
+            }
             SiteAction::Unwatch(ticket) => drop(self.checking.remove(&ticket)),
             SiteAction::Complain(order, why) => requests::complain(&order, &why),
         }
@@ -222,6 +236,7 @@ impl SiteDriver {
     fn linked(&mut self, line: Line, linked: Linked) {
         let Linked { client, events, status } = linked;
         self.learn(&status);
+        self.findings.follow(self.port.shared.configuration.get().local.fence_socket.clone());
         let forwarding = forward(client.clone(), &self.attributes);
         self.link = Some(Link { line, client, events, forwarding });
         let text = format!("the fence daemon answers (version {})", status.version);
@@ -278,29 +293,58 @@ impl SiteDriver {
         let runnable = in_force(status, &self.nodes.deputies);
         self.late = late_plans(&configuration.formation, &runnable);
         let unfenced = status.resources.iter().filter(|r| r.plan.levels.is_empty()).map(|r| r.name.clone());
-        let unknown = configuration.formation.tickets.keys().filter(|name| !runnable.contains_key(*name));
-        let mut warnings: Vec<String> = unknown
-            .map(|name| format!("sitegate-fenced has no [resource.{name}]: this site never acquires {name}"))
-            .collect();
-        warnings.extend(self.late.values().cloned());
-        if let Some(why) = &status.store_failed {
-            warnings
-                .push(format!("sitegate-fenced cannot write its state, so nothing is acquired here: {why}"));
-        }
+        let site = &configuration.local.name;
+        let wanted = configuration.formation.tickets.iter().filter(|(_, terms)| !terms.never.contains(site));
+        let per_ticket = wanted.filter_map(|(name, _)| {
+            let text = if runnable.contains_key(name) {
+                format!("{site}: {}", self.late.get(name)?)
+            } else {
+                format!("{site} cannot acquire {name}: its fenced.toml has no [resource.{name}]")
+            };
+            Some((Some(name.clone()), text))
+        });
+        let disk = status.store_failed.iter().map(|why| {
+            (None, format!("{site} cannot acquire tickets: its fence daemon cannot write its state: {why}"))
+        });
+        let finding = |(ticket, text)| Finding { id: ProblemId::CannotAcquire, ticket, text };
+        self.obstacles = disk.chain(per_ticket).map(finding).collect();
         self.port.shared.set_site(SiteFacts {
             unfenced: unfenced.collect(),
             runnable: Some(runnable),
             nodes: status.nodes.clone(),
             node: status.node.clone().unwrap_or_default(),
-            findings: warnings
-                .into_iter()
-                .map(|text| Finding { id: ProblemId::CannotAcquire, ticket: None, text })
-                .collect(),
+            findings: self.all_findings(),
         });
+    }
+
+    fn all_findings(&self) -> Vec<Finding> {
+        let mut findings = self.findings.problems(self.port.shared.configuration.get().local.name.as_str());
+        findings.extend_from_slice(&self.obstacles);
+        findings
+    }
+
+    fn findings_changed(&mut self) {
+        let (facts, findings) = (self.port.shared.site(), self.all_findings());
+        if facts.findings != findings {
+            self.port.shared.set_site(SiteFacts { findings, ..(*facts).clone() });
+        }
+        for ticket in self.findings.failovers_due() {
+            self.fail_over_if_due(&ticket);
+        }
+    }
+
+    /// Treats a service that has been down for `failover-after` like one that fails its health check.
+    fn fail_over_if_due(&mut self, ticket: &TicketName) {
+        if let Some((token, why)) = self.findings.failover_due(ticket)
+            && self.found_unhealthy(&Unhealthy { ticket: ticket.clone(), token, why })
+        {
+            self.findings.failover_requested(ticket);
+        }
     }
 
     fn unlinked(&mut self, line: Line) {
         self.link = None;
+        self.findings.unfollow();
         // It may have been asked about them.
         self.renew_settings();
         self.note(None, "the fence daemon does not answer".into(), Content::FenceDown(Nothing {}));
@@ -311,6 +355,7 @@ impl SiteDriver {
     fn notice(&mut self, line: Line, notice: &Notice) {
         let name = notice.resource().clone();
         self.record(&name, notice);
+        self.time_fence(notice);
         let notice = match notice {
             Notice::Receipt(receipt) => PumpNotice::Receipt(name, receipt.token),
             Notice::Fencing { .. } => PumpNotice::Fencing(name),
@@ -324,6 +369,20 @@ impl SiteDriver {
             | Notice::Stopped { .. } => return,
         };
         self.pump.notice(line, notice);
+    }
+
+    fn time_fence(&mut self, notice: &Notice) {
+        match notice {
+            Notice::Fencing { resource, .. } => drop(self.fencing.insert(resource.clone())),
+            Notice::Receipt(Receipt { resource, began, ended, .. }) if self.fencing.remove(resource) => {
+                self.port
+                    .shared
+                    .metrics
+                    .fences
+                    .took(Duration::from_nanos(ended.boot.0.saturating_sub(began.boot.0)));
+            }
+            _ => {}
+        }
     }
 
     fn record(&self, name: &TicketName, notice: &Notice) {
@@ -407,14 +466,16 @@ impl SiteDriver {
         }
     }
 
-    fn found_unhealthy(&mut self, unhealthy: &Unhealthy) {
+    /// Returns whether the protocol was told: the service may have been stopped meanwhile.
+    fn found_unhealthy(&mut self, unhealthy: &Unhealthy) -> bool {
         let Unhealthy { ticket, token, why } = unhealthy;
         if !self.pump.ill(ticket, *token) {
-            return;
+            return false;
         }
         self.checking.remove(ticket);
-        let text = format!("the health check of {ticket} last said: {why}");
+        let text = format!("{ticket} failed its health check: {why}");
         self.note(Some(ticket), text, Content::CheckFailedTooOften(Nothing {}));
+        true
     }
 
     /// Checks go on by the new configuration, which may also fit the fence daemon better, or worse: the protocol gets it when that

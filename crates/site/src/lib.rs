@@ -19,6 +19,7 @@ mod convert;
 pub mod departure;
 pub mod deputy;
 mod driver;
+mod findings;
 mod hooks;
 mod link;
 mod nodes;
@@ -38,7 +39,8 @@ pub fn attach(port: SitePort) -> Router {
     let configuration = port.shared.configuration.get();
     // Left over from a stop that came to nothing.
     let _ = nodes::hand_over::successor(&configuration.local);
-    let (shared, nodes) = (Arc::clone(&port.shared), Arc::new(Nodes::default()));
+    let (shared, nodes) =
+        (Arc::clone(&port.shared), Arc::new(Nodes::new(configuration.local.name.to_string())));
     shared.nodes.set(nodes.clone()).expect("a process attaches one site");
     let identity =
         SiteIdentity { identity: format!("{:032x}", port.identity.0), incarnation: port.incarnation.0 };

@@ -16,16 +16,23 @@ use deputies::Deputies;
 use successors::Successors;
 
 /// What the other nodes have asked this process.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Nodes {
+    site: String,
     pub(crate) deputies: Deputies,
     pub(crate) successors: Successors,
+}
+
+impl Nodes {
+    pub(crate) fn new(site: String) -> Self {
+        Self { site, deputies: Deputies::default(), successors: Successors::default() }
+    }
 }
 
 impl SiteNodes for Nodes {
     fn status(&self, facts: &SiteFacts, findings: &mut Vec<Finding>) -> Vec<NodeStatus> {
         let nodes = self.deputies.of(&facts.nodes, &facts.node);
-        findings.extend(deputies::warnings(&nodes).map(|text| Finding {
+        findings.extend(deputies::warnings(&self.site, &nodes).map(|text| Finding {
             id: ProblemId::DeputySilent,
             ticket: None,
             text,

@@ -3,6 +3,9 @@
 /// How the name of every program of a plan begins.
 pub const LEVEL_PREFIX: &str = "fence-";
 
+/// The name of [`Role::Monitor`].
+pub const MONITOR: &str = "monitor";
+
 /// What a program is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
@@ -10,6 +13,8 @@ pub enum Role {
     Start,
     /// It stops the resource gracefully.
     Stop,
+    /// It checks a started resource. It runs outside the resource's containment, and its output is not logged.
+    Monitor,
     /// It is a level of the fence plan; numbered by the run, so that one that would not die is told from the next.
     Level(u64),
     /// It is one of several programs of a level, numbered within the run: each has a place of its own, whether they run at once
@@ -45,6 +50,7 @@ impl Role {
         match self {
             Self::Start => "start".to_owned(),
             Self::Stop => "stop".to_owned(),
+            Self::Monitor => MONITOR.to_owned(),
             Self::Level(run) => format!("{LEVEL_PREFIX}{run}"),
             Self::Part { run, part } => format!("{LEVEL_PREFIX}{run}-{part}"),
             Self::Trial { run, part } => format!("trial-{run}-{part}"),

@@ -14,6 +14,7 @@ mod check;
 mod defects;
 mod error;
 mod groups;
+mod health;
 mod inspect;
 mod ledger;
 mod manager;
@@ -31,8 +32,8 @@ pub use call::SUBCOMMAND;
 
 use sitegate_backend::program::Exited;
 use sitegate_backend::{
-    Attempt, Backend, BackendError, BoxFuture, CheckContext, Machine, NOT_RUNNING, Outcome, Presence, Usage,
-    Verb, found, report_by,
+    Attempt, Backend, BackendError, BoxFuture, CheckContext, Health, Machine, NOT_RUNNING, Outcome, Presence,
+    Usage, Verb, found, report_by,
 };
 use sitegate_drivers::systemd::Systemd;
 use sitegate_fence_client::status::Found;
@@ -56,6 +57,19 @@ impl Backend for SystemdBackend {
     fn status(&self, hook: &Systemd, attempt: Attempt) -> Outcome<Presence> {
         let call = Call::new(Verb::Status, &attempt.resource, hook, attempt.within);
         Box::pin(async move { attempt.exit(call.command(), call.shown()).await?.try_into() })
+    }
+
+    fn monitor(&self, hook: &Systemd, attempt: Attempt) -> Outcome<Health> {
+        let call = Call::new(Verb::Monitor, &attempt.resource, hook, attempt.within);
+        Box::pin(async move {
+            let exited = attempt.exit(call.command(), call.shown()).await?;
+            match u8::try_from(exited.code) {
+                Ok(0) => Ok(Health::Up),
+                Ok(NOT_RUNNING) => Ok(Health::Down(exited.tail)),
+                Ok(health::CHANGING) => Ok(Health::Changing(exited.tail)),
+                _ => Err(BackendError::Exited(exited)),
+            }
+        })
     }
 
     fn fence(&self, level: &Systemd, attempt: Attempt, _machine: &mut dyn Machine) -> Outcome<String> {
@@ -109,22 +123,24 @@ pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
             Verb::Stop => stop::stop(&call, tickets, until).await,
             Verb::Fence => stop::fence(&call, tickets, until).await,
             Verb::Test => inspect::test(&call, tickets, until).await,
+            Verb::Monitor => match health::health(&call, until).await {
+                Ok(Health::Up) => Ok("up".to_owned()),
+                Ok(Health::Down(why)) => return Err(exit_with(&why, NOT_RUNNING)),
+                Ok(Health::Changing(why)) => return Err(exit_with(&why, health::CHANGING)),
+                Err(why) => Err(why),
+            },
             Verb::Status => match inspect::running(&call, tickets, until).await {
                 Ok(None) => return Err(ExitCode::from(NOT_RUNNING)),
                 Ok(Some(what)) => Ok(what),
                 Err(why) => Err(why),
             },
         }
-        .map_err(|why| {
-            println!("{why}");
-            ExitCode::FAILURE
-        })
+        .map_err(|why| exit_with(&why.to_string(), 1))
     });
-    match done {
-        Ok(what) => {
-            println!("{what}");
-            ExitCode::SUCCESS
-        }
-        Err(code) => code,
-    }
+    done.map_or_else(|code| code, |what| exit_with(&what, 0))
+}
+
+fn exit_with(line: &str, code: u8) -> ExitCode {
+    println!("{line}");
+    ExitCode::from(code)
 }

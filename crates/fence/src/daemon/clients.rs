@@ -18,6 +18,8 @@ pub(super) struct Client {
     pub(super) watches: bool,
     /// Whether it is spared armings, starts and stops, though it watches everything.
     pub(super) quiet: bool,
+    /// Whether it has subscribed to the findings.
+    pub(super) follows_findings: bool,
     /// What it is told each new deadline of, too.
     pub(super) watched: BTreeSet<Name>,
     /// Whether its process is on its way into a resource.
@@ -54,6 +56,7 @@ impl Clients {
             cut,
             watches,
             quiet: false,
+            follows_findings: false,
             watched,
             joining,
             testing,

@@ -1,7 +1,7 @@
 //! The results of tasks and threads, on their way back to the loop.
 
 use sitegate_backend::cluster::ClusterEvent;
-use sitegate_backend::{BackendError, Presence};
+use sitegate_backend::{BackendError, Health, Presence};
 use sitegate_deadman::RunId;
 use sitegate_fence_client::status::TestedResource;
 use sitegate_fence_client::wire::{Name, Token};
@@ -23,6 +23,8 @@ pub(super) enum Completion {
     Run { resource: Name, run: RunId, end: End },
     /// The end of a `status` hook.
     Status { resource: Name, run: RunId, found: Result<Presence, BackendError> },
+    /// The end of a check by the monitor.
+    Monitored { resource: Name, run: u64, result: Result<Health, BackendError> },
     /// Something was observed in a cluster.
     Cluster(ClusterEvent),
     /// The end of moving a process in.

@@ -4,6 +4,7 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
+use sitegate_fence_client::findings;
 use sitegate_fence_client::request::{
     LINE_BYTES_MAX, REPLY_BYTES_MAX, Reply, Request, parse_request, reply_line,
 };
@@ -97,6 +98,8 @@ pub(super) enum FromClient {
     },
     /// A request of `sitegate reload`, with its share like any other request.
     Reload { client: ClientId, request: reload::Request, _room: OwnedSemaphorePermit },
+    /// A subscription to the findings.
+    Findings { client: ClientId, _room: OwnedSemaphorePermit },
     /// It will not ask any more, but may still wait for answers.
     Finished { client: ClientId },
     /// It is gone, or was cut off.
@@ -185,6 +188,9 @@ impl Connection {
             Err((id, error)) => {
                 if let Ok(request) = serde_json::from_slice(line) {
                     return self.to.send(FromClient::Reload { client, request, _room: room }).await.is_ok();
+                }
+                if serde_json::from_slice::<findings::Request>(line).is_ok() {
+                    return self.to.send(FromClient::Findings { client, _room: room }).await.is_ok();
                 }
                 drop(room);
                 debug!(?client, "a line was not understood: {error}");

@@ -8,6 +8,7 @@ use sitegate_backend::cluster::ClusterEvent;
 use sitegate_backend::program::Environment;
 use sitegate_backend::{leases, on_thread, with_causes};
 use sitegate_deadman::{Leases, Order, State};
+use sitegate_fence_client::findings::{self, Kind};
 use sitegate_fence_client::request::{Reply, Request, event_line, reloaded_line, reply_line};
 use sitegate_fence_client::status::{Extended, Joined, NotExtended, ResourceState, TestedResource};
 use sitegate_fence_client::wire::{
@@ -27,9 +28,12 @@ use super::clients::{Client, Clients};
 use super::clusters::Clusters;
 use super::completion::{Completion, Joining, tell};
 use super::connection::FromClient;
+use super::failed_tests::FailedTests;
+use super::findings::Findings;
 use super::history::{History, is_news};
 use super::joined::{JoinedProcesses, NotJoined, killable};
 use super::machine::{Machine, Switches};
+use super::monitor::Monitor;
 use super::open_files::raise_open_files;
 use super::plan_test::test_plans;
 use super::plans::{NeedsRestart, Plans};
@@ -59,6 +63,9 @@ pub(super) struct Core {
     pub(super) runs: Runs,
     pub(super) records: Records,
     pub(super) status_checks: StatusChecks,
+    pub(super) monitor: Monitor,
+    pub(super) failed_tests: FailedTests,
+    pub(super) findings: Findings,
     /// One permit, for the test of plans that runs.
     pub(super) testing: Arc<Semaphore>,
     pub(super) machine: Machine,
@@ -109,7 +116,15 @@ impl Core {
                 self.pump.ended(leases::now(), &resource, run, end);
             }
             Completion::Status { resource, run, found } => {
-                self.status_checks.end(&mut self.pump, &resource, run, found);
+                self.status_checks.end(&mut self.pump, &mut self.findings, &resource, run, found);
+            }
+            Completion::Monitored { resource, run, result } => {
+                self.monitor.end(
+                    (&resource, run, result),
+                    &self.plans.config,
+                    &self.pump,
+                    &mut self.findings,
+                );
             }
             Completion::Cluster(ClusterEvent::Revoked(tenures)) => self.revoked(tenures),
             Completion::Cluster(ClusterEvent::Granted(resource)) => self.machine.started(&resource),
@@ -172,6 +187,9 @@ impl Core {
         if !self.plans.deferred.is_empty() {
             self.take_up_deferred(&Allowed::new());
         }
+        if self.findings.has_changes() {
+            self.publish_findings();
+        }
     }
 
     fn begin(&mut self, order: Order) {
@@ -199,6 +217,7 @@ impl Core {
                 None => self.pump.ended(leases::now(), &resource, run, End::Start(Ok(()))),
             },
             Order::Stop { run, resource, token, deadline } => {
+                self.monitor.stopping(&resource, &mut self.findings);
                 let joined = self.joined_processes(&resource);
                 self.runs.stop(job(run, resource, token), deadline, joined);
             }
@@ -224,6 +243,7 @@ impl Core {
         if let Some(connected) = self.clients.get_mut(requester.client) {
             connected.testing = true;
         }
+        self.failed_tests.begin(&self.plans.config, resource);
         let tests =
             test_plans(&self.plans.config, &self.pump, &self.runs.launcher(self.site.get()), resource);
         let done = self.runs.done.clone();
@@ -237,6 +257,7 @@ impl Core {
         if let Some(connected) = self.clients.get_mut(requester.client) {
             connected.testing = false;
         }
+        self.failed_tests.end(&resources, &mut self.findings);
         self.reply(requester, &Reply::Tested { resources });
     }
 
@@ -274,6 +295,12 @@ impl Core {
         }
         if matches!(notice, Notice::Armed { .. } | Notice::Fencing { .. } | Notice::Receipt(_)) {
             self.watchdog.review_soon();
+        }
+        if matches!(notice, Notice::Fencing { .. } | Notice::Receipt(_)) {
+            self.failed_tests.void(notice.resource());
+        }
+        if self.machine.role.is_seat {
+            self.monitor.notice(notice, &self.plans.config, &self.pump, &mut self.findings);
         }
         let news = is_news(notice);
         if news {
@@ -329,6 +356,52 @@ impl Core {
             machine: &self.machine,
             site: &self.site,
             containment,
+        }
+    }
+}
+
+/// The monitor and the findings.
+impl Core {
+    /// Begins the monitor's next check.
+    pub(super) fn check_service(&mut self) {
+        self.monitor.begin(&self.plans.config, &self.runs, self.site.get());
+    }
+
+    /// Brings the monitor and the findings in line with the configuration. In a cluster, only the active node monitors.
+    pub(super) fn reconcile_findings(&mut self) {
+        self.failed_tests.reconcile(&self.plans.config, &mut self.findings);
+        if self.machine.role.is_seat {
+            self.monitor.reconcile(&self.plans.config, &self.pump, &mut self.findings);
+        }
+    }
+
+    fn subscribe_to_findings(&mut self, client: ClientId) {
+        let Some(connected) = self.clients.get_mut(client) else { return };
+        let Peer { uid, rights, .. } = connected.peer;
+        if rights != Rights::Everything {
+            return self.reply(Requester::new(client, None), &Reply::refused(Refusal::NotAllowed { uid }));
+        }
+        connected.follows_findings = true;
+        self.send(client, findings::line(self.findings.all()));
+    }
+
+    /// Updates the findings about this host, and shows subscribers that the loop still turns.
+    pub(super) fn heartbeat(&mut self) {
+        let watchdog = self.watchdog.failure().map(|why| with_causes(why));
+        let log = sitegate_host::log::is_blocked().then(|| "nothing reads its standard error".to_owned());
+        for (kind, why) in [(Kind::WatchdogFails, watchdog), (Kind::LogBlocked, log)] {
+            match why {
+                Some(why) => self.findings.begin(kind, None, None, &why),
+                None => self.findings.end(&[kind], None),
+            };
+        }
+        self.publish_findings();
+    }
+
+    fn publish_findings(&mut self) {
+        let line = findings::line(self.findings.take_changes());
+        for client in self.clients.who(|connected| connected.follows_findings) {
+            self.send(client, line.clone());
         }
     }
 }
@@ -485,6 +558,7 @@ impl Core {
                 }
             }
             FromClient::Reload { client, request, .. } => self.reload_request(client, &request),
+            FromClient::Findings { client, .. } => self.subscribe_to_findings(client),
             FromClient::Finished { client } => {
                 self.clients.finished(client);
                 self.close_if_finished(client);
@@ -766,7 +840,8 @@ impl Core {
         changes
     }
 
-    fn resources_changed(&self) {
+    fn resources_changed(&mut self) {
+        self.reconcile_findings();
         raise_open_files(&self.plans.config);
         self.clusters.set_tickets(&self.plans.config);
     }

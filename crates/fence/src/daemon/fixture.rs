@@ -20,8 +20,11 @@ use super::clusters::Clusters;
 use super::completion::{COMPLETIONS_MAX, Completion};
 use super::connection::{Line, OUT_BYTES_MAX, Outbox};
 use super::core::{Core, Writers};
+use super::failed_tests::FailedTests;
+use super::findings::Findings;
 use super::history::History;
 use super::machine::Machine;
+use super::monitor::Monitor;
 use super::node_role::NodeRole;
 use super::plans::Plans;
 use super::queries::Queries;
@@ -55,6 +58,7 @@ pub(super) fn core(dir: &Path, text: &str, restarter: Restarter) -> (Core, mpsc:
     let clusters = Clusters::join(&config.backends, &setup);
     let programs = Programs { containment, leases, kill_within, places: Places::default() };
     let (done, ends) = mpsc::channel(COMPLETIONS_MAX);
+    let mut findings = Findings::default();
     let core = Core {
         pump: FencePump::new(deadman),
         clients: Clients::new(),
@@ -63,6 +67,9 @@ pub(super) fn core(dir: &Path, text: &str, restarter: Restarter) -> (Core, mpsc:
         runs: Runs::new(programs, done),
         records: Records::new(),
         status_checks: StatusChecks::new(),
+        monitor: Monitor::default(),
+        failed_tests: FailedTests::load(dir, &mut findings),
+        findings,
         testing: Arc::new(Semaphore::new(1)),
         machine: Machine {
             boot_id: "this boot".to_owned(),

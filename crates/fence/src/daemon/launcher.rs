@@ -53,13 +53,13 @@ impl Launcher {
         &self,
         name: &Name,
         resource: &Resource,
-        run: u64,
+        (run, role): (u64, Role),
         within_max: Duration,
     ) -> Option<impl Future<Output = Result<Presence, BackendError>> + Send + use<>> {
         let hook = resource.status.as_ref()?;
         let driver = hook.driver.with_levels(&mut resource.plan.drivers());
         let (attempt, cancel) =
-            self.attempt(Verb::Status, name.clone(), run, Role::trial(run, 0), hook.within.min(within_max));
+            self.attempt(Verb::Status, name.clone(), run, role, hook.within.min(within_max));
         Some(async move {
             let _never_cancelled = cancel;
             driver.status(attempt).await

@@ -65,10 +65,11 @@ impl Plans {
         let (mut changes, old) = (Changes::default(), &mut self.config);
         changes.compare(["", "", "allow-uid"], &old.allow_uid, &new.allow_uid, |uids| list(uids));
         changes.compare(["", "", "site"], &old.site, &new.site, |site| list(site));
+        changes.compare(["", "", "monitor-every"], &old.monitor_every, &new.monitor_every, period);
         changes.compare_log(&old.log, &new.log);
         let old_text = mem::replace(&mut old.text, new.text);
         (old.level_spans, old.allow_uid, old.join_uid) = (new.level_spans, new.allow_uid, new.join_uid);
-        (old.log, old.site) = (new.log, new.site);
+        (old.log, old.site, old.monitor_every) = (new.log, new.site, new.monitor_every);
         self.take_resources(pump, new.resources, &mut changes);
         self.take_up(pump, &Allowed::new(), &mut changes);
         self.note_origins(old_text);
@@ -114,6 +115,9 @@ impl Plans {
             changes.compare(key("stop"), &current.stop, &resource.stop, hook);
             changes.compare(key("status"), &current.status, &resource.status, hook);
             changes.compare(key("join"), &current.join, &resource.join, |found| list(found.iter().map(join)));
+            let after = |after: &Option<Duration>| list(after.iter().map(period));
+            changes.compare(key("failover-after"), &current.failover_after, &resource.failover_after, after);
+            current.failover_after = resource.failover_after;
             (current.start, current.stop) = (resource.start, resource.stop);
             (current.status, current.join) = (resource.status, resource.join);
             if current.plan != resource.plan {

@@ -16,7 +16,14 @@ const WITHIN: Duration = Duration::from_secs(1);
 /// A resource with that plan and nothing else.
 pub(super) fn resource() -> Resource {
     let level = Level { driver: Driver::new(Arc::new(Removed), Removed), within: WITHIN };
-    Resource { start: None, stop: None, status: None, join: None, plan: Plan { levels: vec![level] } }
+    Resource {
+        start: None,
+        stop: None,
+        status: None,
+        failover_after: None,
+        join: None,
+        plan: Plan { levels: vec![level] },
+    }
 }
 
 /// Whether `plan` is that plan. Any other is better.

@@ -118,7 +118,8 @@ impl Runs {
         let (Level { driver, within }, launcher) = (&resource.plan.levels[number], self.launcher(site));
         // What `status` has found running is checked again, to catch a level that reports success and stops nothing.
         let status = (reason == Reason::stray())
-            .then(|| launcher.status(&name, resource, boot_ns(), *within / STATUS_SHARE));
+            .then(boot_ns)
+            .map(|run| launcher.status(&name, resource, (run, Role::trial(run, 0)), *within / STATUS_SHARE));
         let fence = if driver.descriptor().restarts_machine() && has_restarted {
             // Another restart would prove no more, and the next start would ask for one again, without end.
             Box::pin(std::future::ready(restarted(resource.plan.spans_cluster())))

@@ -23,9 +23,12 @@ use super::clusters::Clusters;
 use super::completion::{COMPLETIONS_MAX, Completion};
 use super::core::{Core, Writers};
 use super::error::DaemonError;
+use super::failed_tests::FailedTests;
 use super::files::correct_modes;
+use super::findings::Findings;
 use super::history::History;
 use super::machine::Machine;
+use super::monitor::Monitor;
 use super::node_role::{NodeRole, restarted};
 use super::open_files::raise_open_files;
 use super::queries::Queries;
@@ -111,6 +114,7 @@ pub(super) fn set_up(
     };
     let clusters = Clusters::join(&config.backends, &setup);
     let watchdog = WatchdogControl::new(&config.runtime_dir, &boot_id, config.watchdog.clone());
+    let mut findings = Findings::default();
     let mut core = Core {
         pump,
         clients: Clients::new(),
@@ -119,6 +123,9 @@ pub(super) fn set_up(
         runs: Runs::new(programs, done),
         records: Records::new(),
         status_checks: StatusChecks::new(),
+        monitor: Monitor::default(),
+        failed_tests: FailedTests::load(&config.state_dir, &mut findings),
+        findings,
         testing: Arc::new(Semaphore::new(1)),
         machine: Machine { boot_id, restarted, restarter, role },
         clusters,
@@ -130,6 +137,7 @@ pub(super) fn set_up(
         core.watchdog.try_out().map_err(DaemonError::Watchdog)?;
     }
     core.resume_watchdog(&leases);
+    core.reconcile_findings();
     core.clusters.set_site(core.site.get().as_ref());
     core.clusters.set_tickets(&core.plans.config);
     for (name, view) in core.pump.deadman().views() {

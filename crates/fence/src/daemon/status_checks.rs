@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use sitegate_backend::program::Role;
 use sitegate_backend::{BackendError, Presence, leases};
 use sitegate_deadman::RunId;
+use sitegate_fence_client::findings::Kind;
 use sitegate_fence_client::wire::Name;
 use sitegate_fence_config::Config;
 use sitegate_host::clock::boot_ns;
@@ -14,11 +16,14 @@ use tokio::sync::{Semaphore, mpsc};
 use tracing::{error, warn};
 
 use super::completion::{Completion, tell};
+use super::findings::Findings;
 use super::launcher::Launcher;
 use super::pump::{Pump, is_unarmed};
 
 /// How many `status` hooks run at once.
 const AT_ONCE: usize = 8;
+/// The same for all checks of a resource, which would otherwise leave a control group behind each.
+const ROLE: Role = Role::Trial { run: 0, part: 0 };
 
 #[derive(Debug)]
 pub(super) struct StatusChecks {
@@ -46,7 +51,9 @@ impl StatusChecks {
             }
             // Far from the numbers that the deadman counts.
             let run = RunId(boot_ns());
-            let Some(status) = launcher.status(name, resource, run.0, Duration::MAX) else { continue };
+            let Some(status) = launcher.status(name, resource, (run.0, ROLE), Duration::MAX) else {
+                continue;
+            };
             self.under_way.insert(name.clone(), run);
             let (resource, room, done) = (name.clone(), Arc::clone(&self.room), done.clone());
             tokio::spawn(async move {
@@ -68,6 +75,7 @@ impl StatusChecks {
     pub(super) fn end(
         &mut self,
         pump: &mut Pump,
+        findings: &mut Findings,
         resource: &Name,
         run: RunId,
         found: Result<Presence, BackendError>,
@@ -77,13 +85,17 @@ impl StatusChecks {
         }
         self.under_way.remove(resource);
         match found {
-            Ok(Presence::Running) if pump.stray(leases::now(), resource) => error!(
-                ticket = %resource,
-                "RUNS HERE WITHOUT ITS TICKET, and is fenced: is it enabled at boot, or was it started by hand?"
-            ),
-            Ok(_) => {}
+            Ok(Presence::Running) if pump.stray(leases::now(), resource) => {
+                let hint = "is it enabled at boot, or was it started by hand?";
+                error!(ticket = %resource, "RUNS HERE WITHOUT ITS TICKET; fencing the service: {hint}");
+                findings.begin(Kind::RunsWithoutTicket, Some(resource), None, hint);
+            }
+            Ok(Presence::Running) => {}
+            Ok(Presence::Stopped) => drop(findings.end(&[Kind::RunsWithoutTicket], Some(resource))),
             Err(why) => {
-                warn!(ticket = %resource, "whether it runs without its ticket is not known: status {why}");
+                // The fence has ended, so the earlier finding must not outlive a hook that keeps failing.
+                findings.end(&[Kind::RunsWithoutTicket], Some(resource));
+                warn!(ticket = %resource, "cannot tell whether the service runs without its ticket: status {why}");
             }
         }
     }

@@ -6,7 +6,7 @@ mod bad_input;
 mod cohorts;
 mod disk;
 mod fencing;
-
+mod findings;
 mod joins;
 mod programs;
 mod reload;

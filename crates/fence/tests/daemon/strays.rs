@@ -1,7 +1,9 @@
 //! What runs without being armed (docs/fencing.md, "Resources that run without a ticket").
 
+use sitegate_fence_client::findings::Kind;
 use sitegate_fence_client::wire::{Incarnation, Notice, Reason, Token};
 
+use crate::findings::Findings;
 use crate::site::*;
 
 /// `running` stands for a service of the machine that nothing of ours has started. How often it was looked at is counted.
@@ -13,7 +15,7 @@ fn configure(site: &Site) {
         "[resource.db]\nlast-level-may-fail = true\nstatus = {{ command = [\"{status}\"], within = \"60s\" }}\n\
          fence = [{{ driver = \"command\", command = [\"{level}\"], within = \"60s\" }}]\n"
     ));
-    let text = format!("status-every = \"1s\"\n{}", site.text("fenced.toml"));
+    let text = format!("status-every = \"1s\"\nmonitor-every = \"100ms\"\n{}", site.text("fenced.toml"));
     std::fs::write(site.path("fenced.toml"), text).unwrap();
 }
 
@@ -55,11 +57,9 @@ mod slow {
         client.arm(db(), Token(1), ahead(FAR_MS), Incarnation(1)).await.unwrap();
         std::fs::remove_file(site.path("ill")).unwrap();
         assert!(matches!(next(&mut events).await, Notice::Armed { .. }));
-        let before = looks(&site);
-        // One look may have been under way.
-        tokio::time::sleep(std::time::Duration::from_millis(2500)).await;
-        assert!(looks(&site) <= before + 1, "nobody looks while it is armed");
+        looked_again(&site).await;
         assert!(site.path("running").exists());
+        assert!(!site.text("log").contains("WITHOUT ITS TICKET"), "{}", site.text("log"));
     }
 
     #[tokio::test]
@@ -67,13 +67,16 @@ mod slow {
         let mut site = Site::new();
         configure(&site);
         let (client, mut events) = site.up().await;
+        let mut findings = Findings::of(&site).await;
         looked_again(&site).await;
         std::fs::write(site.path("running"), "").unwrap();
+        findings.are(&[Kind::RunsWithoutTicket]).await;
         let Notice::Fencing { reason, .. } = next(&mut events).await else { panic!("nothing else happens") };
         assert_eq!(reason, Reason::stray());
         assert_eq!(receipt(&mut events).await.token, Token(0));
         assert!(!site.path("running").exists());
         assert!(site.text("log").contains("RUNS HERE WITHOUT ITS TICKET"));
+        findings.are(&[]).await;
         client.arm(db(), Token(1), ahead(FAR_MS), Incarnation(1)).await.unwrap();
     }
 }

@@ -6,8 +6,10 @@ use std::os::unix::fs::OpenOptionsExt;
 
 use rustix::fs::{CWD, Mode, OFlags, mkfifoat};
 use sitegate_fence_client::ClientError;
+use sitegate_fence_client::findings::Kind;
 use sitegate_fence_client::wire::{Incarnation, Token};
 
+use crate::findings::Findings;
 use crate::site::*;
 
 const PET: u8 = 0;
@@ -94,8 +96,11 @@ async fn nothing_is_armed_without_it() {
         matches!(&refused, ClientError::Failed(why) if why.contains("without the watchdog")),
         "{refused}"
     );
+    let mut findings = Findings::of(&site).await;
+    findings.are(&[Kind::WatchdogFails]).await;
     let _device = Device::open(&site);
     client.arm(db(), Token(1), ahead(FAR_MS), Incarnation(1)).await.unwrap();
+    findings.are(&[]).await;
 }
 
 mod slow {

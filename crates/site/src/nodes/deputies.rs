@@ -89,10 +89,10 @@ impl Deputies {
 }
 
 /// What is wrong with them.
-pub(crate) fn warnings(nodes: &[NodeStatus]) -> impl Iterator<Item = String> {
-    nodes.iter().filter(|node| node.silent).map(|node| {
+pub(crate) fn warnings(site: &str, nodes: &[NodeStatus]) -> impl Iterator<Item = String> {
+    nodes.iter().filter(|node| node.silent).map(move |node| {
         format!(
-            "nothing is heard of sitegate-deputy on {}, another node of this site: if that node is up, look at sitegate-deputy and \
+            "sitegate-deputy on {} has stopped contacting the active node of {site}: if the node is up, check sitegate-deputy and \
              sitegate-fenced there",
             node.name
         )
@@ -116,7 +116,7 @@ mod tests {
         assert_eq!(seen(&deputies), [(true, false), (true, false), (false, true)]);
         deputies.ask("b", false, None);
         assert_eq!(seen(&deputies)[1], (false, false), "it is heard, and arms");
-        assert_eq!(warnings(&deputies.of(&nodes, "a")).count(), 1);
+        assert_eq!(warnings("paris", &deputies.of(&nodes, "a")).count(), 1);
     }
 
     #[test]

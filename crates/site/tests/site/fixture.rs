@@ -45,12 +45,16 @@ impl Process {
 
     /// SIGHUP, which has it take its configuration again.
     pub(crate) fn hang_up(&self) {
-        kill_process(Pid::from_child(&self.0), Signal::HUP).unwrap();
+        self.signal(Signal::HUP);
+    }
+
+    pub(crate) fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.0), signal).unwrap();
     }
 
     /// SIGTERM, and its end.
     pub(crate) fn stop(self) -> ExitStatus {
-        kill_process(Pid::from_child(&self.0), Signal::TERM).unwrap();
+        self.signal(Signal::TERM);
         self.wait()
     }
 }

@@ -6,6 +6,7 @@ mod member_list;
 mod modes;
 mod output;
 mod reload;
+mod services;
 mod tickets;
 
 use sitegate_test_support::wait::wait_for;

@@ -39,9 +39,21 @@ impl Properties {
             triggers: self.names(&["Triggers"]),
             pulled_by: self.names(&PULLED_BY),
             stops: self.names(&STOPS),
+            may_be_inactive: self.may_be_inactive(),
             teardown: self.teardown(kind(&id))?,
             id,
         })
+    }
+
+    fn may_be_inactive(&self) -> bool {
+        let is = |name, value: &str| self.text(name).is_some_and(|text| text == value);
+        let is_not = |name| self.get(name) == Some(&Variant::Bool(false));
+        // The result is also false for a unit whose conditions were never evaluated.
+        let was_evaluated = self.get("ConditionTimestampMonotonic") != Some(&Variant::U64(0));
+        is("Type", "oneshot") && is_not("RemainAfterExit")
+            || !self.names(&["TriggeredBy"]).is_empty()
+            || is_not("ConditionResult") && was_evaluated
+            || is("Result", "exec-condition")
     }
 
     fn teardown(&self, kind: &str) -> Option<Teardown> {

@@ -9,7 +9,7 @@ use sitegate_test_support::wait::wait_for;
 use super::started;
 use crate::fixture::{Fixture, Process, SITES, full_pipe};
 
-fn wait_for_warning(fixture: &Fixture, site: &str, words: &str) {
+pub(super) fn wait_for_warning(fixture: &Fixture, site: &str, words: &str) {
     wait_for(&format!("a warning with {words:?}"), || {
         let warnings = fixture.get(site, "/v1/status").json()["warnings"].to_string();
         warnings.contains(words).then_some(())
@@ -74,7 +74,7 @@ fn a_ticket_that_the_fence_daemon_does_not_know_is_never_acquired() {
     let other = right.replace("[resource.db]", "[resource.web]");
     fs::write(fixture.of("lyon", "fenced.toml"), other).unwrap();
     let fenced = fixture.start_fenced("lyon");
-    wait_for_warning(&fixture, "lyon", "sitegate-fenced has no [resource.db]: this site never acquires db");
+    wait_for_warning(&fixture, "lyon", "lyon cannot acquire db: its fenced.toml has no [resource.db]");
     assert_not_acquired(&fixture, "lyon");
     // Nor one whose plan takes longer than the others wait, whatever this daemon has read at its own start.
     fs::write(
@@ -271,7 +271,7 @@ fn a_manual_ticket_is_where_people_want_it() {
         let holders = fixture.ticket("lyon")["holders"].clone();
         (holders == json!(["paris"])).then_some(())
     });
-    wait_for("the log line", || fixture.log("lyon").contains("paris AND lyon HOLD db AT ONCE").then_some(()));
+    fixture.wait_for_log("lyon", &["paris AND lyon HOLD db AT ONCE"]);
 }
 
 /// As under a journald that was stopped: nothing that the daemons do may wait for their log.

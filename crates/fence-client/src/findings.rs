@@ -1,0 +1,139 @@
+//! The problems that only the fence daemon can see, such as a service that has died under its ticket.
+//!
+//! A client subscribes on a connection of its own, so clients of earlier releases never receive these lines.
+
+use std::path::Path;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::UnixStream;
+
+use crate::client::ClientError;
+use crate::request::REPLY_BYTES_MAX;
+use crate::wire::{Name, Token};
+
+/// The longest time between two lines to a subscriber. A line without changes shows that the daemon does not hang.
+pub const HEARTBEAT: Duration = Duration::from_secs(1);
+
+/// The request that subscribes a connection. The daemon answers with all findings, and then sends each change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "op", rename_all = "kebab-case", deny_unknown_fields)]
+#[non_exhaustive]
+pub enum Request {
+    /// `{"op":"findings"}`.
+    Findings {},
+}
+
+/// What a finding is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Kind {
+    /// The `start` hook has failed, and has not succeeded since.
+    StartFailed,
+    /// The `status` hook reports that a started service does not run.
+    ServiceDown,
+    /// The `status` hook of a started service hangs or fails.
+    StatusFails,
+    /// The service has been down for `failover-after`: the site should give the ticket up.
+    FailoverDue,
+    /// The `status` hook has found a service running that is not armed.
+    RunsWithoutTicket,
+    /// A level of the fence plan failed the plan's last test.
+    TestFailed,
+    /// The watchdog cannot be used, so nothing can be armed.
+    WatchdogFails,
+    /// The daemon cannot write its log, because nothing reads it.
+    LogBlocked,
+    /// A kind that this release does not know.
+    #[serde(other)]
+    Unknown,
+}
+
+/// A finding that has begun, changed or ended. Kind and resource identify it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Change {
+    /// What the finding is about.
+    pub kind: Kind,
+    /// The resource; null if the finding is about the host.
+    pub resource: Option<Name>,
+    /// The finding; null if it has ended.
+    pub finding: Option<Finding>,
+}
+
+impl Change {
+    /// A change with these fields.
+    #[must_use]
+    pub fn new(kind: Kind, resource: Option<Name>, finding: Option<Finding>) -> Self {
+        Self { kind, resource, finding }
+    }
+}
+
+/// The details of a finding.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Finding {
+    /// The cause, in one line for people.
+    pub why: String,
+    /// The armed token, if the finding is about a lease.
+    pub token: Option<Token>,
+}
+
+impl Finding {
+    /// A finding with these fields.
+    #[must_use]
+    pub fn new(why: String, token: Option<Token>) -> Self {
+        Self { why, token }
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(tag = "reply", rename_all = "kebab-case")]
+enum Line {
+    Findings { changes: Vec<Change> },
+    Error { why: String },
+    Refused { why: String },
+}
+
+/// Writes changes as one line, newline included.
+#[must_use]
+pub fn line(changes: Vec<Change>) -> String {
+    serde_json::to_string(&Line::Findings { changes }).expect("JSON can hold every change") + "\n"
+}
+
+/// A subscription to the findings.
+#[derive(Debug)]
+pub struct Subscription(BufReader<UnixStream>);
+
+impl Subscription {
+    /// Connects to the daemon and subscribes.
+    ///
+    /// # Errors
+    /// [`ClientError::Connect`] or [`ClientError::Closed`].
+    pub async fn open(path: &Path) -> Result<Self, ClientError> {
+        let connected = UnixStream::connect(path).await;
+        let mut stream = connected.map_err(|source| ClientError::Connect { path: path.into(), source })?;
+        stream.write_all(b"{\"op\":\"findings\"}\n").await.map_err(|_| ClientError::Closed)?;
+        Ok(Self(BufReader::new(stream)))
+    }
+
+    /// All current findings on the first call, and the next changes, if any, on each later one. `None` if the daemon is of a release that
+    /// reports no findings. Not safe to cancel.
+    ///
+    /// # Errors
+    /// [`ClientError`]; the subscription is over then.
+    pub async fn next(&mut self) -> Result<Option<Vec<Change>>, ClientError> {
+        let mut line = Vec::new();
+        let read = (&mut self.0).take(REPLY_BYTES_MAX as u64).read_until(b'\n', &mut line).await;
+        if read.is_err() || line.last() != Some(&b'\n') {
+            return Err(ClientError::Closed);
+        }
+        match serde_json::from_slice(&line).map_err(|_| ClientError::Unexpected)? {
+            Line::Findings { changes } => Ok(Some(changes)),
+            Line::Error { why } if why.contains("unknown variant") => Ok(None),
+            Line::Error { why } | Line::Refused { why } => Err(ClientError::Failed(why)),
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! Whether the units that a ticket has started are still up.
+
+use sitegate_backend::Health;
+use sitegate_drivers::systemd::kind;
+use tokio::time::{Instant, timeout_at};
+
+use super::call::Call;
+use super::error::SystemdError;
+use super::manager::Manager;
+use super::members::{Snapshot, Unit};
+
+/// The exit code of the helper process for [`Health::Changing`].
+pub(super) const CHANGING: u8 = 4;
+
+/// Asks systemd, and changes nothing.
+pub(super) async fn health(call: &Call, until: Instant) -> Result<Health, SystemdError> {
+    let snapshot = async { Manager::connect(call).await?.snapshot(&[]).await };
+    Ok(judge(&timeout_at(until, snapshot).await.unwrap_or(Err(SystemdError::Silent))?))
+}
+
+/// The named unit has to be up, and so have the units that it or a target among its members starts.
+fn judge(Snapshot { root, found, table }: &Snapshot) -> Health {
+    let starters: Vec<&String> =
+        found.all.iter().filter(|name| *name == root || kind(name) == "target").collect();
+    let is_started =
+        |name: &&String| *name == root || starters.iter().any(|by| table[*by].pulls.contains(*name));
+    let mut health = Health::Up;
+    for name in found.all.iter().filter(is_started) {
+        match of_unit(&table[name], name == root) {
+            Health::Up => {}
+            down @ Health::Down(_) => return down,
+            changing @ Health::Changing(_) => health = changing,
+        }
+    }
+    health
+}
+
+fn of_unit(unit: &Unit, is_root: bool) -> Health {
+    let state = format!("{} is {} ({})", unit.id, unit.active, unit.sub);
+    match unit.active.as_str() {
+        "active" | "reloading" | "refreshing" => Health::Up,
+        "failed" => Health::Down(state),
+        // It has crashed, and waits for RestartSec= or runs its stop commands.
+        "activating" if unit.sub.starts_with("auto-restart") => Health::Down(state),
+        "deactivating" if unit.teardown.failure.is_some() => Health::Down(state),
+        _ if !is_root && (unit.may_be_inactive || !unit.is_loaded()) => Health::Up,
+        _ if unit.is_down() => Health::Down(state),
+        _ => Health::Changing(state),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::members::{Table, members};
+    use super::*;
+
+    /// The health of a target that wants this service.
+    fn with(active: &str, sub: &str, job: u32, may_be_inactive: bool) -> Health {
+        let unit = |id: &str, active: &str| Unit {
+            id: id.to_owned(),
+            load: "loaded".to_owned(),
+            active: active.to_owned(),
+            ..Unit::default()
+        };
+        let service = Unit { sub: sub.to_owned(), job, may_be_inactive, ..unit("a.service", active) };
+        let target = Unit { pulls: [service.id.clone()].into(), ..unit("t.target", "active") };
+        let table: Table = [target, service].map(|unit| (unit.id.clone(), unit)).into();
+        judge(&Snapshot { root: "t.target".to_owned(), found: members("t.target", &[], &table), table })
+    }
+
+    #[test]
+    fn a_target_is_down_with_a_service_that_it_starts() {
+        assert_eq!(
+            with("failed", "failed", 0, true),
+            Health::Down("a.service is failed (failed)".to_owned())
+        );
+        assert!(matches!(with("inactive", "dead", 0, false), Health::Down(_)));
+        assert!(matches!(with("activating", "auto-restart", 0, false), Health::Down(_)));
+    }
+
+    #[test]
+    fn a_reload_a_restart_and_a_finished_job_are_no_outage() {
+        assert_eq!(with("reloading", "reload", 7, false), Health::Up);
+        assert_eq!(with("inactive", "dead", 0, true), Health::Up);
+        for (active, sub) in [("deactivating", "stop"), ("inactive", "dead"), ("activating", "start")] {
+            assert!(matches!(with(active, sub, 7, false), Health::Changing(_)), "{active}");
+        }
+    }
+}

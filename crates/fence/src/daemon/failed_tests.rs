@@ -1,0 +1,137 @@
+//! The fence plans that failed their last test. They have a file of their own, which earlier releases ignore.
+
+use std::collections::BTreeMap;
+use std::mem::take;
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+use sitegate_backend::{on_thread, with_causes};
+use sitegate_fence_client::findings::Kind;
+use sitegate_fence_client::status::{Found, TestedResource};
+use sitegate_fence_client::wire::Name;
+use sitegate_fence_config::{Config, Plan};
+use sitegate_host::durable::{self, DurableError};
+use sitegate_host::modes::PRIVATE_FILE;
+use tokio::sync::watch;
+use tracing::warn;
+
+use super::findings::Findings;
+
+/// In the state directory. Private, because failures quote the output of programs.
+const FILE_NAME: &str = "failed-tests.json";
+
+type Failures = BTreeMap<Name, Failure>;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Failure {
+    /// The [`checksum`] of the plan that was tested.
+    plan: u32,
+    why: String,
+}
+
+#[derive(Debug)]
+pub(super) struct FailedTests {
+    /// The receiver writes the file.
+    failures: watch::Sender<Failures>,
+    /// The plans of the running test whose results still count.
+    testing: BTreeMap<Name, Plan>,
+}
+
+impl FailedTests {
+    /// Reads the file, and keeps it up to date from then on.
+    pub(super) fn load(state_dir: &Path, findings: &mut Findings) -> Self {
+        let path = state_dir.join(FILE_NAME);
+        let failures = read(&path).unwrap_or_else(|error| {
+            warn!("the results of earlier fence tests are lost: {}", with_causes(&error));
+            Failures::new()
+        });
+        for (name, failure) in &failures {
+            findings.begin(Kind::TestFailed, Some(name), None, &failure.why);
+        }
+        let (failures, changes) = watch::channel(failures);
+        tokio::spawn(write_changes(path, changes));
+        Self { failures, testing: BTreeMap::new() }
+    }
+
+    /// Forgets the failures of plans that have changed or are gone.
+    pub(super) fn reconcile(&mut self, config: &Config, findings: &mut Findings) {
+        let plan = |name: &Name| config.resources.get(name).map(|resource| &resource.plan);
+        self.testing.retain(|name, tested| plan(name) == Some(tested));
+        self.failures.send_if_modified(|failures| {
+            let before = failures.len();
+            failures.retain(|name, failure| plan(name).map(checksum) == Some(failure.plan));
+            findings.end_where(|kind, name| kind == Kind::TestFailed && !failures.contains_key(name));
+            failures.len() < before
+        });
+    }
+
+    /// A test begins, of one plan or of all.
+    pub(super) fn begin(&mut self, config: &Config, only: Option<&Name>) {
+        let tested = config.resources.iter().filter(|(name, _)| only.is_none_or(|only| only == *name));
+        self.testing = tested.map(|(name, resource)| (name.clone(), resource.plan.clone())).collect();
+    }
+
+    /// Voids the running test of a resource that is fenced: the fence kills the test's programs.
+    pub(super) fn void(&mut self, resource: &Name) {
+        self.testing.remove(resource);
+    }
+
+    /// Records the results of the test.
+    pub(super) fn end(&mut self, tested: &[TestedResource], findings: &mut Findings) {
+        let plans = take(&mut self.testing);
+        self.failures.send_if_modified(|failures| {
+            let mut has_changed = false;
+            for (resource, plan) in
+                tested.iter().filter_map(|tested| Some((tested, plans.get(&tested.name)?)))
+            {
+                let name = &resource.name;
+                let failure = first_failure(resource).map(|why| Failure { plan: checksum(plan), why });
+                if failures.get(name) == failure.as_ref() {
+                    continue;
+                }
+                has_changed = true;
+                findings.end(&[Kind::TestFailed], Some(name));
+                failures.remove(name);
+                if let Some(failure) = failure {
+                    findings.begin(Kind::TestFailed, Some(name), None, &failure.why);
+                    failures.insert(name.clone(), failure);
+                }
+            }
+            has_changed
+        });
+    }
+}
+
+fn first_failure(tested: &TestedResource) -> Option<String> {
+    (1..).zip(&tested.levels).find_map(|(number, level)| match &level.found {
+        Found::Failed { why } => Some(format!("level {number} ({}): {why}", level.driver)),
+        Found::Ready { .. } | Found::Untested { .. } => None,
+    })
+}
+
+/// Covers every key of every level. Another release may compute another value, and then forgets the failure.
+fn checksum(plan: &Plan) -> u32 {
+    crc32fast::hash(format!("{plan:?}").as_bytes())
+}
+
+fn read(path: &Path) -> Result<Failures, DurableError> {
+    let Some(bytes) = durable::read(path)? else { return Ok(Failures::new()) };
+    serde_json::from_slice(&bytes).map_err(|error| DurableError::on("parse", path)(error.into()))
+}
+
+/// Writes one version at a time, on a thread, because the disk may hang.
+async fn write_changes(path: PathBuf, mut changes: watch::Receiver<Failures>) {
+    while changes.changed().await.is_ok() {
+        let (path, failures) = (path.clone(), changes.borrow_and_update().clone());
+        let writing = on_thread("failed-tests", move || {
+            let bytes = serde_json::to_vec(&failures).expect("JSON can hold names, numbers and text");
+            if let Err(error) = durable::write_with_mode(&path, &bytes, PRIVATE_FILE) {
+                warn!("cannot save the result of the fence test: {}", with_causes(&error));
+            }
+        });
+        match writing {
+            Ok(written) => drop(written.await),
+            Err(error) => warn!("cannot save the result of the fence test: cannot start a thread: {error}"),
+        }
+    }
+}

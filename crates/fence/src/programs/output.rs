@@ -1,0 +1,54 @@
+//! Where the output of a run goes.
+
+use sitegate_backend::program::{Role, Run};
+use sitegate_host::output::{Collector, TAIL_BYTES_MAX};
+use sitegate_host::text::printable;
+use tokio::io::AsyncReadExt;
+use tokio::net::unix::pipe;
+
+#[derive(Debug)]
+pub(super) enum Output {
+    Logged(Collector),
+    /// Only the end is kept, for an error message. The monitor's checks would flood the log.
+    Tail(Vec<u8>),
+}
+
+impl Output {
+    pub(super) fn of(run: &Run) -> Self {
+        if run.role == Role::Monitor {
+            Self::Tail(Vec::new())
+        } else {
+            Self::Logged(Collector::new(run.resource.as_str(), &run.shown))
+        }
+    }
+
+    /// Reads to the end. Safe to cancel.
+    pub(super) async fn drain(&mut self, from: &mut pipe::Receiver) {
+        match self {
+            Self::Logged(collector) => collector.drain(from).await,
+            Self::Tail(tail) => {
+                let mut buffer = [0_u8; 4096];
+                while let Ok(count @ 1..) = from.read(&mut buffer).await {
+                    tail.extend(&buffer[..count]);
+                    tail.drain(..tail.len().saturating_sub(TAIL_BYTES_MAX));
+                }
+            }
+        }
+    }
+
+    /// Keeps reading the output of a program that stays.
+    pub(super) async fn follow(mut self, from: &mut pipe::Receiver) {
+        match self {
+            Self::Logged(collector) => collector.follow(from).await,
+            Self::Tail(_) => self.drain(from).await,
+        }
+    }
+
+    /// The end of the output.
+    pub(super) fn finish(self) -> String {
+        match self {
+            Self::Logged(collector) => collector.finish(),
+            Self::Tail(tail) => printable(&String::from_utf8_lossy(&tail)).trim().to_owned(),
+        }
+    }
+}

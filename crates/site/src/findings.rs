@@ -1,0 +1,186 @@
+//! The fence daemon's findings, as problems of this site.
+
+use std::collections::BTreeMap;
+use std::mem::take;
+use std::path::{Path, PathBuf};
+use std::pin::pin;
+use std::time::Duration;
+
+use sitegate_api::ProblemId;
+use sitegate_fence_client::ClientError;
+use sitegate_fence_client::findings::{self as fenced, Change, Kind, Subscription};
+use sitegate_member::site::Finding;
+use sitegate_protocol::{TicketName, Token};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tracing::{debug, info};
+
+/// The shortest time between two updates of the site's facts. Thousands of services may fail within a second.
+const UPDATE_GAP: Duration = Duration::from_millis(200);
+/// The pause before a broken subscription is opened again.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// A fence daemon that has missed three heartbeats hangs.
+const SILENT_AFTER: Duration = fenced::HEARTBEAT.saturating_mul(4);
+
+#[derive(Debug, Default)]
+struct Current {
+    found: BTreeMap<(Kind, Option<TicketName>), fenced::Finding>,
+    /// The fence daemon is connected, but hangs.
+    is_silent: bool,
+}
+
+impl Current {
+    /// Takes a line of the fence daemon, and returns whether anything may have changed.
+    fn apply(&mut self, changes: Vec<Change>, replaces: bool) -> bool {
+        let has_changed = take(&mut self.is_silent) || replaces || !changes.is_empty();
+        if replaces {
+            self.found.clear();
+        }
+        for Change { kind, resource, finding, .. } in changes {
+            match finding {
+                Some(finding) => self.found.insert((kind, resource), finding),
+                None => self.found.remove(&(kind, resource)),
+            };
+        }
+        has_changed
+    }
+}
+
+/// A copy of the fence daemon's findings.
+#[derive(Debug)]
+pub(super) struct FenceFindings {
+    current: watch::Sender<Current>,
+    changes: watch::Receiver<Current>,
+    next_update: Instant,
+    following: JoinSet<()>,
+}
+
+impl FenceFindings {
+    pub(super) fn new() -> Self {
+        let (current, changes) = watch::channel(Current::default());
+        Self { current, changes, next_update: Instant::now(), following: JoinSet::new() }
+    }
+
+    /// Follows the fence daemon at `socket`.
+    pub(super) fn follow(&mut self, socket: PathBuf) {
+        let current = self.current.clone();
+        self.following = JoinSet::new();
+        self.following.spawn(async move {
+            while let Err(error) = copy(&socket, &current).await {
+                debug!(%error, "lost the subscription to the findings of sitegate-fenced");
+                sleep(RETRY_PAUSE).await;
+            }
+            info!("this release of sitegate-fenced does not monitor services; upgrade it");
+            current.send_replace(Current::default());
+        });
+    }
+
+    /// The fence daemon is gone, and nothing monitors the services. The results of tests remain true.
+    pub(super) fn unfollow(&mut self) {
+        self.following = JoinSet::new();
+        self.current.send_modify(|current| {
+            current.is_silent = false;
+            current.found.retain(|(kind, _), _| *kind == Kind::TestFailed);
+        });
+    }
+
+    /// Waits for a change. Safe to cancel.
+    pub(super) async fn changed(&mut self) {
+        if Instant::now() < self.next_update {
+            sleep_until(self.next_update).await;
+        }
+        // `self` holds a sender, so the channel stays open.
+        let _ = self.changes.changed().await;
+        self.next_update = Instant::now() + UPDATE_GAP;
+    }
+
+    /// The findings in the words of `site`.
+    pub(super) fn problems(&self, site: &str) -> Vec<Finding> {
+        let current = self.current.borrow();
+        let silence = current.is_silent.then(|| Finding {
+            id: ProblemId::FenceDaemonDown,
+            ticket: None,
+            text: format!("the fence daemon at {site} hangs: it is connected, but does not answer"),
+        });
+        let found = current
+            .found
+            .iter()
+            .filter_map(|((kind, ticket), found)| problem(*kind, ticket.as_ref(), site, &found.why));
+        silence.into_iter().chain(found).collect()
+    }
+
+    /// The tickets whose services have been down for `failover-after`.
+    pub(super) fn failovers_due(&self) -> Vec<TicketName> {
+        let current = self.current.borrow();
+        current
+            .found
+            .keys()
+            .filter(|(kind, _)| *kind == Kind::FailoverDue)
+            .filter_map(|(_, ticket)| ticket.clone())
+            .collect()
+    }
+
+    /// The token under which a failover of `ticket` is due, and the cause.
+    pub(super) fn failover_due(&self, ticket: &TicketName) -> Option<(Token, String)> {
+        let current = self.current.borrow();
+        let found = current.found.get(&(Kind::FailoverDue, Some(ticket.clone())))?;
+        Some((found.token?, found.why.clone()))
+    }
+
+    /// The protocol has been told. If it restarts the service here, the fence daemon has to report a new failure.
+    pub(super) fn failover_requested(&self, ticket: &TicketName) {
+        self.current
+            .send_modify(|current| drop(current.found.remove(&(Kind::FailoverDue, Some(ticket.clone())))));
+    }
+}
+
+/// Keeps `current` up to date. Returns `Ok` only if the daemon is too old to have findings.
+async fn copy(socket: &Path, current: &watch::Sender<Current>) -> Result<(), ClientError> {
+    let mut subscription = Subscription::open(socket).await?;
+    let mut is_first = true;
+    loop {
+        let mut next = pin!(subscription.next());
+        let received = if let Ok(received) = timeout(SILENT_AFTER, &mut next).await {
+            received
+        } else {
+            current.send_modify(|current| current.is_silent = true);
+            next.await
+        };
+        let Some(changes) = received? else { return Ok(()) };
+        let replaces = take(&mut is_first);
+        current.send_if_modified(|current| current.apply(changes, replaces));
+    }
+}
+
+fn problem(kind: Kind, ticket: Option<&TicketName>, site: &str, why: &str) -> Option<Finding> {
+    let name = ticket.map_or("", TicketName::as_str);
+    let (id, text) = match kind {
+        Kind::StartFailed => (ProblemId::ServiceDown, format!("{name} failed to start at {site}: {why}")),
+        Kind::ServiceDown => {
+            (ProblemId::ServiceDown, format!("{site} holds {name}, but its service is down: {why}"))
+        }
+        Kind::StatusFails => (
+            ProblemId::from("service-unknown"),
+            format!("{site} cannot tell whether {name} is running, because its status check fails: {why}"),
+        ),
+        Kind::RunsWithoutTicket => (
+            ProblemId::from("runs-without-ticket"),
+            format!("{name} was found running at {site} without its ticket, and fencing was started: {why}"),
+        ),
+        Kind::TestFailed => (
+            ProblemId::FenceTestFailed,
+            format!("the fence plan of {name} at {site} failed its last test: {why}"),
+        ),
+        Kind::WatchdogFails => (
+            ProblemId::from("watchdog-fails"),
+            format!("{site} cannot use its watchdog, and so cannot acquire tickets: {why}"),
+        ),
+        Kind::LogBlocked => (
+            ProblemId::from("log-blocked"),
+            format!("the fence daemon at {site} cannot write its log: {why}"),
+        ),
+        _ => return None,
+    };
+    Some(Finding { id, ticket: ticket.cloned(), text })
+}
