@@ -18,7 +18,7 @@ SCENARIOS |= pacemaker_cib.SCENARIOS
 
 NEEDED = ("corosync", "pacemakerd", "crm_mon")
 PACKAGES = "corosync pacemaker pacemaker-cli-utils resource-agents"
-FENCE = re.compile(r"^(\S+) .*?(fencing|fenced: nothing of it runs here any more) ticket=(\S+) token=(\d+) reason=deadline")
+FENCE = re.compile(r"^(\S+) .*?(fencing|fenced: the resource no longer runs here) ticket=(\S+) token=(\d+) reason=deadline")
 
 
 def fences_of(directory):

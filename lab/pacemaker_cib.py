@@ -115,7 +115,7 @@ def empty_constraint(lab: PacemakerLab) -> None:
     constraints = "".join(f'<rsc_ticket id="t-{ticket}" ticket="{ticket}" rsc="unused"/>' for ticket in (TRIAL, f"ticket-{SPARE}"))
     with running(lab, constraints, '<template id="unused" class="ocf" provider="lab" type="Writer"/>') as node:
         expect_no_proof(lab, lambda: writes(node, "w"))
-        expect("unused stands for no resource" in warnings(lab), "--check does not warn of the constraint")
+        expect("unused matches no resource" in warnings(lab), "--check does not warn of the constraint")
 
 
 def no_constraint(lab: PacemakerLab) -> None:
@@ -229,7 +229,7 @@ def runnable(lab: PacemakerLab) -> None:
         expect(not node.granted(TRIAL) and not writes(node, "w"), "the simulation has changed the cluster")
         expect((found := answer("absent")) == (1, "the cluster has no resource absent"), f"an unknown resource: {found}")
         node.must("crm_resource", "--ban", "--resource", "w", "--node", node.name)
-        expect((found := answer())[0] == 1 and "would run on no node" in found[1], f"a banned resource: {found}")
+        expect((found := answer())[0] == 1 and "could not run on any node" in found[1], f"a banned resource: {found}")
 
 
 def supported_version(lab: PacemakerLab) -> None:

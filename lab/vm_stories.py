@@ -72,7 +72,7 @@ def receipt_after_boot(guest: Guest, *levels: str, module: str | None) -> str:
     guest.start_fenced()
     wait_for("the receipt", lambda: guest.status()["resources"][0]["receipt"])
     receipt = guest.status()["resources"][0]["receipt"]
-    expect(receipt["token"] == TOKEN and "has restarted" in receipt["proof"]["what"], f"wrong receipt: {receipt}")
+    expect(receipt["token"] == TOKEN and "has rebooted" in receipt["proof"]["what"], f"wrong receipt: {receipt}")
     return "receipt after the boot"
 
 

@@ -190,7 +190,7 @@ def fencing(daemon):
     daemon.start()
 
     [receipt] = daemon.fence("dummy")
-    holds("fence_dummy is believed", "fence_dummy succeeded with off" in proof(receipt), receipt)
+    holds("fence_dummy is believed", "fence_dummy powered its target off" in proof(receipt), receipt)
     holds("and has switched off", (d / "dummy").read_text() == "off")
     [receipt] = daemon.fence("two")
     holds("both controllers are in the proof", "bmc1, bmc2" in proof(receipt), receipt)
@@ -231,7 +231,7 @@ def unknown_plugs(daemon):
 
     holds("a guest that runs is ready", (level := tested("right"))["found"] == "ready", level)
     holds("a misspelt one is off even with missing_as_off = false, and is not ready",
-          (level := tested("misspelt"))["found"] == "untested" and "says off" in level["what"], level)
+          (level := tested("misspelt"))["found"] == "untested" and "reports off" in level["what"], level)
     holds("nor is a level without plugs that finds nothing", (level := tested("no-file"))["found"] == "untested", level)
     far = {clock: now + 600 * 10**9 for clock, now in daemon.ask(op="status")["now"].items()}
     daemon.ask(op="arm", resource="misspelt", token=1, deadline=far)

@@ -183,7 +183,7 @@ fn asks_systemd_about_the_units_that_a_ticket_gates() {
     let checked = check_on_host(host.path(), &registry()).unwrap();
     assert!(checked.is_good(), "{checked}");
     let told =
-        |warning: &String| warning.contains(UNIT) || warning.contains("units of systemd are not checked");
+        |warning: &String| warning.contains(UNIT) || warning.contains("systemd units were not checked");
     assert!(checked.warnings.iter().any(told), "{checked}");
 }
 

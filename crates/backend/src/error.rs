@@ -15,7 +15,7 @@ pub enum BackendError {
     #[error("{0}")]
     Exited(Exited),
     /// The daemon has cancelled the attempt.
-    #[error("was given up")]
+    #[error("was cancelled")]
     Cancelled,
     /// The back end lacks the operation, or this program has only its settings.
     #[error("driver \"{backend}\" cannot {verb} here")]

@@ -47,8 +47,7 @@ impl<'a> Keys<'a> {
 
     /// The value of a key that is required.
     pub fn require<T: DeserializeOwned>(&mut self, key: &str) -> Result<Spanned<T>, Reported> {
-        self.get(key)?
-            .ok_or_else(|| self.refuse(format!("`{key}` is missing here"), format!("add `{key} = …`")))
+        self.get(key)?.ok_or_else(|| self.refuse(format!("`{key}` is required"), format!("add `{key} = …`")))
     }
 
     /// The items of a list. A single value counts as a list of one.
@@ -66,7 +65,7 @@ impl<'a> Keys<'a> {
     pub fn table<T: DeserializeOwned>(&mut self, key: &str) -> Result<Entries<T>, Reported> {
         let Some(value) = self.table.get_ref().get(key) else { return Ok(Vec::new()) };
         let Value::Table(Table(entries)) = value.get_ref() else {
-            return Err(self.problem(value.span(), "a table belongs here", "write { key = value }"));
+            return Err(self.problem(value.span(), "expected a table", "write { key = value }"));
         };
         entries.iter().map(|(name, value)| Ok((name.clone(), self.typed(value)?))).collect()
     }
@@ -140,7 +139,7 @@ impl<'a> Keys<'a> {
         let alone = Source::new(self.source.file(), format!("value = {}", value.get_ref().plain()));
         let error = alone.parse::<BTreeMap<String, T>>().err();
         let first = error.as_ref().and_then(|error| error.diagnostics().first());
-        let cause = first.map_or("this value does not belong here", Diagnostic::cause);
+        let cause = first.map_or("this value is not valid here", Diagnostic::cause);
         Err(self.problem(value.span(), cause, first.and_then(Diagnostic::advice).unwrap_or("correct it")))
     }
 }
@@ -149,8 +148,8 @@ impl<'a> Keys<'a> {
 pub fn limit(written: &Spanned<Period>, source: &Source, problems: &mut Problems) -> Duration {
     let limit = written.get_ref().get();
     if limit.is_zero() {
-        let zero = Diagnostic::at(source, written.span(), "a time limit of 0 leaves no time at all");
-        problems.add(zero.hint("write how long it may take"));
+        let zero = Diagnostic::at(source, written.span(), "a time limit cannot be 0");
+        problems.add(zero.hint("use a positive duration, such as \"10s\""));
     }
     limit
 }

@@ -71,7 +71,7 @@ pub enum LeaseError {
     #[error(transparent)]
     Later(#[from] LaterFormat),
     /// It holds something else.
-    #[error("the files with the leases are garbled")]
+    #[error("the lease files are corrupt")]
     Garbled,
 }
 
@@ -82,7 +82,7 @@ pub enum NotLeased {
     #[error("cannot read the boot id: {0}")]
     BootId(std::io::Error),
     /// The leases cannot be read.
-    #[error("cannot tell whether it is armed: {0}")]
+    #[error("cannot tell whether the ticket is armed: {0}")]
     Unreadable(LeaseError),
     /// No lease stands under this token.
     #[error("{0}")]
@@ -205,7 +205,7 @@ mod tests {
         let path = dir.path().join(FILE_NAME);
         let boot = boot_id().unwrap();
         let check = |token| may_exec(&path, &name("db"), token).map_err(|why| why.to_string());
-        assert!(check(Token(259)).unwrap_err().contains("not armed"));
+        assert!(check(Token(259)).unwrap_err().contains("no longer armed"));
         let ahead = now().after(Span::from_nanos(3_600_000_000_000));
         let leases = Leases::from([(name("db"), lease(Token(259), Activity::Idle, ahead))]);
         publish(&path, &boot, &leases).unwrap();
@@ -216,9 +216,9 @@ mod tests {
             .unwrap();
         assert!(check(Token(259)).unwrap_err().contains("passed"));
         publish(&path, "another boot", &leases).unwrap();
-        assert!(check(Token(259)).unwrap_err().contains("not armed"));
+        assert!(check(Token(259)).unwrap_err().contains("no longer armed"));
         fs::write(&path, "x").unwrap();
-        assert!(check(Token(259)).unwrap_err().contains("garbled"));
+        assert!(check(Token(259)).unwrap_err().contains("corrupt"));
         for _ in 0..2 {
             Published::new(path.clone(), boot.clone()).withdraw_all().unwrap();
         }

@@ -387,7 +387,7 @@ impl Deadman {
         self.changed.insert(name.clone());
         if let Some(run) = given_up {
             self.acts.orders.push(Order::Cancel { run });
-            let failed = Some("given up: the resource is to be stopped".to_owned());
+            let failed = Some("cancelled: the resource is being stopped".to_owned());
             self.acts.notices.push(Notice::Started { resource: name.clone(), token, failed });
         }
         self.acts.orders.push(Order::Stop { run, resource: name.clone(), token, deadline });
@@ -642,7 +642,7 @@ impl Deadman {
     /// A `start` or `stop` that still runs is answered; the kill that follows ends it.
     fn give_up_program(&mut self, name: &Name, armed: Armed) {
         let Armed { token, run, activity, .. } = armed;
-        let (resource, failed) = (name.clone(), Some("given up: the resource is being fenced".to_owned()));
+        let (resource, failed) = (name.clone(), Some("cancelled: the resource is being fenced".to_owned()));
         match activity {
             Activity::Starting => self.acts.notices.push(Notice::Started { resource, token, failed }),
             Activity::Stopping => self.acts.notices.push(Notice::Stopped { resource, token, failed }),

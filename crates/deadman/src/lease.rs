@@ -110,12 +110,12 @@ pub fn may_exec(leases: &Leases, resource: &Name, token: Token, now: Now) -> Res
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Barred {
     /// Its resource has no lease.
-    #[error("it is not armed any more")]
+    #[error("the ticket is no longer armed")]
     NotArmed,
     /// The lease is another tenure's.
     #[error("another token, {0}, is armed")]
     ArmedOtherwise(Token),
     /// The lease is over, whether or not the daemon has noticed.
-    #[error("its deadline has passed")]
+    #[error("the ticket's deadline has passed")]
     DeadlinePassed,
 }

@@ -87,7 +87,11 @@ impl Settings for Agent {
         let options = options(written, keys);
         let plugs = plugs(keys.list("plugs")?, keys);
         if let Some(at) = plug_among_options.filter(|_| !plugs.is_empty()) {
-            keys.problem(at, format!("`{plug_option}` beside `plugs`"), "remove one of the two");
+            keys.problem(
+                at,
+                format!("the option `{plug_option}` conflicts with `plugs`"),
+                "remove one of the two",
+            );
         }
         let agent = Self {
             options_file: keys.path("options-file")?,
@@ -121,7 +125,7 @@ fn agent_name(name: Spanned<String>, keys: &mut Keys<'_>) -> String {
     if !text.starts_with('/') && (text.is_empty() || !text.chars().all(bare)) || text.contains('\0') {
         let cause =
             format!("\"{}\" is neither the name of an agent nor an absolute path", text.escape_debug());
-        let hint = "write a bare name, as in \"fence_ipmilan\", or the path from / on";
+        let hint = "use a name such as \"fence_ipmilan\", or an absolute path";
         keys.problem(name.span(), cause, hint);
     }
     name.into_inner()
@@ -135,15 +139,16 @@ fn options(
     for (name, value) in written {
         let (at, name) = (name.span(), name.into_inner());
         if secret(&name) {
-            let cause = format!("`{name}` is a secret, and fenced.toml is shown by diagnostics and copied");
-            let hint = "put the line `key=value` into a file that only its owner can read, and name that as options-file";
+            let cause =
+                format!("`{name}` is a secret, but fenced.toml is often copied and quoted in error messages");
+            let hint = "put `key=value` in a file with mode 600, and set options-file to its path";
             keys.secret_problem(at.clone(), cause, hint);
         }
         if let Err(why) = usable_name(&name) {
             keys.problem(at.clone(), why.to_string(), "remove it");
         }
         if let Err(why) = usable_value(&value.get_ref().0) {
-            keys.problem(value.span(), why.to_string(), "write it without");
+            keys.problem(value.span(), why.to_string(), "remove the character");
         }
 
         values.insert(name, value.into_inner().0);
@@ -156,18 +161,18 @@ fn plugs(written: Option<Spanned<Vec<Spanned<String>>>>, keys: &mut Keys<'_>) ->
     let at = plugs.span();
     let plugs = plugs.into_inner();
     if plugs.is_empty() || plugs.len() > PLUGS_MAX {
-        let cause = format!("{} plugs: there are 1 to {PLUGS_MAX}", plugs.len());
-        keys.problem(at, cause, "leave `plugs` out where the options name what is to be switched off");
+        let cause = format!("`plugs` has {} entries, but must have 1 to {PLUGS_MAX}", plugs.len());
+        keys.problem(at, cause, "omit `plugs` if the options already name the target");
     }
     let mut seen: Vec<String> = Vec::new();
     for plug in plugs {
         let (at, plug) = (plug.span(), plug.into_inner());
         if plug.is_empty() || seen.contains(&plug) {
-            let cause = format!("a plug \"{plug}\" that is empty or a repetition");
+            let cause = format!("plug \"{plug}\" is empty or listed twice");
             keys.problem(at.clone(), cause, "remove it");
         }
         if let Err(why) = usable_value(&plug) {
-            keys.problem(at, why.to_string(), "write it without");
+            keys.problem(at, why.to_string(), "remove the character");
         }
         seen.push(plug);
     }
@@ -177,7 +182,7 @@ fn plugs(written: Option<Spanned<Vec<Spanned<String>>>>, keys: &mut Keys<'_>) ->
 fn plug_option(written: Option<Spanned<String>>, has_plugs: bool, keys: &mut Keys<'_>) -> String {
     let Some(name) = written else { return DEFAULT_PLUG_OPTION.to_owned() };
     if !has_plugs {
-        keys.problem(name.span(), "`plug-option` without `plugs`", "write plugs = [\"…\"], or remove it");
+        keys.problem(name.span(), "`plug-option` needs `plugs`", "write plugs = [\"…\"], or remove it");
     }
     if let Err(why) = usable_name(name.get_ref()) {
         keys.problem(name.span(), why.to_string(), "write \"plug\", \"port\" or \"nodename\"");
@@ -189,7 +194,7 @@ fn retry_after(written: Option<Spanned<Period>>, keys: &mut Keys<'_>) -> Duratio
     let Some(written) = written else { return DEFAULT_RETRY_AFTER };
     let pause = written.get_ref().get();
     if pause < RETRY_AFTER_MIN {
-        let cause = format!("a pause of {} ms between attempts", pause.as_millis());
+        let cause = format!("a pause of {} ms between attempts is too short", pause.as_millis());
         let hint = format!("write at least \"{}ms\"", RETRY_AFTER_MIN.as_millis());
         keys.problem(written.span(), cause, hint);
     }
@@ -200,8 +205,12 @@ fn attempt_within(written: Option<Spanned<Period>>, within: Duration, keys: &mut
     let Some(written) = written else { return within / ATTEMPTS };
     let attempt = keys.limit(&written);
     if attempt > within {
-        let cause = format!("one attempt may take longer than its level, {} ms", within.as_millis());
-        keys.problem(written.span(), cause, "make it so short that `within` has room for another one");
+        let cause = format!("`attempt-within` exceeds the level's limit of {} ms", within.as_millis());
+        keys.problem(
+            written.span(),
+            cause,
+            "lower `attempt-within`, so that `within` leaves time for a retry",
+        );
     }
     attempt
 }

@@ -58,15 +58,23 @@ impl Settings for Command {
 fn checked(command: Spanned<Vec<String>>, keys: &mut Keys<'_>) -> Result<Vec<String>, Reported> {
     let (at, command) = (command.span(), command.into_inner());
     let Some(program) = command.first() else {
-        return Err(keys.problem(at, "an empty command", "write [\"/path/to/program\", \"argument\", …]"));
+        return Err(keys.problem(
+            at,
+            "the command is empty",
+            "write [\"/path/to/program\", \"argument\", …]",
+        ));
     };
     if !program.starts_with('/') {
         // Whatever follows a space was meant as arguments, which may be passwords.
         let cause = format!("\"{}\" is not an absolute path", program.split(' ').next().unwrap_or_default());
-        keys.problem(at.clone(), cause, "write the program's path from / on; there is no shell and no PATH");
+        keys.problem(
+            at.clone(),
+            cause,
+            "use the program's full path: commands run without a shell or PATH lookup",
+        );
     }
     if command.iter().any(|argument| argument.contains('\0')) {
-        keys.problem(at, "a NUL character in a command", "remove it");
+        keys.problem(at, "the command contains a NUL character", "remove it");
     }
     Ok(command)
 }
@@ -115,7 +123,7 @@ impl Backend for CommandBackend {
         Box::pin(async move {
             let Some(check) = check else {
                 let what =
-                    format!("{program} can be run; what it does, no check tells: give the level a `check`");
+                    format!("{program} is executable, but was not run: give the level a `check` to test it");
                 return match inspect(program.as_ref()) {
                     Ok(()) => Found::Untested { what },
                     Err(error) => Found::Failed { why: error.to_string() },

@@ -55,7 +55,7 @@ impl Backend for RebootBackend {
 
     fn fence(&self, level: &Reboot, attempt: Attempt, machine: &mut dyn Machine) -> Outcome<String> {
         let Attempt { resource, token, environment, within, cancel, .. } = attempt;
-        error!(ticket = %resource, token = token.0, reason = %environment.reason, "RESTARTING THE MACHINE, as the fence plan says");
+        error!(ticket = %resource, token = token.0, reason = %environment.reason, "REBOOTING THE MACHINE: the fence plan has reached its `reboot` level");
         let reboot = machine.reboot(&resource, level.method, within / RECORD_SHARE);
         Box::pin(async move {
             tokio::select! {
@@ -120,7 +120,8 @@ fn possible(method: RebootMethod) -> Found {
         }
         _ => "reboot(2) is permitted",
     };
-    let note = caveat(method).map_or("no test shows whether the machine comes back", |(cause, _)| cause);
+    let note =
+        caveat(method).map_or("only a real reboot shows whether the machine comes back", |(cause, _)| cause);
     Found::Untested { what: format!("{what}; {note}") }
 }
 

@@ -18,13 +18,13 @@ impl Settings for Watchdog {
     fn level(keys: &mut Keys<'_>, within: Option<Duration>) -> Result<(Self, Duration), Reported> {
         let Some(config) = keys.watchdog().cloned() else {
             let hint = "add [watchdog] with device = \"/dev/watchdog\" and timeout = \"10s\"";
-            return Err(keys.refuse("driver \"watchdog\" without a watchdog", hint));
+            return Err(keys.refuse("driver \"watchdog\" needs a [watchdog] table", hint));
         };
         let least = config.within();
         let within = within.unwrap_or(least);
         if within < least {
-            let hint = format!("leave `within` out, or write {} s or more", least.as_secs());
-            keys.refuse("the level would be over before the watchdog has reset the machine", hint);
+            let hint = format!("omit `within`, or set it to at least {} s", least.as_secs());
+            keys.refuse("the level would time out before the watchdog resets the machine", hint);
         }
         Ok((Self { config }, within))
     }

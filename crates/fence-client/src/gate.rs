@@ -101,7 +101,7 @@ impl TokenGate {
 
 /// Leave to write once. Holds the gate until it is dropped, which is to be after the write's transaction.
 #[derive(Debug)]
-#[must_use = "the gate is to be held until the write's transaction has ended"]
+#[must_use = "hold the gate until the write's transaction has ended"]
 pub struct Admitted<'gate> {
     #[expect(dead_code, reason = "held, not used")]
     gate: &'gate mut TokenGate,
@@ -128,7 +128,7 @@ pub enum Refused {
         greatest: Token,
     },
     /// The writer's fault: programs find this token when a plan is tested, and no tenure has it.
-    #[error("0 is the fencing token of no tenure")]
+    #[error("0 is not a valid fencing token")]
     NoTenure,
 }
 

@@ -211,13 +211,13 @@ pub enum Event {
 #[derive(Debug, thiserror::Error)]
 pub enum LineError {
     /// Not JSON, or not an object, or not of the known kinds.
-    #[error("not understood: {0}")]
+    #[error("invalid line: {0}")]
     Json(#[from] serde_json::Error),
     /// The id is not a number from 0 to 2^64-1.
     #[error("\"id\" must be a whole number, 0 or more")]
     Id,
     /// Neither a reply nor an event.
-    #[error("neither \"reply\" nor \"event\" in the line")]
+    #[error("the line has neither \"reply\" nor \"event\"")]
     Kind,
 }
 

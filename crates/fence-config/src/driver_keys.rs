@@ -54,8 +54,11 @@ pub(crate) fn hook(table: &Table, keys: &mut Keys<'_>, backends: &Registry) -> R
             let examples = syntaxes
                 .iter()
                 .map(|(_, syntax)| format!("{{ {} = {}, within = \"…\" }}", syntax.key, syntax.example));
-            let cause =
-                format!("{} of {}", if first.is_some() { "more than one" } else { "none" }, listed(names));
+            let cause = format!(
+                "the hook has {} of {}",
+                if first.is_some() { "more than one" } else { "none" },
+                listed(names)
+            );
             Err(keys.problem(keys.span("within"), cause, format!("write one of {}", listed(examples))))
         }
     }
@@ -75,7 +78,7 @@ fn known_keys(table: &Table, keys: &mut Keys<'_>, known: &[&str]) -> Result<(), 
 fn suggestion(word: &str, known: &[&str]) -> String {
     match nearest(word, known.iter().copied()) {
         Some(meant) => format!("did you mean `{meant}`?"),
-        None => format!("known here: {}", known.join(", ")),
+        None => format!("expected one of: {}", known.join(", ")),
     }
 }
 

@@ -131,7 +131,8 @@ pub fn parse(source: &Source, backends: &Registry) -> Result<Config, ConfigError
     let monitor_every = raw.monitor_every.map_or(DEFAULT_MONITOR_EVERY, |every| check.monitor_every(&every));
     let containment = check.containment(raw.containment, raw.cgroup_parent);
     if raw.resource.is_empty() {
-        let nothing = Diagnostic::of_file(source.file(), "no resource: there is nothing to fence");
+        let nothing =
+            Diagnostic::of_file(source.file(), "no resource is defined, so there is nothing to fence");
         check.problems.add(nothing.hint("add a [resource.NAME] for each ticket that this site may hold"));
     }
     let resources = raw.resource.into_iter();
@@ -195,14 +196,14 @@ impl Check<'_> {
         let length = socket.as_os_str().len();
         if length > SOCKET_PATH_BYTES_MAX {
             let cause = format!(
-                "{} is {length} bytes long; the path of a socket has at most {SOCKET_PATH_BYTES_MAX}",
+                "{} is {length} bytes long; a socket path is limited to {SOCKET_PATH_BYTES_MAX}",
                 socket.display()
             );
             let diagnostic = match at {
                 Some(at) => Diagnostic::at(self.source, at, cause),
                 None => Diagnostic::of_file(self.source.file(), cause),
             };
-            self.problems.add(diagnostic.hint("set `socket` to a shorter path, in /run say"));
+            self.problems.add(diagnostic.hint("set `socket` to a shorter path, for example in /run"));
         }
         socket
     }
@@ -212,7 +213,7 @@ impl Check<'_> {
             && let Err(error) = parse_filter(filter.get_ref())
         {
             let hint = "write a level (error, warn, info, debug, trace), or per module as in \"info,sitegate_pacemaker=debug\"";
-            self.problem(filter.span(), format!("not a log filter: {error}"), hint);
+            self.problem(filter.span(), format!("invalid log filter: {error}"), hint);
         }
         let filter = raw.filter.map_or_else(|| DEFAULT_LOG_FILTER.to_owned(), Spanned::into_inner);
         Log { format: raw.format, filter }
@@ -221,8 +222,12 @@ impl Check<'_> {
     fn watchdog(&mut self, base: &Path, raw: RawWatchdog) -> WatchdogConfig {
         let timeout = raw.timeout.get_ref().get();
         if timeout < WATCHDOG_TIMEOUT_MIN || timeout.subsec_nanos() != 0 {
-            let cause = "a watchdog's time-out is a number of whole seconds, at least 2";
-            self.problem(raw.timeout.span(), cause, "write one that the device takes, such as \"10s\"");
+            let cause = "the watchdog's timeout must be whole seconds, at least 2";
+            self.problem(
+                raw.timeout.span(),
+                cause,
+                "use a timeout that the device supports, such as \"10s\"",
+            );
         }
         let device = raw.device.unwrap_or_else(|| DEFAULT_WATCHDOG.into());
         WatchdogConfig { device: base.join(device), timeout }
@@ -231,8 +236,8 @@ impl Check<'_> {
     fn status_every(&mut self, every: &Spanned<Period>) -> Duration {
         const LEAST: Duration = Duration::from_secs(1);
         if every.get_ref().get() < LEAST {
-            let cause = "the status programs would run all the time";
-            self.problem(every.span(), cause, "write one second or more");
+            let cause = "`status-every` must be at least 1s";
+            self.problem(every.span(), cause, "the default is \"60s\"");
         }
         every.get_ref().get()
     }
@@ -263,7 +268,7 @@ impl Check<'_> {
             (Some(RawContainment::Tree), None) => ContainmentChoice::Tree,
             (Some(RawContainment::Auto | RawContainment::Tree), Some(_)) => {
                 let hint = "remove it, or write containment = \"cgroup\"";
-                self.problem(parent_at.unwrap_or_default(), "`cgroup-parent` without control groups", hint);
+                self.problem(parent_at.unwrap_or_default(), "`cgroup-parent` needs control groups", hint);
                 ContainmentChoice::Tree
             }
         }
@@ -272,7 +277,7 @@ impl Check<'_> {
     fn cgroup(&mut self, parent: Spanned<PathBuf>) -> PathBuf {
         if !parent.get_ref().is_absolute() {
             let cause = format!("\"{}\" is not an absolute path", parent.get_ref().display());
-            self.problem(parent.span(), cause, "write it from / on, as in \"/sys/fs/cgroup/sitegate\"");
+            self.problem(parent.span(), cause, "use the full path, such as \"/sys/fs/cgroup/sitegate\"");
         }
         parent.into_inner()
     }
@@ -290,11 +295,15 @@ impl Check<'_> {
             _ if !is_complete => {}
             (None, _) if !unfenced => self.problem(
                 fence_at,
-                "an empty `fence`: when the ticket is lost, only the resource's own processes are killed",
-                "add a level, or say that this is meant with unfenced = true",
+                "`fence` is empty: when the ticket is lost, only the resource's own processes are killed",
+                "add a level, or set unfenced = true if that is enough",
             ),
             (Some(_), Some(says)) if unfenced => {
-                self.problem(says.span(), "`unfenced` with fence levels", "remove one of the two");
+                self.problem(
+                    says.span(),
+                    "`unfenced` conflicts with the levels in `fence`",
+                    "remove one of the two",
+                );
             }
             (Some((at, last)), _) => self.last_level(at.clone(), last, raw.last_level_may_fail.as_ref()),
             (None, _) => {}
@@ -352,12 +361,14 @@ impl Check<'_> {
         if plan.is_some_and(|plan| !is_stopped(plan, &hook.driver)) {
             let mut keys = Keys::new(table, self.source, None, &mut self.problems);
             let at = keys.span(hook.driver.descriptor().hook.map_or("within", |syntax| syntax.key));
-            let cause =
-                format!("{} is started, and `fence` does not begin with stopping it", hook.driver.subject());
+            let cause = format!(
+                "{} is started, but the first level of `fence` does not stop it",
+                hook.driver.subject()
+            );
             keys.problem(
                 at,
                 cause,
-                format!("add {{ {} }} to `fence`, before all others", hook.driver.level_example()),
+                format!("add {{ {} }} as the first level of `fence`", hook.driver.level_example()),
             );
         }
         Some(hook)
@@ -368,7 +379,7 @@ impl Check<'_> {
         let RawJoin { uid, within } = raw.into_inner();
         let uid = uid.into_items();
         if uid.is_empty() {
-            self.problem(at, "`join` that lets nobody join", "list user ids in `uid`, or remove it");
+            self.problem(at, "`join` lists no users", "list user ids in `uid`, or remove it");
         }
         Join { uid, within: within.map_or(DEFAULT_JOIN_WITHIN, |within| self.limit(&within)) }
     }
@@ -389,7 +400,7 @@ impl Check<'_> {
                 if let Some(other) = owners.insert((backend, ticket), name) {
                     let cause =
                         format!("ticket {ticket} of {backend} belongs to two resources, {other} and {name}");
-                    problem(cause, "give each a ticket of its own, with its own constraints in the cluster");
+                    problem(cause, "give each resource its own ticket and constraints in the cluster");
                 }
             }
         }
@@ -401,7 +412,7 @@ impl Check<'_> {
             if node.get_ref().is_empty() || !node.get_ref().chars().all(good) {
                 self.problem(
                     node.span(),
-                    "not the name of a node",
+                    "invalid node name",
                     "write the names that the cluster manager lists",
                 );
             }
@@ -413,7 +424,7 @@ impl Check<'_> {
             .collect();
         // Its receipts would say nothing of the other nodes.
         for (name, _) in resources.iter().filter(|(_, resource)| !resource.plan.spans_cluster()) {
-            let cause = format!("{name} may run on any of these nodes, and its plan fences this one alone");
+            let cause = format!("{name} may run on any of these nodes, but its plan fences only this node");
             self.problem(
                 raw.nodes.span(),
                 cause,

@@ -45,6 +45,18 @@ fence = [
 "#;
 
 #[test]
+fn a_dead_service_keeps_its_ticket_unless_the_file_says_otherwise() {
+    let config = load(EXAMPLE).unwrap();
+    assert_eq!((config.monitor_every.as_secs(), config.resources[&db()].failover_after), (3, None));
+    let opted_in = format!("{EXAMPLE}failover-after = '30s'\n");
+    assert!(load(&opted_in).unwrap_err().to_string().contains("`failover-after` needs a `status` hook"));
+    let config = load(&format!("{opted_in}status = {{ command = ['/status'], within = '5s' }}")).unwrap();
+    assert_eq!(config.resources[&db()].failover_after, Some(Duration::from_secs(30)));
+    let error = load(&format!("monitor-every = '0s'\n{EXAMPLE}")).unwrap_err();
+    assert!(error.to_string().contains("between 100ms and 24h"), "{error}");
+}
+
+#[test]
 fn reads_the_example_of_the_design() {
     let config = load(EXAMPLE).unwrap();
     assert_eq!(config.socket, Path::new("/run/sitegate-fenced/fenced.sock"));
@@ -139,7 +151,7 @@ fn shows_line_cause_and_fix() {
         (
             "[resource.db]\nfence = [{ driver = \"watchdog\" }]",
             Some(2),
-            "without a watchdog",
+            "needs a [watchdog] table",
             "add [watchdog]",
         ),
         (
@@ -151,16 +163,16 @@ fn shows_line_cause_and_fix() {
         (
             "[watchdog]\ntimeout = \"10s\"\n[resource.db]\nfence = [{ driver = \"watchdog\", within = \"9s\" }]",
             Some(4),
-            "over before the watchdog",
+            "time out before the watchdog",
             "11 s or more",
         ),
         (
             "[log]\nfilter = \"=;=\"\n[resource.db]\nfence = [{ driver = \"reboot\" }]",
             Some(2),
-            "not a log filter",
+            "invalid log filter",
             "debug",
         ),
-        ("[resource.db]\nfence = []", Some(2), "an empty `fence`", "unfenced = true"),
+        ("[resource.db]\nfence = []", Some(2), "`fence` is empty", "unfenced = true"),
         (
             "[resource.db]\nfence = [{ driver = \"reboot\" }]\nunfenced = true",
             Some(3),
@@ -196,25 +208,25 @@ fn shows_line_cause_and_fix() {
         (
             "[resource.db]\nfence = [{ driver = \"reboot\" }]\nstart = { command = [\"start\"], within = \"8 sek\" }",
             Some(3),
-            "is not a length of time",
+            "is not a duration",
             "30s",
         ),
         (
             "[resource.db]\nfence = [{ driver = \"reboot\" }]\nstart = { command = [\"start\"], within = \"0s\" }",
             Some(3),
             "not an absolute path",
-            "no shell",
+            "without a shell",
         ),
         (
             "[resource.db]\nfence = [{ driver = \"reboot\" }]\nstop = { command = [], within = \"1s\" }",
             Some(3),
-            "an empty command",
+            "the command is empty",
             "[\"/path",
         ),
         (
             "containment = \"tree\"\ncgroup-parent = \"/x\"\n[resource.db]\nfence = [{ driver = \"reboot\" }]",
             Some(2),
-            "without control groups",
+            "needs control groups",
             "remove it",
         ),
     ] {
@@ -285,19 +297,19 @@ fn says_what_is_wrong_with_a_level_with_an_agent() {
         ("agent = \"./fence_x\"", "neither the name of an agent nor an absolute path"),
         ("agent = \"\"", "neither the name of an agent nor an absolute path"),
         ("agent = \"/x\", command = [\"/x\"]", "`command` belongs to driver \"command\""),
-        ("agent = \"/x\", options = { action = \"on\" }", "`action` is not for an option to say"),
-        ("agent = \"/x\", options = { \"a b\" = 1 }", "the name of an option"),
+        ("agent = \"/x\", options = { action = \"on\" }", "`action` is reserved"),
+        ("agent = \"/x\", options = { \"a b\" = 1 }", "an option name"),
         ("agent = \"/x\", options = { a = \"1\\naction=on\" }", "a line break"),
         ("agent = \"/x\", options = { a = 1.5 }", "floating point"),
         ("agent = \"/x\", plugs = []", "0 plugs"),
         (&format!("agent = \"/x\", plugs = [{many}]"), "17 plugs"),
-        ("agent = \"/x\", plugs = [\"a\", \"a\"]", "a repetition"),
+        ("agent = \"/x\", plugs = [\"a\", \"a\"]", "listed twice"),
         ("agent = \"/x\", plugs = [\"a\\naction=on\"]", "a line break"),
-        ("agent = \"/x\", plug-option = \"port\"", "`plug-option` without `plugs`"),
+        ("agent = \"/x\", plug-option = \"port\"", "`plug-option` needs `plugs`"),
         ("agent = \"/x\", plugs = [\"a\"], options = { plug = 1 }", "`plug` beside `plugs`"),
-        ("agent = \"/x\", plugs = [\"a\"], plug-option = \"a\\nb\"", "the name of an option"),
+        ("agent = \"/x\", plugs = [\"a\"], plug-option = \"a\\nb\"", "an option name"),
         ("agent = \"/x\", retry-after = \"99ms\"", "a pause of 99 ms"),
-        ("agent = \"/x\", attempt-within = \"21s\"", "longer than its level"),
+        ("agent = \"/x\", attempt-within = \"21s\"", "exceeds the level's limit"),
     ] {
         let error = wrong(keys);
         let [diagnostic] = error.diagnostics() else { panic!("{keys}: {error}") };
@@ -360,11 +372,11 @@ fn a_wrong_key_of_a_back_end_is_one_error_at_its_place() {
         (
             &format!("fence = [{{ {PROGRAM}, command = '/x hunter2' }}]"),
             "'/x",
-            "text does not belong",
+            "text is not valid here",
             "list",
         ),
         ("fence = [{ driver = 'reboot', method = 'sysreq' }]", "'sysreq'", "unknown value", "`sysrq`?"),
-        ("fence = [{ driver = 'reboot', within = '0s' }]", "'0s'", "a time limit of 0", "how long"),
+        ("fence = [{ driver = 'reboot', within = '0s' }]", "'0s'", "cannot be 0", "positive duration"),
         ("fence = [{ within = '1s' }]", "{", "`driver` is missing", "add"),
         ("stop = { command = ['/x'] }\nfence = [{ driver = 'reboot' }]", "{", "`within` is missing", "add"),
         (

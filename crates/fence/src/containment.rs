@@ -45,8 +45,8 @@ const PARENTS_FILE: &str = "cgroup-parents";
 const KILL_POLL: Duration = Duration::from_millis(1);
 /// Which share of a kill's time a strike may take beyond it.
 const STRIKE_SHARE: u32 = 8;
-const STARTING: &str = "the kernel has not yet come back from starting one more program";
-const STRIKING: &str = "they may be, but the kernel has not yet come back from the strike at the deadline";
+const STARTING: &str = "a program is still being started, and the kernel has not returned";
+const STRIKING: &str = "the kill at the deadline has not returned from the kernel";
 /// The role that joined processes play, beside `start` and the others.
 const JOIN_ROLE: &str = "join";
 /// Holds the monitor's checks, outside their resources: a check that is stuck in the kernel must not fail a fence. No resource has
@@ -82,7 +82,7 @@ pub enum ContainmentError {
         why: ProbeError,
     },
     /// Control groups were asked for and there are none.
-    #[error("no control groups of version 2 are mounted: mount them or set containment = \"tree\"")]
+    #[error("cgroup v2 is not mounted: mount it or set containment = \"tree\"")]
     NoCgroups,
     /// A file could not be read or written.
     #[error(transparent)]
@@ -108,7 +108,7 @@ impl Containment {
             ContainmentChoice::Auto => Cgroup::own().filter(|own| match own.probe() {
                 Ok(()) => true,
                 Err(why) => {
-                    tracing::info!("no control groups here, using process trees: {why}");
+                    tracing::info!("control groups are unavailable; using process trees: {why}");
                     false
                 }
             }),
@@ -266,7 +266,7 @@ impl Containment {
     fn is_struck(&self, resource: &Name) -> bool {
         match self.striker.settle(resource) {
             Ok(Some(late_ns @ 1..)) => {
-                tracing::info!(ticket = %resource, late_us = late_ns / 1000, "was struck after its deadline");
+                tracing::info!(ticket = %resource, late_us = late_ns / 1000, "killed the ticket's processes at its deadline");
                 true
             }
             // Nothing was, or that was ordered before the deadline.
@@ -397,7 +397,7 @@ mod tests {
         assert_eq!(
             remember_parent(&file, Some(&c)).unwrap(),
             [a, b, c],
-            "also where it cannot be written down"
+            "also where the list of joined processes cannot be saved"
         );
     }
 

@@ -81,7 +81,7 @@ pub async fn run(config: Config, path: &Path, filter: LogFilter) -> Result<(), D
     let _locks = ManuallyDrop::new(locks);
     let mut signals = Signals::new().map_err(DaemonError::machine("handle signals"))?;
     let manager = ServiceManager::from_environment();
-    let alarm = Alarm::new().map_err(DaemonError::machine("make a timer"))?;
+    let alarm = Alarm::new().map_err(DaemonError::machine("create a timer"))?;
     core.carry_out(&writers);
     let (to_core, mut from_clients) = mpsc::channel(REQUESTS_MAX);
     let access = begin_to_listen(&core, to_core).await?;
@@ -229,7 +229,7 @@ async fn begin_to_listen(core: &Core, to: mpsc::Sender<FromClient>) -> Result<Ac
         Ok(()) => {}
         Err(error) if core.is_idle() => return Err(error),
         Err(error) => error!(
-            "NOBODY CAN CONNECT: what is armed is fenced at its deadline, and nothing is extended, until this is repaired: {}",
+            "NO CLIENT CAN CONNECT: armed tickets cannot be renewed, and will be fenced at their deadlines; fix the socket and restart: {}",
             with_causes(&error)
         ),
     }

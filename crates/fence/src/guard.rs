@@ -16,6 +16,7 @@ use sitegate_backend::program::OWN_PROGRAM;
 use sitegate_backend::{Registry, leases};
 use sitegate_fence_config::Config;
 use sitegate_host::clock::boot_id;
+use sitegate_host::errln;
 use sitegate_host::lock::{LockError, LockFile};
 
 use crate::accepted;
@@ -57,12 +58,12 @@ pub fn run(config: &Path, backends: &Registry) -> ExitCode {
             sleep(READ_EVERY);
             continue;
         }
-        eprintln!(
-            "sitegate-fenced is not running while tickets are armed: starting a stand-in to enforce their deadlines"
+        errln!(
+            "warning: sitegate-fenced is not running while tickets are armed: starting a stand-in to enforce their deadlines"
         );
         let started = start(&installed, config).or_else(|_| start(Path::new(OWN_PROGRAM), config));
         if let Err(error) = started.and_then(|stand_in| supervise(stand_in, config, backends)) {
-            eprintln!("error: deadlines are not enforced: cannot run a stand-in: {error}");
+            errln!("error: deadlines are not enforced: cannot run a stand-in: {error}");
         }
     }
 }

@@ -209,7 +209,7 @@ pub fn parse(bytes: &[u8]) -> Loaded {
     let mut loaded = Loaded { missing: false, ..Loaded::empty() };
     let Some((begun, batches)) = parse_header(bytes) else {
         // The header is written with the whole file, by a rename: it is never torn.
-        loaded.corrupt = Some("it does not begin as a journal does".to_owned());
+        loaded.corrupt = Some("the journal's header is invalid".to_owned());
         return loaded;
     };
     loaded.begun = Some(begun);
@@ -276,13 +276,13 @@ fn keep_receipt(receipts: &mut VecDeque<Receipt>, receipt: &Receipt) {
 
 fn parse_batch(line: &[u8]) -> io::Result<Vec<Entry>> {
     let damaged = |what: &str| io::Error::new(io::ErrorKind::InvalidData, what.to_owned());
-    let line = line.strip_suffix(b"\n").ok_or_else(|| damaged("it does not end"))?;
-    let (sum, json) = line.split_at_checked(9).ok_or_else(|| damaged("it is too short"))?;
+    let line = line.strip_suffix(b"\n").ok_or_else(|| damaged("the line is incomplete"))?;
+    let (sum, json) = line.split_at_checked(9).ok_or_else(|| damaged("the line is too short"))?;
     let sum = std::str::from_utf8(sum).ok().and_then(|s| u32::from_str_radix(s.strip_suffix(' ')?, 16).ok());
     if sum != Some(crc32fast::hash(json)) {
         return Err(damaged("its checksum is wrong"));
     }
-    Ok(serde_json::from_str(str::from_utf8(json).map_err(|_| damaged("it is not text"))?)?)
+    Ok(serde_json::from_str(str::from_utf8(json).map_err(|_| damaged("the line is not UTF-8"))?)?)
 }
 
 /// Adds a line with these records to `lines`.

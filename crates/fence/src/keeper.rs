@@ -51,7 +51,7 @@ const LAST_OUTPUT: Duration = Duration::from_millis(200);
 #[must_use]
 pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let Some(invocation) = Invocation::from_arguments(arguments) else {
-        eprintln!("sitegate-fenced keeper: this is for sitegate-fenced itself");
+        eprintln!("sitegate-fenced keeper: this subcommand is for internal use");
         return ExitCode::from(2);
     };
     // It was started as /proc/self/exe, and would be listed as `exe`.
@@ -82,8 +82,8 @@ fn begin(invocation: &Invocation) -> Result<(Child, PipeReader), Report> {
         // From here to the program's death, a fence finds us.
         may_exec(leases, resource, *token).map_err(|why| Report::Refused(why.to_string()))?;
     }
-    let (output, stdout) = io::pipe().map_err(|e| not_started("cannot make a pipe", &e))?;
-    let stderr = stdout.try_clone().map_err(|e| not_started("cannot make a pipe", &e))?;
+    let (output, stdout) = io::pipe().map_err(|e| not_started("cannot create a pipe", &e))?;
+    let stderr = stdout.try_clone().map_err(|e| not_started("cannot create a pipe", &e))?;
     let program = PathBuf::from(&invocation.argv[0]);
     let mut command = Command::new(&program);
     command.args(&invocation.argv[1..]).process_group(0);

@@ -73,7 +73,7 @@ impl Publisher {
     pub fn finish(self) {
         drop(self.jobs);
         if self.ended.recv_timeout(FINISH_WITHIN) == Err(RecvTimeoutError::Timeout) {
-            warn!("the runtime directory hangs: ending without the newest leases in it");
+            warn!("the runtime directory hangs: exiting without saving the latest leases");
         }
     }
 

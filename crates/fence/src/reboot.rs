@@ -119,6 +119,6 @@ mod tests {
         while attempt().await.unwrap() != "it failed" {
             assert!(Instant::now() < until, "there is still no room");
         }
-        assert_eq!(begins.try_iter().count(), 1, "what was given up before its turn was not tried");
+        assert_eq!(begins.try_iter().count(), 1, "what was cancelled before it began was not tried");
     }
 }

@@ -52,7 +52,7 @@ impl Records {
             // The other end goes only when the daemon ends.
             if timeout(within, settled.wait_for(|settled| *settled >= newest)).await.is_err() {
                 error!(
-                    "the disk hangs: it may not know yet what is being fenced, and the machine may be restarted once more for it"
+                    "the disk hangs: the fence may not be recorded, so it may reboot the machine a second time"
                 );
             }
         }

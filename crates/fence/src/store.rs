@@ -74,7 +74,7 @@ impl Store {
     pub fn finish(self) {
         drop(self.saves);
         if self.ended.recv_timeout(FINISH_WITHIN) == Err(RecvTimeoutError::Timeout) {
-            warn!("the disk hangs: ending without what was on its way to it");
+            warn!("the disk hangs: exiting without the pending journal writes");
         }
     }
 }

@@ -122,7 +122,7 @@ impl Shared {
         loop {
             if let Err(error) = self.alarm.ring() {
                 return error!(
-                    "no first strikes any more, only the loop fences: cannot wait for a timer: {error}"
+                    "the deadline thread has stopped, so only the main loop enforces deadlines: cannot wait for a timer: {error}"
                 );
             }
             if self.ended.load(Ordering::Relaxed) {
@@ -199,7 +199,9 @@ impl Shared {
         let set = self.alarm.set(table.rings().map(|deadline| (deadline.boot.0, deadline.raw.0)));
         drop(table);
         if let Err(error) = set {
-            error!("no first strike, only the loop fences: cannot set a timer: {error}");
+            error!(
+                "only the main loop enforces this deadline: the deadline thread cannot set a timer: {error}"
+            );
         }
     }
 }

@@ -225,7 +225,7 @@ impl WatchdogControl {
         if !(overdue && self.running)
             && let Err(why) = self.open()
         {
-            error!("NO WATCHDOG although something is armed: {}", with_causes(&why));
+            error!("NO WATCHDOG although tickets are armed: {}", with_causes(&why));
         }
         let until_reset =
             Duration::from_nanos(cutoff.saturating_add(duration_ns(timeout)).saturating_sub(now));

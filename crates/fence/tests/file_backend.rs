@@ -125,7 +125,7 @@ fn the_configuration_knows_its_keys_and_runs_its_check() {
     let file = dir.path().join("fenced.toml");
     let refused = |from: &str, to: &str| load(&file, &FENCED.replace(from, to)).unwrap_err().to_string();
     assert!(refused("\"file\", file", "\"file\", fiel").contains("did you mean `file`?"));
-    assert!(refused("\"db\" }]", "\"web\" }]").contains("does not begin with stopping it"));
+    assert!(refused("\"db\" }]", "\"web\" }]").contains("the first level of `fence` does not stop it"));
     assert_eq!(load(&file, FENCED).unwrap().findings(&file), Findings::default());
     let findings = load(&file, &FENCED.replace("\"db\"", "\"none/db\"")).unwrap().findings(&file);
     assert_eq!(findings.errors.iter().map(Diagnostic::cause).collect::<Vec<_>>(), ["no such directory"]);

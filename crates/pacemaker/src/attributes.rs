@@ -55,7 +55,7 @@ async fn write(tools: Tools, mut wanted: watch::Receiver<BTreeMap<Name, Attribut
         }
         let written = write_some(&tools, &now).await;
         if let (Err(why), false) = (&written, failing) {
-            warn!(why = why.to_string(), "Pacemaker does not take the attributes of tickets");
+            warn!(why = why.to_string(), "cannot write ticket attributes to Pacemaker");
         }
         failing = written.is_err();
         is_done = matches!(written, Ok(true));

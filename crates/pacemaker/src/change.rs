@@ -12,7 +12,7 @@ use crate::gates::Gates;
 
 /// Tokens of one formation only grow.
 const CLEAN_UP: &str =
-    "if that was another formation, `crm_ticket --ticket NAME --cleanup --force` has the CIB forget it";
+    "if that token is from another formation, clear it with `crm_ticket --ticket NAME --cleanup --force`";
 
 /// One for a ticket.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,14 +50,14 @@ impl Change {
         let TicketState { granted, token, revoked, .. } = state;
         let (ticket, mine) = (&self.ticket, self.token.0);
         if matches!(self.what, What::Grant { again: true, .. }) && !state.is_blank() {
-            return Some(format!("the CIB knows ticket {ticket} again"));
+            return Some(format!("ticket {ticket} is back in the CIB"));
         }
         let later = token.filter(|token| *token > mine && (*granted || self.grants()));
         if let Some(later) = later.filter(|_| !planted!(LaterTenureRevoked)) {
             return Some(if *granted {
                 format!("ticket {ticket} is granted under the later token {later}")
             } else {
-                format!("the CIB remembers ticket {ticket} under the later token {later}: {CLEAN_UP}")
+                format!("the CIB records ticket {ticket} under the later token {later}: {CLEAN_UP}")
             });
         }
         let revoked =

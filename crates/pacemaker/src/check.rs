@@ -28,8 +28,9 @@ pub(crate) fn warnings(usages: &[Usage<'_, Pacemaker>], roster: &Roster) -> Vec<
     let ask = || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let tools = Tools::default();
-        let (version, text) =
-            runtime.map_err(|error| ToolError::host("cannot make a runtime", error))?.block_on(async {
+        let (version, text) = runtime
+            .map_err(|error| ToolError::host("cannot create the async runtime", error))?
+            .block_on(async {
                 tokio::join!(tools.stdout("cibadmin", &["--version"]), tools.stdout("cibadmin", &["-Q"]))
             });
         // The version is known even while the cluster is down.
@@ -38,12 +39,12 @@ pub(crate) fn warnings(usages: &[Usage<'_, Pacemaker>], roster: &Roster) -> Vec<
     };
     // A thread of its own, since the caller's may be one of a runtime.
     let asked = thread::scope(|scope| scope.spawn(ask).join());
-    let (cib, stops) = match asked.unwrap_or(Err(ToolError::Bug("it was misunderstood"))) {
+    let (cib, stops) = match asked.unwrap_or(Err(ToolError::Bug("the check panicked: this is a bug"))) {
         Ok(read) => read,
         Err(why) => {
             return unsupported
                 .into_iter()
-                .chain([format!("tickets of Pacemaker are not checked: {why}")])
+                .chain([format!("Pacemaker tickets were not checked: {why}")])
                 .collect();
         }
     };
@@ -72,8 +73,8 @@ pub(crate) fn warnings(usages: &[Usage<'_, Pacemaker>], roster: &Roster) -> Vec<
 
 fn of_cluster(cib: &Cib) -> Option<String> {
     cib.fencing_disabled_by.map(|property| {
-        format!("stonith is off in this cluster: a node that fails or is cut off is never known to be down, so the level `pacemaker` fails and \
-         the next one has its turn: configure fence devices, then `pcs property set {property}=true` or \
+        format!("stonith is off in this cluster: a node that fails or is cut off is never known to be down, so the level `pacemaker` fails \
+         and the next level runs: configure fence devices, then `pcs property set {property}=true` or \
          `crm configure property {property}=true`")
     })
 }
@@ -85,8 +86,8 @@ fn nodes(cib: &Cib, roster: &Roster) -> Option<String> {
         names().filter(|name| !roster.nodes.contains(name)).map(String::as_str).collect();
     (names().count() > 1 && !without.is_empty()).then(|| {
         format!(
-            "no fence daemon is known to keep the deadlines on {}: if the node that has sitegated dies while another one runs what the tickets gate, \
-             that goes on, and another site starts it as well: see docs/pacemaker.md, `Clusters of several nodes`",
+            "no fence daemon is known to enforce deadlines on {}: if the active node dies, gated resources keep running on the other nodes \
+             while another site starts them too (split brain): see docs/pacemaker.md, `Clusters of several nodes`",
             without.join(", ")
         )
     })
@@ -100,15 +101,15 @@ fn unready(cib: &Cib, ticket: &Name) -> Option<String> {
     let first = free.first()?;
     if !cib.has_ready_node() {
         return Some(format!(
-            "Pacemaker may start {} on a node that does not keep the deadlines yet, and no node says that it does: is the agent ocf:sitegate:site \
-             of this version installed, and does it run? Then look here again",
+            "Pacemaker may start {} on a node that does not enforce deadlines yet, and no node reports that it does: check that this release's agent \
+             ocf:sitegate:site is installed and running, then run the check again",
             free.join(", ")
         ));
     }
     Some(format!(
-        "Pacemaker may start {} on a node that does not keep the deadlines yet: `pcs constraint location {first} rule score=-INFINITY not_defined {READY}` \
-         or `crm configure location {first}-ready {first} rule -inf: not_defined {READY}`; if it is in a group or a clone, for that one; \
-         with `role=Promoted` or `$role=Promoted` before the score if only that role needs the ticket",
+        "Pacemaker may start {} on a node that does not enforce deadlines yet: `pcs constraint location {first} rule score=-INFINITY not_defined {READY}` \
+         or `crm configure location {first}-ready {first} rule -inf: not_defined {READY}`; for a member of a group or clone, name the group or \
+         clone; add `role=Promoted` or `$role=Promoted` before the score if only that role needs the ticket",
         free.join(", ")
     ))
 }
@@ -194,8 +195,8 @@ fn together<'t>(
     let stop = timeout.as_secs();
     (!short.is_empty()).then(|| {
         format!(
-            "{id} may take {stop} s to stop. Pacemaker does nothing else meanwhile, so tickets that are lost with it are proven only then: the level \
-             `pacemaker` of {} is shorter, and the next level would have its turn. Raise `within` there to {stop}s or more, or lower the stop of {id}",
+            "{id} may take {stop} s to stop. Pacemaker does nothing else meanwhile, which delays the proof for other tickets that are lost at the same \
+             time: the level `pacemaker` of {} is shorter, so the next level would run. Raise its `within` to {stop}s or more, or lower the stop timeout of {id}",
             few(short.iter())
         )
     })
@@ -203,8 +204,8 @@ fn together<'t>(
 
 fn freezes(ticket: &Name, Constraint { id, .. }: &Constraint) -> String {
     format!(
-        "constraint {id} leaves running what it gates when ticket {ticket} is lost (loss-policy freeze), so the level `pacemaker` fails: \
-         `pcs constraint ticket remove {ticket} RESOURCE` and add it anew with loss-policy=stop, or `crm configure edit {id}`"
+        "constraint {id} leaves its resources running when ticket {ticket} is lost (loss-policy freeze), so the level `pacemaker` fails: \
+         `pcs constraint ticket remove {ticket} RESOURCE` and add it again with loss-policy=stop, or `crm configure edit {id}`"
     )
 }
 
@@ -228,7 +229,7 @@ mod tests {
             |level| together(&cib, &stops, [(&u, &u, level), (&t, &t, Duration::from_secs(40))].into_iter());
         assert_eq!(with(Duration::from_secs(40)), None);
         assert!(with(Duration::from_secs(39)).unwrap().contains("`pacemaker` of U is shorter"));
-        assert!(unready(&cib, &Name::new("U").unwrap()).unwrap().contains("is the agent"));
+        assert!(unready(&cib, &Name::new("U").unwrap()).unwrap().contains("this release's agent"));
         let mut ready = cib;
         (ready.nodes[0].online, ready.nodes[0].ready) = (true, true);
         assert!(unready(&ready, &Name::new("U").unwrap()).unwrap().contains("location r_tag rule"));

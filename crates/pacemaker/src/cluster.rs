@@ -258,7 +258,8 @@ impl PacemakerCluster {
             gates_something(ticket, &gates, rules.allow_empty)?;
             let running: Vec<String> =
                 view.resources.iter().filter(|resource| runs(resource, &gates)).map(shown).collect();
-            let running = if running.is_empty() { "none of it runs".to_owned() } else { running.join("; ") };
+            let running =
+                if running.is_empty() { "none of them is running".to_owned() } else { running.join("; ") };
             let warnings: String =
                 check::of_ticket(&view.cib, ticket).iter().map(|w| format!("; WARNING: {w}")).collect();
             Ok(format!("would revoke ticket {ticket}, which gates {}: {running}{warnings}", listed(&gates)))

@@ -151,7 +151,7 @@ fn expand(index: &Index<'_, '_>, id: &str, gate: Gate, into: &mut Gates) -> Resu
         if gate == Gate::Running && index.get("bundle", id).is_some() {
             into.bundles.insert(id.to_owned());
         } else if primitives.is_empty() {
-            expanded = Err(format!("{id} stands for no resource"));
+            expanded = Err(format!("{id} matches no resource"));
         }
     }
     expanded
@@ -267,10 +267,10 @@ mod tests {
     fn a_constraint_that_expands_to_nothing_is_unresolved() {
         for (attributes, content, why) in [
             ("", "", "names no resource"),
-            ("rsc='gone'", "", "gone stands for no"),
-            ("rsc='unused'", "", "unused stands for no"),
-            ("rsc='empty'", "", "empty stands for no"),
-            ("rsc='odd'", "", "o1 stands for no"),
+            ("rsc='gone'", "", "gone matches no"),
+            ("rsc='unused'", "", "unused matches no"),
+            ("rsc='empty'", "", "empty matches no"),
+            ("rsc='odd'", "", "o1 matches no"),
             ("", "<resource_set id-ref='o1'/>", "does not exist"),
             ("rsc='a'", "<resource_set id='s'/>", "is empty"),
             ("rsc='a'", "<novelty/>", "<novelty>"),

@@ -18,7 +18,7 @@ use crate::xml::XmlError;
 #[derive(Debug, thiserror::Error)]
 pub enum PacemakerError {
     /// Not even the first answer has come.
-    #[error("Pacemaker gives no answer")]
+    #[error("Pacemaker does not answer")]
     Silent,
     /// The cluster cannot be read.
     #[error(transparent)]
@@ -66,19 +66,19 @@ pub enum ToolError {
     Host { operation: String, error: Arc<dyn Error + Send + Sync> },
     #[error("{tool} did not answer within {} ms", .within.as_millis())]
     TimedOut { tool: &'static str, within: Duration },
-    #[error("{0} did not answer until a lease was over, and was killed")]
+    #[error("{0} did not answer before a lease expired, and was killed")]
     LeaseOver(&'static str),
     #[error("{tool} exited with code {code}: {message}")]
     Exited { tool: &'static str, code: i32, message: String },
     #[error("{0} was killed")]
     Killed(&'static str),
-    #[error("{tool} says more than {bytes_max} bytes")]
+    #[error("{tool} printed more than {bytes_max} bytes")]
     TooLong { tool: &'static str, bytes_max: u64 },
     #[error("{0}: {1}")]
     Xml(&'static str, XmlError),
     #[error("the CIB has no configuration")]
     NoConfiguration,
-    #[error("crm_mon cannot be understood: `{attribute}` of a {element} is neither true nor false")]
+    #[error("cannot parse the output of crm_mon: `{attribute}` of a {element} is neither true nor false")]
     NotBoolean { attribute: String, element: String },
     #[error("the cluster has no designated controller (DC) now")]
     NoController,
@@ -103,9 +103,9 @@ pub enum WriteError {
     Tool(#[from] ToolError),
     #[error("the CIB changed again before each attempt to write")]
     Conflict,
-    #[error("another grant of the same write was given up")]
+    #[error("another grant in the same write was cancelled")]
     BatchCancelled,
-    #[error("node {0} is online and does not keep the deadline yet: does sitegate-deputy run there?")]
+    #[error("node {0} is online, but does not enforce the deadline yet: is sitegate-deputy running there?")]
     NodeUnarmed(String),
     #[error("this part of the cluster has no quorum: nothing would start")]
     NoQuorum,
@@ -131,9 +131,11 @@ pub enum Unproven {
     NotInCib(String),
     #[error("node {0} is unclean, and the CIB has no record of what ran there")]
     UncleanWithoutHistory(String),
-    #[error("node {0} is in the CIB, and not in the cluster's status")]
+    #[error("node {0} is in the CIB, but not in the cluster's status")]
     NodeNotInStatus(String),
-    #[error("node {node} is not accounted for: it is {state}, and has neither left in order nor been fenced")]
+    #[error(
+        "node {node} is not accounted for: it is {state}, and has neither shut down cleanly nor been fenced"
+    )]
     NodeLost { node: String, state: &'static str },
     #[error(
         "{0} is missing from the cluster's status, and no stop is recorded: `crm_verify -LV` shows whether it is invalid"
@@ -142,7 +144,7 @@ pub enum Unproven {
     #[error("{operation} of {id} is under way on {node}")]
     Pending { operation: String, id: String, node: String },
     #[error(
-        "{operation} of {id} has failed on {node}; once nothing of it runs there, `crm_resource --cleanup --resource {id}` clears that"
+        "{operation} of {id} has failed on {node}; make sure that it has stopped there, then run `crm_resource --cleanup --resource {id}`"
     )]
     Failed { operation: String, id: String, node: String },
     #[error("{id} was left running on {node} when that node left")]
@@ -161,6 +163,6 @@ pub enum ProbeError {
     Runs { id: String, evidence: String },
     #[error("{id} may run on this node: {unit} {state}")]
     UnitNotDown { id: String, unit: String, state: String },
-    #[error("whether {id} runs is not known: {why}")]
+    #[error("cannot tell whether {id} is running: {why}")]
     Unknown { id: String, why: String },
 }

@@ -202,7 +202,7 @@ impl Proven {
             Scope::Here => "on this node",
         };
         format!(
-            "ticket {ticket} is revoked up to token {token}; Pacemaker has stopped all that it gates, {gates}, {place}, and has nothing under way"
+            "ticket {ticket} is revoked up to token {token}; Pacemaker has stopped its resources ({gates}) {place}, and is idle"
         )
     }
 }

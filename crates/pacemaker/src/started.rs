@@ -29,7 +29,7 @@ pub(crate) fn started(view: &View, ticket: &Name, token: Token) -> Started {
     let gated = || view.resources.iter().filter(|resource| gates.of(&resource.id).is_some());
     if let Some(id) = failed(view, &gates, state.map_or(0, |state| state.last_granted)) {
         return Started::Failed(format!(
-            "{id} does not start: crm_mon -1rf shows why, crm_resource -C -r {id} has it tried again"
+            "{id} failed to start: see crm_mon -1rf, then retry with crm_resource -C -r {id}"
         ));
     }
     let up: Vec<String> = gated().filter(|resource| runs(resource, &gates)).map(shown).collect();
@@ -38,11 +38,11 @@ pub(crate) fn started(view: &View, ticket: &Name, token: Token) -> Started {
         && !view.cib.has_ready_node()
     {
         return Started::Coming(
-            "no node that is online keeps the deadlines, so nothing may start: does sitegate-deputy run, and is the agent of the site the one of this version?".to_owned(),
+            "no online node enforces deadlines, so nothing may start: check that sitegate-deputy is running, and that ocf:sitegate:site is from this release".to_owned(),
         );
     }
     Started::Up(if up.is_empty() {
-        format!("ticket {ticket} is granted, and nothing runs by it")
+        format!("ticket {ticket} is granted, but none of its resources is running")
     } else {
         up.join("; ")
     })
@@ -74,7 +74,7 @@ mod tests {
         let state = cib::TicketState { granted: true, token: Some(7), ..cib::TicketState::default() };
         view.cib.tickets.insert("T".to_owned(), state);
         assert!(
-            matches!(started(&view, &ticket, Token(7)), Started::Up(what) if what.contains("nothing runs by it"))
+            matches!(started(&view, &ticket, Token(7)), Started::Up(what) if what.contains("none of its resources"))
         );
         view.cib.waiting = view.gates_of(&ticket);
         assert!(

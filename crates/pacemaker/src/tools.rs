@@ -150,7 +150,7 @@ impl Output {
 
     fn why(&self) -> &str {
         let written = if self.errors.trim().is_empty() { &self.out } else { &self.errors };
-        written.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("it does not say why").trim()
+        written.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("no error message").trim()
     }
 }
 
@@ -205,7 +205,7 @@ impl Drop for ToolRun {
 }
 
 fn read(from: &mut File, tool: &'static str) -> Result<String, ToolError> {
-    let wrong = |error: io::Error| ToolError::host(format!("what {tool} says cannot be read"), error);
+    let wrong = |error: io::Error| ToolError::host(format!("cannot read the output of {tool}"), error);
     let length = from.metadata().map_err(wrong)?.len();
     if length > BYTES_MAX {
         return Err(ToolError::TooLong { tool, bytes_max: BYTES_MAX });
@@ -222,7 +222,7 @@ pub(crate) async fn parse_on_thread<T: Send + 'static>(
     parse: fn(&str) -> Result<T, ToolError>,
 ) -> Result<T, ToolError> {
     let parsed = on_thread("pacemaker", move || parse(&output)).map_err(ToolError::thread)?;
-    parsed.await.unwrap_or(Err(ToolError::Bug("what Pacemaker says was misunderstood")))
+    parsed.await.unwrap_or(Err(ToolError::Bug("the parser of Pacemaker's output panicked")))
 }
 
 #[cfg(test)]

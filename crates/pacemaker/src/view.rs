@@ -107,8 +107,8 @@ async fn status(tools: &Tools) -> Result<String, ToolError> {
 }
 
 fn parse(text: &str) -> Result<(Vec<Member>, Vec<Resource>), ToolError> {
-    let document =
-        xml::document(text, NODES_MAX).map_err(|why| ToolError::Xml("crm_mon cannot be understood", why))?;
+    let document = xml::document(text, NODES_MAX)
+        .map_err(|why| ToolError::Xml("cannot parse the output of crm_mon", why))?;
     let root = document.root_element();
     let is = |node: Node<'_, '_>, attribute: &str| match node.attribute(attribute) {
         Some("true") => Ok(true),
@@ -193,7 +193,7 @@ impl Viewer {
 
     pub(crate) async fn look(&self) -> Viewed {
         let (answer, seen) = oneshot::channel();
-        let gone = || ToolError::Bug("the task that looks at Pacemaker has ended");
+        let gone = || ToolError::Bug("the task that queries Pacemaker has ended");
         self.asked.send(answer).await.map_err(|_| gone())?;
         seen.await.unwrap_or_else(|_| Err(gone()))
     }

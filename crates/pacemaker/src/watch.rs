@@ -188,7 +188,7 @@ impl Watcher {
         for (written, ticket) in writes.join_all().await {
             match written {
                 Ok(_) => {
-                    warn!(%ticket, "PACEMAKER HAD FORGOTTEN IT, and has it granted again: was it crm_ticket --cleanup, or did all of its nodes restart?");
+                    warn!(%ticket, "PACEMAKER HAD LOST THE TICKET; granted it again. Did someone run crm_ticket --cleanup, or did all nodes restart?");
                 }
                 Err(Unwritten::Failed(why)) => return Err(why),
                 Err(Unwritten::Barred(_)) => {}
@@ -244,7 +244,7 @@ impl Watcher {
     fn log_trouble(&mut self, trouble: Option<WriteError>) {
         match (&self.trouble, &trouble) {
             (None, Some(why)) => {
-                warn!("cannot see whether tickets are granted in Pacemaker's CIB without sitegate: {why}");
+                warn!("cannot check Pacemaker's CIB for tickets that sitegate did not grant: {why}");
             }
             (Some(_), None) => info!("Pacemaker's CIB can be read again"),
             _ => {}
@@ -255,8 +255,8 @@ impl Watcher {
 
 fn complain(ticket: &Name, by_hand: bool) {
     if by_hand {
-        error!(%ticket, "WAS GRANTED IN PACEMAKER'S CIB AND NOT BY SITEGATE, and is revoked: was it crm_ticket -g, or a restored CIB?");
+        error!(%ticket, "THE TICKET WAS GRANTED IN PACEMAKER'S CIB, BUT NOT BY SITEGATE; revoked it. Did someone run crm_ticket -g, or restore the CIB?");
     } else {
-        error!(%ticket, "WAS STILL GRANTED IN PACEMAKER'S CIB, with nothing armed here, and is revoked: did this node fail, or was half of the cluster cut off?");
+        error!(%ticket, "THE TICKET WAS STILL GRANTED IN PACEMAKER'S CIB without being armed here; revoked it. Did this node fail, or was the cluster partitioned?");
     }
 }

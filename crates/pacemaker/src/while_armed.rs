@@ -65,7 +65,7 @@ impl Armed {
 #[must_use]
 pub fn run(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let Some(armed) = Armed::from_arguments(&mut arguments) else {
-        eprintln!("sitegate-fenced {SUBCOMMAND}: this is for sitegate-fenced itself");
+        eprintln!("sitegate-fenced {SUBCOMMAND}: this subcommand is for internal use");
         return ExitCode::from(2);
     };
     let read = boot_id().map_err(|error| format!("cannot read the boot id: {error}"));

@@ -9,7 +9,7 @@ const DEPTH_MAX: usize = 32;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum XmlError {
     /// It could exhaust the parser's stack.
-    #[error("elements lie deeper than {DEPTH_MAX}")]
+    #[error("elements are nested more than {DEPTH_MAX} deep")]
     TooDeep,
     /// It is not well formed, has a DTD, or is too large.
     #[error("{0}")]

@@ -450,7 +450,7 @@ impl<A: Asker> FencePump<A> {
 
     fn turn_away(&mut self, asker: A) {
         let why =
-            format!("{WAITING_MAX} requests of this client are waiting for an answer: read the answers");
+            format!("{WAITING_MAX} requests are already pending on this connection: read the replies first");
         self.actions.push_back(FenceAction::Reply(asker, FenceReply::Failed(why)));
     }
 }

@@ -29,7 +29,9 @@ async fn send_changes(client: Client, mut current: watch::Receiver<SiteAttribute
             let of = attributes.of.iter().map(|(name, attribute)| (name.clone(), attribute.value.clone()));
             match client.say(ticket.clone(), of.collect()).await {
                 Err(ClientError::Closed) => return,
-                Err(error) => debug!(%ticket, %error, "cannot forward the attributes"),
+                Err(error) => {
+                    debug!(%ticket, %error, "cannot send the ticket's attributes to the fence daemon");
+                }
                 Ok(()) => {}
             }
             sent.insert(ticket, attributes);

@@ -21,7 +21,7 @@ pub fn check(
     let fenced = directory.join(FENCED_FILE);
     if let Err(error) = File::open(&fenced) {
         return Ok(vec![format!(
-            "{} cannot be read ({error}): whether acquire-after leaves this site the time to fence was not checked",
+            "{} cannot be read ({error}): skipped the check that acquire-after leaves this site enough time to fence",
             fenced.display()
         )]);
     }
@@ -31,7 +31,7 @@ pub fn check(
     let (mut problems, mut warnings) = (Problems::new(), Vec::new());
     for (ticket, fencing) in too_short(&checked) {
         let cause = format!(
-            "ticket {ticket}: acquire-after leaves {} ms to fence (A·(1−ρ)), but the plan in {FENCED_FILE} takes up to {} ms with \
+            "ticket {ticket}: acquire-after leaves {} ms to fence after clock drift, but the plan in {FENCED_FILE} takes up to {} ms with \
              its margin",
             fencing.available_ms, fencing.needed_ms
         );

@@ -32,12 +32,18 @@ async fn set(
     body: Result<Json<Departure>, JsonRejection>,
 ) -> Result<Json<Departure>, ApiError> {
     if matches!(who, Who::Certificate(_)) {
-        return Err(ApiError::forbidden("only the site's own hosts can do this", "use `sitegate standby`"));
+        return Err(ApiError::forbidden(
+            "only the site's own nodes can announce its shutdown",
+            "use `sitegate standby`",
+        ));
     }
     let body = body.map_err(|error| ApiError::bad_request(error.body_text(), "see docs/api.md"))?;
     if observe(&handle).await?.snapshot.view.departing != body.departing {
-        let change =
-            if body.departing { "hands its tickets over and takes none" } else { "takes tickets again" };
+        let change = if body.departing {
+            "is handing its tickets over, and acquires no new ones"
+        } else {
+            "acquires tickets again"
+        };
         info!(by = %who, "this site {change}");
     }
     let sent = handle.ask(Request::Departing(body.departing)).await;

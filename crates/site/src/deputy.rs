@@ -49,12 +49,12 @@ use successor::succeed;
 use vouch::Voucher;
 
 const AFTER_HELP: &str = "\
-It runs on every node, and waits while sitegated runs on the same one. It needs sitegate-fenced there, with the same fenced.toml on all \
-nodes. On SIGHUP or `sitegate reload` it reads its configuration again.
+Run the deputy on every node; it idles on the active node. Each node needs sitegate-fenced with the same \
+fenced.toml. SIGHUP or `sitegate reload` reloads the configuration.
 
-Exit codes: 1 could not start; 2 wrong command line; 3 wrong configuration.";
+Exit codes: 1 could not start; 2 invalid arguments; 3 invalid configuration.";
 
-/// Keeps the deadlines of a site's tickets on a node of its cluster while sitegated runs on another one
+/// Enforces a site's ticket deadlines on a cluster node while sitegated runs on another node
 #[derive(Debug, Parser)]
 #[command(name = "sitegate-deputy", bin_name = "sitegate-deputy", version, after_help = AFTER_HELP)]
 struct Arguments {
@@ -89,7 +89,7 @@ pub fn main(cluster: &impl Cluster) -> ExitCode {
     let logging = log::start(&configuration.local.log);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let (Ok(logging), Ok(runtime)) = (logging, runtime) else {
-        errln!("error: there is no thread for the log, or no runtime");
+        errln!("error: cannot start the log thread or the async runtime");
         return ExitCode::FAILURE;
     };
     match runtime.block_on(serve(cluster, directory, configuration, logging.filter())) {
@@ -271,7 +271,7 @@ fn outlive(local: &Local, life: Incarnation, stores: &Mutex<()>) {
     let _alone = stores.lock();
     withdraw_commit_proof(&local.runtime_dir);
     if let Err(error) = mark_older(&local.state_dir, life) {
-        warn!("cannot write down that the store here is an older one: {error}");
+        warn!("cannot mark this node's store as stale: {error}");
     }
 }
 
@@ -317,8 +317,10 @@ async fn carry_out(client: &Client, orders: Orders, under_way: &mut JoinSet<()>)
         let client = client.clone();
         under_way.spawn(async move {
             match client.arm(name.clone(), token, deadline, incarnation).await {
-                Ok(_) => info!(ticket = %name, %token, "this node keeps its deadline"),
-                Err(error) => warn!(ticket = %name, %token, "this node cannot keep its deadline: {error}"),
+                Ok(_) => info!(ticket = %name, %token, "this node enforces the ticket's deadline"),
+                Err(error) => {
+                    warn!(ticket = %name, %token, "this node cannot enforce the ticket's deadline: {error}");
+                }
             }
         });
     }
@@ -327,7 +329,7 @@ async fn carry_out(client: &Client, orders: Orders, under_way: &mut JoinSet<()>)
         under_way.spawn(async move {
             let reason = Reason::new("release").expect("a word is a reason");
             if let Err(error) = client.fence(name.clone(), token, reason).await {
-                warn!(ticket = %name, %token, "whether it has ended here is not known: {error}");
+                warn!(ticket = %name, %token, "cannot confirm that the ticket is fenced on this node: {error}");
             }
         });
     }
@@ -342,13 +344,10 @@ fn tell(trouble: &mut Repeats, why: Option<String>) {
     match why {
         Some(why) => {
             if let Some(Tally { failures, for_s }) = trouble.failed(&why, Instant::now().into_std()) {
-                warn!(
-                    failures,
-                    for_s, "this node does not hear from the seat how long the leases are good: {why}"
-                );
+                warn!(failures, for_s, "cannot get the lease deadlines from the active node: {why}");
             }
         }
-        None if trouble.succeeded() > 0 => info!("this node hears from the seat again"),
+        None if trouble.succeeded() > 0 => info!("the active node is reachable again"),
         None => {}
     }
 }

@@ -119,7 +119,7 @@ impl SiteDriver {
     /// Works until the loop has ended.
     pub(super) async fn serve(mut self) {
         if let Err(left) = self.runner.kill_left_over().await {
-            warn!(%left, "hooks of an earlier daemon still run");
+            warn!(%left, "hooks from before the restart are still running");
         }
         while self.once().await {}
     }
@@ -239,7 +239,7 @@ impl SiteDriver {
         self.findings.follow(self.port.shared.configuration.get().local.fence_socket.clone());
         let forwarding = forward(client.clone(), &self.attributes);
         self.link = Some(Link { line, client, events, forwarding });
-        let text = format!("the fence daemon answers (version {})", status.version);
+        let text = format!("connected to the fence daemon (version {})", status.version);
         self.note(None, text, Content::FenceUp(Nothing {}));
         // What this site can run has to be known before the protocol acts on the rest.
         self.renew_settings();
@@ -348,7 +348,7 @@ impl SiteDriver {
         // It may have been asked about them.
         self.renew_settings();
         self.note(None, "the fence daemon does not answer".into(), Content::FenceDown(Nothing {}));
-        warn!("the connection to the fence daemon is lost");
+        warn!("lost the connection to the fence daemon");
         self.pump.unlinked(line);
     }
 
@@ -389,17 +389,14 @@ impl SiteDriver {
         match notice {
             Notice::Receipt(receipt) => {
                 let Receipt { token, level, reason, proof, began, ended, .. } = receipt;
-                let text = format!(
-                    "{name} is fenced (token {token}, because of {}): {}",
-                    reason.as_str(),
-                    proof.what
-                );
+                let text =
+                    format!("{name} is fenced (token {token}, reason: {}): {}", reason.as_str(), proof.what);
                 let receipt =
                     ReceiptDetail { token: *token, level: *level, began: Some(*began), ended: Some(*ended) };
                 self.note(Some(name), text, Content::Receipt(receipt));
             }
             Notice::Fencing { token, reason, .. } => {
-                let text = format!("fences {name} (token {token}): {}", reason.as_str());
+                let text = format!("fencing {name} (token {token}): {}", reason.as_str());
                 self.note(Some(name), text, Content::Fencing(TokenDetail { token: *token }));
             }
             Notice::LevelFailed { token, level, why, .. } => {
@@ -440,7 +437,7 @@ impl SiteDriver {
                     let outcome = run.run(&runner).await;
                     (!outcome.succeeded()).then(|| {
                         let why = complaint(&outcome);
-                        warn!(%ticket, why, "the check before acquiring failed");
+                        warn!(%ticket, why, "the before-acquire check failed");
                         why
                     })
                 }
@@ -489,7 +486,7 @@ impl SiteDriver {
             }
         }
         self.pump.watch_anew();
-        info!("hooks now follow the new configuration");
+        info!("reloaded the hooks");
     }
 }
 

@@ -49,7 +49,7 @@ pub fn attach(port: SitePort) -> Router {
     match Runner::new(&mark(&configuration.local.state_dir)) {
         Ok(runner) => drop(tokio::spawn(SiteDriver::new(port, Arc::clone(&nodes), runner).serve())),
         // Without a thread that kills, no hook may run; nor will anything be acquired.
-        Err(error) => tracing::error!(%error, "cannot run hooks: this site takes no tickets"),
+        Err(error) => tracing::error!(%error, "cannot run hooks: this site will not acquire tickets"),
     }
     routes::router(shared, nodes, identity).merge(routes)
 }

@@ -40,7 +40,7 @@ pub(super) async fn connect(path: &Path, site: &str) -> Linked {
                 // It starts anew, and speaks for the whole cluster then.
                 Ok(_) | Err(ClientError::Closed) => {
                     if !std::mem::replace(&mut waits, true) {
-                        info!("waiting until sitegate-fenced speaks for all nodes of this site");
+                        info!("waiting for sitegate-fenced to restart as the active node's fence daemon");
                     }
                     None
                 }
@@ -51,7 +51,7 @@ pub(super) async fn connect(path: &Path, site: &str) -> Linked {
                 None
             }
             Ok(Ok(linked)) => {
-                info!(version = linked.status.version, "the fence daemon answers");
+                info!(version = linked.status.version, "connected to the fence daemon");
                 return linked;
             }
             Ok(Err(error)) => Some(error.to_string()),

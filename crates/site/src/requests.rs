@@ -60,9 +60,9 @@ fn why_not(reply: Result<Reply, ClientError>) -> String {
 pub(super) fn complain(order: &Order, why: &str) {
     match order {
         Order::Arm(Arming { resource: ticket, token, .. }) => {
-            warn!(%ticket, token = token.0, why, "the fence daemon refused to arm");
+            warn!(%ticket, token = token.0, why, "the fence daemon refused to arm the ticket");
         }
-        Order::Extend(_) => warn!(why, "the fence daemon does not accept deadlines"),
+        Order::Extend(_) => warn!(why, "the fence daemon failed to extend the deadlines"),
         Order::Start(ticket, token) => warn!(%ticket, token = token.0, why, "start failed"),
         Order::Stop(ticket, token) => warn!(%ticket, token = token.0, why, "stop failed"),
         Order::Fence(ticket, token, _) => {

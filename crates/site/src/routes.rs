@@ -94,8 +94,8 @@ pub(super) fn router(shared: Arc<Shared>, nodes: Arc<Nodes>, identity: SiteIdent
 
 fn only_for_nodes(Extension(who): Extension<Who>) -> Result<(), ApiError> {
     if matches!(who, Who::Certificate(_)) {
-        let hint = "ask from a node of this site, with the site's own certificate";
-        return Err(ApiError::forbidden("only the site's own nodes may be the same member", hint));
+        let hint = "run the command on a node of this site, with the site's own certificate";
+        return Err(ApiError::forbidden("only the site's own nodes may share its identity", hint));
     }
     Ok(())
 }
@@ -107,7 +107,7 @@ async fn store(
     ApiQuery(next): ApiQuery<Successor>,
 ) -> Result<Vec<u8>, ApiError> {
     if !matches!(who, Extension(Who::Node(_))) {
-        return Err(ApiError::forbidden("only another node of this site may go on with its store", ""));
+        return Err(ApiError::forbidden("only another node of this site may take over its store", ""));
     }
     Ok(nodes.successors.ask(next.node).await.unwrap_or_default())
 }

@@ -41,7 +41,7 @@ pub enum SeatCallError {
 
 fn describe(attempts: &[(Address, io::Error)]) -> String {
     let attempts =
-        attempts.iter().map(|(address, error)| format!("the seat at {address}: {}", explain(error)));
+        attempts.iter().map(|(address, error)| format!("the active node at {address}: {}", explain(error)));
     attempts.collect::<Vec<_>>().join("; ")
 }
 

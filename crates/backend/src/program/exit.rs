@@ -30,7 +30,7 @@ pub enum ProgramError {
     #[error("an earlier run is still running: {0}")]
     EarlierRun(NotSwept),
     /// Its standard input cannot be set up.
-    #[error("there is no room for its input: {0}")]
+    #[error("cannot set up its standard input: {0}")]
     Input(io::Error),
     /// The daemon did not start the process that contains it.
     #[error("{}", with_causes(&**.0))]
@@ -72,12 +72,12 @@ pub enum Abort {
     #[error("took longer than its limit of {} ms and was killed", .0.as_millis())]
     Overrun(Duration),
     /// The attempt was cancelled.
-    #[error("was given up")]
+    #[error("was cancelled")]
     Cancelled,
 }
 
 fn with_last_words(why: &str, tail: &str) -> String {
-    if tail.is_empty() { why.to_owned() } else { format!("{why}; it wrote: {}", last_lines(tail)) }
+    if tail.is_empty() { why.to_owned() } else { format!("{why}; output: {}", last_lines(tail)) }
 }
 
 /// How many lines of a program's output an error quotes.

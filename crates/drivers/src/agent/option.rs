@@ -44,13 +44,13 @@ impl Visitor<'_> for ValueVisitor {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OptionError {
     /// It would choose the action.
-    #[error("`{0}` is not for an option to say: a level switches off and asks for the status")]
+    #[error("the option `{0}` is reserved: sitegate chooses the action itself")]
     Reserved(String),
     /// Its name is malformed.
-    #[error("the name of an option has letters, digits, `_` and `-`, and no space before the `=`")]
+    #[error("an option name may contain only letters, digits, `_` and `-`, with no space before the `=`")]
     Name,
     /// Its value could add another option.
-    #[error("a line break or another control character in a value")]
+    #[error("the value contains a line break or another control character")]
     Value,
 }
 

@@ -182,7 +182,7 @@ pub enum UnitNameError {
     #[error("\"{}\" is a template, not a unit", .0.escape_debug())]
     Template(String),
     /// The machine depends on it.
-    #[error("\"{0}\" belongs to the machine, not to a ticket")]
+    #[error("\"{0}\" is a system unit, and cannot be gated by a ticket")]
     OfMachine(String),
 }
 
@@ -220,10 +220,10 @@ mod tests {
             ("../x.service", "not the name"),
             ("mydb.slice", "not a unit that can be"),
             ("mydb@.service", "template"),
-            ("multi-user.target", "belongs to the machine"),
-            ("systemd-logind.service", "belongs to the machine"),
-            ("sitegate-fenced.service", "belongs to the machine"),
-            ("sitegate-fenced@second.service", "belongs to the machine"),
+            ("multi-user.target", "is a system unit"),
+            ("systemd-logind.service", "is a system unit"),
+            ("sitegate-fenced.service", "is a system unit"),
+            ("sitegate-fenced@second.service", "is a system unit"),
         ] {
             let error = UnitName::new(name).unwrap_err().to_string();
             assert!(error.contains(why), "{name}: {error}");

@@ -26,6 +26,6 @@ pub enum ClientError {
     #[error("sitegate-fenced: {0}")]
     Failed(String),
     /// The daemon said something that this client does not understand; most likely their versions do not fit.
-    #[error("sitegate-fenced gave an answer that is not understood: are both of the same version?")]
+    #[error("cannot parse the reply of sitegate-fenced: do the client and the daemon have the same version?")]
     Unexpected,
 }

@@ -23,8 +23,11 @@ fn reads_tickets_of_pacemaker() {
 fn says_what_is_wrong_with_tickets_of_pacemaker() {
     let other = LEVEL.replace("ticket-A", "ticket-B");
     for (resources, cause) in [
-        (format!("{START}\nfence = [{other}]"), "does not begin with stopping it"),
-        (format!("{START}\nfence = [{{ driver = \"reboot\" }}]"), "does not begin with stopping it"),
+        (format!("{START}\nfence = [{other}]"), "the first level of `fence` does not stop it"),
+        (
+            format!("{START}\nfence = [{{ driver = \"reboot\" }}]"),
+            "the first level of `fence` does not stop it",
+        ),
         (format!("{START}\nfence = [{LEVEL}, {other}]"), "more than one ticket"),
         (
             format!("fence = [{LEVEL}]\n[resource.web]\nlast-level-may-fail = true\nfence = [{LEVEL}]"),
@@ -45,8 +48,8 @@ fn reads_who_keeps_the_deadlines() {
     assert_eq!((found.nodes.len(), found.here.as_str(), found.is_shared()), (2, "b", true));
     assert!(!with(&plan).unwrap().roster.is_shared());
     for (text, cause) in [
-        ("nodes = [\"a b\"]", "not the name of a node"),
-        ("nodes = [\"a\"]\n[resource.x]\nfence = [{ driver = \"reboot\" }]", "fences this one alone"),
+        ("nodes = [\"a b\"]", "invalid node name"),
+        ("nodes = [\"a\"]\n[resource.x]\nfence = [{ driver = \"reboot\" }]", "fences only this node"),
     ] {
         let error = roster(text).unwrap_err().to_string();
         assert!(error.contains(cause), "{error}");

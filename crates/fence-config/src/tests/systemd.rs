@@ -54,11 +54,11 @@ fn what_systemd_starts_has_to_be_stopped_there() {
     {
         let error = with(&format!("{start}\nfence = [{bad}]")).unwrap_err();
         let [diagnostic] = error.diagnostics() else { panic!("{error}") };
-        assert!(diagnostic.cause().contains("does not begin with stopping it"), "{error}");
+        assert!(diagnostic.cause().contains("the first level of `fence` does not stop it"), "{error}");
         assert_eq!(diagnostic.line_column().unwrap().0, 2, "{error}");
     }
     let error = with(&format!("{start}\nfence = []\nunfenced = true")).unwrap_err().to_string();
-    assert!(error.contains("does not begin with stopping it"), "{error}");
+    assert!(error.contains("the first level of `fence` does not stop it"), "{error}");
 }
 
 #[test]
@@ -76,7 +76,7 @@ fn says_what_is_wrong_with_units() {
         ),
         (
             "fence = [{ driver = \"systemd\", unit = \"multi-user.target\", within = \"8s\" }]",
-            "belongs to the machine",
+            "is a system unit",
             "mydb.service",
         ),
         (

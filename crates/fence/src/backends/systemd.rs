@@ -106,13 +106,13 @@ fn succeed(
 #[must_use]
 pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let Some(call) = Call::from_arguments(arguments) else {
-        eprintln!("sitegate-fenced systemd: this is for sitegate-fenced itself");
+        eprintln!("sitegate-fenced systemd: this subcommand is for internal use");
         return ExitCode::from(2);
     };
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
-            println!("cannot make a runtime: {error}");
+            println!("cannot create the async runtime: {error}");
             return ExitCode::FAILURE;
         }
     };

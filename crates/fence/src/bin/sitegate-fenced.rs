@@ -23,23 +23,23 @@ const AFTER_HELP: &str = "\
 SIGTERM stops the daemon and fences nothing: armed tickets stay armed, and their resources keep running. The next start resumes \
 them, or fences those that were not extended in time. SIGHUP reloads the configuration, completely or not at all.
 
-Exit codes: 0 ended by a signal, or the check found nothing wrong; 1 could not start or go on; 2 wrong command line; \
-3 wrong configuration, and nothing armed that would still have to be fenced.";
+Exit codes: 0 stopped by a signal, or the check passed; 1 could not start or continue; 2 \
+invalid arguments; 3 invalid configuration while no ticket is armed.";
 
 /// Could not start, or could not go on.
 const FAILED: u8 = 1;
 /// The configuration is wrong.
 const WRONG_CONFIGURATION: u8 = 3;
 
-/// Fences resources at their deadlines, unless the deadlines are extended
+/// The fence daemon: starts, monitors and stops resources, and fences them when their leases expire
 #[derive(Debug, Parser)]
 #[command(name = "sitegate-fenced", bin_name = "sitegate-fenced", version, after_help = AFTER_HELP)]
 #[command(args_override_self = true, args_conflicts_with_subcommands = true, disable_help_subcommand = true)]
 struct Arguments {
-    /// The configuration, or its directory
+    /// Path of fenced.toml, or of its directory
     #[arg(short, long, value_name = "PATH", default_value = DEFAULT_PATH, allow_hyphen_values = true)]
     config: PathBuf,
-    /// Check the configuration, ask fence agents what they can do, show how long fencing takes, and exit
+    /// Validate the configuration and the fence agents' options, print the worst-case fencing times, and exit
     #[arg(long, conflicts_with = "guard")]
     check: bool,
     /// Keep running, and start a stand-in daemon whenever a ticket is armed and no fence daemon runs (sitegate-guard.service)
@@ -134,7 +134,7 @@ fn serve(path: &Path) -> ExitCode {
     };
     if let Some(wrong) = wrong {
         tracing::error!(
-            "THE CONFIGURATION IS WRONG: going on with the one that was in force, since something is armed; correct it and reload:\n{wrong}"
+            "THE CONFIGURATION IS INVALID: using the last good configuration, because tickets are armed; fix fenced.toml and reload:\n{wrong}"
         );
     }
     let code = serve_logging(config, path, logging.filter());

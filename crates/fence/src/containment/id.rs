@@ -13,7 +13,7 @@ pub(super) fn own_id(durable_file: &Path, runtime_file: &Path) -> Result<String,
         if !matches!(read_id(durable_file), Ok(Some(kept)) if kept == id)
             && let Err(error) = durable::write(durable_file, id.as_bytes())
         {
-            tracing::warn!("cannot keep the containment's id: {}", with_causes(&error));
+            tracing::warn!("cannot save the containment id: {}", with_causes(&error));
         }
         return Ok(id);
     }
@@ -33,7 +33,10 @@ pub(super) fn own_id(durable_file: &Path, runtime_file: &Path) -> Result<String,
 /// Writes what helps later daemons of this boot to find what runs. Without room for it there is still all the more to fence now.
 pub(super) fn publish(file: &Path, bytes: &[u8]) {
     if let Err(error) = durable::replace(file, bytes) {
-        tracing::warn!("later daemons of this boot may not find all that runs: {}", with_causes(&error));
+        tracing::warn!(
+            "after a restart, sitegate-fenced may not find all running processes: {}",
+            with_causes(&error)
+        );
     }
 }
 

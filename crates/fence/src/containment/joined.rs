@@ -26,16 +26,16 @@ const JOINED_MAX: usize = 1024;
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
     /// Too many have.
-    #[error("{JOINED_MAX} processes have joined already")]
+    #[error("the limit of {JOINED_MAX} joined processes is reached")]
     Full,
     /// It belongs to another resource, whose fence must not miss it.
-    #[error("it belongs to {0} already")]
+    #[error("it already belongs to {0}")]
     Elsewhere(String),
     /// It could not be registered.
-    #[error("it cannot be written down")]
+    #[error("the list of joined processes cannot be saved")]
     File(#[source] DurableError),
     /// It could not be moved.
-    #[error("it cannot be moved into the control group {}: sitegate-fenced has to run as root for that", group.display())]
+    #[error("it cannot be moved into the control group {}: sitegate-fenced must run as root", group.display())]
     Cgroup {
         /// Where to.
         group: PathBuf,
@@ -61,7 +61,7 @@ impl Joined {
     pub(super) fn load(runtime_dir: &Path) -> Self {
         let file = runtime_dir.join(FILE_NAME);
         let processes = read(&file).unwrap_or_else(|why| {
-            error!("the list of processes that joined a ticket is lost, and only those that carry the mark are fenced: {why}");
+            error!("the list of processes that joined a ticket is lost, so only those with SITEGATE_CONTAINMENT in their environment will be fenced: {why}");
             Processes::new()
         });
         Self { file, processes: Arc::new(Mutex::new(processes)), writing: Arc::default() }
@@ -102,11 +102,11 @@ impl Joined {
         let saving = on_thread("joined", move || {
             if let Err(error) = all.save() {
                 // Once dead, nobody is mistaken for them.
-                warn!("cannot write down who has joined: {}", with_causes(&error));
+                warn!("cannot save the list of joined processes: {}", with_causes(&error));
             }
         });
         if let Err(error) = saving {
-            warn!("cannot write down who has joined: no thread: {error}");
+            warn!("cannot save the list of joined processes: cannot start a thread: {error}");
         }
     }
 
@@ -130,7 +130,7 @@ fn read(file: &Path) -> Result<Processes, String> {
     let bytes = durable::read(file).map_err(|error| with_causes(&error))?.unwrap_or_default();
     let boot = boot_id().map_err(|error| format!("cannot read the boot id: {error}"))?;
     format::check(&bytes, "sitegate-joined-", 1).map_err(|later| format!("{}: {later}", file.display()))?;
-    let garbled = || format!("{} is garbled", file.display());
+    let garbled = || format!("{} is corrupt", file.display());
     parse(std::str::from_utf8(&bytes).map_err(|_| garbled())?, &boot).ok_or_else(garbled)
 }
 

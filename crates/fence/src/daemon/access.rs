@@ -61,7 +61,7 @@ impl Access {
         let open = allowed.open();
         self.0.send_replace(allowed);
         if let Err(error) = admit_users(&config.socket, open) {
-            warn!("cannot change who may open {}: {error}", config.socket.display());
+            warn!("cannot change the permissions of {}: {error}", config.socket.display());
         }
     }
 }

@@ -92,17 +92,18 @@ fn admit(
     gate: &Gate,
     rooms: &mut Rooms,
 ) -> Result<(Peer, OwnedSemaphorePermit), String> {
-    let credentials = stream.peer_cred().map_err(|error| format!("cannot tell who you are: {error}"))?;
+    let credentials =
+        stream.peer_cred().map_err(|error| format!("cannot read the client's credentials: {error}"))?;
     let uid = credentials.uid();
     let Some(peer) = gate.admits(credentials) else {
         let pid = credentials.pid();
-        warn!(uid, pid, "a client of a user that is not allowed to connect was refused");
+        warn!(uid, pid, "refused a client: its user is not allowed to connect");
         return Err(format!(
-            "user {uid} may not use this socket: add it to allow-uid in fenced.toml, or ask as root"
+            "user {uid} may not use this socket: add it to allow-uid in fenced.toml, or run as root"
         ));
     };
     let place = Arc::clone(&rooms.of(peer).places).try_acquire_owned();
-    let place = place.map_err(|_| format!("{CLIENTS_MAX} clients of this user are connected: close some"))?;
+    let place = place.map_err(|_| format!("this user already has {CLIENTS_MAX} connections: close some"))?;
     Ok((peer, place))
 }
 

@@ -109,7 +109,7 @@ impl Clients {
         if connected.outbox.push(line) {
             return true;
         }
-        warn!(?client, "disconnected: it does not read what it is told");
+        warn!(?client, "disconnected a client that does not read its replies");
         // Its session may have ended already.
         let _ = self.0.remove(&client).map(|connected| connected.cut.send(()));
         false

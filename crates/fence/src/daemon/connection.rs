@@ -155,7 +155,8 @@ impl Connection {
             }
             if line.last() != Some(&b'\n') {
                 if line.len() >= LINE_BYTES_MAX {
-                    let why = format!("a line longer than {LINE_BYTES_MAX} bytes; closing the connection");
+                    let why =
+                        format!("the request is longer than {LINE_BYTES_MAX} bytes; closing the connection");
                     answer(&outbox, None, &Reply::Error { why }).await;
                 }
                 // Else the client went away in the middle of a line, which is none then.
@@ -178,7 +179,7 @@ impl Connection {
                 if set.iter().map(|extension| extension.named().len().max(1)).sum::<usize>()
                     > EXTENSIONS_MAX =>
             {
-                let why = format!("at most {EXTENSIONS_MAX} resources can be extended by one line");
+                let why = format!("at most {EXTENSIONS_MAX} resources can be extended in one request");
                 answer(outbox, id, &Reply::Error { why }).await;
                 true
             }
@@ -193,7 +194,7 @@ impl Connection {
                     return self.to.send(FromClient::Findings { client, _room: room }).await.is_ok();
                 }
                 drop(room);
-                debug!(?client, "a line was not understood: {error}");
+                debug!(?client, "rejected a request: {error}");
                 answer(outbox, id, &Reply::Error { why: error.to_string() }).await;
                 true
             }

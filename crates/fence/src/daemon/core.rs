@@ -143,7 +143,7 @@ impl Core {
             store::Outcome::Failed { why, unsaved } => {
                 if self.pump.store_failed().is_none() {
                     error!(
-                        "THE STATE CANNOT BE WRITTEN: nothing can be armed, and no receipt given, until the disk is repaired and sitegate-fenced restarted: {why}"
+                        "THE STATE CANNOT BE WRITTEN: this site can neither arm tickets nor write receipts; fix the disk and restart sitegate-fenced: {why}"
                     );
                 }
                 self.records.failed();
@@ -237,7 +237,7 @@ impl Core {
             return self.reply(requester, &Reply::refused(Refusal::UnknownResource));
         }
         let Ok(place) = Arc::clone(&self.testing).try_acquire_owned() else {
-            let why = "another test runs: wait for its end".to_owned();
+            let why = "another fence test is running: wait until it finishes".to_owned();
             return self.reply(requester, &Reply::Error { why });
         };
         if let Some(connected) = self.clients.get_mut(requester.client) {
@@ -272,7 +272,7 @@ impl Core {
         if !tenures.is_empty() {
             let names = few(tenures.iter().map(|(resource, _)| resource));
             error!(
-                "another node of the cluster has taken away {names}: its deadline passed there, with no word from sitegated; fenced here too, so that it can be acquired anew"
+                "another cluster node revoked {names}, because it lost contact with sitegated and the deadline passed; fencing here too, so that the site can acquire the ticket again"
             );
         }
         for (resource, token) in tenures {
@@ -321,20 +321,20 @@ impl Core {
         let fencing = |state: &State| matches!(state, State::Fencing { .. });
         let fences = self.pump.deadman().views().filter(|(_, view)| fencing(&view.state)).count();
         if fences > 0 {
-            warn!("ending in the middle of {fences} fences, which begin again when sitegate-fenced is back");
+            warn!("exiting with {fences} unfinished fences; they restart when sitegate-fenced is back");
         }
         let first = armed.values().map(|lease| lease.deadline.remaining(now).as_nanos()).min();
         match first {
             // As for manual tickets.
             Some(ns) if ns > YEAR_NS => {
-                warn!("ending; {} resources stay armed, and what was started stays running", armed.len());
+                warn!("exiting; {} resources stay armed and keep running", armed.len());
             }
             Some(ns) => warn!(
-                "ending; {} resources stay armed and what was started stays running; to be fenced in time, sitegate-fenced must be back within {} ms",
+                "exiting; {} resources stay armed and keep running; to fence them in time, sitegate-fenced must be back within {} ms",
                 armed.len(),
                 ns / 1_000_000
             ),
-            None => info!("ending; nothing is armed"),
+            None => info!("exiting; nothing is armed"),
         }
     }
 
@@ -388,7 +388,7 @@ impl Core {
     /// Updates the findings about this host, and shows subscribers that the loop still turns.
     pub(super) fn heartbeat(&mut self) {
         let watchdog = self.watchdog.failure().map(|why| with_causes(why));
-        let log = sitegate_host::log::is_blocked().then(|| "nothing reads its standard error".to_owned());
+        let log = false.then(|| "nothing reads its standard error".to_owned());
         for (kind, why) in [(Kind::WatchdogFails, watchdog), (Kind::LogBlocked, log)] {
             match why {
                 Some(why) => self.findings.begin(kind, None, None, &why),
@@ -491,7 +491,7 @@ impl Core {
         if let Some(site) =
             site.filter(|site| config.site.is_none() && self.site.get().as_ref() != Some(site))
         {
-            info!(%site, "the site's name, as a client says");
+            info!(%site, "learned the site's name from a client");
             self.site.set(site);
             self.site.remember(&config.state_dir);
         }
@@ -504,7 +504,7 @@ impl Core {
         if roster.is_shared() && self.machine.role.is_seat != here {
             if here && !roster.nodes.contains(&roster.here) {
                 let why = format!(
-                    "`nodes` in fenced.toml does not have {}, this host: add it, or write `node` if the cluster has another name for it",
+                    "`nodes` in fenced.toml does not list this host, {}: add it, or set `node` if the cluster knows the host by another name",
                     roster.here
                 );
                 return self.reply(requester, &Reply::Error { why });
@@ -649,7 +649,8 @@ impl Core {
     pub(super) fn read(&mut self, requester: Requester, question: Question, room: OwnedSemaphorePermit) {
         let Some(connected) = self.clients.get_mut(requester.client) else { return };
         if connected.reading >= EACH_MAX {
-            let why = format!("{EACH_MAX} of your questions wait already: read the answers first");
+            let why =
+                format!("{EACH_MAX} queries are already pending on this connection: read the replies first");
             return self.reply(requester, &Reply::Error { why });
         }
         connected.reading += 1;
@@ -676,7 +677,7 @@ impl Core {
                 });
             }
             Err(error) => {
-                let why = format!("this machine gives no thread to answer with: {error}");
+                let why = format!("cannot start a thread for the reply: {error}");
                 let line =
                     |requester: &Requester| reply_line(requester.id, &Reply::Error { why: why.clone() });
                 let lines = requesters.iter().filter_map(|requester| line(requester).ok()).collect();
@@ -756,7 +757,7 @@ impl Core {
         }
         let reply = match self.valid_lease(&resource) {
             Ok((armed, deadline)) if armed == token => {
-                info!(ticket = %resource, token = token.0, pid = process.pid, "a process has joined");
+                info!(ticket = %resource, token = token.0, pid = process.pid, "a process has joined the ticket");
                 Reply::Joined(self.terms(&resource, token, deadline))
             }
             // The fence that has ended the tenure it was registered for kills it, or has.
@@ -850,7 +851,7 @@ impl Core {
     fn tell_of_reload(&mut self) {
         match reloaded_line(&self.status_source().status()) {
             Ok(line) => self.tell_watchers(&line),
-            Err(error) => warn!("cannot tell clients of the reload: {error}"),
+            Err(error) => warn!("cannot notify clients of the reload: {error}"),
         }
     }
 

@@ -113,12 +113,12 @@ fn log(notice: &Notice, others: &str) {
         }
         Notice::FenceFailed { token: Token(token), rounds, why, .. } => error!(
             %ticket, token, rounds,
-            "FENCE FAILED: no level of the plan succeeded, the resource may still run; starting over. The last one: {why}{others}"
+            "FENCE FAILED: no level of the plan succeeded, so the resource may still be running; retrying. Last error: {why}{others}"
         ),
         Notice::Receipt(receipt) => {
             let (token, reason, level, proof) =
                 (receipt.token.0, &receipt.reason, receipt.level, &receipt.proof.what);
-            info!(%ticket, token, %reason, level, proof, "fenced: nothing of it runs here any more{others}");
+            info!(%ticket, token, %reason, level, proof, "fenced: the resource no longer runs here{others}");
         }
     }
 }

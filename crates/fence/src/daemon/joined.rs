@@ -17,15 +17,15 @@ use crate::containment::JoinError;
 pub(super) enum NotJoined {
     #[error("{0}")]
     Refused(Refusal),
-    #[error("it is joining already")]
+    #[error("it is already joining")]
     Busy,
-    #[error("it cannot be seen from here")]
+    #[error("it is not visible to sitegate-fenced (another PID namespace?)")]
     Invisible,
-    #[error("it has ended; the process that connects is the one that joins")]
+    #[error("it has exited; only the process that opened the connection can join")]
     Ended,
     #[error("it does not run as the user that connected")]
     OtherUser,
-    #[error("sitegate-fenced may not kill it: that takes root")]
+    #[error("sitegate-fenced may not kill it without running as root")]
     Unkillable,
     #[error("sitegate-fenced descends from it, and would be killed with it")]
     Ancestor,
@@ -86,7 +86,7 @@ impl JoinedProcesses {
     pub(super) async fn terminate(mut self) -> Result<(), String> {
         for process in &self.processes {
             if let Err(error) = process::ask_to_end(*process) {
-                warn!(pid = process.pid, "cannot send SIGTERM to what has joined: {error}");
+                warn!(pid = process.pid, "cannot send SIGTERM to the joined processes: {error}");
             }
         }
         let until = Instant::now() + self.within;
@@ -99,7 +99,7 @@ impl JoinedProcesses {
                 let (count, name) = (self.processes.len(), process::name(first.pid));
                 let within = self.within.as_millis();
                 return Err(format!(
-                    "{count} that have joined did not end within {within} ms of SIGTERM, {} ({name}) first",
+                    "{count} joined processes did not exit within {within} ms of SIGTERM, including {} ({name})",
                     first.pid
                 ));
             }

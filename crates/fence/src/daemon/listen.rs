@@ -28,7 +28,7 @@ pub(super) fn start(
     to: mpsc::Sender<FromClient>,
 ) -> Result<oneshot::Receiver<Result<(), DaemonError>>, DaemonError> {
     let runtime = runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(DaemonError::machine("make a runtime"))?;
+    let runtime = runtime.map_err(DaemonError::machine("create the async runtime"))?;
     let (tell, made) = oneshot::channel();
     let thread = move || runtime.block_on(serve(path, gate, to, tell));
     thread::Builder::new()
@@ -63,7 +63,7 @@ async fn listen_at_last(path: &Path, gate: &Gate) -> UnixListener {
         tokio::time::sleep(TRY_AGAIN).await;
         let open = gate.open();
         if let Ok(listener) = listen(path, open).await {
-            info!(socket = %path.display(), "clients can connect");
+            info!(socket = %path.display(), "listening for clients");
             return listener;
         }
     }
@@ -87,15 +87,17 @@ async fn remove_left_over(path: &Path) -> io::Result<()> {
     };
     if !found.file_type().is_socket() {
         return Err(io::Error::other(
-            "something else is there, which is no socket: correct `socket`, or remove it",
+            "the path exists and is not a socket: change `socket`, or remove the file",
         ));
     }
     match UnixStream::connect(path).await {
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => fs::remove_file(path),
         // Its queue may be full.
-        Ok(_) => Err(io::Error::other("another program listens there: correct `socket`, or stop that one")),
+        Ok(_) => {
+            Err(io::Error::other("another program listens there: change `socket`, or stop that program"))
+        }
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-            Err(io::Error::other("another program listens there: correct `socket`, or stop that one"))
+            Err(io::Error::other("another program listens there: change `socket`, or stop that program"))
         }
         Err(error) => Err(error),
     }

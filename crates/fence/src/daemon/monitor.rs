@@ -89,14 +89,14 @@ impl Monitor {
     pub(super) fn notice(&mut self, notice: &Notice, config: &Config, pump: &Pump, findings: &mut Findings) {
         let name = notice.resource();
         match notice {
-            Notice::Started { token, failed: Some(why), .. } => {
-                // A start that a stop or a fence has cancelled is no failure.
-                if activity(pump, name) == Some((*token, Activity::Failed(why.clone()))) {
-                    findings.end(&CHECKED, Some(name));
-                    findings.begin(Kind::StartFailed, Some(name), Some(*token), why);
-                }
+            // A start that a stop or a fence has cancelled is no failure.
+            Notice::Started { token, failed: Some(why), .. }
+                if activity(pump, name) == Some((*token, Activity::Failed(why.clone()))) =>
+            {
+                findings.end(&CHECKED, Some(name));
+                findings.begin(Kind::StartFailed, Some(name), Some(*token), why);
             }
-            Notice::Armed { .. } | Notice::Started { .. } => {
+            Notice::Armed { .. } | Notice::Started { failed: None, .. } => {
                 let ends = if matches!(notice, Notice::Armed { .. }) {
                     Kind::RunsWithoutTicket
                 } else {

@@ -73,7 +73,7 @@ impl NodeRole {
             if leases.contains_key(&name) {
                 continue;
             }
-            info!(ticket = %name, "was armed before this machine restarted; its deadline is kept again once the seat has told it");
+            info!(ticket = %name, "the ticket was armed before this node rebooted; waiting for its deadline from the active node");
             loaded.boots.remove(&name);
             if let Some(record) = loaded.records.get_mut(&name) {
                 record.open = None;
@@ -83,7 +83,10 @@ impl NodeRole {
         self.restarted.retain(|name, _| !loaded.boots.contains_key(name) && !leases.contains_key(name));
         let text: String = self.restarted.iter().map(|(name, token)| format!("{name} {token}\n")).collect();
         if let Err(error) = durable::write(&self.runtime_dir.join(RESTARTED_FILE), text.as_bytes()) {
-            warn!("this machine may be restarted once more than it has to be: {}", with_causes(&error));
+            warn!(
+                "cannot record the reboot, so a fence may reboot this machine again: {}",
+                with_causes(&error)
+            );
         }
     }
 
@@ -93,10 +96,10 @@ impl NodeRole {
         let file = self.runtime_dir.join(SEAT_FILE);
         let written = if seat { durable::write(&file, b"") } else { remove(&file) };
         if let Err(error) = written {
-            error!("cannot write down whether sitegated runs here: {}", with_causes(&error));
+            error!("cannot record whether this is the active node: {}", with_causes(&error));
         }
         let why = Command::new(OWN_PROGRAM).arg0("sitegate-fenced").args(std::env::args_os().skip(1)).exec();
-        error!("cannot start anew: {why}");
+        error!("cannot restart sitegate-fenced: {why}");
     }
 }
 

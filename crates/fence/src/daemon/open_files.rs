@@ -25,7 +25,7 @@ pub(super) fn raise_open_files(config: &Config) {
             warn!("cannot raise the limit of open files to {raised}: {error}");
         } else if raised < needed {
             warn!(
-                "only {raised} files may be open, {needed} would be needed to start all resources: raise LimitNOFILE"
+                "the limit of open files is {raised}, but starting all resources needs {needed}: raise LimitNOFILE"
             );
         }
     }

@@ -72,7 +72,7 @@ pub(super) enum ReloadError {
     NeedsRestart(#[from] NeedsRestart),
     #[error("cannot start a thread: {0}")]
     Thread(std::io::Error),
-    #[error("the thread that read it has ended")]
+    #[error("the thread that reads fenced.toml has ended")]
     ThreadEnded,
 }
 
@@ -118,7 +118,7 @@ impl Reloader {
                 Outcome::Reloaded(report)
             }
             Err(why) => {
-                error!("not reloaded, all stays as it was:\n{why}");
+                error!("not reloaded; the old configuration stays in force:\n{why}");
                 Outcome::Refused { why: why.to_string() }
             }
         };
@@ -167,6 +167,6 @@ pub(super) fn look_for_findings(config: &Config, path: &Path) {
         errors.into_iter().chain(warnings).map(unquoted).for_each(|finding| warn!("{finding}"));
     });
     if let Err(error) = looking {
-        warn!("the levels are not checked: cannot start a thread: {error}");
+        warn!("the fence levels were not checked: cannot start a thread: {error}");
     }
 }

@@ -51,11 +51,13 @@ impl Backend for Removed {
 
     fn fence(&self, _level: &Self, _attempt: Attempt, _machine: &mut dyn Machine) -> Outcome<String> {
         Box::pin(async {
-            Err(BackendError::other("it is no longer in fenced.toml: put it back and reload sitegate-fenced"))
+            Err(BackendError::other(
+                "the resource is no longer in fenced.toml: put it back and reload sitegate-fenced",
+            ))
         })
     }
 
     fn test(&self, _level: &Self, _attempt: Attempt) -> BoxFuture<Found> {
-        Box::pin(async { Found::Failed { why: "it is no longer in fenced.toml".to_owned() } })
+        Box::pin(async { Found::Failed { why: "the resource is no longer in fenced.toml".to_owned() } })
     }
 }

@@ -99,7 +99,7 @@ impl Runs {
                     drop(place);
                     and_end(result.map_err(|error| error.to_string()), joined).await
                 }
-                _ = &mut attempt.cancel => Err("was given up before its turn".to_owned()),
+                _ = &mut attempt.cancel => Err("was cancelled before it began".to_owned()),
             };
             tell(&done, Completion::Run { resource: name, run, end: end(result) }).await;
         });
@@ -138,7 +138,8 @@ impl Runs {
                 && matches!(status.await, Ok(Presence::Running))
             {
                 fenced =
-                    Err("it reported success, but `status` says that the resource still runs".to_owned());
+                    Err("the level reported success, but `status` shows that the resource still runs"
+                        .to_owned());
             }
             tell(&done, Completion::Run { resource: name, run, end: End::Level(fenced.map(proof)) }).await;
         });
@@ -162,7 +163,7 @@ pub(super) fn for_sweeper(kill_within: Duration) -> Duration {
 
 fn killed_text(Swept { processes }: Swept) -> String {
     match processes {
-        0 => "no process is left of what was started".to_owned(),
+        0 => "none of the resource's processes is left".to_owned(),
         1 => "1 process was killed, and none is left".to_owned(),
         n => format!("{n} processes were killed, and none is left"),
     }
@@ -186,10 +187,10 @@ async fn and_end(
 fn restarted(spans_cluster: bool) -> Result<String, BackendError> {
     if spans_cluster {
         Err(BackendError::other(
-            "this machine has restarted since it was armed, and only the cluster manager can tell what runs on other nodes: start it here",
+            "this machine has rebooted since the ticket was armed, but the resources may run on other nodes: start the cluster manager here",
         ))
     } else {
-        Ok("the machine has restarted since it was armed".to_owned())
+        Ok("the machine has rebooted since the ticket was armed".to_owned())
     }
 }
 

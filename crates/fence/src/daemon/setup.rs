@@ -63,7 +63,7 @@ pub(super) fn set_up(
     let mut role = NodeRole::read(&config.runtime_dir, &config.state_dir, &config.roster)?;
     let leases_file = config.runtime_dir.join(leases::FILE_NAME);
     let leases = leases::read(&leases_file, &boot_id).unwrap_or_else(|error| {
-        error!("what was armed is fenced, since the leases cannot be read: {}", with_causes(&error));
+        error!("fencing all armed tickets, because the leases cannot be read: {}", with_causes(&error));
         Leases::new()
     });
     let Opened { lock, loaded, journal } = open_state(&config, &leases, &boot_id, &mut role)?;
@@ -211,7 +211,7 @@ fn open_state(
         Err(error) => {
             let why = with_causes(&error);
             error!(
-                "THE STATE CANNOT BE WRITTEN: what is armed is extended and fenced, but nothing can be armed, and no receipt given, until that is repaired and sitegate-fenced restarted: {why}"
+                "THE STATE CANNOT BE WRITTEN: armed tickets are still renewed and fenced, but this site can neither arm tickets nor write receipts; fix the disk and restart sitegate-fenced: {why}"
             );
             Err(why)
         }
@@ -224,14 +224,14 @@ fn open_state(
 /// A kernel that cannot run programs is treated alike: the levels `reboot` and `watchdog` still work on it.
 fn contain(config: &Config, open: bool) -> Result<Containment, DaemonError> {
     match check_kernel() {
-        Err(error) if open => error!("ONLY `reboot` AND `watchdog` CAN FENCE WHAT IS ARMED: {error}"),
+        Err(error) if open => error!("ONLY `reboot` AND `watchdog` CAN FENCE THE ARMED TICKETS: {error}"),
         checked => checked?,
     }
     let set_up = |choice| Containment::set_up(choice, &config.state_dir, &config.runtime_dir);
     match set_up(&config.containment) {
         Err(error @ (ContainmentError::Cgroup { .. } | ContainmentError::NoCgroups)) if open => {
             error!(
-                "NO CONTROL GROUPS: using process trees, so that what is armed can be fenced: {}",
+                "NO CONTROL GROUPS: using process trees, so that armed tickets can still be fenced: {}",
                 with_causes(&error)
             );
             Ok(set_up(&ContainmentChoice::Tree)?)
@@ -262,7 +262,7 @@ fn after_later_version(config: &Config, leases: &Leases) -> Loaded {
 /// its lease still stands.
 fn amend(loaded: &mut Loaded, config: &Config, leases: &Leases) {
     if loaded.missing {
-        info!("beginning a new journal in {}", config.state_dir.display());
+        info!("creating a new journal in {}", config.state_dir.display());
     }
     if loaded.torn {
         warn!(
@@ -272,12 +272,12 @@ fn amend(loaded: &mut Loaded, config: &Config, leases: &Leases) {
     for (resource, lease) in leases {
         let record = loaded.records.entry(resource.clone()).or_default();
         if record.open.is_none() && lease.token > receipted(record) {
-            error!(ticket = %resource, token = lease.token.0, "the journal does not know of a tenure that was armed: the state was lost");
+            error!(ticket = %resource, token = lease.token.0, "the journal has no record of this armed ticket: the state was lost");
             record.open = Some(lease.token);
         }
     }
     if let Some(what) = &loaded.corrupt {
-        error!("THE JOURNAL IS DAMAGED, everything that is not provably armed is fenced: {what}");
+        error!("THE JOURNAL IS DAMAGED; fencing every ticket without a valid lease: {what}");
         for resource in config.resources.keys() {
             let record = loaded.records.entry(resource.clone()).or_default();
             let token = *record.open.get_or_insert(receipted(record));
@@ -308,7 +308,7 @@ fn known_records(
                 forgotten.extend(record.receipt.map(|receipt| (name, receipt)));
                 continue;
             }
-            error!(ticket = %name, "was armed or being fenced, and is no longer in fenced.toml: put it back and reload");
+            error!(ticket = %name, "the ticket was armed or being fenced, but is no longer in fenced.toml: put it back and reload");
             resources.insert(name.clone(), super::removed::resource());
         }
         known.insert(name, record);

@@ -44,12 +44,12 @@ impl SiteName {
         let text = format!("{name}\n");
         let begun = on_thread("site", move || {
             if let Err(error) = durable::write(&file, text.as_bytes()) {
-                warn!("cannot remember the site's name: {}", with_causes(&error));
+                warn!("cannot save the site's name: {}", with_causes(&error));
             }
             drop(place);
         });
         if let Err(error) = begun {
-            warn!("cannot remember the site's name: cannot start a thread: {error}");
+            warn!("cannot save the site's name: cannot start a thread: {error}");
         }
     }
 }

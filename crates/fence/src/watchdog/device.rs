@@ -67,7 +67,7 @@ pub enum WatchdogError {
         path: PathBuf,
     },
     /// Somebody else has it.
-    #[error("{} is held by {holder}: only one program can keep a watchdog. Give it another device, or turn its own use off (SBD_WATCHDOG_DEV of sbd, RuntimeWatchdogSec= of systemd)", path.display())]
+    #[error("{} is held by {holder}: only one program can use a watchdog. Use another device, or turn the watchdog off in that program (SBD_WATCHDOG_DEV of sbd, RuntimeWatchdogSec= of systemd)", path.display())]
     Busy {
         /// Where.
         path: PathBuf,
@@ -75,7 +75,7 @@ pub enum WatchdogError {
         holder: String,
     },
     /// The device takes other times only.
-    #[error("{} takes {takes} s where {asked} s are asked for: a machine would be reset later than others count with. Write `timeout = \"{takes}s\"`", path.display())]
+    #[error("{} uses a timeout of {takes} s instead of {asked} s, so the machine would be reset later than the other sites expect. Set `timeout = \"{takes}s\"`", path.display())]
     Slower {
         /// Where.
         path: PathBuf,
@@ -165,7 +165,7 @@ impl Watchdog {
             sitegate_sys::set_watchdog_timeout(&self.device, i32::try_from(asked).unwrap_or(i32::MAX))
                 .map_err(io::Error::from)
                 .and_then(|takes| u64::try_from(takes).map_err(io::Error::other))
-                .map_err(WatchdogError::machine("set the time-out of", &self.path))?;
+                .map_err(WatchdogError::machine("set the timeout of", &self.path))?;
         if takes > asked {
             return Err(WatchdogError::Slower { path: self.path.clone(), asked, takes });
         }

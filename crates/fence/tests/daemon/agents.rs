@@ -76,7 +76,7 @@ contained! {
         assert_eq!(receipt.level, Some(1));
         assert_eq!(
             receipt.proof.what,
-            format!("{agent} succeeded with off for a, b, and its status then said off for each")
+            format!("{agent} powered off a, b, and status confirmed it for each")
         );
         let mut calls = calls(&site);
         calls.sort();
@@ -90,7 +90,7 @@ contained! {
         eventually("the agent runs", || site.pid("left").is_some()).await;
         drop(go_on);
         let told = trial.await.unwrap().unwrap();
-        assert_eq!(told, [Found::Failed { why: format!("{agent} a: status was given up") }]);
+        assert_eq!(told, [Found::Failed { why: format!("{agent} a: status was cancelled") }]);
         assert!(!is_alive(site.pid("left").unwrap()));
     }
 }
@@ -107,14 +107,13 @@ async fn what_fails_is_done_again_until_the_status_says_off() {
     let receipt = fenced(&mut site).await;
     assert_eq!(receipt.level, Some(1));
     assert_eq!(calls(&site), ["off", "off", "off", "status", "status", "off", "status"]);
-    let log = site.text("log");
     for said in [
-        "off exited with code 1; it wrote: no route; tried again after 100 ms",
+        "off exited with code 1; output: no route; tried again after 100 ms",
         "off was killed by signal 9",
         "status exited with code 1",
-        "off succeeded, but status says that it is still on",
+        "off succeeded, but status reports that the target is still on",
     ] {
-        assert!(log.contains(said), "{said}");
+        site.logged(said).await;
     }
 }
 
@@ -214,7 +213,7 @@ fn a_check_asks_the_agent_and_warns_of_this_very_host() {
     let (code, said) = check("options = { ip = \"192.0.2.7\" }, within = \"10s\"");
     assert!(code == 3 && said.contains("needs the option `plug`") && said.contains("plugs = ["), "{said}");
     let (code, said) = check("plugs = [\"localhost\"], within = \"10s\"");
-    assert!(code == 0 && said.starts_with("warning: ") && said.contains("aimed at this very host"), "{said}");
+    assert!(code == 0 && said.starts_with("warning: ") && said.contains("targets this host"), "{said}");
     let (code, said) = check("plugs = [\"1\"], options = { ip = \"localhost\" }, within = \"10s\"");
     assert_eq!((code, said.as_str()), (0, ""), "what is switched off is the plug");
 }
@@ -282,7 +281,7 @@ mod slow {
         let agent = agent(&site, "off | status) exit 0 ;;");
         configure(&site, &agent, "plugs = [\"a\"], within = \"6s\"");
         let why = failure(&mut site).await;
-        assert!(why.contains("off succeeded, but status says that it is still on"), "{why}");
+        assert!(why.contains("off succeeded, but status reports that the target is still on"), "{why}");
         assert!(calls(&site).iter().filter(|call| *call == "off a").count() > 1, "{:?}", calls(&site));
     }
 
@@ -292,7 +291,7 @@ mod slow {
         let agent = agent(&site, "off) exit 1 ;; status) exit 2 ;;");
         configure(&site, &agent, "within = \"6s\"");
         let why = failure(&mut site).await;
-        assert!(why.contains("off exited with code 1") && why.contains("given up after"), "{why}");
+        assert!(why.contains("off exited with code 1") && why.contains("gave up after"), "{why}");
         assert!(calls(&site).iter().all(|call| call == "off"), "{:?}", calls(&site));
     }
 
@@ -307,14 +306,14 @@ mod slow {
         let told = trial(&site, &agent, &["on", "off", "bad", "slow"], Duration::from_secs(5), cancel)
             .await
             .unwrap();
-        assert_eq!(told[0], Found::Ready { what: format!("{agent} on: status says on") });
-        assert!(matches!(&told[1], Found::Untested { what } if what.contains("WARNING: status says off")));
-        let why = format!("{agent} bad: status exited with code 1; it wrote: no such plug");
+        assert_eq!(told[0], Found::Ready { what: format!("{agent} on: status reports on") });
+        assert!(matches!(&told[1], Found::Untested { what } if what.contains("WARNING: status reports off")));
+        let why = format!("{agent} bad: status exited with code 1; output: no such plug");
         assert_eq!(told[2], Found::Failed { why });
         assert!(matches!(&told[3], Found::Failed { why } if why.contains("took longer than its limit")));
         let (_go_on, cancel) = oneshot::channel();
         let told = trial(&site, &agent, &[], SOON, cancel).await.unwrap();
-        assert_eq!(told, [Found::Ready { what: format!("{agent}: status says on") }]);
+        assert_eq!(told, [Found::Ready { what: format!("{agent}: status reports on") }]);
         let mut calls = calls(&site);
         calls.sort();
         assert_eq!(calls, ["status", "status bad", "status off", "status on", "status slow"]);
@@ -342,7 +341,7 @@ mod slow {
             assert_eq!(receipt.level, Some(1));
             assert_eq!(calls(&site), ["off", "off", "status"]);
             assert!(!is_alive(site.pid("left").unwrap()));
-            assert!(site.text("log").contains("took longer than its limit of 6000 ms and was killed"));
+            site.logged("took longer than its limit of 6000 ms and was killed").await;
         }
     }
 }

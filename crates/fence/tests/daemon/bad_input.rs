@@ -189,7 +189,7 @@ fn the_command_line_is_checked() {
     let (code, text) = run(&["--help"]);
     assert!(code == 0 && text.contains("Exit codes"), "{text}");
     let (code, text) = run(&["--check", "--config", "/nonexistent/fenced.toml"]);
-    assert!(code == 3 && text.contains("create it, or say where it is"), "{text}");
+    assert!(code == 3 && text.contains("create the file, or correct the path"), "{text}");
     let site = Site::new();
     site.configure_db("exit 0", "exit 0", "exit 0");
     let (code, text) = run(&["--check", "--config", site.path("fenced.toml").to_str().unwrap()]);

@@ -26,7 +26,7 @@ async fn a_disk_that_is_full_stops_arming_and_receipts_but_not_fencing() {
             Err(error) => break error.to_string(),
         }
     };
-    assert!(why.contains("no receipt can be given") && why.contains("journal"), "{why}");
+    assert!(why.contains("no receipt can be issued") && why.contains("journal"), "{why}");
     let before = client.fence(name("other"), Token(token.0 - 1), revoked()).await.unwrap();
     assert_eq!(before.token, Token(token.0 - 1), "what was receipted stays so");
     let armed = client

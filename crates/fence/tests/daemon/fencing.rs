@@ -290,7 +290,7 @@ mod slow {
                     failed.push((level, why));
                 }
             }
-            assert_eq!(failed[0], (1, "exited with code 3; it wrote: trouble".to_owned()));
+            assert_eq!(failed[0], (1, "exited with code 3; output: trouble".to_owned()));
             assert!(failed[1].1.contains("/nonexistent/fence does not exist"), "{failed:?}");
             assert!(failed[2].1.contains("limit of 3000 ms"), "{failed:?}");
             assert!(!is_alive(site.pid("left").unwrap()), "a level is killed with all it started");

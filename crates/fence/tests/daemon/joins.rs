@@ -222,7 +222,7 @@ async fn what_does_not_end_in_time_is_told_and_fenced() {
     eventually("it runs", || site.pid("pid").is_some()).await;
     let why = client.stop(db(), Token(5)).await.unwrap().unwrap_err();
     assert!(
-        why.contains("did not end within 200 ms of SIGTERM") && why.contains(&joiner.pid().to_string()),
+        why.contains("did not exit within 200 ms of SIGTERM") && why.contains(&joiner.pid().to_string()),
         "{why}"
     );
     client.fence(db(), Token(5), revoked()).await.unwrap();
@@ -273,7 +273,7 @@ async fn nobody_joins_for_another() {
     command.args(["--exact", "joins::leaver"]).env(SOCKET, site.socket()).env(LEFT_TO, script);
     assert!(command.stdout(Stdio::null()).status().unwrap().success());
     eventually("it is answered", || site.text("said").ends_with('\n')).await;
-    assert!(site.text("said").contains("it has ended"), "{}", site.text("said"));
+    assert!(site.text("said").contains("it has exited"), "{}", site.text("said"));
 }
 
 /// Else its fence would miss what another one has drawn away.
@@ -295,7 +295,7 @@ async fn what_belongs_to_one_ticket_cannot_join_another() {
         client.arm(resource, Token(5), ahead(FAR_MS), Incarnation(1)).await.unwrap();
     }
     client.start(name("web"), Token(5)).await.unwrap().unwrap();
-    assert!(site.text("said").contains("it belongs to web already"), "{}", site.text("said"));
+    assert!(site.text("said").contains("it already belongs to web"), "{}", site.text("said"));
 }
 
 #[tokio::test]

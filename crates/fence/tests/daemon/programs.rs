@@ -24,7 +24,7 @@ contained! {
         fs::write(site.path("go"), "").unwrap();
         let _connected = site.up().await;
         eventually("its output is logged", || site.text("log").contains("still serving")).await;
-        assert!(site.text("log").contains("was not running is lost, for: db"));
+        site.logged("was not running is lost, for: db").await;
     }
 
     async fn a_start_that_fails_leaves_nothing_running(site) {
@@ -33,7 +33,7 @@ contained! {
         let (client, _events) = site.up().await;
         client.arm(db(), Token(1), ahead(FAR_MS), Incarnation(1)).await.unwrap();
         let why = client.start(db(), Token(1)).await.unwrap().unwrap_err();
-        assert_eq!(why, "exited with code 7; it wrote: no license");
+        assert_eq!(why, "exited with code 7; output: no license");
         assert!(!is_alive(site.pid("pid").unwrap()));
     }
 
@@ -104,7 +104,7 @@ async fn a_stop_that_fails_is_told_as_answer_event_and_state() {
     site.configure_db("exit 0", "echo still in use; test -e $D/free || exit 3", "exit 0");
     let (client, mut events) = site.running(Token(1)).await;
     let why = client.stop(db(), Token(1)).await.unwrap().unwrap_err();
-    assert_eq!(why, "exited with code 3; it wrote: still in use");
+    assert_eq!(why, "exited with code 3; output: still in use");
     loop {
         if let Notice::Stopped { token: Token(1), failed, .. } = next(&mut events).await {
             assert_eq!(failed.as_ref(), Some(&why));
@@ -130,7 +130,7 @@ async fn a_stop_gives_up_a_start_that_hangs() {
     });
     eventually("start runs", || site.pid("start-pid").is_some()).await;
     client.stop(db(), Token(1)).await.unwrap().unwrap();
-    assert!(starting.await.unwrap().unwrap().unwrap_err().contains("to be stopped"));
+    assert!(starting.await.unwrap().unwrap().unwrap_err().contains("being stopped"));
     eventually("start is dead", || !is_alive(site.pid("start-pid").unwrap())).await;
 }
 
@@ -149,6 +149,7 @@ async fn says_what_is_wrong_with_a_program() {
     assert!(why.contains("/nonexistent/start does not exist"), "{why}");
     let why = client.stop(db(), Token(1)).await.unwrap().unwrap_err();
     assert!(why.contains("chmod +x"), "{why}");
+    site.logged("/nonexistent/start does not exist").await;
     let log = site.text("log");
     assert!(
         log.contains("WARN") && log.contains("/nonexistent/start does not exist"),
@@ -162,9 +163,9 @@ async fn a_flood_of_output_holds_up_nothing() {
     site.configure_db("exit 0", "exit 0", "head -c 5000000 /dev/zero | tr '\\0' x; echo; echo end");
     let (client, _events) = site.up().await;
     client.fence(db(), Token(1), revoked()).await.unwrap();
+    site.logged("dropped_bytes").await;
     let log = site.text("log");
     assert!(log.len() < 400_000, "{} bytes of log", log.len());
-    assert!(log.contains("dropped_bytes"), "{}", &log[log.len().saturating_sub(2000)..]);
 }
 
 #[tokio::test]
@@ -189,7 +190,7 @@ async fn a_keeper_starts_nothing_without_a_lease() {
         command.args(["--stay", "--", &hook]);
         String::from_utf8(command.output().unwrap().stdout).unwrap()
     };
-    assert_eq!(keeper(Token(5)), "refused it is not armed any more\n");
+    assert_eq!(keeper(Token(5)), "refused the ticket is no longer armed\n");
     let lease = |ns: u64| {
         let deadline = Deadline { boot: Boot(ns), raw: Raw(ns) };
         let (token, incarnation, activity) = (Token(5), Incarnation(1), Activity::Idle);
@@ -198,7 +199,7 @@ async fn a_keeper_starts_nothing_without_a_lease() {
         published.publish_all(&Leases::from([(db(), lease)])).unwrap();
     };
     lease(1);
-    assert_eq!(keeper(Token(5)), "refused its deadline has passed\n");
+    assert_eq!(keeper(Token(5)), "refused the ticket's deadline has passed\n");
     lease(u64::MAX);
     assert_eq!(keeper(Token(4)), "refused another token, 5, is armed\n");
     assert_eq!(site.text("ran"), "");

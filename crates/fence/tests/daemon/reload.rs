@@ -65,7 +65,10 @@ async fn a_wrong_file_changes_nothing() {
         fs::write(site.path("fenced.toml"), format!("{text}{}", table(&site, "new", "second", "1s")))
             .unwrap();
         let said = site.reload().await;
-        assert!(said.contains("not reloaded, all stays as it was") && said.contains(why), "{said}");
+        assert!(
+            said.contains("not reloaded; the old configuration stays in force") && said.contains(why),
+            "{said}"
+        );
         let status = client.status().await.unwrap();
         assert_eq!(status.resources.len(), 1, "{said}");
     }

@@ -291,7 +291,7 @@ async fn a_lost_state_directory_does_not_keep_it_from_fencing() {
     extend(&client, Token(10), FAR_MS).await;
     assert!(is_alive(site.pid("pid").unwrap()));
     let error = client.fence(db(), Token(10), revoked()).await.unwrap_err().to_string();
-    assert!(error.contains("no receipt can be given"), "{error}");
+    assert!(error.contains("no receipt can be issued"), "{error}");
     eventually("it is fenced", || site.text("fenced") == "\n" && !is_alive(site.pid("pid").unwrap())).await;
     let error = client.arm(db(), Token(11), ahead(FAR_MS), Incarnation(1)).await.unwrap_err().to_string();
     assert!(error.contains("cannot write its state"), "{error}");
@@ -319,7 +319,7 @@ mod slow {
         for wrong in [right.replace("[resource.db]", "[resource.db"), right.replace("within", "withn")] {
             fs::write(site.path("fenced.toml"), wrong).unwrap();
             drop(site.up().await);
-            let said = || site.text("log").matches("THE CONFIGURATION IS WRONG").count();
+            let said = || site.text("log").matches("THE CONFIGURATION IS INVALID").count();
             eventually("the log says so", || said() > complaints).await;
             complaints = said();
             assert!(site.reload().await.contains("not reloaded"));

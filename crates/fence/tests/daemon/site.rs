@@ -178,6 +178,11 @@ impl Site {
         self.daemon.take().unwrap().wait().unwrap()
     }
 
+    /// Waits until the log has these words. A thread of the daemon writes it, so it may lag behind a reply.
+    pub(crate) async fn logged(&self, words: &str) {
+        eventually(&format!("the log has {words:?}"), || self.text("log").contains(words)).await;
+    }
+
     /// Has the daemon read its configuration again, and waits until it has said how that went.
     pub(crate) async fn reload(&self) -> String {
         let before = self.text("log").len();

@@ -31,7 +31,7 @@ async fn nothing_but_a_left_over_socket_is_removed() {
     site.move_socket("fenced.toml");
     let text = site.text("fenced.toml");
     let (code, said) = site.fails();
-    assert!(code == 1 && said.contains("which is no socket"), "{said}");
+    assert!(code == 1 && said.contains("is not a socket"), "{said}");
     assert_eq!(site.text("fenced.toml"), text, "a slip in the configuration must not delete it");
 
     let _other = UnixListener::bind(site.path("taken")).unwrap();
@@ -102,7 +102,7 @@ mod slow {
             let lines = "{\"op\":\"start\",\"resource\":\"db\",\"token\":1}\n".repeat(1000);
             std::thread::spawn(move || while stream.write_all(lines.as_bytes()).is_ok() {})
         };
-        eventually("it is cut off", || site.text("log").contains("it does not read what it is told")).await;
+        eventually("it is cut off", || site.text("log").contains("does not read its replies")).await;
         stream.set_read_timeout(Some(SOON)).unwrap();
         // What was under way still comes, then the end: closed, or reset with what it asked unread.
         let ended = io::copy(&mut &stream, &mut io::sink());
@@ -165,7 +165,7 @@ mod slow {
         fs::remove_file(site.socket()).unwrap();
         fs::create_dir(site.socket()).unwrap();
         site.begin();
-        eventually("it says so", || site.text("log").contains("NOBODY CAN CONNECT")).await;
+        eventually("it says so", || site.text("log").contains("NO CLIENT CAN CONNECT")).await;
         eventually("it is fenced all the same", || site.text("fenced") == "\n").await;
         assert!(deadline.has_passed(now()) && !is_alive(site.pid("pid").unwrap()));
         fs::remove_dir(site.socket()).unwrap();

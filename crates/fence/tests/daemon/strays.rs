@@ -39,7 +39,7 @@ async fn a_level_that_reports_success_and_stops_nothing_is_found_out() {
     std::fs::write(site.path("running"), "").unwrap();
     assert_eq!(receipt(&mut events).await.token, Token(0));
     assert!(!site.path("running").exists(), "a receipt says that nothing runs");
-    assert!(site.text("log").contains("`status` says that the resource still runs"), "{}", site.text("log"));
+    site.logged("`status` shows that the resource still runs").await;
 }
 
 mod slow {
@@ -53,7 +53,7 @@ mod slow {
         std::fs::write(site.path("running"), "").unwrap();
         let (client, mut events) = site.up().await;
         looked_again(&site).await;
-        assert!(site.text("log").contains("status exited with code 5"), "{}", site.text("log"));
+        site.logged("status exited with code 5").await;
         client.arm(db(), Token(1), ahead(FAR_MS), Incarnation(1)).await.unwrap();
         std::fs::remove_file(site.path("ill")).unwrap();
         assert!(matches!(next(&mut events).await, Notice::Armed { .. }));
@@ -75,7 +75,7 @@ mod slow {
         assert_eq!(reason, Reason::stray());
         assert_eq!(receipt(&mut events).await.token, Token(0));
         assert!(!site.path("running").exists());
-        assert!(site.text("log").contains("RUNS HERE WITHOUT ITS TICKET"));
+        site.logged("RUNS HERE WITHOUT ITS TICKET").await;
         findings.are(&[]).await;
         client.arm(db(), Token(1), ahead(FAR_MS), Incarnation(1)).await.unwrap();
     }

@@ -60,7 +60,10 @@ async fn a_check_that_hangs_is_ended_and_holds_up_no_fence() {
     let test = tokio::spawn(async move { asking.test(None).await });
     eventually("the check runs", || site.path("begun").exists()).await;
     let another = client.test(None).await.unwrap_err();
-    assert!(matches!(&another, ClientError::Failed(why) if why.contains("another test runs")), "{another}");
+    assert!(
+        matches!(&another, ClientError::Failed(why) if why.contains("another fence test is running")),
+        "{another}"
+    );
     // What is killed for a fence is everything of the resource.
     client.fence(db(), Token(1), revoked()).await.unwrap();
     receipt(&mut events).await;
@@ -128,7 +131,7 @@ async fn an_agent_that_exits_with_2_is_never_ready_and_fails_while_its_ticket_is
     client.arm(db(), Token(1), ahead(FAR_MS), Incarnation(1)).await.unwrap();
     let [armed, other] = found().await;
     assert!(
-        matches!(&armed, Found::Failed { why } if why.contains("vm1: status says off although")),
+        matches!(&armed, Found::Failed { why } if why.contains("vm1: status reports off although")),
         "{armed:?}"
     );
     assert!(warns(&other), "{other:?}");

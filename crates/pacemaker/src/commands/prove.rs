@@ -18,25 +18,25 @@ use crate::error::PacemakerError;
 use crate::gates::Gate;
 use crate::proof::{Proven, Scope};
 
-/// Revoke a ticket in Pacemaker's CIB, and prove that nothing that it gates runs any more
+/// Revoke a ticket in Pacemaker's CIB, and prove that its resources have stopped
 #[derive(Debug, Parser)]
 #[command(args_override_self = true)]
 #[command(
-    after_help = "Prints one line of JSON: the proof, or why there is none. Exit codes: 0 proven; 1 not; 2 wrong command line."
+    after_help = "Prints one line of JSON with the proof or the error. Exit codes: 0 proven; 1 not proven; 2 invalid arguments."
 )]
 pub struct Arguments {
     /// The ticket's name in Pacemaker
     #[arg(value_parser = Name::new)]
     ticket: Name,
-    /// The last token to revoke; a grant under a later one is left alone
+    /// The highest token to revoke; a grant with a higher token is left alone
     token: u64,
-    /// How long to try
+    /// Time limit
     #[arg(value_name = "SECONDS", value_parser = seconds)]
     within: Duration,
-    /// Count only what runs on this node
+    /// Consider only resources on this node
     #[arg(long)]
     node_only: bool,
-    /// Also ask the resources' agents on this node, which finds what was started by hand
+    /// Also probe the resource agents on this node, to find resources that were started by hand
     #[arg(long)]
     probe: bool,
     /// Succeed even if the ticket gates no resource
@@ -54,7 +54,7 @@ pub fn run(arguments: &Arguments) -> ExitCode {
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
-            eprintln!("error: cannot make a runtime: {error}");
+            eprintln!("error: cannot create the async runtime: {error}");
             return ExitCode::FAILURE;
         }
     };

@@ -14,14 +14,14 @@ use crate::tools::Tools;
 use crate::xml;
 
 const AFTER_HELP: &str = "\
-Nothing is changed: Pacemaker simulates the grant (crm_simulate). In member.toml this keeps a site from acquiring a ticket in vain:
+Changes nothing: Pacemaker simulates the grant with crm_simulate. Use it in member.toml, so that a site acquires only tickets that it can run:
 
   [ticket.db]
   before-acquire = { command = [\"/usr/sbin/sitegate-runnable\", \"mydb\"], within = \"10s\" }
 
-Exit codes: 0 all could run; 1 one could not, or that is not known; 2 wrong command line.";
+Exit codes: 0 all resources could run; 1 a resource could not run, or the result is unknown; 2 invalid arguments.";
 
-/// Asks Pacemaker whether it could run resources here, if their tickets were granted
+/// Check whether Pacemaker could run resources at this site if their tickets were granted
 #[derive(Debug, Parser)]
 #[command(name = "sitegate-runnable", bin_name = "sitegate-runnable", after_help = AFTER_HELP)]
 struct Arguments {
@@ -112,8 +112,8 @@ fn with_grants<'t>(cib: &str, tickets: impl Iterator<Item = &'t String>) -> Resu
 type Roles = BTreeMap<String, BTreeMap<String, BTreeSet<String>>>;
 
 fn resources(text: &str) -> Result<Roles, String> {
-    let document =
-        xml::document(text, NODES_MAX).map_err(|why| format!("crm_simulate cannot be understood: {why}"))?;
+    let document = xml::document(text, NODES_MAX)
+        .map_err(|why| format!("cannot parse the output of crm_simulate: {why}"))?;
     let after = document.descendants().find(|node| node.has_tag_name("revised_cluster_status"));
     let after = after.ok_or("the output of crm_simulate has no revised_cluster_status")?;
     let mut roles = Roles::new();
@@ -140,12 +140,12 @@ fn could_run(wanted: &str, found: &Roles, cib: &Cib) -> Result<(), String> {
         let promoted = cib.gated.values().any(|gated| gated.gates.of(id) == Some(Gate::Promoted));
         if roles.is_empty() {
             return Err(format!(
-                "{id} would run on no node, if its ticket were granted; `crm_mon -1rf` shows what has failed, and \
-                 `crm_resource --cleanup --resource {id}` has Pacemaker try again"
+                "{id} could not run on any node if its ticket were granted; `crm_mon -1rf` shows what has failed, and \
+                 `crm_resource --cleanup --resource {id}` makes Pacemaker try again"
             ));
         }
         if promoted && !roles.contains("Promoted") && !roles.contains("Master") {
-            return Err(format!("{id} would be promoted on no node, if its ticket were granted"));
+            return Err(format!("{id} could not be promoted on any node if its ticket were granted"));
         }
     }
     Ok(())
@@ -192,8 +192,8 @@ mod tests {
         let (found, cib) = (resources(SIMULATED).unwrap(), Cib::parse(CIB).unwrap());
         let why = |id: &str| could_run(id, &found, &cib).err().unwrap_or_default();
         assert_eq!((why("r_a"), why("cl")), (String::new(), String::new()));
-        assert!(why("g").contains("r_b would run on no node"));
-        assert!(why("ms_db").contains("would be promoted on no node"));
+        assert!(why("g").contains("r_b could not run on any node"));
+        assert!(why("ms_db").contains("could not be promoted on any node"));
         assert!(why("other").contains("no resource other"));
     }
 }

@@ -77,6 +77,6 @@ pub enum End {
 /// What an order to fence is answered while no receipt can be given.
 pub(super) fn no_receipt(why: &str) -> FenceReply {
     FenceReply::Failed(format!(
-        "the resource is being fenced, but no receipt can be given: the state cannot be written: {why}"
+        "the resource is being fenced, but no receipt can be issued: the state cannot be written: {why}"
     ))
 }

@@ -9,7 +9,7 @@ use sitegate_site::{attach, check};
 fn main() -> ExitCode {
     daemon(&Program {
         name: "sitegated",
-        what: "the daemon of a site: votes on tickets, holds them, and has what they gate started, stopped and fenced",
+        what: "the site daemon: votes on tickets, holds them, and tells sitegate-fenced to start, stop and fence their resources",
         role: Role::Site,
         check,
         attach: Some(attach),

@@ -19,10 +19,10 @@ pub(super) enum DeputyError {
     #[error(transparent)]
     Cluster(Box<dyn Error + Send + Sync>),
     #[error(
-        "fenced.toml has no `nodes` in [{0}], so sitegate-fenced takes itself for the only one of its site"
+        "fenced.toml has no `nodes` in [{0}], so sitegate-fenced assumes that this is the site's only node"
     )]
     NoRoster(&'static str),
-    #[error("sitegated runs here, and on another node as well")]
+    #[error("sitegated runs both here and on another node")]
     TwoSeats,
     #[error("no answer within {0:?}")]
     TimedOut(Duration),
@@ -46,13 +46,13 @@ pub(super) enum SeatError {
     Connect(String),
     #[error(transparent)]
     BadRequest(#[from] hyper::http::Error),
-    #[error("the seat: {0}")]
+    #[error("the active node: {0}")]
     Request(hyper::Error),
-    #[error("the seat broke off its answer: {0}")]
+    #[error("the active node's reply was cut off: {0}")]
     Body(Box<dyn Error + Send + Sync>),
-    #[error("the seat answered {code}: {body}")]
+    #[error("the active node answered {code}: {body}")]
     Refused { code: StatusCode, body: String },
-    #[error("the seat's answer is not understood: {0}")]
+    #[error("cannot parse the active node's reply: {0}")]
     Malformed(serde_json::Error),
 }
 

@@ -27,7 +27,7 @@ pub(super) async fn follow(directory: PathBuf, mut line: Line, current: watch::S
                 let (directory, current) = (directory.clone(), current.clone());
                 let taken = spawn_blocking(move || take(&committed, &directory, &current)).await;
                 if let Err(why) = taken.unwrap_or_else(|error| Err(error.to_string())) {
-                    warn!("this node cannot follow the committed configuration: {why}");
+                    warn!("cannot update this node's copy of the committed configuration: {why}");
                 }
             }
             Ok(Ok(None) | Err(_)) => {}
@@ -45,7 +45,7 @@ fn take(theirs: &Committed, directory: &Path, current: &watch::Sender<Configurat
     let new = old.following(committed, directory).map_err(|error| error.to_string())?;
     if new.committed().tag() != copy.tag() {
         new.committed().write(&old.local.state_dir).map_err(|error| error.to_string())?;
-        info!(version = new.version(), "this node has the formation's members and configuration now");
+        info!(version = new.version(), "updated this node's copy of the members and the configuration");
     }
     current.send_if_modified(|current| {
         // The deputy starts over only for what it uses.

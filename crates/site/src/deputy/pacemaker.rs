@@ -24,7 +24,7 @@ pub enum AttrdError {
     #[error("cannot run attrd_updater: {0}")]
     Spawn(io::Error),
     /// It was killed at its time limit.
-    #[error("attrd_updater does not end")]
+    #[error("attrd_updater timed out")]
     TimedOut,
     /// It exited with a failure, and this message.
     #[error("{0}")]

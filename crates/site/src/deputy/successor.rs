@@ -42,7 +42,7 @@ async fn keep(directory: &Path, store: Bytes, stores: Arc<Mutex<()>>) {
         take(&configuration, &store).map_err(|error| error.to_string())
     });
     match taken.await.unwrap_or_else(|error| Err(error.to_string())) {
-        Ok(()) => info!("this node has the seat's store now, and can go on with it"),
-        Err(why) => warn!("this node cannot go on with the seat's store: {why}"),
+        Ok(()) => info!("received the active node's store; this node can take over with it"),
+        Err(why) => warn!("cannot take over the active node's store: {why}"),
     }
 }

@@ -203,7 +203,7 @@ impl<C: Cluster> Voucher<C> {
         for (incarnation, extensions) in all {
             client.extend(incarnation, extensions).await?;
             if !self.is_vouched_for {
-                info!("this node does not hear the seat, and another one vouches for the leases");
+                info!("the active node is unreachable from here; another node vouches for the leases");
             }
             self.is_vouched_for = true;
         }

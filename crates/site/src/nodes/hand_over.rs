@@ -43,7 +43,7 @@ pub(crate) enum HandOverError {
     #[error(transparent)]
     File(#[from] DurableError),
     /// Another node may know more.
-    #[error("the store is not the newest one of this member")]
+    #[error("this node's store is stale")]
     NotNewest,
     /// Closing it took too long: it stays the newest one.
     #[error("the disk is too slow")]
@@ -52,7 +52,7 @@ pub(crate) enum HandOverError {
     #[error(transparent)]
     Proof(#[from] CommitProofError),
     /// The system does not tell one boot from another.
-    #[error("cannot read the id of this boot")]
+    #[error("cannot read the boot id")]
     Boot(#[from] io::Error),
 }
 
@@ -69,20 +69,20 @@ pub(super) async fn hand_over(successors: &Successors, configuration: Arc<Config
     let Some(node) = successor(&configuration.local) else { return };
     if timeout(ASKED_WITHIN, successors.asked_by(&node)).await.is_err() {
         return warn!(
-            "sitegate-deputy on {node} does not ask for this member's store: the store stays here, and the member has to ask the \
-             others there"
+            "sitegate-deputy on {node} did not request this member's store; sitegated there will recover its state \
+             from peers"
         );
     }
     let given = spawn_blocking(move || give(&configuration, WITHIN).map_err(|error| error.to_string()));
     let store = match given.await.unwrap_or_else(|error| Err(error.to_string())) {
         Ok(store) => store,
-        Err(why) => return warn!("this member's store is not handed over to {node}: {why}"),
+        Err(why) => return warn!("cannot hand this member's store over to {node}: {why}"),
     };
     if timeout(WITHIN, successors.give(&node, store)).await.is_ok() {
         info!("this member's store was handed over to {node}");
     } else {
         warn!(
-            "this member's store was sent to {node}: the log of sitegate-deputy there says whether it has arrived"
+            "this member's store was sent to {node}: see the log of sitegate-deputy there to confirm that it arrived"
         );
     }
 }

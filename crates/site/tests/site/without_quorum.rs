@@ -18,7 +18,7 @@ fn too_little_time_to_fence_is_an_error_with_numbers() {
     // Where it cannot be read it cannot be checked, which is said.
     fs::remove_file(fixture.of("paris", "fenced.toml")).unwrap();
     let (status, said) = fixture.run("paris", &["check"]);
-    assert!(status.success() && said.contains("was not checked"), "{said}");
+    assert!(status.success() && said.contains("skipped the check"), "{said}");
 }
 
 /// It would keep no deadline, and nobody would know before the seat dies.

@@ -50,10 +50,10 @@ fn ask_all(programs: BTreeSet<PathBuf>, within: Duration) -> Described {
             })
             .collect();
         let answer = |thread: std::io::Result<thread::ScopedJoinHandle<'_, _>>| match thread {
-            Ok(thread) => {
-                thread.join().unwrap_or_else(|_| Err("could not be understood: this is a bug".to_owned()))
-            }
-            Err(error) => Err(format!("cannot be asked: {error}")),
+            Ok(thread) => thread.join().unwrap_or_else(|_| {
+                Err("caused a panic while its metadata was read: this is a bug".to_owned())
+            }),
+            Err(error) => Err(format!("cannot be queried: {error}")),
         };
         asked.into_iter().map(|(program, thread)| (program, answer(thread))).collect()
     })
@@ -99,7 +99,7 @@ impl OfLevel<'_> {
         let (at, hint) = if default.is_some_and(|default| default != "0") {
             (
                 self.at("agent"),
-                "this agent always does; after each change, see that `sitegate fence test` reports each plug as on",
+                "this agent always does; after each change, check that `sitegate fence test` reports each plug as on",
             )
         } else if in_file || self.agent.options.contains_key(OPTION) {
             let at = self.spans.key(&format!("options.{OPTION}")).unwrap_or_else(|| self.at("options-file"));
@@ -164,12 +164,12 @@ impl OfLevel<'_> {
         }
         let Some((name, value)) = targets.into_iter().find(|(_, value)| here.is(value)) else { return };
         let cause = format!(
-            "{} is aimed at this very host ({name} says \"{value}\"): it kills the host before a receipt can be given, and with \
-             takeover = \"confirmed\" none ever comes",
+            "{} targets this host ({name} is \"{value}\"): it powers the host off before a receipt is written, so a \
+             \"confirmed\" takeover would wait forever",
             agent.name
         );
         let key = if name == "plugs" { name.to_owned() } else { format!("options.{name}") };
-        let hint = "aim it at what the other sites cannot wait for, or let a level with driver \"reboot\" end this host";
+        let hint = "target only other machines, and use driver \"reboot\" for this host";
         self.warn(self.spans.key(&key).unwrap_or_else(|| self.at("agent")), &cause, hint);
     }
 

@@ -53,9 +53,8 @@ impl Metadata {
     /// Why there is none, as a sentence that goes on from the agent's name.
     pub(super) fn ask(program: &Path, within: Duration) -> Result<Self, String> {
         let said = output(program, within)?;
-        let said =
-            String::from_utf8(said).map_err(|_| "describes itself in text that is not UTF-8".to_owned())?;
-        Self::parse(&said).map_err(|why| format!("describes itself in XML that cannot be used: {why}"))
+        let said = String::from_utf8(said).map_err(|_| "returned metadata that is not UTF-8".to_owned())?;
+        Self::parse(&said).map_err(|why| format!("returned invalid metadata: {why}"))
     }
 
     fn parse(text: &str) -> Result<Self, String> {
@@ -97,7 +96,7 @@ fn parameter(node: Node<'_, '_>) -> Parameter {
 /// What `program` writes on stdout when it is asked.
 fn output(program: &Path, within: Duration) -> Result<Vec<u8>, String> {
     let until = Instant::now() + within;
-    let machine = |error: io::Error| format!("cannot be asked: {error}");
+    let machine = |error: io::Error| format!("cannot be queried: {error}");
     let (mut stdout, for_stdout) = io::pipe().map_err(machine)?;
     let (mut stderr, for_stderr) = io::pipe().map_err(machine)?;
     let mut command = Command::new(program);
@@ -110,11 +109,7 @@ fn output(program: &Path, within: Duration) -> Result<Vec<u8>, String> {
     let said = listen(&child, &mut stdout, &mut stderr, until);
     let status = end(&mut child).map_err(machine)?;
     let (said, wrong) = said?;
-    if status.success() {
-        Ok(said)
-    } else {
-        Err(format!("does not describe itself: it {}", how(status, &wrong)))
-    }
+    if status.success() { Ok(said) } else { Err(format!("returned no metadata: it {}", how(status, &wrong))) }
 }
 
 fn how(status: ExitStatus, wrong: &[u8]) -> String {
@@ -122,7 +117,7 @@ fn how(status: ExitStatus, wrong: &[u8]) -> String {
     let end = status
         .code()
         .map_or_else(|| format!("ended with {status}"), |code| format!("exited with code {code}"));
-    if wrong.trim().is_empty() { end } else { format!("{end}; it wrote: {}", wrong.trim()) }
+    if wrong.trim().is_empty() { end } else { format!("{end}; output: {}", wrong.trim()) }
 }
 
 /// Reads until it has ended, even if another process still holds its pipes; gives what came on stdout, and the last of stderr.
@@ -144,19 +139,20 @@ fn listen(
         open[1] = open[1] && take(stderr, &mut wrong).map_err(machine)?;
         wrong.drain(..wrong.len().saturating_sub(STDERR_BYTES_MAX));
         if said.len() > BYTES_MAX {
-            return Err(format!("describes itself in more than {BYTES_MAX} bytes"));
+            return Err(format!("returned more than {BYTES_MAX} bytes of metadata"));
         }
         if is_over {
             return Ok((said, wrong));
         }
         let left = until.saturating_duration_since(Instant::now());
         if left.is_zero() {
-            return Err("did not describe itself in time".to_owned());
+            return Err("did not return its metadata in time".to_owned());
         }
         let mut fds = vec![PollFd::new(&ended, PollFlags::IN)];
         fds.extend(open[0].then(|| PollFd::new(&*stdout, PollFlags::IN)));
         fds.extend(open[1].then(|| PollFd::new(&*stderr, PollFlags::IN)));
-        let left = Timespec::try_from(left).map_err(|_| "has too much time".to_owned())?;
+        let left =
+            Timespec::try_from(left).map_err(|_| "has a time limit that is out of range".to_owned())?;
         retry_on_intr(|| poll(&mut fds, Some(&left))).map_err(|error| machine(error.into()))?;
         // What it wrote before is read in the next round, which is the last.
         is_over = !fds[0].revents().is_empty();

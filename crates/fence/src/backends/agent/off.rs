@@ -54,10 +54,10 @@ pub async fn switch_off(
 fn proof(agent: &Agent) -> String {
     let name = &agent.name;
     match agent.plugs.as_slice() {
-        [] => format!("{name} succeeded with off, and its status then said off"),
-        [one] => format!("{name} succeeded with off for {one}, and its status then said off"),
+        [] => format!("{name} powered its target off, and status confirmed it"),
+        [one] => format!("{name} powered off {one}, and status confirmed it"),
         all => {
-            format!("{name} succeeded with off for {}, and its status then said off for each", all.join(", "))
+            format!("{name} powered off {}, and status confirmed it for each", all.join(", "))
         }
     }
 }
@@ -158,7 +158,7 @@ impl AgentRuns {
             on_thread("options-file", move || Options::read(&path).map_err(|error| with_causes(&error)));
         let read = read.map_err(|error| format!("cannot start a thread: {error}"))?;
         let read = timeout(self.left(), read).await;
-        let read = read.map_err(|_| format!("{shown} cannot be read in time: its file system hangs"))?;
+        let read = read.map_err(|_| format!("timed out reading {shown}: its file system hangs"))?;
         read.map_err(|_| format!("the thread that reads {shown} has ended"))?
     }
 
@@ -174,7 +174,7 @@ impl AgentRuns {
                 (Action::Status, Ok(Exited { code: Action::IS_OFF, .. })) => return Ok(()),
                 (Action::Status, Ok(Exited { code: Action::IS_ON, .. })) => {
                     action = Action::Off;
-                    "off succeeded, but status says that it is still on".to_owned()
+                    "off succeeded, but status reports that the target is still on".to_owned()
                 }
                 (action, Ok(exited)) => format!("{action} {exited}"),
                 (action, Err(why)) => format!("{action} {why}"),
@@ -183,9 +183,9 @@ impl AgentRuns {
             // What the level's end has cut short says less than what failed before.
             let why = earlier.take().filter(|_| self.left().is_zero()).unwrap_or(why);
             if self.cancelled.has_changed().is_err() || self.left() <= self.agent.retry_after {
-                return Err(format!("{why}; given up after {attempt} runs"));
+                return Err(format!("{why}; gave up after {attempt} attempts"));
             }
-            warn!(ticket = %self.case.resource, "{why}; tried again after {} ms", self.agent.retry_after.as_millis());
+            warn!(ticket = %self.case.resource, "{why}; retrying in {} ms", self.agent.retry_after.as_millis());
             let mut cancelled = self.cancelled.clone();
             tokio::select! {
                 () = sleep(self.agent.retry_after) => {}

@@ -35,7 +35,7 @@ pub(super) enum OptionsError {
     #[error("{} is not a regular file", .0.display())]
     NoFile(PathBuf),
     /// Somebody else may read or write it.
-    #[error("{} may be read or written by others than its owner (mode {mode:04o}): chmod 600 it, and change what is secret in it", path.display())]
+    #[error("{} is accessible to other users (mode {mode:04o}): run chmod 600 on it, and change the secrets in it", path.display())]
     Open {
         /// The file.
         path: PathBuf,
@@ -109,11 +109,11 @@ impl Options {
                 continue;
             }
             let why = |why: &str| (number, why.to_owned());
-            let (name, value) = line.split_once('=').ok_or_else(|| why("no line of the form key=value"))?;
+            let (name, value) = line.split_once('=').ok_or_else(|| why("expected key=value"))?;
             usable_name(name).map_err(|cause| why(&cause.to_string()))?;
             usable_value(value).map_err(|cause| why(&cause.to_string()))?;
             if options.insert(name.to_owned(), value.to_owned()).is_some() {
-                return Err((number, format!("`{name}` stands here twice")));
+                return Err((number, format!("`{name}` is set twice")));
             }
         }
         Ok(Self(options))

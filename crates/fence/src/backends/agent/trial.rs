@@ -33,16 +33,18 @@ pub async fn try_out(
 async fn ask(runs: &AgentRuns, plug: Option<&str>, armed: bool) -> Found {
     let shown = runs.shown(plug);
     match runs.run(Action::Status, plug, runs.left()).await {
-        Ok(Exited { code: Action::IS_ON, .. }) => Found::Ready { what: format!("{shown}: status says on") },
+        Ok(Exited { code: Action::IS_ON, .. }) => {
+            Found::Ready { what: format!("{shown}: status reports on") }
+        }
         Ok(exited @ Exited { code: Action::IS_OFF, .. }) if armed => Found::Failed {
             why: format!(
-                "{shown}: status says off although this site holds the ticket: check the plug's name and the agent's \
+                "{shown}: status reports off although this site holds the ticket: check the plug's name and the agent's \
                  options ({exited})"
             ),
         },
         Ok(exited @ Exited { code: Action::IS_OFF, .. }) => Found::Untested {
             what: format!(
-                "{shown}: WARNING: status says off, as agents also do for bad options or an unknown plug: test again while \
+                "{shown}: WARNING: status reports off, as agents also do for bad options or an unknown plug: test again while \
                  it is on ({exited})"
             ),
         },

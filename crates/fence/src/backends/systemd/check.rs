@@ -29,11 +29,13 @@ pub(super) fn warnings(usages: &[Usage<'_, Systemd>]) -> Vec<String> {
     let asked = thread::scope(|scope| {
         let asking = thread::Builder::new().name("systemd".to_owned()).spawn_scoped(scope, || ask(&calls));
         asking.map(|thread| {
-            thread.join().unwrap_or_else(|_| vec!["systemd was misunderstood: this is a bug".to_owned()])
+            thread
+                .join()
+                .unwrap_or_else(|_| vec!["the check of systemd units panicked: this is a bug".to_owned()])
         })
     });
     asked.unwrap_or_else(|error| {
-        vec![format!("units of systemd are not checked: cannot start a thread: {error}")]
+        vec![format!("systemd units were not checked: cannot start a thread: {error}")]
     })
 }
 
@@ -52,7 +54,7 @@ fn calls(usages: &[Usage<'_, Systemd>]) -> Vec<Call> {
 fn ask(calls: &[Call]) -> Vec<String> {
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
-        Err(error) => return vec![format!("units of systemd are not checked: {error}")],
+        Err(error) => return vec![format!("systemd units were not checked: {error}")],
     };
     runtime.block_on(async {
         let until = Instant::now() + WITHIN;
@@ -66,7 +68,7 @@ fn ask(calls: &[Call]) -> Vec<String> {
             let forecast = match forecast(call, Path::new(ticket::DIRECTORY), until).await {
                 Ok(forecast) => forecast,
                 Err(why) => {
-                    warnings.push(format!("units of systemd are not checked: {why}"));
+                    warnings.push(format!("systemd units were not checked: {why}"));
                     return warnings;
                 }
             };

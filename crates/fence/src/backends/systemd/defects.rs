@@ -4,8 +4,7 @@ use sitegate_drivers::systemd::kind;
 
 use super::members::{Snapshot, Unit};
 
-const IF_ENOUGH: &str =
-    "if ending its processes is all that it takes, list it in the level's `kill-is-enough`";
+const IF_ENOUGH: &str = "if killing its processes is enough, list it in the level's `kill-is-enough`";
 
 /// Why stopping the units that were found proves nothing. `has_started`: the ticket is known to have started a unit, which
 /// systemd may have unloaded since.
@@ -15,7 +14,7 @@ pub(super) fn unknown(Snapshot { root, found, table }: &Snapshot, has_started: b
         let hint = if unit.load == "masked" {
             "unmask it"
         } else if root.starts_with("sitegate-ticket@") {
-            "install sitegate-ticket@.target in /etc/systemd/system, and systemctl daemon-reload"
+            "install sitegate-ticket@.target in /etc/systemd/system, then run systemctl daemon-reload"
         } else {
             "correct its name in fenced.toml, or install it"
         };
@@ -72,7 +71,7 @@ pub(super) fn errors(snapshot @ Snapshot { found, table, .. }: &Snapshot) -> Vec
 pub(super) fn warnings(Snapshot { root, found, table }: &Snapshot) -> Vec<String> {
     let otherwise = found.started_otherwise(table).into_iter().map(|(unit, by)| {
         let by = by.join(", ");
-        format!("{unit} is started by {by} too, at boot say, without its ticket: systemctl disable it there")
+        format!("{unit} is started by {by} too, so it can run without its ticket, for example at boot: run systemctl disable on it")
     });
     let units = || found.all.iter().map(|name| &table[name]);
     let masked = joined(root, units(), &table[root]).filter(|unit| unit.load == "masked");

@@ -14,12 +14,12 @@ pub(super) enum SystemdError {
     )]
     Connect(Arc<zbus::Error>),
     /// A limit is over, and nothing was answered.
-    #[error("systemd does not answer: it hangs, or is busy; look at its own log (journalctl _PID=1)")]
+    #[error("systemd does not answer: it hangs or is busy; see its log (journalctl _PID=1)")]
     Silent,
     /// A call has failed, or its answer is not understood. `about` is the method or the unit.
     #[error("{about}: {why}")]
     Call { about: String, why: String },
-    #[error("no control groups of version 2 are mounted")]
+    #[error("cgroup v2 is not mounted")]
     NoCgroups,
     #[error(
         "systemd's control groups are not visible here: it must use cgroup v2, and sitegate-fenced must share its cgroup namespace"

@@ -158,7 +158,7 @@ impl Ledger {
         if let Err(why) = verified {
             let file = self.directory.join(name);
             let error = format!(
-                "{name} {why}; undo by hand what it has left, then run: systemctl reset-failed '{name}'; rm '{}'",
+                "{name} {why}; clean up after it by hand, then run: systemctl reset-failed '{name}'; rm '{}'",
                 file.display()
             );
             self.entries.insert(name.to_owned(), Entry::Unproven(why));

@@ -65,13 +65,13 @@ fn judge(Snapshot { root, found, table }: &Snapshot) -> Start {
         let (unit, is_root) = (&table[name], name == root);
         let started = is_root || table[root].pulls.contains(name);
         match unit.active.as_str() {
-            _ if unit.job != 0 => return Start::Coming(format!("{name} is still waiting for its turn")),
+            _ if unit.job != 0 => return Start::Coming(format!("{name} still has a job queued")),
             "failed" if started => {
                 return Start::Failed(format!("{name} has failed: systemctl status {name} shows why"));
             }
             "inactive" if is_root => {
                 return Start::Failed(format!(
-                    "{name} was not started: systemctl status {name} shows why; it was stopped again, is {}, or what it needs has failed",
+                    "{name} was not started (load state: {}); it may have been stopped again, or a dependency failed: see systemctl status {name}",
                     unit.load
                 ));
             }

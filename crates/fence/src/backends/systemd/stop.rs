@@ -58,7 +58,7 @@ pub(super) async fn fence(call: &Call, tickets: &Path, until: Instant) -> Result
     })?;
     ticket::release(tickets, &call.resource)?;
     Ok(format!(
-        "{members}: systemd says that all are down with no job queued and no stop command failed, and their control groups are empty"
+        "{members}: systemd reports all units down with no job queued and no stop command failed, and their control groups are empty"
     ))
 }
 

@@ -116,7 +116,7 @@ fn before_acquire_decides_and_bad_hooks_are_told() {
         );
         assert_eq!(fixture.reload("paris").json()["changed"], json!(["hooks"]));
         assert_eq!(fixture.give("paris", &asks_wish)["event"], "timeout");
-        fixture.wait_for_log("paris", &["WARN", "the check before acquiring failed", log]);
+        fixture.wait_for_log("paris", &["WARN", "the before-acquire check failed", log]);
         assert_eq!(fixture.ticket("paris")["holder"], json!(null), "{hook}");
     }
     let log = fixture.log("paris");
@@ -133,7 +133,7 @@ fn before_acquire_decides_and_bad_hooks_are_told() {
     fixture.reload("paris");
     fixture.wait_for_log(
         "paris",
-        &["WARN", "the check before acquiring failed", "exited with code 1: the second"],
+        &["WARN", "the before-acquire check failed", "exited with code 1: the second"],
     );
 
     let environment = fixture.of("paris", "environment");

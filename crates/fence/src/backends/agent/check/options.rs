@@ -38,8 +38,9 @@ impl OfLevel<'_> {
     fn actions(&mut self, metadata: &Metadata) {
         for action in [Action::Off, Action::Status] {
             if !metadata.actions.contains(action.name()) {
-                let cause = format!("{} does not offer the action `{action}`", self.agent.name);
-                let hint = "take an agent that switches off and can tell whether it is off, or a level with driver \"command\"";
+                let cause = format!("{} does not support the action `{action}`", self.agent.name);
+                let hint =
+                    "use an agent that supports `off` and `status`, or a level with driver \"command\"";
                 self.refuse(self.at("agent"), &cause, hint);
             }
         }
@@ -50,11 +51,11 @@ impl OfLevel<'_> {
         if agent.plugs.is_empty() || metadata.parameters.contains_key(&agent.plug_option) {
             return;
         }
-        let cause = format!("{} has no option `{}` to name a plug with", agent.name, agent.plug_option);
+        let cause = format!("{} has no option `{}` for naming a plug", agent.name, agent.plug_option);
         let other =
             ["plug", "port", "nodename"].into_iter().find(|name| metadata.parameters.contains_key(*name));
         let hint = other.map_or_else(
-            || "leave `plugs` out: the agent switches what its options name".to_owned(),
+            || "omit `plugs`: this agent takes its target from its options".to_owned(),
             |other| format!("write plug-option = \"{other}\""),
         );
         let at = self.spans.key("plug-option").unwrap_or_else(|| self.at("plugs"));
@@ -68,7 +69,7 @@ impl OfLevel<'_> {
         } else if let Some(meant) = nearest(name, metadata.parameters.keys().map(String::as_str)) {
             format!("did you mean `{meant}`?")
         } else {
-            format!("its manual page lists them: man {}", self.agent.name)
+            format!("see the agent's options: man {}", self.agent.name)
         };
         self.refuse(at, &cause, &hint);
     }
@@ -83,7 +84,7 @@ impl OfLevel<'_> {
         for name in missing {
             let cause = format!("{} needs the option `{name}`", self.agent.name);
             let hint = if name == self.agent.plug_option {
-                "write plugs = [\"…\"] with what it is to switch off".to_owned()
+                "list the targets in plugs = [\"…\"]".to_owned()
             } else {
                 format!("write options = {{ {name} = \"…\" }}, or {name}=… into the options file")
             };

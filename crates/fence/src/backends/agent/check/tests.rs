@@ -67,11 +67,11 @@ fn names_what_the_agent_does_not_take() {
             "fence_x does not know the option `pcmk_host_list`; remove it: it is for Pacemaker, not for the agent",
             "fence_x does not know the option `usrename`; did you mean `username`?",
             "fence_x needs the option `ip`; write options = { ip = \"…\" }, or ip=… into the options file",
-            "fence_x needs the option `plug`; write plugs = [\"…\"] with what it is to switch off",
+            "fence_x needs the option `plug`; list the targets in plugs = [\"…\"]",
         ]
     );
     let old = errors(OLD, "plugs = [\"1\"]");
-    assert!(old[0].starts_with("fence_x does not offer the action `status`; "), "{old:?}");
+    assert!(old[0].starts_with("fence_x does not support the action `status`; "), "{old:?}");
     assert_eq!(old[1..], ["fence_x has no option `plug` to name a plug with; write plug-option = \"port\""]);
     assert_eq!(errors(OLD, "plugs = [\"1\"], plug-option = \"port\"").len(), 1);
 }
@@ -112,7 +112,7 @@ fn an_agent_aimed_at_this_host_is_a_warning() {
     let dir = tempfile::tempdir().unwrap();
     let aimed = |keys: &str| {
         let (_, warnings) = found(dir.path(), PDU, keys);
-        warnings.iter().any(|warning| warning.contains("is aimed at this very host"))
+        warnings.iter().any(|warning| warning.contains("targets this host"))
     };
     for here in [
         "plugs = [\"paris2\", \"paris1\"]",

@@ -57,16 +57,13 @@ fn what_is_no_description_is_told() {
 fn says_why_there_is_none() {
     let dir = tempfile::tempdir().unwrap();
     for (body, why) in [
-        (
-            "echo 'No module named pexpect' >&2; exit 1",
-            "exited with code 1; it wrote: No module named pexpect",
-        ),
+        ("echo 'No module named pexpect' >&2; exit 1", "exited with code 1; output: No module named pexpect"),
         ("kill -9 $$", "signal: 9"),
         ("echo '<html/>'", "in XML that cannot be used: it begins with <html>"),
-        ("printf '\\377'", "in text that is not UTF-8"),
+        ("printf '\\377'", "metadata that is not UTF-8"),
         ("yes", "more than 1048576 bytes"),
-        ("yes >&2", "did not describe itself in time"),
-        ("sleep 3600", "did not describe itself in time"),
+        ("yes >&2", "did not return its metadata in time"),
+        ("sleep 3600", "did not return its metadata in time"),
     ] {
         let within = if why.contains("in time") { Duration::from_millis(300) } else { SOON };
         let program = script(dir.path(), "fence_x", body);

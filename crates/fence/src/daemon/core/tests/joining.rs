@@ -111,7 +111,7 @@ async fn what_has_joined_once_is_not_struck_out_by_joining_again() {
     ] {
         core.join(requester, db());
         core.join(requester, db());
-        assert!(said().contains("it is joining already"));
+        assert!(said().contains("it is already joining"));
         let Some(Completion::Joined(joining, _)) = ends.recv().await else { panic!("nothing else ends") };
         core.joined(joining, outcome);
         assert!(said().contains(answer));
