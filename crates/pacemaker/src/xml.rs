@@ -95,7 +95,7 @@ mod tests {
             let nested = |depth| open.repeat(depth) + &"</a>".repeat(depth);
             assert_eq!(document(&nested(DEPTH_MAX), 1000).err(), None, "{open}");
             assert!(
-                document(&nested(DEPTH_MAX + 1), 1000).unwrap_err().to_string().contains("deeper"),
+                document(&nested(DEPTH_MAX + 1), 1000).unwrap_err().to_string().contains("nested more than"),
                 "{open}"
             );
         }

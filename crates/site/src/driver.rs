@@ -15,8 +15,8 @@ use sitegate_member::driver::now;
 use sitegate_member::journal::content::{FenceLevel, Nothing, Receipt as ReceiptDetail, TokenDetail};
 use sitegate_member::journal::{Content, Draft, Moment};
 use sitegate_member::settings::late_plans;
-use sitegate_member::site::Finding;
-use sitegate_member::site::{SiteFacts, SitePort, SiteTask};
+use sitegate_member::shared::TrialCheck;
+use sitegate_member::site::{Finding, SiteFacts, SitePort, SiteTask};
 use sitegate_protocol::{CheckId, CheckResult, Event, Order, TicketName, Token};
 use sitegate_sans_io::SitePump;
 use sitegate_sans_io::site::{Line, Notice as PumpNotice, OrderOutcome, Renewal, Renewed, SiteAction};
@@ -77,6 +77,7 @@ pub(super) struct SiteDriver {
     answers: Replies<(Line, Order, OrderOutcome)>,
     renewed: Replies<(Line, Vec<Renewal>, Result<Renewed, String>)>,
     checked: Channel<(TicketName, CheckId, CheckResult)>,
+    trials: mpsc::Receiver<TrialCheck>,
     unhealthy: Channel<Unhealthy>,
 }
 
@@ -91,8 +92,11 @@ struct Link {
 
 impl SiteDriver {
     pub(super) fn new(port: SitePort, nodes: Arc<Nodes>, runner: Runner) -> Self {
+        let (ask, trials) = mpsc::channel(WAITING_MAX);
+        port.shared.trial_checks.set(ask).expect("a process attaches one site");
         Self {
             nodes,
+            trials,
             pump: SitePump::new(),
             events: port.events.clone(),
             port,
@@ -155,10 +159,11 @@ impl SiteDriver {
                 self.reloaded.push(done);
             }
             _ = self.answers.1.recv_many(&mut answers, AT_ONCE) => {
-                answers.into_iter().for_each(|(line, order, answer)| self.pump.answered(line, order, answer));
+                answers.into_iter().for_each(|(line, order, answer)| self.answered(line, order, answer));
             }
             Some((line, renewals, answer)) = self.renewed.1.recv() => self.pump.renewed(line, renewals, answer),
             Some((ticket, check, result)) = self.checked.1.recv() => self.pump.checked(ticket, check, result),
+            Some(trial) = self.trials.recv() => self.try_check(trial),
             Some(unhealthy) = self.unhealthy.1.recv() => drop(self.found_unhealthy(&unhealthy)),
             () = self.findings.changed() => self.findings_changed(),
             () = self.nodes.deputies.plans_changed() => {
@@ -419,34 +424,49 @@ impl SiteDriver {
         Run { ticket: ticket.clone(), token, site, reason, hook }
     }
 
-    /// Runs the check before acquiring; a ticket without one passes. One that could not be fenced in time does not.
+    /// The check before acquiring, which returns why it has failed. A ticket without one passes. One that could not be fenced in time
+    /// does not.
+    fn before_acquire(&self, ticket: &TicketName) -> impl Future<Output = Option<String>> + use<> {
+        let (late, runner) = (self.late.get(ticket).cloned(), self.runner.clone());
+        let hook = self.hooks(ticket).and_then(|hooks| hooks.before_acquire);
+        let run = hook.map(|hook| self.run(ticket, None, "before-acquire", hook));
+        async move {
+            if late.is_some() {
+                return late;
+            }
+            let outcome = run?.run(&runner).await;
+            (!outcome.succeeded()).then(|| complaint(&outcome))
+        }
+    }
+
+    /// Runs the check before acquiring for the protocol.
     fn check(&self, ticket: TicketName, check: CheckId) {
-        let late = self.late.get(&ticket).cloned();
-        let hook = self.hooks(&ticket).and_then(|hooks| hooks.before_acquire);
-        let run = hook.map(|hook| self.run(&ticket, None, "before-acquire", hook));
-        let (runner, checked) = (self.runner.clone(), self.checked.0.clone());
+        let (failed, checked) = (self.before_acquire(&ticket), self.checked.0.clone());
         let shared = Arc::clone(&self.port.shared);
         tokio::spawn(async move {
-            let failed = match (late, run) {
-                (Some(why), _) => {
-                    warn!("{why}");
-                    Some(why)
-                }
-                (None, None) => None,
-                (None, Some(run)) => {
-                    let outcome = run.run(&runner).await;
-                    (!outcome.succeeded()).then(|| {
-                        let why = complaint(&outcome);
-                        warn!(%ticket, why, "the before-acquire check failed");
-                        why
-                    })
-                }
-            };
+            let failed = failed.await;
+            if let Some(why) = &failed {
+                warn!(%ticket, why, "the before-acquire check failed");
+            }
             let result = if failed.is_none() { CheckResult::Passed } else { CheckResult::Failed };
             shared.checked(&ticket, failed);
             // If the driver is gone, so is the process.
             let _ = checked.send((ticket, check, result)).await;
         });
+    }
+
+    /// Runs the check before acquiring for a dry run.
+    fn try_check(&self, (ticket, reply): TrialCheck) {
+        let failed = self.before_acquire(&ticket);
+        tokio::spawn(async move { reply.send(failed.await) });
+    }
+
+    fn answered(&mut self, line: Line, order: Order, answer: OrderOutcome) {
+        if let Order::Start(ticket, token) = &order {
+            let failed = if let OrderOutcome::Failed(why) = &answer { Some(why.as_str()) } else { None };
+            self.port.shared.started(ticket, *token, failed);
+        }
+        self.pump.answered(line, order, answer);
     }
 
     fn begin_checking(&mut self, ticket: &TicketName, token: Token) {

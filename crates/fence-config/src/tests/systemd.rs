@@ -97,7 +97,7 @@ fn says_what_is_wrong_with_units() {
         (
             "fence = [{ driver = \"reboot\" }]\nstop = { unit = \"mydb\", within = \"1s\" }",
             "not the name of a unit",
-            "ending",
+            "full unit name",
         ),
     ] {
         let error = with(resource).unwrap_err();

@@ -388,7 +388,7 @@ impl Core {
     /// Updates the findings about this host, and shows subscribers that the loop still turns.
     pub(super) fn heartbeat(&mut self) {
         let watchdog = self.watchdog.failure().map(|why| with_causes(why));
-        let log = false.then(|| "nothing reads its standard error".to_owned());
+        let log = sitegate_host::log::is_blocked().then(|| "nothing reads its standard error".to_owned());
         for (kind, why) in [(Kind::WatchdogFails, watchdog), (Kind::LogBlocked, log)] {
             match why {
                 Some(why) => self.findings.begin(kind, None, None, &why),

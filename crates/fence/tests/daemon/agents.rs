@@ -108,7 +108,7 @@ async fn what_fails_is_done_again_until_the_status_says_off() {
     assert_eq!(receipt.level, Some(1));
     assert_eq!(calls(&site), ["off", "off", "off", "status", "status", "off", "status"]);
     for said in [
-        "off exited with code 1; output: no route; tried again after 100 ms",
+        "off exited with code 1; output: no route; retrying in 100 ms",
         "off was killed by signal 9",
         "status exited with code 1",
         "off succeeded, but status reports that the target is still on",

@@ -6,7 +6,7 @@ use sitegate_test_support::wait::wait_for;
 
 use super::started;
 
-const REFUSAL: &str = "lists other members than the formation was bootstrapped with";
+const REFUSAL: &str = "differ from those the formation was bootstrapped with";
 
 #[test]
 fn start_check_and_reload_refuse_another_member_list() {

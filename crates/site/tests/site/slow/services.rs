@@ -43,7 +43,10 @@ fn a_dead_service_is_a_problem_and_moves_its_ticket_only_with_failover_after() {
     const DOWN: &str = "paris holds db, but its service is down";
     let (fixture, _lyon, mut sites) = started(&["lyon"]);
     let fenced = monitored(&fixture, "");
-    fixture.grant("paris");
+    wait_for("the fence daemon", || {
+        (fixture.get("paris", "/v1/status").json()["fence"] == "up").then_some(())
+    });
+    assert_eq!(fixture.grant("paris")["event"], "done");
     let token = fixture.wait_until_held("paris");
     fs::write(fixture.of("paris", "dead"), "").unwrap();
     wait_for_warning(&fixture, "paris", DOWN);

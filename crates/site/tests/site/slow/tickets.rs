@@ -83,8 +83,8 @@ fn a_ticket_that_the_fence_daemon_does_not_know_is_never_acquired() {
     )
     .unwrap();
     fenced.hang_up();
-    wait_for_warning(&fixture, "lyon", "this site does not acquire it, and");
-    fixture.wait_for_log("lyon", &["WARN", "sitegate-fenced works with a plan that takes up to"]);
+    wait_for_warning(&fixture, "lyon", "will not acquire the ticket, and");
+    fixture.wait_for_log("lyon", &["WARN", "the fence plan loaded in sitegate-fenced takes up to"]);
     assert_eq!(fixture.ticket("lyon")["holder"], json!(null));
     // Nobody has to restart anything when it is put right.
     fs::write(fixture.of("lyon", "fenced.toml"), right).unwrap();
@@ -200,7 +200,7 @@ fn a_shorter_time_to_fence_counts_from_the_reload_on() {
     assert_ne!(formation, shorter);
     fs::write(fixture.of("lyon", "formation.toml"), shorter).unwrap();
     assert_eq!(fixture.reload("lyon").status, 200);
-    wait_for_warning(&fixture, "lyon", "this site does not acquire it");
+    wait_for_warning(&fixture, "lyon", "will not acquire the ticket");
     assert_not_acquired(&fixture, "lyon");
 }
 

@@ -72,7 +72,7 @@ fn names_what_the_agent_does_not_take() {
     );
     let old = errors(OLD, "plugs = [\"1\"]");
     assert!(old[0].starts_with("fence_x does not support the action `status`; "), "{old:?}");
-    assert_eq!(old[1..], ["fence_x has no option `plug` to name a plug with; write plug-option = \"port\""]);
+    assert_eq!(old[1..], ["fence_x has no option `plug` for naming a plug; write plug-option = \"port\""]);
     assert_eq!(errors(OLD, "plugs = [\"1\"], plug-option = \"port\"").len(), 1);
 }
 
@@ -102,8 +102,7 @@ fn an_agent_that_says_nothing_is_a_warning() {
     let dir = tempfile::tempdir().unwrap();
     let (errors, warnings) = found(dir.path(), "exit 1", "options = { whatever = 1 }");
     assert_eq!(errors, [""; 0]);
-    let said =
-        "fence_x does not describe itself: it exited with code 1; its options are not checked; try it: ";
+    let said = "fence_x returned no metadata: it exited with code 1; its options are not checked; try it: ";
     assert!(warnings.len() == 1 && warnings[0].starts_with(said), "{warnings:?}");
 }
 

@@ -46,7 +46,7 @@ fn what_is_no_description_is_told() {
         ("<html/>", "begins with <html>"),
         (bomb, "DTD"),
         (many.as_str(), "nodes"),
-        (deep.as_str(), "deeper than 32"),
+        (deep.as_str(), "more than 32 deep"),
     ] {
         let error = Metadata::parse(text).unwrap_err();
         assert!(error.contains(why), "{error}");
@@ -59,7 +59,7 @@ fn says_why_there_is_none() {
     for (body, why) in [
         ("echo 'No module named pexpect' >&2; exit 1", "exited with code 1; output: No module named pexpect"),
         ("kill -9 $$", "signal: 9"),
-        ("echo '<html/>'", "in XML that cannot be used: it begins with <html>"),
+        ("echo '<html/>'", "invalid metadata: it begins with <html>"),
         ("printf '\\377'", "metadata that is not UTF-8"),
         ("yes", "more than 1048576 bytes"),
         ("yes >&2", "did not return its metadata in time"),
