@@ -133,7 +133,7 @@ def flags(programs: Path) -> set[str]:
             for kind, value in re.findall(r"\[(default|env):\s+([^\s\]=]+)[\]=]", description):
                 facts.add(f"{name} has {option.split()[-1]} with {kind} {value}")
         facts |= {f"{name} lists exit code {code}" for code in re.findall(r"^ +(\d+)  \w", text, re.MULTILINE)}
-        for listing in re.findall(r"^Commands:\n((?:  .*\n)+)", text, re.MULTILINE):
+        for listing in re.findall(r"^(?:[\w ]+ c|C)ommands:\n((?:  .*\n)+)", text, re.MULTILINE):
             commands += [[*command, word] for word in re.findall(r"^  (\S+)", listing, re.MULTILINE) if word != "help"]
     return facts
 

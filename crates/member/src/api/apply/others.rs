@@ -1,12 +1,9 @@
 //! What an apply asks of the other members, over their API port and with this member's certificate.
 
 use std::error::Error;
-use std::sync::Arc;
 use std::time::Duration;
 
-use rustls::ClientConfig;
-
-use sitegate_api::{CheckRequest, Client, Connect, Connecting, Connection, RefusalCode, Verdict};
+use sitegate_api::{CheckRequest, Client, RefusalCode, Verdict};
 use sitegate_host::few::few;
 use sitegate_host::text::{printable, shortened};
 use tokio::time::{Instant, sleep, timeout};
@@ -14,20 +11,12 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::api::commands::LOOK_EVERY;
 use crate::api::configuration::verdict;
 use crate::api::series::{APPLIED_POLL, Series, Stop};
-use crate::config::{Address, Member};
-use crate::net::{Resolver, first_success};
-use crate::tls::{Service, call, explain};
+use crate::config::Member;
 
-/// How long a member may take to accept a connection.
-const ACCEPT_WITHIN: Duration = Duration::from_secs(5);
-/// How long one address is tried alone.
-const STAGGER: Duration = Duration::from_millis(300);
 /// How long a check may take, the transfer of the text included.
 const CHECK_WITHIN: Duration = Duration::from_secs(30);
 /// How long an apply waits until a reachable member runs with the new version.
 const IN_FORCE_WITHIN: Duration = Duration::from_secs(5);
-/// The longest answer, in bytes: a warning for each of 10 000 tickets fits.
-const ANSWER_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// How much of a member's problem or warning is passed on.
 const SHOWN_CHARS_MAX: usize = 4000;
 /// How many warnings of one member are passed on.
@@ -43,8 +32,7 @@ pub(super) async fn check(series: &Series, text: &str, members: &[Member]) -> Re
     series.waits_for(format!("checking the configuration on {}", few(checking))).await;
     let ask = |other: Other| {
         let (name, request) = (other.name.clone(), CheckRequest { text: text.to_owned() });
-        let asking =
-            async move { other.client().check_config(&request).await.map_err(|error| cause(&error)) };
+        let asking = async move { other.client.check_config(&request).await.map_err(|error| cause(&error)) };
         (name, tokio::spawn(timeout(CHECK_WITHIN, asking)))
     };
     let asked: Vec<_> = reachable.into_iter().map(ask).collect();
@@ -115,7 +103,7 @@ pub(super) async fn await_version(series: &Series, version: u64) -> Result<Vec<S
         let name = other.name.clone();
         let polling = async move {
             let mut pause = APPLIED_POLL;
-            let client = other.client();
+            let client = other.client;
             while client.config_history().await.ok().is_none_or(|has| has.version < version) {
                 sleep(pause).await;
                 pause += APPLIED_POLL;
@@ -139,9 +127,7 @@ pub(super) async fn await_version(series: &Series, version: u64) -> Result<Vec<S
 #[derive(Debug)]
 struct Other {
     name: String,
-    addresses: Vec<Address>,
-    tls: Arc<ClientConfig>,
-    resolver: Resolver,
+    client: Client,
 }
 
 impl Other {
@@ -162,36 +148,9 @@ impl Other {
             let new = listed.addresses.iter().filter(|address| !member.addresses.contains(address));
             reachable.push(Self {
                 name: member.name.to_string(),
-                addresses: member.addresses.iter().chain(new).cloned().collect(),
-                tls: api.shared.tls.get().credentials.client_to(&member.name, Service::Api),
-                resolver: api.peers.resolver().clone(),
+                client: api.peer_at(member, member.addresses.iter().chain(new).cloned().collect()),
             });
         }
         Ok((reachable, unreachable))
-    }
-
-    fn client(self) -> Client {
-        Client::new(self).with_reply_limit(ANSWER_BYTES_MAX)
-    }
-}
-
-impl Connect for Other {
-    fn connect(&self) -> Connecting<'_> {
-        let connect = |address: &Address| {
-            let (resolver, address, tls) = (self.resolver.clone(), address.clone(), Arc::clone(&self.tls));
-            async move {
-                let called = call(&resolver, &address, tls, ACCEPT_WITHIN).await;
-                called.map_err(|error| format!("{address}: {}", explain(&error)))
-            }
-        };
-        let attempts = self.addresses.iter().map(connect).collect();
-        Box::pin(async move {
-            let stream = first_success(STAGGER, attempts).await.map_err(|errors| errors.join("; "))?;
-            Ok(Box::new(stream) as Box<dyn Connection>)
-        })
-    }
-
-    fn name(&self) -> String {
-        self.name.clone()
     }
 }
