@@ -15,6 +15,7 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use sitegate_member::config::TlsFiles;
 use tempfile::TempDir;
 
 use super::processes::mark_of;
@@ -99,6 +100,18 @@ impl RootDirectory {
     pub(super) fn address(&self, member: &str) -> String {
         let index = MEMBERS.iter().position(|name| *name == member).unwrap_or_default();
         format!("127.0.0.1:{}", self.ports[index])
+    }
+
+    /// The certificate bundle of the operator `you`.
+    pub(super) fn operator(&self) -> TlsFiles {
+        let file = |name| self.path().join("pki/operator-you").join(name);
+        TlsFiles {
+            ca: file("ca.pem"),
+            cert: file("you.pem"),
+            key: file("you.key"),
+            crl: None,
+            strict_expiry: false,
+        }
     }
 
     /// This program.

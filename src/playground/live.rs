@@ -3,7 +3,8 @@
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
-use sitegate_api::TicketStatus;
+use sitegate_api::{Client, TicketStatus};
+use sitegate_dashboard::{Dashboard, Members, Mode};
 use sitegate_host::clock::boot_ns;
 use sitegate_host::process::{self, Stat};
 use tokio::time::{MissedTickBehavior, interval};
@@ -14,6 +15,7 @@ use super::interrupt::interrupted;
 use super::processes::{arguments, of_member};
 use super::timeline::{Timeline, To};
 use super::writers::Writer;
+use crate::cli::dashboard::with_certificate;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 use sitegate_host::clock::length;
@@ -50,8 +52,17 @@ async fn show(harness: &mut Harness) -> Result<(), ScenarioError> {
         .say(&format!("Two sites and an arbitrator are starting in {}.\n\n", harness.root.path().display()));
     harness.begin().await?;
     harness.grant("paris").await?;
-    timeline.say(&commands(&harness.root));
-    if io::stdout().is_terminal() { redraw(harness).await } else { tell_changes(harness).await }
+    let root = &harness.root;
+    let members = Members {
+        chosen: Client::unix(root.socket("lyon")),
+        fallback: Some(with_certificate(root.operator())),
+    };
+    let dashboard = Dashboard::start(members, 0, Mode::Operate).await.map_err(Failure::from)?;
+    timeline.say(&format!("\nDashboard: {}\n{}", dashboard.url(), commands(root)));
+    let report = async {
+        if io::stdout().is_terminal() { redraw(harness).await } else { tell_changes(harness).await }
+    };
+    tokio::join!(report, dashboard.serve()).0
 }
 
 /// What to try, for a second terminal.
@@ -62,21 +73,24 @@ fn commands(root: &RootDirectory) -> String {
         "\nIn a second terminal:\n\n\
          \x20 export SITEGATE_SOCKET={directory}/lyon/member.sock\n\
          \x20 alias sitegate={program}\n\n\
-         \x20 sitegate status                     who holds what, until when\n\
-         \x20 sitegate explain db                 and why\n\
-         \x20 sitegate move db --to lyon          stop at paris, fence, start at lyon\n\
-         \x20 sitegate revoke db                  nobody runs it, until the next grant\n\
-         \x20 sitegate grant db --site paris\n\
-         \x20 sitegate history db                 what happened so far\n\
+         \x20 sitegate health                     show in one line whether all is well\n\
+         \x20 sitegate status                     show who holds each ticket\n\
+         \x20 sitegate explain db                 show why, and what happens next\n\
+         \x20 sitegate move db --to lyon          stop at paris, then start at lyon\n\
+         \x20 sitegate revoke db                  stop db until the next grant\n\
+         \x20 sitegate grant db --site paris      start db at paris\n\
+         \x20 sitegate history                    show what happened, and why\n\
          \x20 kill -9 $(cat {directory}/paris/sitegated.pid)\n\
-         \x20                                     the site loses its ticket, fences itself, the other takes over\n\
+         \x20                                     crash paris: it fences db, and lyon takes over\n\
          \x20 {bin}/sitegated --config {directory}/paris\n\
-         \x20                                     and comes back\n\
-         \x20 kill -STOP $(cat {directory}/lyon/sitegated.pid)     or freezes; -CONT lets it go on\n\
+         \x20                                     start paris again\n\
+         \x20 kill -STOP $(cat {directory}/lyon/sitegated.pid)\n\
+         \x20                                     freeze lyon; kill -CONT resumes it\n\
          \x20 tail -f {directory}/writes\n\
-         \x20 sitegate status --member {address} --cert {directory}/pki/operator-you/you.pem\n\n\
-         Ctrl-C here ends it all.\n\n",
+         \x20 sitegate status --member {address} --cert {certificate}\n\n\
+         Press Ctrl-C here to stop the playground and clean up.\n\n",
         address = root.address("tiebreak"),
+        certificate = root.operator().cert.display(),
     )
 }
 

@@ -1,0 +1,59 @@
+// The history: the events of all members, newest first.
+
+import { action, empty, h, icon, notice } from "./dom.js";
+import { clock } from "./time.js";
+
+/** @import { Feed, Story, StoryEvent } from "./api.js" */
+/** @import { Child, Tone } from "./dom.js" */
+
+/** @param {StoryEvent} event @returns {Tone} */
+function tone({ kind, problem }) {
+  if (kind === "problem-began") return problem?.severity === "critical" ? "critical" : "warning";
+  if (kind === "failed-over") return "warning";
+  return ["problem-ended", "granted", "moved"].includes(kind) ? "ok" : "neutral";
+}
+
+/** @param {StoryEvent} event */
+function row(event) {
+  return h(
+    "li",
+    { "data-key": event.id, class: event.transfer && "transfer" },
+    h("time", { class: "quiet", datetime: event.at, title: event.at }, clock(Date.parse(event.at))),
+    icon(tone(event)),
+    h("span", {}, event.text),
+  );
+}
+
+/**
+ * The newest `limit` events with all words of `search`.
+ * @param {Feed<Story>} story @param {string} search @param {number} limit
+ * @param {StoryEvent[]} single events of single tickets, which `story` may have folded into one or dropped
+ * @returns {Child[]}
+ */
+export function history({ value, error }, search, limit, single = []) {
+  const failure =
+    error &&
+    notice(
+      error.status === 404
+        ? "This member runs an older sitegate, which has no merged history."
+        : `Cannot load the history: ${error.message}`,
+    );
+  if (!value) return [failure || empty("Loading…")];
+  const words = search.toLowerCase().split(/[\s*?]+/);
+  const known = new Set(value.events.map((event) => event.id));
+  const events = [...value.events, ...single.filter((event) => !known.has(event.id))]
+    .filter((event) => words.every((word) => event.text.toLowerCase().includes(word)))
+    .reverse()
+    .sort((a, b) => Date.parse(b.at) - Date.parse(a.at));
+  return [
+    failure,
+    value.missing.length > 0 && notice(`The history lacks the journal of ${value.missing.join(", ")}.`),
+    events.length === 0
+      ? empty(search ? "No event matches." : "Nothing has happened yet.")
+      : h("ol", { class: "events" }, events.slice(0, limit).map(row)),
+    events.length > limit && h("div", { class: "pages" }, h("button", action("older"), "Show older events")),
+    events.length <= limit &&
+      value.is_truncated &&
+      h("p", { class: "caption" }, "For older events, open a ticket or run sitegate history --since."),
+  ];
+}

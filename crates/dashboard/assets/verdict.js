@@ -1,0 +1,158 @@
+// The top of the page: whether all is well, the countdown of a failover, the problems, and where the data comes from.
+
+import { action, count, h, icon, notice, show, state, svg } from "./dom.js";
+import { countdown } from "./tickets.js";
+import { clock, seconds } from "./time.js";
+
+/** @import { Feed, Overview, Problem, Status, Ticket } from "./api.js" */
+/** @import { Tone } from "./dom.js" */
+/** @typedef {{tone: Tone, title: string, detail: string}} Verdict */
+
+/** Problems that are listed before the user asks for all. */
+const PROBLEMS_SHOWN = 5;
+
+/** Whether the page shows the current state. @param {Feed<Overview>} overview */
+export function isLive(overview) {
+  return overview.value !== null && !overview.isStale && overview.value.failure === null;
+}
+
+/** @param {Feed<Overview>} overview @param {boolean} allProblems */
+export function showVerdict(overview, allProblems) {
+  const { value, ageMs } = overview;
+  const live = isLive(overview) ? value : null;
+  const { tone, title, detail } = live ? judge(live) : outage(overview);
+  document.title = `${title} · ${value?.status.formation ?? "sitegate"}`;
+  show("announcement", title);
+  show("formation", value?.status.formation);
+  show("source", value && source(value, live !== null));
+  show(
+    "verdict",
+    h(
+      "div",
+      { class: `verdict ${tone}` },
+      h("div", { class: "headline" }, icon(tone), h("div", {}, h("h2", {}, title), h("p", {}, detail))),
+      live && live.stranded.length > 0 && failovers(live, ageMs),
+      value && problems(value.status, allProblems),
+    ),
+    live?.is_fallback && notice(fallback(live)),
+  );
+}
+
+/** @param {Overview} overview @returns {Verdict} */
+function judge({ status, stranded }) {
+  const { members, summary, problems } = status;
+  const held = summary.tickets - summary.free;
+  const reachable = members.filter((member) => member.reachable).length;
+  const detail =
+    `${reachable} of ${count(members.length, "member")} reachable · ` +
+    `${held.toLocaleString("en")} of ${count(summary.tickets, "ticket")} held`;
+  const critical = problems?.filter((problem) => problem.severity === "critical").length ?? 0;
+  const warnings = (problems ?? status.warnings).length - critical;
+  if (critical > 0 || stranded.length > 0) {
+    const lost = [...new Set(stranded.map((ticket) => ticket.holder))];
+    const what =
+      lost.length > 0 ? `${lost.join(" and ")} ${lost.length > 1 ? "are" : "is"} unreachable` : count(critical + warnings, "problem");
+    return { tone: "critical", title: `Critical: ${what}`, detail };
+  }
+  if (warnings > 0) return { tone: "warning", title: `Warning: ${count(warnings, "problem")}`, detail };
+  if (problems === null) {
+    return {
+      tone: "neutral",
+      title: "No warnings",
+      detail: `${detail}. ${status.member} runs an older sitegate, which detects fewer problems.`,
+    };
+  }
+  return { tone: "ok", title: "Healthy", detail: `No problems · ${detail}` };
+}
+
+/** @param {Feed<Overview>} overview @returns {Verdict} */
+function outage({ value, error, ageMs, silentMs }) {
+  const old = value ? ` Everything below is ${seconds(ageMs)} old and may be wrong.` : "";
+  if (error?.status === 401) {
+    return { tone: "unknown", title: "Unknown: this URL has expired", detail: `Open the URL that sitegate dashboard printed last.${old}` };
+  }
+  if (error || (value && silentMs > 3000)) {
+    const detail = `Check that sitegate dashboard and any SSH tunnel are still running.${old}`;
+    return { tone: "unknown", title: "Unknown: the dashboard is disconnected", detail };
+  }
+  if (!value) return { tone: "busy", title: "Loading", detail: "" };
+  const title = value.has_fallback ? "Unknown: no member answers" : `Unknown: ${value.status.member} does not answer`;
+  const alone = value.has_fallback ? "" : " The dashboard has no certificate to ask other members.";
+  return { tone: "unknown", title, detail: `${old}${alone}${value.failure ? ` Last error: ${value.failure}` : ""}` };
+}
+
+/** @param {Overview} overview @param {boolean} live */
+function source({ status, operate, is_host_certificate }, live) {
+  return [
+    live ? state("ok", `Live from ${status.member}`) : state("unknown", "Not live"),
+    h("span", { class: "badge" }, operate && !is_host_certificate ? "Commands enabled" : "Read-only"),
+  ];
+}
+
+/** @param {Overview} overview */
+function fallback({ status, chosen, is_host_certificate }) {
+  const asked = chosen ?? "This host's member";
+  const readOnly = is_host_certificate
+    ? ` The page uses this host's certificate, and is read-only until ${chosen ?? "its member"} is back.`
+    : "";
+  return `${asked} does not answer, so this page shows the view of ${status.member}.${readOnly}`;
+}
+
+/** @param {Overview} overview @param {number} ageMs */
+function failovers({ stranded, status }, ageMs) {
+  const holders = [...new Set(stranded.map((ticket) => ticket.holder ?? ""))];
+  const more = holders.map((holder) => {
+    const others = status.summary.held[holder] - stranded.filter((ticket) => ticket.holder === holder).length;
+    return others > 0 && h("button", { class: "link", ...action("holder", holder) }, `and ${count(others, "more ticket")} of ${holder}`);
+  });
+  return h(
+    "div",
+    { class: "failovers" },
+    stranded.map((ticket) => failover(ticket, ageMs)),
+    more,
+  );
+}
+
+/** @param {Ticket} ticket @param {number} ageMs */
+function failover(ticket, ageMs) {
+  const { ticket: name, holder, forecast } = ticket;
+  const silentMs = (forecast?.holder_unreachable_ms ?? 0) + ageMs;
+  const leftMs = forecast?.successor && forecast.within_ms !== null ? Math.max(0, forecast.within_ms - ageMs) : null;
+  const done = leftMs === null ? 0 : (100 * silentMs) / (silentMs + leftMs || 1);
+  return h(
+    "div",
+    { class: "failover", "data-key": name },
+    h("button", { class: "link name", ...action("details", name) }, name),
+    h("strong", { role: "timer" }, countdown(ticket, ageMs)),
+    leftMs !== null && svg("svg", { class: "bar", "aria-hidden": "true" }, svg("rect", { width: `${done.toFixed(1)}%`, height: "100%" })),
+    h("span", { class: "quiet" }, forecast ? `${holder} unreachable for ${seconds(silentMs)}` : `${holder} is unreachable`),
+  );
+}
+
+/** @param {Status} status @param {boolean} all */
+function problems({ problems, warnings }, all) {
+  const rows = problems?.map(problem) ?? warnings.map((text) => h("li", {}, state("warning", "Warning"), h("span", {}, text)));
+  const toggle = all ? "Show fewer problems" : `Show all ${count(rows.length, "problem")}`;
+  return (
+    rows.length > 0 &&
+    h(
+      "ul",
+      { class: "problems", "aria-label": "Problems" },
+      all ? rows : rows.slice(0, PROBLEMS_SHOWN),
+      rows.length > PROBLEMS_SHOWN &&
+        h("li", { "data-key": "toggle", class: "more" }, h("button", { class: "link", ...action("problems") }, toggle)),
+    )
+  );
+}
+
+/** @param {Problem} problem */
+function problem({ id, severity, text, started_at, occurrence }) {
+  return h(
+    "li",
+    { "data-key": occurrence },
+    severity === "critical" ? state("critical", "Critical") : state("warning", "Warning"),
+    h("span", {}, text),
+    h("time", { class: "quiet", datetime: started_at }, `since ${clock(Date.parse(started_at))}`),
+    h("button", { "aria-label": `Runbook for ${id}`, ...action("runbook", id) }, "Runbook"),
+  );
+}

@@ -1,0 +1,49 @@
+//! Error responses, in the format of the members' API.
+
+use std::error::Error;
+
+use axum::Json;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use sitegate_api::ErrorBody;
+
+/// Why a request was not served.
+#[derive(Clone, Debug)]
+pub(crate) struct Refusal {
+    pub(crate) status: StatusCode,
+    error: String,
+    hint: Option<String>,
+}
+
+impl Refusal {
+    pub(crate) fn new(status: StatusCode, error: impl Into<String>) -> Self {
+        Self { status, error: error.into(), hint: None }
+    }
+
+    pub(crate) fn hint(self, hint: &str) -> Self {
+        Self { hint: Some(hint.to_owned()), ..self }
+    }
+}
+
+impl From<sitegate_api::Error> for Refusal {
+    fn from(error: sitegate_api::Error) -> Self {
+        match error {
+            sitegate_api::Error::Refused { status, error, hint } => Self { status, error, hint },
+            error => Self::new(StatusCode::BAD_GATEWAY, describe(&error)),
+        }
+    }
+}
+
+impl IntoResponse for Refusal {
+    fn into_response(self) -> Response {
+        (self.status, Json(ErrorBody { error: self.error, hint: self.hint })).into_response()
+    }
+}
+
+/// An error of the client in one line.
+pub(crate) fn describe(error: &sitegate_api::Error) -> String {
+    let Some(cause) = error.source().map(ToString::to_string) else { return error.to_string() };
+    // The connectors of the command line fail with a whole message, and a hint in further lines.
+    let cause = cause.lines().next().unwrap_or_default();
+    cause.strip_prefix("error: ").map_or_else(|| format!("{error}: {cause}"), str::to_owned)
+}

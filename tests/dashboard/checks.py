@@ -1,0 +1,159 @@
+"""An operator's session: look around, give commands by keyboard, and watch the holder fail."""
+
+import re
+import time
+from pathlib import Path
+
+from playwright.sync_api import Locator, Page, expect
+from stage import LAPTOP, PHONE, Stage, stage
+
+MARKUP = '<img/src=x><b id="injected">&amp;</b>'
+# With db and web, more than one page.
+SPARE = [f"x{number:02}" for number in range(20)]
+# Keeps every text that the countdown had, so that the test cannot miss it by looking too late.
+RECORD_COUNTDOWN = """() => {
+    window.countdown = new Set();
+    const record = () => document.querySelectorAll('[role=timer]').forEach((timer) => window.countdown.add(timer.textContent));
+    new MutationObserver(record).observe(document.body, { subtree: true, childList: true, characterData: true });
+}"""
+
+
+def run(programs: Path, pictures: Path | None) -> None:
+    with stage(programs, ["db", "web", *SPARE], expire_s=12, acquire_after_s=2) as scene:
+        scene.grant("db", "paris")
+        scene.grant("web", "paris")
+        scene.page.goto(scene.start_dashboard())
+        steps = [healthy, pages_and_search, pause_and_standby, move, markup_stays_text, holder_dies, failover_ends, runbook,
+                 no_member_answers, dashboard_stops]
+        for step in steps:
+            began = time.monotonic()
+            step(scene)
+            if pictures:
+                save_pictures(scene.page, pictures / step.__name__)
+            if scene.page.locator("dialog[open]").count():
+                scene.page.keyboard.press("Escape")
+            print(f"ok {step.__name__} ({time.monotonic() - began:.1f} s)", flush=True)
+
+
+def save_pictures(page: Page, stem: Path) -> None:
+    for device, size in (("phone", PHONE), ("laptop", LAPTOP)):
+        page.set_viewport_size(size)
+        for theme in ("dark", "light"):
+            page.emulate_media(color_scheme=theme)
+            page.screenshot(path=f"{stem}-{device}-{theme}.png", full_page=True)
+
+
+def verdict(page: Page) -> Locator:
+    return page.locator("#verdict h2")
+
+
+def row(page: Page, ticket: str) -> Locator:
+    return page.locator(f'#tickets tr[data-key="{ticket}"]')
+
+
+def search(page: Page, text: str, found: list[str]) -> None:
+    """Leaves the focus on the first ticket."""
+    page.locator("#tickets-title").focus()
+    page.keyboard.press("/")
+    page.keyboard.type(text)
+    expect(page.locator("#tickets tbody th")).to_have_text(found)
+    page.keyboard.press("Enter")
+    expect(page.get_by_role("button", name=found[0], exact=True)).to_be_focused()
+
+
+def confirm(page: Page, title: str, reason: str) -> None:
+    dialog = page.get_by_role("dialog", name=title)
+    expect(dialog.get_by_label("Reason")).to_be_focused()
+    page.keyboard.type(reason)
+    page.keyboard.press("Enter")
+    expect(dialog.get_by_role("log")).to_contain_text("Done: ")
+
+
+def healthy(scene: Stage) -> None:
+    page = scene.page
+    expect(verdict(page)).to_have_text("Healthy")
+    expect(row(page, "db")).to_contain_text(re.compile(r"paris.*lyon within \d+ s"))
+    expect(page.locator(".edge-label")).to_have_text([re.compile(r"\d ms")] * 3)
+    expect(page.locator("#timeline").get_by_role("button", name="paris held db")).to_be_visible()
+    page.set_viewport_size(PHONE)
+    assert page.evaluate("document.documentElement.scrollWidth") <= PHONE["width"], "the page is wider than a phone"
+    page.set_viewport_size(LAPTOP)
+
+
+def pages_and_search(scene: Stage) -> None:
+    page = scene.page
+    page.get_by_role("button", name="Next").press("Enter")
+    expect(page.locator("#tickets tbody th")).to_have_text(SPARE[-2:])
+    search(page, "b", ["db", "web"])
+    page.keyboard.press("ArrowDown")
+    expect(page.get_by_role("button", name="web", exact=True)).to_be_focused()
+
+
+def pause_and_standby(scene: Stage) -> None:
+    page = scene.page
+    for button, title in [("Pause db", "Pause db?"), ("Resume db", "Resume db?"),
+                          ("Standby lyon", "Put lyon on standby?"), ("Set online lyon", "Set lyon online?")]:
+        page.get_by_role("button", name=button).press("Enter")
+        confirm(page, title, "maintenance")
+        page.keyboard.press("Escape")
+    expect(verdict(page)).to_have_text("Healthy")
+
+
+def move(scene: Stage) -> None:
+    page = scene.page
+    search(page, "web", ["web"])
+    page.keyboard.press("Tab")
+    page.keyboard.press("Enter")
+    confirm(page, "Move web?", MARKUP)
+    expect(row(page, "web").locator(".holder")).to_have_text("lyon")
+    assert "web" in scene.crowd.held_by("lyon")
+
+
+def markup_stays_text(scene: Stage) -> None:
+    page = scene.page
+    scene.crowd.wish("attr", "set", "web", "note", MARKUP)
+    search(page, "b", ["db", "web"])
+    page.keyboard.press("ArrowDown")
+    page.keyboard.press("Enter")
+    sheet = page.get_by_role("dialog", name="web")
+    # The reason of the move, and the attribute.
+    expect(sheet.locator("dd", has_text=MARKUP)).to_have_text([MARKUP] * 2)
+    expect(sheet.locator(".events")).to_contain_text(MARKUP)
+    expect(page.locator("#injected, main img, dialog img")).to_have_count(0)
+
+
+def holder_dies(scene: Stage) -> None:
+    """paris holds db, and is also the member that the dashboard asks."""
+    page = scene.page
+    page.evaluate(RECORD_COUNTDOWN)
+    scene.crowd.end(["paris"])
+    expect(page.locator("#verdict")).to_contain_text("paris does not answer, so this page shows the view of")
+    expect(page.locator('.members [data-key="paris"]').first).to_contain_text("Unreachable")
+
+
+def failover_ends(scene: Stage) -> None:
+    page = scene.page
+    expect(row(page, "db").locator(".holder")).to_have_text("lyon")
+    texts = page.evaluate("[...window.countdown]")
+    left = [int(match[1]) for text in texts if (match := re.fullmatch(r"Failover to lyon in (\d+) s", text))]
+    assert len(left) >= 2 and left[0] > left[-1], texts
+    expect(page.locator("#history")).to_contain_text("db failed over paris → lyon")
+    page.locator("#timeline").get_by_role("button", name=re.compile("db was down for .* paris → lyon")).focus()
+    expect(page.locator("#segment-text")).to_have_text(re.compile("^db was down for .*paris silent"))
+
+
+def runbook(scene: Stage) -> None:
+    page = scene.page
+    page.get_by_role("button", name="Runbook for member-unreachable").press("Enter")
+    expect(page.get_by_role("dialog", name="Runbook: member-unreachable").locator("code, pre").first).to_be_visible()
+
+
+def no_member_answers(scene: Stage) -> None:
+    scene.crowd.end()
+    expect(verdict(scene.page)).to_have_text("Unknown: no member answers")
+    expect(scene.page.get_by_role("button", name="Move db")).to_have_count(0)
+
+
+def dashboard_stops(scene: Stage) -> None:
+    scene.crowd.end(["dashboard"])
+    expect(verdict(scene.page)).to_have_text("Unknown: the dashboard is disconnected")
