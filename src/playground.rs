@@ -34,17 +34,17 @@ use timeline::{Timeline, To};
 /// `sitegate playground`.
 #[derive(Debug, Args)]
 pub(crate) struct PlaygroundArgs {
-    /// Play and judge this scenario, or all of them
+    /// Run and check this failure scenario, or `all`
     #[arg(long, value_name = "NAME", value_parser = scenarios(), hide_possible_values = true, group = "task")]
     scenario: Option<Scenarios>,
-    /// Measure what the programs take on this machine: latencies, failovers, memory, traffic
+    /// Measure latencies, failover times, memory and traffic on this machine
     #[arg(long, group = "task")]
     figures: bool,
-    /// How often to grant, move and revoke for --figures; a third as often what takes longer
+    /// Number of grants, moves and revokes for --figures; slower measurements run a third as often
     #[arg(long, value_name = "N", requires = "figures", default_value_t = figures::RUNS_DEFAULT)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..))]
     runs: u16,
-    /// Print one JSON object a line for each scenario, or one with all figures; the timeline goes to standard error
+    /// Print one line of JSON per scenario, or one with all figures; progress goes to standard error
     #[arg(long, requires = "task")]
     json: bool,
     /// Keep the directory with configuration, logs and the shared file
@@ -98,10 +98,10 @@ async fn play(scenarios: &[Scenario], args: &PlaygroundArgs) -> Result<(), Failu
     }
     match (&failed[..], scenarios.len()) {
         ([], _) => Ok(()),
-        (_, 1) => Err(Failure::new(Exit::Refused, "the scenario did not hold, see above")),
+        (_, 1) => Err(Failure::new(Exit::Refused, "the scenario failed; see the output above")),
         (_, n) => Err(Failure::new(
             Exit::Refused,
-            format!("{} of {n} scenarios did not hold: {}", failed.len(), failed.join(", ")),
+            format!("{} of {n} scenarios failed: {}", failed.len(), failed.join(", ")),
         )),
     }
 }

@@ -90,9 +90,8 @@ fn binary(root: &RootDirectory, program: Program) -> Result<PathBuf, Failure> {
     if binary.is_file() {
         return Ok(binary);
     }
-    Err(Failure::new(Exit::Failed, format!("there is no {} beside this program", binary.display())).hint(
-        "build all of it with `cargo build --release --workspace`, or run `cargo xtask playground`, which does",
-    ))
+    Err(Failure::new(Exit::Failed, format!("cannot find {}", binary.display()))
+        .hint("run `cargo xtask playground`, or build all programs with `cargo build --release --workspace`"))
 }
 
 impl Daemon {
@@ -183,7 +182,7 @@ impl CommandLine {
         let child = command.spawn()?;
         let pid = child.id().and_then(|pid| i32::try_from(pid).ok());
         let process = pid.and_then(process::stat).map(|stat| stat.process);
-        let process = process.ok_or_else(|| io::Error::other("it has ended at once"))?;
+        let process = process.ok_or_else(|| io::Error::other("the daemon exited immediately"))?;
         std::fs::write(&self.pid_file, format!("{}\n", process.pid))?;
         Ok((child, process))
     }
@@ -211,7 +210,7 @@ impl Supervision {
                     status.code().is_some_and(|code| code != 0)
                 }
                 Err(error) => {
-                    self.timeline.note(&format!("{} cannot be waited for: {error}", self.name));
+                    self.timeline.note(&format!("{}: cannot wait for the process: {error}", self.name));
                     false
                 }
             };
@@ -221,25 +220,25 @@ impl Supervision {
             tokio::time::sleep(RESTART_AFTER).await;
             match self.command.spawn() {
                 Ok((next, process)) => {
-                    self.timeline.note(&format!("{} is started again by its supervisor", self.name));
+                    self.timeline.note(&format!("{} was restarted by its supervisor", self.name));
                     self.running.send_replace(Some(process));
                     child = next;
                 }
                 Err(error) => {
-                    self.timeline.note(&format!("{} cannot be started again: {error}", self.name));
+                    self.timeline.note(&format!("{} cannot be restarted: {error}", self.name));
                     return;
                 }
             }
         }
-        self.timeline.note(&format!("{} was started again {RESTARTS_MAX} times, and no more", self.name));
+        self.timeline.note(&format!("{} was restarted {RESTARTS_MAX} times; giving up", self.name));
     }
 }
 
 fn how(status: ExitStatus) -> String {
     use std::os::unix::process::ExitStatusExt;
     match (status.code(), status.signal()) {
-        (Some(0), _) => "has ended".to_owned(),
-        (Some(code), _) => format!("has failed with exit code {code}"),
+        (Some(0), _) => "exited".to_owned(),
+        (Some(code), _) => format!("failed with exit code {code}"),
         (None, Some(signal)) => format!("was killed by signal {signal}"),
         (None, None) => status.to_string(),
     }

@@ -64,7 +64,7 @@ pub(super) struct RootDirectory {
 impl RootDirectory {
     /// Makes it. Nothing runs yet.
     pub(super) fn make(hooks: Hooks) -> Result<Self, Failure> {
-        let failed = |error: io::Error| Failure::machine("make the playground's directory", &error);
+        let failed = |error: io::Error| Failure::machine("create the playground's directory", &error);
         let directory = tempfile::Builder::new().prefix("sitegate-").tempdir().map_err(failed)?;
         let program = std::env::current_exe().map_err(failed)?;
         let root = Self { directory, program, ports: free_ports().map_err(failed)? };

@@ -95,7 +95,7 @@ async fn perform(part: Part, runs: u16, keep: bool, timeline: Timeline) -> Resul
         let directory = harness.root.keep();
         harness.timeline.say(&format!("  kept: {}\n", directory.display()));
     }
-    cleared.map_err(|error| Failure::machine("end what was started", &error))?;
+    cleared.map_err(|error| Failure::machine("stop the playground's processes", &error))?;
     match (measured, report.why) {
         (Ok(figures), None) => Ok(figures),
         (_, why) => {

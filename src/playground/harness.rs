@@ -36,7 +36,7 @@ pub(super) type ScenarioResult = Result<(), ScenarioError>;
 
 impl From<io::Error> for ScenarioError {
     fn from(error: io::Error) -> Self {
-        Self(format!("this machine failed: {error}"))
+        Self(format!("system error: {error}"))
     }
 }
 
@@ -106,7 +106,7 @@ impl Harness {
         }
         self.start_all()?;
         self.ready(&MEMBERS).await?;
-        self.timeline.note("paris, lyon and tiebreak have met, and vote");
+        self.timeline.note("paris, lyon and tiebreak have bootstrapped and are voting");
         Ok(())
     }
 
@@ -136,7 +136,7 @@ impl Harness {
 
     /// Starts those of a member's daemons that do not run.
     pub(super) fn start_member(&mut self, member: &str) -> ScenarioResult {
-        self.timeline.note(&format!("{member} is started again"));
+        self.timeline.note(&format!("{member} was restarted"));
         let own =
             self.daemons.iter_mut().filter(|daemon| daemon.member == member && daemon.process().is_none());
         own.into_iter().try_for_each(Daemon::start)?;
@@ -164,7 +164,7 @@ impl Harness {
     ) -> Result<u64, ScenarioError> {
         let daemon = self.daemon(member, program)?;
         if daemon.process().is_none() {
-            return Err(ScenarioError(format!("{member}: {} does not run any more", program.name())));
+            return Err(ScenarioError(format!("{member}: {} is not running", program.name())));
         }
         let at = boot_ns();
         daemon.signal(signal)?;
@@ -176,7 +176,7 @@ impl Harness {
         self.signal(member, program, Signal::TERM)?;
         let daemon = self.daemon(member, program)?;
         if timeout(END_MAX, daemon.ended()).await.is_err() {
-            return Err(ScenarioError(format!("{member}: {} does not end on SIGTERM", program.name())));
+            return Err(ScenarioError(format!("{member}: {} did not exit on SIGTERM", program.name())));
         }
         Ok(())
     }
@@ -189,7 +189,7 @@ impl Harness {
         for daemon in self.daemons.iter_mut().filter(|daemon| members.contains(&daemon.member)) {
             daemon.ended().await;
         }
-        self.timeline.note_at(at, &format!("all {killed} processes of {} are killed", members.join(", ")));
+        self.timeline.note_at(at, &format!("all {killed} processes of {} were killed", members.join(", ")));
         Ok(at)
     }
 
@@ -210,9 +210,9 @@ impl Harness {
     ) -> ScenarioResult {
         let check = |status: &Status| {
             let stands = status.standing == standing && status.fence != FenceDaemon::Down;
-            stands
-                .then_some(())
-                .ok_or_else(|| format!("it is {}, its fence daemon {}", status.standing, status.fence))
+            stands.then_some(()).ok_or_else(|| {
+                format!("the member is {}, and its fence daemon is {}", status.standing, status.fence)
+            })
         };
         self.wait_for_status(member, standing.as_str(), within, check).await
     }
@@ -226,7 +226,7 @@ impl Harness {
         check: impl Fn(&Status) -> Result<(), String>,
     ) -> ScenarioResult {
         let until = Instant::now() + within;
-        let mut last = "it does not answer".to_owned();
+        let mut last = "the member does not answer".to_owned();
         while Instant::now() < until {
             match self
                 .status(member)
@@ -239,7 +239,10 @@ impl Harness {
             }
             sleep(LOOK_AGAIN).await;
         }
-        Err(ScenarioError(format!("{member} does not say \"{what}\" within {} s: {last}", within.as_secs())))
+        Err(ScenarioError(format!(
+            "{member} did not report \"{what}\" within {} s: {last}",
+            within.as_secs()
+        )))
     }
 
     /// What a member says.
@@ -261,7 +264,10 @@ impl Harness {
                 return Ok(found);
             }
             if Instant::now() > until {
-                return Err(ScenarioError(format!("no sign of {what} within {} s", within.as_secs())));
+                return Err(ScenarioError(format!(
+                    "timed out waiting for {what} after {} s",
+                    within.as_secs()
+                )));
             }
             sleep(LOOK_AGAIN).await;
         }
@@ -301,10 +307,7 @@ impl Harness {
     async fn succeeds(&self, mut command: Command, line: &str) -> ScenarioResult {
         command.stdin(Stdio::null()).kill_on_drop(true);
         let Ok(output) = timeout(COMMAND_MAX, command.output()).await else {
-            return Err(ScenarioError(format!(
-                "`{line}` does not return within {} s",
-                COMMAND_MAX.as_secs()
-            )));
+            return Err(ScenarioError(format!("`{line}` did not finish within {} s", COMMAND_MAX.as_secs())));
         };
         let output = output?;
         if output.status.success() {
@@ -357,7 +360,7 @@ impl Harness {
         if tenure.site == site {
             return Ok(tenure);
         }
-        Err(ScenarioError(format!("{} writes where {site} was expected", tenure.site)))
+        Err(ScenarioError(format!("expected {site} to write, but {} writes", tenure.site)))
     }
 
     /// Waits for a write under a token above `above`.
@@ -372,9 +375,9 @@ impl Harness {
 
     /// For so long, one site must go on writing under one token, and nothing else may run.
     pub(super) async fn steady(&self, site: &str, length: Duration) -> ScenarioResult {
-        let before = self.newest().ok_or_else(|| ScenarioError("nobody writes".to_owned()))?;
+        let before = self.newest().ok_or_else(|| ScenarioError("no site writes".to_owned()))?;
         if before.site != site {
-            return Err(ScenarioError(format!("{} writes where {site} was expected", before.site)));
+            return Err(ScenarioError(format!("expected {site} to write, but {} writes", before.site)));
         }
         let from = boot_ns();
         sleep(length).await;
@@ -394,14 +397,16 @@ impl Harness {
         if silence <= duration_ns(SILENCE_MAX) {
             return Ok(());
         }
-        Err(ScenarioError(format!("nobody wrote for {} ms", silence / 1_000_000)))
+        Err(ScenarioError(format!("no site wrote for {} ms", silence / 1_000_000)))
     }
 
     /// The process table must have exactly one writer, of `site`.
     pub(super) fn only_writes(&self, site: &str) -> ScenarioResult {
         match &self.writers()[..] {
             [writer] if writer.site == site => Ok(()),
-            others => Err(ScenarioError(format!("{} run where only that of {site} should", named(others)))),
+            others => {
+                Err(ScenarioError(format!("expected only the writer of {site}, but found {}", named(others))))
+            }
         }
     }
 
@@ -411,7 +416,7 @@ impl Harness {
         let from = boot_ns();
         sleep(length).await;
         if self.observer.seen().writes.lines().last().is_some_and(|write| write.boot_ns > from) {
-            return Err(ScenarioError("something writes again".to_owned()));
+            return Err(ScenarioError("a site writes although the ticket is free".to_owned()));
         }
         self.nothing_runs()
     }
@@ -420,7 +425,7 @@ impl Harness {
     pub(super) fn nothing_runs(&self) -> ScenarioResult {
         match &self.writers()[..] {
             [] => Ok(()),
-            others => Err(ScenarioError(format!("{} run where none should", named(others)))),
+            others => Err(ScenarioError(format!("expected no writer, but found {}", named(others)))),
         }
     }
 
@@ -482,7 +487,7 @@ impl Drop for Harness {
     /// For those who were interrupted before they could [`clear`](Harness::clear): daemons that are killed are not started again.
     fn drop(&mut self) {
         if let Err(error) = kill_all(|| self.everything()) {
-            self.timeline.say(&format!("  something is left running: {error}\n"));
+            self.timeline.say(&format!("  some processes are still running: {error}\n"));
         }
     }
 }

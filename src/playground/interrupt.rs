@@ -15,7 +15,7 @@ pub(super) async fn unless_interrupted(
         result = playing => result,
         result = interrupted() => {
             result?;
-            Err(Failure::new(Exit::Interrupted, "interrupted; what was started has ended"))
+            Err(Failure::new(Exit::Interrupted, "interrupted; the playground's processes were stopped"))
         }
     }
 }

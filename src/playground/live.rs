@@ -37,11 +37,12 @@ pub(super) async fn run(keep: bool) -> Result<(), Failure> {
         result = interrupted() => result.map_err(ScenarioError::from),
     };
     timeline.say("\n");
-    let ended = harness.clear().await.map_err(|error| Failure::machine("end what was started", &error))?;
+    let ended =
+        harness.clear().await.map_err(|error| Failure::machine("stop the playground's processes", &error))?;
     if keep || shown.is_err() {
-        timeline.say(&format!("{ended} processes ended; kept: {}\n", harness.root.keep().display()));
+        timeline.say(&format!("Stopped {ended} processes and kept {}\n", harness.root.keep().display()));
     } else {
-        timeline.say(&format!("{ended} processes ended; {} removed\n", harness.root.path().display()));
+        timeline.say(&format!("Stopped {ended} processes and removed {}\n", harness.root.path().display()));
     }
     shown.map_err(|error| Failure::new(Exit::Refused, error.0))
 }
@@ -111,8 +112,8 @@ async fn tell_changes(harness: &Harness) -> Result<(), ScenarioError> {
     loop {
         every.tick().await;
         let now = match harness.writers().first() {
-            Some(writer) => format!("the writer of {} runs", writer.site),
-            None => "no writer runs".to_owned(),
+            Some(writer) => format!("the writer of {} is running", writer.site),
+            None => "no writer is running".to_owned(),
         };
         if now != last {
             harness.timeline.note(&now);
@@ -153,7 +154,7 @@ fn writer_text(harness: &Harness, site: &str) -> String {
     let writers: Vec<Writer> = harness.writers().into_iter().filter(|writer| writer.site == site).collect();
     let last = harness.last_write(site);
     match (&writers[..], last) {
-        ([], _) => "nothing runs".to_owned(),
+        ([], _) => "no writer".to_owned(),
         ([writer, ..], Some(write)) if boot_ns().saturating_sub(write.boot_ns) < WRITES_NOW_NS => {
             format!("writer {}, token {}, line {}", writer.process.pid, write.token, write.sequence)
         }
@@ -177,13 +178,13 @@ async fn ticket_line(harness: &Harness) -> String {
     }
     match answer {
         None => "db        no member answers".to_owned(),
-        Some((member, ticket)) => format!("db        {}, as {member} sees it", ticket_text(&ticket)),
+        Some((member, ticket)) => format!("db        {} (according to {member})", ticket_text(&ticket)),
     }
 }
 
 fn ticket_text(ticket: &TicketStatus) -> String {
-    let Some(holder) = &ticket.holder else { return "is free".to_owned() };
+    let Some(holder) = &ticket.holder else { return "no holder".to_owned() };
     let left = ticket.local.as_ref().and_then(|local| local.remaining_ms).or(ticket.guard_remaining_ms);
-    let left = left.map(|ms| format!(", {} left or renewed", length(ms))).unwrap_or_default();
+    let left = left.map(|ms| format!(", lease valid for {}", length(ms))).unwrap_or_default();
     format!("held by {holder}, token {}{left}", ticket.token)
 }

@@ -99,7 +99,7 @@ impl Seen {
         for (other, does) in beside {
             if other.site != newest.site {
                 self.beside.push(format!(
-                    "{} {does} (process {}) when {} has begun to",
+                    "{} still {does} (process {}) after {} began to write",
                     other.site, other.process.pid, newest.site
                 ));
             }
@@ -113,8 +113,7 @@ impl Seen {
         let Some(last) = self.writes.lines().last() else { return };
         if !self.silent && boot_ns().saturating_sub(last.boot_ns) > SILENT_AFTER_NS {
             self.silent = true;
-            timeline
-                .note_at(last.boot_ns, &format!("{} has written its last, token {}", last.site, last.token));
+            timeline.note_at(last.boot_ns, &format!("{} stopped writing, token {}", last.site, last.token));
         }
     }
 }

@@ -36,7 +36,7 @@ impl Report {
         if let Some(problem) = problem {
             self.ok = false;
             let before = self.why.take().map(|why| format!("{why}; ")).unwrap_or_default();
-            self.why = Some(format!("{before}the journals: {problem}"));
+            self.why = Some(format!("{before}journal check: {problem}"));
         }
     }
 }
@@ -57,7 +57,7 @@ impl fmt::Display for Report {
             self.journals.unwrap_or("-"),
         )?;
         match &self.why {
-            None => writeln!(f, "  {}: all held", self.scenario),
+            None => writeln!(f, "  {}: passed", self.scenario),
             Some(why) => writeln!(f, "  {}: FAILED: {why}", self.scenario),
         }
     }

@@ -23,11 +23,11 @@ pub(super) enum Scenario {
     Revoke,
     /// A move: the old process is gone before the new one writes.
     Move,
-    /// The same by booth's command line, to one site and then to the other.
+    /// Grant the ticket to one site and then to the other, with booth's commands.
     AsBooth,
     /// Only sitegated is killed at the holder.
     DaemonKilled,
-    /// Sitegated is stopped for longer than expire, then continued.
+    /// sitegated is frozen for longer than the lease, and then resumes.
     DaemonFrozen,
     /// All processes of the holder are killed.
     SiteKilled,
@@ -98,6 +98,6 @@ pub(super) async fn perform(scenario: Scenario, keep: bool, timeline: Timeline) 
         let directory = harness.root.keep();
         harness.timeline.say(&format!("  kept: {}\n", directory.display()));
     }
-    cleared.map_err(|error| Failure::machine("end what was started", &error))?;
+    cleared.map_err(|error| Failure::machine("stop the playground's processes", &error))?;
     Ok(report)
 }

@@ -47,9 +47,9 @@ pub(crate) enum WriterCommand {
     Run(RunArgs),
     /// Hook: start the writer
     Start(StartArgs),
-    /// Hook: end it gracefully
+    /// Hook: stop the writer gracefully
     Stop(HookArgs),
-    /// Fence level: kill it
+    /// Fence level: kill the writer
     Kill(HookArgs),
     /// Fence level: fail
     Fail(HookArgs),
@@ -63,7 +63,7 @@ pub(crate) struct SiteArgs {
     /// The playground's directory
     #[arg(long)]
     dir: PathBuf,
-    /// Whose it is
+    /// The site of the writer
     #[arg(long)]
     site: String,
 }
@@ -113,7 +113,7 @@ pub(crate) fn run(command: &WriterCommand) -> Result<(), Failure> {
         WriterCommand::Kill(args) => recorded("kill", args, || end(&args.at, Signal::KILL)),
         WriterCommand::Fail(args) => recorded("fail", args, || {
             sleep(FAIL_AFTER);
-            Err(io::Error::other("this level never works"))
+            Err(io::Error::other("this fence level always fails"))
         }),
         WriterCommand::Launch(args) => launch(args),
     };
@@ -165,7 +165,7 @@ fn start(args: &StartArgs) -> io::Result<()> {
         // It is meant to outlive this hook.
         spawn(at, *token, |_| {})?;
     }
-    until(|| !writers_of(at).is_empty(), "the writer does not start")
+    until(|| !writers_of(at).is_empty(), "the writer did not start")
 }
 
 fn spawn(at: &SiteArgs, token: u64, prepare: impl FnOnce(&mut Command)) -> io::Result<Child> {
@@ -184,7 +184,7 @@ fn end(at: &SiteArgs, signal: Signal) -> io::Result<()> {
         let left = until.saturating_duration_since(Instant::now());
         let limit = Timespec { tv_sec: 0, tv_nsec: i64::from(left.subsec_nanos()) };
         if poll(&mut [PollFd::from_borrowed_fd(held.as_fd(), PollFlags::IN)], Some(&limit))? == 0 {
-            return Err(io::Error::other(format!("process {} does not end", process.pid)));
+            return Err(io::Error::other(format!("process {} did not exit", process.pid)));
         }
     }
     Ok(())

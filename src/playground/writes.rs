@@ -54,7 +54,7 @@ impl Writes {
         while let Some(end) = self.unfinished.iter().position(|byte| *byte == b'\n') {
             let line: Vec<u8> = self.unfinished.drain(..=end).collect();
             let line = String::from_utf8_lossy(&line);
-            self.lines.push(parse(&line).ok_or_else(|| io::Error::other(format!("a broken line: {line}")))?);
+            self.lines.push(parse(&line).ok_or_else(|| io::Error::other(format!("malformed line: {line}")))?);
         }
         Ok(self.lines.len() - before)
     }

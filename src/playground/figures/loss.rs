@@ -53,7 +53,8 @@ async fn guarded_until(harness: &Harness) -> Result<u64, ScenarioError> {
     for member in ["lyon", "tiebreak"] {
         let status = harness.status(member).await?;
         let left_ms = status.tickets.first().and_then(|ticket| ticket.guard_remaining_ms);
-        let left_ms = left_ms.ok_or_else(|| ScenarioError(format!("{member} guards no lease")))?;
+        let left_ms = left_ms
+            .ok_or_else(|| ScenarioError(format!("{member} is not waiting for any lease to expire")))?;
         last = last.max(boot_ns() + left_ms * 1_000_000);
     }
     Ok(last)

@@ -15,7 +15,7 @@ pub(super) fn load() -> Result<f64, Failure> {
     let read = fs::read_to_string("/proc/loadavg");
     let text = read.map_err(|error| Failure::machine("read /proc/loadavg", &error))?;
     let first = text.split(' ').next().and_then(|load| load.parse().ok());
-    first.ok_or_else(|| Failure::machine("read /proc/loadavg", &io::Error::other("it is not understood")))
+    first.ok_or_else(|| Failure::machine("read /proc/loadavg", &io::Error::other("unexpected format")))
 }
 
 /// Memory of a process, in KiB.
@@ -32,7 +32,7 @@ pub(super) struct Memory {
 impl Memory {
     pub(super) fn of(process: Process) -> io::Result<Self> {
         let status = fs::read_to_string(format!("/proc/{}/status", process.pid))?;
-        Self::parse(&status).ok_or_else(|| io::Error::other("/proc/PID/status is not understood"))
+        Self::parse(&status).ok_or_else(|| io::Error::other("/proc/PID/status has an unexpected format"))
     }
 
     fn parse(status: &str) -> Option<Self> {
@@ -72,7 +72,7 @@ pub(super) const LOOKED_AT: [(&str, Program); 3] =
 pub(super) fn looked_at(harness: &mut Harness) -> Result<Vec<(&'static str, Process)>, ScenarioError> {
     let found = LOOKED_AT.iter().map(|(member, program)| {
         let process = harness.daemon(member, *program)?.process();
-        let gone = || ScenarioError(format!("{} does not run", program.name()));
+        let gone = || ScenarioError(format!("{} is not running", program.name()));
         Ok((program.name(), process.ok_or_else(gone)?))
     });
     found.collect()

@@ -54,7 +54,7 @@ pub(super) async fn give_to(client: &Client, request: &CommandRequest) -> Result
     };
     match timeout(COMMAND_MAX, last)
         .await
-        .map_err(|_| ScenarioError(format!("no end of {} in time", request.command)))??
+        .map_err(|_| ScenarioError(format!("{} timed out", request.command)))??
     {
         Some(Progress::Done { .. }) => Ok(Given { sent_ns, done_ns: boot_ns() }),
         last => Err(ScenarioError(format!("{} ended with {last:?}", request.command))),

@@ -69,7 +69,7 @@ async fn came(harness: &Harness, member: &str) -> Result<Came, ScenarioError> {
         }
         sleep(ASK_AGAIN).await;
     }
-    Err(ScenarioError(format!("{member} does not vote within {} s", ANSWER_MAX.as_secs())))
+    Err(ScenarioError(format!("{member} did not vote within {} s", ANSWER_MAX.as_secs())))
 }
 
 /// A restart of a holder's sitegated.
@@ -96,12 +96,12 @@ async fn restart_holder(harness: &mut Harness) -> Result<Renewal, ScenarioError>
             return if harness.newest_token() == token {
                 Ok(Renewal { told_ns, started_ns, renewed_ns })
             } else {
-                Err(ScenarioError("the ticket was lost in a proven restart".to_owned()))
+                Err(ScenarioError("paris lost the ticket in a clean restart".to_owned()))
             };
         }
         sleep(ASK_AGAIN).await;
     }
-    Err(ScenarioError(format!("paris does not renew its ticket within {} s", ANSWER_MAX.as_secs())))
+    Err(ScenarioError(format!("paris did not renew its lease within {} s", ANSWER_MAX.as_secs())))
 }
 
 /// The deadline with which paris' fence daemon is armed, on `CLOCK_BOOTTIME`, as paris says; rather too early than too late.

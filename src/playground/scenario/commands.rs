@@ -35,7 +35,7 @@ pub(super) async fn move_away(harness: &mut Harness) -> ScenarioResult {
     match harness.tenures().len() {
         3 => Ok(()),
         n => Err(ScenarioError(format!(
-            "{n} tenures wrote where one for the grant and one for each move should"
+            "expected one token for the grant and one for each move, but writes had {n}"
         ))),
     }
 }

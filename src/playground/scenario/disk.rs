@@ -22,7 +22,7 @@ pub(super) async fn wiped(harness: &mut Harness) -> ScenarioResult {
     harness.steady("paris", A_WHILE).await?;
     harness.kill_members(&["lyon"]).await?;
     harness.root.wipe("lyon")?;
-    harness.timeline.note("lyon's state is deleted; it is initialised again");
+    harness.timeline.note("lyon's state was deleted; initialising lyon again");
     harness.init("lyon").await?;
     harness.start_member("lyon")?;
     harness.standing("lyon", Standing::Quarantined, QUARANTINE_MAX).await?;
@@ -32,7 +32,7 @@ pub(super) async fn wiped(harness: &mut Harness) -> ScenarioResult {
     let before = harness.newest_token();
     harness.signal("tiebreak", Program::Arbitrator, Signal::KILL)?;
     let stopped = || harness.nothing_runs().ok();
-    harness.until("paris stopping without a majority", FAILOVER_MAX, stopped).await?;
+    harness.until("paris to stop without quorum", FAILOVER_MAX, stopped).await?;
     harness.timeline.note("paris has stopped: lyon's vote does not count");
     harness.quiet(SETTLED).await?;
     harness.start_member("tiebreak")?;
@@ -41,7 +41,7 @@ pub(super) async fn wiped(harness: &mut Harness) -> ScenarioResult {
     harness.command("paris", &["member", "readmit", "lyon", "--reason", "new disk"]).await?;
     harness.standing("lyon", Standing::Voting, READMITTED_MAX).await?;
     harness.command("paris", &["member", "readmit", "lyon"]).await?; // repeating it succeeds
-    harness.wait_for_status("lyon", "it guards paris's lease", READMITTED_MAX, guards).await?;
+    harness.wait_for_status("lyon", "it honours the lease of paris", READMITTED_MAX, guards).await?;
     harness.timeline.note("lyon votes again");
     harness.signal("tiebreak", Program::Arbitrator, Signal::KILL)?;
     harness.steady("paris", SETTLED).await
@@ -60,12 +60,12 @@ async fn loud(harness: &Harness) -> ScenarioResult {
 fn guards(status: &Status) -> Result<(), String> {
     let left = status.tickets.first().and_then(|ticket| ticket.guard_remaining_ms);
     let guarded = left.is_some_and(|left| u128::from(left) > EXPIRE.as_millis());
-    guarded.then_some(()).ok_or_else(|| format!("the guard lasts for {left:?} ms"))
+    guarded.then_some(()).ok_or_else(|| format!("the lease expires in {left:?} ms"))
 }
 
 fn marks_lyon(status: &Status) -> Result<(), String> {
     if !status.members.iter().any(|member| member.name == "lyon" && member.quarantined) {
-        return Err("lyon is not marked".into());
+        return Err("lyon is not marked as quarantined".into());
     }
     let warned = !status.warnings.is_empty();
     warned.then_some(()).ok_or_else(|| "there is no warning".into())

@@ -30,11 +30,11 @@ pub(super) async fn fence_fails(harness: &mut Harness) -> ScenarioResult {
     let its_success = hook_line(harness, "paris", "kill", "ok")?;
     let tenures = harness.tenures();
     let [paris, lyon] = &tenures[..] else {
-        return Err(ScenarioError(format!("{} tenures wrote where two should", tenures.len())));
+        return Err(ScenarioError(format!("expected writes with two tokens, but found {}", tenures.len())));
     };
     if paris.last_ns < first_level {
         return Err(ScenarioError(
-            "the writer was gone before the first level failed, so nothing was shown".to_owned(),
+            "the writer was gone before the first level failed, so the scenario proves nothing".to_owned(),
         ));
     }
     let in_order = its_failure <= second_level && second_level < its_success && its_success < lyon.first_ns;
@@ -42,7 +42,7 @@ pub(super) async fn fence_fails(harness: &mut Harness) -> ScenarioResult {
         return Err(ScenarioError("lyon did not wait for the level that works".to_owned()));
     }
     let ms = lyon.first_ns.saturating_sub(its_success) / 1_000_000;
-    harness.timeline.note(&format!("the second level was done {ms} ms before lyon wrote"));
+    harness.timeline.note(&format!("the second level finished {ms} ms before lyon wrote"));
     Ok(())
 }
 
@@ -60,13 +60,13 @@ pub(super) async fn start_hangs(harness: &mut Harness) -> ScenarioResult {
     // Past the moment at which the hook would have started the writer, had it lived.
     harness.steady("lyon", HANG).await?;
     if harness.tenures().iter().any(|tenure| tenure.site == "paris") {
-        return Err(ScenarioError("the hook that hung has started a writer".to_owned()));
+        return Err(ScenarioError("the hanging hook started a writer".to_owned()));
     }
     let ended = |line: &HookLine| line.site == "paris" && line.hook == "start" && line.outcome != "begin";
     match hook_lines(&root).into_iter().find(ended) {
         None => Ok(()),
         Some(line) => Err(ScenarioError(format!(
-            "the hook that hung ended with {} where it should be killed",
+            "the hanging hook ended with {}, but should have been killed",
             line.outcome
         ))),
     }
@@ -103,7 +103,7 @@ fn hook_lines(root: &std::path::Path) -> Vec<HookLine> {
 fn hook_line(harness: &Harness, site: &str, hook: &str, outcome: &str) -> Result<u64, ScenarioError> {
     let lines = hook_lines(harness.root.path());
     let found = lines.iter().rev().find(|line| line.is(site, hook, outcome)).map(|line| line.boot_ns);
-    found.ok_or_else(|| ScenarioError(format!("{site}: the hook `{hook}` has not written down `{outcome}`")))
+    found.ok_or_else(|| ScenarioError(format!("{site}: the hook `{hook}` did not log `{outcome}`")))
 }
 
 #[cfg(test)]

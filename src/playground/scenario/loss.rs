@@ -20,11 +20,11 @@ pub(super) async fn daemon_frozen(harness: &mut Harness) -> ScenarioResult {
     harness.grant("paris").await?;
     harness.steady("paris", A_WHILE).await?;
     let failed = harness.signal("paris", Program::Sitegated, Signal::STOP)?;
-    harness.timeline.note_at(failed, "paris: sitegated is stopped");
+    harness.timeline.note_at(failed, "paris: sitegated is frozen");
     harness.failover("lyon", failed).await?;
     harness.steady("lyon", A_WHILE).await?;
     harness.signal("paris", Program::Sitegated, Signal::CONT)?;
-    harness.timeline.note("paris: sitegated goes on");
+    harness.timeline.note("paris: sitegated resumes");
     harness.steady("lyon", SETTLED).await
 }
 

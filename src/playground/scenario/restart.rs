@@ -14,7 +14,7 @@ pub(super) async fn full(harness: &mut Harness) -> ScenarioResult {
     let failed = power_fails(harness).await?;
     harness.start_all()?;
     harness.ready(&MEMBERS).await?;
-    harness.timeline.note("all vote again");
+    harness.timeline.note("all members vote again");
     let tenure = harness.any_first_write(before, FAILOVER_MAX).await?;
     harness.record_failover(&tenure, failed);
     harness.steady(&tenure.site, A_WHILE).await?;
@@ -24,7 +24,7 @@ pub(super) async fn full(harness: &mut Harness) -> ScenarioResult {
     power_fails(harness).await?;
     harness.start_all()?;
     harness.ready(&MEMBERS).await?;
-    harness.timeline.note("all vote again");
+    harness.timeline.note("all members vote again");
     harness.quiet(SETTLED).await
 }
 
@@ -49,10 +49,10 @@ pub(super) async fn rolling(harness: &mut Harness) -> ScenarioResult {
     harness.steady("paris", SETTLED).await?;
     harness.went_on_since(from)?;
     if harness.newest_token() != token {
-        return Err(ScenarioError("the ticket was lost on the way".to_owned()));
+        return Err(ScenarioError("paris lost the ticket during the restarts".to_owned()));
     }
     if harness.writers() != writer {
-        return Err(ScenarioError("the writer is not the process that it was".to_owned()));
+        return Err(ScenarioError("the writer was restarted".to_owned()));
     }
     Ok(())
 }
