@@ -4,8 +4,9 @@
  * @typedef {{id: string, severity: string, ticket: ?string, member: ?string, started_at: string, text: string, runbook: string,
  *   occurrence: string}} Problem
  * @typedef {{member: string, reachable: boolean, round_trip_ms: ?number}} Link
+ * @typedef {{fence: string, links: Link[], standing: ?string, bar: ?string, fence_failing: number, refusal: ?string}} Report
  * @typedef {{name: string, role: string, membership: string, reachable: boolean, heard_ago_ms: ?number, quarantined: boolean,
- *   standby: ?string, version: ?string, report: ?{fence: string, links: Link[]}}} Member
+ *   standby: ?string, version: ?string, report: ?Report}} Member
  * @typedef {{tickets: number, held: Record<string, number>, free: number, unserved: number, paused: number}} Summary
  * @typedef {{member: string, formation: string, version: string, warnings: string[], problems: ?Problem[], members: Member[],
  *   summary: Summary, config_version: number}} Status
@@ -19,7 +20,7 @@
  *   is_fallback: boolean, is_host_certificate: boolean, operate: boolean}} Overview
  * @typedef {{tickets: Ticket[], more: ?string}} Page
  * @typedef {{headline: string, reasons: string[], next: {what: string, in_ms: ?number}[], status: Ticket}} Explanation
- * @typedef {{from: ?string, to: ?string, cause: string, down_ms: ?number}} Transfer
+ * @typedef {{from: ?string, to: ?string, cause: string, down_ms: ?number, silent_since?: string}} Transfer
  * @typedef {{id: string, at: string, kind: string, ticket: ?string, text: string, transfer?: Transfer, problem?: Problem}} StoryEvent
  * @typedef {{events: StoryEvent[], missing: string[], is_truncated: boolean}} Story
  * @typedef {{command: string, ticket?: string, site?: string, keep?: boolean, reason: string, request: number}} Command
@@ -29,7 +30,7 @@
 /** Data older than this is not presented as the current state. */
 const STALE_AFTER_MS = 4000;
 /** Longer than the server waits for a member. */
-const REPLY_WITHIN_MS = 25000;
+const REPLY_WITHIN_MS = 55000;
 
 export class RequestError extends Error {
   /** @param {number} status 0 if the server did not answer @param {string} message */

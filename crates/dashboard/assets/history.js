@@ -1,7 +1,7 @@
 // The history: the events of all members, newest first.
 
 import { action, empty, h, icon, notice } from "./dom.js";
-import { clock } from "./time.js";
+import { clock, withLocalTime } from "./time.js";
 
 /** @import { Feed, Story, StoryEvent } from "./api.js" */
 /** @import { Child, Tone } from "./dom.js" */
@@ -9,7 +9,8 @@ import { clock } from "./time.js";
 /** @param {StoryEvent} event @returns {Tone} */
 function tone({ kind, problem }) {
   if (kind === "problem-began") return problem?.severity === "critical" ? "critical" : "warning";
-  if (kind === "failed-over") return "warning";
+  if (["fencing-failed", "service-failed"].includes(kind)) return "critical";
+  if (["failed-over", "reacquired", "member-fault"].includes(kind)) return "warning";
   return ["problem-ended", "granted", "moved"].includes(kind) ? "ok" : "neutral";
 }
 
@@ -20,7 +21,7 @@ function row(event) {
     { "data-key": event.id, class: event.transfer && "transfer" },
     h("time", { class: "quiet", datetime: event.at, title: event.at }, clock(Date.parse(event.at))),
     icon(tone(event)),
-    h("span", {}, event.text),
+    h("span", {}, withLocalTime(event.text, event.transfer?.silent_since)),
   );
 }
 

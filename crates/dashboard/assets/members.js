@@ -23,7 +23,10 @@ export function siteChip(name, status) {
   return h("span", { class: `chip ${siteColour(name, status)}` }, name);
 }
 
-/** What the two ends report. The report of an unreachable member is out of date. @param {Member} a @param {Member} b @param {Status} status */
+/**
+ * What the two ends report. The report of an unreachable member is out of date.
+ * @param {Member} a @param {Member} b @param {Status} status
+ */
 function link(a, b, status) {
   const reports = [
     [a, b],
@@ -106,9 +109,12 @@ function condition({ reachable, heard_ago_ms, quarantined, report, membership, s
   if (!reachable) return ["critical", heard_ago_ms === null ? "Unreachable" : `Unreachable for ${seconds(heard_ago_ms)}`];
   if (quarantined) return ["warning", "Quarantined"];
   if (report?.fence === "down") return ["critical", "Fence daemon down"];
+  if (report?.fence_failing) return ["critical", "Fencing fails"];
+  if (report?.bar) return ["critical", "Renewals suspended"];
   if (membership !== "voter") return ["busy", membership === "joining" ? "Joining" : "Leaving"];
   if (standby && standby !== "online") return ["neutral", standby === "keep" ? "Standby, keeps tickets" : "Standby"];
-  return ["ok", "Online"];
+  if (report?.standing && report.standing !== "voting") return ["warning", "Not voting"];
+  return report?.refusal ? ["warning", "Takes no tickets"] : ["ok", "Online"];
 }
 
 /** @param {Member} member @param {Status} status @param {boolean} canOperate */

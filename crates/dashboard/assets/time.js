@@ -24,3 +24,8 @@ export function clock(unixMs) {
   const isToday = new Date(unixMs).toDateString() === new Date().toDateString();
   return isToday ? TIME.format(unixMs) : `${DAY.format(unixMs)} ${TIME.format(unixMs)}`;
 }
+
+/** Members write a time as `21:30:41 UTC`; the page shows local time everywhere. @param {string} text @param {string} [at] that time */
+export function withLocalTime(text, at) {
+  return at ? text.replace(/\d\d:\d\d:\d\d UTC/, clock(Date.parse(at))) : text;
+}

@@ -3,7 +3,7 @@
 import { action, empty, h, notice, show, svg } from "./dom.js";
 import { siteChip, siteColour } from "./members.js";
 import { condition, isStranded } from "./tickets.js";
-import { clock, duration } from "./time.js";
+import { clock, duration, withLocalTime } from "./time.js";
 
 /** @import { Feed, Status, Story, StoryEvent, Ticket } from "./api.js" */
 /** @typedef {{key: string, kind: "held" | "gap" | "free", site?: string, from: number, to: number, text: string}} Segment */
@@ -32,12 +32,14 @@ function segments(ticket, events, status, knownSince, now) {
     const time = Math.min(now, Math.max(since, Date.parse(at)));
     const downMs = transfer.to === null ? null : transfer.down_ms;
     const stopped = Math.max(since, time - (downMs ?? 0));
+    const cause = withLocalTime(transfer.cause, transfer.silent_since);
     close(stopped);
     if (downMs !== null) {
-      const text = `${ticket.ticket} was down for ${duration(downMs)} until ${clock(time)}, ${transfer.from ?? "no site"} → ${transfer.to}: ${transfer.cause}`;
+      const route = `${transfer.from ?? "no site"} → ${transfer.to}`;
+      const text = `${ticket.ticket} was down for ${duration(downMs)} until ${clock(time)}, ${route}: ${cause}`;
       result.push({ key: `gap ${id}`, kind: "gap", from: stopped, to: time, text });
     }
-    [holder, since, key, why] = [transfer.to, time, id, transfer.cause];
+    [holder, since, key, why] = [transfer.to, time, id, cause];
   }
   const [tone, word] = condition(ticket, status);
   const silentMs = isStranded(ticket, status) ? (ticket.forecast?.holder_unreachable_ms ?? 0) : null;
