@@ -142,7 +142,7 @@ export function showMembers(status, selected, canOperate) {
   show(
     "members",
     map(status, selected || status.member),
-    h("p", { class: "caption" }, `Sites show how many tickets they hold, and links their round trip.${hint}`),
+    h("p", { class: "caption" }, `Tickets held per site, and round trips.${hint}`),
     h(
       "ul",
       { class: "members" },

@@ -63,7 +63,7 @@ function row(ticket, status, ageMs, canOperate) {
     ),
     h("td", { class: "condition" }, state(...condition(ticket, status))),
     h("td", { class: "outlook" }, outlook(ticket, status, ageMs)),
-    canOperate && h("td", { class: "actions" }, button("Move"), ticket.takeover !== "manual" && button(ticket.paused ? "Resume" : "Pause")),
+    canOperate && h("td", { class: "actions" }, (ticket.holder !== null || ticket.wanted === "managed") && button("Move"), ticket.takeover !== "manual" && button(ticket.paused ? "Resume" : "Pause")),
   );
 }
 
@@ -87,7 +87,7 @@ export function showTickets(page, status, { pageNumber, isFiltered, canOperate, 
   show("ticket-counts", [count(summary.tickets, "ticket"), ...counts].filter(Boolean).join(" · "));
 
   const { value, error, ageMs } = page;
-  const titles = ["Ticket", "Holder", "State", "Failover"].map((title) => h("th", { scope: "col" }, title));
+  const titles = ["Ticket", "Holder", "State", "Next failover"].map((title) => h("th", { scope: "col" }, title));
   const none = isFiltered ? "No ticket matches. The search is case-sensitive, and * and ? are wildcards." : "There are no tickets.";
   // A disabled button would lose the focus.
   const turn = (/** @type {string} */ label, /** @type {boolean} */ isPossible) =>
