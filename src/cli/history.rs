@@ -54,7 +54,7 @@ pub(crate) struct HistoryArgs {
     /// Start at this time: 30m, 2h, 3d, 21:30, yesterday, 2027-01-15, '2027-01-15 21:30'
     #[arg(long, value_name = "WHEN", value_parser = since::parse, allow_hyphen_values = true)]
     since: Option<Timestamp>,
-    /// Show the newest N lines [default: 100, or 5000 with --since]
+    /// Show the newest N lines; with --since, up to 5000 unless set [default: 100]
     #[arg(long, value_name = "N")]
     limit: Option<usize>,
     /// Keep running, and print new events as they happen
@@ -125,10 +125,7 @@ impl HistoryArgs {
         let mut lines: Vec<Line> = Vec::new();
         for event in &events {
             let text = if self.events { json(event) } else { line_in(event, &zone, self.all) };
-            // A problem can begin again under the same id.
-            let key =
-                if event.problem.is_some() { format!("{} {}", event.id, event.at) } else { event.id.clone() };
-            lines.push(line(&key, &event.at, text));
+            lines.push(line(&event.id, &event.at, text));
         }
         Ok((lines, missing))
     }
@@ -191,9 +188,7 @@ pub(crate) async fn story(client: &Client, query: &StoryQuery) -> Result<Story, 
         .history(&HistoryQuery { ticket: selection.only_ticket(), limit: Some(LIMIT_MAX) })
         .await?
         .entries;
-    let (own, others): (Vec<_>, Vec<_>) =
-        status.members.iter().partition(|member| member.name == status.member);
-    let id = own.first().map_or(0, |own| own.id);
+    let id = status.members.iter().find(|member| member.name == status.member).map_or(0, |own| own.id);
     let (mut reader, mut merger) =
         (Reader::new(status.member.clone(), id, selection.clone()), Merger::default());
     entries.iter().for_each(|entry| reader.take(entry));
@@ -201,12 +196,8 @@ pub(crate) async fn story(client: &Client, query: &StoryQuery) -> Result<Story, 
     if query.all == Some(true) {
         merger.add_entries(&status.member, entries);
     }
-    let name = |id| {
-        let member = status.members.iter().find(|member| member.id == id);
-        member.map_or_else(|| format!("member {id}"), |member| member.name.clone())
-    };
-    let missing = others.iter().map(|member| member.name.clone()).collect();
-    Ok(Story { events: merger.tell(&selection, 1, &name), missing })
+    let members = status.members.into_iter().map(|member| (member.id, member.name)).collect();
+    Ok(merger.tell_alone(&selection, id, &members))
 }
 
 fn warn_of(missing: &[String]) {

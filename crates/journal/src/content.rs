@@ -23,10 +23,10 @@ pub use vote::{Proposal, Register, Renewal, Value as ChosenValue, Vote};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unread {
     /// A kind of another version.
-    #[error("its kind is not known")]
+    #[error("unknown kind")]
     Kind,
     /// A known kind with a detail that is not its own.
-    #[error("its detail is not that of its kind: {0}")]
+    #[error("invalid detail: {0}")]
     Shape(String),
 }
 

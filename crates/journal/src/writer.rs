@@ -117,7 +117,7 @@ impl Journal {
 
 /// Says that something is missing here, which the chain alone does not show.
 fn entries_lost(count: u64) -> Draft {
-    let text = format!("{count} entries before this one were lost: the disk did not keep up");
+    let text = format!("dropped {count} journal entries: the disk was too slow");
     Draft::new(text, Content::EntriesLost(Count { count }))
 }
 
@@ -146,13 +146,13 @@ fn write_all(mut files: Files, mut queue: Receiver<WriterJob>, refused: &AtomicU
                     let written = files.seq() - before;
                     let lost = if written == 0 { weights } else { all - written };
                     refused.fetch_add(lost, Ordering::Relaxed);
-                    error!(%error, source = %error.source, "the journal cannot be written");
+                    error!(%error, source = %error.source, "cannot write the journal");
                 }
             }
             WriterJob::Mark(mark) => drop(mark),
             WriterJob::Sync(done) => {
                 if let Err(error) = files.sync() {
-                    error!(%error, source = %error.source, "the journal cannot be synced");
+                    error!(%error, source = %error.source, "cannot sync the journal");
                 }
                 // The caller may have given up.
                 let _ = done.send(());

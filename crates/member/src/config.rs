@@ -27,7 +27,7 @@ mod terms;
 pub mod timing;
 
 pub use address::{Address, Host, PORT_DEFAULT};
-pub use changes::{compare_formations, compare_hooks, compare_tls};
+pub use changes::{compare_formations, compare_hooks, compare_notify, compare_tls};
 pub use committed::Committed;
 pub use conditions::{check_assignment, check_value};
 pub use digest::FormationDigest;
@@ -36,7 +36,8 @@ pub use drift::ClockDrift;
 pub use effective::{Effective, Outdated};
 pub use formation::{Formation, TICKETS_MAX, profiles};
 pub use local::{
-    Check, FENCE_SOCKET_DEFAULT, GroupError, Hook, Listen, Local, LocalTicket, SocketGroup, TlsFiles,
+    Check, FENCE_SOCKET_DEFAULT, GroupError, Hook, Listen, Local, LocalTicket, Notify, SocketGroup, Target,
+    TlsFiles, Url, Webhook,
 };
 pub use member::{MEMBERS_MAX, MEMBERS_MIN, Member, Role};
 pub use names::{FormationName, MemberName, NAME_LENGTH_MAX, PersonName, parse_attribute, parse_ticket};

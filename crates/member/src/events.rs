@@ -4,26 +4,112 @@
 //! and the member that was asked merges the accounts in a [`Merger`]. *Live* events come from the snapshots and the list of problems,
 //! and are kept in [`Events`]. Both use the same ids and sentences.
 
+use std::sync::Arc;
+
+use sitegate_api::{Event, Problem};
+use sitegate_host::clock::unix_ms;
+use tokio::sync::{Mutex, Notify, watch};
+
 mod account;
 mod fold;
+mod holders;
+mod log;
 mod merge;
-mod problems;
+pub(crate) mod problems;
 mod reader;
+#[cfg(test)]
+mod tests;
 pub mod time;
 mod transfer;
 
 pub use account::Account;
+pub(crate) use fold::{example, fold, retell};
+pub(crate) use holders::{Change, Holders};
+pub use log::EVENTS_MAX;
+pub(crate) use log::{Cursor, Log, Next, Saved};
 pub use merge::{Merger, Selection};
-pub use problems::draft;
 pub use reader::Reader;
 
-/// The events of this member.
+/// The live events of this member, and what their readers share.
 #[derive(Debug, Default)]
 pub struct Events {
+    /// `None` until the events of earlier processes are loaded.
+    log: watch::Sender<Option<Log>>,
     /// Held while a story of many tickets is merged, which bounds the memory for stories.
-    pub(crate) merging: tokio::sync::Mutex<()>,
+    pub(crate) merging: Mutex<()>,
     /// Held while the journal is read for many tickets.
-    pub(crate) reading_many: std::sync::Arc<tokio::sync::Mutex<()>>,
+    pub(crate) reading_many: Arc<Mutex<()>>,
     /// Held while the journal is read for one ticket.
-    pub(crate) reading_one: std::sync::Arc<tokio::sync::Mutex<()>>,
+    pub(crate) reading_one: Arc<Mutex<()>>,
+    /// Held during a test of the notifications.
+    pub(crate) testing: Mutex<()>,
+    /// Why deliveries fail, for the command and for the webhook.
+    pub(crate) failures: std::sync::Mutex<[Option<String>; 2]>,
+    /// Tells the senders of notifications that the configuration was reloaded, or that a receiver has passed a test.
+    pub(crate) retry: Notify,
+}
+
+impl Events {
+    pub(crate) fn open(&self, log: Log) {
+        self.log.send_replace(Some(log));
+    }
+
+    /// Appends `events` for streams and notifications.
+    pub fn publish(&self, events: Vec<Event>) {
+        if !events.is_empty() {
+            self.log.send_modify(|log| {
+                let log = log.get_or_insert_default();
+                events.into_iter().for_each(|event| log.push(event));
+            });
+        }
+    }
+
+    /// Takes the current problems, and returns the events of those that began or ended. The caller publishes them.
+    pub(crate) fn set_problems(&self, current: &[Problem]) -> Vec<Event> {
+        let mut events = Vec::new();
+        self.log.send_if_modified(|log| {
+            if let Some(log) = log {
+                events = problems::changes(&log.open, current, &time::format(unix_ms()));
+                log.open = current.to_vec();
+            }
+            false
+        });
+        events
+    }
+
+    /// Where a reader begins that has got to `cursor`, or is new, and whether it has missed events.
+    pub(crate) async fn resume(&self, cursor: Option<Cursor>) -> (Cursor, bool) {
+        self.wait_for(|log| match cursor.map(|cursor| (cursor, log.after(cursor))) {
+            None => Some((log.end(), false)),
+            Some((_, Some(Next::Missed(oldest, _)))) => Some((oldest, true)),
+            Some((cursor, _)) => Some((cursor, false)),
+        })
+        .await
+    }
+
+    /// Waits for what follows `cursor`.
+    pub(crate) async fn after(&self, cursor: Cursor) -> Next {
+        self.wait_for(|log| log.after(cursor)).await
+    }
+
+    /// Saves the events now and after each change, until the daemon ends.
+    pub(crate) async fn keep_saved(&self, saved: &Saved) {
+        let mut changes = self.log.subscribe();
+        loop {
+            let log = changes.borrow_and_update().clone();
+            saved.save(log).await;
+            let _ = changes.changed().await;
+        }
+    }
+
+    async fn wait_for<T>(&self, found: impl Fn(&Log) -> Option<T>) -> T {
+        let mut changes = self.log.subscribe();
+        loop {
+            if let Some(found) = changes.borrow_and_update().as_ref().and_then(&found) {
+                return found;
+            }
+            // The sender lives as long as `self`.
+            let _ = changes.changed().await;
+        }
+    }
 }

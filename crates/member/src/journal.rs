@@ -10,6 +10,6 @@ pub(crate) use notes::barred;
 pub use notes::describe;
 pub use sitegate_journal::{
     Broken, Chain, ChainHash, Content, Draft, Entry, FILE_BYTES_MAX, FILES_MAX, Journal, Moment, content,
-    read_all, read_newest, read_since, verify,
+    read_all, read_newest, read_since, redacted, verify,
 };
 pub use votes::Voted;

@@ -1,1 +1,159 @@
 //! `sitegate history`, `report` and `notify` against real daemons.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::Read;
+use std::os::unix::fs::PermissionsExt;
+
+use serde_json::Value;
+use sitegate_test_support::programs::script;
+use sitegate_test_support::wait::wait_for;
+
+use super::formation::{Formation, Process, Setup};
+
+/// Waits until the file `name` contains `text`, and returns the file.
+fn wait_for_text(formation: &Formation, name: &str, text: &str) -> String {
+    wait_for(text, || fs::read_to_string(formation.path(name)).ok().filter(|found| found.contains(text)))
+}
+
+#[test]
+fn a_failover_is_one_line_at_the_arbitrator_and_reaches_followers_and_the_command() {
+    let member = "[notify]\ncommand = [\"/bin/sh\", \"-c\", \"cat >> {host}/notified\"]\n".to_owned();
+    let mut formation = Formation::start_with(Setup { member, ..Setup::default() });
+    let mut follow = formation.command("tiebreak", "history --follow");
+    follow
+        .stdout(File::create(formation.path("followed")).unwrap())
+        .stderr(File::create(formation.path("warned")).unwrap());
+    let _follower = Process(follow.spawn().unwrap());
+    wait_for_text(&formation, "followed", "db granted to paris by ");
+    formation.kill("tiebreak");
+    wait_for_text(&formation, "warned", "retrying");
+    formation.boot("tiebreak");
+    formation.wait_until_voting("tiebreak");
+    assert!(formation.ok("lyon", "notify test").starts_with("command /bin/sh: delivered"));
+
+    formation.kill("paris");
+    let failover = "db failed over paris → lyon: paris silent since ";
+    let followed = wait_for_text(&formation, "followed", failover);
+    for once in ["db granted to paris", failover, "tiebreak started after its daemon crashed or was killed"] {
+        assert_eq!(followed.matches(once).count(), 1, "{once}: {followed}");
+    }
+    // The problem that the failover has ended reaches the journal, and through it the story.
+    wait_for_text(&formation, "followed", "resolved: ");
+    wait_for_text(&formation, "tiebreak/notified", "\"id\":\"critical:holder-unreachable:");
+    let history = formation.run("tiebreak", "history db --since 1h");
+    let line = history.out.lines().find(|line| line.contains(failover)).unwrap();
+    let down: f64 = line.rsplit_once("; down for ").unwrap().1.trim_end_matches(" s").parse().unwrap();
+    assert!(down >= 10.0, "a takeover waits for expire and acquire-after: {line}");
+    assert!(!history.out.contains("ballot") && history.err.contains("journal of paris"), "{history:?}");
+    let all = formation.ok("tiebreak", "history db --all");
+    assert!(all.contains(failover) && all.contains("[lyon] trying to acquire db (ballot "), "{all}");
+    let failed_over = |lines: &str| {
+        let mut events = lines.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+        events.find(|event| event["kind"] == "failed-over")
+    };
+    let told = failed_over(&formation.ok("tiebreak", "history --events")).unwrap();
+    for host in ["lyon", "tiebreak"] {
+        let notified = wait_for(host, || {
+            failed_over(&fs::read_to_string(formation.path(&format!("{host}/notified"))).ok()?)
+        });
+        assert_eq!(notified["id"], told["id"]);
+        assert!(notified["text"].as_str().unwrap().starts_with(failover), "{notified}");
+    }
+    let entry: Value = serde_json::from_str(&formation.ok("tiebreak", "history --json --limit 1")).unwrap();
+    assert!(entry["seq"].is_u64() && entry["hash"].is_string() && entry["detail"].is_object(), "{entry}");
+    assert_eq!(formation.ok("tiebreak", "history --since 2100-01-01"), "");
+    formation.fails("tiebreak", "history --since soon", 2, &["expected a duration"]);
+}
+
+/// Writes a report on `host`, unpacks it into the directory `name`, and returns its files.
+fn report(formation: &Formation, host: &str, name: &str) -> BTreeMap<String, String> {
+    let mut command = formation.command(host, &format!("report --output {name}.tar.gz"));
+    let output = command.env("PATH", formation.path("bin")).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let file = File::open(formation.path(&format!("{name}.tar.gz"))).unwrap();
+    assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    let mut files = BTreeMap::new();
+    for entry in tar::Archive::new(flate2::read::GzDecoder::new(file)).entries().unwrap() {
+        let (mut entry, mut text) = (entry.unwrap(), String::new());
+        entry.read_to_string(&mut text).unwrap();
+        let path = entry.path().unwrap().to_str().unwrap().split_once('/').unwrap().1.to_owned();
+        assert!(!text.contains("s3cret") && !text.contains("PRIVATE KEY"), "{path}: {text}");
+        fs::create_dir_all(formation.path(&format!("{name}/{path}")).parent().unwrap()).unwrap();
+        formation.write(&format!("{name}/{path}"), &text);
+        files.insert(path, text);
+    }
+    files
+}
+
+#[test]
+fn a_report_has_all_journals_and_no_secret_even_when_the_daemon_is_down() {
+    let tickets = super::formation::TICKETS.to_owned() + "# the BMC's password is s3cret-1\n";
+    let mut formation = Formation::start_with(Setup { tickets, ..Setup::default() });
+    let append = |name: &str, text: &str| {
+        formation.write(name, &(fs::read_to_string(formation.path(name)).unwrap() + text));
+    };
+    append(
+        "paris/member.toml",
+        "[notify] # was https://example.net/s3cret-2\ncommand = [\"/bin/true\", \"s3cret-3\"]\n\
+         webhook = \"https://127.0.0.1:1/hooks/s3cret-4?key=s3cret-5\"\ntoken-file = \"token\"\nheaders-file = \"headers\"\n\
+         [ticket.db]\ncheck = { command = [\"/bin/true\", \"--password=s3cret-6\"] }\n",
+    );
+    append(
+        "paris/fenced.toml",
+        "[resource.other]\nunknown = \"s3cret-7\"\nstart = { command = [\"/bin/sh -c s3cret-8\"] }\nfence = [{ driver = \"agent\", \
+         agent = \"fence_x\", options = { name = \"s3cret-9\" }, options-file = \"bmc\", check = [\"/bin/x\", \"s3cret-a\"] }]\n",
+    );
+    for (name, text) in [
+        ("token", "s3cret-b"),
+        ("headers", "X-Key: s3cret-c"),
+        ("bmc", "password=s3cret-d"),
+        ("authkey", "s3cret-e"),
+    ] {
+        formation.write(&format!("paris/{name}"), text);
+    }
+    let log = "agent said s3cret-d\nPOST https://ann:s3cret-f@example.net/s3cret-g\n12 | command = [s3cret-h]\nplain line";
+    fs::create_dir(formation.path("bin")).unwrap();
+    script(&formation.path("bin/journalctl"), &format!("echo '{log}'"));
+    formation.ok("paris", "pause db --reason s3cret-b,s3cret-c,s3cret-d,s3cret-6");
+
+    let files = report(&formation, "paris", "up");
+    for (name, text) in [
+        ("README.txt", "lyon: 0."),
+        ("status.txt", "paris"),
+        ("status.json", "\"holder\""),
+        ("history.txt", "db paused by "),
+        ("metrics.txt", "sitegate_voting"),
+        ("fence-status.txt", "db"),
+        ("fence-history.txt", "db"),
+        ("certificates.txt", "paris"),
+        ("log.txt", "plain line"),
+        ("config/member.toml", "https://127.0.0.1:1/<redacted>"),
+        ("config/fenced.toml", "fence_x"),
+        ("config/formation-in-force.toml", "expire = \"8s\""),
+    ] {
+        assert!(
+            files.get(name).is_some_and(|file| file.contains(text)),
+            "{name}: {:?}\n{}",
+            files.get(name),
+            files["README.txt"]
+        );
+    }
+    assert!(!files["config/formation.toml"].contains("redacted"), "{}", files["config/formation.toml"]);
+    let verified = formation
+        .ok("", "verify --json up/journals/paris.jsonl up/journals/lyon.jsonl up/journals/tiebreak.jsonl");
+    assert!(!verified.contains("cannot be read") && !verified.contains("broken"), "{verified}");
+    formation.fails("paris", "report --output up.tar.gz", 7, &["already exists"]);
+
+    formation.kill("paris");
+    let files = report(&formation, "paris", "down");
+    assert!(files["README.txt"].contains("status.json: cannot connect"), "{}", files["README.txt"]);
+    assert!(
+        files["history.txt"].contains("db granted to paris") && files.contains_key("journals/paris.jsonl")
+    );
+    formation.wait_until_lost("tiebreak", "paris");
+    let files = report(&formation, "tiebreak", "other");
+    assert!(
+        files["README.txt"].contains("paris is unreachable") && files.contains_key("journals/lyon.jsonl")
+    );
+}

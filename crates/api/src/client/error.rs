@@ -46,7 +46,7 @@ pub enum Error {
         after: Duration,
     },
     /// The reply is not JSON, or lacks what every release sends.
-    #[error("the reply of the member at {member} is not understood")]
+    #[error("cannot parse the reply of the member at {member}")]
     Decode {
         /// Where the member is.
         member: String,

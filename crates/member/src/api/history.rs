@@ -3,13 +3,16 @@
 use std::sync::Arc;
 
 use axum::Router;
-use axum::routing::get;
+use axum::routing::{get, post};
 
 use super::state::Api;
 
+mod events;
 mod journal;
-pub(super) mod remote;
+mod record;
 mod story;
+
+pub(crate) use record::record_events;
 
 pub(super) fn routes() -> Router<Arc<Api>> {
     Router::new()
@@ -18,9 +21,6 @@ pub(super) fn routes() -> Router<Arc<Api>> {
         .route("/v1/members/{member}/journal", get(journal::journal_of))
         .route("/v1/story", get(story::story))
         .route("/v1/story/account", get(story::account))
-}
-
-/// Turns changes of holders and problems into events, and notifies of them, while the daemon runs.
-pub(crate) async fn record_events(_api: Arc<Api>) {
-    std::future::pending::<()>().await;
+        .route("/v1/events", get(events::events))
+        .route("/v1/notify/test", post(events::test))
 }

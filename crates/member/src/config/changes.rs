@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use sitegate_host::reload::{Changes, list, period};
 
 use super::formation::Formation;
-use super::local::{Check, Hook, Local, LocalTicket, TlsFiles};
+use super::local::{Check, Hook, Local, LocalTicket, Notify, TlsFiles, Webhook};
 use super::terms::{GrantedTwice, Terms};
 
 /// Records the differences of `formation.toml`.
@@ -88,5 +88,25 @@ pub fn compare_hooks(changes: &mut Changes, old: &Local, new: &Local) {
         changes.compare(key("check-hold"), &old, &new, |hold| {
             hold.as_ref().map_or("default".to_owned(), period)
         });
+    }
+}
+
+/// Records the differences of `[notify]` in `member.toml`. Arguments, and the path of a URL, may be secret and are not shown.
+pub fn compare_notify(changes: &mut Changes, old: &Notify, new: &Notify) {
+    type File = fn(&Webhook) -> &Option<PathBuf>;
+    let key = |field| ["notify", "", field];
+    changes
+        .compare(key("command"), &old.command, &new.command, |it| list(it.iter().map(|command| &command[0])));
+    changes.compare(key("within"), &old.within, &new.within, period);
+    let webhooks = [old, new].map(|notify| notify.webhook.as_ref());
+    let [old, new] = webhooks.map(|webhook| webhook.map(|webhook| &webhook.target));
+    changes.compare(key("webhook"), &old, &new, |target| list(target));
+    let [old, new] = webhooks.map(|webhook| webhook.is_some_and(|webhook| webhook.allow_http));
+    changes.compare(key("allow-http"), &old, &new, bool::to_string);
+    let files: [(&str, File); 3] =
+        [("ca", |it| &it.ca), ("token-file", |it| &it.token_file), ("headers-file", |it| &it.headers_file)];
+    for (field, file) in files {
+        let [old, new] = webhooks.map(|webhook| file(webhook?).as_ref());
+        changes.compare(key(field), &old, &new, |path| list(path.map(|path| path.display())));
     }
 }

@@ -17,10 +17,13 @@ use super::names::{MemberName, WrittenTicket};
 
 mod group;
 mod hooks;
+mod notify;
 
 pub use group::{GroupError, SocketGroup};
 use hooks::LocalTicketEntry;
 pub use hooks::{Check, Hook, LocalTicket};
+use notify::NotifySection;
+pub use notify::{Notify, Target, Url, Webhook};
 
 const STATE_DIR_DEFAULT: &str = "/var/lib/sitegate";
 const RUNTIME_DIR_DEFAULT: &str = "/run/sitegate";
@@ -55,6 +58,8 @@ pub struct Local {
     pub tls: TlsFiles,
     /// What is logged, and how.
     pub log: Log,
+    /// Where events are sent.
+    pub notify: Notify,
     /// Hooks, by ticket. A ticket without an entry has none.
     pub tickets: BTreeMap<TicketName, LocalTicket>,
 }
@@ -86,7 +91,7 @@ pub struct TlsFiles {
 impl Local {
     /// Reads and checks a member file, also against `formation` if there is one that could be read.
     pub fn parse(source: &Source, formation: Option<&Formation>) -> Result<Self, ConfigError> {
-        let (file, mut problems) = (source.parse::<LocalFile>()?, Problems::new());
+        let (file, mut problems) = (LocalFile::parse(source)?, Problems::new());
         let me = formation.and_then(|formation| file.find_me(formation, source, &mut problems));
         file.resolve(source, me, formation, problems)
     }
@@ -97,7 +102,7 @@ impl Local {
         me: &Member,
         formation: Option<&Formation>,
     ) -> Result<Self, ConfigError> {
-        let (file, mut problems) = (source.parse::<LocalFile>()?, Problems::new());
+        let (file, mut problems) = (LocalFile::parse(source)?, Problems::new());
         if *file.name.get_ref() != me.name {
             let cause = format!("the store in state-dir belongs to member `{}`", me.name);
             problems
@@ -122,6 +127,8 @@ struct LocalFile {
     #[serde(default)]
     log: LogSection,
     #[serde(default)]
+    notify: NotifySection,
+    #[serde(default)]
     ticket: BTreeMap<Spanned<WrittenTicket>, LocalTicketEntry>,
 }
 
@@ -144,6 +151,22 @@ struct LogSection {
 }
 
 impl LocalFile {
+    /// Errors reach the log, so they do not quote a line that may hold the URL or token of a webhook.
+    fn parse(source: &Source) -> Result<Self, ConfigError> {
+        let may_be_secret = |(number, _): (usize, usize)| {
+            let line = source.text().lines().nth(number.saturating_sub(1)).unwrap_or_default().to_lowercase();
+            ["://", "webhook", "token", "bearer", "header"].iter().any(|word| line.contains(word))
+        };
+        source.parse().or_else(|error: ConfigError| {
+            let mut problems = Problems::new();
+            for diagnostic in error.diagnostics().iter().cloned() {
+                let is_hidden = diagnostic.line_column().is_some_and(may_be_secret);
+                problems.add(if is_hidden { diagnostic.without_text() } else { diagnostic });
+            }
+            problems.finish(None)
+        })
+    }
+
     fn resolve(
         self,
         source: &Source,
@@ -180,6 +203,7 @@ impl LocalFile {
                 strict_expiry: self.tls.strict_expiry.unwrap_or(false),
             },
             log: resolve_log(self.log, source, &mut problems),
+            notify: self.notify.resolve(source, &mut problems),
             tickets: resolve_tickets(self.ticket, formation, source, &mut problems),
         };
         problems.finish(Some(local))
@@ -208,7 +232,7 @@ impl LocalFile {
     fn check_arbitrator(&self, source: &Source, problems: &mut Problems) {
         let name = self.name.get_ref();
         if let Some(written) = &self.fence_socket {
-            let cause = format!("`{name}` is an arbitrator and fences nothing");
+            let cause = format!("`{name}` is an arbitrator and has no fence daemon");
             problems.add(Diagnostic::at(source, written.span(), cause).hint("remove fence-socket"));
         }
         if let Some(written) = &self.socket_group {
@@ -245,7 +269,7 @@ fn resolve_socket(
             Some(at) => Diagnostic::at(source, at, cause),
             None => Diagnostic::of_file(source.file(), cause),
         };
-        problems.add(diagnostic.hint("choose a shorter path, in /run say"));
+        problems.add(diagnostic.hint("choose a shorter path, for example in /run"));
     }
     path
 }
@@ -259,7 +283,7 @@ fn resolve_listen(
     let port = me.and_then(|me| me.addresses.first()).map_or(PORT_DEFAULT, |address| address.port);
     let Some(written) = written else { return Listen::Everywhere(port) };
     if written.get_ref().is_empty() {
-        let hint = "write addresses as in `listen = [\"192.0.2.10:9929\"]`, or leave it out for all of them";
+        let hint = "write addresses as in `listen = [\"192.0.2.10:9929\"]`, or omit the key to listen on all addresses";
         problems.add(Diagnostic::at(source, written.span(), "nothing to listen on").hint(hint));
     }
     let mut addresses = Vec::new();
@@ -303,7 +327,9 @@ fn resolve_tickets(
             let known = formation.tickets.keys().map(TicketName::as_str);
             let hint = match nearest(name.as_str(), known) {
                 Some(near) => format!("did you mean `{near}`?"),
-                None => format!("add [ticket.{name}] to formation.toml on every member, or remove this"),
+                None => {
+                    format!("add [ticket.{name}] to formation.toml on every member, or remove this table")
+                }
             };
             let cause = format!("formation.toml has no ticket `{name}`");
             problems.add(Diagnostic::at(source, span, cause).hint(hint));

@@ -9,12 +9,13 @@ use super::follow;
 use super::load::{Setup, load};
 use crate::api::Reload;
 use crate::config::{Configuration, Formation, FormationDigest, Strictness};
-use crate::config::{compare_formations, compare_hooks, compare_tls};
+use crate::config::{compare_formations, compare_hooks, compare_notify, compare_tls};
 use crate::driver::{self, Gone, Handle, Request};
 use crate::following::Reported;
 use crate::journal::content;
 use crate::journal::{Content, Draft, Journal, Moment};
 use crate::member_list::{ADVICE, OtherMembers};
+use crate::notify;
 use crate::peers::Peers;
 use crate::service::Service;
 use crate::shared::Shared;
@@ -61,7 +62,7 @@ impl Reloader {
                 info!("reloaded; nothing has changed");
             }
             Ok(done) => info!(changed = list(&done.changes), "reloaded"),
-            Err(why) => error!("not reloaded, all stays as it was:\n{why}"),
+            Err(why) => error!("reload failed; the previous configuration stays in force:\n{why}"),
         }
         // A signal waits for no reply.
         let _ = reply.send(done);
@@ -73,8 +74,11 @@ impl Reloader {
         let committed = Some(old.committed().clone());
         let read = tokio::task::spawn_blocking(move || {
             let loaded = load(&setup.program, &setup.arguments, Strictness::Strict, committed);
-            let (configuration, warnings) = loaded.map_err(|failure| failure.text)?;
+            let (configuration, mut warnings) = loaded.map_err(|failure| failure.text)?;
             let local = &configuration.local;
+            warnings.extend(notify::warnings(&local.notify));
+            warnings.sort();
+            warnings.dedup();
             let tls = MemberTls::load(&local.tls, &configuration.formation, &local.name);
             Ok::<_, String>((configuration, tls.map_err(|error| error.to_string())?, warnings))
         });
@@ -93,6 +97,7 @@ impl Reloader {
         self.filter.change(&new.local.log);
         self.shared.tls.swap(tls);
         self.put_in_force(new, self.site.as_ref()).await.map_err(|gone| gone.to_string())?;
+        notify::reloaded(&self.shared, &old.local.notify);
         if !changed.is_empty() {
             self.write_down(&changed);
         }
@@ -142,6 +147,7 @@ impl Reloader {
         changes.compare(["tls", "", "crl-fingerprints"], &before, &after, String::clone);
         compare_formations(&mut changes, &old.formation, &new.formation);
         compare_hooks(&mut changes, &old.local, &new.local);
+        compare_notify(&mut changes, &old.local.notify, &new.local.notify);
         changes.finish()
     }
 
@@ -149,6 +155,9 @@ impl Reloader {
         let mut changed = formation_changes(&old.formation, &new.formation);
         if old.local.tickets != new.local.tickets {
             changed.push("hooks".into());
+        }
+        if old.local.notify != new.local.notify {
+            changed.push("notify".into());
         }
         if old.local.log != new.local.log {
             changed.push("log".into());
@@ -209,7 +218,7 @@ fn needs_restart(old: &Configuration, new: &Configuration) -> Result<(), String>
         return Ok(());
     }
     Err(format!(
-        "error: a reload cannot change: {}\nhint: restart the daemon; what it holds stays held meanwhile",
+        "error: a reload cannot change: {}\nhint: restart the daemon; the site keeps its tickets during a restart",
         what.join(", ")
     ))
 }

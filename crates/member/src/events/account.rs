@@ -185,6 +185,12 @@ impl Lease {
     }
 }
 
+impl End {
+    pub(super) const fn is_unexplained(&self) -> bool {
+        self.request.is_none() && self.cause.is_none()
+    }
+}
+
 impl Begin {
     fn merged(self, other: Self) -> Self {
         let is_better = (other.evidence, self.at_ms) > (self.evidence, other.at_ms);

@@ -45,6 +45,30 @@ pub(crate) fn fold(events: Vec<Event>, single_max: usize) -> Vec<Event> {
     result.into_iter().map(|(_, event)| event).collect()
 }
 
+/// The ticket of `event`, or the first of a folded event.
+pub(crate) fn example(event: &Event) -> Option<&str> {
+    event.ticket.as_deref().or_else(|| Some(event.folded.as_ref()?.tickets.first()?))
+}
+
+/// Replaces the kind, cause and downtime of `event` by those in `story`, if that has the same change of holder.
+pub(crate) fn retell(event: &mut Event, story: &[Event]) {
+    let ticket = example(event).unwrap_or_default().to_owned();
+    let is_same = |told: &&Event| match event.folded {
+        Some(_) => told.ticket.as_ref() == Some(&ticket) && told.member == event.member,
+        None => told.id == event.id,
+    };
+    let Some(told) = story.iter().rfind(is_same) else { return };
+    let subject = event.folded.as_ref().map_or_else(|| ticket.clone(), subject);
+    event.text = told.text.replacen(&ticket, &subject, 1);
+    (event.at, event.kind, event.transfer) = (told.at.clone(), told.kind.clone(), told.transfer.clone());
+}
+
+/// `5 tickets (a, b, c and 2 more)`.
+fn subject(folded: &Folded) -> String {
+    let names = folded.tickets.iter().map(String::as_str).chain(std::iter::repeat("")).take(folded.count);
+    format!("{} tickets ({})", folded.count, few(names))
+}
+
 /// Equal for events that differ only in their tickets, tokens and times.
 fn likeness(event: &Event, ticket: &str) -> String {
     let what = match (&event.transfer, &event.problem) {
@@ -66,8 +90,9 @@ impl Group {
         let worst = self.events.iter().rev().map(|(_, event)| event).max_by_key(down_ms);
         let (Some(worst), true) = (worst, self.events.len() > single_max) else { return self.events };
         let (count, ticket) = (self.tickets.len(), worst.ticket.as_deref().unwrap_or_default());
+        let folded = Folded { count, tickets: self.tickets.iter().take(NAMES_MAX).cloned().collect() };
         let text = match worst.text.strip_prefix(ticket).filter(|_| worst.problem.is_none()) {
-            Some(rest) => format!("{count} tickets ({}){rest}", few(self.tickets.iter())),
+            Some(rest) => subject(&folded) + rest,
             None => {
                 let others: Vec<&String> = self.tickets.iter().filter(|other| *other != ticket).collect();
                 worst.text.clone() + &same_for(&others)
@@ -80,7 +105,6 @@ impl Group {
             digest ^ hasher.finish()
         });
         let (place, first) = &self.events[0];
-        let folded = Folded { count, tickets: self.tickets.iter().take(NAMES_MAX).cloned().collect() };
         let (id, at) = (format!("folded:{digest:016x}"), first.at.clone());
         vec![(*place, Event { id, at, text, ticket: None, folded: Some(folded), ..worst.clone() })]
     }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sitegate_api::{Event, EventKind, StoryQuery};
+use sitegate_api::{Event, EventKind, Story, StoryQuery};
 use sitegate_host::few::ONE_BY_ONE_MAX;
 use sitegate_protocol::{Ballot, Token};
 use wildmatch::WildMatch;
@@ -108,8 +108,21 @@ impl Merger {
         }));
     }
 
+    /// The story of the member `me` alone, for a program that is not a member. `members` has the names by id.
+    #[must_use]
+    pub fn tell_alone(self, selection: &Selection, me: u8, members: &BTreeMap<u8, String>) -> Story {
+        let name = |id| members.get(&id).cloned().unwrap_or_else(|| format!("member {id}"));
+        let missing = members.iter().filter(|(id, _)| **id != me).map(|(_, name)| name.clone()).collect();
+        Story { events: self.tell(selection, 1, &name), missing }
+    }
+
     /// The selected events, oldest first. A lease is believed if its holder recorded it, or `votes_min` other members voted for it.
-    pub fn tell(self, selection: &Selection, votes_min: usize, name: &dyn Fn(u8) -> String) -> Vec<Event> {
+    pub(crate) fn tell(
+        self,
+        selection: &Selection,
+        votes_min: usize,
+        name: &dyn Fn(u8) -> String,
+    ) -> Vec<Event> {
         let site_of = |token| name(Ballot::of(token).member());
         let is_believed = |(lease, votes): &(Lease, usize)| {
             let is_confirmed = lease.end.freed_at_ms.is_some() || *votes >= votes_min;

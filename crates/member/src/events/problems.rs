@@ -1,15 +1,28 @@
 //! Problems that begin or end, as events and as entries of the journal.
 
+use std::collections::BTreeMap;
+
 use sitegate_api::{Event, EventKind, Problem};
 
 use crate::journal::content::Problem as Detail;
 use crate::journal::{Content, Draft, Entry};
 
 /// Identifies an occurrence of a problem among all others.
-pub(super) fn key(problem: &Problem) -> String {
+fn key(problem: &Problem) -> String {
     let Problem { id, ticket, member, occurrence, .. } = problem;
     let (ticket, member) = (ticket.as_deref().unwrap_or_default(), member.as_deref().unwrap_or_default());
     format!("{id}:{ticket}:{member}:{occurrence}")
+}
+
+/// The events that lead from `before` to `now`. A problem whose severity changes begins again, without an end.
+pub(super) fn changes(before: &[Problem], now: &[Problem], at: &str) -> Vec<Event> {
+    let mut ended: BTreeMap<String, &Problem> =
+        before.iter().map(|problem| (key(problem), problem)).collect();
+    let is_new =
+        |problem: &&Problem| ended.remove(&key(problem)).is_none_or(|old| old.severity != problem.severity);
+    let began: Vec<Event> =
+        now.iter().filter(is_new).map(|problem| event(problem.clone(), false, at.to_owned())).collect();
+    ended.into_values().map(|problem| event(problem.clone(), true, at.to_owned())).chain(began).collect()
 }
 
 /// The event that `problem` began, or ended, at `at`.
@@ -18,13 +31,13 @@ pub(super) fn event(problem: Problem, has_ended: bool, at: String) -> Event {
         true => (EventKind::ProblemEnded, "resolved"),
         false => (EventKind::ProblemBegan, problem.severity.as_str()),
     };
-    let (id, text) = (format!("{kind}:{}", key(&problem)), format!("{state}: {}", problem.text));
+    let (id, text) = (format!("{state}:{}", key(&problem)), format!("{state}: {}", problem.text));
     let (ticket, member) = (problem.ticket.clone(), problem.member.clone());
     Event { ticket, member, problem: Some(problem), ..Event::new(id, at, kind, text) }
 }
 
 /// The journal's entry for `event`, if it is about a problem.
-pub fn draft(event: &Event) -> Option<Draft> {
+pub(crate) fn draft(event: &Event) -> Option<Draft> {
     let Problem { id, severity, ticket, member, started_at, text, runbook, occurrence } =
         event.problem.clone()?;
     let (id, severity) = (id.to_string(), severity.to_string());

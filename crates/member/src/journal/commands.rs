@@ -16,7 +16,7 @@ pub fn describe_command(command: &Command, caller: &Caller, names: &Names) -> Dr
     Draft {
         ticket,
         member,
-        text: one_line(&format!("{} wants {what}{because}", caller.who)).into_owned(),
+        text: one_line(&format!("{} asked to {what}{because}", caller.who)).into_owned(),
         content: Content::Command(CommandDetail {
             command: name.to_owned(),
             by: caller.who.clone(),
@@ -32,44 +32,39 @@ fn parts(command: &Command, names: &Names) -> (&'static str, Option<String>, Opt
     let member = |id: &sitegate_protocol::MemberId| Some(names.name(*id));
     match command {
         Command::Grant(t, site) => {
-            ("grant", ticket(t), member(site), format!("{} to hold {t}", names.name(*site)))
+            ("grant", ticket(t), member(site), format!("grant {t} to {}", names.name(*site)))
         }
-        Command::GrantUnasked(t, site) => (
-            "grant",
-            ticket(t),
-            member(site),
-            format!("{} to hold {t}, whoever else does", names.name(*site)),
-        ),
+        Command::GrantUnasked(t, site) => {
+            ("grant", ticket(t), member(site), format!("grant {t} to {} by force", names.name(*site)))
+        }
         Command::RevokeAt(t, site) => {
-            ("revoke", ticket(t), member(site), format!("{} to give {t} up", names.name(*site)))
+            ("revoke", ticket(t), member(site), format!("revoke {t} at {}", names.name(*site)))
         }
-        Command::Revoke(t) => ("revoke", ticket(t), None, format!("nobody to hold {t}")),
-        Command::Forget(t) => ("revoke", ticket(t), None, format!("{t} revoked and forgotten")),
+        Command::Revoke(t) => ("revoke", ticket(t), None, format!("revoke {t}")),
+        Command::Forget(t) => ("revoke", ticket(t), None, format!("revoke and forget {t}")),
         Command::Move(t, site) => {
-            ("move", ticket(t), member(site), format!("{t} to go to {}", names.name(*site)))
+            ("move", ticket(t), member(site), format!("move {t} to {}", names.name(*site)))
         }
-        Command::Pause(t) => ("pause", ticket(t), None, format!("no new tenure of {t}")),
-        Command::Resume(t) => ("resume", ticket(t), None, format!("new tenures of {t} again")),
+        Command::Pause(t) => ("pause", ticket(t), None, format!("pause {t}")),
+        Command::Resume(t) => ("resume", ticket(t), None, format!("resume {t}")),
         Command::Standby(site, StandbyMode::Online) => {
-            ("online", None, member(site), format!("{} to take tickets again", names.name(*site)))
+            ("online", None, member(site), format!("put {} online", names.name(*site)))
         }
-        Command::Standby(site, StandbyMode::Keep) => {
-            ("standby", None, member(site), format!("{} to take no new tickets", names.name(*site)))
-        }
-        Command::Standby(site, StandbyMode::Vacate) => (
+        Command::Standby(site, StandbyMode::Keep) => (
             "standby",
             None,
             member(site),
-            format!("{} to take no tickets and give up its own", names.name(*site)),
+            format!("put {} on standby, keeping its tickets", names.name(*site)),
         ),
+        Command::Standby(site, StandbyMode::Vacate) => {
+            ("standby", None, member(site), format!("put {} on standby", names.name(*site)))
+        }
         Command::AttestDead(site, t) => {
             let what = t.as_ref().map_or_else(|| "all its tickets".to_owned(), ToString::to_string);
-            let text = format!("{} to count as dead for {what}, and vouches for it", names.name(*site));
+            let text = format!("attest {} dead for {what}", names.name(*site));
             ("attest-dead", t.as_ref().map(ToString::to_string), member(site), text)
         }
-        Command::Readmit(id) => {
-            ("readmit", None, member(id), format!("{} back with its new identity", names.name(*id)))
-        }
+        Command::Readmit(id) => ("readmit", None, member(id), format!("readmit {}", names.name(*id))),
         Command::Attribute(t, site, Change { name, value, .. }) => {
             let site_name = names.name(*site);
             match value {
@@ -77,13 +72,13 @@ fn parts(command: &Command, names: &Names) -> (&'static str, Option<String>, Opt
                     "set-attribute",
                     ticket(t),
                     member(site),
-                    format!("{name} of {t} at {site_name} to be `{value}`"),
+                    format!("set {name} of {t} at {site_name} to `{value}`"),
                 ),
                 None => (
                     "delete-attribute",
                     ticket(t),
                     member(site),
-                    format!("{name} of {t} at {site_name} deleted"),
+                    format!("delete {name} of {t} at {site_name}"),
                 ),
             }
         }
@@ -95,9 +90,9 @@ fn parts(command: &Command, names: &Names) -> (&'static str, Option<String>, Opt
             "config-apply",
             None,
             None,
-            format!("version {} of the configuration", draft.replaces.saturating_add(1)),
+            format!("apply configuration version {}", draft.replaces.saturating_add(1)),
         ),
-        Command::Inspect(t) => ("inspect", ticket(t), None, format!("to know what a majority knows of {t}")),
+        Command::Inspect(t) => ("inspect", ticket(t), None, format!("read {t} from a quorum")),
     }
 }
 
@@ -105,22 +100,20 @@ fn parts(command: &Command, names: &Names) -> (&'static str, Option<String>, Opt
 fn member_change(change: &MemberChange, names: &Names) -> (&'static str, Option<String>, String) {
     match change {
         MemberChange::Add(profile, _) => {
-            let what = format!("{} to join, at {}", profile.name, profile.addresses.join(", "));
+            let what = format!("add {} at {}", profile.name, profile.addresses.join(", "));
             ("member-add", Some(profile.name.clone()), what)
         }
         MemberChange::Remove(id) => {
-            ("member-remove", Some(names.name(*id)), format!("{} removed", names.name(*id)))
+            ("member-remove", Some(names.name(*id)), format!("remove {}", names.name(*id)))
         }
         MemberChange::Readdress(id, addresses) => {
-            let what = format!("{} to be reached at {}", names.name(*id), addresses.join(", "));
+            let what = format!("change the address of {} to {}", names.name(*id), addresses.join(", "));
             ("member-readdress", Some(names.name(*id)), what)
         }
-        MemberChange::Purge(tickets) => {
-            ("purge", None, format!("the registers of {} deleted", few(tickets.iter())))
-        }
+        MemberChange::Purge(tickets) => ("purge", None, format!("purge {}", few(tickets.iter()))),
         MemberChange::Recover(dead) => {
             let dead = names.list(dead).join(", ");
-            ("recover", None, format!("to continue without {dead}, and vouches that they are gone for good"))
+            ("recover", None, format!("recover the formation without {dead}, attested as gone for good"))
         }
     }
 }

@@ -20,7 +20,7 @@ pub(crate) fn describe_membership(membership: &Membership) -> (String, MemberLis
     let (before, phase) = match &membership.phase {
         MembershipPhase::Settled => (None, "settled"),
         MembershipPhase::CarryingOver { before } => {
-            (Some(before.iter().map(|id| id.get()).collect()), "not settled yet")
+            (Some(before.iter().map(|id| id.get()).collect()), "change in progress")
         }
         MembershipPhase::AfterRecovery => (None, "pausing all tickets after a recovery"),
     };
@@ -59,7 +59,7 @@ pub(crate) fn names(list: &MemberList) -> String {
 /// A committed text. The text itself is not written down.
 pub(super) fn describe_revision(revision: &Revision) -> (String, Configured) {
     let Revision { version, author, reason, .. } = revision;
-    let text = format!("version {version} of the configuration is committed{}", by(&author.who, reason));
+    let text = format!("configuration version {version} is committed{}", by(&author.who, reason));
     (text, Configured { by: author.who.clone(), reason: reason.clone(), version: *version })
 }
 

@@ -1,5 +1,6 @@
 //! What the protocol noted: for programs, and in words.
 
+use sitegate_host::clock::length;
 use sitegate_journal::content::{
     Acquiring, Armed, Ballot, EpochDetail, GivingUp, Holders, Intent as IntentDetail, Life, Mode, Nothing,
     Offset, Parked, Silence, TokenDetail, Until, Wanted as WantedDetail, Witnesses,
@@ -133,17 +134,17 @@ fn intent_detail(intent: &Intent, names: &Names) -> IntentDetail {
     }
 }
 
-/// How a ticket is acquired, and what is wanted for it, in words.
+/// The text of a note about acquiring a ticket, or about its desired state.
 fn of_ticket(note: &Note, names: &Names, now: Now) -> Option<String> {
     Some(match note {
-        Note::CheckFailed(ticket) => format!("the check before acquiring {ticket} failed here"),
-        Note::Candidate(ticket, ballot) => format!("tries to acquire {ticket}, with ballot {ballot}"),
-        Note::Taken(ticket, token) => format!("this site takes {ticket}, with token {token}"),
+        Note::CheckFailed(ticket) => format!("the before-acquire check of {ticket} failed"),
+        Note::Candidate(ticket, ballot) => format!("trying to acquire {ticket} (ballot {ballot})"),
+        Note::Taken(ticket, token) => format!("acquired the manual ticket {ticket} (token {token})"),
         Note::GrantedTwice(ticket, one, other) => {
-            format!("{} AND {} HOLD {ticket} AT ONCE", names.name(*one), names.name(*other))
+            format!("SPLIT BRAIN: {} and {} both hold {ticket}", names.name(*one), names.name(*other))
         }
         Note::Acquired(ticket, token) => {
-            format!("a majority agreed that this site holds {ticket}, with token {token}")
+            format!("acquired {ticket} (token {token})")
         }
         Note::Held(ticket, token, deadline) => {
             let left = deadline.remaining(now);
@@ -151,53 +152,53 @@ fn of_ticket(note: &Note, names: &Names, now: Now) -> Option<String> {
             let until = if left > YEAR {
                 String::new()
             } else {
-                format!(", for {} ms unless renewed", left.as_millis())
+                format!(" with a lease of {}", length(left.as_millis()))
             };
-            format!("holds {ticket} with token {token}; the fence daemon is armed{until}")
+            format!("holding {ticket} (token {token}); the fence daemon is armed{until}")
         }
         Note::Resumed(ticket, token) => {
-            format!("holds {ticket} again after a restart, with the same token {token}")
+            format!("still holding {ticket} (token {token}) after a restart")
         }
         Note::Intent(ticket, intent) => self::intent(ticket, intent, names),
         Note::Flapping(ticket) => {
-            format!("{ticket} was taken over too often: it is paused until somebody resumes it")
+            format!("{ticket} failed over too often and is paused; run `sitegate resume {ticket}`")
         }
         Note::Parked(ticket, candidate, remaining) => format!(
-            "{} asks for {ticket}, but this member guards another's lease for {} ms more",
+            "takeover of {ticket} by {} waits {} for the lease to expire",
             names.name(*candidate),
-            remaining.as_millis()
+            length(remaining.as_millis())
         ),
         _ => return None,
     })
 }
 
-/// How a tenure ends, in words.
+/// The text of a note about the end of a lease.
 fn of_tenure(note: &Note) -> Option<String> {
     Some(match note {
         Note::Lost(ticket, token) => format!("lost {ticket} (token {token}): its lease could not be renewed"),
         Note::Relinquishing(ticket, token, why) => {
             let why = match why {
                 GiveUp::Revoked => "it was revoked",
-                GiveUp::Vacate => "it is to be moved",
-                GiveUp::Standby => "this site is on standby",
-                GiveUp::Unhealthy => "its resources are unhealthy here",
-                GiveUp::Unconfigured => "it is not configured here any more",
-                GiveUp::GrantedTwice => "another site got it later",
-                GiveUp::Unmet => "what is said about it here forbids it",
+                GiveUp::Vacate => "it is being moved",
+                GiveUp::Standby => "this site is on standby, shutting down or leaving",
+                GiveUp::Unhealthy => "its service has failed here",
+                GiveUp::Unconfigured => "it is no longer configured here",
+                GiveUp::GrantedTwice => "it was also granted to another site",
+                GiveUp::Unmet => "this site no longer meets a prerequisite",
             };
-            format!("gives {ticket} up (token {token}): {why}")
+            format!("releasing {ticket} (token {token}): {why}")
         }
-        Note::Fenced(ticket, token) => format!("{ticket} is fenced here up to token {token}, by receipt"),
+        Note::Fenced(ticket, token) => format!("fenced {ticket} (token {token}); it no longer runs here"),
         Note::FenceFailing(ticket, token) => format!(
-            "FENCING FAILS: {ticket} (token {token}) may still run here; the fence daemon tries again and again"
+            "FENCING FAILS: {ticket} (token {token}) may still run here; the fence daemon keeps retrying"
         ),
-        Note::Released(ticket, token) => format!("a majority knows that {ticket} (token {token}) is free"),
+        Note::Released(ticket, token) => format!("released {ticket} (token {token})"),
         Note::StartFailed(ticket, token) => format!("the start hook of {ticket} (token {token}) failed"),
         Note::Unhealthy(ticket, token) => {
-            format!("the health check of {ticket} (token {token}) failed too often")
+            format!("the service of {ticket} (token {token}) failed too many checks")
         }
         Note::RestartsHere(ticket, token) => {
-            format!("no other site takes {ticket}: restarts it here, still with token {token}")
+            format!("no other site can take {ticket}; restarting it here (token {token})")
         }
         _ => return None,
     })
@@ -207,31 +208,31 @@ fn of_tenure(note: &Note) -> Option<String> {
 fn of_member(note: &Note, names: &Names) -> Option<String> {
     let other = |id: &MemberId, what: &str| format!("{} {what}", names.name(*id));
     Some(match note {
-        Note::Born => "all members have met: the formation is born".into(),
-        Note::Recovering => "may have forgotten: looks for witnesses before it votes".into(),
-        Note::Recovered => "has found enough witnesses".into(),
+        Note::Born => "all members have connected; the formation is bootstrapped".into(),
+        Note::Recovering => "stored state may be stale, as after a reboot; recovering state from peers before voting".into(),
+        Note::Recovered => "recovered state from peers".into(),
         Note::TrustsDisk { answered, needed } => {
-            format!("TRUSTS ITS DISK: only {answered} of {needed} witnesses answered within recovery-wait")
+            format!("TRUSTING THE DISK: only {answered} of the {needed} required peers answered within recovery-wait")
         }
-        Note::Voting => "votes".into(),
-        Note::Quarantined => "QUARANTINED: the others know another identity for this member; \
+        Note::Voting => "this member is voting".into(),
+        Note::Quarantined => "QUARANTINED: the other members know this member under another identity (reinstalled?); \
              run `sitegate member readmit` on another member"
             .into(),
         Note::EpochChanged(epoch) => {
-            format!("the identities of the formation have changed: epoch {}", epoch.0)
+            format!("the members' identities changed (epoch {})", epoch.0)
         }
         Note::RolledBack => {
-            "ROLLED BACK: the other members remember more than this one does; restarting".into()
+            "ROLLED BACK: this member's stored state is stale (restored from a backup?); restarting to recover".into()
         }
-        Note::Stranger(id) => other(id, "speaks with another identity: it is in quarantine"),
+        Note::Stranger(id) => other(id, "has an unknown identity (reinstalled?) and is quarantined"),
         Note::PeerRestarted(id, incarnation) => {
-            other(id, &format!("has started (incarnation {})", incarnation.0))
+            other(id, &format!("started (incarnation {})", incarnation.0))
         }
-        Note::PeerRolledBack(id) => other(id, "has forgotten what it had told"),
+        Note::PeerRolledBack(id) => other(id, "has stale state (restored from a backup?)"),
         Note::ClockOff(id, ppm) => other(id, &format!("has a clock that drifts by {ppm} ppm")),
         Note::Standby(id, mode) => other(id, standby(*mode)),
-        Note::Barred(bar) => format!("stops its heartbeats: {}", barred(*bar)),
-        Note::Unbarred => "sends heartbeats again".into(),
+        Note::Barred(bar) => format!("renewals suspended: {}", barred(*bar)),
+        Note::Unbarred => "renewals resumed".into(),
         Note::Membership(membership) => describe_membership(membership).0,
         Note::Retired => RETIRED.into(),
         Note::Configured(revision) => describe_revision(revision).0,
@@ -241,34 +242,34 @@ fn of_member(note: &Note, names: &Names) -> Option<String> {
 
 const fn standby(mode: StandbyMode) -> &'static str {
     match mode {
-        StandbyMode::Online => "is online: it takes tickets",
-        StandbyMode::Keep => "is on standby: it takes no tickets and keeps what it has",
-        StandbyMode::Vacate => "is on standby: it takes no tickets and gives up what it has",
+        StandbyMode::Online => "is online and accepts tickets",
+        StandbyMode::Keep => "is on standby: it keeps its tickets and accepts no others",
+        StandbyMode::Vacate => "is on standby: it releases its tickets and accepts no others",
     }
 }
 
-/// Why heartbeats stop, in words.
+/// Why renewals are suspended.
 pub(crate) const fn barred(bar: Bar) -> &'static str {
     match bar {
-        Bar::Disk => "the disk has not finished a commit in time",
-        Bar::Fence => "sitegate-fenced does not answer",
-        Bar::Unheard => "no majority answers",
+        Bar::Disk => "the disk is too slow to finish a commit",
+        Bar::Fence => "the fence daemon is not responding",
+        Bar::Unheard => "quorum is lost",
     }
 }
 
 fn intent(ticket: &TicketName, intent: &Intent, names: &Names) -> String {
     let mut text = match intent.wanted.preferred() {
-        None => format!("{ticket} is revoked: nobody should hold it"),
+        None => format!("desired state of {ticket}: revoked"),
         Some(Some(site)) => {
-            format!("{ticket} should be held, preferably by {}", names.name(site))
+            format!("desired state of {ticket}: granted, preferably to {}", names.name(site))
         }
-        Some(None) => format!("{ticket} should be held"),
+        Some(None) => format!("desired state of {ticket}: granted"),
     };
     if intent.paused {
-        text.push_str("; it is paused");
+        text.push_str("; paused");
     }
     if let Some(token) = intent.vacate {
-        text.push_str(&format!("; the holder up to token {token} gives it up"));
+        text.push_str(&format!("; to be released up to token {token}"));
     }
     if let Some(token) = intent.attested {
         text.push_str(&format!("; attested dead up to token {token}"));

@@ -33,16 +33,16 @@ impl Voted {
         let Self { key, register, renewed } = self;
         let (subject, register_name) = match key {
             Key::Ownership(ticket) => {
-                (format!("who holds {ticket}"), Register::Ownership(ticket.to_string()))
+                (format!("the holder of {ticket}"), Register::Ownership(ticket.to_string()))
             }
             Key::Intent(ticket) => {
-                (format!("what is wanted for {ticket}"), Register::Intent(ticket.to_string()))
+                (format!("the desired state of {ticket}"), Register::Intent(ticket.to_string()))
             }
             Key::Standby(site) => {
                 let site = names.name(*site);
-                (format!("the standby of {site}"), Register::Standby(site))
+                (format!("the standby mode of {site}"), Register::Standby(site))
             }
-            Key::Identities => ("the identities".to_owned(), Register::Identities),
+            Key::Identities => ("the members' identities".to_owned(), Register::Identities),
             // They change often, and no proof rests on them: the commands are written down.
             Key::Attributes(..) | Key::Claim(..) | Key::Configuration(_) => return None,
         };
@@ -60,12 +60,12 @@ impl Voted {
             Some(accepted) if accepted.ballot == promised && !accepted.adopted => {
                 let (words, proposal) = describe_accepted(accepted, names);
                 vote.accepted = Some(proposal);
-                format!("voted on {subject}, in ballot {promised}: {words}")
+                format!("voted on {subject} in ballot {promised}: {words}")
             }
             Some(accepted) if accepted.adopted && accepted.ballot >= promised => {
                 let (words, proposal) = describe_accepted(accepted, names);
                 vote.learnt = Some(proposal);
-                format!("learnt about {subject}, of ballot {}: {words}", accepted.ballot)
+                format!("learned {subject} from ballot {}: {words}", accepted.ballot)
             }
             _ => {
                 vote.renewed =
@@ -76,7 +76,7 @@ impl Voted {
                     }
                     _ => None,
                 });
-                format!("promised on {subject} to take no ballot before {promised}")
+                format!("promised ballot {promised} for {subject}")
             }
         };
         let ticket = key.ticket().map(ToString::to_string);
@@ -93,7 +93,7 @@ fn describe_value(value: &Value, names: &Names) -> (String, ChosenValue) {
     match value {
         Value::Ownership(Ownership::Held(tenancy)) => {
             let site = names.name(tenancy.site);
-            let words = format!("{site}, with token {}", tenancy.token);
+            let words = format!("{site} (token {})", tenancy.token);
             let value = ChosenValue::Held {
                 holder: site,
                 token: tenancy.token,
@@ -107,7 +107,7 @@ fn describe_value(value: &Value, names: &Names) -> (String, ChosenValue) {
         Value::Ownership(Ownership::Free { last_token, proof, .. }) => {
             let value = ChosenValue::Free { holder: (), token: *last_token, proof: *proof };
             let proof = format!("{proof:?}").to_lowercase();
-            (format!("nobody, since token {last_token} ({proof})"), value)
+            (format!("none after token {last_token} ({proof})"), value)
         }
         Value::Intent(intent) => {
             let revoked = intent.wanted == Wanted::Revoked;
@@ -148,9 +148,9 @@ fn describe_value(value: &Value, names: &Names) -> (String, ChosenValue) {
 
 fn describe_intent(intent: &Intent, names: &Names) -> String {
     let wanted = match intent.wanted.preferred() {
-        None => "nobody".to_owned(),
-        Some(Some(site)) => format!("{} preferred", names.name(site)),
-        Some(None) => "anybody".to_owned(),
+        None => "revoked".to_owned(),
+        Some(Some(site)) => format!("granted, preferably to {}", names.name(site)),
+        Some(None) => "granted".to_owned(),
     };
     let paused = if intent.paused { ", paused" } else { "" };
     format!("{wanted}{paused} (version {})", intent.version)

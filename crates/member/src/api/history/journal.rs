@@ -11,7 +11,6 @@ use sitegate_host::durable::DurableError;
 use tokio::time::timeout;
 use tracing::warn;
 
-use super::remote::Remote;
 use crate::api::error::ApiError;
 use crate::api::query::ApiQuery;
 use crate::api::state::Api;
@@ -64,8 +63,8 @@ pub(super) async fn journal_of(
         return Ok(journal(State(api)).await);
     }
     let unreachable = || ApiError::unavailable(format!("{member} is unreachable"), "ask that member itself");
-    let (reachable, _) = Remote::all(&api, &api.look().await?);
-    let client = reachable.into_iter().find(|remote| remote.id == id.get()).ok_or_else(unreachable)?.client();
+    let is_reachable = api.members(&api.look().await?).iter().any(|it| it.id == id.get() && it.reachable);
+    let client = api.peer(id).filter(|_| is_reachable).ok_or_else(unreachable)?;
     let mut theirs =
         timeout(LINE_WITHIN, client.journal()).await.ok().and_then(Result::ok).ok_or_else(unreachable)?;
     let (lines, response) = lines();

@@ -14,7 +14,6 @@ use tokio::time::timeout;
 use tracing::debug;
 
 use super::journal::{history, in_background};
-use super::remote::Remote;
 use crate::api::error::ApiError;
 use crate::api::query::ApiQuery;
 use crate::api::state::Api;
@@ -83,15 +82,20 @@ pub(super) async fn tell(api: &Arc<Api>, query: StoryQuery) -> Result<Story, Api
         Some(_) => (None, TICKET_WITHIN),
         None => (Some(api.shared.events.merging.lock().await), ACCOUNT_WITHIN),
     };
-    let (reachable, mut missing) = Remote::all(api, &api.look().await?);
-    let majority = (1 + reachable.len() + missing.len()) / 2 + 1;
+    let (members, me) = (api.members(&api.look().await?), api.shared.names.me());
+    let (majority, mut missing) = (members.len() / 2 + 1, Vec::new());
     let (parts, mut received) = mpsc::channel(4);
     let mut asked = JoinSet::new();
-    for remote in reachable {
-        let sink = Sink { id: remote.id, name: remote.name.clone(), parts: parts.clone() };
+    for member in members.into_iter().filter(|member| member.id != me.get()) {
+        let Some(client) = MemberId::new(member.id).filter(|_| member.reachable).and_then(|id| api.peer(id))
+        else {
+            missing.push(member.name);
+            continue;
+        };
+        let sink = Sink { id: member.id, name: member.name, parts: parts.clone() };
         let (query, selection) = (query.clone(), selection.clone());
         asked.spawn(async move {
-            let answer = timeout(within, ask(&remote.client(), &query, selection, &sink)).await;
+            let answer = timeout(within, ask(&client, &query, selection, &sink)).await;
             let has_answered = matches!(answer, Ok(Ok(())));
             debug!(member = sink.name, ?answer, "asked a member for its part of the story");
             (!has_answered).then_some(sink.name)
@@ -99,7 +103,6 @@ pub(super) async fn tell(api: &Arc<Api>, query: StoryQuery) -> Result<Story, Api
     }
     drop(parts);
     let (shared, mut merger, mut count) = (Arc::clone(&api.shared), Merger::default(), 0);
-    let me = shared.names.me();
     let name = move |id| MemberId::new(id).map(|id| shared.names.name(id)).unwrap_or_default();
     let mut add = |id, part| match part {
         Part::Account(account) => merger.add(id, account),

@@ -75,8 +75,9 @@ impl LocalTicketEntry {
             if let (false, Some(failures)) = (again, &entry.failures) {
                 let diagnostic = Diagnostic::at(source, failures.span(), "`failures` without `every`");
                 problems.add(
-                    diagnostic
-                        .hint("remove it, or write how often to run the program while the ticket is held"),
+                    diagnostic.hint(
+                        "remove `failures`, or set `every` to repeat the check while the ticket is held",
+                    ),
                 );
             }
             let check = entry.resolve((HOOK_MAX, BEFORE_ACQUIRE_WITHIN_DEFAULT), source, problems);
@@ -109,7 +110,11 @@ impl CheckEntry {
     }
 }
 
-fn resolve_command(written: Spanned<Vec<String>>, source: &Source, problems: &mut Problems) -> Vec<String> {
+pub(super) fn resolve_command(
+    written: Spanned<Vec<String>>,
+    source: &Source,
+    problems: &mut Problems,
+) -> Vec<String> {
     let hint = "write the absolute path of a program and its arguments, as in [\"/etc/sitegate/db-ready\", \"--quick\"]";
     let cause = match written.get_ref().first() {
         None => Some("no command".to_owned()),
@@ -125,7 +130,7 @@ fn resolve_command(written: Spanned<Vec<String>>, source: &Source, problems: &mu
 }
 
 /// A period above zero and up to `most`.
-fn bounded(
+pub(super) fn bounded(
     written: Option<&Spanned<Period>>,
     default: Period,
     most: Period,

@@ -5,6 +5,7 @@ use sitegate_host::text::{one_line, shortened};
 use sitegate_protocol::{Ballot, GiveUp, Token};
 
 use crate::events::account::{Account, Begin, Cause, Evidence, Gap, Lease, Note, Request, author};
+use crate::events::transfer::is_revoked;
 use crate::journal::content::{ChosenValue, Command, Intent, Register, Vote, Wanted};
 use crate::journal::{Content, Entry};
 
@@ -174,10 +175,11 @@ impl Ticket {
         }
         self.has_votes = true;
         if let Some(renewal) = vote.renewed {
-            self.lease(renewal.token);
-            // A new process assumes a renewal at its start, and a holder does not receive its own heartbeats.
-            if !cx.owns(renewal.token) && cx.started_ns.is_none_or(|started_ns| renewal.boot_ns > started_ns)
-            {
+            let cause = self.lease(renewal.token).end.cause;
+            // A holder counts its own heartbeats, whether they reached anybody or not. A new process assumes a renewal at its start.
+            let is_heard =
+                !cx.owns(renewal.token) || matches!(cause, Some(Cause::FenceDaemonLost | Cause::DiskStalled));
+            if is_heard && cx.started_ns.is_none_or(|started_ns| renewal.boot_ns > started_ns) {
                 self.renewed = Some((renewal.token, renewal.boot_ns));
             }
         }
@@ -194,6 +196,8 @@ impl Ticket {
                 // Later rounds repeat the lease under higher ballots.
                 if proposal.ballot.0.token() == token {
                     self.begin(token, evidence, cx).is_takeover |= is_takeover;
+                } else {
+                    self.settle_grant();
                 }
             }
             ChosenValue::Free { token, .. } if token.0 > 0 && evidence == Evidence::Voted => {
@@ -218,6 +222,17 @@ impl Ticket {
         }
         begin.grant = begin.grant.take().or(grant);
         begin
+    }
+
+    /// Gives the open grant to the newest lease, unless that was revoked or has ended. Only the member that took a grant records it
+    /// before the lease that fulfils it; the others learn of it afterwards.
+    fn settle_grant(&mut self) {
+        let is_running = |lease: &&mut Lease| lease.end.freed_at_ms.is_none() && !is_revoked(lease);
+        if let Some(lease) = self.leases.last_mut().filter(is_running)
+            && let (Some(grant), Some(begin)) = (self.grant.take(), &mut lease.begin)
+        {
+            begin.grant.get_or_insert(grant);
+        }
     }
 
     fn free(&mut self, token: Token, cx: &Context) {
@@ -298,7 +313,8 @@ impl Ticket {
             self.lease(token).end.attestation = Some(request.clone());
             (EventKind::Attested, "released for takeover: holder attested dead".into())
         } else if !is_granted {
-            if let Some(lease) = self.leases.last_mut().filter(|_| is_held) {
+            if let Some(lease) = self.leases.last_mut().filter(|lease| is_held || lease.end.is_unexplained())
+            {
                 lease.end.request = Some(request.clone());
             }
             self.grant = None;
@@ -309,6 +325,7 @@ impl Ticket {
         } else {
             if !before.is_granted {
                 self.grant = Some(request.clone());
+                self.settle_grant();
             }
             (EventKind::Requested, format!("to be granted to {site}: requested"))
         };

@@ -1,0 +1,185 @@
+//! Keeps secrets out of a report.
+//!
+//! Configuration files are rewritten from an allow-list. Programs may also have printed a secret into a journal or log, so the
+//! secrets that the configuration refers to are removed from every file.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use sitegate_host::diagnostic::Source;
+use sitegate_member::config::Url;
+use toml::{Table, Value};
+
+const REDACTED: &str = "<redacted>";
+/// Shorter secrets are not searched for: they would match harmless text.
+const SECRET_BYTES_MIN: usize = 6;
+
+/// The keys whose values cannot be secret. Paths of secret files are not secret.
+const PUBLIC_KEYS: &str = "\
+    acquire-after address agent allow-empty allow-http allow-uid attempt-within authfile-is-enough ca cert cgroup-parent check-hold \
+    concurrency containment crl device driver environment-file every expire failback failover-after failures fence-socket filter follow \
+    format formation granted-twice headers-file heartbeat id key kill-is-enough kill-within last-level-may-fail listen manual \
+    max-clock-drift method monitor-every name never node nodes options-file order pacemaker plug-option plugs prerequisites probe \
+    recovery-wait retry-after role rtt-max runtime-dir site socket socket-group state-dir status-every strict-expiry takeover \
+    takeover-limit ticket timeout token-file trust-disk uid unfenced unit webhook-file within";
+
+/// The secrets that this host's configuration has or refers to.
+#[derive(Debug, Default)]
+pub(super) struct Secrets(BTreeSet<String>);
+
+impl Secrets {
+    /// The TOML file `text` without comments, and with only the values of known keys. Remembers its secrets. Relative paths start at
+    /// `directory`. `None` if it is not TOML.
+    pub(super) fn configuration(&mut self, text: &str, directory: &Path) -> Option<String> {
+        let Ok(mut table) = text.parse::<Table>() else {
+            text.lines()
+                .filter_map(|line| line.split_once('='))
+                .for_each(|(name, value)| self.add_named(name, value));
+            return None;
+        };
+        table.iter_mut().for_each(|(key, value)| self.redact(key, value, directory));
+        toml::to_string(&table).ok()
+    }
+
+    /// `text` without any known secret.
+    pub(super) fn remove(&self, text: &str) -> String {
+        let mut found: Vec<&String> = self.0.iter().filter(|secret| text.contains(*secret)).collect();
+        // One secret may be part of another.
+        found.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
+        found.into_iter().fold(text.to_owned(), |text, secret| text.replace(secret, REDACTED))
+    }
+
+    fn redact(&mut self, key: &str, value: &mut Value, directory: &Path) {
+        match (key, value) {
+            ("options", Value::Table(options)) => {
+                for (name, value) in options {
+                    self.add_named(name, &value.as_str().map_or_else(|| value.to_string(), str::to_owned));
+                    *value = REDACTED.into();
+                }
+            }
+            (_, Value::Table(table)) => {
+                table.iter_mut().for_each(|(key, value)| self.redact(key, value, directory));
+            }
+            ("command" | "check", Value::Array(words)) => self.command(words),
+            (_, Value::Array(all)) => all.iter_mut().for_each(|value| self.redact(key, value, directory)),
+            ("webhook", Value::String(url)) => {
+                self.add_url(url);
+                *url = url
+                    .parse::<Url>()
+                    .map_or_else(|_| REDACTED.to_owned(), |url| format!("{url}/{REDACTED}"));
+            }
+            (_, value) => {
+                let text = value.as_str().unwrap_or_default();
+                self.add_file(key, &directory.join(text));
+                let is_public = PUBLIC_KEYS.split(' ').any(|public| public == key);
+                // A key or URL may have been pasted in place of a path.
+                if !is_public || ["\n", "-----", "://"].iter().any(|sign| text.contains(sign)) {
+                    self.add_named(key, text);
+                    *value = REDACTED.into();
+                }
+            }
+        }
+    }
+
+    /// Keeps only the program.
+    fn command(&mut self, words: &mut [Value]) {
+        let texts: Vec<String> =
+            words.iter().map(|word| word.as_str().unwrap_or_default().to_owned()).collect();
+        let mut before = "";
+        for word in texts.iter().flat_map(|text| text.split_whitespace()) {
+            match word.split_once('=') {
+                _ if word.contains("://") => self.add_url(word),
+                Some((name, value)) => self.add_named(name, value),
+                None if before.starts_with('-') => self.add_named(before, word),
+                None => {}
+            }
+            before = word;
+        }
+        let is_program =
+            |index: usize| index == 0 && texts[0].starts_with('/') && !texts[0].contains(char::is_whitespace);
+        words
+            .iter_mut()
+            .enumerate()
+            .filter(|(index, _)| !is_program(*index))
+            .for_each(|(_, word)| *word = REDACTED.into());
+    }
+
+    /// Remembers the secrets in the file that `key` names. A file that cannot be read stays unknown.
+    fn add_file(&mut self, key: &str, file: &Path) {
+        let Some(source) = key.ends_with("-file").then(|| Source::read(file).ok()).flatten() else { return };
+        for line in source.text().lines().map(str::trim) {
+            match key {
+                "webhook-file" => self.add_url(line),
+                "token-file" => self.add(line),
+                "headers-file" => {
+                    let named =
+                        line.split_once(':').filter(|(name, _)| !name.eq_ignore_ascii_case("content-type"));
+                    named
+                        .and_then(|(_, value)| value.split(' ').next_back())
+                        .into_iter()
+                        .for_each(|value| self.add(value));
+                }
+                _ => line.split_once('=').into_iter().for_each(|(name, value)| self.add_named(name, value)),
+            }
+        }
+    }
+
+    fn add_named(&mut self, name: &str, value: &str) {
+        let name = name.trim().to_lowercase();
+        if name == "-p"
+            || ["pass", "secret", "token", "key", "community", "auth", "credential"]
+                .iter()
+                .any(|word| name.contains(word))
+        {
+            self.add(value);
+        }
+    }
+
+    fn add_url(&mut self, url: &str) {
+        let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
+        let (authority, path) = rest.split_once(['/', '?']).unwrap_or((rest, ""));
+        // A short path is a word such as `alerts`, which the report needs elsewhere.
+        if path.len() >= 2 * SECRET_BYTES_MIN {
+            self.add(path);
+        }
+        path.split(['?', '&'])
+            .filter_map(|pair| pair.split_once('='))
+            .for_each(|(name, value)| self.add_named(name, value));
+        authority
+            .rsplit_once('@')
+            .and_then(|(user, _)| user.rsplit(':').next())
+            .into_iter()
+            .for_each(|secret| self.add(secret));
+    }
+
+    fn add(&mut self, secret: &str) {
+        let secret = secret.trim().trim_matches(['"', '\'']);
+        if secret.len() >= SECRET_BYTES_MIN {
+            let in_json = serde_json::Value::from(secret).to_string();
+            self.0.extend([secret.to_owned(), in_json[1..in_json.len() - 1].to_owned()]);
+        }
+    }
+}
+
+/// A log without the lines that errors quote from configuration files, and with URLs cut down to their hosts.
+pub(super) fn log(text: &str) -> String {
+    let is_quote =
+        |before: &str| before.rsplit([' ', 'n']).next().is_some_and(|number| number.parse::<u32>().is_ok());
+    let word = |word: &str| match word.split_once("://").filter(|(scheme, _)| !scheme.ends_with("sitegate")) {
+        Some((scheme, rest)) => {
+            let host = rest
+                .rsplit('@')
+                .next()
+                .and_then(|rest| rest.split(['/', '?', '#']).next())
+                .unwrap_or_default();
+            if host == rest { word.to_owned() } else { format!("{scheme}://{host}/{REDACTED}") }
+        }
+        None => word.to_owned(),
+    };
+    let line = |line: &str| {
+        let quote = line.match_indices(" | ").map(|(at, _)| &line[..at]).find(|before| is_quote(before));
+        let line = quote.map_or_else(|| line.to_owned(), |before| format!("{before} | {REDACTED}"));
+        line.split(' ').map(word).collect::<Vec<_>>().join(" ") + "\n"
+    };
+    text.lines().map(line).collect()
+}
