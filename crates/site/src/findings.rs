@@ -161,11 +161,11 @@ fn problem(kind: Kind, ticket: Option<&TicketName>, site: &str, why: &str) -> Op
             (ProblemId::ServiceDown, format!("{site} holds {name}, but its service is down: {why}"))
         }
         Kind::StatusFails => (
-            ProblemId::from("service-unknown"),
+            ProblemId::ServiceUnknown,
             format!("{site} cannot tell whether {name} is running, because its status check fails: {why}"),
         ),
         Kind::RunsWithoutTicket => (
-            ProblemId::from("runs-without-ticket"),
+            ProblemId::RunsWithoutTicket,
             format!("{name} was found running at {site} without its ticket, and fencing was started: {why}"),
         ),
         Kind::TestFailed => (
@@ -173,13 +173,12 @@ fn problem(kind: Kind, ticket: Option<&TicketName>, site: &str, why: &str) -> Op
             format!("the fence plan of {name} at {site} failed its last test: {why}"),
         ),
         Kind::WatchdogFails => (
-            ProblemId::from("watchdog-fails"),
+            ProblemId::WatchdogFails,
             format!("{site} cannot use its watchdog, and so cannot acquire tickets: {why}"),
         ),
-        Kind::LogBlocked => (
-            ProblemId::from("log-blocked"),
-            format!("the fence daemon at {site} cannot write its log: {why}"),
-        ),
+        Kind::LogBlocked => {
+            (ProblemId::LogBlocked, format!("the fence daemon at {site} cannot write its log: {why}"))
+        }
         _ => return None,
     };
     Some(Finding { id, ticket: ticket.cloned(), text })

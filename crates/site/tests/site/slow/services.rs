@@ -7,7 +7,7 @@ use sitegate_test_support::wait::wait_for;
 
 use super::started;
 use super::tickets::wait_for_warning;
-use crate::fixture::{Fixture, Process};
+use crate::fixture::{Fixture, Process, SITES};
 
 /// Starts the fence daemon of paris, whose service is down while the file `dead` exists.
 fn monitored(fixture: &Fixture, keys: &str) -> Process {
@@ -49,7 +49,12 @@ fn a_dead_service_is_a_problem_and_moves_its_ticket_only_with_failover_after() {
     assert_eq!(fixture.grant("paris")["event"], "done");
     let token = fixture.wait_until_held("paris");
     fs::write(fixture.of("paris", "dead"), "").unwrap();
-    wait_for_warning(&fixture, "paris", DOWN);
+    for site in SITES {
+        wait_for_warning(&fixture, site, DOWN);
+    }
+    wait_for("lyon to show the service as down", || {
+        (fixture.ticket("lyon")["service"] == "down").then_some(())
+    });
 
     assert!(sites.remove(0).stop().success());
     let _paris = fixture.start("paris");
@@ -65,4 +70,5 @@ fn a_dead_service_is_a_problem_and_moves_its_ticket_only_with_failover_after() {
     assert!(fixture.wait_until_held("lyon") > token);
     let history = fixture.get("paris", "/v1/history?ticket=db").body;
     assert!(history.contains("status exited with code 3"), "{history}");
+    wait_until_gone(&fixture, DOWN);
 }

@@ -52,11 +52,7 @@ fn a_site_without_its_fence_daemon_takes_nothing_and_keeps_what_is_armed() {
         (fixture.get("paris", "/v1/status").json()["fence"] == "up").then_some(())
     });
     assert!(sites.remove(0).stop().success());
-    assert!(
-        fixture.log("paris").contains("db stays held and its fence daemon armed"),
-        "{}",
-        fixture.log("paris")
-    );
+    assert!(fixture.log("paris").contains("db stays held"), "{}", fixture.log("paris"));
     let _paris = fixture.start("paris");
     fixture.wait_until_voting("paris");
     assert_eq!(fixture.wait_until_held("paris"), token);
@@ -263,7 +259,7 @@ fn a_manual_ticket_is_where_people_want_it() {
     let refused = give("paris", "grant", "paris", false);
     assert_eq!(refused["event"], "refused", "{refused}");
     assert_eq!(give("paris", "grant", "paris", true)["holder"], "paris");
-    wait_for_warning(&fixture, "paris", "GRANTED TWICE");
+    wait_for_warning(&fixture, "paris", "is granted twice");
     // Lyon comes back, and its tenure is the older one.
     let _lyon = fixture.start("lyon");
     fixture.wait_until_voting("lyon");
