@@ -30,7 +30,7 @@ fn wait_until_gone(fixture: &Fixture, words: &str) {
 
 #[test]
 fn a_fence_daemon_that_hangs_is_a_problem_even_without_tickets() {
-    const HANGS: &str = "the fence daemon at paris hangs";
+    const HANGS: &str = "sitegate-fenced does not answer at paris";
     let (fixture, fence_daemons, _sites) = started(&["paris"]);
     fence_daemons[0].signal(Signal::STOP);
     wait_for_warning(&fixture, "paris", HANGS);

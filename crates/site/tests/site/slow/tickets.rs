@@ -267,7 +267,7 @@ fn a_manual_ticket_is_where_people_want_it() {
         let holders = fixture.ticket("lyon")["holders"].clone();
         (holders == json!(["paris"])).then_some(())
     });
-    fixture.wait_for_log("lyon", &["paris AND lyon HOLD db AT ONCE"]);
+    fixture.wait_for_log("lyon", &["paris and lyon both hold db"]);
 }
 
 /// As under a journald that was stopped: nothing that the daemons do may wait for their log.
