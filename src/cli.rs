@@ -21,6 +21,9 @@ pub(crate) mod commit;
 mod config;
 pub(crate) mod dashboard;
 mod fence;
+mod give;
+mod groups;
+mod health;
 mod history;
 mod host;
 mod init;
@@ -35,6 +38,7 @@ mod run;
 mod site;
 mod status;
 mod text;
+mod verdict;
 mod verify;
 
 use args::{
@@ -47,7 +51,10 @@ use pattern::is_pattern;
 /// Runs the program.
 #[must_use]
 pub fn main() -> ExitCode {
-    let cli = Cli::from_command_line();
+    let cli = match Cli::from_command_line() {
+        Ok(cli) => cli,
+        Err(code) => return code,
+    };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let result = runtime
         .map_err(|error| Failure::machine("start", &error))
@@ -55,7 +62,7 @@ pub fn main() -> ExitCode {
     match result {
         Ok(code) => code,
         Err(failure) => {
-            // The message is all that is left to say; if nobody can read it, the code still tells.
+            // If standard error is closed, the exit code still reports the failure.
             errln!("{failure}");
             failure.exit.into()
         }
@@ -65,14 +72,16 @@ pub fn main() -> ExitCode {
 async fn begin(command: &Command) -> Result<ExitCode, Failure> {
     match command {
         Command::Run(args) => run::run(args).await,
+        Command::Health(args) => Ok(health::run(args).await),
         command => carry_out(command).await.map(|()| Exit::Done.into()),
     }
 }
 
 async fn carry_out(command: &Command) -> Result<(), Failure> {
     match command {
-        // With an exit code of its own.
-        Command::Run(args) => run::run(args).await.map(drop),
+        Command::Run(_) | Command::Health(_) => {
+            unreachable!("`begin` runs the commands with exit codes of their own")
+        }
         Command::RunJoined(args) => run::join(args).await,
         Command::Status(args) => status::run(args).await,
         Command::Explain(args) => look::explain(args).await,
@@ -121,9 +130,12 @@ async fn control(command: &ControlCommand) -> Result<(), Failure> {
     let (request, wait) = match command {
         ControlCommand::Grant(args) => {
             let (request, wait) = about_ticket(Kind::Grant, &args.ticket, Some(&args.site));
-            (CommandRequest { force: args.force, ..request }, wait)
+            return give::run(CommandRequest { force: args.force, ..request }, &args.give, wait).await;
         }
-        ControlCommand::Move(args) => about_ticket(Kind::Move, &args.ticket, Some(&args.to)),
+        ControlCommand::Move(args) => {
+            let (request, wait) = about_ticket(Kind::Move, &args.ticket, Some(&args.to));
+            return give::run(request, &args.give, wait).await;
+        }
         ControlCommand::Revoke(args) => about_ticket(Kind::Revoke, &args.ticket, args.site.as_ref()),
         ControlCommand::Pause(args) => about_ticket(Kind::Pause, args, None),
         ControlCommand::Resume(args) => about_ticket(Kind::Resume, args, None),
@@ -131,16 +143,7 @@ async fn control(command: &ControlCommand) -> Result<(), Failure> {
         ControlCommand::Online(args) => about_site(Kind::Online, args, false),
         ControlCommand::AttestDead(args) => (attest_request(args)?, &args.wait),
     };
-    give(request, wait).await?;
-    let until_started = match command {
-        ControlCommand::Grant(args) if args.commit.wait_commit => Some(&args.ticket.tickets),
-        ControlCommand::Move(args) if args.commit.wait_commit => Some(&args.ticket.tickets),
-        _ => None,
-    };
-    match until_started {
-        Some(tickets) => commit::wait(tickets, &wait.place, wait.timeout.get()).await,
-        None => Ok(()),
-    }
+    give(request, wait).await
 }
 
 fn about_ticket<'a>(

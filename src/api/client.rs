@@ -22,8 +22,8 @@ use crate::terminal::failure::{Failure, with_causes};
 const CONNECT_MAX: Duration = Duration::from_secs(5);
 
 /// What to do when either side does not accept the other's certificate.
-const OTHER_PKI: &str = "look at our certificate and CA with `sitegate pki show`: are they of this formation, and of the same \
-                         `sitegate pki init` as the members'?";
+const OTHER_PKI: &str = "check your certificate and CA with `sitegate pki show`: they must come from the same \
+                         `sitegate pki init` as the members' certificates";
 
 /// A client of the member at `place`. Nothing is connected yet.
 pub(crate) fn client_of(place: Place) -> Client {
@@ -55,9 +55,9 @@ impl OwnSite {
             Some(Ok(stream)) => Ok(Box::new(stream)),
             Some(Err(why)) => {
                 let text = format!(
-                    "cannot connect to {socket}: {error}; nor does sitegated answer at an address of this site: {why}"
+                    "cannot connect to {socket}: {error}; sitegated does not answer on another node of this site either: {why}"
                 );
-                let hint = "see whether sitegated runs (where Pacemaker runs it, crm_mon says on which node), or ask another member with --member";
+                let hint = "check that sitegated is running (with Pacemaker, crm_mon shows the node), or ask another member with --member";
                 Err(Failure::new(Exit::Unreachable, text).hint(hint))
             }
             None => Err(not_connected(&socket, &error)),
@@ -119,11 +119,12 @@ impl From<Error> for Failure {
             Error::Closed { member, source } => {
                 match source.source().and_then(|cause| cause.downcast_ref()).filter(|cause| is_tls(cause)) {
                     Some(alert) => {
-                        let text = format!("the member at {member} ended the connection: {}", explain(alert));
+                        let text =
+                            format!("the member at {member} closed the connection: {}", explain(alert));
                         Self::new(Exit::Forbidden, text).hint(OTHER_PKI)
                     }
                     None => Self::new(Exit::Unreachable, text)
-                        .hint("check its log, or ask another member with --member"),
+                        .hint("check the member's log, or ask another member with --member"),
                 }
             }
             Error::Incomplete { .. } => Self::new(Exit::Unreachable, text),
@@ -131,7 +132,7 @@ impl From<Error> for Failure {
                 Self::new(Exit::Unreachable, text).hint("ask another member with --member")
             }
             Error::Decode { .. } => Self::new(Exit::Failed, text)
-                .hint("check that daemon and command line are of the same version"),
+                .hint("check that the daemon and this program have the same version"),
             Error::Refused { status, hint, .. } => refused(status, text, hint),
         }
     }
@@ -177,7 +178,7 @@ fn not_connected(path: &dyn Display, error: &io::Error) -> Failure {
         ),
         _ => (
             Exit::Unreachable,
-            "see whether sitegated or sitegate-arbitrator runs here, or ask elsewhere with --socket or --member",
+            "check that sitegated or sitegate-arbitrator is running, or ask another member with --socket or --member",
         ),
     };
     Failure::new(exit, format!("cannot connect to {path}: {error}")).hint(hint)

@@ -23,23 +23,23 @@ pub(crate) const CONFIG_VARIABLE: &str = "SITEGATE_CONFIG";
 
 /// Options of every command that talks to a member.
 #[derive(Debug, Clone, Default, Args)]
-#[command(next_help_heading = "Whom to ask")]
+#[command(next_help_heading = "Connection")]
 pub(crate) struct PlaceArgs {
     /// The Unix socket of the member on this host [default: as in /etc/sitegate/member.toml] [env: SITEGATE_SOCKET]
     // Not clap's `env`: it would conflict with --member, which is to win over the environment.
     #[arg(long, value_name = "PATH", conflicts_with = "member")]
     socket: Option<PathBuf>,
-    /// Ask this member over TLS, with an operator's or viewer's certificate
+    /// Connect to this member over TLS, with an operator's or viewer's certificate
     #[arg(long, value_name = "HOST[:PORT]")]
     member: Option<Address>,
-    /// Our certificate for --member [default: the one in ~/.config/sitegate] [env: SITEGATE_CERT]
+    /// Your certificate, for --member [default: the one in ~/.config/sitegate] [env: SITEGATE_CERT]
     // Written by hand as above: clap would put the variable into a paragraph of its own.
     #[arg(long, value_name = "FILE", env = "SITEGATE_CERT", hide_env = true)]
     cert: Option<PathBuf>,
-    /// Its private key [default: beside the certificate, with the ending .key] [env: SITEGATE_KEY]
+    /// Your private key [default: next to the certificate, with the extension .key] [env: SITEGATE_KEY]
     #[arg(long, value_name = "FILE", env = "SITEGATE_KEY", hide_env = true)]
     key: Option<PathBuf>,
-    /// The certificate of the formation's CA [default: ca.pem beside our certificate] [env: SITEGATE_CA]
+    /// The certificate of the formation's CA [default: ca.pem next to your certificate] [env: SITEGATE_CA]
     #[arg(long, value_name = "FILE", env = "SITEGATE_CA", hide_env = true)]
     ca: Option<PathBuf>,
     /// The configuration directory of an instance that was chosen explicitly; the environment does not override it.
@@ -145,14 +145,14 @@ fn configured(directory: &Path) -> Option<Local> {
     Source::read(&directory.join(MEMBER_FILE)).and_then(|file| Local::parse(&file, None)).ok()
 }
 
-/// Where a person keeps the pack that was issued to them.
+/// Where a person keeps their certificate bundle.
 fn own_directory() -> Result<PathBuf, Failure> {
     let from =
         |variable: &str| std::env::var_os(variable).filter(|value| !value.is_empty()).map(PathBuf::from);
     let base = from("XDG_CONFIG_HOME").or_else(|| from("HOME").map(|home| home.join(".config")));
     let base = base.ok_or_else(|| {
-        Failure::new(Exit::Usage, "--member needs a certificate, and there is no home directory to look in")
-            .hint("name one with --cert")
+        Failure::new(Exit::Usage, "--member needs a certificate, but HOME is not set")
+            .hint("pass a certificate with --cert")
     })?;
     Ok(base.join("sitegate"))
 }
@@ -167,13 +167,13 @@ fn find_certificate(directory: &Path) -> Result<PathBuf, Failure> {
             format!("--member needs a certificate, and there is none in {}", directory.display()),
         )
         .hint(
-            "issue one with `sitegate pki issue --operator NAME`, and copy its pack there or name it with --cert",
+            "issue one with `sitegate pki issue --operator NAME`, and copy the bundle to that directory or pass it with --cert",
         )),
         (Some(_), Some(_)) => Err(Failure::new(
             Exit::Configuration,
             format!("there are several certificates in {}", directory.display()),
         )
-        .hint("name one with --cert")),
+        .hint("pass a certificate with --cert")),
     }
 }
 

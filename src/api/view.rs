@@ -12,7 +12,7 @@ use crate::terminal::failure::Failure;
 /// It lacks what every version of the API has.
 pub(crate) fn read<T: DeserializeOwned>(answer: &Value) -> Result<T, Failure> {
     T::deserialize(answer).map_err(|error| {
-        Failure::new(Exit::Failed, format!("the member gave an answer that is not understood: {error}"))
-            .hint("check that daemon and command line are of the same version")
+        Failure::new(Exit::Failed, format!("cannot parse the member's answer: {error}"))
+            .hint("check that the daemon and this program have the same version")
     })
 }

@@ -1,7 +1,10 @@
-//! The command line: what can be said, and the help that teaches it. What is parsed here is done elsewhere.
+//! The commands, their arguments and their help. Other modules carry them out.
+
+use std::env::args_os;
+use std::process::ExitCode;
 
 use clap::error::ErrorKind;
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use sitegate_host::errln;
 use sitegate_host::text::{printable, shortened};
 use sitegate_member::config::{MemberName, parse_ticket};
@@ -13,6 +16,9 @@ use super::command::{HowArgs, WaitArgs};
 use super::config::ConfigCommand;
 use super::dashboard::DashboardArgs;
 use super::fence::FenceCommand;
+use super::give::GiveArgs;
+use super::groups::grouped;
+use super::health::{self, HealthArgs};
 use super::history::HistoryArgs;
 use super::host::CheckArgs;
 use super::init::InitArgs;
@@ -38,10 +44,10 @@ use crate::terminal::exit::Exit;
 #[command(
     name = "sitegate",
     version,
-    about = "Decides which site of a formation may run what",
+    about = "Run each service at only one site, with automatic failover",
     long_about = text::ABOUT,
     after_long_help = text::with_exit_codes(text::EXAMPLES),
-    after_help = "`sitegate --help` shows examples and exit codes, `sitegate COMMAND --help` explains a command.",
+    after_help = "`sitegate --help` shows examples and exit codes.\n`sitegate COMMAND --help` explains a command.",
     subcommand_required = true,
     arg_required_else_help = true,
     max_term_width = 100
@@ -55,17 +61,20 @@ pub(crate) struct Cli {
 /// The commands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Show who holds what, who is reachable, and what is wrong
+    /// Show the verdict, the problems, the members and the tickets
     #[command(after_long_help = text::STATUS)]
     Status(StatusArgs),
-    /// Say why a ticket is where it is, and what happens next
+    /// Print one line and exit with 0 to 3, as a monitoring plugin
+    #[command(after_long_help = text::HEALTH)]
+    Health(HealthArgs),
+    /// Show why a ticket is where it is, and what happens next
     #[command(after_long_help = text::EXPLAIN)]
     Explain(ExplainArgs),
-    /// Show what happened lately, and why
+    /// Show recent moves, failovers and problems, with their causes
     History(HistoryArgs),
     /// Serve a live web page of the formation on loopback
     Dashboard(DashboardArgs),
-    /// Write an archive for a bug report or a post-mortem, without secrets
+    /// Write an archive for a bug report or post-mortem, without secrets
     Report(ReportArgs),
     /// Test notifications
     #[command(subcommand)]
@@ -73,10 +82,10 @@ pub(crate) enum Command {
     /// The commands that change the desired state.
     #[command(flatten)]
     Control(ControlCommand),
-    /// Forget a ticket that no configuration has any more
+    /// Delete the state of tickets that are no longer configured
     #[command(subcommand)]
     Ticket(TicketCommand),
-    /// Say something about a ticket at a site, as its conditions ask
+    /// Get and set ticket attributes
     #[command(subcommand)]
     Attr(AttrCommand),
     /// List, add, remove, replace and readmit members
@@ -85,43 +94,43 @@ pub(crate) enum Command {
     /// Show and change the configuration of the whole formation
     #[command(subcommand)]
     Config(ConfigCommand),
-    /// Continue without a majority that is gone for good
+    /// Continue after a majority of members is lost for good
     #[command(long_about = text::RECOVER_ABOUT, after_long_help = text::RECOVER)]
     Recover(RecoverArgs),
-    /// Look after the nodes of a site that is a cluster
+    /// Manage a site's nodes, and hand tickets over before a shutdown
     #[command(subcommand)]
     Site(SiteCommand),
-    /// Run a command while this site holds a ticket, and end it in time
+    /// Run a command while this site holds a ticket
     #[command(long_about = text::RUN_ABOUT, after_long_help = text::RUN)]
     Run(RunArgs),
-    /// Show what this site's fence daemon guards, and what it did
+    /// Inspect this site's fence daemon, and test its plans
     #[command(subcommand)]
     Fence(FenceCommand),
-    /// Validate a configuration, and show what its times mean
+    /// Validate the configuration, and show the worst-case failover
     #[command(after_long_help = text::CHECK)]
     Check(CheckArgs),
-    /// Let the daemon read its configuration again, all or nothing
+    /// Reload the configuration of the daemons on this host
     #[command(after_long_help = text::RELOAD)]
     Reload(ReloadArgs),
-    /// Make a formation of what another program has been doing
+    /// Import a booth configuration
     #[command(subcommand)]
     Import(ImportCommand),
-    /// Write the formation for another program: the way back
+    /// Export the configuration for booth
     #[command(subcommand)]
     Export(ExportCommand),
-    /// Create this member's identity and store, once
+    /// Create this member's identity and store
     #[command(long_about = text::INIT_ABOUT, after_long_help = text::INIT)]
     Init(InitArgs),
-    /// Simulate a formation: failovers, losses, what failures cost
+    /// Forecast failover times and the effect of failures
     #[command(long_about = text::SIMULATE_ABOUT, after_long_help = text::SIMULATE)]
     Simulate(SimulateArgs),
-    /// Prove from the members' journals that no two tenures overlapped
+    /// Check the members' journals for split brain
     #[command(long_about = text::VERIFY_ABOUT, after_long_help = text::VERIFY)]
     Verify(VerifyArgs),
-    /// Make and renew certificates, without openssl
+    /// Create, renew and revoke certificates
     #[command(subcommand)]
     Pki(PkiCommand),
-    /// Try and judge a whole formation on this machine
+    /// Try a whole formation on this machine
     #[command(long_about = text::PLAYGROUND_ABOUT, after_long_help = text::PLAYGROUND)]
     Playground(PlaygroundArgs),
     /// Print a completion script for a shell
@@ -130,39 +139,39 @@ pub(crate) enum Command {
         /// The shell
         shell: clap_complete::Shell,
     },
-    /// What `run` runs: it joins and becomes the command
+    /// Internal to `run`: joins the ticket and executes the command
     #[command(hide = true)]
     RunJoined(RunJoinedArgs),
-    /// What the playground's hooks run
+    /// Internal to the playground: its hooks
     #[command(subcommand, hide = true)]
     PlaygroundWriter(WriterCommand),
 }
 
-/// The commands that change the desired state, and wait until it holds.
+/// The commands that change the desired state, and wait until it has taken effect.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ControlCommand {
-    /// Let a site hold a free ticket, or another site if it is lost
+    /// Grant a ticket to a site, with automatic failover
     #[command(long_about = text::GRANT_ABOUT, after_long_help = text::GRANT)]
     Grant(GrantArgs),
-    /// Let nobody hold a ticket
+    /// Revoke a ticket and stop its resources
     #[command(long_about = text::REVOKE_ABOUT, after_long_help = text::REVOKE)]
     Revoke(RevokeArgs),
-    /// Let another site hold a ticket
+    /// Move a ticket to another site
     #[command(long_about = text::MOVE_ABOUT, after_long_help = text::MOVE)]
     Move(MoveArgs),
-    /// Allow no new tenures of a ticket; a current one continues
+    /// Disable failover of a ticket; the holder keeps it
     #[command(long_about = text::PAUSE_ABOUT, after_long_help = text::PAUSE)]
     Pause(TicketArgs),
-    /// Allow new tenures of a paused ticket again
+    /// Enable failover of a paused ticket again
     #[command(after_long_help = text::RESUME)]
     Resume(TicketArgs),
-    /// Let a site take no tickets, and keep none
+    /// Move all tickets off a site, and keep them off
     #[command(long_about = text::STANDBY_ABOUT, after_long_help = text::STANDBY)]
     Standby(StandbyArgs),
-    /// Let a site take tickets again
+    /// End a site's standby, so that it takes tickets again
     #[command(after_long_help = text::ONLINE)]
     Online(SiteArgs),
-    /// Vouch that a lost site is dead, so that others need not wait
+    /// Declare a site dead, so that takeovers need not wait
     #[command(long_about = text::ATTEST_ABOUT, after_long_help = text::ATTEST)]
     AttestDead(AttestArgs),
 }
@@ -170,30 +179,22 @@ pub(crate) enum ControlCommand {
 /// `sitegate grant`.
 #[derive(Debug, Args)]
 pub(crate) struct GrantArgs {
-    /// Who should hold it; `other` is the other site of two
+    /// The site to grant the ticket to; with two sites, `other` means the other one
     #[arg(long)]
     pub(crate) site: MemberName,
-    /// Of a manual ticket: do not ask the other sites whether they hold it; only if you know that nothing of it runs there
+    /// For a manual ticket: do not ask the other sites. Use only if you know that the ticket is not running there
     #[arg(long)]
     pub(crate) force: bool,
     #[command(flatten)]
-    pub(crate) commit: CommitArgs,
+    pub(crate) give: GiveArgs,
     #[command(flatten)]
     pub(crate) ticket: TicketArgs,
-}
-
-/// How far a site has to be.
-#[derive(Debug, Args)]
-pub(crate) struct CommitArgs {
-    /// Wait until what the ticket gates has started there, too
-    #[arg(long, help_heading = "Waiting", conflicts_with = "no_wait")]
-    pub(crate) wait_commit: bool,
 }
 
 /// `sitegate revoke`.
 #[derive(Debug, Args)]
 pub(crate) struct RevokeArgs {
-    /// Of a manual ticket that several sites hold: who gives it up
+    /// For a manual ticket that several sites hold: the site that gives the ticket up
     #[arg(long)]
     pub(crate) site: Option<MemberName>,
     #[command(flatten)]
@@ -203,11 +204,11 @@ pub(crate) struct RevokeArgs {
 /// `sitegate move`.
 #[derive(Debug, Args)]
 pub(crate) struct MoveArgs {
-    /// Who should hold it instead; `other` is the other site of two
+    /// The site to move the ticket to; with two sites, `other` means the other one
     #[arg(long, value_name = "SITE")]
     pub(crate) to: MemberName,
     #[command(flatten)]
-    pub(crate) commit: CommitArgs,
+    pub(crate) give: GiveArgs,
     #[command(flatten)]
     pub(crate) ticket: TicketArgs,
 }
@@ -215,7 +216,7 @@ pub(crate) struct MoveArgs {
 /// Commands about tickets.
 #[derive(Debug, Args)]
 pub(crate) struct TicketArgs {
-    /// The ticket, or several; in quotes, `*` and `?` stand for any characters [default: the only one there is]
+    /// Ticket names, or quoted patterns with `*` and `?` [default: the formation's only ticket]
     #[arg(value_name = "TICKET", value_parser = parse_pattern)]
     pub(crate) tickets: Vec<String>,
     #[command(flatten)]
@@ -225,7 +226,7 @@ pub(crate) struct TicketArgs {
 /// `sitegate standby`.
 #[derive(Debug, Args)]
 pub(crate) struct StandbyArgs {
-    /// Let it keep the tickets that it holds
+    /// Keep the site's current tickets, and only decline new ones
     #[arg(long)]
     pub(crate) keep: bool,
     #[command(flatten)]
@@ -246,13 +247,13 @@ pub(crate) struct SiteArgs {
 pub(crate) struct AttestArgs {
     /// The site that is dead
     pub(crate) site: MemberName,
-    /// Vouch for this ticket only [default: every ticket that it holds]
+    /// Attest only for this ticket [default: every ticket that the site holds]
     #[arg(long, value_name = "TICKET", value_parser = parse_ticket)]
     pub(crate) ticket: Option<TicketName>,
-    /// How you know, for the history
+    /// Evidence that the site is dead; recorded in the history
     #[arg(long, value_name = "TEXT")]
     pub(crate) reason: String,
-    /// Do not ask: for scripts that have checked it themselves
+    /// Skip the confirmation prompts, for scripts that have verified that the site is dead
     #[arg(long)]
     pub(crate) yes_i_have_seen_it_dead: bool,
     #[command(flatten)]
@@ -262,7 +263,7 @@ pub(crate) struct AttestArgs {
 /// The commands of `sitegate ticket`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum TicketCommand {
-    /// Let nothing be left of a ticket that no configuration has any more
+    /// Delete the state of a ticket that is no longer configured
     #[command(long_about = text::FORGET_ABOUT, after_long_help = text::FORGET)]
     Forget(TicketArgs),
 }
@@ -270,7 +271,7 @@ pub(crate) enum TicketCommand {
 /// The commands of `sitegate member`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum MemberCommand {
-    /// Show all members with their identities
+    /// List the members, with their versions and certificates
     List(MemberListArgs),
     /// Add a site or an arbitrator to the running formation
     #[command(long_about = text::ADD_ABOUT, after_long_help = text::ADD)]
@@ -278,10 +279,10 @@ pub(crate) enum MemberCommand {
     /// Remove a member, dead or alive, from the running formation
     #[command(long_about = text::REMOVE_ABOUT, after_long_help = text::REMOVE)]
     Remove(MemberArgs),
-    /// Replace a member by a new host with the same name and role
+    /// Replace a member with a new host of the same name and role
     #[command(long_about = text::REPLACE_ABOUT, after_long_help = text::REPLACE)]
     Replace(HostArgs),
-    /// Take back a member that lost its disk
+    /// Readmit a member that has lost its disk
     #[command(long_about = text::READMIT_ABOUT, after_long_help = text::READMIT)]
     Readmit(ReadmitArgs),
 }
@@ -296,37 +297,56 @@ pub(crate) struct ReadmitArgs {
 }
 
 impl Cli {
-    /// Parses the command line; ends the program with help, version or what is wrong with it.
-    #[must_use]
-    pub(crate) fn from_command_line() -> Self {
+    /// Parses the command line.
+    ///
+    /// # Errors
+    /// The exit code, after printing the help, the version or what is invalid.
+    pub(crate) fn from_command_line() -> Result<Self, ExitCode> {
+        /// More than any usage message that quotes a sensible argument.
+        const CHARS_MAX: usize = 4000;
         // clap exits with 2 by itself, which is ours too.
         const { assert!(Exit::Usage.code() == 2) };
-        Self::try_parse().unwrap_or_else(|error| {
-            /// More than any usage message that quotes a sensible argument.
-            const CHARS_MAX: usize = 4000;
+        let mut program = grouped(Self::command());
+        let parsed = program
+            .try_get_matches_from_mut(args_os())
+            .and_then(|mut matches| Self::from_arg_matches_mut(&mut matches));
+        parsed.map_err(|error| {
+            if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand || !error.use_stderr() {
+                error.exit();
+            }
             let text = error.render().to_string();
+            if args_os().nth(1).is_some_and(|command| command == "health") {
+                return health::invalid_usage(&text, args_os().any(|argument| argument == "--json"));
+            }
             let safe = shortened(&printable(&text), CHARS_MAX).into_owned();
-            if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand
-                || !error.use_stderr()
-                || safe == text
-            {
+            if safe == text {
                 error.exit();
             }
             errln!("{}", safe.trim_end());
-            std::process::exit(Exit::Usage.code().into())
+            Exit::Usage.into()
         })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
-
     use super::*;
 
     #[test]
     fn the_command_line_is_sound() {
         Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn every_visible_command_is_in_exactly_one_group() {
+        let mut program = Cli::command();
+        program.build();
+        let visible = program.get_subcommands().filter(|command| !command.is_hide_set());
+        let (mut visible, mut listed) =
+            (Vec::from_iter(visible.map(clap::Command::get_name)), crate::cli::groups::listed());
+        visible.sort_unstable();
+        listed.sort_unstable();
+        assert_eq!(visible, listed);
     }
 
     /// Every command with its full path, but for those that are hidden.

@@ -1,4 +1,4 @@
-//! `sitegate attest-dead`: says what the operator vouches for, and asks twice.
+//! `sitegate attest-dead`: shows what the operator confirms, and asks twice.
 
 use crate::terminal::ask::{Questions, is_interactive};
 use crate::terminal::exit::Exit;
@@ -7,16 +7,16 @@ use crate::terminal::failure::Failure;
 /// What is asserted, in full.
 fn assertion(site: &str, ticket: Option<&str>) -> String {
     let what = match ticket {
-        Some(ticket) => format!("of the ticket {ticket}"),
-        None => "of any ticket that it holds".to_owned(),
+        Some(ticket) => format!("the resources of {ticket}"),
+        None => "the resources of all tickets".to_owned(),
     };
     format!(
-        "You are about to vouch that nothing {what} runs at {site} any more, and that nothing\n\
-         will start there by itself: because the machines are off, say, or cut off from storage and network.\n\
+        "You are about to confirm that {what} have stopped at {site}, and cannot start there\n\
+         by themselves, for example because the machines are off or cut off from storage and network.\n\
          \n\
-         The other members then hand its tickets on without waiting for it to fence.\n\
-         If you are wrong, two sites run the same thing at once, and data may be lost.\n\
-         sitegate cannot check this. Your name and your reason are kept in the history.\n"
+         Other sites then take over without waiting for {site} to fence.\n\
+         If you are wrong, two sites run the same service (split brain), and data may be lost.\n\
+         sitegate cannot check this. Your name and reason are recorded in the history.\n"
     )
 }
 
@@ -29,8 +29,11 @@ pub(crate) fn confirm(site: &str, ticket: Option<&str>, already: bool) -> Result
         return Ok(());
     }
     if !is_interactive() {
-        return Err(Failure::new(Exit::Usage, "attest-dead asks twice, and there is no terminal to ask on")
-            .hint("see `sitegate attest-dead --help` for what you vouch for, then add --yes-i-have-seen-it-dead"));
+        return Err(Failure::new(
+            Exit::Usage,
+            "attest-dead needs confirmation, but standard input is not a terminal",
+        )
+        .hint("read `sitegate attest-dead --help`, then add --yes-i-have-seen-it-dead"));
     }
     questions(site, ticket).ask()
 }
@@ -38,7 +41,7 @@ pub(crate) fn confirm(site: &str, ticket: Option<&str>, already: bool) -> Result
 fn questions(site: &str, ticket: Option<&str>) -> Questions {
     let questions = vec![
         ("Have you checked that yourself? Type `yes`: ".to_owned(), "yes".to_owned()),
-        ("Type the name of the dead site to go on: ".to_owned(), site.to_owned()),
+        ("Type the name of the dead site to continue: ".to_owned(), site.to_owned()),
     ];
     Questions { statement: assertion(site, ticket), questions }
 }
@@ -57,7 +60,7 @@ mod tests {
     fn only_both_answers_let_it_through() {
         let (result, said) = asked("yes\nlyon\n");
         assert_eq!(result, Ok(()));
-        assert!(said.contains("nothing of the ticket db runs at lyon any more"), "{said}");
+        assert!(said.contains("the resources of db have stopped at lyon"), "{said}");
         for answers in ["", "y\nlyon\n", "yes\n", "yes\nparis\n", "yes\nyes\n"] {
             assert_eq!(asked(answers).0.unwrap_err().exit, Exit::Refused, "{answers:?}");
         }

@@ -16,38 +16,39 @@ use crate::terminal::output::{print, print_json};
 use crate::terminal::table::Table;
 
 const ABOUT: &str = "\
-Say something about a ticket at a site
+Get and set ticket attributes
 
-An attribute is a name and a value: `replica` is `ok`, `lag` is `3`. All members remember it. `prerequisites` of the ticket in \
-formation.toml say what must be said at a site before it may hold the ticket. Scripts that watch over a replica set it, and so do people.";
+An attribute is a name and a value for one ticket at one site, such as `replica` = `ok` or `lag` = `3`. All members store \
+the attributes. A ticket's `prerequisites` in formation.toml test them before a site may hold the ticket. Typically, a \
+script that monitors a replica sets them.";
 
 const SET: &str = "\
 Examples:
   sitegate attr set db replica ok
   sitegate attr set db lag 3 --site lyon --timeout 5s
 
-Waits until a majority knows it: no site that begins to acquire the ticket after that overlooks it.
+Waits until a quorum has stored the value. Every later acquisition of the ticket takes the value into account.
 
-Exit codes: 0 it is set, 1 refused, 3 nobody answers, 4 not yet: it may still take effect.";
+Exit codes: 0 the attribute is set, 1 refused, 3 no member answers, 4 timed out: the request may still take effect.";
 
 const GET: &str = "\
 Example:
   sitegate attr get db replica --site lyon
 
-Exit codes: 0 it is set, 1 it is not, 3 nobody answers.";
+Exit codes: 0 the attribute is set, 1 it is not set, 3 no member answers.";
 
 /// The commands of `sitegate attr`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum AttrCommand {
-    /// Say something about a ticket at a site
+    /// Set an attribute of a ticket at a site
     #[command(long_about = ABOUT, after_long_help = SET)]
     Set(SetArgs),
-    /// Print what is said
+    /// Print the value of an attribute
     #[command(after_long_help = GET)]
     Get(GetArgs),
-    /// Show all that is said, where, and for how long
+    /// List a ticket's attributes, with their sites and ages
     List(ListArgs),
-    /// Take back what was said
+    /// Delete an attribute
     Delete(DeleteArgs),
 }
 
@@ -60,7 +61,7 @@ pub(crate) struct WhichArgs {
     /// The attribute's name
     #[arg(value_parser = parse_attribute)]
     name: String,
-    /// At which site [default: that of the member that is asked]
+    /// The site [default: the member that answers]
     #[arg(long)]
     site: Option<MemberName>,
 }
@@ -70,7 +71,7 @@ pub(crate) struct WhichArgs {
 pub(crate) struct SetArgs {
     #[command(flatten)]
     which: WhichArgs,
-    /// What it is from now on
+    /// The new value
     value: String,
     #[command(flatten)]
     how: HowArgs,
@@ -100,10 +101,10 @@ pub(crate) struct ListArgs {
     /// The ticket
     #[arg(value_parser = parse_ticket)]
     ticket: TicketName,
-    /// Only at this site
+    /// List only the attributes at this site
     #[arg(long)]
     site: Option<MemberName>,
-    /// Print what the member answers, as JSON
+    /// Print the attributes as JSON
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -154,7 +155,7 @@ async fn get(args: &GetArgs) -> Result<(), Failure> {
     match attributes.find(|attribute| attribute.site == site && attribute.name == name.as_str()) {
         Some(attribute) => print(&format!("{}\n", attribute.value)),
         None => Err(Failure::new(Exit::Refused, format!("`{name}` of {ticket} is not set at {site}"))
-            .hint(format!("`sitegate attr list {ticket}` shows what is set"))),
+            .hint(format!("`sitegate attr list {ticket}` lists the attributes"))),
     }
 }
 
@@ -167,7 +168,7 @@ async fn list(args: &ListArgs) -> Result<(), Failure> {
         return print_json(&attributes);
     }
     if attributes.is_empty() {
-        errln!("nothing is said about {}", args.ticket);
+        errln!("{} has no attributes", args.ticket);
         return Ok(());
     }
     let mut table = Table::new(&["SITE", "ATTRIBUTE", "VALUE", "SET"]);
@@ -182,7 +183,7 @@ async fn ask(place: &PlaceArgs, ticket: &TicketName) -> Result<(Status, TicketSt
     let mut status = client.status(&StatusQuery::matching(&[ticket.to_string()])).await?;
     let found = status.tickets.pop().ok_or_else(|| {
         Failure::new(Exit::Refused, format!("there is no ticket `{ticket}`"))
-            .hint("`sitegate status` lists them")
+            .hint("`sitegate status --all` lists the tickets")
     })?;
     Ok((status, found))
 }

@@ -18,32 +18,33 @@ use crate::terminal::failure::Failure;
 use crate::terminal::output::print;
 
 const IMPORT_ABOUT: &str = "\
-Make a formation of what booth has been doing
+Import a booth configuration
 
-Reads booth.conf as booth does, says of every line what it has become (`!` marks what you should look at), and prints formation.toml, or \
-writes all files of every member. Times are chosen so that a lost site has fenced before another one takes over. Changes nothing that runs.";
+Reads booth.conf and shows how each line was converted; `!` marks the lines to review. Prints formation.toml or, with --out, \
+writes every member's files. The timing is chosen so that a lost site has fenced before another site takes over. Running \
+daemons are not affected.";
 
 const IMPORT: &str = "\
 Examples:
   sitegate import booth
   sitegate import booth --name 10.0.0.1=paris --name 10.0.0.2=lyon --out acme
 
-docs/from-booth.md goes on from there.
+docs/from-booth.md describes the next steps.
 
-Exit codes: 0 it is done, 5 the file is wrong, or cannot be had here, 7 a file cannot be written.";
+Exit codes: 0 success, 5 booth.conf is invalid or cannot be converted, 7 a file cannot be written.";
 
 const EXPORT: &str = "\
 Example:
   sitegate export booth > booth.conf
 
-What booth cannot do is told on standard error, a line each.
+Settings that booth does not support are listed on standard error.
 
-Exit codes: 0 it is printed, 5 the configuration is wrong.";
+Exit codes: 0 success, 5 the configuration is invalid.";
 
 /// The commands of `sitegate import`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ImportCommand {
-    /// Make a formation of what booth has been doing
+    /// Import a booth configuration
     #[command(long_about = IMPORT_ABOUT, after_long_help = IMPORT)]
     Booth(ImportArgs),
 }
@@ -51,7 +52,7 @@ pub(crate) enum ImportCommand {
 /// The commands of `sitegate export`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ExportCommand {
-    /// Print a booth.conf that says the same
+    /// Print an equivalent booth.conf
     #[command(after_long_help = EXPORT)]
     Booth(ExportArgs),
 }
@@ -59,16 +60,16 @@ pub(crate) enum ExportCommand {
 /// `sitegate import booth`.
 #[derive(Debug, Args)]
 pub(crate) struct ImportArgs {
-    /// booth's configuration
+    /// The booth configuration file
     #[arg(default_value = "/etc/booth/booth.conf")]
     file: PathBuf,
-    /// Write the files of every member below this new directory, instead of printing formation.toml
+    /// Write every member's files to this new directory, instead of printing formation.toml
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
-    /// Call the member at this address so [default: site1, site2, arbitrator1, …]
+    /// Give the member at this address a name [default: site1, site2, arbitrator1, …]
     #[arg(long = "name", value_name = "ADDRESS=NAME", value_parser = parse_name)]
     names: Vec<(Host, MemberName)>,
-    /// How long Pacemaker takes at most to stop what a ticket gates; after that the site's machine is restarted
+    /// The longest time that Pacemaker may take to stop a ticket's resources; after that, the host is rebooted
     #[arg(long, value_name = "TIME", default_value = "20s")]
     stop_within: Period,
 }
@@ -84,7 +85,7 @@ pub(crate) struct ExportArgs {
 fn parse_name(text: &str) -> Result<(Host, MemberName), Rejected> {
     let shape = || {
         Rejected::new(
-            format!("\"{text}\" names nobody"),
+            format!("\"{text}\" is not of the form ADDRESS=NAME"),
             "write the address and the name, as in 10.0.0.1=paris",
         )
     };
@@ -151,7 +152,7 @@ fn write(imported: &Imported, out: &Path) -> Result<(), Failure> {
         durable::write(&file, text.as_bytes()).map_err(|error| failed(&error))?;
     }
     errln!(
-        "\n{} has a directory for each of {}: what goes to /etc/sitegate there. docs/from-booth.md says how to go on.",
+        "\n{} has a directory for each of {}: copy it to /etc/sitegate on that member. docs/from-booth.md describes the next steps.",
         out.display(),
         names.join(", ")
     );

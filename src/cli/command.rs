@@ -1,4 +1,4 @@
-//! Requests that change the formation: sent under one number however often the connection drops, and followed until they hold.
+//! Requests that change the formation: sent under one number however often the connection drops, and followed until they take effect.
 
 use std::ops::ControlFlow;
 use std::time::Duration;
@@ -30,18 +30,20 @@ const ASK_AGAIN: Duration = Duration::from_millis(500);
 const VOTES_WITHIN: Duration = Duration::from_secs(10);
 /// Refused tickets that are shown, one by one.
 const REFUSED_SHOWN_MAX: usize = 20;
+/// The hint for a command that may still take effect.
+const CONTINUE: &str = "check with `sitegate status` or `sitegate explain`; repeat the command to continue";
 
 /// Options of every command that waits.
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Waiting")]
 pub(crate) struct WaitArgs {
-    /// How long to wait, as in 30s or 10m; the command may still take effect after that
+    /// How long to wait, such as 30s or 10m; the request may still take effect later
     #[arg(long, value_name = "TIME", default_value = "5m")]
     pub(crate) timeout: Period,
-    /// Return as soon as the request is recorded; it takes effect even if nobody waits
+    /// Return as soon as the request is recorded, without waiting for it to take effect
     #[arg(long)]
     no_wait: bool,
-    /// Print every event of the command as one JSON object a line
+    /// Print the command's progress as JSON, one object per line
     #[arg(long)]
     pub(crate) json: bool,
     #[command(flatten)]
@@ -51,7 +53,7 @@ pub(crate) struct WaitArgs {
 /// Options of every change whose reason is optional.
 #[derive(Debug, Args)]
 pub(crate) struct HowArgs {
-    /// Why, for the history
+    /// A reason to record in the history
     #[arg(long, value_name = "TEXT")]
     pub(crate) reason: Option<String>,
     #[command(flatten)]
@@ -83,6 +85,35 @@ pub(crate) async fn give(request: CommandRequest, args: &WaitArgs) -> Result<(),
 /// # Errors
 /// As [`give`].
 pub(crate) async fn obtain(request: CommandRequest, args: &WaitArgs) -> Result<String, Failure> {
+    Ok(submit(request, args).await?.text)
+}
+
+/// Like [`give`], for a grant or a move. Returns the new holder, if the command has waited for one.
+pub(super) async fn give_to_site(
+    request: CommandRequest,
+    args: &WaitArgs,
+) -> Result<Option<String>, Failure> {
+    let Outcome { text, holder } = submit(request, args).await.map_err(|failure| {
+        if !failure.text().contains("unknown field `dry_run`") {
+            return failure;
+        }
+        Failure::new(
+            Exit::Refused,
+            "the member runs an older release of sitegate, which lacks --dry-run; nothing was changed",
+        )
+        .hint("upgrade the member, or use another with --member")
+    })?;
+    args.print(&text).map(|()| holder)
+}
+
+/// The result of a command that has succeeded.
+#[derive(Default)]
+struct Outcome {
+    text: String,
+    holder: Option<String>,
+}
+
+async fn submit(request: CommandRequest, args: &WaitArgs) -> Result<Outcome, Failure> {
     let needs_ticket = matches!(
         request.command,
         Command::Grant | Command::Revoke | Command::Move | Command::Pause | Command::Resume
@@ -105,7 +136,7 @@ pub(crate) enum Change {
 impl Change {
     /// Like [`give`].
     pub(crate) async fn give(self, args: &WaitArgs) -> Result<(), Failure> {
-        args.print(&self.obtain(args).await.map_err(too_old)?)
+        args.print(&self.obtain(args).await.map_err(too_old)?.text)
     }
 
     /// Gives a dry run, and prints nothing on standard output.
@@ -113,7 +144,7 @@ impl Change {
         self.obtain(&WaitArgs::for_long(args.place.clone(), args.timeout)).await.map(drop).map_err(too_old)
     }
 
-    async fn obtain(mut self, args: &WaitArgs) -> Result<String, Failure> {
+    async fn obtain(mut self, args: &WaitArgs) -> Result<Outcome, Failure> {
         let client = client_of(args.place.resolve()?);
         let timeout = args.timeout.get();
         let (Self::Command(CommandRequest { request, timeout_ms, .. })
@@ -125,19 +156,20 @@ impl Change {
             change: self,
             json: args.json,
             no_wait: args.no_wait,
+            timeout,
             until: Instant::now() + timeout + GRACE,
             votes_by: Instant::now() + timeout.min(VOTES_WITHIN),
             recorded: false,
             refused: 0,
             asked: false,
             shown: Waiting::new(),
-            holds: String::new(),
+            outcome: Outcome::default(),
         };
         let outcome = tokio::select! {
             outcome = running.run(&client) => Some(outcome),
             _ = tokio::signal::ctrl_c() => None,
         };
-        outcome.unwrap_or_else(|| Err(running.interrupted())).map(|()| running.holds)
+        outcome.unwrap_or_else(|| Err(running.interrupted())).map(|()| running.outcome)
     }
 
     async fn send(&self, client: &Client) -> Result<Lines<Progress>, sitegate_api::Error> {
@@ -162,10 +194,15 @@ impl Change {
         }
     }
 
+    /// Whether this is the dry run of a grant or a move, whose notes are its output.
+    const fn is_preview(&self) -> bool {
+        matches!(self, Self::Command(CommandRequest { dry_run: true, .. }))
+    }
+
     /// What the messages call it.
     const fn noun(&self) -> &'static str {
         match self {
-            Self::Command(_) => "wish",
+            Self::Command(_) => "request",
             Self::Members(_) | Self::Config(_) => "change",
         }
     }
@@ -189,8 +226,8 @@ async fn with_ticket(request: CommandRequest, place: &PlaceArgs) -> Result<Comma
     let status = client_of(place.resolve()?).status(&StatusQuery::first(2)).await?;
     match &status.tickets[..] {
         [only] => Ok(CommandRequest { ticket: Some(only.ticket.clone()), ..request }),
-        _ => Err(Failure::new(Exit::Usage, format!("say which ticket to {}", request.command))
-            .hint("`sitegate status` lists them")),
+        _ => Err(Failure::new(Exit::Usage, format!("name the ticket to {}", request.command))
+            .hint("`sitegate status --all` lists the tickets")),
     }
 }
 
@@ -208,6 +245,7 @@ struct Running {
     change: Change,
     json: bool,
     no_wait: bool,
+    timeout: Duration,
     until: Instant,
     /// Until then a member that does not vote is asked again.
     votes_by: Instant,
@@ -217,8 +255,7 @@ struct Running {
     /// Whether a member may have taken it on.
     asked: bool,
     shown: Waiting,
-    /// In the end, what does.
-    holds: String,
+    outcome: Outcome,
 }
 
 impl Running {
@@ -233,7 +270,7 @@ impl Running {
             if !gone {
                 return Err(failure);
             }
-            self.shown.waits_for(&format!("{}; asking again", failure.text()));
+            self.shown.waits_for(&format!("{}; retrying", failure.text()));
             if Instant::now() + ASK_AGAIN >= self.until {
                 return Err(self.late(failure.text()));
             }
@@ -257,7 +294,7 @@ impl Running {
                     self.shown.tick();
                     continue;
                 }
-                () = sleep_until(self.until) => return Err(self.late("the member does not report its status")),
+                () = sleep_until(self.until) => return Err(self.late("the member has stopped reporting progress")),
             };
             let Some((progress, json)) = line? else {
                 return Err(Failure::new(Exit::Unreachable, "the member closed the connection"));
@@ -285,34 +322,36 @@ impl Running {
             Progress::Recorded if self.no_wait => {
                 let text =
                     format!("recorded: {}; check its progress with `sitegate status`", self.change.summary());
-                return Ok(self.end(&text));
+                return Ok(self.end(text, None));
             }
             Progress::Recorded => {
                 self.recorded = true;
-                self.shown.waits_for("recorded; waiting until it holds");
+                self.shown.waits_for("recorded; waiting for it to take effect");
             }
             Progress::Waiting { text } => self.shown.waits_for(&text),
             Progress::TicketRefused { text, hint, .. } => self.ticket_refused(&text, &hint),
             Progress::Unknown => {}
             Progress::Note { .. } | Progress::Ticket { .. } if self.json => {}
-            Progress::Note { text } => {
+            Progress::Note { text } if !self.change.is_preview() => {
                 self.shown.clear();
                 errln!("{}", printable(&text));
             }
-            Progress::Ticket { text, .. } => {
+            Progress::Note { text } | Progress::Ticket { text, .. } => {
                 self.shown.clear();
                 print(&format!("{}\n", one_line(&text)))?;
             }
-            Progress::Done { text, .. } => return Ok(self.end(&text)),
+            Progress::Done { text, holder, .. } => return Ok(self.end(text, holder)),
             Progress::Refused { code, text, hint } => {
-                return Err(Failure::new(Exit::Refused, text).maybe_hint(Some(hint)).with_code(code));
+                return Err(Failure::new(Exit::Refused, printable(&text))
+                    .maybe_hint(Some(hint))
+                    .with_code(code));
             }
-            // Before its time, the member ends rather than the wait.
+            // An early timeout means that the member is shutting down.
             Progress::Timeout { text } if Instant::now() + GRACE < self.until => {
                 return Err(Failure::new(Exit::Unreachable, text));
             }
             Progress::Timeout { text } => {
-                return Err(unfinished(Exit::Unfinished, format!("not done in time: {text}")));
+                return Err(Failure::timed_out(self.timeout, &text).hint(CONTINUE));
             }
         }
         Ok(ControlFlow::Continue(()))
@@ -326,32 +365,38 @@ impl Running {
         }
         self.shown.clear();
         if self.refused > REFUSED_SHOWN_MAX {
-            errln!("refused: more tickets; --json names all");
+            errln!("refused: more tickets; --json lists them all");
         } else {
-            errln!("refused: {text}{}{hint}", if hint.is_empty() { "" } else { "; " });
+            errln!(
+                "refused: {}{}{}",
+                one_line(text),
+                if hint.is_empty() { "" } else { "; " },
+                one_line(hint)
+            );
         }
     }
 
-    fn end(&mut self, text: &str) -> ControlFlow<()> {
+    fn end(&mut self, text: String, holder: Option<String>) -> ControlFlow<()> {
         self.shown.clear();
-        text.clone_into(&mut self.holds);
+        self.outcome = Outcome { text, holder };
         ControlFlow::Break(())
     }
 
     /// The time is up, by our own clock.
     fn late(&self, blocked: &str) -> Failure {
-        unfinished(Exit::Unfinished, format!("not done in time: {blocked}; {}", self.outlook()))
+        Failure::timed_out(self.timeout, &format!("{blocked}; {}", self.outlook())).hint(CONTINUE)
     }
 
     fn interrupted(&self) -> Failure {
-        unfinished(Exit::Interrupted, format!("interrupted; {}", self.outlook()))
+        Failure::new(Exit::Interrupted, format!("interrupted; {}", self.outlook())).hint(CONTINUE)
     }
 
     fn outlook(&self) -> String {
         let noun = self.change.noun();
         match (self.recorded, self.asked) {
+            _ if self.change.is_preview() => "nothing was changed".to_owned(),
             (true, _) => {
-                format!("the {noun} is recorded and takes effect as soon as it can, even if nobody waits")
+                format!("the {noun} is recorded and still pending")
             }
             (false, true) => format!("the {noun} may or may not be recorded, and may still take effect"),
             (false, false) => "no member has accepted the command".to_owned(),
@@ -371,11 +416,6 @@ fn summary(asked: &CommandRequest) -> String {
         }
         Some(site) => format!("{command} {tickets} at {site}"),
     }
-}
-
-fn unfinished(exit: Exit, text: String) -> Failure {
-    Failure::new(exit, text)
-        .hint("check with `sitegate status` or `sitegate explain`; repeat the command to continue")
 }
 
 #[cfg(test)]

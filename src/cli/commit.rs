@@ -1,4 +1,4 @@
-//! `--wait-commit`: who holds a ticket starts what it gates, and that takes time, or fails.
+//! Waits for services to start by asking their holders directly. This also works with members that lack `GET /v1/starts`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -30,7 +30,7 @@ pub(crate) async fn wait(tickets: &[String], place: &PlaceArgs, patience: Durati
         let held = first.get_or_insert_with(|| holders.clone());
         if let Some((ticket, site)) = held.iter().find(|(ticket, site)| holders.get(*ticket) != Some(site)) {
             return Err(Failure::new(Exit::Failed, format!("{site} has given up {ticket} again"))
-                .hint(format!("`sitegate history {ticket}` says why; what it gates may not start there")));
+                .hint(format!("the start may have failed; `sitegate history {ticket}` shows why")));
         }
         let (what, late) = match first_unstarted(&here, &query, place).await {
             Ok(None) => {
@@ -38,7 +38,7 @@ pub(crate) async fn wait(tickets: &[String], place: &PlaceArgs, patience: Durati
                 return Ok(());
             }
             Ok(Some(what)) => {
-                let late = Failure::new(Exit::Unfinished, format!("not done in time: {what}"));
+                let late = Failure::timed_out(patience, &what);
                 (what, late)
             }
             Err(Unasked::Never(failure)) => return Err(failure),
@@ -83,7 +83,7 @@ async fn first_unstarted(
         };
         let mut own = status.tickets.iter().filter(|ticket| ticket.holder.as_ref() == Some(site));
         if let Some(TicketStatus { ticket, .. }) = own.find(|ticket| !has_started(ticket)) {
-            return Ok(Some(format!("{site} holds {ticket}; waiting until what it gates has started")));
+            return Ok(Some(format!("{site} holds {ticket}; waiting for the service to start")));
         }
     }
     Ok(None)
@@ -96,13 +96,15 @@ fn has_started(ticket: &TicketStatus) -> bool {
 /// As this host's member, whom the others answer.
 async fn ask(site: &str, query: &StatusQuery, place: &PlaceArgs) -> Result<Status, Unasked> {
     let unseen = |why: &str| {
-        let text = format!("{site} holds it; cannot see whether what it gates has started: {why}");
-        Failure::new(Exit::Unreachable, text).hint("run this on a member's host, as root; or look there")
+        let text =
+            format!("{site} holds the ticket, but cannot be asked whether the service has started: {why}");
+        Failure::new(Exit::Unreachable, text)
+            .hint("run the command as root on a member's host, or check `sitegate status` at the holder")
     };
     let never = |why: &str| Unasked::Never(unseen(why));
     let configuration = Configuration::load(&place.directory()).map_err(|error| never(&error.to_string()))?;
     let member = configuration.formation.members.iter().find(|member| member.name.as_str() == site);
-    let member = member.ok_or_else(|| never("formation.toml does not have it"))?;
+    let member = member.ok_or_else(|| never("formation.toml does not list the site"))?;
     let mut why = String::new();
     for address in &member.addresses {
         let credentials =

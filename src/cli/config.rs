@@ -36,7 +36,7 @@ pub(crate) enum ConfigCommand {
     Show(ShowArgs),
     /// List the versions, with who applied them and why
     History(HistoryArgs),
-    /// Commit the text of an earlier version again
+    /// Commit an earlier version again
     #[command(after_long_help = text::ROLLBACK)]
     Rollback(RollbackArgs),
 }
@@ -68,10 +68,10 @@ pub(crate) struct RollbackArgs {
 
 #[derive(Debug, Args)]
 struct CommitArgs {
-    /// Commit the text even if it stops held tickets, by dropping them or changing `manual`
+    /// Commit the configuration even if it stops held tickets, by dropping them or changing `manual`
     #[arg(long)]
     force: bool,
-    /// Show the diff and check the text on every member, but change nothing
+    /// Show the diff and check the configuration on every member, but change nothing
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]

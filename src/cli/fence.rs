@@ -26,25 +26,25 @@ use render::{history_line, status_text, tested_text};
 /// The commands of `sitegate fence`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum FenceCommand {
-    /// Show what is armed, until when, and the last receipts
+    /// Show the armed tickets, their deadlines and the last receipts
     Status(FenceArgs),
-    /// Show what was armed, started, stopped and fenced lately
+    /// Show recent armings, starts, stops and fencings
     History(FenceHistoryArgs),
     /// Check every level of the fence plans, without fencing anything
     ///
     /// Runs each level's own check: the program that `check` names, a fence agent's `monitor` or `status`, a query to
     /// systemd. Shows how long the plans would take. Changes nothing, and may be run in production.
-    #[command(after_long_help = "Exit code 1 says that a level would fail as things stand.")]
+    #[command(after_long_help = "Exit codes: 0 no level would fail, 1 a level would fail.")]
     Test(FenceTestArgs),
 }
 
 /// `sitegate fence test`.
 #[derive(Debug, Args)]
 pub(crate) struct FenceTestArgs {
-    /// Only of this ticket
+    /// Only this ticket
     #[arg(value_parser = Name::new)]
     ticket: Option<Name>,
-    /// Print what was found as JSON, one object a line for each ticket
+    /// Print the results as JSON, one line per ticket
     #[arg(long)]
     json: bool,
     /// The socket of sitegate-fenced [default: as in /etc/sitegate/member.toml]
@@ -55,11 +55,11 @@ pub(crate) struct FenceTestArgs {
 /// `sitegate fence status`.
 #[derive(Debug, Args)]
 pub(crate) struct FenceArgs {
-    /// Print what sitegate-fenced answers, as JSON
+    /// Print the fence daemon's answer as JSON
     #[arg(long)]
     json: bool,
-    /// Ask sitegate-fenced itself on this socket, also while sitegated is down
-    #[arg(long, value_name = "PATH", help_heading = "Whom to ask")]
+    /// Connect to sitegate-fenced on this socket; works while sitegated is down
+    #[arg(long, value_name = "PATH", help_heading = "Connection")]
     fenced_socket: Option<PathBuf>,
     #[command(flatten)]
     place: PlaceArgs,
@@ -68,7 +68,7 @@ pub(crate) struct FenceArgs {
 /// `sitegate fence history`.
 #[derive(Debug, Args)]
 pub(crate) struct FenceHistoryArgs {
-    /// Only of this ticket
+    /// Only this ticket
     #[arg(value_parser = Name::new)]
     ticket: Option<Name>,
     #[command(flatten)]
@@ -137,8 +137,8 @@ async fn test(args: &FenceTestArgs) -> Result<(), Failure> {
     let within = plans.resources.iter().filter(|plan| of(plan)).map(|plan| plan.plan.within_ms).max();
     if args.ticket.is_some() && within.is_none() {
         let ticket = args.ticket.as_ref().map(ToString::to_string).unwrap_or_default();
-        return Err(Failure::new(Exit::Refused, format!("sitegate-fenced knows no resource {ticket}"))
-            .hint("`sitegate fence status` lists them"));
+        return Err(Failure::new(Exit::Refused, format!("sitegate-fenced has no resource {ticket}"))
+            .hint("`sitegate fence status` lists the resources"));
     }
     // Each level has its limit, and some of them wait for others.
     let within = Duration::from_millis(within.unwrap_or_default()).saturating_mul(TESTS_IN_TURN) + ANSWER_MAX;
@@ -152,8 +152,8 @@ async fn test(args: &FenceTestArgs) -> Result<(), Failure> {
     let would_fail = |level: &TestedLevel| matches!(level.found, Found::Failed { .. });
     match tested.iter().flat_map(|resource| &resource.levels).filter(|level| would_fail(level)).count() {
         0 => Ok(()),
-        1 => Err(Failure::new(Exit::Refused, "a level would fail as things stand")),
-        n => Err(Failure::new(Exit::Refused, format!("{n} levels would fail as things stand"))),
+        1 => Err(Failure::new(Exit::Refused, "a fence level would fail")),
+        n => Err(Failure::new(Exit::Refused, format!("{n} fence levels would fail"))),
     }
 }
 
@@ -177,10 +177,9 @@ async fn ask_within<T>(
     match tokio::time::timeout(within, asking).await {
         Ok(Ok(answer)) => Ok(answer),
         Ok(Err(error)) => Err(Failure::new(Exit::Unreachable, with_causes(&error))
-            .hint("see whether sitegate-fenced runs here, and that you may use its socket")),
-        Err(_) => {
-            Err(Failure::new(Exit::Unreachable, "sitegate-fenced does not answer").hint("look at its log"))
-        }
+            .hint("check that sitegate-fenced is running, and that you may use its socket")),
+        Err(_) => Err(Failure::new(Exit::Unreachable, "sitegate-fenced does not answer")
+            .hint("check `journalctl -u sitegate-fenced`")),
     }
 }
 

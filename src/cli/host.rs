@@ -16,7 +16,7 @@ pub(crate) struct CheckArgs {
     /// The directory with formation.toml, member.toml and fenced.toml, or one such file
     #[arg(value_name = "PATH", default_value = DIRECTORY_DEFAULT)]
     directory: PathBuf,
-    /// Print what was found as JSON
+    /// Print the results as JSON
     #[arg(long)]
     json: bool,
 }

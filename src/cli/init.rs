@@ -34,12 +34,12 @@ pub(crate) fn run(args: &InitArgs) -> Result<(), Failure> {
 pub(crate) fn not_created(error: &InitError) -> Failure {
     match error {
         InitError::Create(CreateError::Exists(_)) => Failure::new(Exit::Refused, with_causes(error)).hint(
-            "the store is damaged or another member's, and the daemon reports which; if this machine is to forget what it promised, read \"Lost disks\" in \
-             docs/operations.md first",
+            "the store is damaged or belongs to another member; the daemon's log shows which. Before you delete the store, read \"Lost disks\" in \
+             docs/operations.md",
         ),
         InitError::NoIdentity => Failure::new(Exit::Failed, with_causes(error))
-            .hint("the node that has the seat may run another version of sitegated: upgrade that one first"),
+            .hint("the active node may run another version of sitegated; upgrade the active node first"),
         _ => Failure::new(Exit::Failed, with_causes(error))
-            .hint("the state directory must be writable, and no daemon may run on it"),
+            .hint("the state directory must be writable, and no daemon may be using it"),
     }
 }

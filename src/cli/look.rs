@@ -1,17 +1,19 @@
 //! Commands that look at the formation: `explain`, `member list`.
 
-use std::fmt::Write as _;
-
 use clap::Args;
-use sitegate_api::{Explanation, Members, NextStep};
+use jiff::tz::TimeZone;
+use serde_json::json;
+use sitegate_api::{Client, Event, Explanation, Members, NextStep, StoryQuery, at_most};
 use sitegate_host::clock::length;
 use sitegate_host::text::one_line;
 use sitegate_member::config::parse_ticket;
 use sitegate_protocol::TicketName;
 
+use super::history::{line_in, story};
 use super::status::{learner, version};
 use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
+use crate::api::view::read;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{print, print_json};
 use crate::terminal::style::Style;
@@ -23,40 +25,58 @@ pub(crate) struct ExplainArgs {
     /// The ticket
     #[arg(value_parser = parse_ticket)]
     ticket: TicketName,
-    /// Print what the member answers, as JSON
+    /// Print the member's answer as JSON
     #[arg(long)]
     json: bool,
     #[command(flatten)]
     place: PlaceArgs,
 }
 
-/// Says why a ticket is where it is.
+/// Shows why a ticket is where it is.
 ///
 /// # Errors
-/// Nobody answers, there is no such ticket, or the member refuses.
+/// No member answers, there is no such ticket, or the member refuses.
 pub(crate) async fn explain(args: &ExplainArgs) -> Result<(), Failure> {
     let client = client_of(args.place.resolve()?);
-    let call = client.explain(args.ticket.as_str());
+    let ticket = args.ticket.as_str();
+    let mut answer = client.explain(ticket).json().await?;
+    let last = last_transfer(&client, ticket).await;
     if args.json {
-        return print_json(&call.json().await?);
+        if let Some(fields) = answer.as_object_mut() {
+            fields.insert("last_transfer".into(), json!(last));
+        }
+        return print_json(&answer);
     }
-    let Explanation { headline, reasons, next, .. } = call.await?;
-    print(&in_sentences(&headline, &reasons, &next, Style::of_stdout()))
+    let Explanation { headline, reasons, next, .. } = read(&answer)?;
+    let last = last.map(|event| line_in(&event, &TimeZone::system(), false));
+    print(&in_sentences(&headline, &reasons, last.as_deref(), &next, Style::of_stdout()))
 }
 
-fn in_sentences(headline: &str, reasons: &[String], next: &[NextStep], style: Style) -> String {
+/// The last change of the holder of `ticket`; `None` if there was none, or if the journals cannot be read.
+pub(super) async fn last_transfer(client: &Client, ticket: &str) -> Option<Event> {
+    story(client, &StoryQuery::last_transfer(ticket)).await.ok()?.events.pop()
+}
+
+fn in_sentences(
+    headline: &str,
+    reasons: &[String],
+    last: Option<&str>,
+    next: &[NextStep],
+    style: Style,
+) -> String {
     let mut text = format!("{}\n", style.bold(&one_line(headline)));
-    for reason in reasons {
-        text.push_str("  - ");
-        text.push_str(&one_line(reason));
-        text.push('\n');
+    text.extend(reasons.iter().map(|reason| format!("  - {}\n", one_line(reason))));
+    if let Some(last) = last {
+        text.push_str(&format!("Last change of holder:\n  - {}\n", one_line(last.trim_end())));
     }
     if !next.is_empty() {
         text.push_str("What happens next:\n");
     }
-    for step in next {
-        let when = step.in_ms.map(|ms| format!("in {}: ", length(ms))).unwrap_or_default();
-        writeln!(text, "  - {when}{}", one_line(&step.what)).expect("writing to a String cannot fail");
+    for NextStep { what, in_ms } in next {
+        // A forecast has its time in its sentence.
+        let when = in_ms.filter(|ms| *ms > 0 && !what.contains(&at_most(*ms)));
+        let when = when.map(|ms| format!("in {}: ", length(ms))).unwrap_or_default();
+        text.push_str(&format!("  - {when}{}\n", one_line(what)));
     }
     text
 }
@@ -64,14 +84,14 @@ fn in_sentences(headline: &str, reasons: &[String], next: &[NextStep], style: St
 /// `sitegate member list`.
 #[derive(Debug, Args)]
 pub(crate) struct MemberListArgs {
-    /// Print what the member answers, as JSON
+    /// Print the member's answer as JSON
     #[arg(long)]
     json: bool,
     #[command(flatten)]
     place: PlaceArgs,
 }
 
-/// Says who votes.
+/// Lists the members.
 ///
 /// # Errors
 /// Nobody answers, or the member refuses.
@@ -114,13 +134,19 @@ mod tests {
     #[test]
     fn an_explanation_reads_from_the_top() {
         let next = [
-            NextStep { what: "the guard ends".into(), in_ms: Some(2_500) },
-            NextStep { what: "lyon acquires".into(), in_ms: None },
+            NextStep { what: "the lease expires".into(), in_ms: Some(2_500) },
+            NextStep { what: "failover to lyon in 27 s".into(), in_ms: Some(26_500) },
         ];
         assert_eq!(
-            in_sentences("db is free", &["tiebreak guards the lease of paris".into()], &next, Style::plain()),
-            "db is free\n  - tiebreak guards the lease of paris\nWhat happens next:\n  \
-             - in 2.5 s: the guard ends\n  - lyon acquires\n"
+            in_sentences(
+                "paris holds db",
+                &["Granted.".into()],
+                Some("db moved lyon → paris\n"),
+                &next,
+                Style::plain()
+            ),
+            "paris holds db\n  - Granted.\nLast change of holder:\n  - db moved lyon → paris\nWhat happens next:\n  \
+             - in 2.5 s: the lease expires\n  - failover to lyon in 27 s\n"
         );
     }
 }

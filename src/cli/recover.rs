@@ -47,9 +47,7 @@ pub(super) async fn run(args: &RecoverArgs) -> Result<(), Failure> {
                 Exit::Usage,
                 "recover needs confirmation, but standard input is not a terminal",
             )
-            .hint(
-                "see `sitegate recover --help` for what you vouch for, then add --yes-they-are-gone-for-good",
-            ));
+            .hint("read `sitegate recover --help`, then add --yes-they-are-gone-for-good"));
         }
         // Nobody should vouch for what is refused anyway.
         change(true).rehearse(&args.wait).await?;
@@ -60,13 +58,13 @@ pub(super) async fn run(args: &RecoverArgs) -> Result<(), Failure> {
 
 fn questions(dead: &[String]) -> Questions {
     let statement = format!(
-        "You are about to vouch that {} are gone for good:\n\
-         \x20 - nothing that a ticket gates runs there, and nothing will start there by itself;\n\
+        "You are about to confirm that {} are gone for good:\n\
+         \x20 - no gated resource runs there, and none can start there by itself;\n\
          \x20 - their daemons will never start again with their old state.\n\
          \n\
          sitegate cannot tell this from a network partition. Lost members that come back and reach only\n\
-         each other are a majority of the old formation: they grant tickets too, two sites run the same\n\
-         thing at once (split brain), and data may be lost.\n\
+         each other form a quorum of the old formation and grant tickets too. Two sites then run the same\n\
+         service (split brain), and data may be lost.\n\
          \n\
          The survivors wait out the longest lease and continue alone. Their state may be stale, so every\n\
          ticket with a lease is paused. This cannot be undone. Your name and your reason are recorded.\n",

@@ -39,7 +39,7 @@ pub(crate) async fn run(args: &RunArgs) -> Result<ExitCode, Failure> {
     let mut signals = Signals::new().map_err(|error| Failure::machine("handle signals", &error))?;
     let mut watch = Watch::connect(&socket, ticket.clone()).await.map_err(|error| not_watched(&error))?;
     let Some(within) = watch.join_within() else {
-        let text = format!("nobody may join {ticket}, so nothing can run under it from here");
+        let text = format!("nobody may join {ticket}, so `sitegate run` cannot use the ticket");
         return Err(Failure::new(Exit::Forbidden, text)
             .hint("add join = { uid = [UID] } to the resource in fenced.toml, and reload sitegate-fenced"));
     };
@@ -119,6 +119,6 @@ fn not_watched(error: &WatchError) -> Failure {
     match error {
         WatchError::Refused { source: ClientError::Refused(refusal), .. } => refused(refusal, text),
         WatchError::Refused { .. } | WatchError::Silent { .. } => Failure::new(Exit::Unreachable, text)
-            .hint("see whether sitegate-fenced runs here, and that you may use its socket"),
+            .hint("check that sitegate-fenced is running, and that you may use its socket"),
     }
 }

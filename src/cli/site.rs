@@ -18,16 +18,16 @@ use super::status::nodes;
 /// The commands of `sitegate site`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum SiteCommand {
-    /// Show which node runs sitegated, and which keep its deadlines
+    /// Show the active node and the deputies
     #[command(after_long_help = text::STATUS)]
     Status(SiteStatusArgs),
-    /// Let this node be one more of the site, or one again
+    /// Add this node to its site
     #[command(long_about = text::JOIN_ABOUT, after_long_help = text::JOIN)]
     Join(join::HereArgs),
-    /// Have sitegated run on this node
+    /// Move sitegated to this node
     #[command(long_about = text::SEAT_ABOUT, after_long_help = text::TAKE)]
     Take(seat::SeatArgs),
-    /// Have sitegated run on another node
+    /// Move sitegated to another node
     #[command(long_about = text::SEAT_ABOUT, after_long_help = text::GIVE)]
     Give(seat::GiveArgs),
     /// Hand this site's tickets over before this host goes down
@@ -36,7 +36,7 @@ pub(crate) enum SiteCommand {
     /// Let this site take tickets again after `sitegate site leave`
     #[command(after_long_help = text::RETURN)]
     Return(join::HereArgs),
-    /// Say that this node has the newest disk of its site
+    /// Declare that this node has the site's newest store
     #[command(long_about = text::VOUCH_ABOUT, after_long_help = text::VOUCH)]
     Vouch(vouch::VouchArgs),
 }

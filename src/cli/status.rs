@@ -1,4 +1,4 @@
-//! `sitegate status`: who holds what, until when, who is reachable, and what is wrong.
+//! `sitegate status`: the verdict, the problems, the members and the tickets.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use sitegate_member::config::parse_ticket;
 
 mod render;
 
-use render::render;
+use render::{Layout, render};
 pub(crate) use render::{learner, nodes, version};
 
 use super::pattern::{is_pattern, parse_pattern};
@@ -26,29 +26,40 @@ use crate::terminal::style::Style;
 /// `sitegate status`.
 #[derive(Debug, Args)]
 pub(crate) struct StatusArgs {
-    /// Only these tickets; `*` and `?` stand for any characters [default: all, or a summary if there are more than 50]
+    /// Show only these tickets; `*` and `?` are wildcards [default: all, or a summary if there are more than 50]
     #[arg(value_name = "TICKET", value_parser = parse_pattern)]
     tickets: Vec<String>,
-    /// Only what this site holds; `none`: what nobody holds
+    /// Show only the tickets that this site holds; `none` selects those without a holder
     #[arg(long, value_name = "SITE", conflicts_with = "consistent")]
     holder: Option<String>,
-    /// List all tickets, however many there are
+    /// List all tickets and problems, however many there are
     #[arg(long, conflicts_with_all = ["tickets", "holder", "consistent"])]
     all: bool,
-    /// Print what the member answers, as JSON; never only a summary
+    /// Print the member's answer as JSON, with all selected tickets
     #[arg(long)]
     json: bool,
-    /// Refresh it until Ctrl-C
+    /// Refresh the status until Ctrl-C
     #[arg(long, conflicts_with = "consistent")]
     watch: bool,
-    /// How often, with --watch
+    /// The interval between refreshes, with --watch
     #[arg(long, value_name = "TIME", default_value = "1s", requires = "watch")]
     every: Period,
-    /// Ask a majority instead of showing what this member knows; needs one TICKET
+    /// Ask a quorum instead of showing one member's view; needs one TICKET
     #[arg(long, requires = "tickets")]
     consistent: bool,
     #[command(flatten)]
     place: PlaceArgs,
+}
+
+impl StatusArgs {
+    fn layout(&self) -> Layout {
+        Layout {
+            style: Style::of_stdout(),
+            now: jiff::Zoned::now(),
+            problems_max: if self.all { usize::MAX } else { PROBLEMS_LISTED_MAX },
+            is_overview: self.tickets.is_empty() && self.holder.is_none(),
+        }
+    }
 }
 
 /// Shows the status.
@@ -58,7 +69,8 @@ pub(crate) struct StatusArgs {
 pub(crate) async fn run(args: &StatusArgs) -> Result<(), Failure> {
     let client = client_of(args.place.resolve()?);
     if !args.watch {
-        return show(&fetch(&client, args).await?, args.json, Style::of_stdout());
+        let answer = fetch(&client, args).await?;
+        return if args.json { print_json(&answer) } else { print(&render(&read(&answer)?, &args.layout())) };
     }
     tokio::select! {
         result = watch(&client, args) => result,
@@ -74,7 +86,6 @@ const EVERY_MIN: Duration = Duration::from_millis(100);
 async fn watch(client: &Client, args: &StatusArgs) -> Result<(), Failure> {
     let terminal = std::io::IsTerminal::is_terminal(&std::io::stdout());
     let mut every = tokio::time::interval(args.every.get().max(EVERY_MIN));
-    let style = Style::of_stdout();
     loop {
         every.tick().await;
         let answer = fetch(client, args).await;
@@ -82,7 +93,7 @@ async fn watch(client: &Client, args: &StatusArgs) -> Result<(), Failure> {
             answer?.to_string()
         } else {
             match answer.and_then(|answer| read::<Status>(&answer)) {
-                Ok(status) => render(&status, style),
+                Ok(status) => render(&status, &args.layout()),
                 // The member may come back; who watches wants to see that.
                 Err(failure) => format!("{}\n", printable(&failure.to_string())),
             }
@@ -96,11 +107,13 @@ async fn watch(client: &Client, args: &StatusArgs) -> Result<(), Failure> {
 
 /// More tickets than this are summed up unless somebody asks for them.
 const LISTED_MAX: usize = 50;
+/// More problems than this are only counted, unless `--all` is given.
+const PROBLEMS_LISTED_MAX: usize = 10;
 
 async fn fetch(client: &Client, args: &StatusArgs) -> Result<Value, Failure> {
     if args.consistent {
         let [ticket] = &args.tickets[..] else {
-            return Err(Failure::new(Exit::Usage, "--consistent asks about one ticket"));
+            return Err(Failure::new(Exit::Usage, "--consistent needs exactly one ticket"));
         };
         let ticket = parse_ticket(ticket)?;
         let query = StatusQuery { consistent: Some(ticket.to_string()), ..StatusQuery::default() };
@@ -124,10 +137,10 @@ async fn selected(client: &Client, args: &StatusArgs) -> Result<Value, Failure> 
     match args.tickets.iter().find(|ticket| is_missing(&whole, ticket)) {
         None => Ok(whole),
         Some(ticket) if args.holder.is_some() => {
-            Err(Failure::new(Exit::Refused, format!("`{ticket}` is not held there, or there is no such ticket")))
+            Err(Failure::new(Exit::Refused, format!("`{ticket}` has another holder, or does not exist")))
         }
         Some(ticket) => Err(Failure::new(Exit::Refused, format!("there is no ticket `{ticket}`")).hint(
-            "`sitegate status --all` lists all; a new one goes into formation.toml, followed by `sitegate reload`",
+            "`sitegate status --all` lists the tickets; a new ticket needs an entry in formation.toml and `sitegate config apply`",
         )),
     }
 }
@@ -137,10 +150,6 @@ fn is_missing(answer: &Value, ticket: &str) -> bool {
     let listed =
         answer["tickets"].as_array().is_some_and(|all| all.iter().any(|one| one["ticket"] == ticket));
     !is_pattern(ticket) && !listed
-}
-
-fn show(answer: &Value, json: bool, style: Style) -> Result<(), Failure> {
-    if json { print_json(answer) } else { print(&render(&read(answer)?, style)) }
 }
 
 #[cfg(test)]

@@ -8,20 +8,22 @@ pub(crate) fn with_exit_codes(examples: &str) -> String {
     format!("{examples}\n\n{}", Exit::table())
 }
 
-/// What this is.
+/// The opening of `sitegate --help`.
 pub(crate) const ABOUT: &str = "\
-Decides which site of a formation may run what
+Run each service at only one site, with automatic failover
 
-A ticket is the right to run a set of resources. At most one site holds it; if that site is lost, it fences itself, and \
-another one takes over. Commands write down what you want, wait until it holds, and say what they wait for.";
+A ticket is the right to run a set of resources, and at most one site holds it. A holder that is cut off fences its \
+resources before another site takes over, which prevents split brain. Commands record the desired state, wait until it has \
+taken effect, and show what they wait for.";
 
 pub(crate) const EXAMPLES: &str = "\
 Examples:
-  sitegate playground             try all of this, without any configuration
-  sitegate status                 who holds what, until when, who is reachable
-  sitegate grant db --site paris  paris holds db, or others if paris is lost
-  sitegate move db --to lyon      lyon holds it instead
-  sitegate explain db             why is it where it is?";
+  sitegate playground             try sitegate, without any configuration
+  sitegate status                 check whether all is well
+  sitegate explain db             show why db is where it is
+  sitegate history                show what happened
+  sitegate grant db --site paris  run db at paris, with automatic failover
+  sitegate move db --to lyon      move db to lyon";
 
 pub(crate) const STATUS: &str = "\
 Examples:
@@ -31,24 +33,38 @@ Examples:
   sitegate status db --consistent
   sitegate status --member tiebreak.example.net
 
-What a member reports is what it knows; it may lag behind by a heartbeat or two, or by more if it is cut off. --consistent \
-asks a majority about one ticket, and fails if there is none.
+The first line is the verdict: OK, WARNING or CRITICAL. The problems follow, each with its start time and runbook, and then \
+the members and tickets.
 
-UNTIL: if the holder is asked, how long it goes on unless it is renewed; if another member is asked, for how long that one \
-guards the lease, that is, votes for no other site unless the holder gives the ticket up.";
+The answer is one member's view. It can lag by a few seconds, or by more if that member is cut off. --consistent asks a \
+quorum about one ticket, and fails without a quorum.
+
+The exit code is 0 whenever the member answers. For monitoring, use `sitegate health`.";
+
+pub(crate) const HEALTH: &str = "\
+Examples:
+  sitegate health
+  sitegate health --member tiebreak.example.net
+  sitegate health --json | jq .problems
+
+Prints the most urgent problem of the whole formation, followed by performance data, in the format that Nagios and Icinga \
+expect of a plugin.
+
+Exit codes: 0 OK, 1 WARNING (redundancy is reduced), 2 CRITICAL (a service is down or at risk), 3 UNKNOWN (no answer, or an \
+invalid command line).";
 
 pub(crate) const EXPLAIN: &str = "\
 Example:
   sitegate explain db
 
-Says who has promised what, which lease or guard runs until when, which check failed, and what would happen next and when, \
-as the member you ask sees it.";
+Shows the ticket's holder and problems, who granted the ticket, its last move or failover with the cause, and which site \
+would take over if the holder failed now.";
 
 pub(crate) const SIMULATE_ABOUT: &str = "\
-Simulate a formation: failovers, losses, what failures cost
+Forecast failover times and the effect of failures
 
-Runs the protocol and the fence daemon's deadman as they are shipped, with your members, tickets and times, on simulated \
-machines with a simulated network, thousands of times faster than real time. Needs no daemon, and changes nothing.";
+Runs the real protocol and the fence daemon's deadline logic with your members, tickets and timing. Machines and network are \
+simulated, thousands of times faster than real time. Needs no daemon, and changes nothing.";
 
 pub(crate) const SIMULATE: &str = "\
 Examples:
@@ -57,16 +73,15 @@ Examples:
   sitegate simulate formation.toml --loss 5% --delay 80ms --seconds 2000000
   sitegate simulate formation.toml --json | jq .tickets
 
-A frame that is lost is lost for good here, and machines that fail lose their power; TCP resends what a real network loses, \
-which costs time and not the frame.
+The simulation is harsher than a real network: lost packets are never retransmitted, and a failing machine loses power.
 
-Exit codes: 0 shown, 5 the formation is invalid, 8 the simulation broke an invariant: please report it.";
+Exit codes: 0 success, 5 the formation is invalid, 8 the simulation found a safety violation (please report it).";
 
 pub(crate) const VERIFY_ABOUT: &str = "\
-Prove from the members' journals that no two tenures overlapped
+Check the members' journals for split brain
 
-Reads the journals of all members, checks their hash chains, orders what happened by what must have led to what, and shows \
-for every tenure of every ticket that it had ended when the next began, or where it had not. Needs no daemon.";
+Checks the journals' hash chains, orders the entries by the messages between members, and checks that each holder of a \
+ticket had stopped before the next one started. Needs no daemon.";
 
 pub(crate) const VERIFY: &str = "\
 Examples:
@@ -74,17 +89,18 @@ Examples:
   sitegate verify paris=paris.jsonl lyon=lyon.jsonl --clock-uncertainty 0s
   sitegate verify */journal --ticket db --json | jq .verdict
 
-Give the directory `journal` below a member's state-dir, what /v1/journal returned, or what `sitegate history --json` printed. \
-`proven` is shown; `consistent` means that nothing contradicts it and something is missing, which it says.
+Each journal is the directory `journal` in a member's state-dir, or the output of GET /v1/journal or `sitegate history \
+--json`. The verdict `proven` means that no two holders overlapped. `consistent` means that no overlap was found, but \
+evidence is missing.
 
-Exit codes: 0 proven or consistent, 8 tenures overlapped or another check failed, 9 a journal cannot be used.";
+Exit codes: 0 proven or consistent, 8 holders overlapped or another check failed, 9 a journal is missing or corrupt.";
 
 pub(crate) const RUN_ABOUT: &str = "\
-Run a command while this site holds a ticket, and end it in time
+Run a command while this site holds a ticket
 
-Waits until the ticket is held here, runs the command with SITEGATE_TICKET and SITEGATE_TOKEN in its environment, and exits with \
-its exit code. When the ticket is taken away or lost, the command gets SIGTERM, and whatever is left of it is killed by this \
-site's fence daemon before another site takes over, also if `sitegate run` itself has died.";
+Waits until this site holds the ticket, then runs the command with SITEGATE_TICKET and SITEGATE_TOKEN in its environment. If \
+the ticket is revoked or lost, the command gets SIGTERM. The fence daemon kills any remaining processes before another site \
+takes over, even if `sitegate run` itself has died.";
 
 pub(crate) const RUN: &str = "\
 Examples:
@@ -92,127 +108,138 @@ Examples:
   sitegate run --ticket web --again -- /usr/sbin/nginx -g 'daemon off;'
   sitegate run --ticket db -- sh -c 'echo under token $SITEGATE_TOKEN'
 
-fenced.toml has to let your user join the ticket: join = { uid = [1000] } in [resource.TICKET].
+Your user must be allowed to join the ticket: set join = { uid = [1000] } under [resource.TICKET] in fenced.toml.
 
-Exit codes: that of the command (128 and the signal's number if a signal ended it); 124 the ticket was lost, 126 the command \
-cannot be executed, 127 there is no such command; 1, 3, 6 and 7 as below `sitegate --help`, before anything has run.";
+Exit codes: the command's own, or 128 plus the number of the signal that killed it; 124 the ticket was lost, 126 the command \
+cannot be executed, 127 the command was not found. Before the command has started: 1, 3, 6 and 7, as listed by `sitegate \
+--help`.";
 
 pub(crate) const GRANT_ABOUT: &str = "\
-Let a site hold a free ticket, or another site if it is lost
+Grant a ticket to a site, with automatic failover
 
-The site runs its checks, a majority agrees, the site's fence daemon is armed, and the resources are started. The grant \
-lasts until it is revoked: if the site is lost, another one takes the ticket over.";
+The site runs its checks, gets the votes of a quorum, arms its fence daemon and starts the resources. The grant lasts until \
+you revoke it. If the site fails, another site takes over.";
 
 pub(crate) const GRANT: &str = "\
 Examples:
-  sitegate grant db --site paris
+  sitegate grant db --site paris --wait-started
+  sitegate grant db --site paris --dry-run
   sitegate grant db --site paris --no-wait --reason \"change 4711\"
   sitegate grant 'web/*' mail --site paris
 
-Waits until the site holds the ticket, with its fence daemon armed, and has been heard since the command was given. Refused if another site holds it (move it instead), if \
-it is paused, or if the site is on standby or does not pass its checks. Of several tickets each is refused or granted by itself.
+Waits until the site holds the ticket, and warns if the start fails right away. The grant is refused if another site holds \
+the ticket (use `sitegate move`), if the ticket is paused, or if the site is on standby or does not meet a prerequisite. \
+Several tickets are granted or refused independently.
 
-A manual ticket (`manual = true`) is held until somebody revokes it. The site asks all others first; if one does not answer, `--force` \
-does without that. Should it run there, both sites run it.
+A manual ticket (`manual = true`) never fails over. The site first asks all other sites whether they hold the ticket. \
+--force skips that, and causes split brain if the ticket is running elsewhere.
 
-Exit codes: 0 the site holds it, 1 refused, or some of several were, 3 nobody answers, 4 not yet: it may still take effect.";
+Exit codes: 0 the site holds the ticket, 1 at least one ticket was refused, 3 no member answers, 4 timed out: the request \
+may still take effect. With --wait-started or --wait-commit: 7 the start failed.";
 
 pub(crate) const REVOKE_ABOUT: &str = "\
-Let nobody hold a ticket
+Revoke a ticket and stop its resources
 
-The holder stops its resources (the hook `stop`, minutes if need be), then its fence plan makes sure that nothing is left, then it gives the \
-ticket up. A holder that cannot be reached fences by itself; the others wait until it must have.";
+The holder runs its `stop` hook, runs its fence plan to make sure that nothing is left, and releases the ticket. An \
+unreachable holder fences itself when its lease expires, and the command waits that long.";
 
 pub(crate) const REVOKE: &str = "\
 Examples:
   sitegate revoke db
   sitegate revoke db --timeout 10m --reason \"migration\"
   sitegate revoke 'web/*'
-  sitegate revoke db --site paris     of a manual ticket that two sites hold
+  sitegate revoke db --site paris     for a manual ticket that two sites hold
 
-Waits until nothing of it runs anywhere and no tenure can begin. A revoke stays in force through restarts of everything, \
-until the next grant.
+Waits until the resources have stopped and no site can acquire the ticket. The ticket stays revoked until the next grant, \
+even if all members restart.
 
-Exit codes: 0 nobody holds it, 1 refused, 3 nobody answers, 4 not yet: it may still take effect.";
+Exit codes: 0 the ticket is revoked, 1 refused, 3 no member answers, 4 timed out: the request may still take effect.";
 
 pub(crate) const FORGET_ABOUT: &str = "\
-Let nothing be left of a ticket that no configuration has any more
+Delete the state of a ticket that is no longer configured
 
-Remove it from formation.toml first, with `sitegate config apply` or a reload of every member: whoever holds it fences it then, and gives it up. No member \
-lists it any more. This also revokes it and clears its pause and its attributes, so that a new ticket of the same name starts clean. Its registers \
-are freed, and its tokens are never used again.";
+First remove the ticket from formation.toml, with `sitegate config apply` or a reload of every member. The holder then \
+fences and releases the ticket. This command revokes the ticket, clears its paused state and attributes, and frees its \
+registers. A new ticket of the same name starts clean, but never reuses a token.";
 
 pub(crate) const FORGET: &str = "\
 Examples:
   sitegate ticket forget old-db
   sitegate ticket forget old-db old-web --reason \"moved to the cloud\"
 
-Exit codes: 0 nothing is left of it, 1 refused, 3 nobody answers, 4 not yet: it may still take effect.";
+Exit codes: 0 the ticket is forgotten, 1 refused, 3 no member answers, 4 timed out: the request may still take effect.";
 
 pub(crate) const MOVE_ABOUT: &str = "\
-Let another site hold a ticket
+Move a ticket to another site
 
-First the other site is asked, and its checks must pass, or nothing is touched. Then the holder stops, fences and gives the \
-ticket up, and the other site takes it.";
+The new site runs its checks first; if they fail, nothing changes. Then the holder stops and fences the resources and \
+releases the ticket, and the new site starts the resources.";
 
 pub(crate) const MOVE: &str = "\
 Examples:
-  sitegate move db --to lyon
+  sitegate move db --to lyon --dry-run
+  sitegate move db --to lyon --wait-started
   sitegate move 'web/*' mail --to lyon
 
-Waits until the other site holds it and has been heard since. If that dies meanwhile, any willing site takes the ticket.
+Waits until the new site holds the ticket, and warns if the start fails right away. If the new site fails during the move, \
+any other site may take the ticket.
 
-Exit codes: 0 the site holds it, 1 refused, 3 nobody answers, 4 not yet: it may still take effect.";
+--dry-run runs the new site's before-acquire check, shows the steps and the expected downtime, and exits with 1 if the move \
+would be refused.
+
+Exit codes: 0 the site holds the ticket, 1 at least one ticket was refused, 3 no member answers, 4 timed out: the request \
+may still take effect. With --wait-started or --wait-commit: 7 the start failed.";
 
 pub(crate) const PAUSE_ABOUT: &str = "\
-Allow no new tenures of a ticket; a current one continues
+Disable failover of a ticket; the holder keeps it
 
-For maintenance: nothing is taken over while it lasts, not even by the same site. The holder goes on as long as it can renew; \
-if it loses the ticket, it fences as always, and nobody takes it.";
+For maintenance. While a ticket is paused, no site acquires it, not even its last holder. The current holder keeps the \
+ticket as long as it can renew the lease. If the lease expires, the holder fences as usual, and the ticket runs nowhere.";
 
 pub(crate) const PAUSE: &str = "\
 Examples:
   sitegate pause db --reason \"storage migration\"
   sitegate pause '*'
 
-Waits until no tenure can begin any more. `sitegate resume` ends it.
+Waits until no site can acquire the ticket. `sitegate resume` ends the pause.
 
-Exit codes: 0 paused, 1 refused, 3 nobody answers, 4 not yet: it may still take effect.";
+Exit codes: 0 the ticket is paused, 1 refused, 3 no member answers, 4 timed out: the request may still take effect.";
 
 pub(crate) const RESUME: &str = "\
 Example:
   sitegate resume db
 
-Also ends the pause that a ticket gives itself after too many takeovers.";
+Also resumes a ticket that was paused automatically after too many failovers.";
 
 pub(crate) const STANDBY_ABOUT: &str = "\
-Let a site take no tickets, and keep none
+Move all tickets off a site, and keep them off
 
-What it holds is stopped, fenced and taken over by other sites. With --keep it keeps what it has and takes nothing new.";
+The site stops and fences its resources, and other sites take its tickets over. With --keep, the site keeps its tickets and \
+only declines new ones.";
 
 pub(crate) const STANDBY: &str = "\
 Examples:
   sitegate standby paris
   sitegate standby paris --keep
 
-Waits until the site holds nothing (with --keep: until it can take nothing new). `sitegate online` ends it.
+Waits until the site holds no leased ticket or, with --keep, until it can acquire none. `sitegate online` ends the standby.
 
-Exit codes: 0 it holds, 1 refused, 3 nobody answers, 4 not yet: it may still take effect.";
+Exit codes: 0 the site is on standby, 1 refused, 3 no member answers, 4 timed out: the request may still take effect.";
 
 pub(crate) const ONLINE: &str = "\
 Example:
   sitegate online paris
 
-Nothing moves back by itself, unless a ticket says `failback = true`.";
+Only tickets with `failback = true` move back automatically.";
 
 pub(crate) const ATTEST_ABOUT: &str = "\
-Vouch that a lost site is dead, so that others need not wait
+Declare a site dead, so that takeovers need not wait
 
-You vouch that nothing of the site's tickets runs there any more, and that nothing will start there by itself. The other \
-members then hand its tickets on without waiting for it to fence. If you are wrong, two sites run the same thing at once, \
-and data may be lost. sitegate cannot check this. Your name and your reason are kept in the history.
+You confirm that the site's resources have stopped and cannot start again by themselves. Other sites then take over without \
+waiting for the site to fence. sitegate cannot check your statement. If it is wrong, two sites run the same service (split \
+brain), and data may be lost. Your name and reason are recorded in the history.
 
-It still takes a majority, and is refused while any member still hears the site.";
+The command needs a quorum, and is refused while the site still responds to any member.";
 
 pub(crate) const ATTEST: &str = "\
 Examples:
@@ -220,34 +247,36 @@ Examples:
   sitegate attest-dead lyon --ticket db --yes-i-have-seen-it-dead \\
       --reason \"power cut off by the PDU\"
 
-Asks twice on a terminal. Needed where takeover is `confirmed`; elsewhere it saves the waiting.
+Asks for confirmation twice on a terminal. A `confirmed` takeover from a dead site needs this command; a `timed` takeover \
+only gets faster.
 
-Exit codes: 0 its tickets are free for others, 1 refused or not confirmed, 3 nobody answers, 4 not yet.";
+Exit codes: 0 other sites may take the tickets, 1 refused or not confirmed, 3 no member answers, 4 timed out: the request \
+may still take effect.";
 
 pub(crate) const READMIT_ABOUT: &str = "\
-Take back a member that lost its disk
+Readmit a member that has lost its disk
 
-A member whose state was lost comes back with a new identity. The others do not count its votes: it may have forgotten what \
-it had promised. Once you know that it is the machine you expect, readmit it.";
+A member that has lost its state returns with a new identity. The other members quarantine it, because it no longer knows \
+its earlier votes. Check that it is the machine that you expect, then readmit it.";
 
 pub(crate) const READMIT: &str = "\
 Example:
   sitegate member readmit lyon --reason \"new disk\"
 
-Takes more than half of all members, the readmitted one not counted: both others of three, all three others of four. It is \
-impossible with two members. The member votes again once it has learnt what the others know and every lease that it may have \
-forgotten has ended.
+Needs the votes of more than half of all members, without the readmitted one: both others of three, or all three others of \
+four. A formation of two cannot readmit. The member votes again once it has recovered the state of its peers and all earlier \
+leases have expired.
 
-Exit codes: 0 it is back, 1 refused, 3 nobody answers, 4 not yet: it may still take effect.";
+Exit codes: 0 the member is readmitted, 1 refused, 3 no member answers, 4 timed out: the request may still take effect.";
 
 pub(crate) const CHECK: &str = "\
 Examples:
   sitegate check
   sitegate check ./conf --json
 
-Asks no daemon: reads formation.toml, and member.toml and fenced.toml if they are there.
+Reads formation.toml, and member.toml and fenced.toml if they exist. Needs no daemon.
 
-Exit codes: 0 good, 5 invalid, or a promise would be broken.";
+Exit codes: 0 the configuration is valid, 5 it is invalid or unsafe.";
 
 pub(crate) const RELOAD: &str = "\
 Examples:
@@ -255,7 +284,7 @@ Examples:
   sitegate check && sitegate reload
 
 Reloads every sitegate daemon of the host: sitegated or the arbitrator, sitegate-fenced, and sitegate-deputy. Prints each changed key \
-with its old and new value. A daemon that finds a mistake keeps its old configuration.
+with its old and new value. A daemon that finds an error keeps its old configuration.
 
 You can change a fence plan and acquire-after together, in either direction. A shorter plan takes effect before acquire-after \
 changes. A longer plan takes effect once the running leases carry an acquire-after that covers it.
@@ -268,28 +297,28 @@ Exit codes: 0 all changes are in force, 3 no member answers, 4 a change is not i
 6 permission denied.";
 
 pub(crate) const INIT_ABOUT: &str = "\
-Create this member's identity and store, once
+Create this member's identity and store
 
-Run it on every new member before its daemon is started for the first time. The daemons only open what this created: a \
-store that has vanished is an error there, never a first start, since a member that has forgotten its promises must not vote.";
+Run this once on every new member, before its daemon first starts. The daemons never create a store themselves: a missing \
+store is an error, because a member that has lost its earlier votes must not vote.";
 
 pub(crate) const INIT: &str = "\
 Examples:
   sitegate init
   sitegate init --config ./conf
 
-On arbitrators without this program: sitegate-arbitrator init. Refused if there is a store already.
+An existing store is never replaced. On an arbitrator without this program, run `sitegate-arbitrator init`. On a further \
+node of a site's cluster, run `sitegate site join`.
 
-For one more node of a site that is a cluster: sitegate site join.
-
-Exit codes: 0 created, 1 there is one already, 5 the configuration is invalid, 7 it could not be written.";
+Exit codes: 0 the store is ready, 1 a damaged or foreign store exists, 5 the configuration is invalid, 7 the store cannot be \
+written.";
 
 pub(crate) const PLAYGROUND_ABOUT: &str = "\
-Try and judge a whole formation on this machine
+Try a whole formation on this machine
 
-Makes a temporary directory with a CA, certificates and configuration, and starts the daemons of two sites, paris and lyon, \
-and of an arbitrator, tiebreak, on loopback. The ticket db gates a process that writes to a shared file. Without --scenario \
-it shows live what happens, and commands to try from a second terminal, until Ctrl-C; nothing is left behind.";
+Starts two sites, paris and lyon, and an arbitrator, tiebreak, on loopback, with their certificates and configuration in a \
+temporary directory. The ticket db gates a process that writes to a shared file. Without --scenario, the playground shows \
+live events, and commands to try in a second terminal. Ctrl-C stops the daemons and removes the directory.";
 
 pub(crate) const PLAYGROUND: &str = "\
 Examples:
@@ -298,9 +327,9 @@ Examples:
   sitegate playground --scenario all --json
   sitegate playground --figures
 
-Scenarios are judged from the shared file and the process table, never from what a daemon says.
+Scenarios are judged by the shared file and the process table, not by the daemons' own reports.
 
-Exit codes: 0 everything held, 1 something did not, 7 it could not be played.";
+Exit codes: 0 all scenarios passed, 1 a scenario failed, 7 the playground could not run.";
 
 pub(crate) const COMPLETIONS: &str = "\
 Examples:
@@ -319,7 +348,7 @@ Examples:
   sitegate member add rome --role site --address rome.example.net
   sitegate member add oslo --role arbitrator --address 192.0.2.7 --no-wait
 
-Exit codes: 0 the member votes, 1 refused, 3 no member answers, 4 not yet: repeat the command to wait again.";
+Exit codes: 0 the member votes, 1 refused, 3 no member answers, 4 timed out: repeat the command to wait again.";
 
 pub(crate) const REMOVE_ABOUT: &str = "\
 Remove a member, dead or alive, from the running formation
@@ -332,14 +361,13 @@ Examples:
   sitegate standby lyon && sitegate member remove lyon
   sitegate member remove tiebreak --dry-run
 
-Exit codes: 0 the member is removed, 1 refused, 3 no member answers, 4 not yet: repeat the command to wait again.";
+Exit codes: 0 the member is removed, 1 refused, 3 no member answers, 4 timed out: repeat the command to wait again.";
 
 pub(crate) const REPLACE_ABOUT: &str = "\
-Replace a member by a new host with the same name and role
+Replace a member with a new host of the same name and role
 
-Removes the member, then adds the new host under a new id. Until the new host votes, the formation has one voter less. That costs \
-nothing if the old host is dead. If it still runs, keep the redundancy by adding the new host under another name and then removing \
-the old one.";
+Removes the member, then adds the new host under a new id. Until the new host votes, the formation has one voter fewer. If \
+the old host still runs, you can keep the redundancy: add the new host under another name, then remove the old member.";
 
 pub(crate) const REPLACE: &str = "\
 Example:
@@ -347,14 +375,14 @@ Example:
 
 Run it on any other member. For a new disk at the same address, use `sitegate member readmit`.
 
-Exit codes: 0 the new host votes, 1 refused, 3 no member answers, 4 not yet: repeat the command to continue.";
+Exit codes: 0 the new host votes, 1 refused, 3 no member answers, 4 timed out: repeat the command to continue.";
 
 pub(crate) const APPLY_ABOUT: &str = "\
 Check a formation.toml on every member, and commit it
 
-Shows a diff, has every reachable member check the text against its own hooks and fence plans, and commits it as a new version. If a \
-member finds a problem, nothing is changed. Members that are down catch up when they return. If the text lists other members, they are \
-added and removed one by one before the text is committed. A removal must be confirmed, on a terminal or with --yes.";
+Shows a diff, has every reachable member check the file against its own hooks and fence plans, and commits it as a new version. If a \
+member finds a problem, nothing is changed. Members that are down catch up when they return. If the file lists other members, they are \
+added and removed one by one before the file is committed. A removal must be confirmed, on a terminal or with --yes.";
 
 pub(crate) const APPLY: &str = "\
 Examples:
@@ -363,17 +391,17 @@ Examples:
   sitegate config apply formation.toml --reason \"new ticket for mail\"
 
 After the first apply, the formation no longer follows the members' own formation.toml. member.toml and fenced.toml always stay on their \
-host. The text may have up to 768 KiB.
+host. The file may have up to 768 KiB.
 
-Exit codes: 0 the text is in force, 1 refused, 2 a removal needs --yes, 3 no member answers, 4 not yet: repeat the command to continue, \
-5 the text is invalid.";
+Exit codes: 0 the configuration is in force, 1 refused, 2 a removal needs --yes, 3 no member answers, 4 timed out: repeat the command to continue, \
+5 the file is invalid.";
 
 pub(crate) const CONFIG_SHOW: &str = "\
 Examples:
   sitegate config show > formation.toml
   sitegate config show 3
 
-The text keeps its comments, and always lists the current members.";
+The output keeps the comments, and always lists the current members.";
 
 pub(crate) const ROLLBACK: &str = "\
 Examples:
@@ -384,21 +412,21 @@ Works like `sitegate config apply`, and makes a new version. It never changes th
 first, so scripts should name the version.";
 
 pub(crate) const RECOVER_ABOUT: &str = "\
-Continue without a majority that is gone for good
+Continue after a majority of members is lost for good
 
-You vouch that nothing a ticket gates runs at the dead members, and that their daemons will never start again with their old state. \
-sitegate cannot tell this from a network partition. Lost members that come back and reach only each other are a majority of the old \
-formation: they grant tickets too, two sites run the same thing at once (split brain), and data may be lost.
+You confirm that no gated resource runs at the dead members, and that their daemons will never start again with their old \
+state. sitegate cannot tell this from a network partition. If the lost members return and reach only each other, they form a \
+quorum of the old formation and grant tickets too. Two sites then run the same service (split brain), and data may be lost.
 
-The survivors wait out the longest lease, then continue alone with much higher tokens. Their state may be stale, so every ticket with a \
-lease is paused, and the command prints what is known of each. This cannot be undone.";
+The survivors wait for the longest lease to expire, then continue alone with much higher tokens. Their state may be stale, \
+so every leased ticket is paused, and the command prints each ticket's last known state. This cannot be undone.";
 
 pub(crate) const RECOVER: &str = "\
 Examples:
   sitegate recover --dead lyon,tiebreak --reason \"flooded\" --dry-run
   sitegate recover --dead lyon,tiebreak --reason \"flooded, seen by Ann\"
 
-Asks twice on a terminal. Refused while a member named dead is reachable, while a survivor is not, or if the survivors are a majority: \
+Asks twice on a terminal. Refused while a member named dead is reachable, while a survivor is not, or if the survivors have a quorum: \
 then use `sitegate member remove`. Afterwards `sitegate resume` each ticket, and rebuild the formation with `sitegate member add`.
 
-Exit codes: 0 the survivors continue, 1 refused or not confirmed, 3 no member answers, 4 not yet.";
+Exit codes: 0 the survivors continue, 1 refused or not confirmed, 3 no member answers, 4 timed out.";

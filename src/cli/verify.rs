@@ -25,7 +25,7 @@ pub(crate) struct VerifyArgs {
     /// Only this ticket
     #[arg(long, value_parser = parse_ticket)]
     ticket: Option<TicketName>,
-    /// How wrong a member's time of day may be, where nothing better orders its entries; 0s: do not use them
+    /// The largest error of a member's clock, used for entries that messages do not order; 0s ignores the clocks
     #[arg(long, value_name = "TIME", default_value_t = UNCERTAINTY_DEFAULT)]
     clock_uncertainty: Period,
     /// Print one JSON object
@@ -52,8 +52,8 @@ pub(crate) fn run(args: &VerifyArgs) -> Result<(), Failure> {
 /// How the program ends.
 fn outcome(found: &Verification) -> Result<(), Failure> {
     if found.verdict == Verdict::Violated {
-        return Err(Failure::new(Exit::Violated, "something that sitegate promises did not hold, see above")
-            .hint("keep these journals, and report it: this must never happen"));
+        return Err(Failure::new(Exit::Violated, "the journals show a safety violation, see above")
+            .hint("keep these journals and report a bug: this must never happen"));
     }
     if let Some(broken) = found.journals.iter().find(|about| about.chain == "broken") {
         let why = broken.why.as_deref().unwrap_or_default();
@@ -62,7 +62,7 @@ fn outcome(found: &Verification) -> Result<(), Failure> {
             format!("the journal of {} cannot be used {why}", broken.member),
         )
         .hint(
-            "fetch it again from its member; if it is still broken, somebody or a faulty disk has changed it",
+            "fetch the journal from its member again; if it is still corrupt, it was edited or the disk is faulty",
         ));
     }
     Ok(())
@@ -72,11 +72,11 @@ impl From<SourceError> for Failure {
     fn from(error: SourceError) -> Self {
         let hint = match &error {
             SourceError::Unreadable { .. } => return Self::new(Exit::Failed, error.to_string()),
-            SourceError::NoJournal(_) => "a member's journal is in `journal` below its state-dir",
-            SourceError::TooLarge(_) => "give it in parts, each a file",
+            SourceError::NoJournal(_) => "a member's journal is the directory `journal` in its state-dir",
+            SourceError::TooLarge(_) => "split the journal into several files",
             SourceError::NotALine(..) | SourceError::LineTooLong(..) => {
-                "give what lies in a member's `journal` directory, or what /v1/journal or \
-                 `sitegate history --json` gave"
+                "pass a member's `journal` directory, or the output of /v1/journal or \
+                 `sitegate history --json`"
             }
         };
         Self::new(Exit::Unusable, error.to_string()).hint(hint)

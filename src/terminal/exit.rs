@@ -5,7 +5,7 @@ use std::process::ExitCode;
 /// How the program ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Exit {
-    /// What was asked for holds, or was shown.
+    /// Success.
     Done,
     /// It was refused or did not succeed.
     Refused,
@@ -19,17 +19,17 @@ pub(crate) enum Exit {
     Configuration,
     /// The member does not let the caller.
     Forbidden,
-    /// This machine failed.
+    /// This machine failed, or a service failed to start.
     Failed,
-    /// What is written down breaks what sitegate promises.
+    /// A safety violation was found.
     Violated,
-    /// What was given to judge by cannot be used.
+    /// The journals are missing or corrupt.
     Unusable,
     /// The ticket was lost, and what ran under it has ended.
     Lost,
     /// What was to run under a ticket cannot be executed.
     Unstartable,
-    /// It does not exist.
+    /// The command to run under a ticket was not found.
     Missing,
     /// Ctrl-C.
     Interrupted,
@@ -83,20 +83,20 @@ impl Exit {
     #[must_use]
     pub(crate) const fn meaning(self) -> &'static str {
         match self {
-            Self::Done => "what was asked for holds, or was shown",
-            Self::Refused => "it was refused or did not succeed",
-            Self::Usage => "the command line is wrong; nothing was done",
-            Self::Unreachable => "no member answered; nothing was done",
-            Self::Unfinished => "the time is up, or the connection was lost: it may still take effect",
-            Self::Configuration => "a configuration, certificate or key is invalid",
-            Self::Forbidden => "the member denies you permission",
-            Self::Failed => "this machine failed: a file could not be written, for example",
-            Self::Violated => "a promise was broken: two tenures overlapped, for example",
-            Self::Unusable => "what was given to judge by cannot be used: no journal, or a broken chain",
+            Self::Done => "success",
+            Self::Refused => "refused or unsuccessful",
+            Self::Usage => "invalid command line; nothing was changed",
+            Self::Unreachable => "no member answered; nothing was changed",
+            Self::Unfinished => "timeout or lost connection; the request may still take effect",
+            Self::Configuration => "invalid configuration, certificate or key",
+            Self::Forbidden => "permission denied",
+            Self::Failed => "a local failure, such as a write error; or a service failed to start",
+            Self::Violated => "a safety violation was found, such as split brain",
+            Self::Unusable => "the journals are missing or corrupt",
             Self::Lost => "run: the ticket was lost, and the command has ended",
             Self::Unstartable => "run: the command cannot be executed",
-            Self::Missing => "run: there is no such command",
-            Self::Interrupted => "Ctrl-C; a wish that was recorded may still take effect",
+            Self::Missing => "run: the command was not found",
+            Self::Interrupted => "Ctrl-C; a recorded request may still take effect",
         }
     }
 

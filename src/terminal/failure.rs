@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::io;
+use std::time::Duration;
 
 use sitegate_api::RefusalCode;
 use sitegate_host::diagnostic::{ConfigError, Rejected};
@@ -59,6 +60,11 @@ impl Failure {
     /// What has happened, without what to do about it.
     pub(crate) fn text(&self) -> &str {
         &self.text
+    }
+
+    /// A wait has ended `after` its limit, in this `state`.
+    pub(crate) fn timed_out(after: Duration, state: &str) -> Self {
+        Self::new(Exit::Unfinished, format!("timed out after {} s: {state}", after.as_secs_f64()))
     }
 
     /// This machine failed to `operation`.

@@ -34,6 +34,12 @@ impl Style {
         self.wrapped("32", text)
     }
 
+    /// What needs attention, but not at once.
+    #[must_use]
+    pub(crate) fn warn(self, text: &str) -> String {
+        self.wrapped("33", text)
+    }
+
     /// What is wrong.
     #[must_use]
     pub(crate) fn bad(self, text: &str) -> String {

@@ -37,7 +37,7 @@ fn failure(arguments: &[&str], code: i32) -> String {
 #[test]
 fn help_lists_every_exit_code() {
     let help = stdout(&sitegate(&["--help"]));
-    for row in ["  0  what was asked for holds", "  4  the time is up", "130  Ctrl-C"] {
+    for row in ["  0  success", "  4  timeout or lost connection", "130  Ctrl-C"] {
         assert!(help.contains(row), "{help}");
     }
     let grant = stdout(&sitegate(&["grant", "--help"]));
@@ -63,6 +63,41 @@ fn a_wrong_command_line_is_2() {
         failure(line, 2);
     }
     assert!(failure(&["revoke", "db", "--timeout", "5"], 2).contains("hint: write \"5s\""));
+}
+
+#[test]
+fn help_lists_the_commands_in_groups() {
+    for arguments in [&["--help"][..], &["-h"], &["help"]] {
+        let help = stdout(&sitegate(arguments));
+        assert!(
+            help.contains("\nMonitoring commands:\n  status  ") && help.contains("\nOptions:\n"),
+            "{help}"
+        );
+        assert_eq!(help.matches("\n  attest-dead ").count(), 1, "{help}");
+    }
+    assert!(failure(&[], 2).contains("Ticket commands:"));
+    assert_eq!(stdout(&sitegate(&["help", "move"])), stdout(&sitegate(&["move", "--help"])));
+}
+
+#[test]
+fn health_is_unknown_without_an_answer_or_with_a_wrong_command_line() {
+    let directory = tempfile::tempdir().unwrap();
+    let mute = directory.path().join("sock");
+    let _never_answers = std::os::unix::net::UnixListener::bind(&mute).unwrap();
+    for (arguments, why) in [
+        (&["--socket", "/nonexistent/sock"][..], "cannot connect to /nonexistent/sock"),
+        (&["--socket", mute.to_str().unwrap(), "--timeout", "50ms"], "has not answered within 50ms"),
+        (&["--member", "localhost"], "needs a certificate"),
+        (&["--nonsense"], "unexpected argument '--nonsense'"),
+    ] {
+        let output = sitegate(&[&["health"], arguments].concat());
+        let line = stdout(&output);
+        assert_eq!((output.status.code(), line.lines().count()), (Some(3), 1), "{line}");
+        assert!(line.starts_with("SITEGATE UNKNOWN: ") && line.contains(why), "{line}");
+        let output = sitegate(&[&["health", "--json"], arguments].concat());
+        let json: serde_json::Value = serde_json::from_str(&stdout(&output)).unwrap();
+        assert_eq!((output.status.code(), &json["state"]), (Some(3), &"unknown".into()));
+    }
 }
 
 #[test]

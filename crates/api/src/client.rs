@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use sitegate_host::reload::{self, Allowance};
 use sitegate_journal::History;
 
-use crate::command::{CommandRequest, Progress};
+use crate::command::{CommandRequest, Progress, SiteVerdict, Starts, StartsQuery};
 use crate::event::{EventLine, EventsQuery, NotifyTest, Story, StoryQuery};
 use crate::formation::{
     ApplyRequest, CheckRequest, ConfigHistory, ConfigText, MembersRequest, ReloadAnswer, Verdict,
@@ -166,6 +166,16 @@ impl Client {
     /// `POST /v1/commands`. Dropping the stream does not cancel a command that is recorded.
     pub async fn command(&self, request: &CommandRequest) -> Result<Lines<Progress>, Error> {
         self.progress("/v1/commands", request).await
+    }
+
+    /// `POST /v1/commands/check`.
+    pub fn check_command(&self, request: &CommandRequest) -> Call<'_, SiteVerdict> {
+        self.call(Request::post("/v1/commands/check", request).within(SLOW_REPLY_WITHIN))
+    }
+
+    /// `GET /v1/starts`.
+    pub fn starts(&self, query: &StartsQuery) -> Call<'_, Starts> {
+        self.call(Request::get("/v1/starts").query(query))
     }
 
     /// `GET /v1/members`.

@@ -1,4 +1,4 @@
-//! What `POST /v1/commands` takes, and what it answers.
+//! Commands: the request of `POST /v1/commands`, and its answer.
 
 use serde::{Deserialize, Serialize};
 
@@ -26,16 +26,19 @@ pub struct CommandRequest {
     /// For `standby`: keep the tickets that the site holds.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keep: bool,
-    /// For `grant` of a manual ticket: whoever else holds it.
+    /// For `grant` of a manual ticket: do not ask the other sites whether they hold the ticket.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
+    /// For `grant` and `move`: report what would happen, and change nothing. An older member refuses the request.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dry_run: bool,
     /// The name of an attribute.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attribute: Option<String>,
     /// The value of that attribute.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,
-    /// Why; must be given for `attest-dead`.
+    /// The reason, for the history. Required for `attest-dead`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// Chosen by the caller: a command with the number of an earlier one is that command. 0 or null: a new one.
@@ -58,6 +61,7 @@ impl CommandRequest {
             member: None,
             keep: false,
             force: false,
+            dry_run: false,
             attribute: None,
             value: None,
             reason: None,
@@ -108,14 +112,14 @@ pub enum Progress {
     },
     /// A quorum has stored the command: it takes effect even if nobody waits.
     Recorded,
-    /// What it waits for; said again when that changes.
+    /// What the command waits for; sent again when that changes.
     Waiting {
         /// In a sentence.
         text: String,
     },
-    /// Of several tickets this one was refused; the others go on.
+    /// One of several tickets was refused; the command continues for the others.
     TicketRefused {
-        /// Which.
+        /// The ticket.
         ticket: String,
         /// Why, for programs.
         code: RefusalCode,
@@ -124,7 +128,7 @@ pub enum Progress {
         /// What to do instead; may be empty.
         hint: String,
     },
-    /// Advice, or a finished step. Only for changes of the members or the configuration.
+    /// Advice, or a step. Only for dry runs, and for changes of the members or the configuration.
     Note {
         /// In a sentence.
         text: String,
@@ -142,7 +146,7 @@ pub enum Progress {
         /// The other fields in one line.
         text: String,
     },
-    /// What was asked for holds. The last line.
+    /// The command has taken effect. The last line.
     Done {
         /// In a sentence.
         text: String,
@@ -154,7 +158,7 @@ pub enum Progress {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         formation: Option<Box<Outcome>>,
     },
-    /// It was not carried out. The last line.
+    /// The command was not carried out. The last line.
     Refused {
         /// Why, for programs.
         code: RefusalCode,
@@ -163,7 +167,7 @@ pub enum Progress {
         /// What to do instead; may be empty.
         hint: String,
     },
-    /// Nobody waits any more; what was recorded may still take effect. The last line.
+    /// The wait has timed out; a recorded request may still take effect. The last line.
     Timeout {
         /// In a sentence.
         text: String,
@@ -171,6 +175,55 @@ pub enum Progress {
     /// An event that this release does not know.
     #[serde(other)]
     Unknown,
+}
+
+impl Progress {
+    /// Turns [`Refused`](Self::Refused) into the refusal of one `ticket` of several. Other lines stay as they are.
+    #[must_use]
+    pub fn of_ticket(self, ticket: &impl ToString) -> Self {
+        match self {
+            Self::Refused { code, text, hint } => {
+                Self::TicketRefused { ticket: ticket.to_string(), code, text, hint }
+            }
+            other => other,
+        }
+    }
+}
+
+/// The answer to `POST /v1/commands/check`: a site's own part of a dry run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SiteVerdict {
+    /// A [`Progress::TicketRefused`] for each ticket that the site would decline.
+    pub refusals: Vec<Progress>,
+    /// The number of tickets whose `before-acquire` check was not run, or did not end in time.
+    pub unchecked: usize,
+    /// The longest fence plan of the tickets that the site holds; null if it holds none of them.
+    pub fence_within_ms: Option<u64>,
+}
+
+/// The query of `GET /v1/starts`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct StartsQuery {
+    /// The site that was given the tickets.
+    pub site: String,
+    /// Comma-separated names, with `*` and `?` as wildcards; all tickets by default.
+    pub ticket: Option<String>,
+}
+
+/// `GET /v1/starts`: the selected tickets whose services have not started at the site. All counts are 0 once all have.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Starts {
+    /// How many are still starting.
+    pub starting: usize,
+    /// How many have failed to start or have died, and are still held by the site.
+    pub failed: usize,
+    /// How many the site does not hold, or is giving up.
+    pub given_up: usize,
+    /// The ticket in the worst state.
+    pub ticket: Option<String>,
+    /// That ticket's state, in a sentence; empty without one.
+    pub text: String,
 }
 
 open_enum! {

@@ -6,6 +6,7 @@
 mod client;
 mod command;
 mod event;
+mod forecast;
 mod formation;
 mod http;
 mod open_enum;
@@ -15,8 +16,9 @@ mod site;
 mod status;
 
 pub use client::{BoxError, Call, Client, Connect, Connecting, Connection, Error, Lines};
-pub use command::{Command, CommandRequest, Progress, RefusalCode};
+pub use command::{Command, CommandRequest, Progress, RefusalCode, SiteVerdict, Starts, StartsQuery};
 pub use event::*;
+pub use forecast::at_most;
 pub use formation::{
     ApplyRequest, CheckRequest, ConfigHistory, ConfigText, ConfigVersion, MembersChange, MembersRequest,
     Outcome, ReloadAnswer, Reloaded, Verdict,

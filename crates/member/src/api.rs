@@ -36,6 +36,7 @@ mod selection;
 mod series;
 mod serve;
 mod standing;
+mod starts;
 mod state;
 mod status;
 mod stream;
@@ -77,6 +78,8 @@ impl Api {
             .route("/v1/explain/{ticket}", get(explain::explain))
             .merge(history::routes())
             .route("/v1/commands", post(commands::give))
+            .route(commands::CHECK_PATH, post(commands::check))
+            .route("/v1/starts", get(starts::starts))
             .route("/v1/reload", post(reload))
             .route("/healthz", get(status::healthz))
             .route("/metrics", get(metrics::metrics))
@@ -93,7 +96,8 @@ impl Api {
 async fn admit(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
     api.shared.metrics.requests.add(1);
     let who = request.extensions().get::<Who>();
-    let checks = request.uri().path() == configuration::CHECK_PATH && who.is_some_and(Who::is_member);
+    let checks = [configuration::CHECK_PATH, commands::CHECK_PATH].contains(&request.uri().path())
+        && who.is_some_and(Who::is_member);
     let looks = checks || matches!(*request.method(), Method::GET | Method::HEAD);
     let Some(who) = who.filter(|who| looks || who.may_command()) else {
         return ApiError::forbidden("this certificate is read-only", "use an operator's certificate")
@@ -110,7 +114,7 @@ async fn admit(State(api): State<Arc<Api>>, request: Request, next: Next) -> Res
 
 async fn reload(State(api): State<Arc<Api>>) -> Result<axum::Json<ReloadAnswer>, ApiError> {
     let (reply, answer) = oneshot::channel();
-    let gone = || ApiError::unavailable("this member is ending".into(), "ask again in a moment");
+    let gone = || ApiError::unavailable("this member is shutting down".into(), "try again in a moment");
     api.reloads.send(reply).await.map_err(|_| gone())?;
     match timeout(RELOAD_WITHIN, answer).await {
         Ok(Ok(Ok(reloaded))) => {
@@ -118,12 +122,12 @@ async fn reload(State(api): State<Arc<Api>>) -> Result<axum::Json<ReloadAnswer>,
             Ok(axum::Json(ReloadAnswer { reloaded, outdated }))
         }
         Ok(Ok(Err(why))) => {
-            Err(ApiError::unprocessable(why, "nothing was changed; correct it and reload again"))
+            Err(ApiError::unprocessable(why, "nothing was changed; fix the files and reload again"))
         }
         Ok(Err(_)) => Err(gone()),
         Err(_elapsed) => Err(ApiError::unavailable(
-            format!("the reload has not ended within {RELOAD_WITHIN:?}"),
-            "the log will say whether it succeeded",
+            format!("the reload has not finished within {RELOAD_WITHIN:?}"),
+            "the daemon's log will show the result",
         )),
     }
 }
@@ -134,12 +138,12 @@ async fn nothing_there(request: Request) -> ApiError {
         return ApiError::not_found("an arbitrator has no tickets to hand over".into(), "ask a site");
     }
     if path.starts_with("/v1/fence/") {
-        return ApiError::not_found("an arbitrator fences nothing".into(), "ask a site");
+        return ApiError::not_found("an arbitrator has no fence daemon".into(), "ask a site");
     }
-    ApiError::not_found(format!("there is no {path}"), "see docs/api.md for what there is")
+    ApiError::not_found(format!("there is no {path}"), "docs/api.md lists the routes")
 }
 
 async fn wrong_method(request: Request) -> ApiError {
     let text = format!("{} does not support {}", request.method(), request.uri().path());
-    ApiError::method_not_allowed(text, "see docs/api.md for what there is")
+    ApiError::method_not_allowed(text, "docs/api.md lists the routes")
 }

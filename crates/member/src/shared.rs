@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use sitegate_api::Problem;
-use sitegate_protocol::{Settings, TicketName, Token};
+use sitegate_protocol::{Order, Settings, TicketName, Token};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::complaints::Complaints;
@@ -47,6 +47,8 @@ pub struct Shared {
     failed_checks: Mutex<BTreeMap<TicketName, (String, Instant)>>,
     /// The token and the error of each ticket whose last start at this site failed.
     failed_starts: Mutex<BTreeMap<TicketName, (Token, String)>>,
+    /// The token of each manual ticket whose start is running. The protocol tracks that only for leased tickets.
+    manual_starts: Mutex<BTreeMap<TicketName, Token>>,
     /// Runs `before-acquire` checks for dry runs. Set by a site as it starts.
     pub trial_checks: OnceLock<mpsc::Sender<TrialCheck>>,
     /// Set by a site as it starts.
@@ -89,6 +91,7 @@ impl Shared {
             boot,
             failed_checks: Mutex::default(),
             failed_starts: Mutex::default(),
+            manual_starts: Mutex::default(),
             trial_checks: OnceLock::new(),
             nodes: OnceLock::new(),
             reloading: tokio::sync::Mutex::default(),
@@ -136,12 +139,31 @@ impl Shared {
             .collect()
     }
 
+    /// Records an order to the fence daemon. Call it before the command that caused the order is answered.
+    pub fn ordered(&self, order: &Order) {
+        if let Order::Start(ticket, token) = order
+            && self.settings.get().is_manual(ticket)
+            && let Ok(mut starts) = self.manual_starts.lock()
+        {
+            starts.insert(ticket.clone(), *token);
+        }
+    }
+
+    /// The token under which the start of the manual `ticket` is running at this site.
+    #[must_use]
+    pub fn manual_start(&self, ticket: &TicketName) -> Option<Token> {
+        self.manual_starts.lock().ok()?.get(ticket).copied()
+    }
+
     /// Records the result of the `start` hook of `ticket`; `failed` is its error.
     pub fn started(&self, ticket: &TicketName, token: Token, failed: Option<&str>) {
         let Ok(mut failures) = self.failed_starts.lock() else { return };
         match failed {
             Some(why) => drop(failures.insert(ticket.clone(), (token, why.to_owned()))),
             None => drop(failures.remove(ticket)),
+        }
+        if let Ok(mut starts) = self.manual_starts.lock() {
+            starts.remove(ticket);
         }
     }
 

@@ -163,7 +163,7 @@ async fn a_timeout_says_that_it_may_still_come_true() {
     let member = FakeMember::answering(vec![canned(OK, &[RECORDED, timed_out])]);
     let failure = member.give(false, "0ms").await.unwrap_err();
     assert_eq!(failure.exit, Exit::Unfinished);
-    assert!(failure.to_string().contains("not done in time: no majority answers"), "{failure}");
+    assert!(failure.to_string().contains("timed out after 0 s: no majority answers"), "{failure}");
 }
 
 #[tokio::test]
@@ -182,6 +182,19 @@ async fn a_member_that_says_nothing_is_not_waited_for_for_ever() {
     let member = FakeMember::answering(vec![canned(OK, &[]).then_silent()]);
     let failure = member.give(false, "100ms").await.unwrap_err();
     assert_eq!(failure.exit, Exit::Unfinished);
+}
+
+#[tokio::test]
+async fn an_older_member_refuses_a_dry_run() {
+    let unknown =
+        r#"{"error":"Failed to deserialize the JSON body: dry_run: unknown field `dry_run`","hint":null}"#;
+    let member = FakeMember::answering(vec![canned("400 Bad Request", &[unknown])]);
+    let request =
+        CommandRequest { ticket: Some("db".into()), dry_run: true, ..CommandRequest::new(Command::Move) };
+    let args = WaitArgs::for_long(PlaceArgs::at_socket(member.socket()), "30s".parse().unwrap());
+    let failure = give_to_site(request, &args).await.unwrap_err();
+    assert!(failure.exit == Exit::Refused && failure.text().contains("older release"), "{failure}");
+    assert_eq!(member.bodies().iter().map(|body| &body["dry_run"]).collect::<Vec<_>>(), [true]);
 }
 
 #[tokio::test]

@@ -30,7 +30,9 @@ pub(super) fn status_text(status: &Status) -> String {
     }
     text.push_str(&table.to_string());
     if let Some(why) = &status.store_failed {
-        text.push_str(&format!("\nwarning: the state cannot be written, so nothing can be armed: {why}\n"));
+        text.push_str(&format!(
+            "\nwarning: sitegate-fenced cannot write its state, so it cannot arm tickets: {why}\n"
+        ));
     }
     text
 }
@@ -40,7 +42,7 @@ pub(super) fn tested_text(tested: &[TestedResource]) -> String {
     for resource in tested {
         let (alone, all) = (at_most(resource.within_ms), at_most(resource.within_all_ms));
         text.push_str(&format!(
-            "{}: fenced within {alone}, within {all} if all are at once\n",
+            "{}: fenced within {alone}, or within {all} if all tickets are fenced at once\n",
             resource.name
         ));
         let mut table = Table::new(&["LEVEL", "DRIVER", "WITHIN", "TESTED IN", "FOUND"]);
@@ -55,7 +57,7 @@ pub(super) fn tested_text(tested: &[TestedResource]) -> String {
             table.row([(number + 1).to_string(), level.driver.clone(), within, took, found]);
         }
         if resource.levels.is_empty() {
-            text.push_str("unfenced: its processes are killed, and nothing else\n");
+            text.push_str("no fence plan: only the resource's processes are killed\n");
         } else {
             text.push_str(&table.to_string());
         }
@@ -85,9 +87,9 @@ fn state_cells(state: &ResourceState, now: Now) -> [String; 4] {
 fn activity_text(activity: &Activity) -> String {
     match activity {
         Activity::Idle => "not started".to_owned(),
-        Activity::Starting => "start runs".to_owned(),
+        Activity::Starting => "starting".to_owned(),
         Activity::Started => "started".to_owned(),
-        Activity::Stopping => "stop runs".to_owned(),
+        Activity::Stopping => "stopping".to_owned(),
         Activity::Stopped => "stopped".to_owned(),
         Activity::Failed(why) => format!("FAILED: {why}"),
         Activity::Interrupted => "interrupted".to_owned(),
@@ -96,11 +98,11 @@ fn activity_text(activity: &Activity) -> String {
 
 fn phase_text(phase: FencePhase) -> String {
     match phase {
-        FencePhase::Killing => "kills what was started".to_owned(),
-        FencePhase::Waiting => "waits for other plans".to_owned(),
+        FencePhase::Killing => "killing processes".to_owned(),
+        FencePhase::Waiting => "waiting for other plans".to_owned(),
         FencePhase::Level(level) => format!("level {level}"),
-        FencePhase::Recording => "records the receipt".to_owned(),
-        FencePhase::Paused => "all levels failed, waits before the next try".to_owned(),
+        FencePhase::Recording => "recording the receipt".to_owned(),
+        FencePhase::Paused => "all levels failed, waiting to retry".to_owned(),
     }
 }
 
@@ -227,7 +229,7 @@ mod tests {
                 "2      reboot   8.0 s   0.1 s      untested: reboot(2) is permitted",
                 "",
                 "web: fenced within 15 s, within 29 s if all are at once",
-                "unfenced: its processes are killed, and nothing else",
+                "no fence plan: only the resource's processes are killed",
                 "",
                 "",
             ]

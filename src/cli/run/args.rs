@@ -9,10 +9,10 @@ use sitegate_client::Name;
 /// `sitegate run`.
 #[derive(Debug, Args)]
 pub(crate) struct RunArgs {
-    /// The ticket that has to be held here
+    /// The ticket that this site must hold
     #[arg(long, value_parser = Name::new)]
     pub(super) ticket: Name,
-    /// When the ticket is lost, wait for it again and run the command again
+    /// After losing the ticket, wait for it and restart the command
     #[arg(long)]
     pub(super) again: bool,
     /// The socket of sitegate-fenced [default: as in /etc/sitegate/member.toml]

@@ -91,7 +91,7 @@ impl Child {
                         // Once is enough; what a kill does not end, another one does not.
                         due.kill += FAR;
                     } else {
-                        errln!("the ticket is not renewed: ending the command");
+                        errln!("the lease is not being renewed; stopping the command");
                         asked = true;
                         self.signal(Signal::TERM);
                     }

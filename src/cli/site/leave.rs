@@ -27,7 +27,7 @@ const ANNOUNCED_WITHIN: Duration = Duration::from_secs(30);
 /// `sitegate site leave`.
 #[derive(Debug, Args)]
 pub(crate) struct LeaveArgs {
-    /// What is about to happen
+    /// The reason for leaving
     #[arg(long, value_enum, default_value = "shutdown")]
     before: Occasion,
     /// How long to wait for the resources to stop
@@ -67,7 +67,7 @@ pub(super) async fn leave(args: &LeaveArgs) -> Result<(), Failure> {
         let manual = host.armed().await?.manual;
         if !manual.is_empty() {
             let text =
-                format!("this site holds manual tickets, which nobody takes over: {}", few(manual.iter()));
+                format!("this site holds manual tickets, which do not fail over: {}", few(manual.iter()));
             return Err(Failure::new(Exit::Refused, text)
                 .hint("run `sitegate move` or `sitegate revoke` for each first"));
         }
@@ -137,7 +137,7 @@ async fn leave_cluster(host: &Host, node: &Node<'_>, until: Instant) -> Result<(
     loop {
         let armed = host.armed().await?;
         if armed.is_deputy || armed.leased.is_empty() {
-            return print("this node is drained: nothing that a ticket gates runs here\n");
+            return print("this node is drained: no gated resource runs here\n");
         }
         armed.check_progress(until)?;
         sleep(POLL).await;
@@ -150,7 +150,7 @@ async fn disarm_node(host: &Host, node: &Node<'_>, until: Instant) -> Result<(),
     if node.is_stopped().await && (armed.leased.is_empty() || armed.is_deputy && node.is_drained().await) {
         return host.fence(&armed, until).await;
     }
-    Err(Failure::new(Exit::Refused, "this host is a node of the site's Pacemaker cluster, and may run what the tickets gate")
+    Err(Failure::new(Exit::Refused, "this host is a node of the site's Pacemaker cluster, and may be running gated resources")
         .hint("run `pcs cluster stop` or `crm cluster stop` here first; if Pacemaker is not running, start it before that"))
 }
 

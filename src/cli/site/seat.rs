@@ -32,7 +32,7 @@ pub(crate) struct SeatArgs {
 /// `sitegate site give`.
 #[derive(Debug, Args)]
 pub(crate) struct GiveArgs {
-    /// The node that should run it [default: any that keeps the deadlines]
+    /// The new active node [default: any node that keeps the site's deadlines]
     #[arg(value_name = "NODE")]
     to: Option<String>,
     #[command(flatten)]
@@ -61,7 +61,7 @@ async fn to(node: Option<&str>, args: &SeatArgs) -> Result<(), Failure> {
     let nodes = ask(&client).await?.nodes;
     let next = choose(&nodes, node)?.name.clone();
     if is_seat(&nodes, &next) {
-        return print(&format!("{next} runs sitegated already\n"));
+        return print(&format!("{next} is already the active node\n"));
     }
     let clone = clone().await?;
     let for_now = format!("--lifetime=PT{}S", args.timeout.get().as_secs().max(1));
@@ -70,18 +70,21 @@ async fn to(node: Option<&str>, args: &SeatArgs) -> Result<(), Failure> {
     // It stays where it is: the agent prefers that.
     tool("crm_resource", &["--resource", &clone, "--clear"]).await?;
     if moved {
-        return print(&format!("{next} runs sitegated now, and goes on with the site's tickets\n"));
+        return print(&format!("{next} is now the active node, and has kept the site's tickets\n"));
     }
     Err(Failure::new(Exit::Unfinished, format!("{next} does not run sitegated yet"))
-        .hint("`crm_mon` says what Pacemaker does, and `sitegate site status` where it runs"))
+        .hint("`crm_mon` shows Pacemaker's progress, and `sitegate site status` shows the active node"))
 }
 
 /// What the site says, which has nodes.
 pub(super) async fn ask(client: &Client) -> Result<Status, Failure> {
     let status = client.status(&StatusQuery::first(1)).await?;
     if status.nodes.is_empty() {
-        return Err(Failure::new(Exit::Refused, format!("{} is no cluster of nodes", status.member))
-            .hint("docs/pacemaker.md, \"Clusters of several nodes\", says how it becomes one"));
+        return Err(Failure::new(
+            Exit::Refused,
+            format!("{} is a single host, not a cluster", status.member),
+        )
+        .hint("docs/pacemaker.md, \"Clusters of several nodes\", describes how to add nodes"));
     }
     Ok(status)
 }
@@ -90,7 +93,7 @@ pub(super) async fn ask(client: &Client) -> Result<Status, Failure> {
 fn choose<'a>(nodes: &'a [NodeStatus], wanted: Option<&str>) -> Result<&'a NodeStatus, Failure> {
     let refused = |text: String| {
         Err(Failure::new(Exit::Refused, text).hint(
-            "`sitegate site status` shows the nodes; sitegate-fenced and sitegate-deputy have to run on each",
+            "`sitegate site status` shows the nodes; sitegate-fenced and sitegate-deputy must run on each node",
         ))
     };
     let Some(wanted) = wanted else {
@@ -102,7 +105,9 @@ fn choose<'a>(nodes: &'a [NodeStatus], wanted: Option<&str>) -> Result<&'a NodeS
     match nodes.iter().find(|node| node.name == wanted) {
         None => refused(format!("the site has no node {wanted}")),
         Some(node) if node.seat || node.in_step => Ok(node),
-        Some(_) => refused(format!("{wanted} does not keep the site's deadlines: its tickets would be lost")),
+        Some(_) => {
+            refused(format!("{wanted} does not keep the site's deadlines: the site would lose its tickets"))
+        }
     }
 }
 
@@ -112,7 +117,7 @@ fn is_seat(nodes: &[NodeStatus], name: &str) -> bool {
 
 async fn wait(client: &Client, next: &str, timeout: Duration) -> bool {
     let (until, mut shown) = (Instant::now() + timeout, Waiting::new());
-    shown.waits_for(&format!("waits until Pacemaker has moved it to {next}"));
+    shown.waits_for(&format!("waiting for Pacemaker to move sitegated to {next}"));
     while Instant::now() < until {
         // Nobody answers while it moves.
         if ask(client)
@@ -134,8 +139,8 @@ async fn clone() -> Result<String, Failure> {
     let found = tool("cibadmin", &["--query", "--xpath", CLONE, "--no-children"]).await.ok();
     let id = found.as_deref().and_then(|element| element.rsplit_once(" id=\"")?.1.split('"').next());
     id.map(str::to_owned).ok_or_else(|| {
-        Failure::new(Exit::Refused, "Pacemaker has no resource ocf:sitegate:site, which would move it")
-            .hint("docs/pacemaker.md, \"Clusters of several nodes\", says how to make it")
+        Failure::new(Exit::Refused, "Pacemaker has no resource ocf:sitegate:site to move sitegated with")
+            .hint("docs/pacemaker.md, \"Clusters of several nodes\", describes how to create the resource")
     })
 }
 

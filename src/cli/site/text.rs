@@ -1,41 +1,43 @@
-//! What `sitegate site` says of itself.
+//! The longer texts of `sitegate site --help`.
 
 pub(super) const STATUS: &str = "\
 Example:
   sitegate site status
 
-Exit codes: 0 shown, 1 the site is a single host, 3 nobody answers.";
+Exit codes: 0 success, 1 the site is a single host, 3 no member answers.";
 
 pub(super) const JOIN_ABOUT: &str = "\
-Let this node be one more of the site, or one again
+Add this node to its site
 
-It gets the identity of the site from the node that runs sitegated, and a store of its own. Run it on a node that is new, or has lost its disk. Never \
-copy a store that was in use: its copy does not know that it is one.";
+Fetches the site's identity from the active node, and creates a store for this node. Run this on a node that is new or has \
+lost its disk. Never copy a store instead: sitegate cannot detect that a copy is stale.";
 
 pub(super) const JOIN: &str = "\
 Example:
   sitegate site join
 
-Exit codes: 0 done, 1 there is a store already, 3 nobody answers for the site, 5 the configuration is invalid, 7 it could not be written.";
+Exit codes: 0 the store is ready, 1 a damaged or foreign store exists, 3 the active node does not answer, 5 the \
+configuration is invalid, 7 the store cannot be written.";
 
 pub(super) const SEAT_ABOUT: &str = "\
-Have sitegated run on another node
+Move sitegated to another node of this site
 
-Pacemaker moves it, and it takes its store along: the site goes on with the same tickets, and nothing that they gate is stopped. This is for a \
-cluster that runs ocf:sitegate:site, as in docs/pacemaker.md. Before you switch a node off, rather put it on standby in Pacemaker.";
+Pacemaker moves sitegated, and the store moves with it. The site keeps its tickets, and their resources keep running. The \
+cluster must run ocf:sitegate:site, as described in docs/pacemaker.md. To switch a node off, put it on standby in Pacemaker \
+instead.";
 
 pub(super) const TAKE: &str = "\
 Example:
   sitegate site take
 
-Exit codes: 0 sitegated votes here, 1 refused, 3 nobody answers, 4 not in time, 7 Pacemaker's tools have failed.";
+Exit codes: 0 sitegated votes on this node, 1 refused, 3 no member answers, 4 timed out, 7 a Pacemaker command failed.";
 
 pub(super) const GIVE: &str = "\
 Examples:
   sitegate site give
   sitegate site give paris2
 
-Exit codes: 0 sitegated votes there, 1 refused, 3 nobody answers, 4 not in time, 7 Pacemaker's tools have failed.";
+Exit codes: 0 sitegated votes on the new node, 1 refused, 3 no member answers, 4 timed out, 7 a Pacemaker command failed.";
 
 pub(super) const LEAVE_ABOUT: &str = "\
 Hand this site's tickets over before this host goes down
@@ -58,14 +60,15 @@ Example:
 Exit codes: 0 done, 7 this machine failed.";
 
 pub(super) const VOUCH_ABOUT: &str = "\
-Say that this node has the newest disk of its site
+Declare that this node has the site's newest store
 
-A site may be a cluster of nodes, each with a disk of its own. If the seats of two sites have moved at once, their new nodes wait for \
-each other, as nobody can tell them what they have forgotten. Stop sitegated on all nodes of the site, and run this on the one where \
-it ran and voted last: `sitegate status` said `voting` there. Then start it there. With an older disk two sites might run a ticket.";
+Each node of a site has its own store. If the active nodes of two sites change at once, both new nodes wait to recover state \
+from each other. Stop sitegated on all nodes of the site. Run this command on the node where `sitegate status` last showed \
+`voting`, and start sitegated there. Vouching for an older store can cause split brain.";
 
 pub(super) const VOUCH: &str = "\
-Examples:
+Example:
   sitegate site vouch --newest-disk
 
-Exit codes: 0 done, or there was no doubt; 5 the configuration is invalid, 7 the daemon runs, or the store cannot be written.";
+Exit codes: 0 done, or the store was not in doubt; 5 the configuration is invalid; 7 the daemon is running, or the store \
+cannot be written.";

@@ -14,7 +14,7 @@ use crate::terminal::output::print;
 pub(crate) struct VouchArgs {
     #[command(flatten)]
     here: HereArgs,
-    /// That no other node of this site has voted since this one did
+    /// Confirm that no other node of this site has voted since this node did
     #[arg(long, required = true)]
     newest_disk: bool,
 }
@@ -28,12 +28,12 @@ pub(super) fn run(args: &VouchArgs) -> Result<(), Failure> {
     let doubted = vouch(&configuration).map_err(|error| {
         Failure::new(Exit::Failed, with_causes(&error)).hint(match error {
             OlderError::Empty => "run this on the node where sitegated voted last",
-            _ => "stop its daemon first: `sitegated` must not run here",
+            _ => "stop sitegated on this node first",
         })
     })?;
     print(if doubted {
-        "its disk counts as its newest again: start the daemon\n"
+        "this node's store now counts as the site's newest; start sitegated\n"
     } else {
-        "nobody has said that its disk is an older one: there is nothing to vouch for\n"
+        "this node's store is not marked as stale; nothing was changed\n"
     })
 }

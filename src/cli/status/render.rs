@@ -1,72 +1,135 @@
 //! A status as text.
 
-use crate::terminal::style::Style;
-use crate::terminal::table::Table;
+use jiff::{Timestamp, Zoned};
 use sitegate_api::{
-    Aim, Bar, FenceDaemon, FreeReason, LocalState, MemberStatus, NodeStatus, Standby, Standing, Status,
-    Summary, TicketStatus, Vote, Wanted,
+    Aim, FenceDaemon, LocalState, MemberStatus, NodeStatus, Problem, ProblemId, Role, ServiceState, Standby,
+    Standing, Status, TicketStatus, Vote, Wanted,
 };
 use sitegate_host::clock::length;
 use sitegate_host::text::one_line;
 
-/// For people; each line with a newline.
-pub(crate) fn render(status: &Status, style: Style) -> String {
-    let is_learner =
-        status.members.iter().any(|member| member.name == status.member && learner(member).is_some());
-    let standing = match &status.standing {
-        Standing::Voting if is_learner => "learner".to_owned(),
-        Standing::Voting => style.good("voting"),
-        other => style.bad(other.as_str()),
-    };
-    let mut text = format!(
-        "formation {}, as {} ({}, {standing}) sees it\n",
-        style.bold(&status.formation),
-        style.bold(&status.member),
-        status.role
-    );
-    if status.config_version > 0 {
-        text.push_str(&format!("configuration version {}\n", status.config_version));
+use crate::cli::verdict::{State, Verdict};
+use crate::terminal::style::Style;
+use crate::terminal::table::Table;
+
+/// How to render a status.
+#[derive(Debug)]
+pub(super) struct Layout {
+    pub(super) style: Style,
+    /// The time, in the zone that start times are shown in.
+    pub(super) now: Zoned,
+    /// Further problems are only counted.
+    pub(super) problems_max: usize,
+    /// Whether the user has not chosen the tickets.
+    pub(super) is_overview: bool,
+}
+
+/// The verdict, the problems, the members and the tickets. Each line ends with a newline.
+pub(super) fn render(status: &Status, layout: &Layout) -> String {
+    let verdict = Verdict::of(status);
+    let word = coloured(verdict.state, verdict.state.word(), layout.style);
+    let mut text = format!("{word}: {}\n\n", layout.style.bold(&verdict.summary(status)));
+    let problems = problems(&verdict, layout);
+    if !problems.is_empty() {
+        text.push_str(&format!("{problems}\n"));
     }
+    text.push_str(&viewpoint(status, layout.style));
     // What a retired member knows is no longer kept up to date.
     if status.standing != Standing::Retired {
-        text.push_str(&format!("\n{}\n", members(status)));
+        text.push_str(&format!("\n{}\n", members(status, &verdict)));
         if !status.nodes.is_empty() {
             text.push_str(&format!("{}\n", nodes(&status.nodes)));
         }
-        text.push_str(&tickets(status));
-    }
-    let warnings = warnings(status);
-    if !warnings.is_empty() {
-        text.push('\n');
-        let word = style.bad("warning:");
-        text.extend(warnings.iter().map(|warning| format!("{word} {}\n", one_line(warning))));
+        text.push_str(&tickets(status, layout.is_overview));
     }
     text
 }
 
-fn members(status: &Status) -> Table {
-    let mut table = Table::new(&["MEMBER", "ROLE", "REACHABLE", "VERSION", "NOTES"]);
+fn coloured(state: State, text: &str, style: Style) -> String {
+    match state {
+        State::Ok => style.good(text),
+        State::Warning => style.warn(text),
+        State::Critical | State::Unknown => style.bad(text),
+    }
+}
+
+fn problems(verdict: &Verdict, layout: &Layout) -> String {
+    let mut text = String::new();
+    for problem in verdict.problems.iter().take(layout.problems_max) {
+        let severity =
+            coloured(State::of(problem), &format!("{:8}", one_line(problem.severity.as_str())), layout.style);
+        text.push_str(&format!("{severity}  {}\n", one_line(&problem.text)));
+        if !problem.runbook.is_empty() {
+            text.push_str(&format!(
+                "{:8}  {}see {}\n",
+                "",
+                since(problem, &layout.now),
+                one_line(&problem.runbook)
+            ));
+        }
+    }
+    if verdict.problems.len() > layout.problems_max {
+        let more = verdict.problems.len() - layout.problems_max;
+        text.push_str(&format!("and {more} more; `sitegate status --all` lists every problem\n"));
+    }
+    text
+}
+
+fn since(problem: &Problem, now: &Zoned) -> String {
+    let Ok(start) = problem.started_at.parse::<Timestamp>() else { return String::new() };
+    let age_ms = u64::try_from(now.timestamp().as_millisecond() - start.as_millisecond()).unwrap_or_default();
+    let start = start.to_zoned(now.time_zone().clone());
+    let format = if start.date() == now.date() { "%H:%M:%S" } else { "%Y-%m-%d %H:%M:%S" };
+    format!("since {} ({} ago); ", start.strftime(format), length(age_ms))
+}
+
+/// The member that has answered.
+fn viewpoint(status: &Status, style: Style) -> String {
+    let is_learner =
+        status.members.iter().any(|member| member.name == status.member && learner(member).is_some());
+    let standing = match &status.standing {
+        Standing::Voting if is_learner => "learner".to_owned(),
+        Standing::Voting => "voting".to_owned(),
+        Standing::Unborn => style.bad("bootstrapping"),
+        other => style.bad(other.as_str()),
+    };
+    let version = match status.config_version {
+        0 => String::new(),
+        version => format!(", configuration version {version}"),
+    };
+    format!(
+        "Formation {}{version}, as seen by {} ({}, {standing})\n",
+        status.formation, status.member, status.role
+    )
+}
+
+fn members(status: &Status, verdict: &Verdict) -> Table {
+    let mut table =
+        Table::new(&["MEMBER", "ROLE", "REACHABLE", "VERSION", "FENCE DAEMON", "SERVICES", "NOTES"]);
     for member in &status.members {
         table.row([
             member.name.clone(),
             member.role.to_string(),
             reachable(member, member.name == status.member),
             version(member),
+            fence_daemon(member, status),
+            services(member, status, verdict),
             member_notes(member).join(", "),
         ]);
     }
     table
 }
 
-/// Who runs what, and who keeps the deadlines.
+/// A site's nodes: which runs sitegated, and which follow its deadlines.
 pub(crate) fn nodes(nodes: &[NodeStatus]) -> Table {
     let mut table = Table::new(&["NODE", "RUNS", "KEEPS DEADLINES"]);
     for node in nodes {
         let runs = if node.seat { "sitegated" } else { "sitegate-deputy" };
-        let ago = node.asked_ago_ms.map(|ago| format!(", asked {} ago", length(ago))).unwrap_or_default();
+        let ago =
+            node.asked_ago_ms.map(|ago| format!(", last contact {} ago", length(ago))).unwrap_or_default();
         let keeps = match (node.in_step, node.silent) {
             (true, _) => "yes",
-            (false, true) => "NOT HEARD",
+            (false, true) => "NO CONTACT",
             (false, false) => "not yet",
         };
         table.row([node.name.clone(), runs.to_owned(), format!("{keeps}{ago}")]);
@@ -76,12 +139,36 @@ pub(crate) fn nodes(nodes: &[NodeStatus]) -> Table {
 
 fn reachable(member: &MemberStatus, is_asked: bool) -> String {
     match (member.reachable, member.heard_ago_ms) {
-        _ if is_asked => "this one".to_owned(),
-        (true, Some(ago)) => format!("yes, {} ago", length(ago)),
-        // Two arbitrators have nothing to say to each other.
-        (true, None) => "yes".to_owned(),
+        _ if is_asked => "this member".to_owned(),
+        (true, _) => "yes".to_owned(),
         (false, Some(ago)) => format!("NO, for {}", length(ago)),
-        (false, None) => "NO, never heard".to_owned(),
+        (false, None) => "NO, never seen".to_owned(),
+    }
+}
+
+fn fence_daemon(member: &MemberStatus, status: &Status) -> String {
+    let reported = member.report.as_ref().filter(|_| member.reachable).map(|report| &report.fence);
+    match if member.name == status.member { Some(&status.fence) } else { reported } {
+        _ if member.role == Role::Arbitrator => "-",
+        Some(FenceDaemon::Down) => "DOWN",
+        Some(state) => state.as_str(),
+        None => "unknown",
+    }
+    .to_owned()
+}
+
+/// The services of all tickets that `member` holds.
+fn services(member: &MemberStatus, status: &Status, verdict: &Verdict) -> String {
+    let Some(held) = status.summary.held.get(&member.name) else { return "-".to_owned() };
+    let is_down = |problem: &Problem| {
+        problem.id == ProblemId::ServiceDown && problem.member.as_ref() == Some(&member.name)
+    };
+    match held {
+        _ if !member.reachable => format!("{held} UNKNOWN"),
+        1 if verdict.problems.iter().any(is_down) => "1 DOWN".to_owned(),
+        _ if verdict.problems.iter().any(is_down) => format!("{held}, some DOWN"),
+        _ if member.report.is_some() => format!("{held}, none down"),
+        _ => held.to_string(),
     }
 }
 
@@ -101,13 +188,24 @@ pub(crate) fn learner(member: &MemberStatus) -> Option<&Vote> {
 fn member_notes(member: &MemberStatus) -> Vec<String> {
     let mut notes = Vec::from_iter(learner(member).map(|state| format!("learner, {state}")));
     match &member.standby {
-        Some(Standby::Keep) => notes.push("standby, keeps what it has".to_owned()),
+        Some(Standby::Keep) => notes.push("standby, keeps its tickets".to_owned()),
         Some(Standby::Vacate) => notes.push("standby".to_owned()),
         Some(Standby::Other(mode)) => notes.push(format!("standby: {mode}")),
         Some(Standby::Online) | None => {}
     }
     if member.quarantined {
-        notes.push("QUARANTINED: its identity is not the formation's".to_owned());
+        notes.push("QUARANTINED: unknown identity (reinstalled?)".to_owned());
+    }
+    if let Some(report) = member.report.as_ref().filter(|_| member.reachable) {
+        notes.extend(
+            report
+                .refusal
+                .as_ref()
+                .filter(|_| notes.is_empty())
+                .map(|why| format!("takes no tickets: {why}")),
+        );
+        notes.extend(report.bar.as_ref().map(|_| "RENEWALS SUSPENDED".to_owned()));
+        notes.extend((report.fence_failing > 0).then(|| "FENCING FAILS".to_owned()));
     }
     if member.clock_off {
         notes.push("clock drifts".to_owned());
@@ -116,42 +214,64 @@ fn member_notes(member: &MemberStatus) -> Vec<String> {
     notes
 }
 
-fn tickets(status: &Status) -> String {
-    let all = status.summary.tickets;
-    let summary = if all > status.tickets.len() { summary(&status.summary) } else { String::new() };
-    if status.tickets.is_empty() {
-        return if all == 0 { "no tickets\n".to_owned() } else { summary };
+fn tickets(status: &Status, is_overview: bool) -> String {
+    if status.summary.tickets == 0 && status.tickets.is_empty() {
+        return "No tickets are configured.\n".to_owned();
     }
-    let mut table = Table::new(&["TICKET", "HOLDER", "TOKEN", "UNTIL", "WANTED", "NOTES"]);
+    let mut text = String::new();
+    if status.summary.tickets > status.tickets.len() {
+        text.push_str(&summary(status));
+        if is_overview {
+            let which = match (status.tickets.len(), &status.more) {
+                (0, _) => String::new(),
+                (_, None) => "These need attention. ".to_owned(),
+                (listed, Some(_)) => format!("These are the first {listed} that need attention. "),
+            };
+            text.push_str(&format!("{which}To list others, add a pattern or --all.\n"));
+        }
+    }
+    if status.tickets.is_empty() {
+        return text;
+    }
+    let mut table = Table::new(&["TICKET", "HOLDER", "TOKEN", "DESIRED", "STATE"]);
     for ticket in &status.tickets {
-        let here = ticket.holder.as_ref() == Some(&status.member);
-        // Who does not vote may have forgotten all of it.
-        let unknown = ticket.wanted == Wanted::Unset && status.standing != Standing::Voting;
+        // The state of a member that does not vote may be stale.
+        let is_unknown = ticket.wanted == Wanted::Unset && status.standing != Standing::Voting;
         let is_member = |name: &String| status.members.iter().any(|member| member.name == *name);
         // An older member reports a removed site as the holder.
         let lost = ticket.lost_holder.as_ref().or(ticket.holder.as_ref().filter(|holder| !is_member(holder)));
+        let state = match (lost, &ticket.holder) {
+            (Some(_), _) => "NOT RUNNING: the holder was removed".to_owned(),
+            (None, Some(holder)) => held_state(ticket, holder, status),
+            (None, None) if is_unknown => "unknown".to_owned(),
+            (None, None) if ticket.wanted == Wanted::Managed => "NOT RUNNING".to_owned(),
+            (None, None) => "stopped".to_owned(),
+        };
         table.row([
             ticket.ticket.clone(),
             lost.map(|holder| format!("{holder} (LOST)"))
                 .or_else(|| ticket.holder.clone())
                 .unwrap_or_else(|| "-".to_owned()),
             if ticket.token == 0 { "-".to_owned() } else { ticket.token.to_string() },
-            if lost.is_some() { "-".to_owned() } else { until(ticket, here) },
-            if unknown { "not known".to_owned() } else { wanted(ticket) },
-            ticket_notes(ticket, unknown).join(", "),
+            if is_unknown { "unknown".to_owned() } else { desired(ticket) },
+            [state].into_iter().chain(ticket_notes(ticket, &status.member)).collect::<Vec<_>>().join("; "),
         ]);
     }
-    if summary.is_empty() { table.to_string() } else { format!("{summary}\n{table}") }
+    format!("{text}{}{table}", if text.is_empty() { "" } else { "\n" })
 }
 
-/// Of tickets that are not all listed.
-fn summary(summary: &Summary) -> String {
-    let held = summary.held.iter().map(|(site, count)| format!("{count} held by {site}"));
+/// All tickets, counted.
+fn summary(status: &Status) -> String {
+    let summary = &status.summary;
+    let held = summary.held.iter().map(|(site, count)| {
+        let is_lost = status.members.iter().any(|member| member.name == *site && !member.reachable);
+        format!("{count} held by {site}{}", if is_lost { " (UNREACHABLE)" } else { "" })
+    });
     let rest = [
-        (summary.free, "free"),
-        (summary.unserved, "SHOULD BE HELD AND ARE NOT"),
+        (summary.unserved, "NOT RUNNING"),
+        (summary.free.saturating_sub(summary.unserved), "stopped"),
         (summary.paused, "paused"),
-        (summary.fence_failing, "FENCE FAILING here"),
+        (summary.fence_failing, "FAILING TO FENCE here"),
     ];
     let rest =
         rest.into_iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{count} {what}"));
@@ -159,106 +279,81 @@ fn summary(summary: &Summary) -> String {
     format!("{} tickets: {}\n", summary.tickets, parts.join(", "))
 }
 
-/// Until when the holder may go on unless it renews: its own deadline if it was asked, else when others may take over.
-fn until(ticket: &TicketStatus, here: bool) -> String {
-    let own = ticket
-        .local
-        .as_ref()
-        .filter(|local| local.state == LocalState::Held)
-        .and_then(|local| local.remaining_ms);
-    match (own, ticket.guard_remaining_ms) {
-        (Some(left), _) => format!("{} more, or renewed", length(left)),
-        (None, Some(left)) if !here => format!("guarded {}, or renewed", length(left)),
-        (None, _) => "-".to_owned(),
+/// The service at the holder, and the failover that is under way or would follow a failure.
+fn held_state(ticket: &TicketStatus, holder: &str, status: &Status) -> String {
+    if ticket.holders.len() > 1 {
+        return format!("SPLIT BRAIN: held by {}", ticket.holders.join(" and "));
+    }
+    let lost = status.members.iter().find(|member| member.name == holder && !member.reachable);
+    let service = match &ticket.service {
+        Some(ServiceState::Down) => "SERVICE DOWN",
+        Some(state) => state.as_str(),
+        None => "held",
+    };
+    let is_ending = ticket.local.as_ref().is_some_and(|local| activity(&local.state).is_some())
+        && holder == status.member;
+    match (&ticket.forecast, lost) {
+        _ if is_ending => "held".to_owned(),
+        (Some(forecast), _) if forecast.holder_unreachable_ms.is_some() => forecast.describe(holder),
+        (_, Some(member)) => {
+            let silent = member.heard_ago_ms.map(|ms| format!(" for {}", length(ms))).unwrap_or_default();
+            let lease = ticket.guard_remaining_ms.map(|ms| format!("; a takeover waits {}", length(ms)));
+            format!("{holder} unreachable{silent}{}", lease.unwrap_or_default())
+        }
+        (Some(forecast), None) => format!("{service}; {}", forecast.describe(holder)),
+        (None, None) => service.to_owned(),
     }
 }
 
-fn wanted(ticket: &TicketStatus) -> String {
+fn desired(ticket: &TicketStatus) -> String {
     match (&ticket.wanted, &ticket.preferred) {
         (Wanted::Managed, Some(site)) => format!("prefers {site}"),
-        (Wanted::Managed, None) => "at any site".to_owned(),
+        (Wanted::Managed, None) => "any site".to_owned(),
         (Wanted::Unset, _) => "never granted".to_owned(),
         (other, _) => other.to_string(),
     }
 }
 
-fn ticket_notes(ticket: &TicketStatus, unknown: bool) -> Vec<String> {
+/// What else the member `me` knows about the ticket.
+fn ticket_notes(ticket: &TicketStatus, me: &str) -> Vec<String> {
     let mut notes = Vec::new();
     if ticket.paused {
         notes.push("PAUSED".to_owned());
     }
     if ticket.takeovers > 0 {
-        notes.push(format!("taken over {}×", ticket.takeovers));
+        notes.push(format!("failed over {}×", ticket.takeovers));
     }
     if let Some(local) = &ticket.local {
-        notes.extend(stage(&local.state).map(|stage| format!("here: {stage}")));
+        notes.extend(activity(&local.state).map(|activity| format!("{me} is {activity}")));
         if local.fence_failing {
-            notes.push("FENCE FAILING here".to_owned());
+            notes.push(format!("FENCING FAILS at {me}"));
         }
         if local.unfenced {
-            notes.push("unfenced".to_owned());
+            notes.push(format!("no fence plan at {me}"));
         }
         if let (Some(why), None) = (&local.refusal, &ticket.holder) {
-            notes.push(format!("not here: {why}"));
+            notes.push(format!("{me} cannot take it: {why}"));
         }
     }
     if !ticket.parked.is_empty() {
-        notes.push(format!("{} waits for the guard to end", ticket.parked.join(", ")));
+        notes.push(format!("{} waiting for the lease to expire", ticket.parked.join(", ")));
     }
-    if let Some(round) = ticket.round.as_ref().filter(|round| round.aim != Aim::Renew) {
-        notes.push(format!("round to {}, agreed: {}", round.aim, list_or_nobody(&round.agreed)));
-    }
-    if let (None, Some(proof), false) = (&ticket.holder, &ticket.proof, unknown) {
-        notes.push(free_because(proof).to_owned());
+    if ticket.round.as_ref().is_some_and(|round| round.aim != Aim::Renew) {
+        notes.push("a vote is under way".to_owned());
     }
     notes
 }
 
-/// What goes on, where that is more than holding or not.
-fn stage(state: &LocalState) -> Option<&str> {
+/// What a site is doing, unless it simply holds the ticket or does not.
+fn activity(state: &LocalState) -> Option<&str> {
     match state {
         LocalState::Idle | LocalState::Held => None,
-        LocalState::Resuming => Some("asks to go on after a restart"),
-        LocalState::Arming => Some("arms its fence daemon"),
-        LocalState::Stopping => Some("is being stopped"),
-        LocalState::Fencing => Some("has to be fenced"),
-        LocalState::Stopped => Some("fenced, not yet released"),
-        LocalState::Asking | LocalState::Other(_) => Some(state.as_str()),
+        LocalState::Resuming => Some("resuming after a restart"),
+        LocalState::Arming => Some("arming its fence daemon"),
+        LocalState::Stopped => Some("releasing the fenced ticket"),
+        LocalState::Asking => Some("asking the other sites"),
+        LocalState::Stopping | LocalState::Fencing | LocalState::Other(_) => Some(state.as_str()),
     }
-}
-
-fn list_or_nobody(names: &[String]) -> String {
-    if names.is_empty() { "nobody yet".to_owned() } else { names.join(", ") }
-}
-
-const fn free_because(proof: &FreeReason) -> &'static str {
-    match proof {
-        FreeReason::Never => "never held",
-        FreeReason::Receipt => "free: fenced with a receipt",
-        FreeReason::Waited => "free: its holder had the time to fence",
-        FreeReason::Attested => "free: its holder was attested dead",
-        FreeReason::Other(_) => "free",
-    }
-}
-
-fn warnings(status: &Status) -> Vec<String> {
-    let mut warnings = status.warnings.clone();
-    match status.bar {
-        Some(Bar::Disk) => {
-            warnings.push("this site renews nothing: its disk does not commit in time".to_owned());
-        }
-        Some(Bar::Unheard) => warnings.push("this site renews nothing: it hears no majority".to_owned()),
-        _ => {}
-    }
-    if status.fence == FenceDaemon::Down {
-        warnings
-            .push("sitegate-fenced does not answer: this site takes no tickets and renews none".to_owned());
-    }
-    if !status.config_differs.is_empty() && !warnings.iter().any(|warning| warning.contains("formation.toml"))
-    {
-        warnings.push(format!("formation.toml differs on {}", status.config_differs.join(", ")));
-    }
-    warnings
 }
 
 #[cfg(test)]
@@ -269,55 +364,93 @@ mod tests {
     use crate::api::view::read;
     use crate::terminal::exit::Exit;
 
-    fn answer() -> Value {
-        serde_json::from_str(include_str!("answer.json")).unwrap()
+    fn shown(change: impl FnOnce(&mut Value)) -> String {
+        let mut answer = serde_json::from_str(include_str!("answer.json")).unwrap();
+        change(&mut answer);
+        let now = "2026-03-01T20:31:43Z".parse::<Timestamp>().unwrap();
+        let now = now.to_zoned(jiff::tz::TimeZone::fixed(jiff::tz::offset(1)));
+        render(
+            &read(&answer).unwrap(),
+            &Layout { style: Style::plain(), now, problems_max: 2, is_overview: true },
+        )
+    }
+
+    #[track_caller]
+    fn assert_has(shown: &str, parts: &[&str]) {
+        for part in parts {
+            assert!(shown.contains(part), "{part} is not in\n{shown}");
+        }
     }
 
     #[test]
-    fn the_table_says_who_holds_what_until_when() {
-        let shown = render(&read(&answer()).unwrap(), Style::plain());
+    fn the_verdict_and_the_problems_come_first() {
         assert_eq!(
-            shown,
-            "formation acme, as paris (site, voting) sees it\n\
-             \n\
-             MEMBER    ROLE        REACHABLE       VERSION             NOTES\n\
-             paris     site        this one        0.1.0 (protocol 2)\n\
-             lyon      site        NO, for 12 s    -                   standby, QUARANTINED: its identity is not the formation's, connection refused\n\
-             tiebreak  arbitrator  yes, 0.2 s ago  older (protocol 1)\n\
-             \n\
-             TICKET     HOLDER  TOKEN  UNTIL                   WANTED         NOTES\n\
-             db         paris   257    2.8 s more, or renewed  prefers paris  lyon waits for the guard to end\n\
-             web/front  -       -      -                       never granted  PAUSED, not here: its check failed, \
-             round to settle, agreed: nobody yet, never held\n\
-             \n\
-             warning: lyon is not reachable\n\
-             warning: formation.toml differs on lyon\n"
+            shown(|_| {}),
+            "\
+WARNING: 1 warning
+
+warning   lyon is unreachable
+          since 21:30:41 (62 s ago); see docs/runbooks.md#member-unreachable
+
+Formation acme, as seen by paris (site, voting)
+
+MEMBER    ROLE        REACHABLE     VERSION             FENCE DAEMON  SERVICES      NOTES
+paris     site        this member   0.1.0 (protocol 2)  up            1, none down
+lyon      site        NO, for 12 s  -                   unknown       -             standby, QUARANTINED: unknown identity (reinstalled?), connection refused
+tiebreak  arbitrator  yes           older (protocol 1)  -             -
+
+TICKET     HOLDER  TOKEN  DESIRED        STATE
+db         paris   257    prefers paris  running; if paris fails now, no site takes over: lyon is unreachable
+web/front  -       -      never granted  stopped; PAUSED; paris cannot take it: its check failed; a vote is under way
+"
         );
     }
 
     #[test]
-    fn many_tickets_are_summed_up() {
-        let mut many = answer();
-        many["summary"] = json!({
-            "tickets": 12_000, "held": {"paris": 11_990, "lyon": 7}, "armed": 11_990, "free": 3, "unserved": 2, "paused": 0, "fence_failing": 0
+    fn an_unreachable_holder_reads_like_an_outage() {
+        let lose = |answer: &mut Value| {
+            answer["summary"]["held"] = json!({"lyon": 1});
+            answer["tickets"][0]["holder"] = json!("lyon");
+            answer["tickets"][0]["forecast"] =
+                json!({"holder_unreachable_ms": 62_000, "successor": "paris", "within_ms": 27_000});
+        };
+        assert_has(&shown(lose), &["1 UNKNOWN", "  lyon unreachable for 62 s; failover to paris in 27 s\n"]);
+        let older = shown(|answer| {
+            lose(answer);
+            (answer["problems"], answer["tickets"][0]["forecast"]) = (Value::Null, Value::Null);
+            answer["warnings"] = json!(["the clock of lyon drifts"]);
         });
-        let shown = render(&read(&many).unwrap(), Style::plain());
-        let line = "12000 tickets: 7 held by lyon, 11990 held by paris, 3 free, 2 SHOULD BE HELD AND ARE NOT\n\nTICKET ";
-        assert!(shown.contains(line), "{shown}");
-        many["tickets"] = json!([]);
-        assert!(render(&read(&many).unwrap(), Style::plain()).contains("ARE NOT\n\nwarning"));
+        let opening = "CRITICAL: 1 critical problem and 1 warning\n\ncritical  lyon is unreachable, and holds 1 ticket\n\
+                       warning   the clock of lyon drifts\n\n";
+        assert_has(&older, &[opening, "  lyon unreachable for 12 s; a takeover waits 4.9 s\n"]);
+    }
+
+    #[test]
+    fn many_tickets_and_problems_are_summed_up() {
+        let many = shown(|answer| {
+            answer["problems"] = json!(vec![answer["problems"][0].clone(); 5000]);
+            answer["summary"] = json!({
+                "tickets": 12_000, "held": {"paris": 11_990, "lyon": 7}, "free": 3, "unserved": 2, "paused": 0, "fence_failing": 0
+            });
+        });
+        let summary = "12000 tickets: 7 held by lyon (UNREACHABLE), 11990 held by paris, 2 NOT RUNNING, 1 stopped\n\
+                       These need attention. To list others, add a pattern or --all.\n\nTICKET ";
+        assert_has(&many, &["WARNING: 5000 warnings\n", "\nand 4998 more; ", summary]);
+        assert!(many.lines().count() < 25, "{many}");
     }
 
     #[test]
     fn values_of_a_newer_member_are_shown_as_they_are() {
-        let mut newer = answer();
-        newer["standing"] = json!("draining");
-        newer["members"][2]["membership"] = json!("observing");
-        newer["tickets"][0]["local"]["state"] = json!("migrating");
-        let shown = render(&read(&newer).unwrap(), Style::plain());
-        for words in ["(site, draining)", "learner, observing", "here: migrating"] {
-            assert!(shown.contains(words), "{shown}");
-        }
+        let newer = shown(|answer| {
+            answer["standing"] = json!("draining");
+            answer["problems"][0]["severity"] = json!("fatal");
+            answer["members"][2]["membership"] = json!("observing");
+            answer["tickets"][0]["local"]["state"] = json!("migrating");
+        });
+        assert_has(
+            &newer,
+            &["CRITICAL: ", "fatal     lyon", "(site, draining)", "learner, observing", "paris is migrating"],
+        );
     }
 
     #[test]

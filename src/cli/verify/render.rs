@@ -28,7 +28,7 @@ pub(super) fn text(found: &Verification, style: Style) -> String {
     let mut tickets = Table::new(&[
         "TICKET",
         "VERDICT",
-        "TENURES",
+        "LEASES",
         "LOSSES",
         "BY ORDER",
         "BY CLOCKS",
@@ -57,10 +57,8 @@ pub(super) fn text(found: &Verification, style: Style) -> String {
         details(&mut text, judged, style);
     }
     let verdict = match found.verdict {
-        Verdict::Proven => style.good("PROVEN: no two tenures of a ticket overlapped"),
-        Verdict::Consistent => {
-            style.bold("CONSISTENT: nothing shows that tenures overlapped, and not everything is proven")
-        }
+        Verdict::Proven => style.good("PROVEN: no two holders of a ticket overlapped"),
+        Verdict::Consistent => style.bold("CONSISTENT: no overlap was found, but the evidence is incomplete"),
         Verdict::Violated => style.bad("VIOLATED: see above"),
     };
     put(&mut text, format_args!("\n{verdict}\n"));
@@ -88,7 +86,7 @@ fn details(text: &mut String, judged: &Judged, style: Style) {
         );
     }
     if let Some(more) = unproven.len().checked_sub(REASONS_SHOWN).filter(|more| *more > 0) {
-        put_line(text, &format!("{}: and {more} more; --json tells why", judged.ticket));
+        put_line(text, &format!("{}: and {more} more; --json lists them all", judged.ticket));
     }
     for finding in &judged.findings {
         put(text, format_args!("\n{} ", style.bad("FOUND")));

@@ -1,4 +1,4 @@
-//! Commands: given once, followed until they hold.
+//! Commands: submitted once, and followed until they take effect.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,14 +9,14 @@ use axum::extract::rejection::JsonRejection;
 use axum::extract::{Extension, State};
 use axum::http::HeaderMap;
 use axum::response::Response;
-use sitegate_api::{Command as Kind, CommandRequest, Progress};
+use sitegate_api::{Command as Kind, CommandRequest, Progress, SiteVerdict};
 use sitegate_host::clock::unix_ms;
 use sitegate_host::diagnostic::Rejected;
 use sitegate_protocol::{
     Caller, Change, Command, CommandId, Date, Done, MemberId, Reply, Role, StandbyMode, TicketName,
 };
 use tokio::sync::mpsc;
-use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until, timeout, timeout_at};
 use wildmatch::WildMatch;
 
 use super::error::ApiError;
@@ -31,14 +31,19 @@ use crate::snapshot::Ticket;
 
 mod many;
 mod messages;
+mod preview;
 mod purge;
 mod repeated;
+mod verdict;
 
 use many::Many;
 pub(super) use messages::LOOK_EVERY;
 use repeated::already_holds;
 
-/// How long a question to a majority may take.
+/// Where a site is asked for its part of a dry run. Other members may POST to it.
+pub(super) const CHECK_PATH: &str = "/v1/commands/check";
+
+/// How long a question to a quorum may take.
 const ASK_WITHIN: Duration = Duration::from_secs(5);
 /// The longest reason, in bytes; registers keep [`sitegate_protocol::Author::LENGTH_MAX`] of it, the journal all.
 const REASON_BYTES_MAX: usize = 1000;
@@ -52,6 +57,9 @@ pub(super) async fn give(
     body: Result<Json<CommandRequest>, JsonRejection>,
 ) -> Result<Response, ApiError> {
     let Json(mut asked) = body.map_err(|error| ApiError::bad_request(error.body_text(), SEE_MANUAL))?;
+    if asked.dry_run && !matches!(asked.command, Kind::Grant | Kind::Move) {
+        return Err(ApiError::bad_request("`dry_run` is only for `grant` and `move`", SEE_MANUAL));
+    }
     if api.revokes_one_lease(&asked) {
         asked.site = None;
     }
@@ -75,13 +83,35 @@ pub(super) async fn give(
     let (request, until) = (caller.request, deadline(asked.timeout_ms));
     let (lines, response) = lines();
     lines.keep_alive_if_asked(&headers);
-    if many.len() > 1 {
+    if asked.dry_run {
+        let one = command.ticket().map(|ticket| (ticket.clone(), command.clone()));
+        let commands = if many.is_empty() { Vec::from_iter(one) } else { many };
+        let site = site(asked.site.as_deref().unwrap_or_default(), names)?;
+        let observed = api.look().await?;
+        tokio::spawn(async move {
+            let previewed = timeout_at(until, preview::preview(&api, &observed, &asked, site, &commands));
+            let timed_out = || {
+                vec![Progress::Timeout { text: "the sites have not answered. Nothing was changed".into() }]
+            };
+            for line in previewed.await.unwrap_or_else(|_elapsed| timed_out()) {
+                lines.write(&line).await;
+            }
+        });
+    } else if many.len() > 1 {
         tokio::spawn(Many::new(api, lines, many, until).follow(caller));
     } else {
         let (id, replies) = api.begin(command.clone(), caller).await?;
         tokio::spawn(Watched { api, lines, id, command, request, until }.follow(replies));
     }
     Ok(response)
+}
+
+pub(super) async fn check(
+    State(api): State<Arc<Api>>,
+    body: Result<Json<CommandRequest>, JsonRejection>,
+) -> Result<Json<SiteVerdict>, ApiError> {
+    let Json(asked) = body.map_err(|error| ApiError::bad_request(error.body_text(), SEE_MANUAL))?;
+    verdict::verdict(&api, &asked).await.map(Json)
 }
 
 /// Who gives a command, as it is recorded.
@@ -94,7 +124,7 @@ pub(super) fn caller(
     let reason = reason.unwrap_or_default().trim().to_owned();
     if reason.len() > REASON_BYTES_MAX {
         let error = format!("the reason is longer than {REASON_BYTES_MAX} bytes");
-        return Err(ApiError::bad_request(error, "shorten it"));
+        return Err(ApiError::bad_request(error, "shorten the reason"));
     }
     let request = request.filter(|request| *request != 0).map_or_else(random, Ok)?;
     Ok(Caller { who: who.recorded(headers), reason, request })
@@ -105,7 +135,7 @@ pub(super) fn deadline(timeout_ms: Option<u64>) -> Instant {
     Instant::now() + timeout_ms.map_or(FOR_EVER, Duration::from_millis).min(FOR_EVER)
 }
 
-const SEE_MANUAL: &str = "docs/api.md shows what a command looks like";
+const SEE_MANUAL: &str = "docs/api.md describes the request";
 
 fn random() -> Result<u64, ApiError> {
     getrandom::u64().map(|random| random.max(1)).map_err(|error| {
@@ -135,7 +165,7 @@ fn parse(asked: &CommandRequest, names: &Names) -> Result<Command, ApiError> {
             if asked.reason.as_deref().is_none_or(|reason| reason.trim().is_empty()) {
                 return Err(ApiError::bad_request(
                     "attest-dead needs a reason",
-                    "say how you know that nothing of the site runs: it is recorded",
+                    "state how you know that the site's resources have stopped; the reason is recorded",
                 ));
             }
             let ticket = asked.ticket.is_some().then(ticket).transpose()?;
@@ -194,7 +224,7 @@ fn site(name: &str, names: &Names) -> Result<MemberId, ApiError> {
     match (names.role(names.me()), others.next(), others.next()) {
         (Some(Role::Site), Some(other), None) => Ok(other),
         _ => Err(ApiError::bad_request(
-            format!("{} has no single other site", names.name(names.me())),
+            format!("{} is not one of exactly two sites, so `other` is ambiguous", names.name(names.me())),
             "name the site",
         )),
     }
@@ -232,11 +262,11 @@ impl Api {
         for name in tickets {
             let Some(ticket) = observed.snapshot.tickets.get(&name) else { continue };
             let error = match ticket.view.ownership.held() {
-                _ if ticket.view.listed => format!("{name} is in formation.toml"),
+                _ if ticket.view.listed => format!("{name} is still in formation.toml"),
                 Some(tenancy) => format!("{} holds {name}", self.shared.names.name(tenancy.site)),
                 None => continue,
             };
-            let hint = "remove it from formation.toml first, with `sitegate config apply`";
+            let hint = "remove the ticket from formation.toml first, with `sitegate config apply`";
             return Err(ApiError::unprocessable(error, hint));
         }
         Ok(())
@@ -261,7 +291,7 @@ impl Api {
             let matching: Vec<_> = known.filter(|name| pattern.matches(name.as_str())).cloned().collect();
             if matching.is_empty() {
                 let error = format!("no ticket matches `{}`", wanted.escape_debug());
-                return Err(ApiError::bad_request(error, "`sitegate status` lists them"));
+                return Err(ApiError::bad_request(error, "`sitegate status --all` lists the tickets"));
             }
             chosen.extend(matching);
         }
@@ -275,7 +305,7 @@ impl Api {
     ) -> Result<(CommandId, mpsc::Receiver<Reply>), ApiError> {
         let id = self.next_command();
         let (sender, replies) = Handle::replies();
-        let gone = |_| ApiError::unavailable("this member is ending".into(), "ask another one");
+        let gone = |_| ApiError::unavailable("this member is shutting down".into(), "ask another member");
         self.handle.ask(Request::Command(id, command, caller, sender)).await.map_err(gone)?;
         Ok((id, replies))
     }
@@ -331,7 +361,7 @@ impl Watched {
                 () = self.lines.closed() => return self.api.abandon(self.id).await,
                 () = sleep_until(self.until) => {
                     self.api.abandon(self.id).await;
-                    return self.end(accepted, messages::out_of_time(recorded, &waiting)).await;
+                    return self.end(accepted, messages::out_of_time(&self.command, recorded, &waiting)).await;
                 }
                 _ = look.tick() => match self.waits_for(recorded).await {
                     Some(text) if text != waiting => { waiting.clone_from(&text); Progress::Waiting { text } }
@@ -365,9 +395,10 @@ impl Watched {
         purge::after(&self.api, std::iter::once(&self.command), last).await
     }
 
-    /// This member has given up on it: it is ending.
+    /// The last line when this member shuts down.
     fn cut_off(&self, recorded: bool) -> Progress {
-        let text = if recorded { "the wish is recorded" } else { "the wish may or may not be recorded" };
-        Progress::Timeout { text: format!("this member is ending; {text}") }
+        let text =
+            if recorded { "the request is recorded" } else { "the request may or may not be recorded" };
+        Progress::Timeout { text: format!("this member is shutting down; {text}") }
     }
 }

@@ -1,4 +1,4 @@
-//! What is said about a ticket at a site, and what that keeps the site from: for the status, for explanations and refusals.
+//! A ticket's attributes and prerequisites, for the status, explanations and refusals.
 
 use sitegate_api::AttributeStatus;
 use sitegate_host::clock::{length, unix_ms};
@@ -31,29 +31,44 @@ pub(super) fn moment(Date(ms): Date) -> String {
     moment.unwrap_or(jiff::Timestamp::MAX).to_string()
 }
 
-/// The sites that do not take the ticket over, or may not hold it, and why: a sentence each.
+/// The sites that the ticket's conditions exclude, each with the reason in a sentence.
 pub(super) fn kept_away(
     ticket: &TicketName,
     view: &TicketView,
     settings: &Settings,
     names: &Names,
 ) -> Vec<(String, String)> {
-    let today = Date(unix_ms());
     let holder = view.ownership.held().map(|tenancy| tenancy.site);
     let why = |site: MemberId| {
         let name = names.name(site);
         if settings.excludes(ticket, site) {
-            return Some((name.clone(), format!("{name} never holds it: formation.toml excludes it.")));
+            return Some((
+                name.clone(),
+                format!("{name} never holds {ticket}: formation.toml excludes the site."),
+            ));
         }
         let occasion = if holder == Some(site) { Occasion::Held } else { Occasion::Takeover };
-        let said = view.attributes.iter().find(|(of, _)| *of == site).map(|(_, attributes)| attributes);
-        let of = |prerequisite: &Prerequisite| said.and_then(|said| said.of.get(&prerequisite.name));
-        let mut asked = settings.prerequisites(ticket).iter().filter(|p| p.applies(occasion));
-        let unmet = asked.find(|prerequisite| !prerequisite.is_met(of(prerequisite), Some(today)))?;
-        let may = if holder == Some(site) { "has to give it up" } else { "does not take it over" };
-        Some((name.clone(), format!("{name} {may}: {}.", lack(unmet, of(unmet)))))
+        let (prerequisite, attribute) = unmet(ticket, view, settings, site, occasion)?;
+        let verb = if holder == Some(site) { "must give up" } else { "cannot take over" };
+        Some((name.clone(), format!("{name} {verb} {ticket}: {}.", lack(prerequisite, attribute))))
     };
     settings.sites().filter_map(why).collect()
+}
+
+/// The first prerequisite of `ticket` that `site` does not meet, and the attribute that it tests.
+pub(super) fn unmet<'a>(
+    ticket: &TicketName,
+    view: &'a TicketView,
+    settings: &'a Settings,
+    site: MemberId,
+    occasion: Occasion,
+) -> Option<(&'a Prerequisite, Option<&'a Attribute>)> {
+    let attributes = view.attributes.iter().find(|(of, _)| *of == site).map(|(_, attributes)| attributes);
+    let applicable =
+        settings.prerequisites(ticket).iter().filter(|prerequisite| prerequisite.applies(occasion));
+    applicable
+        .map(|prerequisite| (prerequisite, attributes.and_then(|all| all.of.get(&prerequisite.name))))
+        .find(|(prerequisite, attribute)| !prerequisite.is_met(*attribute, Some(Date(unix_ms()))))
 }
 
 /// What an attribute is, and what it has to be.
@@ -107,10 +122,10 @@ mod tests {
         assert_eq!(
             kept(&view),
             [
-                ("paris".into(), "paris never holds it: formation.toml excludes it.".into()),
+                ("paris".into(), "paris never holds db: formation.toml excludes the site.".into()),
                 (
                     "lyon".into(),
-                    "lyon does not take it over: `lag` is not set there, and must be less than 30 and not older than 60 s.".into()
+                    "lyon cannot take over db: `lag` is not set there, and must be less than 30 and not older than 60 s.".into()
                 )
             ]
         );

@@ -75,7 +75,7 @@ fn refusal() -> Router {
         let error = "you have too many connections to this member".to_owned();
         (
             [(CONNECTION, "close")],
-            ApiError::unavailable(error, "close some, or use a smaller connection pool"),
+            ApiError::unavailable(error, "close some connections, or use a smaller connection pool"),
         )
     })
 }

@@ -51,8 +51,12 @@ impl ApiError {
 
     /// 429: the caller has asked too often, and may again after `wait`.
     pub fn too_many(wait: Duration) -> Self {
-        let text = "you ask this member too often: others wait for their answers";
-        let error = Self::new(StatusCode::TOO_MANY_REQUESTS, text, "/v1/watch tells of changes as they come");
+        let text = "too many requests: this caller has exceeded the rate limit";
+        let error = Self::new(
+            StatusCode::TOO_MANY_REQUESTS,
+            text,
+            "poll less often, or stream changes from /v1/watch",
+        );
         Self { retry_after: Some(wait.as_secs() + 1), ..error }
     }
 

@@ -1,13 +1,14 @@
-//! Why a ticket is where it is, and what happens next: sentences made from what this member knows.
+//! Why a ticket is where it is, and what happens next: sentences made from this member's state.
 
 use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{Path, State};
 use sitegate_api::{
-    CheckState, Explanation, FreeReason, LocalState, MemberStatus, NextStep, Role, Standby, Takeover,
-    TicketStatus, Vote, Wanted,
+    Aim, CheckState, Explanation, Forecast, FreeReason, LocalState, MemberStatus, NextStep, Problem,
+    ProblemId, Role, ServiceState, Severity, Standby, Takeover, TicketStatus, Vote, Wanted,
 };
+use sitegate_host::clock::length;
 use sitegate_protocol::{StandingView, TicketName};
 
 use super::conditions::kept_away;
@@ -22,36 +23,42 @@ pub(super) async fn explain(
     State(api): State<Arc<Api>>,
     Path(name): Path<String>,
 ) -> Result<Json<Explanation>, ApiError> {
-    let unknown =
-        || ApiError::not_found(format!("there is no ticket {name}"), "`sitegate status` lists them");
+    let unknown = || {
+        ApiError::not_found(format!("there is no ticket {name}"), "`sitegate status --all` lists the tickets")
+    };
     let ticket = TicketName::new(&name).map_err(|_| unknown())?;
     let observed = api.look().await?;
-    let explainer = Explainer::of(&api, &ticket, &observed).ok_or_else(unknown)?;
-    let is_retired = explainer.status.lost_holder.is_some();
-    Ok(Json(if is_retired { of_retired_holder(explainer.status) } else { explainer.explanation() }))
+    let problems = api.problems(&observed);
+    let mut explainer = Explainer::of(&api, &ticket, &observed).ok_or_else(unknown)?;
+    explainer.problems =
+        problems.iter().filter(|problem| affects(problem, &explainer.status)).cloned().collect();
+    Ok(Json(explainer.explanation()))
 }
 
-/// After a recovery, the register names the lost site until another site takes the ticket.
-fn of_retired_holder(status: TicketStatus) -> Explanation {
-    let TicketStatus { ticket, lost_holder, token, paused, .. } = &status;
-    let holder = lost_holder.as_deref().unwrap_or_default();
-    let what = if *paused {
-        format!("After `sitegate resume {ticket}`, another site can take it.")
-    } else {
-        format!("Another site can take {ticket}.")
-    };
-    Explanation {
-        ticket: ticket.clone(),
-        headline: format!(
-            "{ticket} is not running: its last known holder, {holder} (token {token}), is no longer a member."
-        ),
-        reasons: paused.then(|| format!("{ticket} is paused.")).into_iter().collect(),
-        next: vec![NextStep { what, in_ms: None }],
-        status,
+/// Whether `problem` is about the ticket, its holder, or the quorum that its lease depends on.
+fn affects(problem: &Problem, status: &TicketStatus) -> bool {
+    if let Some(ticket) = &problem.ticket {
+        return *ticket == status.ticket;
+    }
+    let is_at_holder = problem.member.is_some() && problem.member == status.holder;
+    // One problem stands for many tickets without naming them, so the ticket's own state decides.
+    match problem.id {
+        ProblemId::QuorumLost | ProblemId::QuorumAtRisk => status.wanted != Wanted::Manual,
+        ProblemId::TicketNotRunning => {
+            status.wanted == Wanted::Managed && status.holder.is_none() && !status.paused
+        }
+        ProblemId::ServiceDown => is_at_holder && status.service == Some(ServiceState::Down),
+        ProblemId::NoFailoverTarget => {
+            status.forecast.as_ref().is_some_and(|forecast| forecast.successor.is_none())
+        }
+        ProblemId::AutoPaused => status.paused,
+        ProblemId::NearAutoPause => status.takeovers > 0,
+        ProblemId::GrantedTwice => status.holders.len() > 1,
+        _ => is_at_holder,
     }
 }
 
-/// What a command about `ticket` waits for, in one sentence; `None` if nobody has heard of the ticket.
+/// What a command about `ticket` waits for, in one sentence; `None` if the ticket is unknown.
 pub(super) fn obstacle(api: &Api, ticket: &TicketName, observed: &Observed) -> Option<String> {
     let explainer = Explainer::of(api, ticket, observed)?;
     Some(explainer.obstacle().unwrap_or_else(|| explainer.headline()))
@@ -63,19 +70,21 @@ struct Explainer {
     /// The member that explains.
     me: String,
     members: Vec<MemberStatus>,
-    majority: usize,
+    quorum: usize,
     takeover_limit: Option<u32>,
     /// Why this member does not vote, if it does not.
     not_voting: Option<String>,
-    /// Why its heartbeats stop, if they do.
+    /// Why this site has suspended renewals, if it has.
     bar: Option<&'static str>,
     fence_up: bool,
-    /// Sites that do not take it, and why.
+    /// The sites that the ticket's conditions exclude, and why.
     kept_away: Vec<(String, String)>,
+    /// The problems that affect the ticket.
+    problems: Vec<Problem>,
 }
 
 impl Explainer {
-    /// For `ticket`; `None` if nobody has heard of it.
+    /// Without problems; `None` if `ticket` is unknown.
     fn of(api: &Api, ticket: &TicketName, observed: &Observed) -> Option<Self> {
         let known = observed.snapshot.tickets.get(ticket)?;
         let settings = api.shared.settings.get();
@@ -88,73 +97,111 @@ impl Explainer {
                 .into_iter()
                 .filter(|member| member.membership != Vote::Joining)
                 .collect(),
-            majority: settings.majority(),
+            quorum: settings.majority(),
             takeover_limit: settings.tickets.get(ticket).map(|ticket| ticket.takeover_limit),
             not_voting: (!votes).then(|| api.standing_detail(observed)),
             bar: observed.snapshot.view.bar.map(barred),
             fence_up: observed.snapshot.view.fence_up,
             kept_away: kept_away(ticket, &known.view, &settings, &api.shared.names),
+            problems: Vec::new(),
         })
     }
 
     fn explanation(self) -> Explanation {
-        if self.status.wanted == Wanted::Manual {
-            return self.manual_explanation();
-        }
+        let (headline, reasons, next) = match (&self.status.lost_holder, &self.status.wanted) {
+            (Some(holder), _) => self.of_removed_holder(holder),
+            (None, Wanted::Manual) => (self.manual_headline(), self.manual_reasons(), self.manual_next()),
+            (None, _) => (self.headline(), self.reasons(), self.next()),
+        };
+        let problems = self.problems.iter().map(|problem| {
+            let severity = if problem.severity == Severity::Critical { "CRITICAL" } else { "Warning" };
+            format!("{severity}: {}. See {}", problem.text.trim_end_matches('.'), problem.runbook)
+        });
         Explanation {
             ticket: self.status.ticket.clone(),
-            headline: self.headline(),
-            reasons: self.reasons(),
-            next: self.next(),
+            headline: if self.is_healthy() { format!("Healthy: {headline}") } else { headline },
+            reasons: problems.chain(reasons).collect(),
+            next,
             status: self.status,
         }
+    }
+
+    /// After a recovery, the register names the lost site until another site takes the ticket.
+    fn of_removed_holder(&self, holder: &str) -> (String, Vec<String>, Vec<NextStep>) {
+        let TicketStatus { ticket, token, paused, .. } = &self.status;
+        let what = if *paused {
+            format!("After `sitegate resume {ticket}`, another site can take the ticket.")
+        } else {
+            format!("Another site can take {ticket}.")
+        };
+        (
+            format!(
+                "{ticket} is not running: its last known holder, {holder} (token {token}), is no longer a member."
+            ),
+            paused.then(|| format!("{ticket} is paused.")).into_iter().collect(),
+            vec![NextStep { what, in_ms: None }],
+        )
+    }
+
+    /// Whether a reachable site runs the ticket as desired, and nothing is known to be wrong.
+    fn is_healthy(&self) -> bool {
+        let status = &self.status;
+        let is_settled = status.chosen && status.wanted != Wanted::Revoked && self.ending().is_none();
+        let can_tell = self.not_voting.is_none() && self.bar.is_none() && self.has_quorum();
+        let runs = status.service == Some(ServiceState::Running) && status.holders.len() <= 1;
+        let is_reachable = status.holder.as_ref().is_some_and(|holder| self.is_reachable(holder));
+        is_settled && can_tell && runs && is_reachable && !status.paused && self.problems.is_empty()
+    }
+
+    fn is_reachable(&self, name: &str) -> bool {
+        self.members.iter().any(|member| member.name == name && member.reachable)
+    }
+
+    fn has_quorum(&self) -> bool {
+        self.members.iter().filter(|member| member.reachable && !member.quarantined).count() >= self.quorum
     }
 
     fn headline(&self) -> String {
         if let Some(ending) = self.ending() {
             return ending;
         }
-        let TicketStatus { ticket, holder, token, chosen, paused, preferred, .. } = &self.status;
-        let wanted = &self.status.wanted;
+        let TicketStatus { ticket, holder, token, chosen, paused, service, .. } = &self.status;
         let sure = if *chosen { "" } else { ", as far as this member knows" };
-        match (holder, wanted) {
+        match (holder, &self.status.wanted) {
             (Some(holder), Wanted::Revoked) => {
-                format!("{ticket} is revoked, but {holder} holds it yet, with token {token}{sure}.")
+                format!("{ticket} is revoked, but {holder} still holds it, with token {token}{sure}.")
             }
-            (Some(holder), _) => format!("{holder} holds {ticket}, with token {token}{sure}."),
-            (None, Wanted::Revoked) => format!("{ticket} is revoked, and nobody holds it{sure}."),
+            (Some(holder), _) => {
+                let but = match service {
+                    _ if !self.is_reachable(holder) => ", but is UNREACHABLE",
+                    Some(ServiceState::Down) => ", but the service is DOWN",
+                    Some(ServiceState::Starting) => ", and is starting the service",
+                    _ => "",
+                };
+                format!("{holder} holds {ticket}, with token {token}{sure}{but}.")
+            }
+            (None, Wanted::Revoked) => format!("{ticket} is revoked, and no site holds it{sure}."),
             (None, Wanted::Unset) if self.not_voting.is_some() => {
-                format!("This member ({}) does not know how {ticket} stands: it does not vote.", self.me)
+                format!("The state of {ticket} is unknown here, because {} is not voting.", self.me)
             }
-            (None, Wanted::Unset) => {
-                format!("Nobody has ever asked for {ticket}, and nobody holds it{sure}.")
-            }
-            (None, _) if *paused => format!("{ticket} is paused, and nobody holds it{sure}."),
-            (None, _) => match preferred {
-                Some(site) => {
-                    format!("{ticket} should be held, preferably by {site}, but nobody holds it{sure}.")
-                }
-                None => format!("{ticket} should be held, but nobody holds it{sure}."),
-            },
+            (None, Wanted::Unset) => format!("{ticket} has never been granted{sure}."),
+            (None, _) if *paused => format!("{ticket} is paused, and NOT RUNNING anywhere{sure}."),
+            (None, _) => format!("{ticket} is granted, but NOT RUNNING anywhere{sure}."),
         }
     }
 
-    /// How a tenure of this site ends; until a majority has agreed on that, the register still names this site.
+    /// How this site gives the ticket up. Until a quorum has agreed, the register still names this site.
     fn ending(&self) -> Option<String> {
         let local = self.status.local.as_ref().filter(|_| self.status.holder.as_ref() == Some(&self.me))?;
         let (ticket, token, me) = (&self.status.ticket, self.status.token, &self.me);
         match local.state {
-            LocalState::Stopping => {
-                Some(format!("{me} gives {ticket} up (token {token}): it is being stopped."))
-            }
+            LocalState::Stopping => Some(format!("{me} is stopping {ticket} (token {token}) to give it up.")),
             LocalState::Fencing if !self.fence_up => Some(format!(
-                "{ticket} (token {token}) MAY STILL RUN at {me}, which may run it no more: its fence daemon does not answer."
+                "{ticket} (token {token}) MAY STILL RUN at {me}: it must be fenced, but the fence daemon does not answer."
             )),
-            LocalState::Fencing => {
-                Some(format!("{me} has lost {ticket} or gives it up (token {token}): it is being fenced."))
-            }
+            LocalState::Fencing => Some(format!("{me} is fencing {ticket} (token {token}).")),
             LocalState::Stopped => Some(format!(
-                "Nothing of {ticket} runs at {me} any more (token {token}); a majority has yet to learn of it."
+                "{me} has fenced {ticket} (token {token}); a quorum has yet to confirm the release."
             )),
             _ => None,
         }
@@ -165,15 +212,15 @@ impl Explainer {
         reasons.extend(self.about_desired_state());
         reasons.extend(self.about_this_member());
         reasons.extend(self.about_members());
-        reasons.extend(self.about_tenure());
+        reasons.extend(self.about_holder());
         reasons.extend(self.kept_away.iter().map(|(_, why)| why.clone()));
         reasons.extend(self.about_local());
-        reasons.extend(self.about_guard());
+        reasons.extend(self.about_lease());
         reasons.extend(self.about_round());
         reasons
     }
 
-    /// Why the site that is to have it does not take it.
+    /// Why the preferred site does not take the ticket.
     fn about_preferred(&self) -> Vec<String> {
         let preferred = self.status.preferred.as_ref();
         self.kept_away
@@ -183,310 +230,258 @@ impl Explainer {
             .collect()
     }
 
-    /// The reason that matters most to somebody who waits, as long as a majority can be reached.
+    /// The reason that matters most to a waiting command, provided that there is a quorum.
     fn obstacle(&self) -> Option<String> {
         if self.status.wanted == Wanted::Manual {
             return self.about_this_member().into_iter().next().or_else(|| Some(self.manual_headline()));
         }
-        let tenure = self.status.local.as_ref().filter(|local| local.state != LocalState::Idle);
+        let active = self.status.local.as_ref().filter(|local| local.state != LocalState::Idle);
         let order = [
             self.about_this_member(),
-            tenure.map(|_| self.about_local()).unwrap_or_default(),
+            active.map(|_| self.about_local()).unwrap_or_default(),
             self.about_round(),
-            self.about_guard(),
+            self.about_lease(),
             self.about_preferred(),
             self.about_local(),
-            self.about_tenure(),
+            self.about_holder(),
         ];
         order.into_iter().flatten().next()
     }
 
     fn about_desired_state(&self) -> Vec<String> {
-        let TicketStatus { ticket, intent_by, intent_reason, intent_version, paused, .. } = &self.status;
-        if *intent_version == 0 && self.not_voting.is_some() {
+        let TicketStatus { ticket, intent_by, intent_reason, intent_version, paused, takeovers, .. } =
+            &self.status;
+        if *intent_version == 0 {
             return Vec::new();
         }
-        if *intent_version == 0 {
-            return vec![format!("It waits for a first `sitegate grant {ticket} --site SITE`.")];
-        }
-        let mut sentences = Vec::new();
-        let because = if intent_reason.is_empty() { String::new() } else { format!(": {intent_reason}") };
-        let wish = match (&self.status.wanted, &self.status.preferred) {
-            (Wanted::Revoked, _) => "nobody should hold it".to_owned(),
-            (_, Some(site)) => format!("{site} should hold it, or else another site"),
-            (_, None) => "some site should hold it".to_owned(),
+        let desired = match (&self.status.wanted, &self.status.preferred) {
+            (Wanted::Revoked, _) => "Revoked.".to_owned(),
+            (_, Some(site)) => format!("Granted. Preferred site: {site}."),
+            (_, None) => "Granted, with no preferred site.".to_owned(),
         };
-        sentences
-            .push(format!("The wish (version {intent_version}, by {intent_by}{because}) is that {wish}."));
+        let because = if intent_reason.is_empty() { String::new() } else { format!(" ({intent_reason})") };
+        let mut sentences = vec![format!("{desired} Last changed by {intent_by}{because}.")];
         if *paused {
             sentences.push(format!(
-                "It is paused: no site begins a new tenure until `sitegate resume {ticket}`; one that runs goes on."
+                "Paused: no site acquires {ticket} until `sitegate resume {ticket}`. A current holder keeps the ticket."
             ));
         }
-        if let Some(limit) = self.takeover_limit
-            && self.status.takeovers > 0
-        {
+        if let Some(limit) = self.takeover_limit.filter(|_| *takeovers > 0) {
             sentences.push(format!(
-                "It was taken over {}× since the last command; after {limit}× it is paused.",
-                self.status.takeovers
+                "Failovers since the last command: {takeovers}. At {limit}, {ticket} is paused automatically."
             ));
         }
         sentences
     }
 
     fn about_this_member(&self) -> Vec<String> {
+        let me = &self.me;
         let not_voting =
-            self.not_voting.as_ref().map(|why| format!("This member ({}) does not vote: {why}.", self.me));
-        let bar = self.bar.map(|why| format!("This site sends no heartbeats, and so renews nothing: {why}."));
+            self.not_voting.as_ref().map(|why| format!("This member ({me}) is not voting: {why}."));
+        let bar = self.bar.map(|why| format!("This site ({me}) has suspended renewals: {why}."));
         not_voting.into_iter().chain(bar).collect()
-    }
-
-    fn has_majority(&self) -> bool {
-        self.members.iter().filter(|member| member.reachable && !member.quarantined).count() >= self.majority
     }
 
     fn about_members(&self) -> Vec<String> {
         let mut sentences = Vec::new();
-        let (n, reachable) =
-            (self.members.len(), self.members.iter().filter(|member| member.reachable).count());
         let gone: Vec<&str> = self.members.iter().filter(|m| !m.reachable).map(|m| m.name.as_str()).collect();
-        if !self.has_majority() {
+        if !self.has_quorum() {
             sentences.push(format!(
-                "Only {reachable} of {n} members can be reached from here, and it takes {} to decide anything; out of reach: {}.",
-                self.majority,
-                gone.join(", ")
+                "{} has lost quorum: it reaches {} of {} members, and needs {} that vote.",
+                self.me,
+                self.members.len() - gone.len(),
+                self.members.len(),
+                self.quorum
             ));
-        } else if !gone.is_empty() {
-            sentences.push(format!("Out of reach from here: {}.", gone.join(", ")));
         }
-        for member in self.members.iter().filter(|member| member.quarantined) {
-            sentences.push(format!("{} is in quarantine and does not vote.", member.name));
+        if !gone.is_empty() {
+            sentences.push(format!("Unreachable from {}: {}.", self.me, gone.join(", ")));
         }
-        for member in &self.members {
-            match member.standby {
-                Some(Standby::Keep) => {
-                    sentences.push(format!("{} is on standby: it takes no tickets.", member.name));
-                }
+        for MemberStatus { name, quarantined, standby, .. } in &self.members {
+            sentences.extend(quarantined.then(|| format!("{name} is in quarantine and does not vote.")));
+            sentences.extend(match standby {
+                Some(Standby::Keep) => Some(format!("{name} is on standby: it takes no new tickets.")),
                 Some(Standby::Vacate) => {
-                    sentences.push(format!(
-                        "{} is on standby: it takes no tickets and gives up its own.",
-                        member.name
-                    ));
+                    Some(format!("{name} is on standby: it gives up its tickets and takes none."))
                 }
-                _ => {}
-            }
+                _ => None,
+            });
         }
         sentences
     }
 
-    fn about_tenure(&self) -> Vec<String> {
+    fn about_holder(&self) -> Vec<String> {
         let TicketStatus { ticket, holder, takeover, proof, .. } = &self.status;
-        let mut sentences = Vec::new();
-        if let Some(holder) = holder {
-            let reachable = self.members.iter().any(|member| member.name == *holder && member.reachable);
-            if !reachable && *takeover == Takeover::Confirmed {
-                sentences.push(format!(
-                    "{holder} is out of reach, and takeover is `confirmed`: nobody takes {ticket} over without its fence receipt or \
-                     `sitegate attest-dead {holder}`."
-                ));
-            } else if !reachable {
-                sentences.push(format!(
-                    "{holder} is out of reach: once its lease and its time to fence are over, another site takes {ticket} over."
-                ));
-            }
-        }
+        let lost =
+            holder.as_ref().filter(|holder| !self.is_reachable(holder) && *takeover == Takeover::Confirmed);
+        let confirmed = lost.map(|holder| {
+            format!(
+                "Takeover is `confirmed`: no site takes {ticket} over without a fence receipt from {holder} or \
+                 `sitegate attest-dead {holder}`."
+            )
+        });
         let proof = proof.as_ref().and_then(|proof| match proof {
-            FreeReason::Receipt => Some("its last holder has proven that nothing runs there any more"),
-            FreeReason::Waited => Some("its last holder has had the time to fence"),
-            FreeReason::Attested => Some("an operator vouches that nothing of its last holder runs"),
+            FreeReason::Receipt => Some("the last holder has fenced it, and has a receipt"),
+            FreeReason::Waited => Some("the last holder has had the time to fence it"),
+            FreeReason::Attested => Some("an operator has declared the last holder dead"),
             _ => None,
         });
-        sentences.extend(proof.map(|why| format!("It is free: {why}.")));
-        sentences
+        confirmed.into_iter().chain(proof.map(|why| format!("{ticket} is free: {why}."))).collect()
     }
 
     fn about_local(&self) -> Vec<String> {
         let Some(local) = &self.status.local else { return Vec::new() };
-        let mut sentences = Vec::new();
-        let token = local.token.unwrap_or_default();
-        let here = match local.state {
+        let (ticket, me, token) = (&self.status.ticket, &self.me, local.token.unwrap_or_default());
+        let mut sentences = Vec::from_iter(match local.state {
             LocalState::Resuming => {
-                Some("held it before its restart and asks a majority to go on".to_owned())
+                Some(format!("{me} has restarted, and is asking a quorum to let it keep {ticket}."))
             }
             LocalState::Arming => {
-                Some(format!("was agreed on and has its fence daemon armed (token {token})"))
+                Some(format!("{me} has acquired {ticket} (token {token}), and is arming its fence daemon."))
             }
-            LocalState::Held => Some(format!("holds it (token {token})")),
-            LocalState::Stopping => Some(format!("gives it up: the stop hook runs (token {token})")),
+            LocalState::Stopping => Some(format!("{me} is still running the stop hook of {ticket}.")),
             LocalState::Fencing if !self.fence_up => Some(format!(
-                "is to fence it (token {token}), but its fence daemon does not answer: start sitegate-fenced"
+                "{me} must fence {ticket}, but its fence daemon does not answer: start sitegate-fenced."
             )),
-            LocalState::Fencing => Some(format!("fences it (token {token})")),
+            LocalState::Fencing => Some(format!("{me} is still fencing {ticket}.")),
             LocalState::Stopped => {
-                Some(format!("has stopped it, by receipt, and tells the others (token {token})"))
+                Some(format!("{me} has a fence receipt for {ticket}, and is releasing the ticket."))
             }
             _ => None,
-        };
-        sentences.extend(here.map(|what| format!("This site ({}) {what}.", self.me)));
+        });
         if local.fence_failing {
-            sentences.push(
-                "FENCING FAILS here: every level of the plan failed, and it is tried again; the ticket stays here until it succeeds."
-                    .into(),
-            );
+            sentences.push(format!(
+                "FENCING FAILS at {me}: every level of the plan has failed. {me} keeps retrying."
+            ));
         }
         if let Some(refusal) = &local.refusal {
-            sentences.push(format!("This site ({}) would not take it: {refusal}.", self.me));
+            sentences.push(format!("{me} cannot take {ticket}: {refusal}."));
         }
         match local.check {
-            CheckState::Running => sentences.push("Its check before acquiring is running here.".into()),
+            CheckState::Running => sentences.push(format!("{me} is running the before-acquire check.")),
             CheckState::Failed => {
                 let why = local.check_failed.as_ref().map(|why| format!(" ({why})")).unwrap_or_default();
-                sentences.push(format!("Its check before acquiring failed here{why}; it is tried again."));
+                sentences.push(format!("The last before-acquire check at {me} failed{why}."));
             }
             _ => {}
         }
         if !self.fence_up && local.refusal.is_none() {
-            sentences.push(
-                "The fence daemon of this site does not answer: nothing is acquired or renewed.".into(),
-            );
+            sentences.push(format!(
+                "The fence daemon at {me} does not answer, so {me} acquires and renews no tickets."
+            ));
         }
         sentences
     }
 
-    fn about_guard(&self) -> Vec<String> {
-        let Some(remaining) = self.status.guard_remaining_ms else { return Vec::new() };
-        let holder = self.status.holder.as_deref().unwrap_or("its last holder");
-        if holder == self.me {
-            return Vec::new();
-        }
-        let mut sentences = vec![format!(
-            "This member has promised {holder} its lease: it votes for nobody else for {} unless {holder} gives the ticket up.",
-            seconds(remaining)
-        )];
-        if !self.status.parked.is_empty() {
-            sentences.push(format!("Until then it lets {} wait.", self.status.parked.join(" and ")));
-        }
-        sentences
+    /// The holder's lease, if a takeover waits for it. A lease that is being renewed is no news.
+    fn about_lease(&self) -> Vec<String> {
+        let TicketStatus { ticket, holder, guard_remaining_ms, parked, .. } = &self.status;
+        let is_renewed = holder.as_ref().is_some_and(|holder| self.is_reachable(holder));
+        let holder = holder.as_deref().unwrap_or("the last holder");
+        let waits = guard_remaining_ms.filter(|_| holder != self.me && (!is_renewed || !parked.is_empty()));
+        let by = if parked.is_empty() { String::new() } else { format!(" by {}", parked.join(" or ")) };
+        Vec::from_iter(waits.map(|ms| {
+            format!("Takeover of {ticket}{by} waits {} for the lease of {holder} to expire.", length(ms))
+        }))
     }
 
     fn about_round(&self) -> Vec<String> {
         let Some(round) = &self.status.round else { return Vec::new() };
-        let mut sentences = Vec::new();
-        for leased in &round.leased {
-            sentences.push(format!(
-                "{} has promised {} its lease, and does not vote for this site for {} more.",
-                leased.by,
-                leased.holder,
-                seconds(leased.remaining_ms)
-            ));
-        }
-        let asks = if round.accepting { "votes" } else { "promises" };
-        let agreed = if round.agreed.is_empty() {
-            "nobody has".to_owned()
-        } else {
-            format!("{} did", round.agreed.join(", "))
+        let (ticket, me) = (&self.status.ticket, &self.me);
+        let waits = round.leased.iter().map(|leased| {
+            let left = length(leased.remaining_ms);
+            format!(
+                "{} waits {left} for the lease of {} to expire before voting for {me}.",
+                leased.by, leased.holder
+            )
+        });
+        let aim = match &round.aim {
+            Aim::Wish => "change the desired state of",
+            Aim::Settle => "confirm the state of",
+            Aim::Resume => "keep",
+            other => other.as_str(),
         };
-        sentences.push(format!(
-            "This site asks for {asks} to {} it (ballot {}): {agreed} so far, and it takes {}.",
-            round.aim, round.ballot, self.majority
-        ));
-        sentences
+        let agreed = round.agreed.len();
+        let votes =
+            format!("{me} is asking a quorum to {aim} {ticket}, and has {agreed} of {} votes.", self.quorum);
+        waits.chain([votes]).collect()
     }
 
     fn next(&self) -> Vec<NextStep> {
-        let mut next = Vec::new();
-        let mut step = |what: String, in_ms: Option<u64>| next.push(NextStep { what, in_ms });
-        let ticket = &self.status.ticket;
-        if let Some(local) = &self.status.local
-            && let Some(remaining) = local.remaining_ms
-        {
-            step(
-                format!("Unless it is renewed until then, {} loses {ticket} and fences it.", self.me),
-                Some(remaining),
-            );
-        }
-        if let Some(round) = &self.status.round
-            && let Some(first) = round.leased.iter().map(|leased| leased.remaining_ms).max()
-        {
-            step(
-                format!("The last of these leases ends, and {} may acquire {ticket}.", self.me),
-                Some(first),
-            );
-        }
-        match (&self.status.holder, &self.status.wanted) {
-            (Some(holder), Wanted::Revoked) => {
-                step(format!("{holder} stops it, fences it and gives it up."), None);
+        let TicketStatus { ticket, holder, wanted, paused, forecast, .. } = &self.status;
+        let what = match (holder, wanted) {
+            (Some(holder), Wanted::Revoked) if self.is_reachable(holder) => {
+                format!("{holder} stops and fences {ticket}, then releases the ticket.")
             }
-            (Some(holder), _) if *holder != self.me => {
-                if let Some(guard) = self.status.guard_remaining_ms {
-                    let what = if self.status.takeover == Takeover::Confirmed {
-                        format!(
-                            "Unless {holder} renews, its lease ends; {ticket} then waits for its receipt or an attestation."
-                        )
-                    } else {
-                        format!(
-                            "Unless {holder} renews, its lease ends, and another site may take {ticket} over."
-                        )
-                    };
-                    step(what, Some(guard));
-                }
+            (Some(holder), Wanted::Revoked) => format!("{holder} fences {ticket} when its lease expires."),
+            (Some(_), _) if self.ending().is_some() => {
+                format!("Another site can acquire {ticket} once {} has released it.", self.me)
             }
-            (None, Wanted::Managed) if self.status.paused => {
-                step(format!("Somebody runs `sitegate resume {ticket}`."), None);
+            (Some(holder), _) => {
+                return Vec::from_iter(forecast.as_ref().map(|forecast| failover(forecast, holder)));
             }
-            (None, Wanted::Unset) if self.not_voting.is_some() => {}
-            (None, Wanted::Managed) => step(format!("The best site that wants {ticket} acquires it."), None),
-            (None, _) => step(format!("Somebody runs `sitegate grant {ticket} --site SITE`."), None),
-            _ => {}
-        }
-        next
-    }
-
-    fn manual_explanation(self) -> Explanation {
-        let ticket = &self.status.ticket;
-        let mut reasons = vec![format!(
-            "{ticket} is a manual ticket: people grant, move and revoke it, and no site takes it over."
-        )];
-        reasons.extend(self.about_this_member());
-        let silent = self.members.iter().filter(|member| !member.reachable && member.role == Role::Site);
-        reasons.extend(silent.map(|site| {
-            let holds = self.status.holders.contains(&site.name);
-            let said = if holds { "held" } else { "did not hold" };
-            format!("{} does not answer; when it was heard last it {said} {ticket}.", site.name)
-        }));
-        let asks = self.status.local.as_ref().is_some_and(|local| local.state == LocalState::Asking);
-        let next = match &self.status.holders[..] {
-            _ if asks => format!("Once all have said that they do not hold {ticket}, {} takes it.", self.me),
-            [] => format!("Somebody runs `sitegate grant {ticket} --site SITE`."),
-            [holder] => format!("{holder} holds it until somebody revokes or moves it."),
-            _ => "Unless `granted-twice` is \"alarm\", the site with the lower token fences it.".to_owned(),
+            (None, Wanted::Managed) if *paused => {
+                format!("Nothing, until you run `sitegate resume {ticket}`.")
+            }
+            (None, Wanted::Unset) if self.not_voting.is_some() => return Vec::new(),
+            (None, Wanted::Managed) => format!("The first site that can run {ticket} acquires it."),
+            (None, _) => format!("Nothing, until you run `sitegate grant {ticket} --site SITE`."),
         };
-        Explanation {
-            ticket: ticket.clone(),
-            headline: self.manual_headline(),
-            reasons,
-            next: vec![NextStep { what: next, in_ms: None }],
-            status: self.status,
-        }
+        vec![NextStep { what, in_ms: None }]
     }
 
     fn manual_headline(&self) -> String {
-        let ticket = &self.status.ticket;
+        let (ticket, me) = (&self.status.ticket, &self.me);
         let state = self.status.local.as_ref().map(|local| &local.state);
         match (state, &self.status.holders[..]) {
             (Some(LocalState::Asking), _) => {
-                format!("{} asks the other sites whether they hold {ticket}.", self.me)
+                format!("{me} is asking the other sites whether they hold {ticket}.")
             }
             (Some(LocalState::Stopping | LocalState::Fencing), _) => {
-                format!("{} gives {ticket} up: it is being stopped.", self.me)
+                format!("{me} is stopping {ticket} to give it up.")
             }
-            (_, []) => format!("Nobody holds {ticket}."),
+            (_, []) => format!("No site holds {ticket}."),
             (_, [holder]) => format!("{holder} holds {ticket}, with token {}.", self.status.token),
-            (_, several) => format!("{ticket} IS HELD BY {} AT ONCE.", several.join(" AND ")),
+            (_, several) => format!("SPLIT BRAIN: {} hold {ticket} at once.", several.join(" and ")),
         }
+    }
+
+    fn manual_reasons(&self) -> Vec<String> {
+        let ticket = &self.status.ticket;
+        let mut reasons =
+            vec![format!("{ticket} is a manual ticket: it never fails over, and only operators move it.")];
+        reasons.extend(self.about_this_member());
+        let silent = self.members.iter().filter(|member| !member.reachable && member.role == Role::Site);
+        reasons.extend(silent.map(|site| {
+            let held = if self.status.holders.contains(&site.name) { "held" } else { "did not hold" };
+            format!("{} is unreachable; at the last contact it {held} {ticket}.", site.name)
+        }));
+        reasons
+    }
+
+    fn manual_next(&self) -> Vec<NextStep> {
+        let ticket = &self.status.ticket;
+        let asks = self.status.local.as_ref().is_some_and(|local| local.state == LocalState::Asking);
+        let what = match &self.status.holders[..] {
+            _ if asks => format!(
+                "{} takes {ticket} once all other sites have confirmed that they do not hold it.",
+                self.me
+            ),
+            [] => format!("Nothing, until you run `sitegate grant {ticket} --site SITE`."),
+            [holder] => format!("If {holder} fails, no site takes over until you move {ticket}."),
+            _ => {
+                format!("The site with the lower token fences {ticket}, unless `granted-twice` is \"alarm\".")
+            }
+        };
+        vec![NextStep { what, in_ms: None }]
     }
 }
 
-fn seconds(ms: u64) -> String {
-    format!("{}.{} s", ms / 1000, ms % 1000 / 100)
+/// The failover that is under way, or the one that a failure of `holder` would cause. Only the former has a time.
+fn failover(forecast: &Forecast, holder: &str) -> NextStep {
+    let mut what = format!("{}.", forecast.describe(holder).trim_end_matches('.'));
+    if forecast.holder_unreachable_ms.is_none() {
+        what.replace_range(..1, "I");
+    }
+    NextStep { what, in_ms: forecast.holder_unreachable_ms.and(forecast.within_ms) }
 }

@@ -45,7 +45,7 @@ pub async fn serve_connection(
         .serve_connection(TokioIo::new(stream), service)
         .await;
     if let Err(error) = served {
-        debug!(%error, "a connection to the API ended early");
+        debug!(%error, "an API connection closed early");
     }
 }
 

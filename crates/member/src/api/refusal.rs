@@ -54,7 +54,7 @@ impl RefusedCommand<'_> {
         let name = |id: &MemberId| self.names.name(*id);
         let (ticket, site) = (self.ticket(), self.site());
         match refusal {
-            CommandRefusal::NotVoting => format!("{} does not vote now", name(&self.names.me())),
+            CommandRefusal::NotVoting => format!("{} is not voting", name(&self.names.me())),
             CommandRefusal::Busy => {
                 "too many commands are waiting, or a site is still stopping the ticket".into()
             }
@@ -63,7 +63,7 @@ impl RefusedCommand<'_> {
             CommandRefusal::HeldElsewhere(id) | CommandRefusal::ClaimedBy(id) => {
                 format!("{} holds {ticket}", name(id))
             }
-            CommandRefusal::NotHeld => format!("nobody holds {ticket}"),
+            CommandRefusal::NotHeld => format!("no site holds {ticket}"),
             CommandRefusal::Paused => format!("{ticket} is paused"),
             CommandRefusal::Revoked => format!("{ticket} is revoked"),
             CommandRefusal::OnStandby(id) => format!("{} is on standby", name(id)),
@@ -73,7 +73,7 @@ impl RefusedCommand<'_> {
                 format!("{} cannot confirm that {ticket} has stopped: {}", name(id), unwilling(*why))
             }
             CommandRefusal::Unwilling(id, why) => {
-                format!("{} does not want {ticket}: {}", name(id), unwilling(*why))
+                format!("{} cannot take {ticket}: {}", name(id), unwilling(*why))
             }
             CommandRefusal::Unreachable(id) if matches!(self.command, Command::Revoke(_)) => {
                 format!("{} does not answer, and may still run {ticket}", name(id))
@@ -85,24 +85,26 @@ impl RefusedCommand<'_> {
             CommandRefusal::Heard(id) if matches!(self.command, Command::Readmit(_)) => {
                 format!("the previous installation of {} is still running", name(id))
             }
-            CommandRefusal::Heard(id) => format!("{} was heard since: it is not dead", name(id)),
-            CommandRefusal::NothingHeld(id) => format!("{} holds nothing that could be attested", name(id)),
-            CommandRefusal::Overruled => "another command has changed the wish since".into(),
+            CommandRefusal::Heard(id) => format!("{} still responds, so it is not dead", name(id)),
+            CommandRefusal::NothingHeld(id) => format!("{} holds no ticket that could be attested", name(id)),
+            CommandRefusal::Overruled => "another command has changed the desired state meanwhile".into(),
             CommandRefusal::WentTo(id) => {
                 format!("{} holds {ticket} now; {site} stays the preferred site", name(id))
             }
             CommandRefusal::NotQuarantined(id) => {
-                format!("{} is not in quarantine, or was not heard with its new identity", name(id))
+                format!("{} is not in quarantine, or has not connected with its new identity", name(id))
             }
-            CommandRefusal::Members(_) => "a change of the members is in the way".into(),
-            CommandRefusal::TooFewMembers => "with two members, one cannot be readmitted".into(),
+            CommandRefusal::Members(_) => "a change of the members is in progress".into(),
+            CommandRefusal::TooFewMembers => "a formation of two members cannot readmit a member".into(),
             CommandRefusal::Excluded(id) => format!("{} never holds {ticket}", name(id)),
             CommandRefusal::Unmet(id, unmet, said) => {
-                format!("{} may not have {ticket}: {}", name(id), lack(unmet, said.as_ref()))
+                format!("{} may not hold {ticket}: {}", name(id), lack(unmet, said.as_ref()))
             }
-            CommandRefusal::Unanswered(id) => format!("{} does not say whether it holds {ticket}", name(id)),
+            CommandRefusal::Unanswered(id) => {
+                format!("{} has not confirmed that it does not hold {ticket}", name(id))
+            }
             CommandRefusal::Manual => {
-                format!("{ticket} is a manual ticket: it is granted, moved and revoked, and nothing else")
+                format!("{ticket} is a manual ticket: it can only be granted, moved and revoked")
             }
             CommandRefusal::NotManual if self.needs_manual() => format!("{ticket} is not a manual ticket"),
             CommandRefusal::NotManual => format!("{ticket} is a manual ticket here, but not at every site"),
@@ -121,21 +123,21 @@ impl RefusedCommand<'_> {
     fn hint(&self, refusal: &CommandRefusal) -> String {
         let (ticket, site) = (self.ticket(), self.site());
         match refusal {
-            CommandRefusal::NotVoting => "`sitegate status` says why; ask another member, or wait".into(),
+            CommandRefusal::NotVoting => "`sitegate status` shows why; use another member, or wait".into(),
             CommandRefusal::Members(_) => "`sitegate status` shows its progress".into(),
-            CommandRefusal::Busy => "ask again in a moment, or another member".into(),
+            CommandRefusal::Busy => "try again in a moment, or on another member".into(),
             CommandRefusal::NoSuchTicket => format!(
-                "`sitegate status` lists them; a new one needs [ticket.{ticket}] in formation.toml and `sitegate config apply`"
+                "`sitegate status --all` lists the tickets; a new ticket needs [ticket.{ticket}] in formation.toml and `sitegate config apply`"
             ),
             CommandRefusal::NotASite(_) => "name a site: arbitrators never hold tickets".into(),
             CommandRefusal::ClaimedBy(_) if matches!(self.command, Command::RevokeAt(..)) => {
-                format!("{site} does not hold it; `sitegate revoke {ticket}` revokes it at every site")
+                format!("{site} does not hold {ticket}; `sitegate revoke {ticket}` revokes it at every site")
             }
             CommandRefusal::ClaimedBy(holder)
                 if matches!(self.command, Command::Revoke(_) | Command::Forget(_)) =>
             {
                 format!(
-                    "{} has it as a manual ticket: revoke it there; `sitegate config apply` gives all members the same formation.toml",
+                    "{} holds {ticket} as a manual ticket: revoke it there; `sitegate config apply` gives all members the same formation.toml",
                     self.names.name(*holder)
                 )
             }
@@ -144,12 +146,12 @@ impl RefusedCommand<'_> {
                 self.names.name(*holder)
             ),
             CommandRefusal::Unanswered(id) => format!(
-                "once you have seen that nothing of {} runs, `--force` takes it without asking",
+                "if you have verified that {ticket} is not running at {}, `--force` takes the ticket without asking",
                 self.names.name(*id)
             ),
-            CommandRefusal::Manual => format!("`sitegate explain {ticket}` says how it stands"),
+            CommandRefusal::Manual => format!("`sitegate explain {ticket}` shows the ticket's state"),
             CommandRefusal::NotManual if self.needs_manual() => {
-                "leave out `--force` and, of a revoke, `--site`: a majority decides who holds it".into()
+                "`grant --force` and `revoke --site` are only for manual tickets; leave the option out".into()
             }
             CommandRefusal::NotManual => {
                 "`sitegate config apply` gives all members the same formation.toml".into()
@@ -162,7 +164,7 @@ impl RefusedCommand<'_> {
             }
             CommandRefusal::Paused => format!("resume it first: `sitegate resume {ticket}`"),
             CommandRefusal::OnStandby(id) => {
-                format!("take it online first: `sitegate online {}`", self.names.name(*id))
+                format!("bring the site online first: `sitegate online {}`", self.names.name(*id))
             }
             CommandRefusal::Unwilling(id, why) => unwilling_hint(*why, &self.names.name(*id), ticket),
             CommandRefusal::Unreachable(id) if matches!(self.command, Command::Revoke(_)) => format!(
@@ -173,26 +175,31 @@ impl RefusedCommand<'_> {
                 "free the registers of removed tickets with `sitegate ticket forget`".into()
             }
             CommandRefusal::Unreachable(_) => {
-                "nothing was changed; `sitegate status` says whether it is up, or in quarantine".into()
+                "nothing was changed; `sitegate status` shows whether the site is down or in quarantine"
+                    .into()
             }
-            CommandRefusal::Heard(_) => "cut it off or switch it off first, then ask again".into(),
-            CommandRefusal::NothingHeld(_) => "`sitegate status` says who holds what".into(),
-            CommandRefusal::Overruled => "`sitegate history` says which".into(),
+            CommandRefusal::Heard(_) => "power it off or disconnect it first, then repeat the command".into(),
+            CommandRefusal::NothingHeld(_) => "`sitegate status` shows the holders".into(),
+            CommandRefusal::Overruled => "`sitegate history` shows the other command".into(),
             CommandRefusal::WentTo(_) => {
-                format!("`sitegate explain {ticket}` says why; `sitegate move {ticket} --to {site}` moves it")
+                format!(
+                    "`sitegate explain {ticket}` shows why; to move the ticket, run `sitegate move {ticket} --to {site}`"
+                )
             }
             CommandRefusal::NotQuarantined(_) => {
-                "start it after `init`, and see that it reaches this member".into()
+                "run `init` on its host, start its daemon, and check that it can connect to this member"
+                    .into()
             }
-            CommandRefusal::Excluded(_) => "`never` of the ticket in formation.toml excludes it".into(),
+            CommandRefusal::Excluded(_) => "the ticket's `never` in formation.toml excludes the site".into(),
             CommandRefusal::Unmet(id, unmet, _) => format!(
-                "once that is so, say it: `sitegate attr set {ticket} {} VALUE --site {}`",
+                "once the prerequisite is met, set the attribute: `sitegate attr set {ticket} {} VALUE --site {}`",
                 unmet.name,
                 self.names.name(*id)
             ),
-            CommandRefusal::NoSuchAttribute => format!("`sitegate attr list {ticket}` shows what is set"),
+            CommandRefusal::NoSuchAttribute => format!("`sitegate attr list {ticket}` lists the attributes"),
             CommandRefusal::TooFewMembers => {
-                "continue without it and add it again: read \"Lost disks\" in docs/operations.md".into()
+                "continue without the member and add it again: see \"Lost disks\" in docs/operations.md"
+                    .into()
             }
         }
     }
@@ -220,25 +227,29 @@ pub(super) const fn unwilling(why: Refusal) -> &'static str {
     match why {
         Refusal::NotConfigured => "the ticket is not configured there, or its fence daemon does not know it",
         Refusal::Standby => "the site is on standby",
-        Refusal::Resting => "its health check failed there recently",
-        Refusal::CheckFailed => "its check before acquiring fails there",
+        Refusal::Resting => "the ticket's health check failed there recently",
+        Refusal::CheckFailed => "its before-acquire check fails",
         Refusal::NoFence => "its fence daemon does not answer",
-        Refusal::NotVoting => "it does not vote now",
-        Refusal::Unmet => "what is said about the ticket there keeps it from that",
+        Refusal::NotVoting => "the site is not voting",
+        Refusal::Unmet => "a prerequisite of the ticket is not met there",
     }
 }
 
 fn unwilling_hint(why: Refusal, site: &str, ticket: &str) -> String {
     match why {
         Refusal::NotConfigured => {
-            format!("add [resource.{ticket}] to fenced.toml there, and reload sitegate-fenced")
+            format!("add [resource.{ticket}] to fenced.toml at {site}, and run `sitegate reload` there")
         }
-        Refusal::Standby => format!("take it online first: `sitegate online {site}`"),
-        Refusal::Resting => "a grant to that site overrides it".into(),
-        Refusal::CheckFailed => format!("look into the log of {site} for what the check said"),
+        Refusal::Standby => format!("bring the site online first: `sitegate online {site}`"),
+        Refusal::Resting => {
+            format!("wait until `check-hold` has passed; a `sitegate grant` to {site} ends the hold")
+        }
+        Refusal::CheckFailed => format!("the log of sitegated at {site} has the check's output"),
         Refusal::NoFence => format!("start sitegate-fenced at {site}"),
-        Refusal::NotVoting => format!("`sitegate status` at {site} says why"),
-        Refusal::Unmet => format!("`sitegate explain {ticket}` says what {site} lacks"),
+        Refusal::NotVoting => format!("`sitegate status` at {site} shows why"),
+        Refusal::Unmet => {
+            format!("`sitegate explain {ticket}` shows which prerequisite {site} does not meet")
+        }
     }
 }
 
@@ -264,7 +275,7 @@ mod tests {
             told(&Command::Move(db.clone(), id(2)), &CommandRefusal::Unwilling(id(2), Refusal::NoFence)),
             [
                 "unwilling",
-                "lyon does not want db: its fence daemon does not answer",
+                "lyon cannot take db: its fence daemon does not answer",
                 "start sitegate-fenced at lyon"
             ]
         );

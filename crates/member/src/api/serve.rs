@@ -52,7 +52,7 @@ pub async fn serve_socket(server: Server) {
                 tokio::spawn(serve_local(Arc::clone(&connections), stream, server.router.clone()));
             }
             Err(error) => {
-                warn!(%error, "cannot accept on the API's socket");
+                warn!(%error, "cannot accept a connection on the API socket");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }
@@ -63,9 +63,9 @@ async fn serve_local(connections: Arc<Connections>, stream: UnixStream, router: 
     // Of a client in an outer PID namespace (this daemon is in a container) the kernel tells the user, but no process.
     let uid = match stream.peer_cred() {
         Ok(peer) => peer.uid(),
-        Err(error) => return warn!(%error, "the kernel does not say who connected to the API's socket"),
+        Err(error) => return warn!(%error, "cannot get the credentials of a client of the API socket"),
     };
     if connections.serve(stream, router, Who::Local { uid }).await.is_err() {
-        debug!(uid, "refused a connection: this user has too many");
+        debug!(uid, "refused an API connection: the user has too many connections");
     }
 }

@@ -350,7 +350,7 @@ mod slow {
             last["text"].as_str().unwrap().to_owned()
         };
         for (command, expected) in [
-            (json!({ "command": "pause", "ticket": "db" }), "db is paused; paris goes on holding it"),
+            (json!({ "command": "pause", "ticket": "db" }), "db is paused; paris keeps the ticket"),
             (json!({ "command": "resume", "ticket": "db" }), "db is resumed"),
             (json!({ "command": "standby", "site": "lyon" }), "lyon is on standby and holds nothing"),
             (
@@ -436,7 +436,7 @@ mod slow {
 
         assert_eq!(daemons[0].get("/v1/explain/nothing").status, 404);
         assert_eq!(daemons[0].get("/v1/unicorns").status, 404);
-        assert_eq!(daemons[2].get("/v1/fence/status").json()["error"], "an arbitrator fences nothing");
+        assert_eq!(daemons[2].get("/v1/fence/status").json()["error"], "an arbitrator has no fence daemon");
         assert_eq!(daemons[0].files.api().post("/v1/status", &json!({})).status, 405);
     }
 

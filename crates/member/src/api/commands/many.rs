@@ -145,10 +145,8 @@ impl Many {
             return;
         }
         self.refused += 1;
-        let line = command.map(|command| refused(&command, why, &self.api.shared.names));
-        if let Some(Progress::Refused { code, text, hint }) = line {
-            let ticket = ticket.to_string();
-            self.lines.write(&Progress::TicketRefused { ticket, code, text, hint }).await;
+        if let Some(command) = command {
+            self.lines.write(&refused(&command, why, &self.api.shared.names).of_ticket(ticket)).await;
         }
     }
 
@@ -190,14 +188,15 @@ impl Many {
     }
 
     async fn out_of_time(&self, under_way: &BTreeMap<TicketName, Command>) -> Progress {
-        messages::out_of_time(self.are_recorded(), &self.obstacle(under_way).await)
+        messages::out_of_time(&self.commands[0].1, self.are_recorded(), &self.obstacle(under_way).await)
     }
 
     /// This member is ending, or nobody reads.
     fn cut_off(&self) -> Progress {
         let (done, all) = (self.done, self.commands.len());
-        let text =
-            format!("this member is ending; {done} of {all} tickets are done, other wishes may be recorded");
+        let text = format!(
+            "this member is shutting down; {done} of {all} tickets are done, and more requests may be recorded"
+        );
         Progress::Timeout { text }
     }
 }

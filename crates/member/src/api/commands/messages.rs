@@ -1,4 +1,4 @@
-//! What a command waits for, and what holds once it is done: a sentence each.
+//! What a command waits for, and its result: a sentence each.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,10 +14,14 @@ use crate::api::state::{Api, Observed};
 use crate::settings::Names;
 use crate::snapshot::{Ticket, Tickets};
 
-/// How often to look whether a command waits for something else by now.
+/// The interval between checks of what a command waits for.
 pub(in crate::api) const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// What `command` waits for; `recorded` once its wish is chosen.
+/// The hint that follows the refusal of some of several tickets.
+pub(super) const SEE_EACH_REFUSAL: &str = "the lines above give the reason for each ticket";
+const WAITING_FOR_QUORUM: &str = "waiting for a quorum to agree";
+
+/// What `command` waits for; `recorded` once a quorum has stored the request.
 pub(super) fn waits_for(api: &Api, command: &Command, recorded: bool, observed: &Observed) -> String {
     if let Command::Grant(ticket, _) | Command::Move(ticket, _) | Command::Revoke(ticket) = command
         && api.shared.settings.get().is_manual(ticket)
@@ -25,16 +29,16 @@ pub(super) fn waits_for(api: &Api, command: &Command, recorded: bool, observed: 
         let sites = api.members(observed).into_iter().filter(|member| member.role == Role::Site);
         let silent: Vec<String> = sites.filter(|site| !site.reachable).map(|site| site.name).collect();
         return match &silent[..] {
-            [] => format!("waits for the sites to say whether they hold {ticket}"),
+            [] => format!("asking the sites whether they hold {ticket}"),
             silent => format!("{} does not answer", silent.join(", ")),
         };
     }
     let names = &api.shared.names;
     let members = api.members(observed);
-    let majority = api.lacks_majority(observed).map(|who| format!("waits for a majority: {who}"));
+    let majority = api.lacks_majority(observed).map(|who| format!("waiting for a quorum: {who}"));
     let obstacle = majority.or_else(|| match command {
         Command::Move(ticket, site) if !recorded => {
-            Some(format!("asks {} whether it would take {ticket}", names.name(*site)))
+            Some(format!("asking {} whether it can take {ticket}", names.name(*site)))
         }
         Command::Grant(ticket, site) | Command::Move(ticket, site)
             if is_silent(&names.name(*site), &members)
@@ -42,7 +46,7 @@ pub(super) fn waits_for(api: &Api, command: &Command, recorded: bool, observed: 
         {
             let site = names.name(*site);
             Some(format!(
-                "{site} holds {ticket}, but does not answer: waits for it, or for the end of its lease"
+                "{site} holds {ticket}, but does not answer; waiting for {site} to return or for its lease to expire"
             ))
         }
         Command::Grant(ticket, _)
@@ -52,16 +56,16 @@ pub(super) fn waits_for(api: &Api, command: &Command, recorded: bool, observed: 
         | Command::Pause(ticket)
         | Command::Resume(ticket)
         | Command::Inspect(ticket) => explain::obstacle(api, ticket, observed),
-        Command::GrantUnasked(..) | Command::RevokeAt(..) => Some("waits for the fence daemon".into()),
+        Command::GrantUnasked(..) | Command::RevokeAt(..) => Some("waiting for the fence daemon".into()),
         Command::Standby(site, StandbyMode::Vacate) => gives_up(*site, &observed.snapshot.tickets, names),
-        Command::AttestDead(..) => Some("asks the other members whether they still hear it".into()),
+        Command::AttestDead(..) => Some("asking the other members whether the site still responds".into()),
         Command::Standby(..)
         | Command::Readmit(_)
         | Command::Attribute(..)
         | Command::Members(_)
         | Command::Configure(_) => None,
     });
-    obstacle.unwrap_or_else(|| "waits until a majority agrees".into())
+    obstacle.unwrap_or_else(|| WAITING_FOR_QUORUM.into())
 }
 
 fn is_silent(name: &str, members: &[MemberStatus]) -> bool {
@@ -78,18 +82,29 @@ fn gives_up(site: MemberId, tickets: &Tickets, names: &Names) -> Option<String> 
         .into_iter()
         .filter(|(_, ticket)| ticket.view.ownership.held().is_some_and(|t| t.site == site));
     let held: Vec<&str> = held.map(|(ticket, _)| ticket.as_str()).collect();
-    (!held.is_empty()).then(|| format!("{} still gives up {}", names.name(site), few(held.iter())))
+    (!held.is_empty()).then(|| format!("{} is still giving up {}", names.name(site), few(held.iter())))
 }
 
-/// The last line of a command whose time is up while it was waiting for `what`.
-pub(super) fn out_of_time(recorded: bool, what: &str) -> Progress {
-    let what = if what.is_empty() { "waits until a majority agrees" } else { what.trim_end_matches('.') };
-    let outlook = if recorded {
-        "the wish is recorded and takes effect as soon as it can; nobody is waiting for it any more"
-    } else {
-        "the wish is not recorded; it may still take effect"
+/// The last line of `command` if it times out while waiting for `what`.
+pub(super) fn out_of_time(command: &Command, recorded: bool, what: &str) -> Progress {
+    let what = if what.is_empty() { WAITING_FOR_QUORUM } else { what.trim_end_matches('.') };
+    let noun = match command {
+        Command::Grant(..) | Command::GrantUnasked(..) => "grant",
+        Command::Move(..) => "move",
+        Command::Revoke(_) | Command::RevokeAt(..) => "revoke",
+        _ => "request",
     };
-    Progress::Timeout { text: format!("{what}; {outlook}") }
+    let outlook = if recorded {
+        "is recorded and still pending"
+    } else {
+        "is not recorded yet, but may still take effect"
+    };
+    Progress::Timeout { text: format!("{what}. The {noun} {outlook}") }
+}
+
+/// `1 ticket`, or `2 tickets`.
+pub(super) fn tickets(count: usize) -> String {
+    if count == 1 { "1 ticket".into() } else { format!("{count} tickets") }
 }
 
 /// The last line of a command like this one for many tickets.
@@ -106,7 +121,7 @@ pub(super) fn many(
         }
         _ => None,
     };
-    let tickets = if done == 1 { "1 ticket".into() } else { format!("{done} tickets") };
+    let tickets = tickets(done);
     let are = if done == 1 { "is" } else { "are" };
     let holds = match (command, &holder) {
         (_, Some(site)) => format!("{site} holds {tickets}"),
@@ -116,7 +131,7 @@ pub(super) fn many(
         ),
         (Command::RevokeAt(_, site), _) => format!("{} has given up {tickets}", names.name(*site)),
         (Command::Forget(_), _) => format!("{tickets} {are} forgotten"),
-        (Command::Revoke(_), _) => format!("nobody holds {tickets}, and nobody will until the next grant"),
+        (Command::Revoke(_), _) => format!("{tickets} {are} revoked and stopped"),
         (Command::Pause(_), _) => format!("{tickets} {are} paused"),
         (Command::Resume(_), _) => format!("{tickets} {are} resumed"),
         (Command::Attribute(_, site, Change { name, value, .. }), _) => {
@@ -135,11 +150,7 @@ pub(super) fn many(
         _ if refused == 1 => format!("1 of {all} tickets was refused; {holds}"),
         _ => format!("{refused} of {all} tickets were refused; {holds}"),
     };
-    Progress::Refused {
-        code: RefusalCode::SomeRefused,
-        text,
-        hint: "each has a line of its own that says why".into(),
-    }
+    Progress::Refused { code: RefusalCode::SomeRefused, text, hint: SEE_EACH_REFUSAL.into() }
 }
 
 /// What holds now. `tickets` are as this member knows them, if it could say; `request` is the command's number.
@@ -160,7 +171,7 @@ pub(super) fn done(
             let silent = names.list(silent).join(", ");
             (
                 format!(
-                    "{ticket} is revoked at the sites that answered; no confirmation from {silent}, not known to hold it"
+                    "{ticket} is revoked at the sites that answered; no confirmation from {silent} (not a known holder)"
                 ),
                 None,
                 None,
@@ -172,33 +183,33 @@ pub(super) fn done(
                 Command::Forget(_) => {
                     format!("{ticket} is forgotten: it is revoked, not paused, and has no attributes")
                 }
-                _ => format!("nobody holds {ticket}, and nobody will until it is granted"),
+                _ => format!("{ticket} is revoked and stopped"),
             };
             (text, None, Some(ownership.token().0))
         }
         Done::Wish | Done::Members(_) | Done::Configured(_) => {
-            (wish(command, request, tickets, names), None, None)
+            (desired_state(command, request, tickets, names), None, None)
         }
         Done::Readmitted(epoch) => {
             let text = match command {
                 Command::Readmit(member) => format!("{} is a member again", names.name(*member)),
-                _ => "it is a member again".into(),
+                _ => "the member is readmitted".into(),
             };
-            (format!("{text}, in epoch {}; it votes once it has recovered", epoch.0), None, None)
+            (format!("{text}, in epoch {}; it votes once it has recovered its state", epoch.0), None, None)
         }
         Done::Inspected { ownership, .. } => {
             let holder = ownership.held().map(|tenancy| names.name(tenancy.site));
-            ("a majority has answered".into(), holder, Some(ownership.token().0))
+            ("a quorum has answered".into(), holder, Some(ownership.token().0))
         }
     };
     Progress::Done { text, holder, token, formation: None }
 }
 
-fn wish(command: &Command, request: u64, tickets: Option<&Tickets>, names: &Names) -> String {
+fn desired_state(command: &Command, request: u64, tickets: Option<&Tickets>, names: &Names) -> String {
     match command {
         Command::Pause(ticket) => match tickets.map(|tickets| holder(ticket, tickets)) {
-            Some(Some(site)) => format!("{ticket} is paused; {} goes on holding it", names.name(site)),
-            Some(None) => format!("{ticket} is paused, and nobody holds it"),
+            Some(Some(site)) => format!("{ticket} is paused; {} keeps the ticket", names.name(site)),
+            Some(None) => format!("{ticket} is paused, and no site holds it"),
             None => format!("{ticket} is paused"),
         },
         Command::Resume(ticket) => format!("{ticket} is resumed"),
@@ -210,7 +221,7 @@ fn wish(command: &Command, request: u64, tickets: Option<&Tickets>, names: &Name
             match mode {
                 StandbyMode::Online => format!("{site} is online"),
                 StandbyMode::Keep => {
-                    format!("{site} is on standby: it takes no more tickets, and keeps what it holds")
+                    format!("{site} is on standby: it keeps its tickets, and takes no new ones")
                 }
                 StandbyMode::Vacate if kept.is_empty() => format!("{site} is on standby and holds nothing"),
                 StandbyMode::Vacate => format!("{site} is on standby, and keeps its manual tickets: {kept}"),
@@ -220,7 +231,7 @@ fn wish(command: &Command, request: u64, tickets: Option<&Tickets>, names: &Name
             let site = names.name(*site);
             match value {
                 Some(value) => format!("`{name}` of {ticket} is `{value}` at {site}"),
-                None => format!("`{name}` of {ticket} is not set at {site} any more"),
+                None => format!("`{name}` of {ticket} is no longer set at {site}"),
             }
         }
         Command::AttestDead(site, _) => attested(*site, request, tickets, names),
@@ -233,7 +244,7 @@ fn wish(command: &Command, request: u64, tickets: Option<&Tickets>, names: &Name
         | Command::Readmit(_)
         | Command::Members(_)
         | Command::Configure(_)
-        | Command::Inspect(_) => "the wish holds".into(),
+        | Command::Inspect(_) => "the request has taken effect".into(),
     }
 }
 
@@ -301,14 +312,14 @@ mod tests {
         let free = tickets(None, None);
         let standby = |mode| Command::Standby(id(2), mode);
         for (command, tickets, expected) in [
-            (Command::Pause(db()), &held, "db is paused; paris goes on holding it"),
-            (Command::Pause(db()), &free, "db is paused, and nobody holds it"),
+            (Command::Pause(db()), &held, "db is paused; paris keeps the ticket"),
+            (Command::Pause(db()), &free, "db is paused, and no site holds it"),
             (Command::Resume(db()), &held, "db is resumed"),
             (standby(StandbyMode::Vacate), &held, "lyon is on standby and holds nothing"),
             (
                 standby(StandbyMode::Keep),
                 &held,
-                "lyon is on standby: it takes no more tickets, and keeps what it holds",
+                "lyon is on standby: it keeps its tickets, and takes no new ones",
             ),
             (standby(StandbyMode::Online), &held, "lyon is online"),
             (Command::AttestDead(id(1), None), &held, "paris is attested dead for db (token 257)"),
@@ -337,20 +348,17 @@ mod tests {
     fn who_gives_up_says_what() {
         let names = Names::of(&example::configuration("tiebreak", ""));
         let held = tickets(Some(id(1)), None);
-        assert_eq!(gives_up(id(1), &held, &names).as_deref(), Some("paris still gives up db"));
+        assert_eq!(gives_up(id(1), &held, &names).as_deref(), Some("paris is still giving up db"));
         assert_eq!(gives_up(id(2), &held, &names), None);
     }
 
     #[test]
     fn what_it_waited_for_is_said_when_the_time_is_up() {
         let Progress::Timeout { text } =
-            out_of_time(false, "waits for a majority: no answer from paris, tiebreak")
+            out_of_time(&Command::Move(db(), id(2)), true, "paris is still fencing db.")
         else {
             panic!("the time is up")
         };
-        assert_eq!(
-            text,
-            "waits for a majority: no answer from paris, tiebreak; the wish is not recorded; it may still take effect"
-        );
+        assert_eq!(text, "paris is still fencing db. The move is recorded and still pending");
     }
 }

@@ -1,20 +1,31 @@
-use sitegate_api::{Aim, LeasedStatus, RoundStatus};
+use sitegate_api::{LeasedStatus, RoundStatus};
 
 use super::*;
 use crate::example::{member_status, ticket_status};
 
 /// As lyon sees it: paris holds db.
 fn explainer() -> Explainer {
+    let forecast = Forecast {
+        holder_unreachable_ms: None,
+        successor: Some("lyon".into()),
+        within_ms: Some(91_000),
+        obstacle: None,
+    };
     Explainer {
-        status: ticket_status("db"),
+        status: TicketStatus {
+            service: Some(ServiceState::Running),
+            forecast: Some(forecast),
+            ..ticket_status("db")
+        },
         me: "lyon".into(),
         members: ["paris", "lyon", "tiebreak"].map(member_status).to_vec(),
-        majority: 2,
+        quorum: 2,
         takeover_limit: Some(3),
         not_voting: None,
         bar: None,
         fence_up: true,
         kept_away: Vec::new(),
+        problems: Vec::new(),
     }
 }
 
@@ -26,25 +37,56 @@ fn explained(change: impl FnOnce(&mut Explainer)) -> (String, String, Vec<NextSt
 }
 
 #[test]
-fn who_holds_it_and_until_when() {
+fn a_healthy_ticket_has_a_forecast_and_no_alarm() {
     let (headline, reasons, next) = explained(|_| {});
-    assert_eq!(headline, "paris holds db, with token 257.");
+    assert_eq!(headline, "Healthy: paris holds db, with token 257.");
+    assert_eq!(reasons, "Granted. Preferred site: paris. Last changed by alice.");
+    assert_eq!(
+        next,
+        [NextStep { what: "If paris fails now, lyon takes over within 91 s.".into(), in_ms: None }]
+    );
+}
+
+#[test]
+fn the_problems_of_the_ticket_come_first() {
+    let problem = |id, ticket: Option<&str>, member: Option<&str>| Problem {
+        id,
+        severity: Severity::Critical,
+        ticket: ticket.map(str::to_owned),
+        member: member.map(str::to_owned),
+        started_at: String::new(),
+        text: "db is down at paris".into(),
+        runbook: "docs/runbooks.md#service-down".into(),
+        occurrence: String::new(),
+    };
+    for (id, ticket, member, expected) in [
+        (ProblemId::ServiceDown, Some("db"), Some("paris"), true),
+        (ProblemId::ServiceDown, Some("web"), Some("paris"), false),
+        (ProblemId::ServiceDown, None, Some("paris"), false),
+        (ProblemId::FenceDaemonDown, None, Some("paris"), true),
+        (ProblemId::ClockDiffers, None, Some("tiebreak"), false),
+        (ProblemId::QuorumLost, None, None, true),
+    ] {
+        let problem = problem(id, ticket, member);
+        assert_eq!(affects(&problem, &explainer().status), expected, "{problem:?}");
+    }
+    let (headline, reasons, _) = explained(|explainer| {
+        explainer.status.service = Some(ServiceState::Down);
+        explainer.problems.push(problem(ProblemId::ServiceDown, Some("db"), Some("paris")));
+    });
+    assert_eq!(headline, "paris holds db, with token 257, but the service is DOWN.");
     assert!(
-        reasons
-            .contains("The wish (version 3, by alice) is that paris should hold it, or else another site."),
+        reasons.starts_with("CRITICAL: db is down at paris. See docs/runbooks.md#service-down\n"),
         "{reasons}"
     );
-    assert!(
-        reasons.contains("it votes for nobody else for 4.2 s unless paris gives the ticket up"),
-        "{reasons}"
-    );
-    assert_eq!(next[0].in_ms, Some(4200));
 }
 
 #[test]
 fn a_lost_holder_is_waited_for() {
     let lose = |explainer: &mut Explainer| {
         explainer.members[0].reachable = false;
+        let forecast = explainer.status.forecast.as_mut().unwrap();
+        (forecast.holder_unreachable_ms, forecast.within_ms) = (Some(62_000), Some(27_000));
         explainer.status.round = Some(RoundStatus {
             aim: Aim::Acquire,
             ballot: "7.2".into(),
@@ -53,19 +95,21 @@ fn a_lost_holder_is_waited_for() {
             leased: vec![LeasedStatus { by: "tiebreak".into(), holder: "paris".into(), remaining_ms: 1500 }],
         });
     };
-    let (_, reasons, next) = explained(lose);
+    let (headline, reasons, next) = explained(lose);
+    assert_eq!(headline, "paris holds db, with token 257, but is UNREACHABLE.");
     for part in [
-        "Out of reach from here: paris.",
-        "once its lease and its time to fence are over, another site takes db over",
-        "tiebreak has promised paris its lease, and does not vote for this site for 1.5 s more.",
-        "This site asks for promises to acquire it (ballot 7.2): lyon did so far, and it takes 2.",
+        "Unreachable from lyon: paris.",
+        "Takeover of db waits 4.2 s for the lease of paris to expire.",
+        "tiebreak waits 1.5 s for the lease of paris to expire before voting for lyon.",
+        "lyon is asking a quorum to acquire db, and has 1 of 2 votes.",
     ] {
         assert!(reasons.contains(part), "{part} is not in\n{reasons}");
     }
-    assert!(next.iter().any(|step| step.in_ms == Some(1500)), "{next:?}");
+    let what = "paris unreachable for 62 s; failover to lyon in 27 s.".into();
+    assert_eq!(next, [NextStep { what, in_ms: Some(27_000) }]);
     let mut explainer = explainer();
     lose(&mut explainer);
-    assert!(explainer.obstacle().unwrap().starts_with("tiebreak has promised paris its lease"));
+    assert!(explainer.obstacle().unwrap().starts_with("tiebreak waits 1.5 s"));
 }
 
 #[test]
@@ -74,7 +118,10 @@ fn confirmed_takeover_names_the_way_out() {
         explainer.members[0].reachable = false;
         explainer.status.takeover = Takeover::Confirmed;
     });
-    assert!(reasons.contains("without its fence receipt or `sitegate attest-dead paris`"), "{reasons}");
+    assert!(
+        reasons.contains("without a fence receipt from paris or `sitegate attest-dead paris`"),
+        "{reasons}"
+    );
 }
 
 #[test]
@@ -83,8 +130,7 @@ fn without_a_majority_it_says_so() {
         explainer.members[0].reachable = false;
         explainer.members[2].reachable = false;
     });
-    let expected = "Only 1 of 3 members can be reached from here, and it takes 2 to decide anything; out of reach: paris, \
-                    tiebreak.";
+    let expected = "lyon has lost quorum: it reaches 1 of 3 members, and needs 2 that vote.\nUnreachable from lyon: paris, tiebreak.";
     assert!(reasons.contains(expected), "{reasons}");
 }
 
@@ -101,34 +147,34 @@ fn a_free_ticket_says_why_nobody_has_it() {
         local.check = CheckState::Failed;
         local.check_failed = Some("exited with code 1: no space left".into());
     });
-    assert_eq!(headline, "db is paused, and nobody holds it.");
+    assert_eq!(headline, "db is paused, and NOT RUNNING anywhere.");
     for part in [
-        "no site begins a new tenure until `sitegate resume db`",
-        "It was taken over 3× since the last command; after 3× it is paused.",
-        "its last holder has proven that nothing runs there any more",
-        "This site (lyon) would not take it: its fence daemon does not answer.",
-        "Its check before acquiring failed here (exited with code 1: no space left); it is tried again.",
+        "no site acquires db until `sitegate resume db`",
+        "Failovers since the last command: 3. At 3, db is paused automatically.",
+        "the last holder has fenced it, and has a receipt",
+        "lyon cannot take db: its fence daemon does not answer.",
+        "The last before-acquire check at lyon failed (exited with code 1: no space left).",
     ] {
         assert!(reasons.contains(part), "{part} is not in\n{reasons}");
     }
-    assert_eq!(next, [NextStep { what: "Somebody runs `sitegate resume db`.".into(), in_ms: None }]);
+    assert_eq!(next, [NextStep { what: "Nothing, until you run `sitegate resume db`.".into(), in_ms: None }]);
 }
 
 #[test]
 fn failing_fencing_and_silence_are_loud() {
     let (_, reasons, _) = explained(|explainer| {
-        explainer.not_voting = Some("it may have forgotten".into());
-        explainer.bar = Some("no majority answers");
+        explainer.not_voting = Some("its state may be stale".into());
+        explainer.bar = Some("it has lost quorum");
         let local = explainer.status.local.as_mut().unwrap();
         local.state = LocalState::Fencing;
         local.token = Some(257);
         local.fence_failing = true;
     });
     for part in [
-        "This member (lyon) does not vote: it may have forgotten.",
-        "This site sends no heartbeats, and so renews nothing: no majority answers.",
-        "FENCING FAILS here",
-        "This site (lyon) fences it (token 257).",
+        "This member (lyon) is not voting: its state may be stale.",
+        "This site (lyon) has suspended renewals: it has lost quorum.",
+        "FENCING FAILS at lyon",
+        "lyon is still fencing db.",
     ] {
         assert!(reasons.contains(part), "{part} is not in\n{reasons}");
     }
@@ -144,18 +190,15 @@ fn a_lost_tenure_is_not_told_as_held() {
         })
         .0
     };
-    assert_eq!(headline("held", true), "paris holds db, with token 257.");
-    assert_eq!(
-        headline("fencing", true),
-        "paris has lost db or gives it up (token 257): it is being fenced."
-    );
+    assert_eq!(headline("held", true), "Healthy: paris holds db, with token 257.");
+    assert_eq!(headline("fencing", true), "paris is fencing db (token 257).");
     assert_eq!(
         headline("fencing", false),
-        "db (token 257) MAY STILL RUN at paris, which may run it no more: its fence daemon does not answer."
+        "db (token 257) MAY STILL RUN at paris: it must be fenced, but the fence daemon does not answer."
     );
     assert_eq!(
         headline("stopped", true),
-        "Nothing of db runs at paris any more (token 257); a majority has yet to learn of it."
+        "paris has fenced db (token 257); a quorum has yet to confirm the release."
     );
 }
 
@@ -168,10 +211,10 @@ fn who_does_not_vote_does_not_pretend_to_know() {
         explainer.status.guard_remaining_ms = None;
         explainer.not_voting = Some("the others know another identity for this member".into());
     });
-    assert_eq!(headline, "This member (lyon) does not know how db stands: it does not vote.");
+    assert_eq!(headline, "The state of db is unknown here, because lyon is not voting.");
     assert_eq!(
         reasons,
-        "This member (lyon) does not vote: the others know another identity for this member."
+        "This member (lyon) is not voting: the others know another identity for this member."
     );
     assert_eq!(next, []);
 }

@@ -114,7 +114,7 @@ impl<'a> Blocked<'a> {
             }
             Obstacle::Unsupported(site) => {
                 format!(
-                    "{} does not reach a majority of the new voters, and would lose its tickets",
+                    "{} does not reach a quorum of the new voters, and would lose its tickets",
                     name(site)
                 )
             }
@@ -134,7 +134,7 @@ impl<'a> Blocked<'a> {
             }
             Obstacle::Alive(id) => format!("{} is reachable, so it is not dead", name(id)),
             Obstacle::HasMajority => {
-                "the members that are not named dead are a majority, so no recovery is needed".to_owned()
+                "the members that are not named dead have a quorum, so no recovery is needed".to_owned()
             }
             Obstacle::LeasesRun => {
                 let longest = self.api.shared.configuration.get().formation.recovery_wait;
@@ -149,7 +149,7 @@ impl<'a> Blocked<'a> {
         match self.obstacle {
             Obstacle::NoSuchMember(_) => "`sitegate member list` shows the members".to_owned(),
             Obstacle::NameTaken(id) if self.membership.status(*id) == Some(MemberStatus::Leaving) => {
-                format!("`sitegate member remove {}` waits until it is gone", name(id))
+                format!("`sitegate member remove {}` waits until the removal has finished", name(id))
             }
             Obstacle::NameTaken(id) => format!(
                 "for a new host, run `sitegate member replace {}`; for a new address of the same host, `sitegate config apply`",

@@ -178,7 +178,7 @@ impl Series {
                     return Err(Stop::refused(
                         RefusalCode::Overruled,
                         text,
-                        "`sitegate history` shows which",
+                        "`sitegate history` shows the other command",
                     ));
                 }
                 Reply::Refused(_) | Reply::Done(_) => {

@@ -183,7 +183,7 @@ fn a_health_check_that_fails_in_a_row_moves_the_ticket() {
     }
     // It rests: nothing bounces.
     let explained = fixture.get("paris", "/v1/explain/db").json()["reasons"].to_string();
-    assert!(explained.contains("its health check failed there recently"), "{explained}");
+    assert!(explained.contains("health check failed there recently"), "{explained}");
 }
 
 #[test]
@@ -207,7 +207,11 @@ fn a_ticket_that_no_file_has_any_more_is_fenced_and_forgotten() {
     fixture.wait_until_held("paris");
     let forget = json!({ "command": "forget", "ticket": "db" });
     let refused = fixture.api("lyon").post("/v1/commands", &forget);
-    assert!(refused.status == 422 && refused.body.contains("db is in formation.toml"), "{}", refused.body);
+    assert!(
+        refused.status == 422 && refused.body.contains("db is still in formation.toml"),
+        "{}",
+        refused.body
+    );
     for site in SITES {
         for file in ["formation.toml", "member.toml"] {
             let text = fs::read_to_string(fixture.of(site, file)).unwrap();

@@ -1,0 +1,66 @@
+//! A [`Forecast`] in words.
+
+use sitegate_host::clock::length;
+
+use crate::status::Forecast;
+
+impl Forecast {
+    /// The forecast for a ticket that `holder` holds, without a capital or a full stop.
+    #[must_use]
+    pub fn describe(&self, holder: &str) -> String {
+        let obstacle = self.obstacle.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
+        let Some(silent_ms) = self.holder_unreachable_ms else {
+            let within = self.within_ms.map(|ms| format!(" within {}", at_most(ms))).unwrap_or_default();
+            return match &self.successor {
+                Some(site) => format!("if {holder} fails now, {site} takes over{within}"),
+                None => format!("if {holder} fails now, no site takes over{obstacle}"),
+            };
+        };
+        let failover = match (&self.successor, self.within_ms) {
+            (Some(site), Some(ms @ 1..)) => format!("failover to {site} in {}", at_most(ms)),
+            (Some(site), _) => format!("failover to {site} is due"),
+            (None, _) => format!("NO FAILOVER{obstacle}"),
+        };
+        format!("{holder} unreachable for {}; {failover}", length(silent_ms))
+    }
+}
+
+/// An upper bound for people: rounded up, and in seconds however long it is.
+#[must_use]
+pub fn at_most(ms: u64) -> String {
+    match ms.div_ceil(100) {
+        tenths @ 0..100 => format!("{}.{} s", tenths / 10, tenths % 10),
+        _ => format!("{} s", ms.div_ceil(1000)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_forecast_tells_a_healthy_holder_from_an_outage() {
+        for (holder_unreachable_ms, successor, within_ms, expected) in [
+            (None, Some("lyon"), Some(90_200), "if paris fails now, lyon takes over within 91 s"),
+            (None, None, None, "if paris fails now, no site takes over: lyon is on standby"),
+            (
+                Some(62_400),
+                Some("lyon"),
+                Some(27_000),
+                "paris unreachable for 62 s; failover to lyon in 27 s",
+            ),
+            (Some(95_000), Some("lyon"), Some(0), "paris unreachable for 95 s; failover to lyon is due"),
+            (Some(3000), None, None, "paris unreachable for 3.0 s; NO FAILOVER: lyon is on standby"),
+        ] {
+            let obstacle = successor.is_none().then(|| "lyon is on standby".to_owned());
+            let successor = successor.map(str::to_owned);
+            let forecast = Forecast { holder_unreachable_ms, successor, within_ms, obstacle };
+            assert_eq!(forecast.describe("paris"), expected);
+        }
+    }
+
+    #[test]
+    fn a_bound_is_never_rounded_down() {
+        assert_eq!([1, 9901, 150_001].map(at_most), ["0.1 s", "10 s", "151 s"]);
+    }
+}

@@ -1,0 +1,79 @@
+//! A site's own part of a dry run: which of the tickets it would decline, and how long it may take to fence those that it holds.
+
+use std::time::Duration;
+
+use sitegate_api::{Command as Kind, CommandRequest, Progress, SiteVerdict};
+use sitegate_protocol::{Command, CommandRefusal, Refusal, TicketName};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout_at};
+
+use crate::api::error::ApiError;
+use crate::api::refusal::refused;
+use crate::api::selection::Selection;
+use crate::api::state::Api;
+
+/// The most `before-acquire` checks that one dry run starts.
+const CHECKS_MAX: usize = 32;
+/// How long a dry run waits for the checks. The member that has asked waits longer.
+const CHECKS_WITHIN: Duration = Duration::from_secs(30);
+
+/// What this site knows about `asked`, a grant or a move.
+pub(super) async fn verdict(api: &Api, asked: &CommandRequest) -> Result<SiteVerdict, ApiError> {
+    let (names, settings, facts) = (&api.shared.names, api.shared.settings.get(), api.shared.site());
+    let patterns: Vec<&str> = asked.ticket.iter().chain(&asked.tickets).map(String::as_str).collect();
+    let selection = Selection::parse(Some(&patterns.join(",")), None, None, names)?;
+    let observed = api.look().await?;
+    let snapshot = &observed.snapshot;
+    let is_new_site = asked.site.as_deref().and_then(|site| names.id(site)) == Some(names.me());
+
+    let (mut verdict, mut checks) = (SiteVerdict::default(), Vec::new());
+    for (name, ticket) in selection.page(snapshot, None, None).tickets {
+        if snapshot.holder(ticket) == Some(names.me()) {
+            let plan = facts.runnable.as_ref().and_then(|plans| plans.get(name));
+            let within_ms = plan.and_then(|plan| u64::try_from(plan.within.as_millis()).ok());
+            verdict.fence_within_ms = verdict.fence_within_ms.max(within_ms);
+            continue;
+        }
+        let Some(local) = ticket.view.local.as_ref().filter(|_| is_new_site) else { continue };
+        // A grant ends the rest that follows a failed health check.
+        let is_final = |why: &Refusal| *why != Refusal::Resting || asked.command != Kind::Grant;
+        let has_check = settings.local.get(name).is_some_and(|local| local.check.is_some());
+        match snapshot.view.refusal(local).filter(is_final) {
+            Some(why) => verdict.refusals.push(declined(api, name, why, None)),
+            None if !has_check => {}
+            None => match (checks.len() < CHECKS_MAX).then(|| begin_check(api, name)).flatten() {
+                Some(result) => checks.push((name, result)),
+                None => verdict.unchecked += 1,
+            },
+        }
+    }
+
+    let until = Instant::now() + CHECKS_WITHIN;
+    for (name, result) in checks {
+        match timeout_at(until, result).await {
+            Ok(Ok(None)) => {}
+            Ok(Ok(Some(error))) => {
+                verdict.refusals.push(declined(api, name, Refusal::CheckFailed, Some(&error)));
+            }
+            Ok(Err(_)) | Err(_) => verdict.unchecked += 1,
+        }
+    }
+    Ok(verdict)
+}
+
+/// Starts the `before-acquire` check of `ticket`; `None` if the site has no room for another.
+fn begin_check(api: &Api, ticket: &TicketName) -> Option<oneshot::Receiver<Option<String>>> {
+    let (reply, result) = oneshot::channel();
+    api.shared.trial_checks.get()?.try_send((ticket.clone(), reply)).ok()?;
+    Some(result)
+}
+
+fn declined(api: &Api, ticket: &TicketName, why: Refusal, error: Option<&str>) -> Progress {
+    let names = &api.shared.names;
+    let command = Command::Move(ticket.clone(), names.me());
+    let mut line = refused(&command, &CommandRefusal::Unwilling(names.me(), why), names).of_ticket(ticket);
+    if let (Progress::TicketRefused { text, .. }, Some(error)) = (&mut line, error) {
+        text.push_str(&format!(" ({error})"));
+    }
+    line
+}

@@ -1,0 +1,143 @@
+//! `GET /v1/starts`: whether a site has started the services of its tickets.
+//!
+//! Only the site itself can tell. Its reports to the other members lag, so a member that is asked about another site forwards the request.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Extension, State};
+use sitegate_api::{Starts, StartsQuery};
+use sitegate_protocol::{MemberId, TicketName, TicketView, Token};
+
+use super::error::ApiError;
+use super::query::ApiQuery;
+use super::selection::Selection;
+use super::state::Api;
+use super::who::Who;
+
+pub(super) async fn starts(
+    State(api): State<Arc<Api>>,
+    Extension(who): Extension<Who>,
+    ApiQuery(query): ApiQuery<StartsQuery>,
+) -> Result<Json<Starts>, ApiError> {
+    let names = &api.shared.names;
+    let unknown = || {
+        let error = format!("no member is named `{}`", query.site.escape_debug());
+        ApiError::bad_request(error, "`sitegate member list` shows the members")
+    };
+    let site = names.id(&query.site).ok_or_else(unknown)?;
+    if site == names.me() {
+        return api.own_starts(&query).await.map(Json);
+    }
+    // A request is forwarded only once, so that members with different configurations cannot pass it in a circle.
+    let peer = api.peer(site).filter(|_| !who.is_member()).ok_or_else(unknown)?;
+    peer.starts(&query).await.map(Json).map_err(|error| {
+        let text = format!("cannot ask {} whether its services have started: {error}", query.site);
+        if error.is_not_found() {
+            ApiError::not_found(text, "upgrade sitegate at that site")
+        } else {
+            ApiError::unavailable(text, "`sitegate status` shows whether the site is reachable")
+        }
+    })
+}
+
+impl Api {
+    async fn own_starts(&self, query: &StartsQuery) -> Result<Starts, ApiError> {
+        let names = &self.shared.names;
+        let selection = Selection::parse(query.ticket.as_deref(), None, None, names)?;
+        let observed = self.look().await?;
+        let (mut starts, mut worst) = (Starts::default(), None);
+        for (name, ticket) in selection.page(&observed.snapshot, None, None).tickets {
+            // The result of a start is recorded before its end, so it is read after the end.
+            let is_starting = self.shared.manual_start(name) == Some(ticket.view.ownership.token());
+            let stage = match Stage::of(&ticket.view, names.me(), self.shared.failed_start(name)) {
+                Stage::Started if is_starting => Stage::Starting,
+                Stage::Started => self.why_service_down(name, &observed).map_or(Stage::Started, Stage::Down),
+                stage => stage,
+            };
+            match stage {
+                Stage::Started => continue,
+                Stage::Starting => starts.starting += 1,
+                Stage::Down(_) | Stage::Failed(_) => starts.failed += 1,
+                Stage::GivenUp(_) => starts.given_up += 1,
+            }
+            if worst.as_ref().is_none_or(|(worst, _)| stage > *worst) {
+                worst = Some((stage, name));
+            }
+        }
+        if let Some((stage, ticket)) = worst {
+            starts.ticket = Some(ticket.to_string());
+            starts.text = stage.describe(&query.site, ticket);
+        }
+        Ok(starts)
+    }
+}
+
+/// How far a site has come with a ticket that it was given, from best to worst.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Stage {
+    Started,
+    Starting,
+    /// The service has started and died, as this sentence describes.
+    Down(String),
+    /// The site still holds the ticket. It starts the service again, or hands the ticket over.
+    Failed(String),
+    /// With the error, if the last start has failed.
+    GivenUp(Option<String>),
+}
+
+impl Stage {
+    fn of(view: &TicketView, site: MemberId, failure: Option<(Token, String)>) -> Self {
+        let Some(local) = &view.local else { return Self::GivenUp(None) };
+        let is_holder = view.ownership.held().is_some_and(|tenancy| tenancy.site == site);
+        let is_current = |(token, _): &(Token, String)| local.token.is_none_or(|own| own == *token);
+        let error = failure.filter(is_current).map(|(_, error)| error);
+        match (local.state, error) {
+            ("held", Some(error)) => Self::Failed(error),
+            ("held", None) if !local.starting => Self::Started,
+            ("stopping" | "fencing" | "stopped", error) => Self::GivenUp(error),
+            ("idle", error) if !is_holder => Self::GivenUp(error),
+            _ => Self::Starting,
+        }
+    }
+
+    fn describe(&self, site: &str, ticket: &TicketName) -> String {
+        match self {
+            Self::Started => format!("{ticket} has started at {site}"),
+            Self::Starting => format!("{ticket} is still starting at {site}"),
+            Self::Down(text) => text.clone(),
+            Self::Failed(error) => format!("{ticket} failed to start at {site}: {error}"),
+            Self::GivenUp(Some(error)) => {
+                format!("{ticket} failed to start at {site}: {error}; {site} has given the ticket up")
+            }
+            Self::GivenUp(None) => format!("{site} has given up {ticket} again"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use sitegate_protocol::{LocalView, Ownership};
+
+    use super::*;
+    use crate::example;
+
+    #[test]
+    fn only_a_failure_under_the_current_token_counts() {
+        let tenancy = example::tenancy();
+        let stage = |state, starting, failed: Option<u64>| {
+            let token = (state != "idle").then_some(tenancy.token);
+            let (deadline, cohort, configured, resting, check) = (None, None, true, false, "none");
+            let local = LocalView { state, token, starting, deadline, cohort, configured, resting, check };
+            let ownership = token.map_or(Ownership::NEVER, |_| Ownership::Held(example::tenancy()));
+            let view = TicketView { ownership, local: Some(Box::new(local)), ..example::ticket_view() };
+            Stage::of(&view, tenancy.site, failed.map(|token| (Token(token), "no space".into())))
+        };
+        assert_eq!(stage("held", false, None), Stage::Started);
+        assert_eq!(stage("arming", true, None), Stage::Starting);
+        assert_eq!(stage("held", true, Some(1)), Stage::Starting);
+        assert_eq!(stage("held", true, Some(257)), Stage::Failed("no space".into()));
+        assert_eq!(stage("fencing", true, None), Stage::GivenUp(None));
+        assert_eq!(stage("idle", false, Some(257)), Stage::GivenUp(Some("no space".into())));
+    }
+}

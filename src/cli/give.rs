@@ -1,0 +1,166 @@
+//! `sitegate grant` and `sitegate move`: the dry run, and the start of the service at the new holder.
+
+use std::time::Duration;
+
+use clap::Args;
+use sitegate_api::{Client, CommandRequest, EventKind, Starts, StartsQuery, StatusQuery};
+use sitegate_host::clock::length;
+use sitegate_host::errln;
+use sitegate_host::text::one_line;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use super::command::{WaitArgs, give_to_site};
+use super::commit;
+use super::look::last_transfer;
+use super::verdict::counted;
+use crate::api::client::client_of;
+use crate::terminal::exit::Exit;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::print;
+use crate::terminal::progress::Waiting;
+
+/// How long a command for one ticket watches the start unasked. Most starts that fail do so at once.
+const WATCH_FOR: Duration = Duration::from_secs(1);
+/// The pause between two polls grows from the first of these to the second.
+const POLL_EVERY: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(200));
+
+/// The options that `grant` and `move` share.
+#[derive(Debug, Args)]
+pub(crate) struct GiveArgs {
+    /// Show what would happen and the expected downtime, but change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Also wait until the service has started; fail as soon as a start fails
+    #[arg(long, help_heading = "Waiting", conflicts_with = "no_wait")]
+    wait_started: bool,
+    /// Like --wait-started, but keep waiting while the site retries a failed start
+    #[arg(long, help_heading = "Waiting", conflicts_with = "no_wait")]
+    wait_commit: bool,
+}
+
+/// Gives tickets to a site, and follows their start as far as `args` ask.
+///
+/// # Errors
+/// The command is refused or times out; or a start that it waits for fails.
+pub(super) async fn run(request: CommandRequest, args: &GiveArgs, wait: &WaitArgs) -> Result<(), Failure> {
+    let tickets: Vec<String> = request.ticket.iter().chain(&request.tickets).cloned().collect();
+    let (is_one, named) = (request.tickets.is_empty(), request.ticket.clone());
+    let request = CommandRequest { dry_run: args.dry_run, ..request };
+    let holder = give_to_site(request, wait).await?;
+    let client = client_of(wait.place.resolve()?);
+    if let Some(ticket) = named.filter(|_| args.dry_run && !wait.json) {
+        return show_last_move(&client, &ticket).await;
+    }
+    // A dry run and `--no-wait` end without a holder.
+    let Some(site) = holder else { return Ok(()) };
+    let query = StartsQuery { site, ticket: StatusQuery::matching(&tickets).ticket };
+    let start = Start { client, query };
+    if !args.wait_started && !args.wait_commit {
+        start.watch(if is_one { WATCH_FOR } else { Duration::ZERO }).await;
+        return Ok(());
+    }
+    match start.wait(args.wait_started, wait.timeout.get()).await {
+        Err(failure) if failure.is_not_found => commit::wait(&tickets, &wait.place, wait.timeout.get()).await,
+        result => result,
+    }
+}
+
+/// Prints how long `ticket` was down if its last change of holder was a move: the best estimate for the next one.
+async fn show_last_move(client: &Client, ticket: &str) -> Result<(), Failure> {
+    let last = last_transfer(client, ticket).await.filter(|event| event.kind == EventKind::Moved);
+    match last.and_then(|event| event.transfer?.down_ms) {
+        Some(ms) => {
+            print(&format!("For comparison, {ticket} was down for {} in its last move.\n", length(ms)))
+        }
+        None => Ok(()),
+    }
+}
+
+/// The start of some tickets' services at their new holder.
+struct Start {
+    client: Client,
+    query: StartsQuery,
+}
+
+impl Start {
+    /// Warns of a start that fails within `patience`. The site holds the tickets, so the command has succeeded in any case.
+    async fn watch(&self, patience: Duration) {
+        let until = Instant::now() + patience;
+        let mut pause = POLL_EVERY.0;
+        while let Ok(Ok(starts)) = timeout_at(until + WATCH_FOR, self.poll()).await {
+            if starts.failed + starts.given_up > 0 {
+                return errln!("warning: {}\nhint: {}", text(&starts), self.hint(&starts));
+            }
+            if starts.starting == 0 {
+                return;
+            }
+            if Instant::now() >= until {
+                return errln!("{}; --wait-started waits for the start", text(&starts));
+            }
+            back_off(&mut pause).await;
+        }
+    }
+
+    /// Waits until all services have started. Unless `is_strict`, the site may retry a failed start.
+    async fn wait(&self, is_strict: bool, patience: Duration) -> Result<(), Failure> {
+        let (mut shown, mut pause) = (Waiting::new(), POLL_EVERY.0);
+        let mut last = format!("{} has not reported the start", self.query.site);
+        let waiting = async {
+            loop {
+                last = match self.poll().await {
+                    Ok(starts) if starts.given_up > 0 || (is_strict && starts.failed > 0) => {
+                        return Err(Failure::new(Exit::Failed, text(&starts)).hint(self.hint(&starts)));
+                    }
+                    Ok(starts) if starts.starting + starts.failed == 0 => return Ok(()),
+                    Ok(starts) => text(&starts),
+                    Err(error) if is_transient(&error) => Failure::from(error).text().to_owned(),
+                    Err(error) => return Err(error.into()),
+                };
+                shown.waits_for(&last);
+                back_off(&mut pause).await;
+            }
+        };
+        let result = timeout(patience.max(WATCH_FOR), waiting).await;
+        result.unwrap_or_else(|_elapsed| {
+            Err(Failure::timed_out(patience, &last).hint("check with `sitegate status`"))
+        })
+    }
+
+    /// A site's published state can lag behind the vote that gave it a ticket, so only a second answer proves that it has given up.
+    async fn poll(&self) -> Result<Starts, sitegate_api::Error> {
+        let starts = self.client.starts(&self.query).await?;
+        if starts.given_up == 0 {
+            return Ok(starts);
+        }
+        sleep(POLL_EVERY.1).await;
+        self.client.starts(&self.query).await
+    }
+
+    fn hint(&self, starts: &Starts) -> String {
+        let (ticket, site) = (starts.ticket.as_deref().unwrap_or("TICKET"), &self.query.site);
+        format!(
+            "`sitegate explain {ticket}` shows where it runs; the log of sitegate-fenced at {site} has the start's output"
+        )
+    }
+}
+
+/// Whether a member or the network may yet recover from `error`.
+fn is_transient(error: &sitegate_api::Error) -> bool {
+    match error {
+        sitegate_api::Error::Refused { status, .. } => status.is_server_error(),
+        sitegate_api::Error::Invalid(_) | sitegate_api::Error::Decode { .. } => false,
+        _ => true,
+    }
+}
+
+fn text(starts: &Starts) -> String {
+    match (starts.starting + starts.failed + starts.given_up).saturating_sub(1) {
+        0 => one_line(&starts.text).into_owned(),
+        others => format!("{} ({} not started)", one_line(&starts.text), counted(others, "other ticket")),
+    }
+}
+
+async fn back_off(pause: &mut Duration) {
+    sleep(*pause).await;
+    *pause = (*pause * 2).min(POLL_EVERY.1);
+}

@@ -1,0 +1,131 @@
+//! `sitegate health`: a check for Nagios, Icinga and the like, by the Monitoring Plugins development guidelines.
+
+use std::process::ExitCode;
+
+use clap::Args;
+use serde::Serialize;
+use sitegate_api::{Problem, Status, StatusQuery};
+use sitegate_host::diagnostic::Period;
+use sitegate_host::text::{one_line, shortened};
+use tokio::time::timeout;
+
+use super::verdict::{State, Verdict, counted, held, reachable};
+use crate::api::client::client_of;
+use crate::api::place::PlaceArgs;
+use crate::terminal::exit::Exit;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{print, print_json_line};
+
+/// The longest text before the performance data, in characters: the whole line fits the 1024 bytes of NRPE version 2.
+const TEXT_CHARS_MAX: usize = 400;
+
+/// `sitegate health`.
+#[derive(Debug, Args)]
+pub(crate) struct HealthArgs {
+    /// Report UNKNOWN if the member has not answered after this long
+    #[arg(long, value_name = "TIME", default_value = "8s")]
+    timeout: Period,
+    /// Print one JSON object, with all problems
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    place: PlaceArgs,
+}
+
+/// The result of a check, with the fields of `--json`.
+#[derive(Debug, Serialize)]
+struct Health {
+    state: State,
+    text: String,
+    /// The member that answered.
+    member: Option<String>,
+    problems: Vec<Problem>,
+    #[serde(skip)]
+    performance: Option<String>,
+}
+
+/// Prints the result, and returns its exit code. Every failure is `UNKNOWN`.
+pub(crate) async fn run(args: &HealthArgs) -> ExitCode {
+    let health = match fetch(args).await {
+        Ok(status) => Health::of(&status),
+        Err(failure) => Health::unknown(failure.text()),
+    };
+    health.print(args.json)
+}
+
+/// Reports an invalid command line. The usual exit code for that, 2, would mean `CRITICAL`.
+pub(super) fn invalid_usage(error: &str, json: bool) -> ExitCode {
+    Health::unknown(error).print(json)
+}
+
+async fn fetch(args: &HealthArgs) -> Result<Status, Failure> {
+    let client = client_of(args.place.resolve()?);
+    let limit = args.timeout.get();
+    let late = |_| Failure::new(Exit::Unreachable, format!("the member has not answered within {limit:?}"));
+    Ok(timeout(limit, client.status(&StatusQuery::first(1))).await.map_err(late)??)
+}
+
+impl Health {
+    fn of(status: &Status) -> Self {
+        let verdict = Verdict::of(status);
+        let text = match &verdict.problems[..] {
+            [] => verdict.summary(status),
+            [only] => only.text.clone(),
+            [first, rest @ ..] => format!("{} (and {})", first.text, counted(rest.len(), "more problem")),
+        };
+        let (tickets, members) = (status.summary.tickets, status.members.len());
+        // label=value;warn;crit;min;max. A threshold of 0 alerts above 0.
+        let performance = format!(
+            "critical={};;0;0 warnings={};0;;0 tickets_held={};;;0;{tickets} tickets_not_running={};;;0;{tickets} \
+             members_reachable={};;;0;{members}",
+            verdict.critical,
+            verdict.warnings(),
+            held(status),
+            status.summary.unserved,
+            reachable(status),
+        );
+        let member = Some(status.member.clone());
+        Self {
+            state: verdict.state,
+            text,
+            member,
+            problems: verdict.problems,
+            performance: Some(performance),
+        }
+    }
+
+    fn unknown(error: &str) -> Self {
+        let text = error.trim_start_matches("error: ").lines().next().unwrap_or_default().to_owned();
+        Self { state: State::Unknown, text, member: None, problems: Vec::new(), performance: None }
+    }
+
+    fn line(&self) -> String {
+        // A pipe would begin the performance data.
+        let text = shortened(&one_line(&self.text), TEXT_CHARS_MAX).replace('|', "/");
+        let performance = self.performance.as_ref().map(|data| format!(" | {data}")).unwrap_or_default();
+        format!("SITEGATE {}: {text}{performance}\n", self.state.word())
+    }
+
+    fn print(&self, json: bool) -> ExitCode {
+        let printed = if json { print_json_line(self) } else { print(&self.line()) };
+        ExitCode::from(printed.map_or(State::Unknown, |()| self.state) as u8)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_line_has_the_worst_problem_and_performance_data() {
+        let mut status: Status = serde_json::from_str(include_str!("status/answer.json")).unwrap();
+        let mut worse = status.problems.clone().unwrap().remove(0);
+        (worse.severity, worse.text) = ("critical".into(), "db is down: a|b\nc".into());
+        status.problems.as_mut().unwrap().push(worse);
+        assert_eq!(
+            Health::of(&status).line(),
+            "SITEGATE CRITICAL: db is down: a/b\\nc (and 1 more problem) | critical=1;;0;0 warnings=1;0;;0 tickets_held=1;;;0;2 \
+             tickets_not_running=0;;;0;2 members_reachable=2;;;0;3\n"
+        );
+    }
+}

@@ -1,0 +1,187 @@
+//! Whether all is well: what `status` opens with, and what `health` prints.
+
+use serde::Serialize;
+use sitegate_api::{FenceDaemon, Problem, ProblemId, Severity, Status, Vote};
+
+/// The states of a monitoring plugin. Their numbers are its exit codes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum State {
+    Ok = 0,
+    Warning = 1,
+    Critical = 2,
+    Unknown = 3,
+}
+
+impl State {
+    pub(super) const fn word(self) -> &'static str {
+        match self {
+            Self::Ok => "OK",
+            Self::Warning => "WARNING",
+            Self::Critical => "CRITICAL",
+            Self::Unknown => "UNKNOWN",
+        }
+    }
+
+    /// A severity of a newer release counts as critical: it must not go unnoticed.
+    pub(super) fn of(problem: &Problem) -> Self {
+        if problem.severity == Severity::Warning { Self::Warning } else { Self::Critical }
+    }
+}
+
+/// The state of a formation, as one member sees it.
+#[derive(Debug)]
+pub(super) struct Verdict {
+    pub(super) state: State,
+    /// The most urgent first.
+    pub(super) problems: Vec<Problem>,
+    /// How many of the problems are critical.
+    pub(super) critical: usize,
+}
+
+impl Verdict {
+    pub(super) fn of(status: &Status) -> Self {
+        let mut problems = status.problems.clone().unwrap_or_else(|| infer_problems(status));
+        problems.sort_by_key(|problem| State::of(problem) != State::Critical);
+        let critical = problems.iter().filter(|problem| State::of(problem) == State::Critical).count();
+        Self { state: problems.first().map_or(State::Ok, State::of), problems, critical }
+    }
+
+    pub(super) const fn warnings(&self) -> usize {
+        self.problems.len() - self.critical
+    }
+
+    /// Without problems, what runs; else how many problems there are.
+    pub(super) fn summary(&self, status: &Status) -> String {
+        match (counted(self.critical, "critical problem"), counted(self.warnings(), "warning")) {
+            _ if self.problems.is_empty() => format!(
+                "{} of {} held, {} of {} reachable",
+                held(status),
+                counted(status.summary.tickets, "ticket"),
+                reachable(status),
+                counted(status.members.len(), "member")
+            ),
+            (_, warnings) if self.critical == 0 => warnings,
+            (critical, _) if self.warnings() == 0 => critical,
+            (critical, warnings) => format!("{critical} and {warnings}"),
+        }
+    }
+}
+
+/// How many tickets have a holder.
+pub(super) fn held(status: &Status) -> usize {
+    status.summary.held.values().sum()
+}
+
+/// How many members are reachable.
+pub(super) fn reachable(status: &Status) -> usize {
+    status.members.iter().filter(|member| member.reachable).count()
+}
+
+/// `1 ticket`, or `2 tickets`.
+pub(super) fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// The problems that the other fields show, for a member that lists none. They have no start time and no runbook.
+fn infer_problems(status: &Status) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    let mut add = |id: ProblemId, severity: Severity, member: Option<&String>, text: String| {
+        let (started_at, runbook, occurrence) = Default::default();
+        problems.push(Problem {
+            id,
+            severity,
+            ticket: None,
+            member: member.cloned(),
+            started_at,
+            text,
+            runbook,
+            occurrence,
+        });
+    };
+    let me = &status.member;
+    let voters = || status.members.iter().filter(|member| member.membership == Vote::Voter);
+    if voters().filter(|voter| voter.reachable && !voter.quarantined).count() <= voters().count() / 2 {
+        add(ProblemId::QuorumLost, Severity::Critical, Some(me), format!("{me} has lost quorum"));
+    }
+    for name in status.members.iter().filter(|member| !member.reachable).map(|member| &member.name) {
+        match status.summary.held.get(name) {
+            Some(count) => {
+                let text = format!("{name} is unreachable, and holds {}", counted(*count, "ticket"));
+                add(ProblemId::HolderUnreachable, Severity::Critical, Some(name), text);
+            }
+            None => add(
+                ProblemId::MemberUnreachable,
+                Severity::Warning,
+                Some(name),
+                format!("{name} is unreachable"),
+            ),
+        }
+    }
+    if status.summary.unserved > 0 {
+        let text = format!("not running anywhere: {}", counted(status.summary.unserved, "granted ticket"));
+        add(ProblemId::TicketNotRunning, Severity::Critical, None, text);
+    }
+    let own = if status.summary.held.contains_key(me) { Severity::Critical } else { Severity::Warning };
+    if status.fence == FenceDaemon::Down {
+        let text =
+            format!("sitegate-fenced does not answer at {me}, so the site acquires and renews no tickets");
+        add(ProblemId::FenceDaemonDown, own, Some(me), text);
+    } else if let Some(bar) = &status.bar {
+        add(ProblemId::RenewalsSuspended, own, Some(me), format!("{me} has suspended renewals ({bar})"));
+    }
+    if !status.config_differs.is_empty()
+        && !status.warnings.iter().any(|text| text.contains("formation.toml"))
+    {
+        let text = format!("formation.toml differs on {}", status.config_differs.join(", "));
+        add(ProblemId::ConfigDiffers, Severity::Warning, None, text);
+    }
+    for text in &status.warnings {
+        // Older releases mark their urgent warnings only by these words.
+        let is_urgent =
+            ["FENCING FAILS", "GRANTED TWICE", "MAY RUN HERE"].iter().any(|words| text.contains(words));
+        add(
+            "warning".into(),
+            if is_urgent { Severity::Critical } else { Severity::Warning },
+            None,
+            text.clone(),
+        );
+    }
+    problems
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_older_member_gets_a_verdict_from_its_other_fields() {
+        let verdict = |change: fn(&mut Status)| {
+            let mut status: Status = serde_json::from_str(include_str!("status/answer.json")).unwrap();
+            (status.problems, status.members[1].reachable, status.members[1].quarantined) =
+                (None, true, false);
+            change(&mut status);
+            let verdict = Verdict::of(&status);
+            (
+                verdict.state,
+                verdict.problems.first().map_or_else(|| verdict.summary(&status), |first| first.text.clone()),
+            )
+        };
+        assert_eq!(verdict(|_| {}), (State::Ok, "1 of 2 tickets held, 3 of 3 members reachable".into()));
+        assert_eq!(
+            verdict(|status| status.members[1].reachable = false),
+            (State::Warning, "lyon is unreachable".into())
+        );
+        assert_eq!(
+            verdict(|status| status.members[0].reachable = false),
+            (State::Critical, "paris is unreachable, and holds 1 ticket".into())
+        );
+        assert_eq!(verdict(|status| status.warnings.push("the clock drifts".into())).0, State::Warning);
+        assert_eq!(verdict(|status| status.warnings.push("FENCING FAILS: db".into())).0, State::Critical);
+        assert_eq!(verdict(|status| status.summary.unserved = 1).0, State::Critical);
+        assert_eq!(verdict(|status| status.fence = FenceDaemon::Down).0, State::Critical);
+        let alone =
+            |status: &mut Status| status.members[1..].iter_mut().for_each(|member| member.reachable = false);
+        assert_eq!(verdict(alone), (State::Critical, "paris has lost quorum".into()));
+    }
+}
