@@ -107,6 +107,8 @@ async fn watch(client: &Client, args: &StatusArgs) -> Result<(), Failure> {
 
 /// More tickets than this are summed up unless somebody asks for them.
 const LISTED_MAX: usize = 50;
+/// How many tickets that need attention follow the summary. More would push the verdict off the screen.
+const ATTENTION_MAX: usize = 10;
 /// More problems than this are only counted, unless `--all` is given.
 const PROBLEMS_LISTED_MAX: usize = 10;
 
@@ -126,7 +128,7 @@ async fn fetch(client: &Client, args: &StatusArgs) -> Result<Value, Failure> {
     if first["more"].is_null() {
         return Ok(first);
     }
-    let query = StatusQuery { state: Some(TicketFilter::Attention), ..StatusQuery::first(LISTED_MAX) };
+    let query = StatusQuery { state: Some(TicketFilter::Attention), ..StatusQuery::first(ATTENTION_MAX) };
     Ok(client.status(&query).json().await?)
 }
 

@@ -151,7 +151,7 @@ async fn says_why_nothing_can_run() {
     for (options, command, code, why) in [
         (&["--ticket", "none"][..], "/bin/true", 1, "no such resource"),
         (&["--ticket", "web"], "/bin/true", 6, "nobody may join web"),
-        (&["--ticket", "others"], "/bin/true", 6, "list the user in `join`"),
+        (&["--ticket", "others"], "/bin/true", 6, "add the user to the resource's `join`"),
         (&[], "/nonexistent/command", 127, "cannot run /nonexistent/command"),
         (&[], text.as_str(), 126, "cannot run"),
     ] {

@@ -6,4 +6,5 @@ mod dashboard;
 mod formation;
 mod history;
 mod members;
+mod on_call;
 mod recover;

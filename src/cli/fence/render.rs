@@ -223,12 +223,12 @@ mod tests {
         assert_eq!(
             tested_text(&[resource("db", levels), resource("web", Vec::new())]),
             [
-                "db: fenced within 15 s, within 29 s if all are at once",
+                "db: fenced within 15 s, or within 29 s if all tickets are fenced at once",
                 "LEVEL  DRIVER   WITHIN  TESTED IN  FOUND",
                 "1      command  8.0 s   0.1 s      WOULD FAIL: /x exited with code 1",
                 "2      reboot   8.0 s   0.1 s      untested: reboot(2) is permitted",
                 "",
-                "web: fenced within 15 s, within 29 s if all are at once",
+                "web: fenced within 15 s, or within 29 s if all tickets are fenced at once",
                 "no fence plan: only the resource's processes are killed",
                 "",
                 "",

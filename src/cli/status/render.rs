@@ -167,7 +167,7 @@ fn services(member: &MemberStatus, status: &Status, verdict: &Verdict) -> String
         _ if !member.reachable => format!("{held} UNKNOWN"),
         1 if verdict.problems.iter().any(is_down) => "1 DOWN".to_owned(),
         _ if verdict.problems.iter().any(is_down) => format!("{held}, some DOWN"),
-        _ if member.report.is_some() => format!("{held}, none down"),
+        _ if member.report.is_some() => format!("{held} ok"),
         _ => held.to_string(),
     }
 }
@@ -329,7 +329,7 @@ fn ticket_notes(ticket: &TicketStatus, me: &str) -> Vec<String> {
             notes.push(format!("FENCING FAILS at {me}"));
         }
         if local.unfenced {
-            notes.push(format!("no fence plan at {me}"));
+            notes.push("unfenced".to_owned());
         }
         if let (Some(why), None) = (&local.refusal, &ticket.holder) {
             notes.push(format!("{me} cannot take it: {why}"));
@@ -394,9 +394,9 @@ warning   lyon is unreachable
 
 Formation acme, as seen by paris (site, voting)
 
-MEMBER    ROLE        REACHABLE     VERSION             FENCE DAEMON  SERVICES      NOTES
-paris     site        this member   0.1.0 (protocol 2)  up            1, none down
-lyon      site        NO, for 12 s  -                   unknown       -             standby, QUARANTINED: unknown identity (reinstalled?), connection refused
+MEMBER    ROLE        REACHABLE     VERSION             FENCE DAEMON  SERVICES  NOTES
+paris     site        this member   0.1.0 (protocol 2)  up            1 ok
+lyon      site        NO, for 12 s  -                   unknown       -         standby, QUARANTINED: unknown identity (reinstalled?), connection refused
 tiebreak  arbitrator  yes           older (protocol 1)  -             -
 
 TICKET     HOLDER  TOKEN  DESIRED        STATE

@@ -31,7 +31,7 @@ const FENCED: &str = "state-dir = \"fence-state\"\nruntime-dir = \"fence-run\"\n
 const RESOURCES: &str =
     "[resource.db]\nfence = []\nunfenced = true\n[resource.web]\nfence = []\nunfenced = true\n";
 
-/// The parts of the configuration that a test may choose. In `member` and `resources`, `{host}` stands for the host's directory and
+/// The parts of the configuration that a test may choose. In all but `tickets`, `{host}` stands for the host's directory and
 /// `{name}` for its member's name.
 #[derive(Clone, Debug)]
 pub(super) struct Setup {
@@ -39,13 +39,20 @@ pub(super) struct Setup {
     pub(super) tickets: String,
     /// Tables that are appended to every member.toml.
     pub(super) member: String,
+    /// Tables that are appended to the member.toml of every site.
+    pub(super) hooks: String,
     /// The end of every fenced.toml.
     pub(super) resources: String,
 }
 
 impl Default for Setup {
     fn default() -> Self {
-        Self { tickets: TICKETS.to_owned(), member: String::new(), resources: RESOURCES.to_owned() }
+        Self {
+            tickets: TICKETS.to_owned(),
+            member: String::new(),
+            hooks: String::new(),
+            resources: RESOURCES.to_owned(),
+        }
     }
 }
 
@@ -123,7 +130,8 @@ impl Formation {
         );
         let fill =
             |text: &str| text.replace("{host}", self.path(host).to_str().unwrap()).replace("{name}", name);
-        self.write(&format!("{host}/member.toml"), &(member + &fill(&self.setup.member)));
+        let hooks = if role == "site" { self.setup.hooks.as_str() } else { "" };
+        self.write(&format!("{host}/member.toml"), &(member + &fill(&self.setup.member) + &fill(hooks)));
         if role == "site" {
             self.write(&format!("{host}/fenced.toml"), &(FENCED.to_owned() + &fill(&self.setup.resources)));
         }

@@ -165,20 +165,14 @@ impl Explainer {
         if let Some(ending) = self.ending() {
             return ending;
         }
-        let TicketStatus { ticket, holder, token, chosen, paused, service, .. } = &self.status;
+        let TicketStatus { ticket, holder, token, chosen, paused, .. } = &self.status;
         let sure = if *chosen { "" } else { ", as far as this member knows" };
         match (holder, &self.status.wanted) {
             (Some(holder), Wanted::Revoked) => {
                 format!("{ticket} is revoked, but {holder} still holds it, with token {token}{sure}.")
             }
             (Some(holder), _) => {
-                let but = match service {
-                    _ if !self.is_reachable(holder) => ", but is UNREACHABLE",
-                    Some(ServiceState::Down) => ", but the service is DOWN",
-                    Some(ServiceState::Starting) => ", and is starting the service",
-                    _ => "",
-                };
-                format!("{holder} holds {ticket}, with token {token}{sure}{but}.")
+                format!("{holder} holds {ticket}, with token {token}{sure}{}.", self.caveat(holder))
             }
             (None, Wanted::Revoked) => format!("{ticket} is revoked, and no site holds it{sure}."),
             (None, Wanted::Unset) if self.not_voting.is_some() => {
@@ -187,6 +181,16 @@ impl Explainer {
             (None, Wanted::Unset) => format!("{ticket} has never been granted{sure}."),
             (None, _) if *paused => format!("{ticket} is paused, and NOT RUNNING anywhere{sure}."),
             (None, _) => format!("{ticket} is granted, but NOT RUNNING anywhere{sure}."),
+        }
+    }
+
+    /// What keeps the service at `holder` from simply running, as the end of a sentence.
+    fn caveat(&self, holder: &str) -> &'static str {
+        match self.status.service {
+            _ if !self.is_reachable(holder) => ", but is UNREACHABLE",
+            Some(ServiceState::Down) => ", but the service is DOWN",
+            Some(ServiceState::Starting) => ", and is starting the service",
+            _ => "",
         }
     }
 
@@ -441,7 +445,9 @@ impl Explainer {
                 format!("{me} is stopping {ticket} to give it up.")
             }
             (_, []) => format!("No site holds {ticket}."),
-            (_, [holder]) => format!("{holder} holds {ticket}, with token {}.", self.status.token),
+            (_, [holder]) => {
+                format!("{holder} holds {ticket}, with token {}{}.", self.status.token, self.caveat(holder))
+            }
             (_, several) => format!("SPLIT BRAIN: {} hold {ticket} at once.", several.join(" and ")),
         }
     }

@@ -36,7 +36,15 @@ pub(super) fn waits_for(api: &Api, command: &Command, recorded: bool, observed: 
     let names = &api.shared.names;
     let members = api.members(observed);
     let majority = api.lacks_majority(observed).map(|who| format!("waiting for a quorum: {who}"));
+    // Only the holder itself knows how far it has come.
+    let leaving = command.ticket().and_then(|ticket| holder(ticket, &observed.snapshot.tickets));
+    let leaving =
+        leaving.filter(|site| recorded && *site != names.me() && !is_silent(&names.name(*site), &members));
+    let stops =
+        |ticket| leaving.map(|site| format!("waiting for {} to stop and fence {ticket}", names.name(site)));
     let obstacle = majority.or_else(|| match command {
+        Command::Move(ticket, site) if leaving.is_some_and(|holder| holder != *site) => stops(ticket),
+        Command::Revoke(ticket) if leaving.is_some() => stops(ticket),
         Command::Move(ticket, site) if !recorded => {
             Some(format!("asking {} whether it can take {ticket}", names.name(*site)))
         }

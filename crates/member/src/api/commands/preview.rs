@@ -134,7 +134,7 @@ impl Preview<'_> {
             Route::Stays => (format!("{site} already holds {what}."), "none".into()),
             Route::Free => (
                 format!("{site} would acquire and start {what}."),
-                "none is added, as no site is the holder".into(),
+                "none beyond the start, because no site has to stop first".into(),
             ),
             Route::Forced(from) => (
                 format!(
@@ -193,6 +193,11 @@ impl Preview<'_> {
                 holder: None,
                 token: None,
                 formation: None,
+            },
+            refused if routes.is_empty() => Progress::Refused {
+                code: RefusalCode::SomeRefused,
+                text: format!("dry run: all {refused} tickets would be refused"),
+                hint: messages::SEE_EACH_REFUSAL.into(),
             },
             refused => Progress::Refused {
                 code: RefusalCode::SomeRefused,
