@@ -59,7 +59,7 @@ fence = [
 [resource.job]
 start = { command = ["/bin/sh", "-c", "sleep 100000 & echo $! >/run/job.pid"], within = "5s" }
 stop = { command = ["/bin/sh", "-c", "kill $(cat /run/job.pid)"], within = "5s" }
-fence = [{ driver = "command", command = ["/bin/true"], within = "1s" }]
+fence = [{ driver = "command", command = ["/usr/bin/test", "!", "-e", "/run/unfenceable"], within = "1s" }]
 last-level-may-fail = true
 
 [resource.stubborn]
@@ -252,6 +252,11 @@ class Machine:
     def is_active(self, unit):
         return self.run("systemctl", "is-active", unit, check=False).stdout.strip() == "active"
 
+    def logged(self, program):
+        """The journal's entries of a program, as (priority, message)."""
+        entries = map(json.loads, self.out("journalctl", "-t", program, "-o", "json").splitlines())
+        return [(int(entry["PRIORITY"]), entry["MESSAGE"]) for entry in entries]
+
     def ticket(self, name):
         shown = self.run("sitegate", "status", name, "--json", check=False)
         return json.loads(shown.stdout)["tickets"][0] if shown.returncode == 0 else {}
@@ -315,7 +320,7 @@ class Lab:
             for wants in ("multi-user.target.wants", "basic.target.wants", "sysinit.target.wants", "timers.target.wants"):
                 (upper / "etc/systemd/system" / wants).mkdir()
                 os.setxattr(upper / "etc/systemd/system" / wants, "trusted.overlay.opaque", b"y")
-            programs = ("sitegate", "sitegated", "sitegate-fenced") if name in SITES else ("sitegate-arbitrator",)
+            programs = ("sitegate", "sitegated", "sitegate-fenced", "sitegate-deputy") if name in SITES else ("sitegate-arbitrator",)
             for program in programs:
                 shutil.copy2(self.programs / program, upper / "usr/sbin")
             for unit in (ROOT / "conf/systemd").iterdir():
@@ -333,10 +338,11 @@ class Lab:
     @staticmethod
     def member_toml(name):
         tickets = '\n[ticket.db]\n\n[ticket.job]\n\n[ticket.stubborn]\n\n[ticket.app]\n' if name in SITES else ""
+        log = '\n[log]\nformat = "text"\n' if name == "lyon" else ""
         return (
             # On one loopback device nobody may take the port on all addresses.
             f'name = "{name}"\nlisten = ["{ADDRESSES[name]}:9929"]\n\n[tls]\nca = "/etc/sitegate/pki/ca.pem"\ncert = "/etc/sitegate/pki/{name}.pem"\n'
-            f'key = "/etc/sitegate/pki/{name}.key"\n\n[log]\nformat = "journald"\n{tickets}'
+            f'key = "/etc/sitegate/pki/{name}.key"\n{log}{tickets}'
         )
 
     def boot(self):
@@ -538,6 +544,38 @@ class Lab:
             raise Failed(f"the job is not in a control group below sitegate-fenced.service: {control_group}")
         self.says(f"the job has a control group of its own: {control_group.split('::')[-1]}")
 
+    def logs_with_priorities(self):
+        paris = self.paris
+
+        def expect(machine, program, priority, text):
+            until(f"{program} at {machine.name} logs {text!r} with priority {priority}",
+                  lambda: any(entry[0] == priority and text in entry[1].lower() for entry in machine.logged(program)))
+
+        paris.run("touch", "/run/unfenceable")
+        paris.run("sitegate", "revoke", "job", "--no-wait")
+        for program in ("sitegate-fenced", "sitegated"):
+            expect(paris, program, 3, "job")
+        paris.run("rm", "/run/unfenceable")
+        until("job is free", lambda: paris.ticket("job").get("holder") is None)
+        paris.run("sitegate", "grant", "job", "--site", "paris")
+        # The last line of an error: from a daemon that goes on, and from one that cannot start.
+        self.tiebreak.run("sh", "-c", "cd /etc/sitegate && cp member.toml good && echo 'wrong = 1' >>member.toml")
+        self.tiebreak.run("systemctl", "reload", "sitegate-arbitrator")
+        expect(self.tiebreak, "sitegate-arbitrator", 3, "hint:")
+        self.tiebreak.run("mv", "/etc/sitegate/good", "/etc/sitegate/member.toml")
+        self.tiebreak.run("systemctl", "reload", "sitegate-arbitrator")
+        paris.run("systemd-run", "--collect", "/usr/sbin/sitegate-deputy", "--config", "/nowhere")
+        expect(paris, "sitegate-deputy", 3, "hint:")
+        # The guard is the same program as the fence daemon.
+        paris.run("systemctl", "stop", "sitegate-fenced")
+        expect(paris, "sitegate-fenced", 4, "starting a stand-in")
+        paris.run("systemctl", "start", "sitegate-fenced")
+        until("paris holds db and job", lambda: self.is_held_by(paris, "db") and self.is_held_by(paris, "job"))
+        texts = self.lyon.logged("sitegated")
+        if {priority for priority, _ in texts} != {6} or not any(" INFO " in message for _, message in texts):
+            raise Failed(f'format = "text" at lyon is not kept: {texts[:5]}')
+        self.says("by default all daemons log with priorities, and a failing fence is an error; an explicit format is kept")
+
     def moves(self):
         self.paris.run("sitegate", "move", "db", "--to", "lyon")
         until("mydb runs at lyon", lambda: self.lyon.is_active("mydb"))
@@ -629,6 +667,7 @@ class Lab:
         self.restarts()
         self.reloads()
         self.looks_at_the_host()
+        self.logs_with_priorities()
         self.moves()
         self.loses()
         self.reboots()
