@@ -21,6 +21,7 @@ import threading
 import time
 from pathlib import Path
 
+import alerts
 import booth_suite
 import cluster_stack
 import compare
@@ -31,8 +32,10 @@ import lifecycle
 import manual
 import membership
 import pacemaker
+import problems
 import systemd_suite
 import vm_suite
+from monitored_lab import MonitoredLab
 from times import CHAOS, COMPARE, FENCING, MANY, PACEMAKER, PACEMAKER_MANY, STALLS, WATCHED
 from verdict import merge, summary
 
@@ -49,21 +52,25 @@ PACKAGES = {"booth": "pacemaker-cli-utils", "etcd": "etcd-server etcd-client"}
 # Suites whose sites are real Pacemaker clusters.
 CLUSTERS = {"pacemaker": pacemaker, "manual": manual, "from-booth": from_booth, "from-crm": from_crm, "booth": booth_suite}
 CLUSTERS["lifecycle"] = lifecycle
+# Suites that judge what the members report.
+MONITORED = {"problems": problems, "alerts": alerts}
 
 
 def arguments():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--programs", default=HERE.parent / "target/release", type=Path, help="where the daemons are")
-    parser.add_argument("--suite", default="chaos", choices=["chaos", "compare", "latency", "fencing", "pacemaker", "manual", "from-booth", "from-crm", "booth", "systemd", "lifecycle", "membership", "vm"])
+    parser.add_argument("--suite", default="chaos", choices=["chaos", "compare", "latency", "fencing", "pacemaker", "manual", "from-booth", "from-crm", "booth", "systemd", "lifecycle", "membership", "vm", *MONITORED])
     parser.add_argument("--faults", type=int, default=60, help="how many, over all sizes of formations")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--members", default="3,4,5", help="sizes of the formations, all at work at once")
     parser.add_argument("--beside", type=int, default=0, metavar="N",
-                        help="N more tickets in `chaos`, `pacemaker` or `membership`, with nothing to run under them")
-    parser.add_argument("--kinds", help="only these kinds of faults of `chaos`, or networks of `booth`, with commas")
+                        help="N more tickets in `chaos`, `pacemaker`, `membership` or `problems`, with nothing to run under them")
+    parser.add_argument("--kinds", help="only these kinds of faults of `chaos` or `problems`, or networks of `booth`, with commas")
     parser.add_argument("--sut", default="sitegate,booth", help="what `compare` and `booth` compare")
     parser.add_argument("--runs", type=int, default=4, help="of each scenario of `compare`, `booth` or `pacemaker`, and of `disturbed` of `membership`")
-    parser.add_argument("--parallel", type=int, default=4, help="formations at once in `compare`, `booth` and `membership`")
+    parser.add_argument("--parallel", type=int, help="formations at once in `compare`, `booth` and `membership` (4), or in `problems` (11)")
+    parser.add_argument("--within", type=float, default=10, metavar="SECONDS", help="how soon `problems` expects each problem")
+    parser.add_argument("--healthy", type=float, metavar="SECONDS", help="`problems` injects no fault, and expects no problem for so long")
     parser.add_argument("--booth", type=Path, help="where boothd and booth are: see lab/get_booth.sh")
     parser.add_argument("--cluster-stack", type=lambda path: Path(path).resolve(), metavar="DIRECTORY",
                         help="clusters run the Pacemaker and pcs in there: see lab/get_pacemaker.sh")
@@ -91,7 +98,11 @@ def arguments():
     parser.add_argument("--json", action="store_true", help="the verdict as JSON on standard output")
     parser.add_argument("--judge", type=Path, help="judge an earlier run's directory again, and run nothing")
     parser.add_argument("--inside", type=int, help=argparse.SUPPRESS)
-    return parser.parse_args()
+    options = parser.parse_args()
+    if options.healthy:
+        options.suite = "problems"
+    options.parallel = options.parallel or (problems.PARALLEL if options.suite == "problems" else 4)
+    return options
 
 
 def say(text):
@@ -109,9 +120,9 @@ def outside(options):
     if os.geteuid() != 0 or missing:
         say(f"error: the lab needs root{' and ' + ', '.join(missing) if missing else ''}")
         return 2
-    clusters = CLUSTERS.get(options.suite)
-    if clusters and (missing := not_found(clusters.NEEDED)):
-        say(f"error: the suite `{options.suite}` needs {', '.join(missing)} here: apt-get install {clusters.PACKAGES}")
+    needy = {**CLUSTERS, "alerts": alerts}.get(options.suite)
+    if needy and (missing := not_found(needy.NEEDED)):
+        say(f"error: the suite `{options.suite}` needs {', '.join(missing)} here: apt-get install {needy.PACKAGES}")
         return 2
     if options.cluster_stack and (problem := cluster_stack.problem(options.cluster_stack)):
         say(f"error: {problem}")
@@ -123,13 +134,14 @@ def outside(options):
     directory = options.directory or Path(tempfile.mkdtemp(prefix="sitegate-lab-", dir="/tmp"))
     directory.mkdir(parents=True, exist_ok=True)
     directory.chmod(0o755)
-    if options.beside and options.suite not in ("chaos", "pacemaker", "membership"):
-        say(f"error: --beside is for the suites `chaos`, `pacemaker` and `membership`, not for `{options.suite}`")
+    if options.beside and options.suite not in ("chaos", "pacemaker", "membership", "problems"):
+        say(f"error: --beside is for the suites `chaos`, `pacemaker`, `membership` and `problems`, not for `{options.suite}`")
         return 2
     suites = {"compare": compare.run, "latency": compare.latency, "fencing": fencing.run, **{name: suite.run for name, suite in CLUSTERS.items()}}
     suites["systemd"] = systemd_suite.run
     suites["membership"] = membership.run
     suites["vm"] = vm_suite.run
+    suites.update({name: suite.run_suite for name, suite in MONITORED.items()})
     if suite := suites.get(options.suite):
         return suite(options, directory, spawn, wait, say)
     sizes = [int(size) for size in options.members.split(",")]
@@ -217,15 +229,18 @@ def inside(options):
     subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={GROUND_MIB}m", "tmpfs", str(ground)], check=True)
     os.makedirs("/run/netns", exist_ok=True)
     subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/run/netns"], check=True)
+    if suite := MONITORED.get(options.suite):
+        options.directory.mkdir(parents=True)
+        lab = MonitoredLab(options, ground, lambda text: say(f"[{options.directory.name}] {text}"))
+        threading.Thread(target=end_with_input, args=[lab], daemon=True).start()
+        return conclude(options.directory, lab.outcome(suite.story))
     if suite := {**CLUSTERS, "membership": membership}.get(options.suite):
         if options.cluster_stack:
             cluster_stack.use(options.cluster_stack, ground)
         options.times = PACEMAKER_MANY if options.beside else PACEMAKER
         options.directory.mkdir(parents=True)
         threading.Thread(target=end_with_input, daemon=True).start()
-        verdict = suite.inside(options, ground, say)
-        (options.directory / "verdict.json").write_text(json.dumps(verdict, indent=1) + "\n")
-        return 0 if verdict["ok"] else 1
+        return conclude(options.directory, suite.inside(options, ground, say))
     options.members = options.inside
     options.many, options.watched = options.fencing in fencing.MANY, options.fencing in fencing.WATCHED
     options.times = (MANY if options.many else WATCHED if options.watched else FENCING if options.fencing
@@ -247,6 +262,12 @@ def inside(options):
         verdict = {"members": options.members, **lab.verdict}
         (options.directory / "verdict.json").write_text(json.dumps(verdict, indent=1) + "\n")
         draw(options.directory, verdict)
+    return 0 if verdict["ok"] else 1
+
+
+def conclude(directory, verdict):
+    """Saves the verdict, and returns the exit code."""
+    (directory / "verdict.json").write_text(json.dumps(verdict, indent=1) + "\n")
     return 0 if verdict["ok"] else 1
 
 

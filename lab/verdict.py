@@ -4,13 +4,15 @@ import json
 import statistics
 
 
+def read_verdict(directory, ended=None):
+    """The verdict of the formation that ran in `directory`. `ended` says why it may have none."""
+    path = directory / "verdict.json"
+    return json.loads(path.read_text()) if path.exists() else {"ok": False, "why": [ended or "no verdict"]}
+
+
 def merge(seed, directory, sizes):
     """One verdict of all formations."""
-    parts = []
-    for size in sizes:
-        path = directory / f"members-{size}" / "verdict.json"
-        parts.append(json.loads(path.read_text()) if path.exists()
-                     else {"ok": False, "why": ["no verdict"], "members": size})
+    parts = [{"members": size, **read_verdict(directory / f"members-{size}")} for size in sizes]
     kinds = {}
     for part in parts:
         for kind, count in part.get("by_kind", {}).items():

@@ -1,0 +1,18 @@
+"""The table of symptoms covers the lab's faults, and names problems that exist."""
+
+import re
+import unittest
+
+from faults import KINDS
+from machine import HERE
+from symptoms import SYMPTOMS
+
+
+class Symptoms(unittest.TestCase):
+    def test_every_kind_of_fault_has_one(self):
+        self.assertEqual(set(SYMPTOMS), set(KINDS))
+
+    def test_every_problem_exists(self):
+        known = set(re.findall(r'= "([a-z-]+)",', (HERE.parent / "crates/api/src/problem.rs").read_text()))
+        named = {problem for symptom in SYMPTOMS.values() for problem in (symptom.problem, *symptom.instead.values()) if problem}
+        self.assertEqual(named - known, set())
