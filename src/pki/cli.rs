@@ -35,7 +35,7 @@ pub enum PkiCommand {
     /// Revoke certificates
     #[command(long_about = REVOKE_ABOUT, after_long_help = REVOKE_EXAMPLES)]
     Revoke(RevokeArgs),
-    /// Show each certificate's owner, hosts and expiry date, and check its key
+    /// Show a certificate's owner, hosts and expiry date
     #[command(after_long_help = SHOW_EXAMPLES)]
     Show(ShowArgs),
 }
@@ -65,7 +65,7 @@ const ISSUE_EXAMPLES: &str = "\
 Examples:
   sitegate pki issue --pki pki --operator alice
   sitegate pki issue --pki pki --viewer prometheus --days 90
-  sitegate pki issue --pki pki --member rome --host rome.example.net --host 192.0.2.30";
+  sitegate pki issue --pki pki --member rome --host rome.example.net";
 
 const RENEW_ABOUT: &str = "\
 Renew certificates, or change their host names
@@ -79,7 +79,7 @@ has none gets them from /etc/sitegate/formation.toml if that file lists the memb
 const RENEW_EXAMPLES: &str = "\
 Examples:
   sitegate pki renew --pki pki pki/paris
-  sitegate pki renew --pki pki --formation formation.toml pki/paris pki/lyon pki/tiebreak";
+  sitegate pki renew --pki pki --formation formation.toml pki/paris pki/lyon";
 
 const REVOKE_ABOUT: &str = "\
 Revoke certificates
