@@ -13,7 +13,7 @@ from urllib.parse import quote
 from faults import KINDS
 from formation import TICKETS
 from machine import until
-from monitored_lab import ANSWER_S_MAX, HOLDER, Json, MonitoredLab
+from monitored_lab import ANSWER_S_MAX, HOLDER, OTHER_SITE, Json, MonitoredLab
 from symptoms import SYMPTOMS, Symptom
 from verdict import read_verdict
 
@@ -68,15 +68,15 @@ class Watch:
                 for member, problems in self.seen.items() for problem in problems.values()]
 
 
-def check_events(watch: Watch, symptom: Symptom, members: list[str]) -> list[str]:
-    """The members that report the same problem announce its beginning under one event id."""
+def check_events(watch: Watch, symptom: Symptom, kind: str, members: list[str]) -> list[str]:
+    """The members that report the same problem announce its beginning or its end under one event id."""
     def ids() -> dict[str, set[str]]:
         return {member: {event["id"] for event in watch.events[member]
-                         if event["kind"] == "problem-began" and event["problem"]["id"] == symptom.problem}
+                         if event["kind"] == kind and event["problem"]["id"] == symptom.problem}
                 for member in members if member not in symptom.instead}
 
     try:
-        until("the members agree on the event's id", lambda: bool(set.intersection(*ids().values())), EVENT_S_MAX)
+        until(f"the members agree on the id of the event {kind}", lambda: bool(set.intersection(*ids().values())), EVENT_S_MAX)
     except TimeoutError as error:
         return [f"{error}: {ids()}"]
     return []
@@ -89,12 +89,11 @@ def duplicate_segments(lab: MonitoredLab) -> int:
 
 
 def under_fault(lab: MonitoredLab, verdict: Json) -> None:
-    kind, within_s = lab.scenario_name, lab.options.within
-    symptom = SYMPTOMS[kind]
+    symptom, within_s = SYMPTOMS[lab.scenario_name], lab.options.within
     lab.formation.times = symptom.times
     lab.start({"db": HOLDER})
     time.sleep(symptom.settle_s)
-    fault = KINDS[kind](lab, lab.chance, "fault")
+    fault = KINDS[lab.scenario_name.partition("@")[0]](lab, lab.chance, "fault")
     fault.detail.update({key: value for key, value in symptom.detail.items() if key in fault.detail})
     members = [member for member in lab.machines if member != symptom.silent]
     duplicates, watch = duplicate_segments(lab), Watch(lab)
@@ -112,12 +111,18 @@ def under_fault(lab: MonitoredLab, verdict: Json) -> None:
     else:
         verdict["why"] += [f"{member} does not report {symptom.problem_at(member)} within {within_s:g} s, but {sorted(watch.seen[member])}"
                            for member, after_s in verdict["after_s"].items() if after_s is None or after_s > within_s]
-        verdict["why"] = verdict["why"] or check_events(watch, symptom, members)
+        verdict["why"] = verdict["why"] or check_events(watch, symptom, "problem-began", members)
+    if symptom.until_failover:
+        until(f"{OTHER_SITE} takes over", lambda: lab.holders() == [OTHER_SITE], lab.bound_s)
+        verdict["why"] += [f"{member} reports no problem after the failover" for member in members if not lab.problems(member)]
     fault.heal()
     healed = time.monotonic()
     verdict.update(seen=watch.seen, events=watch.events)
     lab.await_health()
     verdict["gone_after_s"] = round(time.monotonic() - healed, 1)
+    if symptom.problem and not verdict["why"]:
+        # A member that restarts does not know which problems it has announced.
+        verdict["why"] += check_events(watch, symptom, "problem-ended", [name for name in members if name != fault.detail.get("member")])
     watch.end()
 
 
@@ -162,9 +167,9 @@ def summary(name: str, verdict: Json) -> str:
 
 
 def run_suite(options: Any, directory: Path, spawn: Any, wait: Any, say: Any) -> int:
-    names = [HEALTHY] if options.healthy else list(dict.fromkeys(options.kinds.split(",") if options.kinds else KINDS))
-    if not options.healthy and (unknown := [name for name in names if name not in KINDS]):
-        say(f"error: unknown kind of fault: {', '.join(unknown)}; the kinds are {', '.join(KINDS)}")
+    names = [HEALTHY] if options.healthy else list(dict.fromkeys(options.kinds.split(",") if options.kinds else SYMPTOMS))
+    if not options.healthy and (unknown := [name for name in names if name not in SYMPTOMS]):
+        say(f"error: unknown kind of fault: {', '.join(unknown)}; the kinds are {', '.join(SYMPTOMS)}")
         return 2
     say(f"{', '.join(names)}, in {directory}")
     ended = wait((spawn(options, directory / name, 3, scenario=name, within=options.within, healthy=options.healthy) for name in names),

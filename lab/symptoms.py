@@ -1,6 +1,6 @@
 """The problem that each kind of fault must raise on every member that answers."""
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from monitored_lab import ARBITRATOR, HOLDER, OTHER_SITE
@@ -19,6 +19,8 @@ class Symptom:
     silent: str | None = None
     # How long the formation runs before the fault.
     settle_s: float = 0
+    # Whether the fault lasts until the other site has taken over.
+    until_failover: bool = False
     times: Times = DEFAULTS
 
     def problem_at(self, member: str) -> str | None:
@@ -30,7 +32,10 @@ HOLDER_GONE = Symptom("holder-unreachable", silent=HOLDER)
 ARBITRATOR_GONE = Symptom("member-unreachable", {"member": ARBITRATOR}, silent=ARBITRATOR)
 LINK_DOWN = Symptom("link-down", {"members": [HOLDER, OTHER_SITE]})
 
+# By kind of fault, or by KIND@VARIANT. The longest come first.
 SYMPTOMS = {
+    "partition@failover": replace(HOLDER_CUT_OFF, until_failover=True),
+    "power-cut@failover": replace(HOLDER_GONE, until_failover=True),
     "partition": HOLDER_CUT_OFF,
     "partition-in": HOLDER_CUT_OFF,
     "partition-out": HOLDER_CUT_OFF,
@@ -63,6 +68,7 @@ SYMPTOMS = {
     "freeze-both": HOLDER_GONE,
     "freeze-arbitrator": ARBITRATOR_GONE,
     "log-stuck": Symptom("log-blocked", {"member": HOLDER, "daemon": "sitegated"}),
+    "log-stuck@fenced": Symptom("log-blocked", {"member": HOLDER, "daemon": "sitegate-fenced"}),
     # Without the watchdog of its unit, which makes this the same as `freeze-fenced`.
     "fenced-stalls": Symptom("fence-daemon-down", times=DEFAULTS._replace(watchdog_s=None)),
     "power-cut": HOLDER_GONE,

@@ -10,7 +10,7 @@ from symptoms import SYMPTOMS
 
 class Symptoms(unittest.TestCase):
     def test_every_kind_of_fault_has_one(self):
-        self.assertEqual(set(SYMPTOMS), set(KINDS))
+        self.assertEqual({name for name in SYMPTOMS if "@" not in name}, set(KINDS))
 
     def test_every_problem_exists(self):
         known = set(re.findall(r'= "([a-z-]+)",', (HERE.parent / "crates/api/src/problem.rs").read_text()))
