@@ -28,6 +28,8 @@ EXPECTED = {"holder-unreachable", "service-down", "fencing-fails"}
 # Released names whose units promtool objects to. Each has a successor in seconds.
 OLD_METRICS = ("sitegate_certificate_days_left", "sitegate_ticket_remaining_milliseconds")
 PATIENCE_S = 120
+# The exit code of curl when it cannot verify the server's certificate.
+UNVERIFIED = 60
 
 
 class Monitoring:
@@ -66,14 +68,11 @@ class Monitoring:
         line = [*self.enter, "curl", "--silent", "--show-error", "--noproxy", "*", "--max-time", "30", *arguments]
         return subprocess.run(line, capture_output=True, text=True)
 
-    def metrics(self, host: str) -> str:
-        """As curl gets them when it verifies the member's certificate."""
+    def scrape(self, host: str) -> subprocess.CompletedProcess[str]:
+        """Gets the metrics with curl, which verifies the member's certificate."""
         bundle = self.etc / "sitegate"
-        done = self.curl("--fail", "--cacert", f"{bundle}/ca.pem", "--cert", f"{bundle}/prometheus.pem",
+        return self.curl("--fail", "--cacert", f"{bundle}/ca.pem", "--cert", f"{bundle}/prometheus.pem",
                          "--key", f"{bundle}/prometheus.key", f"https://{host}:{self.lab.formation.port}/metrics")
-        if done.returncode != 0:
-            raise RuntimeError(f"{host}: {done.stderr.strip()}")
-        return done.stdout
 
     def series(self, query: str) -> list[Json]:
         """The result of a query for each second so far; empty while Prometheus starts."""
@@ -95,8 +94,10 @@ class Monitoring:
 def check_metrics(monitoring: Monitoring) -> list[str]:
     complaints = []
     for member in monitoring.lab.machines:
-        page = monitoring.metrics(names.host(member))
-        done = subprocess.run(["promtool", "check", "metrics"], input=page, capture_output=True, text=True)
+        page = monitoring.scrape(names.host(member))
+        if page.returncode != 0:
+            raise RuntimeError(f"{member}: {page.stderr.strip()}")
+        done = subprocess.run(["promtool", "check", "metrics"], input=page.stdout, capture_output=True, text=True)
         complaints += [f"promtool check metrics at {member}: {line}" for line in (done.stdout + done.stderr).splitlines()
                        if line and not line.startswith(OLD_METRICS)]
     return complaints
@@ -107,20 +108,11 @@ def check_renewal(monitoring: Monitoring) -> None:
     lab = monitoring.lab
     pki, ip = lab.formation.ground / "pki", address(lab.machines[OTHER_SITE].node)
 
-    def is_verified() -> bool:
-        try:
-            return bool(monitoring.metrics(ip))
-        except RuntimeError as error:
-            if "(60)" not in str(error):
-                raise
-            return False
-
-    if is_verified():
-        raise RuntimeError(f"curl accepts the certificate of {OTHER_SITE} for {ip}, which the formation does not list")
+    until(f"curl rejects {ip}, which the formation does not list", lambda: monitoring.scrape(ip).returncode == UNVERIFIED, PATIENCE_S)
     run([lab.formation.program("sitegate"), "pki", "renew", "--pki", str(pki), str(pki / OTHER_SITE),
          "--formation", str(lab.machines[OTHER_SITE].directory), "--host", ip])
     lab.machines[OTHER_SITE].signal("sitegated", signal.SIGHUP)
-    until("curl accepts the renewed certificate", is_verified, PATIENCE_S)
+    until("curl accepts the renewed certificate", lambda: monitoring.scrape(ip).returncode == 0, PATIENCE_S)
 
 
 def break_three_things(lab: MonitoredLab) -> None:
