@@ -27,10 +27,8 @@ const CHECK_AGAIN: (Duration, Duration) = (Duration::from_secs(2), Duration::fro
 const PAUSE_MIN: Duration = Duration::from_secs(10);
 /// The least time that a trial gets, in which TCP repeats a lost packet about six times.
 const TRIAL_WITHIN_MIN: Duration = Duration::from_secs(2);
-/// How many times longer than the control a large probe may take.
-const CONTROL_FACTOR: u32 = 4;
-/// How often a large probe must be lost beside a control that arrives. Ordinary loss hits both alike.
-const CONFIRMATIONS: usize = 2;
+/// How many times longer than the control a large probe may take, on a line that it shares with another.
+const CONTROL_FACTOR: u32 = 8;
 /// The least padding of a large probe: more than an Ethernet frame, also if a proxy sends it on in segments of its own.
 const PADDING_BYTES_MIN: u16 = 2048;
 
@@ -97,14 +95,16 @@ impl Check {
     /// Whether a large probe in such `packets` is lost again and again, while an empty one arrives.
     async fn is_dropped(&self, packets: Packets) -> Result<bool, Inconclusive> {
         let least = TRIAL_WITHIN_MIN.max(self.call.pace.unanswered_max);
-        if self.trial(packets, Probe::Large, least).await?.is_some() {
+        // The first trial only raises a suspicion, so it can be short.
+        if self.trial(packets, Probe::Large, TRIAL_WITHIN_MIN).await?.is_some() {
             return Ok(false);
         }
-        for _ in 0..CONFIRMATIONS {
-            let control = self.trial(Packets::Small, Probe::Empty, least).await?.ok_or(Inconclusive)?;
-            if self.trial(packets, Probe::Large, least.max(control * CONTROL_FACTOR)).await?.is_some() {
-                return Ok(false);
-            }
+        // Ordinary loss hits the controls as often as the confirmations. Both confirmations run at once, so that a black hole is
+        // reported within ten seconds.
+        let control = self.trial(Packets::Small, Probe::Empty, least).await?.ok_or(Inconclusive)?;
+        let confirm = || self.trial(packets, Probe::Large, least.max(control * CONTROL_FACTOR));
+        if tokio::try_join!(confirm(), confirm())? != (None, None) {
+            return Ok(false);
         }
         // The path may have failed altogether during the last trial.
         self.trial(Packets::Small, Probe::Empty, least).await?.map(|_| true).ok_or(Inconclusive)
