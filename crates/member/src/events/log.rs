@@ -7,7 +7,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use sitegate_api::{Event, Problem};
 use sitegate_host::durable::{self, DurableError};
 use sitegate_host::modes::{PRIVATE_DIRECTORY, PRIVATE_FILE, ensure_directory};
@@ -54,13 +54,15 @@ pub(crate) enum Next {
     Missed(Cursor, u64),
 }
 
+type Queue = VecDeque<(Cursor, Arc<Event>)>;
+
 /// The events, and the problems that they have left open.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Log {
     /// Before the oldest event.
     origin: Cursor,
-    #[serde(with = "shared")]
-    events: VecDeque<(Cursor, Arc<Event>)>,
+    #[serde(serialize_with = "write_events", deserialize_with = "read_events")]
+    events: Queue,
     /// The problems whose beginning was announced, and whose end was not.
     pub(crate) open: Vec<Problem>,
 }
@@ -103,19 +105,13 @@ impl Log {
 }
 
 /// serde has no `Arc` without a feature that every package would be built with.
-mod shared {
-    use super::{Arc, Cursor, Deserialize, Event, VecDeque};
+fn write_events<S: Serializer>(events: &Queue, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(events.iter().map(|(cursor, event)| (cursor, &**event)))
+}
 
-    type Events = VecDeque<(Cursor, Arc<Event>)>;
-
-    pub(super) fn serialize<S: serde::Serializer>(events: &Events, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_seq(events.iter().map(|(cursor, event)| (cursor, &**event)))
-    }
-
-    pub(super) fn deserialize<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Events, D::Error> {
-        let events = Vec::<(Cursor, Event)>::deserialize(deserializer)?;
-        Ok(events.into_iter().map(|(cursor, event)| (cursor, Arc::new(event))).collect())
-    }
+fn read_events<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Queue, D::Error> {
+    let events = Vec::<(Cursor, Event)>::deserialize(deserializer)?;
+    Ok(events.into_iter().map(|(cursor, event)| (cursor, Arc::new(event))).collect())
 }
 
 /// A JSON file in `events/` of the state directory. It is never synced, so that it cannot slow down the store's commits; a file that

@@ -348,7 +348,10 @@ impl Ticket {
         let what = format!("to be {what}: requested{}", author(&command.by, &command.reason));
         let id = format!("command:{}:{}", self.name, command.request);
         let event = self.event(entry, id, EventKind::Requested, &what);
-        self.commands.push(Note { event, has_author: true });
+        // Clients repeat a command while the member does not vote.
+        if self.commands.last().is_none_or(|last| last.event.text != event.text) {
+            self.commands.push(Note { event, has_author: true });
+        }
     }
 
     /// Notes something about the lease `token` at this site, unless it only repeats the last note.
