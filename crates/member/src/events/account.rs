@@ -33,7 +33,8 @@ impl Account {
 /// An event that is not a change of holder.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Note {
-    pub(super) event: Event,
+    /// Boxed, because each of 10 000 tickets has a short list of notes.
+    pub(super) event: Box<Event>,
     /// The text names who gave the command, which only the member that took the command knows.
     pub(super) has_author: bool,
 }

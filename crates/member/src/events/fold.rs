@@ -16,10 +16,14 @@ const NAMES_MAX: usize = 100;
 
 #[derive(Default)]
 struct Group {
-    /// With their places among all events.
+    /// The first events, with their places among all events.
     events: Vec<(usize, Event)>,
     tickets: BTreeSet<String>,
     last_ms: u64,
+    /// The first event with the longest downtime.
+    worst: Option<Event>,
+    /// Of all ids. Members that fold the same events get the same digest, in whatever order they saw them.
+    digest: u64,
 }
 
 /// Replaces each run of more than `single_max` alike events by one event, in the place of the first.
@@ -37,7 +41,7 @@ pub(crate) fn fold(events: Vec<Event>, single_max: usize) -> Vec<Event> {
             result.extend(std::mem::take(group).close(single_max));
         }
         group.tickets.insert(ticket);
-        group.events.push((place, event));
+        group.add(place, event, single_max);
         group.last_ms = at_ms;
     }
     result.extend(open.into_values().flat_map(|group| group.close(single_max)));
@@ -85,10 +89,21 @@ fn likeness(event: &Event, ticket: &str) -> String {
 }
 
 impl Group {
+    fn add(&mut self, place: usize, event: Event, single_max: usize) {
+        let mut hasher = SipHasher13::new();
+        hasher.write(event.id.as_bytes());
+        self.digest ^= hasher.finish();
+        let down_ms = |event: &Event| event.transfer.as_ref().and_then(|transfer| transfer.down_ms);
+        if self.worst.as_ref().is_none_or(|worst| down_ms(worst) < down_ms(&event)) {
+            self.worst = Some(event.clone());
+        }
+        if self.events.len() <= single_max {
+            self.events.push((place, event));
+        }
+    }
+
     fn close(self, single_max: usize) -> Vec<(usize, Event)> {
-        let down_ms = |event: &&Event| event.transfer.as_ref().and_then(|transfer| transfer.down_ms);
-        let worst = self.events.iter().rev().map(|(_, event)| event).max_by_key(down_ms);
-        let (Some(worst), true) = (worst, self.events.len() > single_max) else { return self.events };
+        let (Some(worst), true) = (&self.worst, self.events.len() > single_max) else { return self.events };
         let (count, ticket) = (self.tickets.len(), worst.ticket.as_deref().unwrap_or_default());
         let folded = Folded { count, tickets: self.tickets.iter().take(NAMES_MAX).cloned().collect() };
         let text = match worst.text.strip_prefix(ticket).filter(|_| worst.problem.is_none()) {
@@ -98,14 +113,8 @@ impl Group {
                 worst.text.clone() + &same_for(&others)
             }
         };
-        // Members that fold the same events get the same id, in whatever order they saw them.
-        let digest = self.events.iter().fold(0, |digest, (_, event)| {
-            let mut hasher = SipHasher13::new();
-            hasher.write(event.id.as_bytes());
-            digest ^ hasher.finish()
-        });
         let (place, first) = &self.events[0];
-        let (id, at) = (format!("folded:{digest:016x}"), first.at.clone());
+        let (id, at) = (format!("folded:{:016x}", self.digest), first.at.clone());
         vec![(*place, Event { id, at, text, ticket: None, folded: Some(folded), ..worst.clone() })]
     }
 }

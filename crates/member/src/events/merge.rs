@@ -135,15 +135,19 @@ impl Merger {
             tell_leases(of_ticket, &site_of, &mut transfers, &mut fulfilled);
         }
         drop(leases);
-        let notes = self.notes.into_values().flatten().map(|(note, _)| note.event);
+        let notes = self.notes.into_values().flatten().map(|(note, _)| *note.event);
         let notes = notes.filter(|note| !selection.only_transfers && !fulfilled.contains(&note.id));
         let since = time::format(selection.since_ms);
         let is_selected = |event: &Event| event.at >= since && selection.has(event.ticket.as_deref());
-        let mut events: Vec<Event> = notes.chain(transfers).filter(is_selected).collect();
-        events.sort_by(|one, other| one.at.cmp(&other.at));
+        // In place: the events of 10 000 tickets take megabytes, and an arbitrator has few.
+        transfers.splice(..0, notes);
+        let mut events = transfers;
+        events.retain(is_selected);
+        events.sort_by_cached_key(|event| time::parse(&event.at));
         if selection.folds {
             events = fold(events, ONE_BY_ONE_MAX);
         }
+        events.drain(..events.len().saturating_sub(selection.limit));
         let mut all: Vec<Event> = self.entries.into_iter().filter(is_selected).chain(events).collect();
         all.sort_by(|one, other| one.at.cmp(&other.at));
         all.split_off(all.len().saturating_sub(selection.limit))
@@ -167,8 +171,11 @@ fn tell_leases(
             events.push(event);
             fulfilled.extend(begin.grant.iter().map(|grant| grant.id(&lease.ticket)));
         }
-        let Some(freed_at_ms) = lease.end.freed_at_ms else { continue };
         let next = leases.get(index + 1).and_then(|next| next.begin.as_ref());
+        if lease.end.freed_at_ms.is_some() || next.is_some_and(|next| transfer::was_released(lease, next)) {
+            fulfilled.extend(lease.end.request.iter().map(|request| request.id(&lease.ticket)));
+        }
+        let Some(freed_at_ms) = lease.end.freed_at_ms else { continue };
         let is_handover = match next {
             Some(next) if transfer::is_grant(lease, next) => false,
             Some(next) => {
@@ -184,6 +191,5 @@ fn tell_leases(
             earliest_ms = freed_at_ms.max(earliest_ms);
             events.push(transfer::released(lease, earliest_ms, site_of));
         }
-        fulfilled.extend(lease.end.request.iter().map(|request| request.id(&lease.ticket)));
     }
 }

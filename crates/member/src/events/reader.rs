@@ -96,7 +96,7 @@ impl Reader {
 
     fn note(&mut self, event: Event, has_author: bool) {
         if self.selection.has(event.ticket.as_deref()) {
-            self.notes.push(Note { event, has_author });
+            self.notes.push(Note { event: event.into(), has_author });
         }
     }
 

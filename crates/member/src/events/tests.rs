@@ -184,6 +184,24 @@ fn a_ticket_that_stays_free_has_a_line_for_its_stop() {
 }
 
 #[test]
+fn a_move_is_no_failover_to_a_member_that_missed_the_release() {
+    let mut world = World::with(&["db"]);
+    let intent =
+        json!({ "version": 2, "wanted": "managed", "preferred": "lyon", "vacate": 257, "by": "bob" });
+    world.all(&[TIEBREAK], 5000, "db", "intent", &intent);
+    let renewed = json!({ "token": 257, "boot_ns": 4_900_000_000_u64, "raw_ns": 0 });
+    world.all(
+        &[TIEBREAK],
+        5100,
+        "db",
+        "vote",
+        &json!({ "register": "ownership/db", "promised": "2.1", "renewed": renewed }),
+    );
+    world.acquire(&[LYON, TIEBREAK], 5200, "db", 770);
+    assert_eq!(world.db(&[TIEBREAK]), ["db moved paris → lyon: requested by bob"]);
+}
+
+#[test]
 fn a_vote_that_found_no_quorum_is_no_failover() {
     let mut world = World::with(&["db"]);
     world.vote(&[LYON], 5000, "db", 514, &json!({ "holder": "lyon", "token": 514 }));

@@ -83,7 +83,18 @@ pub(super) fn is_revoked(lease: &Lease) -> bool {
 
 /// Whether the ticket was out of service on purpose between `previous` and `begin`.
 pub(super) fn is_grant(previous: &Lease, begin: &Begin) -> bool {
-    begin.grant.is_some() || is_revoked(previous) && previous.end.freed_at_ms.is_some()
+    begin.grant.is_some() || is_revoked(previous) && was_released(previous, begin)
+}
+
+/// Whether the holder of `previous` released it before `begin`. A member may have no entry for the release, but a takeover is counted,
+/// and waits for the lease to expire or for an attestation.
+pub(super) fn was_released(previous: &Lease, begin: &Begin) -> bool {
+    let end = &previous.end;
+    let is_early = match (begin.silent.filter(|gap| gap.after == previous.token), end.expire_ms) {
+        (Some(silent), Some(expire_ms)) => silent.ms < expire_ms,
+        _ => end.request.is_some() && !begin.is_takeover,
+    };
+    end.freed_at_ms.is_some() || is_early && end.attestation.is_none()
 }
 
 fn event(event: Event, ticket: &str, transfer: Transfer) -> Event {
@@ -94,7 +105,7 @@ fn event(event: Event, ticket: &str, transfer: Transfer) -> Event {
 fn explain(previous: &Lease, begin: &Begin, from: &str) -> Explanation {
     let end = &previous.end;
     let measured = |gap: Option<Gap>| gap.filter(|gap| gap.after == previous.token).map(|gap| gap.ms);
-    if end.freed_at_ms.is_some() {
+    if was_released(previous, begin) {
         let unexplained = || match begin.is_takeover {
             true => (true, format!("{from} gave it up after a failure")),
             false => (false, format!("{from} handed it over")),

@@ -332,7 +332,7 @@ impl Ticket {
         // After a gap in the versions, the difference may belong to another command than the author's.
         if before.version + 1 == version {
             let event = self.event(entry, request.id(&self.name), kind, &(what + &request.author));
-            self.notes.push(Note { event, has_author: false });
+            self.notes.push(Note { event: event.into(), has_author: false });
         }
     }
 
@@ -350,7 +350,7 @@ impl Ticket {
         let event = self.event(entry, id, EventKind::Requested, &what);
         // Clients repeat a command while the member does not vote.
         if self.commands.last().is_none_or(|last| last.event.text != event.text) {
-            self.commands.push(Note { event, has_author: true });
+            self.commands.push(Note { event: event.into(), has_author: true });
         }
     }
 
@@ -359,8 +359,10 @@ impl Ticket {
         let id = format!("{}:{}:{token}", entry.kind, self.name);
         if !self.notes.iter().rev().take(2).any(|note| note.event.id == id) {
             let event = self.event(entry, id, kind, &format!("{what} at {}", cx.name));
-            self.notes
-                .push(Note { event: Event { member: Some(cx.name.clone()), ..event }, has_author: false });
+            self.notes.push(Note {
+                event: Event { member: Some(cx.name.clone()), ..event }.into(),
+                has_author: false,
+            });
         }
     }
 
