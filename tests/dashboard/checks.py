@@ -28,11 +28,11 @@ def run(programs: Path, pictures: Path | None) -> None:
         for step in steps:
             began = time.monotonic()
             step(scene)
+            print(f"ok {step.__name__} ({time.monotonic() - began:.1f} s)", flush=True)
             if pictures:
                 save_pictures(scene.page, pictures / step.__name__)
             if scene.page.locator("dialog[open]").count():
                 scene.page.keyboard.press("Escape")
-            print(f"ok {step.__name__} ({time.monotonic() - began:.1f} s)", flush=True)
 
 
 def save_pictures(page: Page, stem: Path) -> None:
@@ -144,14 +144,22 @@ def failover_ends(scene: Stage) -> None:
 
 def runbook(scene: Stage) -> None:
     page = scene.page
-    page.get_by_role("button", name="Runbook for member-unreachable").press("Enter")
-    expect(page.get_by_role("dialog", name="Runbook: member-unreachable").locator("code, pre").first).to_be_visible()
+    page.get_by_role("button", name="Runbook for quorum-at-risk").press("Enter")
+    expect(page.get_by_role("dialog", name="Runbook: quorum-at-risk").locator("#sheet-body > div").first).to_be_visible()
 
 
 def no_member_answers(scene: Stage) -> None:
     scene.crowd.end()
     expect(verdict(scene.page)).to_have_text("Unknown: no member answers")
-    expect(scene.page.get_by_role("button", name="Move db")).to_have_count(0)
+    scene.page.get_by_role("button", name="Pause db").press("Enter")
+    scene.page.keyboard.type("too late")
+    requests = []
+    for control in (scene.page.get_by_label("Reason"), scene.page.get_by_role("button", name="Send again")):
+        with scene.page.expect_request("**/api/commands") as sent:
+            control.press("Enter")
+        requests.append(sent.value.post_data_json)
+        expect(scene.page.get_by_role("log")).to_contain_text("Outcome unknown")
+    assert requests[0] == requests[1] and requests[0]["request"] > 0, "a retry has the same idempotency key"
 
 
 def dashboard_stops(scene: Stage) -> None:

@@ -36,8 +36,8 @@ function words(kind, name, holder, status) {
   }[kind];
 }
 
-/** @param {Kind} kind @param {string} name the ticket or site @param {Status} status @param {Ticket} [ticket] */
-export function askToConfirm(kind, name, status, ticket) {
+/** @param {Kind} kind @param {string} name the ticket or site @param {Status} status @param {boolean} isLive @param {Ticket} [ticket] */
+export function askToConfirm(kind, name, status, isLive, ticket) {
   const holder = ticket?.holder ?? null;
   const [title, effect, verb] = words(kind, name, holder, status);
   const sites = status.members.filter((member) => member.role === "site" && member.name !== holder);
@@ -45,7 +45,7 @@ export function askToConfirm(kind, name, status, ticket) {
   show("command-effect", effect);
   show("command-confirm", verb);
   show("command-close", "Cancel");
-  show("command-progress");
+  show("command-progress", !isLive && state("warning", "The page is not live, so the formation may have changed."));
   show(
     "command-site",
     sites.map((site) => {

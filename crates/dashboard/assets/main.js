@@ -102,10 +102,10 @@ function render() {
   document.body.classList.toggle("outdated", !live);
   if (!overview.value) return;
   const { status, operate, is_host_certificate, now_ms } = overview.value;
-  const canOperate = live && operate && !is_host_certificate;
+  const canOperate = operate && !is_host_certificate;
   const text = search.value.trim();
   showTickets(page, status, { pageNumber: view.cursors.length + 1, isFiltered: Boolean(text || filter.value), canOperate, isLive: live });
-  showMembers(status, view.member, canOperate);
+  showMembers(status, view.member || status.member, canOperate);
   // While nothing is known, the timeline must not grow.
   const now = live ? now_ms : now_ms + overview.silentMs - overview.ageMs;
   showTimeline(transfers, page.value?.tickets ?? [], status, { now, spanMs: 1000 * Number(span.value), selected: view.segment });
@@ -151,7 +151,7 @@ function setTheme(theme) {
 /** @param {Kind} kind @returns {(name: string) => void} */
 const command = (kind) => (name) => {
   const ticket = kind === "move" ? page.value?.tickets.find(({ ticket }) => ticket === name) : undefined;
-  if (overview.value) askToConfirm(kind, name, overview.value.status, ticket);
+  if (overview.value) askToConfirm(kind, name, overview.value.status, isLive(overview), ticket);
 };
 
 /** By `data-action`. @type {Record<string, (subject: string, control: Element) => void>} */

@@ -10,6 +10,8 @@ import { seconds } from "./time.js";
 const SITE_COLOURS = 6;
 /** With more members, the labels of all links would overlap. Only the links of the selected member have one then. */
 const LABELLED_MEMBERS_MAX = 4;
+/** With more members, only the list has room for round trips. */
+const SPARSE_MEMBERS_MAX = 8;
 const WIDTH = 360;
 
 /** @param {string} name @param {Status} status */
@@ -47,10 +49,11 @@ function link(a, b, status) {
 function map(status, selected) {
   const { members } = status;
   const isSmall = members.length <= LABELLED_MEMBERS_MAX;
-  const radius = members.length > 8 ? 11 : 18;
+  const isDense = members.length > SPARSE_MEMBERS_MAX;
+  const radius = isDense ? 11 : 18;
   // On an ellipse, with the first two members side by side at the top.
   const around = members.map((_, index) => ((2 * index - 1) * Math.PI) / members.length);
-  const stretch = isSmall ? 70 : 120;
+  const stretch = isSmall ? 70 : isDense ? 210 : 120;
   const top = Math.min(...around.map((angle) => -stretch * Math.cos(angle)));
   const points = around.map((angle) => ({
     x: WIDTH / 2 + 135 * Math.sin(angle),
@@ -70,7 +73,7 @@ function map(status, selected) {
       // The diagonals of four members cross in the middle, and the links of one member spread towards their far ends.
       const share = !isSmall ? (a.name === selected ? 0.68 : 0.32) : members.length === 4 && i - j === 2 ? 0.3 : 0.5;
       const position = { x: from.x + (to.x - from.x) * share, y: from.y + (to.y - from.y) * share };
-      if (isLabelled) labels.push(svg("text", { class: `edge-label ${kind}`, ...position }, label));
+      if (isLabelled && !isDense) labels.push(svg("text", { class: `edge-label ${kind}`, ...position }, label));
     }),
   );
   const nodes = members.map(({ name, role, reachable }, index) => {
@@ -91,13 +94,13 @@ function map(status, selected) {
         ? svg("rect", { x: -radius, y: -radius, width: 2 * radius, height: 2 * radius, rx: 7 })
         : svg("circle", { r: 0.8 * radius }),
       svg("text", { class: "held" }, !reachable ? "✕" : role !== "site" ? "" : held < 1000 ? String(held) : `${Math.floor(held / 1000)}k`),
-      svg("text", { class: "label", y: (isAbove ? -1 : 1) * (radius + 11) }, name.length > 14 ? `${name.slice(0, 13)}…` : name),
+      svg("text", { class: "label", y: (isAbove ? -1 : 1) * (radius + 11) }, name.length > 12 ? `${name.slice(0, 11)}…` : name),
     );
   });
   const height = Math.max(...points.map(({ y }) => y)) + 42;
   return svg(
     "svg",
-    { class: "map", viewBox: `0 0 ${WIDTH} ${height}`, role: "group", "aria-label": "Links and round trips" },
+    { class: isDense ? "map dense" : "map", viewBox: `0 0 ${WIDTH} ${height}`, role: "group", "aria-label": "Links and round trips" },
     lines,
     labels,
     nodes,
@@ -105,8 +108,8 @@ function map(status, selected) {
 }
 
 /** @param {Member} member @returns {[Tone, string]} */
-function condition({ reachable, heard_ago_ms, quarantined, report, membership, standby }) {
-  if (!reachable) return ["critical", heard_ago_ms === null ? "Unreachable" : `Unreachable for ${seconds(heard_ago_ms)}`];
+function condition({ reachable, quarantined, report, membership, standby }) {
+  if (!reachable) return ["critical", "Unreachable"];
   if (quarantined) return ["warning", "Quarantined"];
   if (report?.fence === "down") return ["critical", "Fence daemon down"];
   if (report?.fence_failing) return ["critical", "Fencing fails"];
@@ -117,10 +120,16 @@ function condition({ reachable, heard_ago_ms, quarantined, report, membership, s
   return report?.refusal ? ["warning", "Takes no tickets"] : ["ok", "Online"];
 }
 
-/** @param {Member} member @param {Status} status @param {boolean} canOperate */
-function row(member, status, canOperate) {
-  const { name, role, version, standby } = member;
-  const facts = [role === "site" ? count(status.summary.held[name] ?? 0, "ticket") : role, version && `v${version}`];
+/** @param {Member} member @param {Status} status @param {string} selected @param {boolean} canOperate */
+function row(member, status, selected, canOperate) {
+  const { name, role, version, standby, reachable, heard_ago_ms } = member;
+  const last = !reachable && heard_ago_ms !== null ? `silent ${seconds(heard_ago_ms)}` : version && `v${version}`;
+  const origin = status.members.length > SPARSE_MEMBERS_MAX && name !== selected && status.members.find((one) => one.name === selected);
+  const facts = [
+    role === "site" ? count(status.summary.held[name] ?? 0, "ticket") : role,
+    last,
+    origin && `${link(origin, member, status).label} from ${selected}`,
+  ];
   const [command, label] = standby === "online" ? ["standby", "Standby"] : ["online", "Set online"];
   return h(
     "li",
@@ -141,12 +150,12 @@ export function showMembers(status, selected, canOperate) {
   const hint = status.members.length > LABELLED_MEMBERS_MAX ? " Select a member to see its links." : "";
   show(
     "members",
-    map(status, selected || status.member),
+    map(status, selected),
     h("p", { class: "caption" }, `Tickets held per site, and round trips.${hint}`),
     h(
       "ul",
       { class: "members" },
-      status.members.map((member) => row(member, status, canOperate)),
+      status.members.map((member) => row(member, status, selected, canOperate)),
     ),
   );
 }

@@ -63,7 +63,13 @@ function row(ticket, status, ageMs, canOperate) {
     ),
     h("td", { class: "condition" }, state(...condition(ticket, status))),
     h("td", { class: "outlook" }, outlook(ticket, status, ageMs)),
-    canOperate && h("td", { class: "actions" }, (ticket.holder !== null || ticket.wanted === "managed") && button("Move"), ticket.takeover !== "manual" && button(ticket.paused ? "Resume" : "Pause")),
+    canOperate &&
+      h(
+        "td",
+        { class: "actions" },
+        (ticket.holder !== null || ticket.wanted === "managed") && button("Move"),
+        ticket.takeover !== "manual" && button(ticket.paused ? "Resume" : "Pause"),
+      ),
   );
 }
 

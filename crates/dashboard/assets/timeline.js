@@ -1,6 +1,6 @@
 // Who held each ticket when, and the gaps in which it ran nowhere.
 
-import { action, empty, h, notice, show, svg } from "./dom.js";
+import { action, byId, empty, h, notice, show, svg } from "./dom.js";
 import { siteChip, siteColour } from "./members.js";
 import { condition, isStranded } from "./tickets.js";
 import { clock, duration, withLocalTime } from "./time.js";
@@ -69,10 +69,11 @@ export function showTimeline({ value, error }, tickets, status, { now, spanMs, s
     parts: segments(ticket, transfers[index], status, knownSince, now).filter((segment) => segment.to >= start),
   }));
 
+  const pixelsPerPercent = (0.8 * byId("timeline", Element).clientWidth) / 100;
   const draw = (/** @type {string} */ name, /** @type {Segment} */ { key, kind, site, from, to, text }) => {
     const width = Math.max(percent(to) - percent(from), kind === "gap" ? GAP_WIDTH_MIN : 0);
     const x = Math.min(percent(from), 100 - width);
-    const label = kind === "gap" ? `down ${duration(to - from)}` : (site ?? "no holder");
+    const label = kind === "gap" ? duration(to - from) : (site ?? "no holder");
     return svg(
       "g",
       {
@@ -88,7 +89,7 @@ export function showTimeline({ value, error }, tickets, status, { now, spanMs, s
         "svg",
         { x: `${x.toFixed(2)}%`, width: `${width.toFixed(2)}%` },
         svg("rect", { width: "100%", height: "100%", fill: kind === "gap" && "url(#hatch)" }),
-        width > 1.1 * label.length && svg("text", { x: "50%", y: "50%" }, label),
+        width * pixelsPerPercent > 8 * label.length && svg("text", { x: "50%", y: "50%" }, label),
       ),
     );
   };
@@ -127,7 +128,7 @@ export function showTimeline({ value, error }, tickets, status, { now, spanMs, s
       "div",
       { class: "legend" },
       sites.map((site) => siteChip(site, status)),
-      h("span", { class: "chip gap" }, "down"),
+      h("span", { class: "chip gap" }, "down or unreachable"),
       h(
         "span",
         { id: "segment-text" },

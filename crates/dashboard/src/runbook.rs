@@ -22,7 +22,16 @@ fn section(page: &str, title: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use sitegate_api::ProblemId;
+
     use super::*;
+
+    #[test]
+    fn every_problem_has_a_runbook() {
+        for id in ProblemId::KNOWN {
+            assert!(find(id).is_some_and(|text| !text.is_empty()), "{id}");
+        }
+    }
 
     #[test]
     fn a_section_includes_its_subsections_and_root_prompts() {

@@ -19,7 +19,8 @@ struct Dashboard {
 
 impl Dashboard {
     fn start(formation: &Formation, host: &str, line: &str) -> Self {
-        let mut process = Process(formation.command(host, line).stdout(Stdio::piped()).spawn().unwrap());
+        let mut command = formation.command(host, line);
+        let mut process = Process(command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap());
         let url = BufReader::new(process.0.stdout.take().unwrap()).lines().next().unwrap().unwrap();
         let ["http:", "", address, token, ""] = url.split('/').collect::<Vec<_>>()[..] else {
             panic!("{url}")
