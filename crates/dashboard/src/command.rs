@@ -26,7 +26,7 @@ impl Allowed {
         let invalid = |error: String| Refusal::new(StatusCode::BAD_REQUEST, error);
         let given: CommandRequest =
             serde_json::from_slice(body).map_err(|error| invalid(format!("invalid command: {error}")))?;
-        let CommandRequest { command, ticket, tickets, site, keep, reason, request, .. } = given;
+        let CommandRequest { command, ticket, tickets, site, keep, reason, request, dry_run, .. } = given;
         let is_allowed = matches!(
             command,
             Command::Move | Command::Pause | Command::Resume | Command::Standby | Command::Online
@@ -50,6 +50,7 @@ impl Allowed {
             reason,
             request,
             timeout_ms,
+            dry_run,
             ..CommandRequest::new(command)
         }))
     }
