@@ -97,6 +97,7 @@ pub fn seeds() -> Vec<(String, Vec<u8>)> {
     let grant = r#"{"command":"grant","ticket":"db","site":"lyon","reason":"maintenance","timeout_ms":1000}"#;
     let seeds = [
         ("status", get("/v1/status")),
+        ("problems", get("/v1/problems")),
         ("members", get("/v1/members")),
         ("explain", get("/v1/explain/db")),
         ("history", get("/v1/history?ticket=db&limit=10")),

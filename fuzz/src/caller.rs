@@ -33,18 +33,29 @@ pub fn run(input: &[u8]) {
             assert_eq!(frame.as_frame().header.from, member(2), "nobody speaks for others");
         }
     });
+    for report in peers.states().into_values().filter_map(|state| state.report) {
+        assert!(report.problems.iter().all(|problem| !problem.text.contains(char::is_control)), "{report:?}");
+    }
     let connected = peers.states().values().any(|state| state.called);
     assert!(!connected, "a connection that has ended is not counted any more");
 }
 
-/// A hello, then each of the golden messages; and the handshakes of version 3.
+/// A hello, then each of the golden messages; the handshakes of version 3; and a report.
 pub fn seeds() -> Vec<(String, Vec<u8>)> {
     let packets = fixture::golden().filter(|(name, _)| name.starts_with("packet"));
     let mut seeds: Vec<(String, Vec<u8>)> =
         packets.map(|(name, bytes)| (name, stream(&[hello(Lane::Bulk), bytes]))).collect();
     seeds.push(("hello".into(), stream(&[hello(Lane::Pulse)])));
     seeds.extend(handshakes().map(|(name, bytes)| (format!("version-3-{name}"), bytes)));
+    seeds.push(("version-4-report".into(), report()));
     seeds
+}
+
+/// A handshake, then the golden report.
+fn report() -> Vec<u8> {
+    let (_, report) = fixture::golden().find(|(name, _)| name == "report").expect("it is golden");
+    let [(_, hello), ..] = handshakes();
+    [hello, report].concat()
 }
 
 /// A hello with a sender. A caller whose membership is newer sends that next.

@@ -76,6 +76,7 @@ pub(crate) fn golden() -> impl Iterator<Item = (String, Vec<u8>)> {
     let versions = [
         include_str!("../../crates/member/tests/golden/version-1.txt"),
         include_str!("../../crates/member/tests/golden/version-3.txt"),
+        include_str!("../../crates/member/tests/golden/version-4.txt"),
     ];
     versions.into_iter().flat_map(str::lines).filter(|line| !line.starts_with('#')).filter_map(|line| {
         let (name, hex) = line.split_once(": ")?;

@@ -372,7 +372,7 @@ impl Driver {
         for (id, reply) in replies {
             let last = !matches!(reply, Reply::Recorded);
             if self.commands.get(&id).is_some_and(|replies| replies.try_send(reply).is_err()) {
-                debug!(id = id.0, "nobody waits for a command's reply any more");
+                debug!(id = id.0, "dropped the reply to a command whose client has gone");
             }
             if last {
                 self.commands.remove(&id);
@@ -391,9 +391,12 @@ impl Driver {
             sitegate_sys::trim_heap();
         }
         let Some(leap) = self.shared.suspicion.verdict() else { return };
-        error!(?leap, "this machine was paused or restored from a snapshot: all other clocks have moved on");
+        error!(
+            ?leap,
+            "this machine was paused or restored from a snapshot: its clock fell behind the other clocks"
+        );
         let draft = Draft::new(
-            format!("this machine was paused for {leap:?}, by at least two other clocks"),
+            format!("this machine was paused for {leap:?}, according to at least two other clocks"),
             Content::ClockLeap(Leap { leap_ns: duration_ns(leap) }),
         );
         self.write_down(vec![draft], now());

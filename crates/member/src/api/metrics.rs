@@ -153,7 +153,11 @@ impl Page<'_> {
             ("formation", status.formation.as_str()),
             ("version", status.version.as_str()),
         ];
-        self.family("info", "The member that answers, in the labels.", [(labels, 1_u64)])?;
+        self.family(
+            "info",
+            "Name, role, formation and version of this member, as labels.",
+            [(labels, 1_u64)],
+        )?;
         self.gauge("voting", "Whether this member votes.", u64::from(status.standing == Standing::Voting))?;
         self.gauge(
             "retired",
@@ -165,8 +169,8 @@ impl Page<'_> {
             "Grows with each readmission and each step of a change of members.",
             status.epoch,
         )?;
-        self.gauge("incarnation", "How often this member has started.", status.incarnation)?;
-        self.gauge("warnings", "Warnings in the status of this member.", status.warnings.len())?;
+        self.gauge("incarnation", "Number of times this member has started.", status.incarnation)?;
+        self.gauge("warnings", "Current problems of any severity.", status.warnings.len())?;
         self.gauge("barred", "Whether this site has suspended renewals.", u64::from(status.bar.is_some()))?;
         if status.fence != FenceDaemon::None {
             self.gauge(
@@ -213,15 +217,17 @@ impl Page<'_> {
         family("member_voter", "1 for a voter, 0 for a learner.", &|peer| {
             Some((peer.membership == Vote::Voter).into())
         })?;
-        family("member_reachable", "Whether a member can be reached from here.", &|peer| {
+        family("member_reachable", "Whether a member is reachable from this member.", &|peer| {
             Some(peer.reachable.into())
         })?;
         family("member_quarantined", "Whether a member is in quarantine.", &|peer| {
             Some(peer.quarantined.into())
         })?;
-        family("member_config_differs", "Whether a member has another formation.toml.", &|peer| {
-            Some(status.config_differs.contains(&peer.name).into())
-        })?;
+        family(
+            "member_config_differs",
+            "Whether a member's formation.toml differs from this member's.",
+            &|peer| Some(status.config_differs.contains(&peer.name).into()),
+        )?;
         family("certificate_days_left", "Whole days until a member's certificate expires.", &|peer| {
             peer.certificate_days_left
         })
@@ -290,7 +296,11 @@ impl Page<'_> {
             "Tickets that this site holds, with its fence daemon armed.",
             summary.armed,
         )?;
-        self.gauge("tickets_unserved", "Tickets that should be held, and are not.", summary.unserved)?;
+        self.gauge(
+            "tickets_unserved",
+            "Granted tickets that no site holds, not counting paused ones.",
+            summary.unserved,
+        )?;
         self.gauge("tickets_paused", "Tickets that are paused.", summary.paused)?;
         self.gauge(
             "tickets_fence_failing",
@@ -315,7 +325,7 @@ impl Page<'_> {
         family("ticket_token", "The current or last fencing token of a ticket.", |ticket| {
             Some(ticket.token)
         })?;
-        family("ticket_wanted", "Whether some site should hold a ticket.", |ticket| {
+        family("ticket_wanted", "Whether a ticket is granted.", |ticket| {
             Some((ticket.wanted == Wanted::Managed).into())
         })?;
         family("ticket_paused", "Whether a ticket is paused.", |ticket| Some(ticket.paused.into()))?;
@@ -346,7 +356,11 @@ impl Page<'_> {
             &lane.messages_received
         })?;
         family("bytes_received_total", "Bytes received from other members.", |lane| &lane.bytes_received)?;
-        family("frames_refused_total", "Frames that broke the protocol.", |lane| &lane.refused)?;
+        family(
+            "frames_refused_total",
+            "Frames that were dropped because they violated the protocol.",
+            |lane| &lane.refused,
+        )?;
         self.histogram("commit_seconds", "Duration of commits to the store.", &metrics.commits)?;
         self.histogram(
             "fence_seconds",

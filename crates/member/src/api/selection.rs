@@ -43,12 +43,12 @@ impl Selection {
             Some("none") => Some(None),
             Some(site) => Some(Some(names.id(site).ok_or_else(|| {
                 let error = format!("no member is named `{}`", site.escape_debug());
-                ApiError::bad_request(error, "a site of the formation, or `none`")
+                ApiError::bad_request(error, "use the name of a site, or `none`")
             })?)),
         };
         if let Some(TicketFilter::Other(other)) = &state {
-            let error = format!("there is no state `{}`", other.escape_debug());
-            return Err(ApiError::bad_request(error, "`held`, `free`, `paused` or `attention`"));
+            let error = format!("unknown state `{}`", other.escape_debug());
+            return Err(ApiError::bad_request(error, "use `held`, `free`, `paused` or `attention`"));
         }
         let patterns = ticket.into_iter().flat_map(|all| all.split(',')).map(WildMatch::new);
         Ok(Self { names: patterns.collect(), holder, state, outlook: None })

@@ -22,23 +22,21 @@ impl Api {
                     .map(|(_, name)| name.to_string())
                     .collect();
                 if missing.is_empty() {
-                    "it has met all members, and waits until they have all met each other".into()
+                    "bootstrapping; waiting for the other members to connect to each other".into()
                 } else {
-                    format!("not all members have met yet; it waits for {}", missing.join(", "))
+                    format!("bootstrapping; waiting for {} to connect", missing.join(", "))
                 }
             }
             StandingView::Recovering => {
                 let wait = self.shared.configuration.get().formation.recovery_wait;
                 let trust = if self.shared.configuration.get().formation.trust_disk {
-                    format!("; if too few answer within {wait:?}, it trusts its disk")
+                    format!("; if too few answer within {wait:?}, it votes from its own store")
                 } else {
                     String::new()
                 };
-                format!("it may have forgotten, and asks the others what they know first{trust}")
+                format!("recovering state from peers, because its own may be stale{trust}")
             }
-            StandingView::Settling => {
-                "it was readmitted, and waits until every lease that it may have supported is over".into()
-            }
+            StandingView::Settling => "readmitted; waiting for earlier leases to expire".into(),
             StandingView::Voting if self.is_learner(observed) => {
                 "it is a learner: its votes do not count".into()
             }
@@ -49,7 +47,7 @@ impl Api {
                     .into()
             }
             StandingView::Quarantined => format!(
-                "the others know another identity for this member; if it has lost its disk, run `sitegate member readmit {}` \
+                "in quarantine because of an unknown identity; if it was reinstalled, run `sitegate member readmit {}` \
                  on another member",
                 names.name(names.me())
             ),

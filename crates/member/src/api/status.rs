@@ -76,15 +76,18 @@ pub(super) async fn members(State(api): State<Arc<Api>>) -> Result<Json<Members>
 pub(super) async fn healthz(State(api): State<Arc<Api>>) -> Result<&'static str, ApiError> {
     let observed = api.look().await?;
     if let Some(age) = observed.stuck_for() {
-        let why = format!("has committed nothing for {} s", age.as_millis() / 1000);
+        let why = format!("a commit has been hanging for {} s", age.as_millis() / 1000);
         return Err(ApiError::unavailable(why, "check the disk under state-dir"));
     }
     if observed.snapshot.view.standing != StandingView::Voting {
-        return Err(ApiError::unavailable(api.standing_detail(&observed), "`sitegate status` says more"));
+        return Err(ApiError::unavailable(
+            api.standing_detail(&observed),
+            "run `sitegate status` for details",
+        ));
     }
     if let Some(bar) = observed.snapshot.view.bar {
-        let why = format!("sends no heartbeats: {}", crate::journal::barred(bar));
-        return Err(ApiError::unavailable(why, "`sitegate status` says more"));
+        let why = format!("renewals are suspended: {}", crate::journal::barred(bar));
+        return Err(ApiError::unavailable(why, "run `sitegate status` for details"));
     }
     Ok("ok\n")
 }
@@ -307,15 +310,15 @@ impl Api {
                 "`sitegate status` lists them",
             )),
             Some(Reply::Refused(_) | Reply::Recorded | Reply::Done(_)) => Err(ApiError::unavailable(
-                "this member does not vote now".into(),
-                "`sitegate status` says why; ask another member",
+                "this member is not voting".into(),
+                "ask another member; `sitegate status` shows the reason",
             )),
             None => Err(ApiError::unavailable(
                 match self.lacks_majority(&self.look().await?) {
-                    Some(who) => format!("no majority has answered in time: {who}"),
-                    None => "no majority has answered in time".into(),
+                    Some(who) => format!("no quorum answered in time: {who}"),
+                    None => "no quorum answered in time".into(),
                 },
-                "`sitegate status` without --consistent says what this member knows",
+                "omit --consistent to see this member's own view",
             )),
         }
     }

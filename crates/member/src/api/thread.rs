@@ -26,7 +26,7 @@ impl ApiThread {
         thread::Builder::new().name("api".into()).spawn(move || {
             // To Linux a thread is a process here: the loop keeps its priority.
             if let Err(error) = setpriority_process(None, NICE) {
-                warn!(%error, "the API's thread cannot give way to the loop");
+                warn!(%error, "cannot lower the priority of the API thread");
             }
             runtime.block_on(pending::<()>());
         })?;

@@ -62,14 +62,15 @@ pub(super) async fn watch(
     let WatchQuery { ticket, position } = question;
     let selection = Selection::parse(ticket.as_deref(), None, None, &api.shared.names)?;
     let position = position.map(|text| {
-        let wrong = || ApiError::bad_request("that is no position", "give back what a line of /v1/watch had");
+        let wrong =
+            || ApiError::bad_request("invalid position", "use the `position` of a line from /v1/watch");
         Position::parse(&text).ok_or_else(wrong)
     });
     let position = position.transpose()?;
     let first = api.look().await?.snapshot;
     let place = api.limits.watch(&who).ok_or_else(|| {
-        let full = "you have too many watches at this member".to_owned();
-        ApiError::unavailable(full, "watch another member, or let one watcher tell the others")
+        let full = "you have too many open watches on this member".to_owned();
+        ApiError::unavailable(full, "close one, or watch another member")
     })?;
     let (lines, response) = lines();
     tokio::spawn(async move {

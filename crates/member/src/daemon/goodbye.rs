@@ -26,12 +26,15 @@ pub(super) async fn say_goodbye(handle: &Handle, shared: &Shared) {
             let at = jiff::Timestamp::now() + left;
             let held = few(armed(&snapshot, now).map(|(ticket, _)| ticket));
             let stays = match armed(&snapshot, now).count() {
-                1 => "stays held and its fence daemon armed",
-                _ => "stay held and their fence daemon armed",
+                1 => "stays held and keeps running",
+                _ => "stay held and keep running",
             };
-            warn!(left_ms = first.as_millis(), "{held} {stays}: start again before {at:.0}, or it is fenced");
+            warn!(
+                left_ms = first.as_millis(),
+                "{held} {stays}: restart this daemon before {at:.0} to avoid fencing"
+            );
         } else {
-            info!(member = %shared.configuration.get().local.name, "holds nothing: no hurry to start again");
+            info!(member = %shared.configuration.get().local.name, "stopping; this member holds no tickets");
         }
     }
 }
@@ -55,19 +58,19 @@ pub(super) async fn status_line(handle: Handle, shared: Arc<Shared>, service: Se
 
 fn describe(snapshot: &Snapshot, shared: &Shared) -> String {
     let standing = match snapshot.view.standing {
-        StandingView::Unborn { .. } => "waits until all members have met",
-        StandingView::Recovering => "looks for witnesses",
-        StandingView::Settling => "waits before it votes",
-        StandingView::Voting => "votes",
-        StandingView::Quarantined => "IN QUARANTINE",
+        StandingView::Unborn { .. } => "bootstrapping",
+        StandingView::Recovering => "recovering state from peers",
+        StandingView::Settling => "readmitted; waiting for earlier leases to expire",
+        StandingView::Voting => "voting",
+        StandingView::Quarantined => "in quarantine",
         StandingView::Retired => return "retired: this member was removed from the formation".to_owned(),
     };
     let heard = snapshot.view.peers.values().filter(|peer| peer.heard.is_some()).count();
     let held = few(armed(snapshot, now()).map(|(ticket, _)| ticket));
     let of = shared.names.others().count();
     if held.is_empty() {
-        format!("{standing}; has heard {heard} of {of} others")
+        format!("{standing}; {heard} of {of} peers seen since the start")
     } else {
-        format!("{standing}; has heard {heard} of {of} others; holds {held}")
+        format!("{standing}; {heard} of {of} peers seen since the start; holds {held}")
     }
 }

@@ -170,7 +170,7 @@ async fn live(
     let failed = |error: &dyn std::error::Error, hint: &str| Failure::new(Exit::Failed, error, hint);
     let mut signals = Signals::new().map_err(|e| failed(&e, ""))?;
     let listeners = listen(&configuration.local.listen).map_err(|e| {
-        failed(&e, "is the daemon running already? `listen` in member.toml says where to listen")
+        failed(&e, "check whether the daemon is already running, and `listen` in member.toml")
     })?;
     let socket = configuration.local.socket.clone();
     let socket_group = configuration.local.socket_group.clone();
@@ -301,7 +301,7 @@ async fn watch(driver: Driver, alive: &Alive, signals: &mut Signals) -> Ended {
         tokio::select! {
             ended = &mut driver => return ended,
             () = sleep_until(stop_by.unwrap_or_else(Instant::now)), if stop_by.is_some() => {
-                warn!("a commit has been running for too long to be waited for");
+                warn!("stopping without waiting for a commit that hangs");
                 return Ended::Stopped;
             }
             command = signals.next() => match command {
@@ -324,7 +324,7 @@ impl Alive {
     fn reload(&self) {
         let (reply, _nobody_waits) = tokio::sync::oneshot::channel();
         if self.reloads.try_send(reply).is_err() {
-            info!("a reload is about to happen anyway");
+            info!("a reload is already pending");
         }
     }
 

@@ -82,6 +82,6 @@ fn commit_all(
 
 fn withdraw(proof: &CommitProof) {
     if let Err(error) = proof.withdraw() {
-        error!(%error, "the next start may trust this disk although it must not: remove the file");
+        error!(%error, "cannot withdraw the commit proof: remove the file, or the next start will trust a stale store");
     }
 }

@@ -6,18 +6,18 @@ use crate::store::CommitError;
 #[derive(Debug, thiserror::Error)]
 pub enum Ended {
     /// It was asked to.
-    #[error("was told to stop")]
+    #[error("stopped on request")]
     Stopped,
     /// A commit failed: nothing of this process can be trusted any more.
-    #[error("a commit failed, which is final")]
+    #[error("exiting after a failed commit")]
     Commit(#[from] CommitError),
     /// The thread that commits is gone.
-    #[error("the thread that commits has ended")]
+    #[error("the commit thread has exited")]
     DiskGone,
     /// The protocol wants to begin anew and look for witnesses.
-    #[error("this member may have forgotten: it starts again and looks for witnesses")]
+    #[error("this member's state may be stale: restarting to recover state from peers")]
     StartAgain,
     /// The clock's alarm does not work.
-    #[error("the alarm clock failed")]
+    #[error("the timer failed")]
     Alarm(#[from] std::io::Error),
 }

@@ -36,7 +36,7 @@ pub struct Handle {
 
 /// The loop has ended: this process is about to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("this member is ending")]
+#[error("this member is shutting down")]
 pub struct Gone;
 
 impl Handle {

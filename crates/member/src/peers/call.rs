@@ -32,7 +32,7 @@ pub(super) enum CallError {
     /// Something answers, but with the wrong certificate or protocol, or it does not accept our certificate.
     #[error("{0}")]
     Mismatch(String),
-    #[error("it refuses us: {0}")]
+    #[error("the peer refused the connection: {0}")]
     Refused(Refused),
 }
 
@@ -47,7 +47,7 @@ impl From<WireError> for CallError {
         match error {
             // With TLS 1.3 a caller learns only from the answer that its certificate was refused.
             WireError::Io(error) => error.into(),
-            error => Self::Mismatch(format!("it sent an unexpected answer: {error}")),
+            error => Self::Mismatch(format!("unexpected reply from the peer: {error}")),
         }
     }
 }
@@ -140,7 +140,7 @@ impl Call {
         let within = self.pace.connect_within;
         timeout(within, hedged(self.pace.call_again_after, attempt)).await.unwrap_or_else(|_elapsed| {
             Err(CallError::Unreachable(if was_accepted.load(Ordering::Relaxed) {
-                format!("it accepts the connection, but does not answer within {within:?}")
+                format!("the peer accepts the connection, but does not answer within {within:?}")
             } else {
                 format!("no answer within {within:?}")
             }))
@@ -204,5 +204,5 @@ impl Call {
 }
 
 fn unknown() -> CallError {
-    CallError::Mismatch("it is no longer a member".into())
+    CallError::Mismatch("the peer is no longer a member".into())
 }

@@ -78,14 +78,14 @@ impl Connection {
             tokio::select! {
                 biased;
                 read = self.called.stream.read(&mut echoes) => match read? {
-                    0 => return Ok("the other side has closed it".into()),
+                    0 => return Ok("the peer closed the connection".into()),
                     _ if has_probes => {
                         // On the bulk lane, a probe waits behind messages.
                         if let Some(round_trip) = probes.echoed(Instant::now()).filter(|_| lane == Lane::Pulse) {
                             link.measured(round_trip);
                         }
                     }
-                    _ => return Ok("the other side sent data out of turn".into()),
+                    _ => return Ok("the peer sent unexpected data".into()),
                 },
                 Ok(()) = reloads.changed() => {
                     is_outdated = self.called.introduction != Introduction::current(&peers.shared);
@@ -123,7 +123,7 @@ impl Connection {
         let within = self.called.pace.unanswered_max + time_to_send(bytes.len());
         self.unsent = Cursor::new(bytes);
         timeout(within, self.finish_sending()).await.unwrap_or_else(|_elapsed| {
-            Err(io::Error::new(io::ErrorKind::TimedOut, "the other side does not take what is sent"))
+            Err(io::Error::new(io::ErrorKind::TimedOut, "sending to the peer timed out"))
         })
     }
 

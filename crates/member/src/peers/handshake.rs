@@ -58,7 +58,7 @@ pub(super) fn answer(
 #[derive(Debug, thiserror::Error)]
 pub(super) enum MembershipMismatch {
     /// The peer's fault.
-    #[error("it sent an invalid member list")]
+    #[error("the peer sent an invalid member list")]
     Invalid,
     /// The fault of this member's formation.toml.
     #[error(

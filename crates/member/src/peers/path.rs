@@ -47,7 +47,7 @@ pub(super) async fn keep_checking(peers: Arc<Peers>, link: Arc<Link>) {
         {
             match found {
                 Some(black_hole) => warn!("{}", black_hole.warning(link.name.as_str())),
-                None => info!(member = %link.name, "large packets are no longer known to be dropped"),
+                None => info!(member = %link.name, "the path no longer drops large packets"),
             }
         }
         if address.is_some() {

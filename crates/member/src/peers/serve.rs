@@ -97,7 +97,9 @@ async fn listen_to(
         Ok(Ok(None)) => {}
         Ok(Err(error)) => complaints
             .about(address, || format!("member {name} sent a bad handshake: {}", wire_error(&error))),
-        Err(_elapsed) => complaints.about(address, || format!("member {name} did not say hello in time")),
+        Err(_elapsed) => {
+            complaints.about(address, || format!("member {name} did not finish its handshake in time"))
+        }
     }
 }
 
@@ -169,11 +171,11 @@ async fn greet(
 /// Why this member has refused a caller.
 fn in_our_words(refused: Refused, hello: &Hello) -> String {
     match refused {
-        Refused::IdMap => "its formation.toml has other members, numbers or roles than ours".into(),
+        Refused::IdMap => "its formation.toml has different members, ids or roles".into(),
         Refused::Version { oldest, .. } => {
             let hint =
                 if hello.newest < oldest { ", and this formation needs a later one: upgrade it" } else { "" };
-            format!("it speaks versions {} to {} of the members' protocol{hint}", hello.oldest, hello.newest)
+            format!("it supports protocol versions {} to {}{hint}", hello.oldest, hello.newest)
         }
         Refused::NotListed => "the formation has no such member, as far as this member knows".into(),
         Refused::CallerRetired => "it was removed from the formation".into(),
@@ -241,9 +243,9 @@ impl<'p> Served<'p> {
         loop {
             let length = tokio::select! {
                 length = read_length(stream) => length,
-                () = sleep(SILENT_MAX), if has_probes => return Some(format!("it was silent for {SILENT_MAX:?}")),
+                () = sleep(SILENT_MAX), if has_probes => return Some(format!("the connection was silent for {SILENT_MAX:?}")),
                 _ = open.wait_for(|open| !open.contains(&self.number)) => {
-                    return Some("it has opened too many connections".into());
+                    return Some("the peer opened too many connections".into());
                 }
             };
             let length = match length {
@@ -263,7 +265,7 @@ impl<'p> Served<'p> {
             let message = match timeout(MESSAGE_WITHIN, read_rest(stream, length, most)).await {
                 Ok(Ok(message)) => message,
                 Ok(Err(error)) => return Some(wire_error(&error)),
-                Err(_elapsed) => return Some("a message took too long".into()),
+                Err(_elapsed) => return Some("receiving a message timed out".into()),
             };
             if padding.is_some() {
                 echo(stream).await;
@@ -306,12 +308,16 @@ impl<'p> Served<'p> {
         match ValidFrame::check(packet.frame, member, &self.peers.shared.settings.get()) {
             Ok(frame) => {
                 self.link.heard(&frame.as_frame().bodies, self.greeted.lane);
-                if self.peers.inbox.put(frame).await { Ok(()) } else { Err("this member ends".into()) }
+                if self.peers.inbox.put(frame).await {
+                    Ok(())
+                } else {
+                    Err("this member is shutting down".into())
+                }
             }
             Err(misbehaved) => {
                 count.refused.add(1);
                 let complaints = &self.peers.shared.complaints;
-                complaints.about_member(&self.link.name, || format!("a frame was dropped: {misbehaved}"));
+                complaints.about_member(&self.link.name, || format!("dropped a frame: {misbehaved}"));
                 Ok(())
             }
         }

@@ -80,7 +80,7 @@ const PROBE_EVERY: Duration = Duration::from_secs(1);
 /// not know of it repeats at its own pace.
 pub(crate) fn repeat_soon(socket: impl AsFd) {
     if let Err(error) = sockopt::set_tcp_thin_linear_timeouts(socket, true) {
-        debug!(%error, "TCP waits twice as long after each loss: no TCP_THIN_LINEAR_TIMEOUTS here");
+        debug!(%error, "TCP_THIN_LINEAR_TIMEOUTS is not supported: retransmissions back off exponentially");
     }
 }
 

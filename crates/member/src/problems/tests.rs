@@ -1,1 +1,500 @@
-//! Assessments of a formation in memory.
+//! Assessments of a formation in memory: three monitors with the default timers, which exchange their reports.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant, UNIX_EPOCH};
+
+use sitegate_api::{
+    FenceDaemon, Forecast, MemberReport, MemberStatus, Problem, ProblemId, Role, ServiceState, Severity,
+    Standby, Standing,
+};
+use sitegate_protocol::{
+    Asked, Attribute, Attributes, Author, Bar, Claim, Comparison, Conditions, Date, GuardView, Intent,
+    LocalView, MemberId, Nonce, Ownership, Prerequisite, Settings, Span, StandingView, Takeover, Takeovers,
+    Tenancy, TicketName, TicketView, Token, Wanted,
+};
+
+use super::{Host, Inputs, Monitor, Sighting};
+use crate::example;
+use crate::peers::{BlackHole, LinkState, Slowness};
+use crate::site::facts::{Finding, SiteFacts};
+use crate::snapshot::Snapshot;
+use crate::tls::Validity;
+use crate::wire::{Report, VERSION_NEWEST};
+
+const NAMES: [&str; 3] = ["paris", "lyon", "tiebreak"];
+const PARIS: usize = 0;
+const LYON: usize = 1;
+const TIEBREAK: usize = 2;
+/// 2030-01-01, in Unix ms.
+const BEGAN_MS: u64 = 1_893_456_000_000;
+
+/// One member.
+struct Node {
+    monitor: Monitor,
+    snapshot: Snapshot,
+    settings: Arc<Settings>,
+    host: Host,
+    site: Arc<SiteFacts>,
+    /// How the others see it.
+    status: MemberStatus,
+    certificate: Option<Validity>,
+    clock_ahead_ms: i64,
+    links: [LinkState; 3],
+    /// The second at which it last heard each member.
+    heard: [u64; 3],
+    report: Option<Arc<Report>>,
+    problems: Vec<Problem>,
+}
+
+/// A healthy formation in which paris holds `db`.
+struct World {
+    nodes: [Node; 3],
+    began: Instant,
+    second: u64,
+    dead: Option<usize>,
+    /// Pairs of a sender and a receiver.
+    cuts: BTreeSet<(usize, usize)>,
+}
+
+fn id(node: usize) -> MemberId {
+    MemberId::new(u8::try_from(node + 1).unwrap()).unwrap()
+}
+
+fn db() -> TicketName {
+    TicketName::new("db").unwrap()
+}
+
+fn granted() -> Intent {
+    Intent {
+        version: 1,
+        wanted: Wanted::Managed { preferred: Some(id(PARIS)) },
+        request: 7,
+        ..Intent::initial()
+    }
+}
+
+fn held(tenancy: Tenancy) -> TicketView {
+    let guard = GuardView {
+        holder: tenancy.site,
+        token: tenancy.token,
+        span: tenancy.lease(),
+        arrival: example::now(0),
+        supported: true,
+    };
+    TicketView { ownership: Ownership::Held(tenancy), guard: Some(guard), ..free(granted()) }
+}
+
+fn free(intent: Intent) -> TicketView {
+    TicketView { intent: Some(Arc::new(intent)), ..example::ticket_view() }
+}
+
+impl Node {
+    fn new(node: usize) -> Self {
+        let mut snapshot = example::snapshot(&[]);
+        (snapshot.view.me, snapshot.view.life.nonce) = (id(node), Nonce(node as u64));
+        let is_site = node != TIEBREAK;
+        let status = MemberStatus {
+            role: if is_site { Role::Site } else { Role::Arbitrator },
+            standby: is_site.then_some(Standby::Online),
+            config_digest: Some("a".into()),
+            version: Some("1.0".into()),
+            protocol_version: Some(VERSION_NEWEST),
+            ..example::member_status(NAMES[node])
+        };
+        Self {
+            monitor: Monitor::default(),
+            snapshot,
+            settings: Arc::new(crate::settings::settings(&example::configuration(NAMES[node], ""), None)),
+            host: Host::default(),
+            site: Arc::default(),
+            status,
+            certificate: None,
+            clock_ahead_ms: 0,
+            links: Default::default(),
+            heard: [0; 3],
+            report: None,
+            problems: Vec::new(),
+        }
+    }
+
+    fn put(&mut self, name: &TicketName, view: &TicketView, failing: bool) {
+        let is_holder = view.ownership.held().is_some_and(|tenancy| tenancy.site == self.snapshot.view.me);
+        let local = LocalView {
+            state: if is_holder { "held" } else { "idle" },
+            token: None,
+            starting: false,
+            deadline: None,
+            cohort: None,
+            configured: true,
+            resting: false,
+            check: "none",
+        };
+        let local = (self.status.role == Role::Site).then(|| Box::new(local));
+        self.snapshot.position += 1;
+        self.snapshot.put(name, TicketView { local, ..view.clone() }, failing);
+    }
+
+    fn find(&mut self, id: ProblemId, ticket: Option<TicketName>) {
+        let findings = vec![Finding { id, ticket, text: "a reason".into() }];
+        self.site = Arc::new(SiteFacts { findings, ..SiteFacts::default() });
+    }
+}
+
+impl World {
+    fn new() -> Self {
+        let nodes = [PARIS, LYON, TIEBREAK].map(Node::new);
+        let mut world = Self { nodes, began: Instant::now(), second: 0, dead: None, cuts: BTreeSet::new() };
+        world.put(&held(example::tenancy()));
+        for _ in 0..10 {
+            assert_eq!(world.after(1), [""; 3]);
+        }
+        world
+    }
+
+    fn put(&mut self, view: &TicketView) {
+        self.nodes.iter_mut().for_each(|node| node.put(&db(), view, false));
+    }
+
+    /// Lets time pass, and returns the ids of each member's problems.
+    fn after(&mut self, seconds: u64) -> [String; 3] {
+        for _ in 0..seconds {
+            self.second += 1;
+            let dead = self.dead;
+            (0..3).filter(|node| Some(*node) != dead).for_each(|node| self.assess(node));
+        }
+        self.nodes
+            .each_ref()
+            .map(|node| node.problems.iter().map(|problem| problem.id.as_str()).collect::<Vec<_>>().join(" "))
+    }
+
+    fn sight(&mut self, me: usize, other: usize) -> Sighting {
+        if other != me && self.dead != Some(other) && !self.cuts.contains(&(other, me)) {
+            self.nodes[me].links[other].report = self.nodes[other].report.clone();
+            self.nodes[me].heard[other] = self.second;
+            self.nodes[me].snapshot.view.heartbeats.insert(id(other), example::now(self.second));
+        }
+        let (node, seen) = (&self.nodes[me], &self.nodes[other]);
+        let silent_s = if other == me { 0 } else { self.second - node.heard[other] };
+        let report = MemberReport {
+            fence: FenceDaemon::Up,
+            links: Vec::new(),
+            standing: None,
+            bar: None,
+            fence_failing: 0,
+            refusal: None,
+            clock_ahead_ms: Some(seen.clock_ahead_ms - node.clock_ahead_ms),
+        };
+        let status = MemberStatus {
+            reachable: silent_s <= 3,
+            heard_ago_ms: Some(silent_s * 1000),
+            report: Some(report),
+            ..seen.status.clone()
+        };
+        Sighting { id: id(other), status, link: node.links[other].clone(), certificate: seen.certificate }
+    }
+
+    fn assess(&mut self, me: usize) {
+        let members = (0..3).map(|other| self.sight(me, other)).collect();
+        let node = &mut self.nodes[me];
+        let view = &node.snapshot.view;
+        let inputs = Inputs {
+            snapshot: &node.snapshot,
+            now: example::now(self.second),
+            at: self.began + Duration::from_secs(self.second),
+            unix_ms: BEGAN_MS + self.second * 1000,
+            settings: Arc::clone(&node.settings),
+            members,
+            standing: if view.standing == StandingView::Voting {
+                Standing::Voting
+            } else {
+                Standing::Recovering
+            },
+            bar: view.bar.map(|_| sitegate_api::Bar::Disk),
+            change_waits_for: view.obstacle.as_ref().map(|_| "rome has not connected yet".into()),
+            site: Arc::clone(&node.site),
+            failed_checks: BTreeSet::new(),
+            host: node.host.clone(),
+        };
+        let assessment = node.monitor.assess(&inputs).unwrap();
+        (node.report, node.problems) = (Some(assessment.report), assessment.problems);
+    }
+
+    fn problem(&self, node: usize, id: &ProblemId) -> Problem {
+        let problems = &self.nodes[node].problems;
+        problems.iter().find(|it| it.id == *id).unwrap_or_else(|| panic!("no {id} in {problems:#?}")).clone()
+    }
+
+    fn forecast(&self, node: usize) -> Forecast {
+        let Node { monitor, snapshot, .. } = &self.nodes[node];
+        let at = (&snapshot.view, example::now(self.second));
+        monitor.outlook().unwrap().forecast((&db(), &snapshot.tickets[&db()]), at).unwrap()
+    }
+
+    fn service(&self, node: usize) -> Option<ServiceState> {
+        let Node { monitor, snapshot, .. } = &self.nodes[node];
+        monitor.outlook().unwrap().service(&db(), &snapshot.tickets[&db()])
+    }
+}
+
+type Fault = fn(&mut World);
+
+/// Faults of one member, each with all the problems that it causes.
+const OF_MEMBERS: &[(&str, Fault)] = &[
+    ("fencing-fails", |it| it.nodes[PARIS].put(&db(), &held(example::tenancy()), true)),
+    ("fence-daemon-down", |it| it.nodes[PARIS].snapshot.view.fence_up = false),
+    ("fence-daemon-down", |it| it.nodes[PARIS].find(ProblemId::FenceDaemonDown, None)),
+    ("fence-daemon-down no-failover-target", |it| it.nodes[LYON].snapshot.view.fence_up = false),
+    ("renewals-suspended", |it| it.nodes[PARIS].snapshot.view.bar = Some(Bar::Disk)),
+    ("service-down", |it| it.nodes[PARIS].find(ProblemId::ServiceDown, Some(db()))),
+    ("service-unknown", |it| it.nodes[PARIS].find(ProblemId::ServiceUnknown, Some(db()))),
+    ("runs-without-ticket", |it| it.nodes[LYON].find(ProblemId::RunsWithoutTicket, Some(db()))),
+    ("fence-test-failed", |it| it.nodes[LYON].find(ProblemId::FenceTestFailed, Some(db()))),
+    ("deputy-silent", |it| it.nodes[LYON].find(ProblemId::DeputySilent, None)),
+    ("no-failover-target cannot-acquire", |it| it.nodes[LYON].find(ProblemId::CannotAcquire, None)),
+    ("no-failover-target watchdog-fails", |it| it.nodes[LYON].find(ProblemId::WatchdogFails, None)),
+    ("no-failover-target", |it| it.nodes[LYON].status.standby = Some(Standby::Keep)),
+    ("no-failover-target site-departed", |it| it.nodes[LYON].snapshot.view.departing = true),
+    ("no-failover-target quorum-at-risk member-not-voting", |it| {
+        it.nodes[TIEBREAK].snapshot.view.standing = StandingView::Recovering
+    }),
+    ("no-failover-target quorum-at-risk member-not-voting", |it| it.nodes[LYON].status.quarantined = true),
+    ("config-differs", |it| it.nodes[LYON].status.config_digest = Some("b".into())),
+    ("version-differs", |it| it.nodes[LYON].status.protocol_version = Some(3)),
+    ("clock-differs", |it| it.nodes[PARIS].clock_ahead_ms = 60_000),
+    ("certificate-expiring", |it| {
+        let not_after = UNIX_EPOCH + Duration::from_millis(BEGAN_MS) + Duration::from_hours(24);
+        it.nodes[LYON].certificate = Some(Validity { not_before: UNIX_EPOCH, not_after });
+    }),
+    ("notifications-fail", |it| it.nodes[LYON].host.notify_failure = Some("refused".into())),
+    ("disk-fails", |it| it.nodes[TIEBREAK].host.is_commit_stuck = true),
+    ("member-restarted", |it| it.nodes[LYON].host.fence_losses = 1),
+    ("log-blocked", |it| it.nodes[LYON].host.is_log_blocked = true),
+    ("dns-fails", |it| it.nodes[LYON].host.dns = vec![("paris.example.net".into(), "timed out".into())]),
+    ("config-file-outdated", |it| it.nodes[LYON].host.outdated = Some("out of date".into())),
+    ("config-unused", |it| it.nodes[LYON].host.unused = vec!["hooks for `old`".into()]),
+    ("register-limit", |it| it.nodes[LYON].snapshot.view.registers = 80_000),
+    ("", |it| it.nodes[LYON].snapshot.view.registers = 79_999),
+    ("link-slow", |it| it.nodes[LYON].links[PARIS].slowness = Some(Slowness::Often)),
+    ("link-stalls", |it| {
+        it.nodes[LYON].links[PARIS].replaced_silent = Some(Instant::now() + Duration::from_hours(1))
+    }),
+    ("mtu-black-hole", |it| it.nodes[LYON].links[PARIS].black_hole = Some(BlackHole::Blocking)),
+    ("link-down", |it| it.nodes[LYON].links[PARIS].refused = Some("other members".into())),
+    ("shared-key", |it| it.nodes.iter_mut().for_each(|node| node.host.has_shared_key = true)),
+    ("member-change-waiting", |it| {
+        it.nodes
+            .iter_mut()
+            .for_each(|node| node.snapshot.view.obstacle = Some(sitegate_protocol::Obstacle::Unsettled));
+    }),
+];
+
+/// States of a ticket, each with all the problems that it causes.
+const OF_TICKETS: &[(&str, Fault)] = &[
+    ("ticket-not-running", |it| it.put(&free(granted()))),
+    ("ticket-not-running", |it| it.put(&free(Intent { paused: true, ..granted() }))),
+    ("ticket-not-running auto-paused", |it| {
+        let author = Author { who: "sitegate".into(), via: None };
+        it.put(&free(Intent { paused: true, author, request: 0, ..granted() }));
+    }),
+    ("near-auto-pause", |it| {
+        it.put(&held(Tenancy { takeovers: Takeovers { count: 3, under: 1 }, ..example::tenancy() }))
+    }),
+    ("", |it| it.put(&held(Tenancy { takeovers: Takeovers { count: 2, under: 1 }, ..example::tenancy() }))),
+    ("granted-twice", |it| {
+        let claims =
+            [PARIS, LYON].map(|site| (id(site), Claim { token: Token(257 + site as u64), held: true }));
+        it.put(&TicketView { claims: claims.into(), ..held(example::tenancy()) });
+    }),
+    ("", |it| it.put(&free(Intent { wanted: Wanted::Revoked, ..granted() }))),
+    ("", |it| {
+        let intent = Some(Arc::new(Intent { paused: true, ..granted() }));
+        it.put(&TicketView { intent, ..held(example::tenancy()) });
+    }),
+];
+
+#[test]
+fn every_fault_shows_alike_on_all_members_within_ten_seconds_and_then_ends() {
+    for (index, (expected, fault)) in OF_MEMBERS.iter().chain(OF_TICKETS).enumerate() {
+        let mut world = World::new();
+        fault(&mut world);
+        assert_eq!(world.after(10), [*expected; 3], "fault {index}");
+        let shown = |node: &Node| {
+            node.problems.iter().map(|it| (it.occurrence.clone(), it.text.clone())).collect::<Vec<_>>()
+        };
+        assert!(world.nodes.iter().all(|node| shown(node) == shown(&world.nodes[PARIS])), "{expected}");
+        let before = world.nodes[TIEBREAK].problems.clone();
+        world.after(3);
+        assert_eq!(world.nodes[TIEBREAK].problems, before, "a problem does not change while it lasts");
+
+        for (index, node) in world.nodes.iter_mut().enumerate() {
+            let (monitor, mut healed) = (std::mem::take(&mut node.monitor), Node::new(index));
+            healed.snapshot.position = node.snapshot.position;
+            *node = Node { monitor, heard: node.heard, ..healed };
+        }
+        world.put(&held(example::tenancy()));
+        assert_eq!(world.after(8), [""; 3], "after {expected}");
+    }
+}
+
+#[test]
+fn a_dead_holder_is_counted_down_and_each_outage_is_another_occurrence() {
+    let mut world = World::new();
+    let Forecast { successor, within_ms, .. } = world.forecast(TIEBREAK);
+    assert_eq!(successor.as_deref(), Some("lyon"));
+    assert!((105_000..108_000).contains(&within_ms.unwrap()), "{within_ms:?}");
+
+    world.dead = Some(PARIS);
+    assert_eq!(world.after(10)[LYON..], ["holder-unreachable quorum-at-risk"; 2]);
+    let first = world.problem(LYON, &ProblemId::HolderUnreachable);
+    assert_eq!(first, world.problem(TIEBREAK, &ProblemId::HolderUnreachable));
+    assert_eq!(first.text, "paris holds db and has been unreachable since 00:00:10 UTC");
+    assert_eq!((&first.severity, first.started_at.as_str()), (&Severity::Critical, "2030-01-01T00:00:10Z"));
+    let left_ms = world.forecast(LYON).within_ms.unwrap();
+    assert!((within_ms.unwrap() - left_ms).abs_diff(10_000) < 100, "{left_ms}");
+    assert_eq!(world.service(LYON), None);
+    assert_eq!(world.after(55)[LYON], "holder-unreachable ticket-not-running quorum-at-risk");
+
+    world.dead = None;
+    assert_eq!(world.after(5), [""; 3]);
+    world.dead = Some(PARIS);
+    world.after(10);
+    assert_ne!(world.problem(LYON, &ProblemId::HolderUnreachable).occurrence, first.occurrence);
+
+    world.put(&held(Tenancy { site: id(LYON), token: Token(514), ..example::tenancy() }));
+    assert_eq!(world.after(6)[LYON..], ["no-failover-target quorum-at-risk member-unreachable"; 2]);
+    let text = world.problem(TIEBREAK, &ProblemId::NoFailoverTarget).text;
+    assert_eq!(text, "no site could take db over from lyon now: paris is unreachable");
+}
+
+#[test]
+fn a_confirmed_takeover_waits_once_the_lease_has_expired() {
+    let mut world = World::new();
+    world.put(&held(Tenancy { takeover: Takeover::Confirmed, ..example::tenancy() }));
+    assert_eq!(world.after(10), [""; 3]);
+    assert!(world.forecast(LYON).obstacle.unwrap().contains("attest-dead paris"));
+    world.dead = Some(PARIS);
+    assert_eq!(world.after(50)[LYON], "holder-unreachable quorum-at-risk");
+    assert_eq!(world.after(15)[LYON], "holder-unreachable takeover-unconfirmed quorum-at-risk");
+}
+
+#[test]
+fn an_isolated_member_has_lost_quorum_and_its_return_alarms_nobody() {
+    let mut world = World::new();
+    world.cuts = [PARIS, LYON].into_iter().flat_map(|site| [(site, TIEBREAK), (TIEBREAK, site)]).collect();
+    let [paris, _, tiebreak] = world.after(10);
+    assert_eq!(paris, "no-failover-target quorum-at-risk member-unreachable");
+    assert_eq!(tiebreak, "quorum-lost holder-unreachable member-unreachable");
+    assert_eq!(world.after(200)[TIEBREAK], tiebreak, "it cannot know whether db runs");
+    world.cuts.clear();
+    for _ in 0..5 {
+        assert!(!world.after(1)[PARIS].contains("link-down"));
+    }
+    assert_eq!(world.after(1), [""; 3]);
+}
+
+#[test]
+fn a_cut_between_two_members_shows_on_the_third() {
+    for cuts in [&[(PARIS, LYON), (LYON, PARIS)][..], &[(PARIS, LYON)]] {
+        let mut world = World::new();
+        world.cuts = cuts.iter().copied().collect();
+        assert_eq!(world.after(10)[TIEBREAK], "link-down");
+        let occurrences =
+            [PARIS, LYON, TIEBREAK].map(|node| world.problem(node, &ProblemId::LinkDown).occurrence);
+        assert_eq!(occurrences[1..], occurrences[..2]);
+        assert!(world.forecast(LYON).obstacle.unwrap().starts_with("paris still reaches a quorum"));
+        assert!(!world.after(200)[LYON].contains("ticket-not-running"));
+    }
+}
+
+#[test]
+fn late_heartbeats_a_move_and_a_new_configuration_raise_nothing() {
+    let mut world = World::new();
+    let quiet_for =
+        |world: &mut World, seconds| (0..seconds).for_each(|_| assert_eq!(world.after(1), [""; 3]));
+    world.cuts.insert((PARIS, LYON));
+    quiet_for(&mut world, 4);
+    world.cuts.clear();
+    world.put(&free(granted()));
+    world.nodes[LYON].status.config_digest = Some("b".into());
+    quiet_for(&mut world, 3);
+    world.put(&held(Tenancy { site: id(LYON), token: Token(514), ..example::tenancy() }));
+    world.nodes.iter_mut().for_each(|node| node.status.config_digest = Some("b".into()));
+    quiet_for(&mut world, 5);
+    let report = world.nodes[LYON].report.clone();
+    quiet_for(&mut world, 3600);
+    assert_eq!(world.nodes[LYON].report, report, "an idle member has nothing to send");
+}
+
+#[test]
+fn a_service_is_only_known_from_a_report_about_its_lease() {
+    let mut world = World::new();
+    assert_eq!(
+        [PARIS, LYON, TIEBREAK].map(|node| world.service(node)),
+        [const { Some(ServiceState::Running) }; 3]
+    );
+    let again = held(Tenancy { token: Token(513), ..example::tenancy() });
+    world.nodes[TIEBREAK].put(&db(), &again, false);
+    world.after(2);
+    assert_eq!(world.service(TIEBREAK), None, "paris has not reported on the new lease");
+    world.put(&again);
+    world.nodes[PARIS].find(ProblemId::ServiceDown, Some(db()));
+    world.after(2);
+    assert_eq!(world.service(TIEBREAK), Some(ServiceState::Down));
+    let Node { monitor, snapshot, .. } = &world.nodes[TIEBREAK];
+    let outlook = monitor.outlook().unwrap();
+    assert_eq!(outlook.why_service_down(&db(), &snapshot.tickets[&db()]).as_deref(), Some("a reason"));
+    assert!(outlook.needs_attention(&db(), &snapshot.tickets[&db()]));
+}
+
+#[test]
+fn an_attribute_that_gets_too_old_costs_the_failover_target() {
+    let mut world = World::new();
+    let lag = Prerequisite {
+        asked: Asked::Takeover,
+        name: "lag".into(),
+        comparison: Comparison::Less,
+        value: "30".into(),
+        max_age: Some(Span::from_secs(60)),
+    };
+    for node in &mut world.nodes {
+        let mut settings = Settings::clone(&node.settings);
+        let conditions = Conditions { never: Vec::new(), prerequisites: vec![lag.clone()] };
+        Arc::make_mut(settings.tickets.get_mut(&db()).unwrap()).conditions = Some(Arc::new(conditions));
+        node.settings = Arc::new(settings);
+    }
+    let of = BTreeMap::from([("lag".to_owned(), Attribute { value: "3".into(), at: Date(BEGAN_MS) })]);
+    let attributes = vec![(id(LYON), Arc::new(Attributes { of, ..Attributes::default() }))];
+    world.put(&TicketView { attributes, ..held(example::tenancy()) });
+    assert_eq!(world.after(45), [""; 3]);
+    assert_eq!(world.after(15), ["no-failover-target"; 3]);
+    assert!(world.forecast(TIEBREAK).obstacle.unwrap().ends_with("on the attribute `lag`"));
+}
+
+#[test]
+fn many_rejected_connections_are_a_flood_and_health_checks_are_not() {
+    let mut world = World::new();
+    for (per_second, expected) in [(5, ""), (500, "connection-flood"), (0, "")] {
+        for _ in 0..8 {
+            world.nodes[LYON].host.rejected += per_second;
+            world.after(1);
+        }
+        assert_eq!(world.after(0), [expected; 3]);
+    }
+}
+
+#[test]
+fn thousands_of_failing_tickets_make_a_short_list_and_a_small_report() {
+    let mut world = World::new();
+    for number in 0..3000 {
+        let name = TicketName::new(&format!("t{number:04}")).unwrap();
+        world.nodes[PARIS].put(&name, &held(example::tenancy()), true);
+    }
+    assert_eq!(world.after(5)[TIEBREAK], ["fencing-fails"; 6].join(" "));
+    let summary = world.nodes[TIEBREAK].problems.last().unwrap();
+    assert!(
+        summary.text.starts_with("2995 more of this kind, starting with: fencing of t0005"),
+        "{summary:?}"
+    );
+    assert!(world.nodes[PARIS].report.as_ref().unwrap().message().len() < 2000);
+}

@@ -134,7 +134,7 @@ pub fn encode_greeting<T: Serialize>(greeting: &T, extras: &Extras, sender: Send
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refused {
     /// No version that both understand.
-    #[error("it speaks versions {oldest} to {newest} of the members' protocol")]
+    #[error("it supports protocol versions {oldest} to {newest}")]
     Version {
         /// The oldest that the called one understands.
         oldest: u16,
@@ -142,7 +142,7 @@ pub enum Refused {
         newest: u16,
     },
     /// The formation files differ in who is who.
-    #[error("its formation.toml has other members, numbers or roles: make the files the same")]
+    #[error("its formation.toml has different members, ids or roles: use the same file on both")]
     IdMap,
     /// The called member knows no member with the caller's id and name. Since version 3.
     #[error("it does not know this member yet")]

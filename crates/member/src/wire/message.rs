@@ -18,7 +18,7 @@ pub enum WireError {
         most: usize,
     },
     /// Its bytes mean nothing.
-    #[error("a message that cannot be read: {0}")]
+    #[error("a malformed message: {0}")]
     Garbage(#[from] postcard::Error),
     /// More bytes than the message has.
     #[error("a message with {0} bytes too many")]

@@ -8,8 +8,10 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
 
+use sitegate_api::{Bar, ProblemId, ServiceState, Severity};
 use sitegate_member::wire::{
-    ECHO, Extras, Hello, HelloReply, Lane, Packet, Refused, Sender, decode, encode, encode_greeting, probe,
+    self, ECHO, Extras, Hello, HelloReply, Lane, Packet, Refused, ReportedLink, ReportedProblem, Runs,
+    Sender, decode, encode, encode_greeting, probe,
 };
 use sitegate_protocol::{
     Accepted, Author, Ballot, Body, Boot, Claim, Done, Epoch, Errand, Frame, FreeReason, Header, Identities,
@@ -24,6 +26,7 @@ use sitegate_protocol::{
 const VERSION_1: &str = include_str!("../golden/version-1.txt");
 const VERSION_2: &str = include_str!("../golden/version-2.txt");
 const VERSION_3: &str = include_str!("../golden/version-3.txt");
+const VERSION_4: &str = include_str!("../golden/version-4.txt");
 
 fn member(id: u8) -> MemberId {
     MemberId::new(id).unwrap()
@@ -407,4 +410,45 @@ fn version_3_is_written_and_read_as_ever() {
             "{name}"
         );
     }
+}
+
+#[test]
+fn version_4_is_written_and_read_as_ever() {
+    let (mut services, mut refusals) = (Runs::default(), Runs::default());
+    services.push(&ticket("db"), Some(ServiceState::Down));
+    refusals.push(&ticket("web"), Some(sitegate_protocol::Refusal::Resting));
+    let report = wire::Report {
+        presence: 7,
+        boot_began_ms: 1_800_000_000_000,
+        standing: sitegate_api::Standing::Voting,
+        fence_up: true,
+        bar: Some(Bar::Disk),
+        departing: false,
+        fence_failing: 2,
+        links: vec![ReportedLink {
+            member: member(3),
+            reachable: false,
+            round_trip_us: Some(900),
+            presence: Some(5),
+        }],
+        holdings: 99,
+        services,
+        refusals,
+        problems: vec![ReportedProblem {
+            id: ProblemId::ServiceDown,
+            severity: Severity::Critical,
+            ticket: Some(ticket("db")),
+            member: Some(member(2)),
+            started_ms: 1_800_000_060_000,
+            occurrence: 11,
+            is_summary: false,
+            text: "db is down at lyon".into(),
+        }],
+    };
+    if std::env::var_os("SITEGATE_WRITE_GOLDEN").is_some() {
+        return write_anew("version-4.txt", VERSION_4, &[("report".into(), report.message())]);
+    }
+    let golden = &lines(VERSION_4)["report"];
+    assert_eq!(hex(golden), hex(&report.message()));
+    assert_eq!(wire::Report::decode(&[&golden[4..], b"a later field"].concat()).unwrap(), report);
 }

@@ -9,6 +9,7 @@ mod names;
 mod network;
 mod notes;
 mod port;
+mod problems;
 mod service;
 mod startup;
 mod storage;

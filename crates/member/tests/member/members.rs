@@ -41,7 +41,7 @@ fn a_grant_through_any_member_reaches_the_site_and_outlives_everything() {
     let status = paris.stop();
     assert!(status.success(), "{status}");
     let log = formation.members[0].log();
-    assert!(log.contains("db stays held and its fence daemon armed: start again before"), "{log}");
+    assert!(log.contains("db stays held and keeps running: restart this daemon before"), "{log}");
     let paris = formation.members[0].start();
     paris.wait_until_voting();
     let held = || {

@@ -187,7 +187,7 @@ mod slow {
             assert!(member.run(&["init"]).0.success());
             member.start()
         });
-        paris.wait_for_log(&["cannot connect", "it refuses us"]);
+        paris.wait_for_log(&["cannot connect", "the peer refused the connection"]);
         // Time in which to go on failing; the bounds below hold however long it turns out to be.
         sleep(Duration::from_secs(3));
         let attempts = proxy.with(|faults| faults.accepted) as u64;

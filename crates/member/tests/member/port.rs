@@ -139,7 +139,7 @@ fn a_member_that_talks_nonsense_is_cut_off_or_passed_over() {
         metrics.contains("sitegate_frames_refused_total{lane=\"pulse\"} 1").then_some(())
     });
     write_message(&mut stream, &encode(&frame_of(1)));
-    held.formation.members[0].wait_for_log(&["a frame was dropped", "member 2 claims to be member 1"]);
+    held.formation.members[0].wait_for_log(&["dropped a frame", "member 2 claims to be member 1"]);
     held.is_unharmed();
 }
 
@@ -209,7 +209,7 @@ fn members_with_other_id_maps_refuse_each_other_loudly() {
     for (who, other) in [(&held.daemons[0], "lyon"), (&lyon, "paris")] {
         wait_for("a warning", || {
             let warnings = who.get("/v1/status").json()["warnings"].to_string();
-            warnings.contains(&format!("{other} and this member refuse each other")).then_some(())
+            warnings.contains(&format!("{other} and {} refuse each other", who.files.name)).then_some(())
         });
     }
     held.is_unharmed();
@@ -315,7 +315,7 @@ mod slow {
         let _running = impostor.start();
         wait_for("lyon to notice", || {
             let warnings = held.daemons[1].get("/v1/status").json()["warnings"].to_string();
-            warnings.contains("paris is in quarantine: it speaks with another identity").then_some(())
+            warnings.contains("paris is in quarantine and does not vote").then_some(())
         });
         // Longer than the lease: were the right one not heard any more, it would lose the ticket.
         std::thread::sleep(Duration::from_secs(4));
@@ -418,7 +418,7 @@ mod slow {
         wait_for("a warning about lyon's certificate", || {
             let status = daemons[0].get("/v1/status").json();
             let member = status["members"][1].clone();
-            let warned = status["warnings"].to_string().contains("the certificate of lyon has ended");
+            let warned = status["warnings"].to_string().contains("the certificate of lyon expired on");
             (warned && member["reachable"] == true).then_some(())
         });
     }

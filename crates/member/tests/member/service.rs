@@ -34,7 +34,7 @@ fn the_service_manager_is_told_how_it_goes() {
     manager.0.set_read_timeout(Some(PATIENCE)).unwrap();
     let daemon = paris.start_with(&[("NOTIFY_SOCKET", path.to_str().unwrap()), ("WATCHDOG_USEC", "900000")]);
     manager.hears("READY=1");
-    manager.hears("STATUS=waits until all members have met; has heard 0 of 2 others");
+    manager.hears("STATUS=bootstrapping; 0 of 2 peers seen since the start");
     for _ in 0..3 {
         manager.hears("WATCHDOG=1");
     }
