@@ -144,6 +144,6 @@ async fn nothing_there(request: Request) -> ApiError {
 }
 
 async fn wrong_method(request: Request) -> ApiError {
-    let text = format!("{} does not support {}", request.method(), request.uri().path());
+    let text = format!("{} does not support {}", request.uri().path(), request.method());
     ApiError::method_not_allowed(text, "docs/api.md lists the routes")
 }

@@ -343,6 +343,7 @@ impl Driver {
         notes.iter().for_each(|note| self.follow(note));
         self.send(frames);
         if let Some(site) = &self.site {
+            orders.iter().for_each(|order| self.shared.ordered(order));
             site.give(orders.into_iter().map(SiteTask::Order));
             site.give(checks.into_iter().map(|(ticket, check)| SiteTask::Check(ticket, check)));
         }

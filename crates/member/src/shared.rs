@@ -155,6 +155,11 @@ impl Shared {
         self.manual_starts.lock().ok()?.get(ticket).copied()
     }
 
+    /// The manual tickets whose start is running at this site.
+    pub(crate) fn manual_starts(&self) -> BTreeSet<TicketName> {
+        self.manual_starts.lock().map(|starts| starts.keys().cloned().collect()).unwrap_or_default()
+    }
+
     /// Records the result of the `start` hook of `ticket`; `failed` is its error.
     pub fn started(&self, ticket: &TicketName, token: Token, failed: Option<&str>) {
         let Ok(mut failures) = self.failed_starts.lock() else { return };

@@ -1,5 +1,6 @@
 //! Feeds the monitor with all that this member knows, and publishes what it finds.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -36,7 +37,9 @@ impl Api {
 
     fn assess(&self, observed: &Observed) {
         let (view, mut links) = (&observed.snapshot.view, self.peers.states());
-        let sighting = |(id, _)| {
+        // A retired member is not among the members, and has to say so.
+        let ids: BTreeSet<_> = self.shared.names.all().map(|(id, _)| id).chain([view.me]).collect();
+        let sighting = |id| {
             let link = links.remove(&id);
             let (status, certificate) =
                 (self.member(id, link.as_ref(), observed), self.certificate(id, link.as_ref()));
@@ -48,12 +51,13 @@ impl Api {
             at: Instant::now(),
             unix_ms: unix_ms(),
             settings: self.shared.settings.get(),
-            members: self.shared.names.all().map(sighting).collect(),
+            members: ids.into_iter().map(sighting).collect(),
             standing: standing(&view.standing),
             bar: view.bar.map(bar),
             change_waits_for: self.change_waits_for(observed),
             site: self.shared.site(),
             failed_checks: self.shared.failed_checks(CHECK_COUNTS_FOR),
+            manual_starts: self.shared.manual_starts(),
             host: self.host(observed),
         };
         let Some(assessment) = self.monitor.assess(&inputs) else { return };

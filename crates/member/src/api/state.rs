@@ -105,7 +105,7 @@ impl Api {
 pub async fn observe(handle: &Handle) -> Result<Observed, ApiError> {
     match timeout(LOOK_WITHIN, handle.look()).await {
         Ok(Ok(snapshot)) => Ok(Observed { snapshot, now: now() }),
-        Ok(Err(gone)) => Err(ApiError::unavailable(gone.to_string(), "retry in a moment")),
+        Ok(Err(gone)) => Err(ApiError::unavailable(gone.to_string(), "try again in a moment")),
         Err(_elapsed) => Err(ApiError::unavailable(
             format!("the first commit has been running for more than {LOOK_WITHIN:?}"),
             "check the disk under state-dir",

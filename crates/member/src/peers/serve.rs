@@ -98,7 +98,7 @@ async fn listen_to(
         Ok(Err(error)) => complaints
             .about(address, || format!("member {name} sent a bad handshake: {}", wire_error(&error))),
         Err(_elapsed) => {
-            complaints.about(address, || format!("member {name} did not finish its handshake in time"))
+            complaints.about(address, || format!("member {name} did not finish its handshake in time"));
         }
     }
 }

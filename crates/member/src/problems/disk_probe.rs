@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use sitegate_host::modes::PRIVATE_FILE;
+use sitegate_host::modes::{self, PRIVATE_FILE};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
@@ -49,6 +49,7 @@ impl DiskProbe {
     pub fn start(state_dir: &Path, commits: impl Fn() -> u64 + Send + 'static) -> io::Result<Self> {
         let (path, state) = (state_dir.join(FILE), Arc::default());
         let follows_crash = path.exists();
+        modes::correct(&path, PRIVATE_FILE);
         // A failure is repeated and reported by the first probe.
         let _ = open(&path);
         let (stop, stopped) = sync_channel(1);

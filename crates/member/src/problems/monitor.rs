@@ -71,6 +71,7 @@ pub(crate) struct Inputs<'i> {
     pub(crate) change_waits_for: Option<String>,
     pub(crate) site: Arc<SiteFacts>,
     pub(crate) failed_checks: BTreeSet<TicketName>,
+    pub(crate) manual_starts: BTreeSet<TicketName>,
     pub(crate) host: Host,
 }
 
@@ -156,7 +157,7 @@ impl Monitor {
             && memory.surveyed.as_ref().is_some_and(is_surveyed)
     }
 
-    /// Makes an assessment, and publishes its outlook. `None` if this member is not among the members.
+    /// Makes an assessment, and publishes its outlook. `None` if the inputs lack this member.
     pub(crate) fn assess(&self, inputs: &Inputs<'_>) -> Option<Assessment> {
         let (memory, view) = (&mut *self.memory(), &inputs.snapshot.view);
         let now = Moment { at: inputs.at, unix_ms: inputs.unix_ms };
@@ -288,10 +289,14 @@ impl Memory {
 
     /// Visits all tickets if anything that matters to them has changed. Returns the current prospects.
     fn survey_if_due(&mut self, inputs: &Inputs<'_>, members: &[Seen<'_>]) -> Arc<Prospects> {
-        if !Arc::ptr_eq(&self.site.0, &inputs.site) {
+        if !Arc::ptr_eq(&self.site.0, &inputs.site) || self.site.1.manual_starts != inputs.manual_starts {
             let findings = &inputs.site.findings;
             let symptoms = of_findings(findings, inputs.snapshot.view.me);
-            self.site = (Arc::clone(&inputs.site), Arc::new(OwnServices::of(findings)), symptoms);
+            self.site = (
+                Arc::clone(&inputs.site),
+                Arc::new(OwnServices::of(findings, inputs.manual_starts.clone())),
+                symptoms,
+            );
         }
         let has_expired = self.survey.next_expiry.is_some_and(|expiry| expiry.0 <= inputs.unix_ms);
         let today = self

@@ -27,6 +27,8 @@ pub(super) struct OwnServices {
     /// Each with the reason.
     down: BTreeMap<TicketName, String>,
     unknown: BTreeSet<TicketName>,
+    /// The manual tickets that are starting. The protocol tracks that only for leased ones.
+    pub(super) manual_starts: BTreeSet<TicketName>,
 }
 
 /// The services at another site.
@@ -41,13 +43,14 @@ pub(super) struct ReportedServices {
 }
 
 impl OwnServices {
-    pub(super) fn of(findings: &[Finding]) -> Self {
+    pub(super) fn of(findings: &[Finding], manual_starts: BTreeSet<TicketName>) -> Self {
         let with = |id: ProblemId| {
             let found = findings.iter().filter(move |finding| finding.id == id);
             found.filter_map(|finding| Some((finding.ticket.clone()?, &finding.text)))
         };
         Self {
             down: with(ProblemId::ServiceDown).map(|(ticket, text)| (ticket, text.clone())).collect(),
+            manual_starts,
             unknown: with(ProblemId::ServiceUnknown).map(|(ticket, _)| ticket).collect(),
         }
     }
@@ -58,7 +61,7 @@ impl OwnServices {
         match local.state {
             _ if self.down.contains_key(name) => Some(ServiceState::Down),
             "arming" => Some(ServiceState::Starting),
-            "held" if local.starting => Some(ServiceState::Starting),
+            "held" if local.starting || self.manual_starts.contains(name) => Some(ServiceState::Starting),
             "held" if !self.unknown.contains(name) => Some(ServiceState::Running),
             _ => None,
         }

@@ -214,6 +214,7 @@ impl World {
             change_waits_for: view.obstacle.as_ref().map(|_| "rome has not connected yet".into()),
             site: Arc::clone(&node.site),
             failed_checks: BTreeSet::new(),
+            manual_starts: BTreeSet::new(),
             host: node.host.clone(),
         };
         let assessment = node.monitor.assess(&inputs).unwrap();
@@ -256,7 +257,7 @@ const OF_MEMBERS: &[(&str, Fault)] = &[
     ("no-failover-target", |it| it.nodes[LYON].status.standby = Some(Standby::Keep)),
     ("no-failover-target site-departed", |it| it.nodes[LYON].snapshot.view.departing = true),
     ("no-failover-target quorum-at-risk member-not-voting", |it| {
-        it.nodes[TIEBREAK].snapshot.view.standing = StandingView::Recovering
+        it.nodes[TIEBREAK].snapshot.view.standing = StandingView::Recovering;
     }),
     ("no-failover-target quorum-at-risk member-not-voting", |it| it.nodes[LYON].status.quarantined = true),
     ("config-differs", |it| it.nodes[LYON].status.config_digest = Some("b".into())),
@@ -277,7 +278,7 @@ const OF_MEMBERS: &[(&str, Fault)] = &[
     ("", |it| it.nodes[LYON].snapshot.view.registers = 79_999),
     ("link-slow", |it| it.nodes[LYON].links[PARIS].slowness = Some(Slowness::Often)),
     ("link-stalls", |it| {
-        it.nodes[LYON].links[PARIS].replaced_silent = Some(Instant::now() + Duration::from_hours(1))
+        it.nodes[LYON].links[PARIS].replaced_silent = Some(Instant::now() + Duration::from_hours(1));
     }),
     ("mtu-black-hole", |it| it.nodes[LYON].links[PARIS].black_hole = Some(BlackHole::Blocking)),
     ("link-down", |it| it.nodes[LYON].links[PARIS].refused = Some("other members".into())),
@@ -298,7 +299,7 @@ const OF_TICKETS: &[(&str, Fault)] = &[
         it.put(&free(Intent { paused: true, author, request: 0, ..granted() }));
     }),
     ("near-auto-pause", |it| {
-        it.put(&held(Tenancy { takeovers: Takeovers { count: 3, under: 1 }, ..example::tenancy() }))
+        it.put(&held(Tenancy { takeovers: Takeovers { count: 3, under: 1 }, ..example::tenancy() }));
     }),
     ("", |it| it.put(&held(Tenancy { takeovers: Takeovers { count: 2, under: 1 }, ..example::tenancy() }))),
     ("granted-twice", |it| {

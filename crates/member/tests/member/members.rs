@@ -51,7 +51,7 @@ fn a_grant_through_any_member_reaches_the_site_and_outlives_everything() {
 
     // Everybody killed at once: on the same boot and disk nobody has to ask anybody. (At its birth one may have to, if the
     // others were born first.)
-    let asked = || formation.members[0].log().matches("looks for witnesses").count();
+    let asked = || formation.members[0].log().matches("recovering state from peers before voting").count();
     let before = asked();
     for member in [paris, lyon, tiebreak] {
         member.kill();
@@ -96,7 +96,7 @@ fn a_site_gets_a_ticket_only_as_its_prerequisites_say_and_keeps_it_as_long() {
     set(&daemons[1], "paris", "state", "off");
     wait_for("lyon to hold it", || (daemons[2].ticket("db")["holder"] == "lyon").then_some(()));
     let why = daemons[2].get("/v1/explain/db").json()["reasons"].to_string();
-    assert!(why.contains("paris does not take it over: `state` is `off` there, set "), "{why}");
+    assert!(why.contains("paris cannot take over db: `state` is `off` there, set "), "{why}");
     let gone =
         last(&daemons[0], json!({ "command": "delete-attribute", "ticket": "db", "attribute": "state" }));
     assert_eq!(gone["text"], "`state` of db is not set at paris any more");
@@ -316,8 +316,8 @@ fn a_disk_that_was_put_back_is_noticed_by_its_proof() {
     let (formation, mut daemons) = Formation::started();
     let lyon = put_back(&formation, &mut daemons, false);
     let again = supervise(&lyon);
-    lyon.wait_for_log(&["may have forgotten: looks for witnesses before it votes"]);
-    lyon.wait_for_log(&["has found enough witnesses"]);
+    lyon.wait_for_log(&["recovering state from peers before voting"]);
+    lyon.wait_for_log(&["recovered state from peers"]);
     wait_for("lyon to know again", || (again.ticket("db")["holder"] == "paris").then_some(()));
 }
 
@@ -355,7 +355,7 @@ mod slow {
             (json!({ "command": "standby", "site": "lyon" }), "lyon is on standby and holds nothing"),
             (
                 json!({ "command": "standby", "site": "lyon", "keep": true }),
-                "lyon is on standby: it takes no more tickets, and keeps what it holds",
+                "lyon is on standby: it keeps its tickets, and takes no new ones",
             ),
             (json!({ "command": "online", "site": "lyon" }), "lyon is online"),
         ] {
@@ -495,7 +495,7 @@ mod slow {
         assert_eq!(status.code(), Some(START_AGAIN), "{}", lyon.log());
         lyon.wait_for_log(&["ERROR", "ROLLED BACK"]);
         let again = supervise(&lyon);
-        lyon.wait_for_log(&["has found enough witnesses"]);
+        lyon.wait_for_log(&["recovered state from peers"]);
         wait_for("lyon to know again", || (again.ticket("db")["holder"] == "paris").then_some(()));
     }
 

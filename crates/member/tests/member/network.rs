@@ -86,7 +86,7 @@ fn a_reload_keeps_connections_until_new_ones_are_open() {
     reload(paris);
     edit(&paris.files, "formation.toml", "[ticket.db]", "[ticket.web]\n[ticket.db]");
     reload(paris);
-    let outdated = "lyon is only reached over a connection from before the last reload";
+    let outdated = "paris reaches lyon only over a connection from before the last reload";
     wait_for_warning(paris, outdated, true);
     proxied.is_unharmed();
 
