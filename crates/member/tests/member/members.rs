@@ -83,7 +83,7 @@ fn a_site_gets_a_ticket_only_as_its_prerequisites_say_and_keeps_it_as_long() {
     let grant_paris = json!({ "command": "grant", "ticket": "db", "site": "paris" });
     let refused = last(&daemons[2], grant_paris.clone());
     assert_eq!(refused["code"], "unmet", "{refused}");
-    assert_eq!(refused["text"], "paris may not have db: `checked` is not set there, and must be `yes`");
+    assert_eq!(refused["text"], "paris may not hold db: `checked` is not set there, and must be `yes`");
     set(&daemons[2], "paris", "checked", "yes");
     grant(&daemons[2], "paris");
     let attributes = daemons[1].ticket("db")["attributes"].clone();
@@ -99,7 +99,7 @@ fn a_site_gets_a_ticket_only_as_its_prerequisites_say_and_keeps_it_as_long() {
     assert!(why.contains("paris cannot take over db: `state` is `off` there, set "), "{why}");
     let gone =
         last(&daemons[0], json!({ "command": "delete-attribute", "ticket": "db", "attribute": "state" }));
-    assert_eq!(gone["text"], "`state` of db is not set at paris any more");
+    assert_eq!(gone["text"], "`state` of db is no longer set at paris");
     let again =
         last(&daemons[0], json!({ "command": "delete-attribute", "ticket": "db", "attribute": "state" }));
     assert_eq!(
@@ -453,7 +453,7 @@ mod slow {
             lines.iter().filter(|line| line["event"] == "waiting").map(|line| line["text"].as_str().unwrap());
         let waits: Vec<&str> = waits.collect();
         assert!(
-            waits.iter().any(|text| text.contains("waits for a majority: no answer from lyon, tiebreak")),
+            waits.iter().any(|text| text.contains("waiting for a quorum: no answer from lyon, tiebreak")),
             "{waits:?}"
         );
         assert_eq!(daemons[0].get("/v1/status?consistent=db").status, 503);
