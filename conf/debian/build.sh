@@ -40,7 +40,7 @@ install -Dm 644 -t "$to/usr/lib/systemd/system" conf/systemd/*
 conf/template-units.sh "$to/usr/lib/systemd/system"
 install -Dm 644 -t "$to/usr/lib/systemd/system/pacemaker.service.d" conf/pacemaker/sitegate.conf
 install -D -t "$to/usr/lib/ocf/resource.d/sitegate" conf/pacemaker/site
-install -Dm 644 -t "$to/usr/share/doc/sitegate" docs/*.md README.md CHANGELOG.md LICENSE-*
+install -Dm 644 -t "$to/usr/share/doc/sitegate" docs/*.md docs/*.png README.md CHANGELOG.md LICENSE-*
 install -Dm 644 -t "$to/usr/share/doc/sitegate/dev" docs/dev/*.md
 install -Dm 644 -t "$to/usr/share/doc/sitegate/examples" conf/*.toml
 install -Dm 644 -t "$to/usr/share/sitegate/prometheus" conf/prometheus/*

@@ -142,7 +142,7 @@ fn algorithms() -> WebPkiSupportedAlgorithms {
     ring::default_provider().signature_verification_algorithms
 }
 
-/// rustls never asks, as TLS 1.2 is not built in; were it to, the answer is no.
+/// rustls never asks, as members pin TLS 1.3; were it to, the answer is no.
 fn only_tls13() -> Error {
     Error::General("only TLS 1.3 is supported".to_owned())
 }
