@@ -15,12 +15,12 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use sitegate_member::config::TlsFiles;
+use sitegate_member::config::{Address, TlsFiles};
 use tempfile::TempDir;
 
 use super::processes::mark_of;
 use super::writers::SUBCOMMAND;
-use crate::pki::FormationCertificates;
+use crate::pki::{FormationCertificates, Hosts};
 use crate::terminal::failure::Failure;
 
 /// The sites, in the order in which they take the ticket.
@@ -156,7 +156,12 @@ impl RootDirectory {
         let members = MEMBERS.iter().map(|member| member.parse().map_err(Failure::from));
         let members = members.collect::<Result<Vec<_>, _>>()?;
         let operators = vec!["you".parse().map_err(Failure::from)?];
-        FormationCertificates::new(name("playground")?, members, operators).make(&self.path().join("pki"))?;
+        let mut certificates = FormationCertificates::new(name("playground")?, members, operators);
+        for member in &certificates.members {
+            let address: Address = self.address(member.as_str()).parse().expect("a port on loopback");
+            certificates.hosts.insert(member.clone(), Hosts::of([&address]));
+        }
+        certificates.make(&self.path().join("pki"))?;
         Ok(())
     }
 

@@ -73,6 +73,7 @@ fn commands(root: &RootDirectory) -> String {
     format!(
         "\nIn a second terminal:\n\n\
          \x20 export SITEGATE_SOCKET={directory}/lyon/member.sock\n\
+         \x20 export SITEGATE_CONFIG={directory}/lyon\n\
          \x20 alias sitegate={program}\n\n\
          \x20 sitegate health                     show in one line whether all is well\n\
          \x20 sitegate status                     show who holds each ticket\n\

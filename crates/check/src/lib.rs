@@ -297,7 +297,9 @@ impl<'a> Host<'a> {
                 warnings.extend(unusable.map(|error| format!("ticket {name}: {error}")));
             }
         }
-        warnings.extend(self.local.into_iter().flat_map(|local| sitegate_member::notify::warnings(&local.notify)));
+        warnings.extend(
+            self.local.into_iter().flat_map(|local| sitegate_member::notify::warnings(&local.notify)),
+        );
         warnings.extend(self.fence.into_iter().flat_map(unusable_programs));
         warnings
     }

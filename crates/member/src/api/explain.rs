@@ -272,7 +272,7 @@ impl Explainer {
         }
         if let Some(limit) = self.takeover_limit.filter(|_| *takeovers > 0) {
             sentences.push(format!(
-                "Failovers since the last command: {takeovers}. At {limit}, {ticket} is paused automatically."
+                "Failovers since the last command: {takeovers}. After {limit}, the next failure pauses {ticket} automatically."
             ));
         }
         sentences

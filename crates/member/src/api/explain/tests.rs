@@ -150,7 +150,7 @@ fn a_free_ticket_says_why_nobody_has_it() {
     assert_eq!(headline, "db is paused, and NOT RUNNING anywhere.");
     for part in [
         "no site acquires db until `sitegate resume db`",
-        "Failovers since the last command: 3. At 3, db is paused automatically.",
+        "Failovers since the last command: 3. After 3, the next failure pauses db automatically.",
         "the last holder has fenced it, and has a receipt",
         "lyon cannot take db: its fence daemon does not answer.",
         "The last before-acquire check at lyon failed (exited with code 1: no space left).",

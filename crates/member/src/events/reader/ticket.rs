@@ -322,6 +322,8 @@ impl Ticket {
         } else if let Some(token) = vacate.filter(|_| before.is_granted && vacate != before.vacate) {
             self.lease(token).end.request = Some(request.clone());
             (EventKind::Requested, format!("to be moved to {site}: requested"))
+        } else if before.is_granted && is_held {
+            (EventKind::Requested, format!("stays granted, with {site} preferred: requested"))
         } else {
             if !before.is_granted {
                 self.grant = Some(request.clone());

@@ -28,7 +28,7 @@ fn assert_modes(fixture: &Fixture) {
     for (path, mode) in modes(fixture) {
         let name = path.strip_prefix(fixture.of("paris", "")).unwrap().to_str().unwrap();
         let expected = match name {
-            "state" | "fstate" | "state/journal" => 0o700,
+            "state" | "fstate" | "state/journal" | "state/events" => 0o700,
             "run" | "frun" | "frun/leases.d" => 0o755,
             "run/sitegate.sock" => 0o660,
             "run/proof" | "fstate/journal" | "frun/accepted.toml" | "frun/fenced.sock" => 0o600,
