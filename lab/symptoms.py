@@ -42,7 +42,7 @@ SYMPTOMS = {
     "partition-halves": Symptom("holder-unreachable", {"group": [HOLDER]}, instead={HOLDER: "quorum-lost"}),
     "partition-pair": LINK_DOWN,
     "partition-pair-one-way": LINK_DOWN,
-    # A link is healthy as long as its round trips stay below `rtt-max`. These two push them above.
+    # Light loss, and a delay below `rtt-max`, are no problem.
     "loss": Symptom("link-slow", {"percent": 40}),
     "delay": Symptom("link-slow", {"member": HOLDER, "delay_ms": 200, "jitter_ms": 10}),
     # With the default heartbeat, an idle member needs less than 8 kbit/s and never fills the line. With the shortest, it does.

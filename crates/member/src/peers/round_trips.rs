@@ -23,7 +23,7 @@ pub(super) struct RoundTrips(VecDeque<(Instant, Duration)>);
 pub enum Slowness {
     /// All of them exceed `rtt-max`.
     Always,
-    /// A third of them do, as when packets are lost.
+    /// A third of them are late, as when packets are lost.
     Often,
 }
 
@@ -43,7 +43,8 @@ impl RoundTrips {
         if self.0.len() >= SAMPLES_MIN && self.within(now, SLOW_FOR).all(|took| took > rtt_max) {
             return Some(Slowness::Always);
         }
-        let limit = rtt_max.max(self.fastest()? + RETRANSMISSION);
+        // One retransmission fits into the default `rtt-max`. Raising that still silences a link with much jitter.
+        let limit = (rtt_max / 2).max(self.fastest()? + RETRANSMISSION);
         let late = self.within(now, WINDOW).filter(|took| *took > limit).count();
         (late >= SAMPLES_MIN && late * 3 >= self.within(now, WINDOW).count()).then_some(Slowness::Often)
     }
@@ -78,6 +79,12 @@ mod tests {
         assert_eq!(judged(&[20, 20, 2000, 20, 20, 400, 20]), None);
         assert_eq!(judged(&[20, 20, 300, 300, 300, 300]), Some(Slowness::Always));
         assert_eq!(judged(&[20, 420, 20, 20, 620, 20, 420, 20]), Some(Slowness::Often));
+        assert_eq!(
+            judged(&[20, 20, 20, 20, 20, 224, 224, 224]),
+            Some(Slowness::Often),
+            "one retransmission each"
+        );
+        assert_eq!(judged(&[180, 240, 240, 180, 240, 240]), None, "a long link with jitter");
         assert_eq!(judged(&[420, 420, 420, 20, 20, 20, 20, 20, 20, 20]), None, "it has recovered");
     }
 }

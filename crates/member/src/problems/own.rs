@@ -217,7 +217,7 @@ impl Own<'_> {
         if let Some(slowness) = link.slowness {
             let how = match slowness {
                 Slowness::Always => "exceed `rtt-max`: the link is slow or congested",
-                Slowness::Often => "often exceed `rtt-max`: the link loses packets, or a host is overloaded",
+                Slowness::Often => "are often late: the link loses packets, or a host is overloaded",
             };
             let text = format!("round trips from {me} to {peer} {how}");
             symptoms.push(Symptom::new(ProblemId::LinkSlow, text).lingering(SLOW_LINGER));
