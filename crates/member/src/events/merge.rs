@@ -128,10 +128,11 @@ impl Merger {
             let is_confirmed = lease.end.freed_at_ms.is_some() || *votes >= votes_min;
             is_confirmed || lease.begin.as_ref().is_none_or(|begin| begin.evidence == Evidence::Acquired)
         };
-        let leases: Vec<Lease> =
+        let mut leases: Vec<Lease> =
             self.leases.into_values().filter(is_believed).map(|(lease, _)| lease).collect();
         let (mut transfers, mut fulfilled) = (Vec::new(), BTreeSet::new());
-        for of_ticket in leases.chunk_by(|one, other| one.ticket == other.ticket) {
+        for of_ticket in leases.chunk_by_mut(|one, other| one.ticket == other.ticket) {
+            return_grants(of_ticket);
             tell_leases(of_ticket, &site_of, &mut transfers, &mut fulfilled);
         }
         drop(leases);
@@ -151,6 +152,18 @@ impl Merger {
         let mut all: Vec<Event> = self.entries.into_iter().filter(is_selected).chain(events).collect();
         all.sort_by(|one, other| one.at.cmp(&other.at));
         all.split_off(all.len().saturating_sub(selection.limit))
+    }
+}
+
+/// A member that missed the lease which fulfilled a grant credits the grant to the takeover that followed. This moves it back.
+fn return_grants(leases: &mut [Lease]) {
+    for index in (1..leases.len()).rev() {
+        let [previous, lease] = &mut leases[index - 1..=index] else { continue };
+        let is_cut_short = previous.end.freed_at_ms.is_none() && !transfer::is_revoked(previous);
+        let takeover = lease.begin.as_mut().filter(|begin| begin.is_takeover && is_cut_short);
+        if let (Some(grant), Some(begin)) = (takeover.and_then(|it| it.grant.take()), &mut previous.begin) {
+            begin.grant.get_or_insert(grant);
+        }
     }
 }
 

@@ -120,6 +120,19 @@ fn a_failover_is_the_same_line_whichever_survivors_tell_it() {
 }
 
 #[test]
+fn a_takeover_is_no_grant_for_a_site_that_missed_the_first_lease() {
+    let mut world = World::with(&["db"]);
+    world.0.get_mut(&LYON).unwrap().retain(|entry| entry.kind != "vote");
+    let taken = json!({ "holder": "", "token": 514, "expire_ms": 60_000, "takeovers": 1 });
+    world.vote(&[LYON, TIEBREAK], 131_500, "db", 514, &taken);
+    world.all(&[LYON], 131_500, "db", "acquired", &json!({ "token": 514 }));
+    assert_eq!(
+        world.db(&[LYON, TIEBREAK]),
+        ["db failed over paris → lyon: paris stopped renewing its lease"]
+    );
+}
+
+#[test]
 fn a_holder_that_survived_names_the_cause_and_ran_until_its_lease_expired() {
     for (bar, cause) in [
         ("Unheard", "paris lost quorum"),
