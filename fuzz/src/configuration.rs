@@ -45,7 +45,8 @@ pub fn seeds() -> Vec<(String, Vec<u8>)> {
         text("formation", include_str!("../../conf/formation.toml")),
         text("member", include_str!("../../conf/member.toml")),
         text("arbitrator", include_str!("../../conf/arbitrator.toml")),
-        text("fenced", include_str!("../../conf/fenced.toml")),
+        // With its comments it is longer than an input may be.
+        text("fenced", &without_comments(include_str!("../../conf/fenced.toml"))),
         text("acme", fixture::FORMATION),
         text("short", "name = \"paris\"\n[tls]\nca = \"/a\"\ncert = \"/b\"\nkey = \"/c\"\n"),
         text(
@@ -54,4 +55,8 @@ pub fn seeds() -> Vec<(String, Vec<u8>)> {
         ),
         text("broken", "[tls\nca = \"\u{1F600}\n\n\t= ="),
     ]
+}
+
+fn without_comments(file: &str) -> String {
+    file.split_inclusive('\n').filter(|line| !line.starts_with('#')).collect()
 }

@@ -477,13 +477,18 @@ mod slow {
         );
         assert_eq!(paris.get("/v1/status?holder=rome").status, 400);
 
-        // One after the other may not be fast enough to be too many.
-        let refused: Vec<u16> = std::thread::scope(|scope| {
-            let ask = || (0..5000).map(|_| paris.get("/v1/members").status).find(|status| *status != 200);
-            let asking: Vec<_> = (0..16).map(|_| scope.spawn(ask)).collect();
-            asking.into_iter().filter_map(|asks| asks.join().unwrap()).collect()
+        // Pipelined, since a busy machine does not manage enough handshakes to reach the limit.
+        let request = "GET /healthz HTTP/1.1\r\nhost: paris\r\n";
+        let burst = format!("{request}\r\n").repeat(99) + request + "connection: close\r\n\r\n";
+        wait_for("a refusal", || {
+            let (mut connection, mut answers) = (paris.files.api().connect().unwrap(), Vec::new());
+            connection.write_all(burst.as_bytes()).unwrap();
+            connection.read_to_end(&mut answers).unwrap();
+            let answers = String::from_utf8(answers).unwrap();
+            let [served, refused] = ["HTTP/1.1 200", "HTTP/1.1 429"].map(|it| answers.matches(it).count());
+            assert_eq!(served + refused, 100, "{answers}");
+            (refused > 0).then_some(())
         });
-        assert!(!refused.is_empty() && refused.iter().all(|status| *status == 429), "{refused:?}");
         wait_for("it may ask again", || (paris.get("/healthz").status == 200).then_some(()));
     }
 

@@ -43,8 +43,12 @@ impl Proxied {
     fn is_unharmed(&self) {
         let ticket = self.daemons[0].ticket("db");
         assert_eq!((&ticket["local"]["state"], &ticket["token"]), (&json!("held"), &self.token));
-        let lines = self.daemons[0]
-            .give(&json!({ "command": "move", "ticket": "db", "site": "lyon", "timeout_ms": 25_000 }));
+        let command = json!({ "command": "move", "ticket": "db", "site": "lyon", "timeout_ms": 25_000 });
+        // Connections are replaced one by one, and a move is refused while the target seems unreachable.
+        let lines = wait_for("lyon to be reachable", || {
+            Some(self.daemons[0].give(&command))
+                .filter(|lines| lines.last().unwrap()["code"] != "unreachable")
+        });
         assert_eq!(lines.last().unwrap()["event"], "done", "{lines:?}");
     }
 
