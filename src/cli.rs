@@ -48,10 +48,10 @@ use booth::{ExportCommand, ImportCommand};
 use command::{HowArgs, WaitArgs, give};
 use pattern::is_pattern;
 
-/// Runs the program.
+/// Runs the program. `version` is for `--version`.
 #[must_use]
-pub fn main() -> ExitCode {
-    let cli = match Cli::from_command_line() {
+pub fn main(version: &'static str) -> ExitCode {
+    let cli = match Cli::from_command_line(version) {
         Ok(cli) => cli,
         Err(code) => return code,
     };

@@ -1,4 +1,4 @@
-//! The command line `sitegate`, with certificates, simulations and the playground. The daemons are packages of their own.
+//! The command line `sitegate`, with certificates, simulations and the playground. The daemons in `src/bin` do not link this library.
 
 use std::process::ExitCode;
 
@@ -10,10 +10,10 @@ mod playground;
 mod simulate;
 mod terminal;
 
-/// Runs the program: as `sitegate`, or as the one of booth's that it is called.
+/// Runs the program: as `sitegate`, or as the one of booth's that it is called. `version` is for `--version`.
 #[must_use]
-pub fn main() -> ExitCode {
+pub fn main(version: &'static str) -> ExitCode {
     let arguments: Vec<_> = std::env::args_os().collect();
     let program = arguments.first().and_then(|name| as_booth::Program::called(name.as_ref()));
-    program.map_or_else(cli::main, |program| program.run(arguments))
+    program.map_or_else(|| cli::main(version), |program| program.run(arguments))
 }

@@ -249,7 +249,7 @@ def main():
                for path, package in NEEDED.items() if not os.access(path, os.X_OK)]
     program = arguments.programs.resolve() / "sitegate-fenced"
     if not program.exists():
-        missing.append(f"{program} is missing: cargo build --release --package sitegate-fence")
+        missing.append(f"{program} is missing: cargo build --release --package sitegate")
     if os.geteuid() != 0:
         missing.append("fence agents are run as root")
     if missing:

@@ -109,7 +109,7 @@ def main():
     try:
         where = binaries()
         if not program.exists():
-            raise Missing(f"{program} is missing: cargo build --release --package sitegate-fence")
+            raise Missing(f"{program} is missing: cargo build --release --package sitegate")
     except Missing as missing:
         print(f"error: {missing}", file=sys.stderr)
         return 2

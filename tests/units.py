@@ -325,6 +325,7 @@ class Lab:
                 shutil.copy2(self.programs / program, upper / "usr/sbin")
             for unit in (ROOT / "conf/systemd").iterdir():
                 shutil.copy2(unit, upper / "etc/systemd/system")
+            machine.put("/etc/sysusers.d/sitegate.conf", (ROOT / "conf/sysusers/sitegate.conf").read_text())
             shutil.copytree(self.scratch / "pki" / name, upper / "etc/sitegate/pki")
             machine.put("/etc/hostname", f"{name}\n")
             machine.put("/etc/sitegate/formation.toml", FORMATION)
@@ -355,6 +356,7 @@ class Lab:
             site.run("systemctl", "add-wants", TARGET, "side")
             site.run("sitegate", "init")
             site.run("systemctl", "enable", "--now", "sitegate-fenced", "sitegated")
+        self.tiebreak.run("systemd-sysusers", "sitegate.conf")
         self.tiebreak.run("sitegate-arbitrator", "init")
         self.tiebreak.run("systemctl", "enable", "--now", "sitegate-arbitrator")
         until("everybody votes", lambda: all(self.votes(m) for m in (self.paris, self.lyon)))

@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    sitegate::main()
+    sitegate::main(sitegate_version::version!())
 }

@@ -301,12 +301,12 @@ impl Cli {
     ///
     /// # Errors
     /// The exit code, after printing the help, the version or what is invalid.
-    pub(crate) fn from_command_line() -> Result<Self, ExitCode> {
+    pub(crate) fn from_command_line(version: &'static str) -> Result<Self, ExitCode> {
         /// More than any usage message that quotes a sensible argument.
         const CHARS_MAX: usize = 4000;
         // clap exits with 2 by itself, which is ours too.
         const { assert!(Exit::Usage.code() == 2) };
-        let mut program = grouped(Self::command());
+        let mut program = grouped(Self::command()).version(version);
         let parsed = program
             .try_get_matches_from_mut(args_os())
             .and_then(|mut matches| Self::from_arg_matches_mut(&mut matches));

@@ -16,12 +16,13 @@ use sitegate_host::reload::{DEPUTY_SOCKET, Outcome, Report, Request, ask};
 use sitegate_host::text::one_line;
 use sitegate_member::config::timing::FencingBudget;
 use sitegate_member::config::{Configuration, Takeover};
+use sitegate_member::service_user::ServiceUser;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::api::client::client_of;
 use crate::api::place::{Place, PlaceArgs, deputy_directory, directory, fence_socket};
 use crate::terminal::exit::Exit;
-use crate::terminal::failure::Failure;
+use crate::terminal::failure::{Failure, with_causes};
 
 mod summary;
 
@@ -51,6 +52,9 @@ pub(crate) struct ReloadArgs {
 /// A daemon refused or did not answer, or a change is not in force yet.
 pub(crate) async fn run(args: &ReloadArgs) -> Result<(), Failure> {
     let is_here = matches!(args.place.resolve()?, Place::Here(..));
+    if is_here {
+        share_with_arbitrator(&args.place.directory());
+    }
     let member = client_of(args.place.resolve_here()?);
     let mut summary = Summary::default();
     match member.reload_fence_daemon().await.map_err(Failure::from) {
@@ -62,6 +66,13 @@ pub(crate) async fn run(args: &ReloadArgs) -> Result<(), Failure> {
         Err(failure) => return Err(failure),
     }
     summary.finish(args.json)
+}
+
+/// An arbitrator runs as its own user, who cannot read a key that root has just installed.
+fn share_with_arbitrator(directory: &Path) {
+    for error in ServiceUser::of_unit(directory).iter().flat_map(|user| user.share_configuration(directory)) {
+        errln!("warning: {}", with_causes(&error));
+    }
 }
 
 /// `sitegated` passes the requests on, so this works from another host too.

@@ -1,5 +1,6 @@
 //! The program `sitegate`, as its users run it. `-- --skip slow::` leaves out the tests that take more than two seconds.
 
+mod arbitrator;
 mod boothd;
 mod check;
 mod pki;

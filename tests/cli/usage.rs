@@ -35,6 +35,20 @@ fn failure(arguments: &[&str], code: i32) -> String {
 }
 
 #[test]
+fn every_program_names_the_same_version_and_commit() {
+    let line = stdout(&sitegate(&["--version"]));
+    let version = line.trim_start_matches("sitegate ").trim_end();
+    let commit =
+        version.strip_prefix(concat!(env!("CARGO_PKG_VERSION"), " (")).unwrap().trim_end_matches(')');
+    assert!(commit == "unknown commit" || u64::from_str_radix(commit, 16).is_ok(), "{line}");
+    for name in ["sitegate", "sitegated", "sitegate-arbitrator", "sitegate-deputy", "sitegate-fenced"] {
+        let program = Path::new(env!("CARGO_BIN_EXE_sitegate")).with_file_name(name);
+        let output = Command::new(program).arg("--version").output().unwrap();
+        assert_eq!(stdout(&output), format!("{name} {version}\n"));
+    }
+}
+
+#[test]
 fn help_lists_every_exit_code() {
     let help = stdout(&sitegate(&["--help"]));
     for row in ["  0  success", "  4  timeout or lost connection", "130  Ctrl-C"] {

@@ -154,6 +154,10 @@ impl Tests {
         };
         let mut command = with_mutants(&self.target, &["test", programs]);
         command.args(self.packages.iter().flat_map(|package| ["--package", package]));
+        if scope == Scope::All && self.filters.is_empty() {
+            // The tests that start the daemons are in the package that has the programs.
+            command.args(["--package", "sitegate"]);
+        }
         command
     }
 }

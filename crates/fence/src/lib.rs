@@ -12,6 +12,7 @@
 
 pub mod accepted;
 pub mod backends;
+pub mod command_line;
 pub mod containment;
 pub mod daemon;
 pub mod guard;

@@ -8,6 +8,7 @@ use sitegate_host::{errln, outln};
 
 use crate::arguments::{self, Action, Arguments};
 use crate::config::directory_of;
+use crate::service_user::ServiceUser;
 use crate::tls::MemberTls;
 
 mod exit;
@@ -37,7 +38,8 @@ pub fn main(program: &Program) -> ExitCode {
 /// Does what `words` ask for; as a daemon, until it ends.
 #[must_use]
 pub fn start(program: &Program, words: impl IntoIterator<Item = OsString>) -> Exit {
-    let done = match arguments::parse(arguments::command(program.name, program.what), words) {
+    let command = arguments::command(program.name, program.what).version(program.version);
+    let done = match arguments::parse(command, words) {
         Ok(arguments) => act(program, &absolute(arguments)),
         Err(error) if error.use_stderr() => {
             Err(Failure { exit: Exit::Configuration, text: error.to_string().trim_end().into() })
@@ -79,6 +81,7 @@ fn act(program: &Program, arguments: &Arguments) -> Result<Exit, Failure> {
             configuration.warnings().iter().chain(&warnings).for_each(|warning| outln!("warning: {warning}"));
             outln!("{}: the configuration is valid", arguments.directory.display());
         }
+        Some(Action::Prepare) => prepare(&arguments.directory)?,
         Some(Action::Init) => {
             let (configuration, _) = load(program, arguments, Strictness::Lenient, None)?;
             let done = crate::init::init_once(&configuration).map_err(|error| {
@@ -96,4 +99,11 @@ fn act(program: &Program, arguments: &Arguments) -> Result<Exit, Failure> {
         }
     }
     Ok(Exit::Success)
+}
+
+fn prepare(directory: &Path) -> Result<(), Failure> {
+    let Some(user) = ServiceUser::of_unit(directory) else { return Ok(()) };
+    let failures = user.share_configuration(directory).into_iter().chain(user.hand_over_state(directory));
+    let lines = Vec::from_iter(failures.map(|error| Failure::new(Exit::Failed, &error, "").text));
+    if lines.is_empty() { Ok(()) } else { Err(Failure { exit: Exit::Failed, text: lines.join("\n") }) }
 }

@@ -27,6 +27,7 @@ pub mod port;
 pub mod problems;
 pub mod repeats;
 pub mod service;
+pub mod service_user;
 pub mod settings;
 pub mod shared;
 pub mod site;

@@ -11,7 +11,7 @@ use std::process::ExitCode;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use clap::Parser;
+use clap::{CommandFactory, FromArgMatches, Parser};
 use sitegate_fence_client::Client;
 use sitegate_fence_client::status::{Deadlines, Status};
 use sitegate_fence_client::wire::{Boot, Extension, Incarnation, Now, Raw, Reason};
@@ -74,10 +74,11 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(4);
 /// The file in the state directory with the last known addresses of the site's nodes.
 const ADDRESSES_FILE: &str = "deputy-addresses.json";
 
-/// Does what the command line says; as a daemon, for ever.
+/// Does what the command line says; as a daemon, for ever. `version` is for `--version`.
 #[must_use]
-pub fn main(cluster: &impl Cluster) -> ExitCode {
-    let arguments = Arguments::parse();
+pub fn main(cluster: &impl Cluster, version: &'static str) -> ExitCode {
+    let matches = Arguments::command().version(version).get_matches();
+    let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let directory = directory_of(&arguments.config);
     let configuration = match Configuration::load(directory) {
         Ok(configuration) => configuration,

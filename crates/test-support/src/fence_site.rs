@@ -63,7 +63,7 @@ impl FenceSite {
         // Where cargo puts tests is a directory below that of programs.
         let own = std::env::current_exe().unwrap();
         let programs = own.parent().unwrap().parent().unwrap();
-        let program = program(programs, "sitegate-fence", "sitegate-fenced");
+        let program = program(programs, "sitegate-fenced");
         let log = File::options().create(true).append(true).open(self.path("log")).unwrap();
         let mut command = Command::new(program);
         command.arg("--config").arg(self.path("fenced.toml"));

@@ -4,17 +4,17 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// `name` of `package`. It lies in the directory of the other programs, as in an installation; cargo builds it there if it does
+/// The program `name`. It lies in the directory of the other programs, as in an installation; cargo builds it there if it does
 /// not.
 ///
 /// # Panics
 /// If it cannot be built.
 #[must_use]
-pub fn program(directory: &Path, package: &str, name: &str) -> PathBuf {
+pub fn program(directory: &Path, name: &str) -> PathBuf {
     let path = directory.join(name);
     if !path.exists() {
         let mut cargo = Command::new(env!("CARGO"));
-        cargo.args(["build", "--quiet", "--package", package, "--bin", name]);
+        cargo.args(["build", "--quiet", "--package", "sitegate", "--bin", name]);
         if directory.ends_with("release") {
             cargo.arg("--release");
         }

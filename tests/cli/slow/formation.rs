@@ -143,17 +143,14 @@ impl Formation {
     pub(super) fn boot(&mut self, host: &str) {
         let fenced = self.path(&format!("{host}/fenced.toml"));
         let daemons = if fenced.exists() {
-            vec![
-                ("sitegate-fence", "sitegate-fenced", fenced),
-                ("sitegate-site", "sitegated", self.path(host)),
-            ]
+            vec![("sitegate-fenced", fenced), ("sitegated", self.path(host))]
         } else {
-            vec![("sitegate-arbitrator", "sitegate-arbitrator", self.path(host))]
+            vec![("sitegate-arbitrator", self.path(host))]
         };
-        let spawn = |(package, name, config): (&str, &str, PathBuf)| {
+        let spawn = |(name, config): (&str, PathBuf)| {
             let log =
                 File::options().create(true).append(true).open(self.path(&format!("{host}/log"))).unwrap();
-            let mut command = Command::new(program(Path::new(SITEGATE).parent().unwrap(), package, name));
+            let mut command = Command::new(program(Path::new(SITEGATE).parent().unwrap(), name));
             command.arg("--config").arg(config).env_remove("NOTIFY_SOCKET");
             Process(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn().unwrap())
         };

@@ -13,6 +13,8 @@ use crate::site::SitePort;
 pub struct Program {
     /// Its name.
     pub name: &'static str,
+    /// What `--version` prints after the name.
+    pub version: &'static str,
     /// What it is, for its usage.
     pub what: &'static str,
     /// The role of the members that it is for.

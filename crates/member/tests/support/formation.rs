@@ -28,6 +28,7 @@ pub fn enter() {
     let role = if std::env::var(ROLE).unwrap() == "site" { Role::Site } else { Role::Arbitrator };
     let program = Program {
         name: "test-daemon",
+        version: env!("CARGO_PKG_VERSION"),
         what: "a daemon in a test",
         role,
         check: nothing_to_check,

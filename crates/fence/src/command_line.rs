@@ -4,13 +4,11 @@ use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use rustix::mm::{MlockAllFlags, mlockall};
 use rustix::process::{Resource, getrlimit};
 use rustix::thread::{CapabilitySet, capabilities};
 use sitegate_backend::{Findings, with_causes};
-use sitegate_fence::backends::{self, systemd};
-use sitegate_fence::{accepted, daemon, guard, keeper};
 use sitegate_fence_config::{Config, DEFAULT_PATH, load};
 use sitegate_host::diagnostic::ConfigError;
 use sitegate_host::log::{self, LogFilter};
@@ -18,6 +16,9 @@ use sitegate_host::spawn::check_kernel;
 use sitegate_host::{errln, outln};
 use sitegate_pacemaker::commands::prove;
 use sitegate_pacemaker::while_armed;
+
+use crate::backends::{self, systemd};
+use crate::{accepted, daemon, guard, keeper};
 
 const AFTER_HELP: &str = "\
 SIGTERM stops the daemon and fences nothing: armed tickets stay armed, and their resources keep running. The next start resumes \
@@ -54,7 +55,9 @@ enum Command {
     Prove(prove::Arguments),
 }
 
-fn main() -> ExitCode {
+/// Does what the command line says. `version` is for `--version`.
+#[must_use]
+pub fn main(version: &'static str) -> ExitCode {
     // The daemon runs these on the way to a fence. They read back exactly what it wrote, and build no parser.
     let mut words = std::env::args_os().skip(1);
     match words.next().as_deref().and_then(OsStr::to_str) {
@@ -63,7 +66,8 @@ fn main() -> ExitCode {
         Some(while_armed::SUBCOMMAND) => return while_armed::run(words),
         _ => {}
     }
-    let mut arguments = Arguments::parse();
+    let matches = Arguments::command().version(version).get_matches();
+    let mut arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     if arguments.config.is_dir() {
         arguments.config.push("fenced.toml");
     }

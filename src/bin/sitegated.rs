@@ -9,6 +9,7 @@ use sitegate_site::{attach, check};
 fn main() -> ExitCode {
     daemon(&Program {
         name: "sitegated",
+        version: sitegate_version::version!(),
         what: "Run a site: a member that votes on tickets, holds them, and tells sitegate-fenced to start, stop and fence their resources",
         role: Role::Site,
         check,

@@ -83,7 +83,7 @@ fn programs() -> &'static Path {
 }
 
 pub(crate) fn sitegate() -> Command {
-    Command::new(program(programs(), "sitegate", "sitegate"))
+    Command::new(program(programs(), "sitegate"))
 }
 
 pub(crate) const SITES: [&str; 3] = ["paris", "lyon", "nice"];
@@ -187,7 +187,7 @@ impl Fixture {
         self.make_fenced_directories(site);
         let (directory, fenced_config) = (self.path(site), self.of(site, "fenced.toml"));
         let sitegated = Path::new(env!("CARGO_BIN_EXE_sitegated"));
-        let fenced = program(programs(), "sitegate-fence", "sitegate-fenced");
+        let fenced = program(programs(), "sitegate-fenced");
         let start = |program: &Path, config: &Path| {
             let arguments = ["--config", config.to_str().unwrap()];
             Process::start_with(program, &arguments, pipe.try_clone().unwrap())
@@ -205,7 +205,7 @@ impl Fixture {
         self.make_fenced_directories(site);
         let config = self.of(site, "fenced.toml");
         let arguments = ["--config", config.to_str().unwrap()];
-        let program = program(programs(), "sitegate-fence", "sitegate-fenced");
+        let program = program(programs(), "sitegate-fenced");
         Process::start(&program, &arguments, &self.of(site, "fenced.log"))
     }
 
@@ -217,12 +217,11 @@ impl Fixture {
 
     /// Starts a program of `site` under `umask`.
     pub(crate) fn start_under(&self, umask: &str, site: &str, name: &str, words: &[&str]) -> Process {
-        let (package, config) = match name {
-            "sitegate-fenced" => ("sitegate-fence", self.of(site, "fenced.toml")),
-            _ => ("sitegate-site", self.path(site)),
+        let config = match name {
+            "sitegate-fenced" => self.of(site, "fenced.toml"),
+            _ => self.path(site),
         };
-        let (script, program) =
-            (format!("umask {umask}; exec \"$0\" \"$@\""), program(programs(), package, name));
+        let (script, program) = (format!("umask {umask}; exec \"$0\" \"$@\""), program(programs(), name));
         let arguments = ["-c", &script, program.to_str().unwrap(), "--config", config.to_str().unwrap()];
         Process::start(Path::new("/bin/sh"), &[&arguments, words].concat(), &self.of(site, "log"))
     }

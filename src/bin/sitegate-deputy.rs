@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    sitegate_site::deputy::main(&sitegate_site::deputy::pacemaker::Pacemaker)
+    sitegate_site::deputy::main(&sitegate_site::deputy::pacemaker::Pacemaker, sitegate_version::version!())
 }
