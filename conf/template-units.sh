@@ -1,13 +1,15 @@
 #!/bin/sh
-# Writes the template units for named instances into a directory: conf/template-units.sh OUT
+# Writes the template units for named instances into a directory: conf/template-units.sh OUT [UNIT…]
 #
 # sitegated@NAME.service is sitegated.service for /etc/sitegate/instances/NAME, and so on (docs/operations.md, "Several formations on one
 # host"). They are derived from the plain units so that the two never differ in anything else.
 set -eu
-out=${1:?usage: template-units.sh OUT}
+out=${1:?usage: template-units.sh OUT [UNIT...]}
+shift
+[ $# != 0 ] || set -- sitegate-arbitrator sitegated sitegate-fenced sitegate-guard sitegate-handover
 directory=/etc/sitegate/instances/%i
 mkdir -p "$out"
-for unit in sitegate-arbitrator sitegated sitegate-fenced sitegate-guard sitegate-handover; do
+for unit in "$@"; do
     # A template's own slice would be stopped at shutdown, and the guard with it.
     sed -E "/^#/b
         s|^Description=.*|& (%i)|

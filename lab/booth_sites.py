@@ -136,7 +136,7 @@ class ByAuthfile(Sitegate):
 
     def __init__(self, lab):
         super().__init__(lab)
-        self.packages = sorted(lab.directory.parent.glob(f"{BUILT}/*.deb"))
+        self.packages = [next(lab.directory.parent.glob(f"{BUILT}/{name}_*.deb")) for name in ("sitegate", "sitegate-booth", "booth")]
 
     def put_programs(self, node):
         node.must("dpkg", "--force-unsafe-io", "--install", *self.packages)

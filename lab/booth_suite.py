@@ -9,14 +9,14 @@ from collections import defaultdict
 
 import booth_units
 import checker
+import packages
 from booth_scenarios import LIVE, MORE, SCENARIOS
 from booth_sites import BUILT, FAILOVER_S, FAULTS, SYSTEMS, TICKET, BoothSites
 from booth_tools import TOOLS
 from history import read_events, read_writes
-from machine import HERE
 
-NEEDED = ("crm", "corosync", "pacemakerd", "crm_mon", "sshd", "systemctl", "dbus-daemon", "strip")
-PACKAGES = "corosync pacemaker pacemaker-cli-utils resource-agents crmsh openssh-server systemd dbus binutils"
+NEEDED = ("crm", "corosync", "pacemakerd", "crm_mon", "sshd", "systemctl", "dbus-daemon", *packages.NEEDED)
+PACKAGES = f"corosync pacemaker pacemaker-cli-utils resource-agents crmsh openssh-server systemd dbus {packages.PACKAGES}"
 NAMES = [*SCENARIOS, booth_units.NAME]
 # They need sitegate's own files.
 OURS_ONLY = [*TOOLS, booth_units.NAME]
@@ -73,7 +73,7 @@ def run(options, directory, spawn, wait, say):
         say("error: --booth is missing: where lab/get_booth.sh has unpacked it; or --sut sitegate")
         return 2
     if "by-authfile" in systems:
-        subprocess.run([HERE.parent / "conf/debian/build.sh", options.programs, directory / BUILT], check=True, stdout=subprocess.DEVNULL)
+        packages.build(options.programs, directory / BUILT)
     # What hurts booth's users needs no bad network.
     left = [(system, kind, number, group) for number in range(options.runs) for kind in faults for group in groups_of(names) for system in systems
             if (group[0] in LIVE or kind == faults[0]) and (system == "sitegate" or group[0] not in OURS_ONLY)]

@@ -3,11 +3,10 @@
 What the ticket gates writes to the shared file, from which overlaps are judged.
 """
 
-import subprocess
-
 import manual
+import packages
 from from_booth import GUIDE, FromBooth
-from machine import HERE, until
+from machine import until
 from manual import ARBITRATOR, COMMAND_S_MAX, RESOURCE
 
 
@@ -17,10 +16,9 @@ class FromCrm(FromBooth):
         return super().do(node, f"script --quiet --return --command '{command}' /dev/null" if "--cluster-node" in command else command)
 
     def set_up(self):
-        packages = self.shared / "desk/packages"
-        subprocess.run([HERE.parent / "conf/debian/build.sh", self.options.programs, packages], check=True, stdout=subprocess.DEVNULL)
+        packages.build(self.options.programs, self.shared / "desk/packages")
         for prompt, command in self.pages[GUIDE].commands("dpkg --install"):
-            if "build.sh" not in command:
+            if not command.startswith("cargo "):
                 for node in [None] if prompt == "$" else self.hosts().values():
                     self.do(node, command)
         for site in self.sites:
@@ -48,4 +46,4 @@ def run(options, directory, spawn, wait, say):
     return manual.run(options, directory, spawn, wait, say, guide=GUIDE)
 
 
-NEEDED, PACKAGES = manual.NEEDED, manual.PACKAGES
+NEEDED, PACKAGES = (*manual.NEEDED, *packages.NEEDED), f"{manual.PACKAGES} {packages.PACKAGES}"

@@ -9,11 +9,12 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from lifecycle_lab import PATIENCE_S, Host, Lab, Say, start
+import packages
+from lifecycle_lab import PATIENCE_S, Host, Lab, Say, chosen, start
 from machine import until
 
-NEEDED = ("systemctl", "dbus-daemon", "dpkg-deb", "apt-get", "strip")
-PACKAGES = "systemd dbus binutils"
+NEEDED = ("systemctl", "dbus-daemon", "apt-get", *packages.NEEDED)
+PACKAGES = f"systemd dbus {packages.PACKAGES}"
 WRITTEN, LEASED = ["db", "job"], ["db", "job", "volume"]
 TICKETS = "[ticket.db]\n[ticket.job]\n[ticket.volume]\n[ticket.hand]\nmanual = true\n"
 WRITER = "/usr/bin/python3 -SEsB /srv/lab/writer.py /srv/lab/writes $SITEGATE_TICKET $SITEGATE_SITE $SITEGATE_TOKEN"
@@ -131,7 +132,7 @@ def restarted(lab: Lab) -> None:
 
 
 def upgraded(lab: Lab) -> None:
-    """From the package that --previous names. The guard protects the old daemons as soon as the new package is installed."""
+    """From the package that --previous names. The upgrade starts the guard, which that package may lack."""
     host = paris(lab)
     host.run("dpkg", "-i", "/opt/previous.deb")
     host.shut_down()
@@ -192,15 +193,20 @@ def purged(lab: Lab) -> None:
     """With sitegated stopped nothing can be handed over, so the resources are fenced first."""
     paris(lab).run("systemctl", "stop", *DAEMONS)
     paris(lab).run("apt-get", "purge", "-y", "sitegate")
-    reinstall(lab)
+    reinstall(lab, has_lost_store=True)
 
 
-def reinstall(lab: Lab) -> None:
+def reinstall(lab: Lab, has_lost_store: bool = False) -> None:
     left = paris(lab).out("pgrep", "-af", "sitegate|writer.py", check=False)
     if left:
         raise RuntimeError(f"the package is gone, and this still runs: {left}")
     expect_all_at(lab, "lyon")
     paris(lab).run("dpkg", "-i", "/opt/sitegate.deb")
+    if has_lost_store:
+        paris(lab).run("sitegate", "init")
+        paris(lab).run("systemctl", "start", *DAEMONS)
+        readmit = ("sitegate", "member", "readmit", "paris")
+        until("paris is readmitted", lambda: lab.hosts["lyon"].run(*readmit, check=False).returncode == 0, PATIENCE_S)
     back(lab)
 
 
@@ -301,9 +307,7 @@ def inside(options: Namespace, ground: Path, say: Say) -> dict[str, Any]:
 
 
 def run(options: Namespace, directory: Path, spawn: Callable[..., Any], wait: Callable[..., Any], say: Say) -> int:
-    names = options.scenarios.split(",") if options.scenarios else list(SCENARIOS)
-    if unknown := [name for name in names if name not in SCENARIOS]:
-        say(f"error: no such scenario: {', '.join(unknown)}; there are {', '.join(SCENARIOS)}")
+    if not (names := chosen(options, list(SCENARIOS), say)):
         return 2
     say(f"{options.runs} runs of {', '.join(names)}, in {directory}")
     return start(options, directory / "lifecycle", spawn, wait, names)

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 import checker
+import packages
 from history import Log, Tail, read_events, read_writes
 from machine import HERE, until
 from network import Network, address, run
@@ -41,6 +42,8 @@ class Host(units.Machine):
         for unit in ("getty.target", "console-getty.service", "rescue.service"):
             (self.disk / "upper/etc/systemd/system" / unit).symlink_to("/dev/null")
         self.put("/etc/hostname", f"{name}\n")
+        # Container images forbid packages to restart daemons, and real hosts do not.
+        self.put("/usr/sbin/policy-rc.d", "#!/bin/sh\n", 0o755)
 
     def boot(self) -> None:
         self.cgroup.mkdir(exist_ok=True)
@@ -111,11 +114,7 @@ class Lab:
     def install(self, tickets: str) -> None:
         """Boots all machines, installs the package and the members' files, and starts the arbitrator."""
         shutil.copy(HERE / "writer.py", self.shared)
-        if not self.options.package:
-            subprocess.run(
-                [HERE.parent / "conf/debian/build.sh", self.options.programs, self.disks / "packages"], check=True, capture_output=True
-            )
-        package = self.options.package or next((self.disks / "packages").glob("sitegate_*.deb"))
+        package = self.options.package or packages.build(self.options.programs, self.disks / "packages")
         formation = f'formation = "lab"\nheartbeat = "{self.times.heartbeat_s * 1000:.0f}ms"\nrtt-max = "100ms"\n'
         for number, name in enumerate(("paris", "lyon", "tiebreak"), 1):
             addresses = json.dumps([address(host.place) for host in self.nodes(name)])
@@ -241,10 +240,19 @@ class Lab:
         return {**verdict, "ok": verdict["ok"] and not why, "why": why + verdict["why"]}
 
 
+def chosen(options: Namespace, known: list[str], say: Say) -> list[str]:
+    """The scenarios that the options name, or all. Empty, after an error message, if one is unknown."""
+    names = options.scenarios.split(",") if options.scenarios else known
+    if unknown := [name for name in names if name not in known]:
+        say(f"error: no such scenario: {', '.join(unknown)}; there are {', '.join(known)}")
+        return []
+    return names
+
+
 def start(options: Namespace, directory: Path, spawn: Callable[..., Any], wait: Callable[..., Any], names: list[str]) -> int:
     """Runs scenarios in namespaces of their own, prints the verdict, and returns the exit code."""
-    packages = {name: path.resolve() for name in ("package", "previous") if (path := getattr(options, name))}
-    ended = wait([spawn(options, directory, 3, scenarios=",".join(names), runs=options.runs, **packages)])
+    given = {name: path.resolve() for name in ("package", "previous", "release") if (path := getattr(options, name))}
+    ended = wait([spawn(options, directory, 3, scenarios=",".join(names), runs=options.runs, **given)])
     path = directory / "verdict.json"
     verdict: dict[str, Any] = json.loads(path.read_text()) if path.exists() else {"ok": False, "why": [ended or "no verdict"]}
     summary = f"{'ok' if verdict['ok'] else 'NOT OK'}: {verdict.get('overlaps')} overlaps in {verdict.get('tenures')} tenures"

@@ -29,9 +29,11 @@ import fencing
 import from_booth
 import from_crm
 import lifecycle
+import lifecycle
 import manual
 import membership
 import pacemaker
+import package_suite
 import problems
 import systemd_suite
 import vm_suite
@@ -52,14 +54,16 @@ PACKAGES = {"booth": "pacemaker-cli-utils", "etcd": "etcd-server etcd-client"}
 # Suites whose sites are real Pacemaker clusters.
 CLUSTERS = {"pacemaker": pacemaker, "manual": manual, "from-booth": from_booth, "from-crm": from_crm, "booth": booth_suite}
 CLUSTERS["lifecycle"] = lifecycle
+CLUSTERS["lifecycle"] = lifecycle
 # Suites that judge what the members report.
 MONITORED = {"problems": problems, "alerts": alerts}
+CLUSTERS["packages"] = package_suite
 
 
 def arguments():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--programs", default=HERE.parent / "target/release", type=Path, help="where the daemons are")
-    parser.add_argument("--suite", default="chaos", choices=["chaos", "compare", "latency", "fencing", "pacemaker", "manual", "from-booth", "from-crm", "booth", "systemd", "lifecycle", "membership", "vm", *MONITORED])
+    parser.add_argument("--suite", default="chaos", choices=["chaos", "compare", "latency", "fencing", "pacemaker", "manual", "from-booth", "from-crm", "booth", "systemd", "lifecycle", "packages", "membership", "vm", *MONITORED])
     parser.add_argument("--faults", type=int, default=60, help="how many, over all sizes of formations")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--members", default="3,4,5", help="sizes of the formations, all at work at once")
@@ -77,7 +81,7 @@ def arguments():
     parser.add_argument("--package", type=Path, help="the .deb that `lifecycle` and the stops of `pacemaker` install, if not one built from --programs")
     parser.add_argument("--previous", type=Path, help="the older .deb for `upgraded` and `rolled-back` of `lifecycle`, if not the same")
     parser.add_argument("--release", type=lambda path: Path(path).resolve(), metavar="DIRECTORY",
-                        help="the programs of the last release, for `upgraded` of `membership`: see tests/release --build-only")
+                        help="the programs of the last release, for `packages` and `upgraded` of `membership`: see tests/release --build-only")
     parser.add_argument("--no-key", action="store_true", help="booth without its authfile")
     parser.add_argument("--scenarios", help="only these of `compare`, `booth`, `fencing`, `pacemaker`, `membership`, `systemd` or `vm`, with commas")
     parser.add_argument("--loss-for", type=float,

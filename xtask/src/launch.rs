@@ -1,4 +1,4 @@
-//! `cargo xtask playground`, `lab` and `bench`: build the programs, then run something with them.
+//! `cargo xtask playground`, `lab`, `bench` and `package`: build the programs, then run something with them.
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
@@ -7,9 +7,6 @@ use std::process::Command;
 
 use crate::cargo::{cargo, succeed, target_directory};
 use crate::error::Error;
-
-/// The packages with programs that the playground and the lab start.
-const WITH_PROGRAMS: [&str; 4] = ["sitegate", "sitegate-site", "sitegate-fence", "sitegate-arbitrator"];
 
 pub(crate) fn playground(arguments: Vec<OsString>) -> Result<(), Error> {
     let mut play = Command::new(build_programs("release")?.join("sitegate"));
@@ -23,10 +20,21 @@ pub(crate) fn lab(arguments: Vec<OsString>) -> Result<(), Error> {
 
 /// Runs a script of the project with all programs.
 fn python(script: &str, profile: &str, arguments: Vec<OsString>) -> Result<(), Error> {
-    let programs = build_programs(profile)?;
+    let mut python = script_command(script);
+    python.arg("--programs").arg(build_programs(profile)?).args(arguments);
+    become_it(python)
+}
+
+fn script_command(script: &str) -> Command {
     let mut python = Command::new("python3");
-    let script = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..").join(script);
-    python.arg(script).arg("--programs").arg(programs).args(arguments);
+    python.arg("-B").arg(PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..").join(script));
+    python
+}
+
+/// The script builds the programs itself, after it has checked its arguments and tools.
+pub(crate) fn package(arguments: Vec<OsString>) -> Result<(), Error> {
+    let mut python = script_command("packaging/build.py");
+    python.args(arguments);
     become_it(python)
 }
 
@@ -36,12 +44,8 @@ pub(crate) fn bench(arguments: Vec<OsString>) -> Result<(), Error> {
 
 /// The directory with all programs, built in that profile.
 fn build_programs(profile: &str) -> Result<PathBuf, Error> {
-    build(profile, WITH_PROGRAMS.into_iter().flat_map(|package| ["--package", package]).chain(["--bins"]))
-}
-
-fn build(profile: &str, what: impl IntoIterator<Item = &'static str>) -> Result<PathBuf, Error> {
     let mut build = cargo();
-    build.args(["build", "--profile", profile]).args(what);
+    build.args(["build", "--profile", profile, "--package", "sitegate", "--bins"]);
     succeed(&mut build, "the build")?;
     Ok(target_directory()?.join(profile))
 }

@@ -24,6 +24,8 @@ enum Routine {
     Lab(Forwarded),
     /// Build all programs as they are shipped and measure what many tickets cost: `lab/bench.py ARGS`
     Bench(Forwarded),
+    /// Build the .deb and .rpm packages, the tarball and the arbitrator's OCI image: `packaging/build.py ARGS`
+    Package(Forwarded),
     /// Build and run the fuzz targets, and fail if one of them finds a failure
     Fuzz(fuzz::Arguments),
     /// Check that the daemons, the API package and the simulator have no forbidden dependency
@@ -55,6 +57,7 @@ fn main() -> ExitCode {
         Routine::Mutants(arguments) => mutants::run(&arguments),
         Routine::Lab(forwarded) => launch::lab(forwarded.args),
         Routine::Bench(forwarded) => launch::bench(forwarded.args),
+        Routine::Package(forwarded) => launch::package(forwarded.args),
         Routine::Fuzz(arguments) => fuzz::run(&arguments),
         Routine::TreeCheck => dependencies::tree_check(),
         Routine::ProtocolCheck => dependencies::protocol_check(),
@@ -83,10 +86,12 @@ mod tests {
 
     #[test]
     fn arguments_are_forwarded_unchanged() {
-        for routine in ["playground", "lab", "bench"] {
+        for routine in ["playground", "lab", "bench", "package"] {
             for rest in ["", "--help", "-h", "--scenario all --json", "x --seed -1 -- y"] {
                 let parsed = parse(&format!("{routine} {rest}")).unwrap();
-                let (Routine::Playground(to) | Routine::Lab(to) | Routine::Bench(to)) = parsed else {
+                let (Routine::Playground(to) | Routine::Lab(to) | Routine::Bench(to) | Routine::Package(to)) =
+                    parsed
+                else {
                     panic!("{parsed:?}")
                 };
                 assert_eq!(to.args, rest.split_whitespace().collect::<Vec<_>>());

@@ -1,0 +1,36 @@
+name: CI
+
+on:
+  push:
+  pull_request:
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  ci:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    container:
+      # The labs are written for Debian 12, and need namespaces, control groups and loop devices.
+      image: rust:1.95-bookworm
+      options: --privileged --init --volume /dev:/dev
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # The release check builds the last release from the history.
+          fetch-depth: 0
+          persist-credentials: false
+      - name: Prepare the container
+        run: |
+          git config --system --add safe.directory "$GITHUB_WORKSPACE"
+          rustup component add clippy rustfmt
+          apt-get update
+          apt-get install --yes --no-install-recommends npm
+      - name: Run all checks
+        run: bash .ci/run
