@@ -149,6 +149,8 @@ class Lab:
             shutil.copy(package, host.disk / "upper/opt/sitegate.deb")
             shutil.copy(self.options.previous or package, host.disk / "upper/opt/previous.deb")
         self.on_each(list(self.hosts.values()), Host.boot)
+        # Indexing the man pages takes longer than the installation.
+        self.on_each(list(self.hosts.values()), lambda host: host.run("rm", "-f", "/var/lib/man-db/auto-update"))
         self.on_each(list(self.hosts.values()), lambda host: host.run("dpkg", "-i", "/opt/sitegate.deb"))
         self.tiebreak.run("sitegate-arbitrator", "init")
         self.tiebreak.run("systemctl", "enable", "--now", "sitegate-arbitrator")

@@ -53,7 +53,7 @@ def shelved(lab: Lab, pattern: str) -> str:
 
 
 def apt(host: Host, *words: str) -> str:
-    done = host.run("apt-get", "--yes", *words)
+    done = host.run("apt-get", "--yes", "-qq", "-oDpkg::Use-Pty=0", *words)
     return str(done.stdout + done.stderr)
 
 
