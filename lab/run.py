@@ -29,7 +29,6 @@ import fencing
 import from_booth
 import from_crm
 import lifecycle
-import lifecycle
 import manual
 import membership
 import pacemaker
@@ -53,7 +52,6 @@ NEEDED_BY = {
 PACKAGES = {"booth": "pacemaker-cli-utils", "etcd": "etcd-server etcd-client"}
 # Suites whose sites are real Pacemaker clusters.
 CLUSTERS = {"pacemaker": pacemaker, "manual": manual, "from-booth": from_booth, "from-crm": from_crm, "booth": booth_suite}
-CLUSTERS["lifecycle"] = lifecycle
 CLUSTERS["lifecycle"] = lifecycle
 # Suites that judge what the members report.
 MONITORED = {"problems": problems, "alerts": alerts}
