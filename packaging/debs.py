@@ -40,8 +40,7 @@ def build(release: Release, trees: Trees, work: Path) -> Iterator[Path]:
         "Depends": f"sitegate (= {release.version})",
         "Suggests": "pacemaker, resource-agents",
         "Provides": "booth-pacemaker (= 1.2)",
-        "Breaks": "booth (<< 1:0)",
-        "Conflicts": "booth-pacemaker",
+        "Conflicts": "booth (<< 1:0), booth-pacemaker",
         "Replaces": "booth, booth-pacemaker",
     }
     yield package(release, tree, release.version, "all", fields)
