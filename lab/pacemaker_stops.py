@@ -10,12 +10,13 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+import packages
 from lifecycle_lab import PATIENCE_S, Host, Lab, Say, start
 from machine import HERE, until
 from network import address
 from times import Times
 
-NEEDED = ("pcs", "systemctl", "dbus-daemon", "dpkg-deb", "strip")
+NEEDED = ("pcs", "systemctl", "dbus-daemon", *packages.NEEDED)
 # A lease in which Pacemaker moves sitegated to the other node, on a busy machine too.
 TIMES = Times(1.0, 20.0, 19.0, 3.0)
 FENCED = """kill-within = "200ms"
@@ -162,9 +163,24 @@ def node_removed(lab: Lab) -> None:
     back(lab)
 
 
+def nodes_upgraded(lab: Lab) -> None:
+    """The package restarts every daemon but the sitegated that Pacemaker runs, and the ticket stays."""
+    token, (active, other) = lab.expect_at("paris"), seat_first(lab)
+    pid = active.main_pid("sitegated")
+    for node in (other, active, lab.hosts["lyon"]):
+        said = node.out("dpkg", "--install", "/opt/sitegate.deb")
+        restarted = [line.split()[1] for line in said.splitlines() if line.startswith("restarted ")]
+        if restarted != ["sitegate-fenced", "sitegate-deputy" if node.site == "paris" else "sitegated"]:
+            raise RuntimeError(f"the upgrade of {node.name} said: {said}")
+        lab.expect_well()
+    if active.main_pid("sitegated") != pid:
+        raise RuntimeError("sitegated was restarted behind Pacemaker's back")
+    expect_kept(lab, token)
+
+
 SCENARIOS: dict[str, Callable[[Lab], None]] = {
     scenario.__name__.replace("_", "-"): scenario
-    for scenario in (cluster_stop_alone, cluster_stop_in_turn, cluster_stop_all, nodes_shut_down, node_removed)
+    for scenario in (cluster_stop_alone, cluster_stop_in_turn, cluster_stop_all, nodes_shut_down, node_removed, nodes_upgraded)
 }
 
 
@@ -179,7 +195,7 @@ def run(options: Namespace, directory: Path, spawn: Callable[..., Any], wait: Ca
     if not names:
         return 0
     if missing := [program for program in NEEDED if shutil.which(program) is None]:
-        say(f"error: {', '.join(names)} need {', '.join(missing)}: apt-get install pcs systemd dbus binutils")
+        say(f"error: {', '.join(names)} need {', '.join(missing)}: apt-get install pcs systemd dbus {packages.PACKAGES}")
         return 2
     say(f"{options.runs} runs of {', '.join(names)}, in {directory}")
     return start(options, directory / "stops", spawn, wait, names)
