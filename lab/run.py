@@ -22,6 +22,7 @@ import time
 from pathlib import Path
 
 import alerts
+import ansible_suite
 import booth_suite
 import cluster_stack
 import compare
@@ -56,12 +57,13 @@ CLUSTERS["lifecycle"] = lifecycle
 # Suites that judge what the members report.
 MONITORED = {"problems": problems, "alerts": alerts}
 CLUSTERS["packages"] = package_suite
+CLUSTERS["ansible"] = ansible_suite
 
 
 def arguments():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--programs", default=HERE.parent / "target/release", type=Path, help="where the daemons are")
-    parser.add_argument("--suite", default="chaos", choices=["chaos", "compare", "latency", "fencing", "pacemaker", "manual", "from-booth", "from-crm", "booth", "systemd", "lifecycle", "packages", "membership", "vm", *MONITORED])
+    parser.add_argument("--suite", default="chaos", choices=["chaos", "compare", "latency", "fencing", "pacemaker", "manual", "from-booth", "from-crm", "booth", "systemd", "lifecycle", "packages", "membership", "vm", "ansible", *MONITORED])
     parser.add_argument("--faults", type=int, default=60, help="how many, over all sizes of formations")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--members", default="3,4,5", help="sizes of the formations, all at work at once")
