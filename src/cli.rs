@@ -16,9 +16,11 @@ mod args;
 mod attest;
 mod attr;
 mod booth;
+mod bundle;
 pub(crate) mod command;
 pub(crate) mod commit;
 mod config;
+mod create;
 pub(crate) mod dashboard;
 mod fence;
 mod give;
@@ -106,6 +108,9 @@ async fn carry_out(command: &Command) -> Result<(), Failure> {
         Command::Reload(args) => reload::run(args).await,
         Command::Import(ImportCommand::Booth(args)) => booth::import_booth(args),
         Command::Export(ExportCommand::Booth(args)) => booth::export_booth(args),
+        Command::Create(args) => create::run(args),
+        Command::Bundle(args) => bundle::run(args),
+        Command::Join(args) => crate::join::run(args).await,
         Command::Init(args) => init::run(args),
         Command::Site(command) => site::run(command).await,
         Command::Verify(args) => verify::run(args),

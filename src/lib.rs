@@ -4,11 +4,16 @@ use std::process::ExitCode;
 
 mod api;
 mod as_booth;
+mod bundle;
 pub mod cli;
+mod drafts;
+mod join;
 pub mod pki;
 mod playground;
 mod simulate;
+mod systemctl;
 mod terminal;
+mod workload;
 
 /// Runs the program: as `sitegate`, or as the one of booth's that it is called. `version` is for `--version`.
 #[must_use]

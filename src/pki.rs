@@ -16,6 +16,7 @@ mod files;
 mod hosts;
 mod pack;
 mod revoke;
+mod setup;
 mod show;
 
 pub use authority::Authority;
@@ -24,4 +25,5 @@ pub use days::{CA_DAYS, DAYS_MAX, MEMBER_DAYS, PERSON_DAYS};
 pub use error::PkiError;
 pub use hosts::Hosts;
 pub use pack::{FormationCertificates, Pack};
+pub(crate) use setup::{SetupDirectory, Written, member_toml};
 pub use show::{Shown, ShownKey};

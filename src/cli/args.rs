@@ -12,8 +12,10 @@ use sitegate_protocol::TicketName;
 
 use super::attr::AttrCommand;
 use super::booth::{ExportCommand, ImportCommand};
+use super::bundle::BundleArgs;
 use super::command::{HowArgs, WaitArgs};
 use super::config::ConfigCommand;
+use super::create::CreateArgs;
 use super::dashboard::DashboardArgs;
 use super::fence::FenceCommand;
 use super::give::GiveArgs;
@@ -34,6 +36,7 @@ use super::site::SiteCommand;
 use super::status::StatusArgs;
 use super::text;
 use super::verify::VerifyArgs;
+use crate::join::JoinArgs;
 use crate::pki::PkiCommand;
 use crate::playground::{PlaygroundArgs, WriterCommand};
 use crate::simulate::SimulateArgs;
@@ -118,6 +121,15 @@ pub(crate) enum Command {
     /// Export the configuration for booth
     #[command(subcommand)]
     Export(ExportCommand),
+    /// Create a formation's configuration, CA and bundles
+    #[command(long_about = text::CREATE_ABOUT, after_long_help = text::CREATE)]
+    Create(CreateArgs),
+    /// Set this host up from a bundle, and start its daemons
+    #[command(long_about = text::JOIN_HOST_ABOUT, after_long_help = text::JOIN_HOST)]
+    Join(JoinArgs),
+    /// Write the bundles again, after you have edited their files
+    #[command(long_about = text::BUNDLE_ABOUT, after_long_help = text::BUNDLE)]
+    Bundle(BundleArgs),
     /// Create this member's identity and store
     #[command(long_about = text::INIT_ABOUT, after_long_help = text::INIT)]
     Init(InitArgs),

@@ -13,6 +13,7 @@ use sitegate_host::diagnostic::Period;
 use sitegate_host::errln;
 use sitegate_host::few::few;
 use sitegate_host::text::{one_line, printable};
+use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout_at};
 
 use crate::api::client::client_of;
@@ -133,10 +134,40 @@ pub(crate) enum Change {
     Config(ApplyRequest),
 }
 
+/// The caller's part in setting up the host of a new member.
+#[derive(Clone)]
+pub(crate) struct NewHost {
+    pub(crate) recorded: mpsc::Sender<()>,
+    /// Whether the caller writes a bundle, so that the member's instructions for a set-up by hand do not apply.
+    pub(crate) has_bundle: bool,
+}
+
+impl NewHost {
+    fn notify(&self) {
+        // One notification is enough, so a full or closed channel is no error.
+        let _ = self.recorded.try_send(());
+    }
+
+    /// The instructions are a heading and indented steps.
+    fn hides(&self, note: &str) -> bool {
+        self.has_bundle && (note.ends_with("To set up its host:") || note.starts_with("  "))
+    }
+}
+
 impl Change {
     /// Like [`give`].
     pub(crate) async fn give(self, args: &WaitArgs) -> Result<(), Failure> {
         args.print(&self.obtain(args).await.map_err(too_old)?.text)
+    }
+
+    /// Like [`give`](Self::give), for a change that needs a new host. Notifies `recorded` once the host can be set up.
+    pub(crate) async fn give_for_host(self, args: &WaitArgs, host: NewHost) -> Result<(), Failure> {
+        let outcome = self.follow(args, Some(host.clone())).await.map_err(too_old)?;
+        // A change that was complete already is not recorded again.
+        if host.has_bundle {
+            host.notify();
+        }
+        args.print(&outcome.text)
     }
 
     /// Gives a dry run, and prints nothing on standard output.
@@ -144,7 +175,11 @@ impl Change {
         self.obtain(&WaitArgs::for_long(args.place.clone(), args.timeout)).await.map(drop).map_err(too_old)
     }
 
-    async fn obtain(mut self, args: &WaitArgs) -> Result<Outcome, Failure> {
+    async fn obtain(self, args: &WaitArgs) -> Result<Outcome, Failure> {
+        self.follow(args, None).await
+    }
+
+    async fn follow(mut self, args: &WaitArgs, host: Option<NewHost>) -> Result<Outcome, Failure> {
         let client = client_of(args.place.resolve()?);
         let timeout = args.timeout.get();
         let (Self::Command(CommandRequest { request, timeout_ms, .. })
@@ -164,6 +199,7 @@ impl Change {
             asked: false,
             shown: Waiting::new(),
             outcome: Outcome::default(),
+            host,
         };
         let outcome = tokio::select! {
             outcome = running.run(&client) => Some(outcome),
@@ -256,6 +292,7 @@ struct Running {
     asked: bool,
     shown: Waiting,
     outcome: Outcome,
+    host: Option<NewHost>,
 }
 
 impl Running {
@@ -314,6 +351,13 @@ impl Running {
         }
         if self.json {
             print_json_line(json)?;
+        }
+        if let Some(host) = &self.host {
+            match &progress {
+                Progress::Recorded => host.notify(),
+                Progress::Note { text } if host.hides(text) => return Ok(ControlFlow::Continue(())),
+                _ => {}
+            }
         }
         match progress {
             Progress::Accepted { .. } => {

@@ -8,7 +8,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
     ("Ticket commands", &["grant", "move", "revoke", "pause", "resume", "attr", "run", "ticket"]),
     ("Site commands", &["standby", "online", "attest-dead", "fence", "site"]),
     ("Formation commands", &["config", "member", "recover"]),
-    ("Setup commands", &["init", "pki", "check", "reload", "import", "export"]),
+    ("Setup commands", &["create", "join", "bundle", "init", "pki", "check", "reload", "import", "export"]),
     ("Other commands", &["playground", "simulate", "verify", "completions", HELP]),
 ];
 

@@ -19,6 +19,7 @@ taken effect, and show what they wait for.";
 pub(crate) const EXAMPLES: &str = "\
 Examples:
   sitegate playground             try sitegate, without any configuration
+  sitegate create                 set up a new formation
   sitegate status                 check whether all is well
   sitegate explain db             show why db is where it is
   sitegate history                show what happened
@@ -337,11 +338,63 @@ Examples:
   sitegate completions zsh > ~/.zfunc/_sitegate
   sitegate completions fish > ~/.config/fish/completions/sitegate.fish";
 
+pub(crate) const CREATE_ABOUT: &str = "\
+Create a formation's configuration, CA and bundles
+
+Run it on any machine: it needs neither root nor a network. It derives the timers, a fence plan and a health check from what each ticket \
+gates. The plan's last level resets the host. On a terminal, the command asks for what is missing.
+
+It writes formation.toml, hosts/NAME/, pki/ and one NAME.bundle per member. A bundle holds the member's private key. Copy each one to its \
+host, and run `sitegate join` there. The command can be repeated, and never overwrites a different configuration.";
+
+pub(crate) const CREATE: &str = "\
+Examples:
+  sitegate create
+  sitegate create acme --site paris=192.0.2.1 --site lyon=192.0.2.2 \\
+      --arbitrator tiebreak=192.0.2.3 --ticket db --unit mydb.service
+  sitegate create acme --site paris=p1,p2 --site lyon=l1,l2 --arbitrator t=t1 \\
+      --ticket db --pacemaker mydb --ticket web --pacemaker www
+
+Exit codes: 0 created, 1 the directory holds another configuration, 2 missing or invalid arguments.";
+
+pub(crate) const JOIN_HOST_ABOUT: &str = "\
+Set this host up from a bundle, and start its daemons
+
+Installs the bundle's files, runs `check` and `init`, enables and starts the systemd units, and waits until the member votes. A new \
+formation starts voting once all of its members have joined.
+
+The command can be repeated. It keeps configuration files that exist, installs a renewed certificate, and never overwrites another \
+formation or member.";
+
+pub(crate) const JOIN_HOST: &str = "\
+Examples:
+  sitegate join paris.bundle
+  sitegate join paris.bundle --no-wait
+  ssh root@paris sitegate join - < paris.bundle
+
+Exit codes: 0 joined, 1 refused, 4 timed out while waiting, 5 damaged bundle or invalid configuration, 6 not root, 7 a daemon did not \
+start or reload.";
+
+pub(crate) const BUNDLE_ABOUT: &str = "\
+Write the bundles again, after you have edited their files
+
+Checks formation.toml and the files in hosts/NAME/, and packs them with each member's certificate. A member without a certificate gets \
+one, and a member without files gets those of another member of its role. A bundle holds the member's private key.";
+
+pub(crate) const BUNDLE: &str = "\
+Examples:
+  sitegate bundle
+  sitegate bundle paris --dir acme";
+
 pub(crate) const ADD_ABOUT: &str = "\
 Add a site or an arbitrator to the running formation
 
 The new member is a learner until its host has connected and caught up, so a wrong address costs nothing: repeat the command with the \
-right one, or run `sitegate member remove`. The command prints how to set up the new host, and waits until the member votes. No ticket moves.";
+right one, or run `sitegate member remove`. No ticket moves.
+
+In the directory that `sitegate create` wrote, the command also updates formation.toml and writes NAME.bundle, with the files of another \
+member of that role. Run `sitegate join` with it on the new host. Elsewhere, the command prints how to set the host up by hand. It then \
+waits until the member votes.";
 
 pub(crate) const ADD: &str = "\
 Examples:

@@ -145,6 +145,11 @@ impl Authority {
         self.directory.join(REVOKED_FILE)
     }
 
+    /// Like [`revoked_file`](Self::revoked_file), without loading the CA in `pki`.
+    pub(super) fn revoked_file_in(pki: &Path) -> PathBuf {
+        pki.join("ca").join(REVOKED_FILE)
+    }
+
     pub(super) fn certificate_file(&self) -> PathBuf {
         self.directory.join(CERTIFICATE_FILE)
     }

@@ -15,6 +15,7 @@ use super::days::{DAYS_MAX, MEMBER_DAYS, PERSON_DAYS};
 use super::error::PkiError;
 use super::hosts::Hosts;
 use super::pack::{FormationCertificates, Pack, certificate_in, usual_days};
+use super::setup::SetupDirectory;
 use super::show::{self, rfc3339};
 
 /// The formation file that is used unless --formation names another.
@@ -70,8 +71,8 @@ Examples:
 const RENEW_ABOUT: &str = "\
 Renew certificates, or change their host names
 
-Also generates a new key, unless you pass --keep-key. The previous files are kept with the suffix .old. Copy the new bundle \
-to its host and run `sitegate reload` there. Connections are replaced one at a time, and no ticket is lost.
+Also generates a new key, unless you pass --keep-key. The previous files are kept with the suffix .old. For a member, \
+writes NAME.bundle next to the PKI directory: run `sitegate join` with it on the member's host. Connections are replaced one at a time, and no ticket is lost.
 
 A member's certificate keeps its host names and IP addresses, unless --formation or --host replaces them. A certificate that \
 has none gets them from /etc/sitegate/formation.toml if that file lists the member.";
@@ -322,11 +323,28 @@ fn renew(args: &RenewArgs, out: &mut dyn Write, talk: &mut dyn Write) -> Result<
         say_pack(out, &pack)?;
         note_if_without_hosts(&pack, talk)?;
         warn_if_cut_short(&authority, &pack, days, talk)?;
+        say(talk, &deliver(&authority, &pack, &args.directory.pki))?;
     }
-    say(
-        talk,
-        "hint: copy each bundle to its host and run `sitegate reload` there; the previous files are kept as .old",
-    )
+    say(talk, "note: the previous files are kept as .old")
+}
+
+/// Writes a member's bundle, and says how the renewed certificate gets to its owner. The renewal stands even without a bundle.
+fn deliver(authority: &Authority, pack: &Pack, pki: &Path) -> String {
+    let directory = pack.directory.display();
+    let Principal::Member(member) = &pack.principal else {
+        return format!("hint: give the files in {directory} to their owner");
+    };
+    match SetupDirectory::around(pki).write_renewal(authority, member, &pack.directory) {
+        Ok(written) => format!(
+            "wrote {}, which holds a private key (mode 0600)\n\
+             hint: run `sitegate join {member}.bundle` on {member}, or copy the files in {directory} there and run `sitegate reload`",
+            written.path.display()
+        ),
+        Err(error) => format!(
+            "warning: no bundle was written: {}\nhint: copy the files in {directory} to {member}, and run `sitegate reload` there",
+            one_line(&error.to_string())
+        ),
+    }
 }
 
 fn read_formation(path: &Path) -> Result<Formation, PkiError> {

@@ -22,6 +22,15 @@ pub(super) enum Readers {
     All,
 }
 
+impl Readers {
+    const fn file_mode(self) -> u32 {
+        match self {
+            Self::Owner => modes::PRIVATE_FILE,
+            Self::All => modes::PUBLIC_FILE,
+        }
+    }
+}
+
 /// Makes a directory with its parents. It may be there already.
 pub(super) fn make_directory(path: &Path, readers: Readers) -> Result<(), PkiError> {
     let mode = match readers {
@@ -41,16 +50,22 @@ pub(super) fn must_be_free(path: &Path, hint: &str) -> Result<(), PkiError> {
 }
 
 /// Writes a whole file, so that a crash leaves the old one, or the new one, but never a part.
-pub(super) fn write(path: &Path, text: &str, readers: Readers) -> Result<(), PkiError> {
-    let mode = match readers {
-        Readers::Owner => modes::PRIVATE_FILE,
-        Readers::All => modes::PUBLIC_FILE,
-    };
+pub(super) fn write(path: &Path, text: impl AsRef<[u8]>, readers: Readers) -> Result<(), PkiError> {
+    let mode = readers.file_mode();
     let temporary = with_suffix(path, ".new");
     let mut file = modes::create_file(&temporary, mode).map_err(failed("create", &temporary))?;
-    file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(failed("write", &temporary))?;
+    file.write_all(text.as_ref()).and_then(|()| file.sync_all()).map_err(failed("write", &temporary))?;
     fs::rename(&temporary, path).map_err(failed("replace", path))?;
     sync_directory_of(path)
+}
+
+/// Like [`write`], unless the file has these bytes already. Returns whether it was written.
+pub(super) fn write_if_different(path: &Path, bytes: &[u8], readers: Readers) -> Result<bool, PkiError> {
+    if read_at_most(path, bytes.len() as u64).is_ok_and(|present| present == bytes) {
+        modes::correct(path, readers.file_mode());
+        return Ok(false);
+    }
+    write(path, bytes, readers).map(|()| true)
 }
 
 /// Copies `path` to `path.old`, in place of an older one.

@@ -210,7 +210,7 @@ pub(super) fn certificate_in(pack: &Path) -> Result<PathBuf, PkiError> {
     }
 }
 
-fn place_of(pki: &Path, principal: &Principal) -> PathBuf {
+pub(super) fn place_of(pki: &Path, principal: &Principal) -> PathBuf {
     match principal {
         Principal::Member(name) => pki.join(name.as_str()),
         Principal::Operator(_) | Principal::Viewer(_) => {
@@ -237,7 +237,7 @@ fn check_place(pki: &Path, principal: &Principal) -> Result<PathBuf, PkiError> {
     Ok(directory)
 }
 
-fn paths(directory: &Path, name: &str) -> [PathBuf; 3] {
+pub(super) fn paths(directory: &Path, name: &str) -> [PathBuf; 3] {
     [directory.join("ca.pem"), directory.join(format!("{name}.pem")), directory.join(format!("{name}.key"))]
 }
 

@@ -5,6 +5,7 @@ mod boothd;
 mod check;
 mod pki;
 mod run;
+mod setup;
 mod slow;
 mod usage;
 mod verify;

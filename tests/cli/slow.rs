@@ -4,6 +4,7 @@ mod api;
 mod config;
 mod dashboard;
 mod formation;
+mod guided;
 mod history;
 mod members;
 mod on_call;

@@ -17,6 +17,16 @@ use crate::stops::Stops;
 use crate::tools::Tools;
 use crate::version;
 
+const UNCHECKED: &str = "Pacemaker tickets were not checked";
+const UNENFORCED: &str = "no fence daemon is known to enforce deadlines";
+const UNGATED: &str = "gates nothing: no constraint in the cluster names it";
+
+/// Whether a warning of the check means that a new site should not start: its fence would reset the node, or miss other nodes.
+#[must_use]
+pub fn forbids_start(warning: &str) -> bool {
+    [UNCHECKED, UNENFORCED, UNGATED].iter().any(|phrase| warning.contains(phrase))
+}
+
 /// Asks the cluster about all tickets of a configuration; blocks, for at most some five seconds. Without any, nobody is asked.
 pub(crate) fn warnings(usages: &[Usage<'_, Pacemaker>], roster: &Roster) -> Vec<String> {
     let tickets: BTreeMap<Name, Name> =
@@ -42,10 +52,7 @@ pub(crate) fn warnings(usages: &[Usage<'_, Pacemaker>], roster: &Roster) -> Vec<
     let (cib, stops) = match asked.unwrap_or(Err(ToolError::Bug("the check panicked: this is a bug"))) {
         Ok(read) => read,
         Err(why) => {
-            return unsupported
-                .into_iter()
-                .chain([format!("Pacemaker tickets were not checked: {why}")])
-                .collect();
+            return unsupported.into_iter().chain([format!("{UNCHECKED}: {why}")]).collect();
         }
     };
     // Reversed, so that the first level of a resource is the one that stays.
@@ -86,7 +93,7 @@ fn nodes(cib: &Cib, roster: &Roster) -> Option<String> {
         names().filter(|name| !roster.nodes.contains(name)).map(String::as_str).collect();
     (names().count() > 1 && !without.is_empty()).then(|| {
         format!(
-            "no fence daemon is known to enforce deadlines on {}: if the active node dies, gated resources keep running on the other nodes \
+            "{UNENFORCED} on {}: if the active node dies, gated resources keep running on the other nodes \
              while another site starts them too (split brain): see docs/pacemaker.md, `Clusters of several nodes`",
             without.join(", ")
         )
@@ -118,7 +125,7 @@ fn unready(cib: &Cib, ticket: &Name) -> Option<String> {
 pub(crate) fn of_ticket(cib: &Cib, ticket: &Name) -> Vec<String> {
     let Some(Gated { gates, constraints }) = cib.gated.get(ticket.as_str()) else {
         return vec![format!(
-            "ticket {ticket} gates nothing: no constraint in the cluster names it: `pcs constraint ticket add {ticket} RESOURCE loss-policy=stop` \
+            "ticket {ticket} {UNGATED}: `pcs constraint ticket add {ticket} RESOURCE loss-policy=stop` \
              or `crm configure rsc_ticket {ticket}-req {ticket}: RESOURCE loss-policy=stop`. Until then the level `pacemaker` fails, \
              unless it has `allow-empty = true`"
         )];

@@ -45,4 +45,5 @@ mod writer;
 pub mod xml;
 
 pub use backend::PacemakerBackend;
+pub use check::forbids_start;
 pub use error::PacemakerError;

@@ -91,8 +91,14 @@ impl Formation {
         Self::start_with(Setup::default())
     }
 
+    /// Only the directory, for a test that sets the members up itself.
+    pub(super) fn empty() -> Self {
+        Self { daemons: BTreeMap::new(), directory: tempfile::tempdir().unwrap(), setup: Setup::default() }
+    }
+
     pub(super) fn start_with(setup: Setup) -> Self {
-        let mut formation = Self { daemons: BTreeMap::new(), directory: tempfile::tempdir().unwrap(), setup };
+        let mut formation = Self::empty();
+        formation.setup = setup;
         let members = [("paris", "site"), ("lyon", "site"), ("tiebreak", "arbitrator")]
             .map(|(name, role)| (name, role, free_address()));
         let mut text =

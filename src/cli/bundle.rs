@@ -1,0 +1,52 @@
+//! `sitegate bundle`: packs the members' files again.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use serde_json::{Value, json};
+use sitegate_host::text::one_line;
+use sitegate_member::config::MemberName;
+
+use crate::pki::{SetupDirectory, Written};
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{print, print_json};
+
+/// `sitegate bundle`.
+#[derive(Debug, Args)]
+pub(crate) struct BundleArgs {
+    /// The members [default: all in formation.toml]
+    #[arg(value_name = "MEMBER")]
+    members: Vec<MemberName>,
+    /// The directory that `sitegate create` wrote
+    #[arg(long, value_name = "DIR", default_value = ".")]
+    dir: PathBuf,
+    /// Print the result as JSON
+    #[arg(long)]
+    json: bool,
+}
+
+pub(super) fn run(args: &BundleArgs) -> Result<(), Failure> {
+    let bundles = SetupDirectory::new(&args.dir).write_bundles(&args.members)?;
+    if args.json {
+        let changed = bundles.iter().any(|bundle| bundle.changed);
+        return print_json(&json!({ "changed": changed, "bundles": bundles_json(&bundles) }));
+    }
+    print(&format!(
+        "{}Run `sitegate join NAME.bundle` on each host, with --overwrite if it has joined before.\n",
+        bundles_text(&bundles)
+    ))
+}
+
+pub(super) fn bundles_json(bundles: &[Written]) -> Value {
+    let object = |Written { member, path, changed }: &Written| json!({ "member": member.as_str(), "path": path.to_string_lossy(), "changed": changed });
+    bundles.iter().map(object).collect()
+}
+
+pub(super) fn bundles_text(bundles: &[Written]) -> String {
+    let line = |bundle: &Written| {
+        let state = if bundle.changed { "" } else { " (unchanged)" };
+        format!("  {}{state}\n", one_line(&bundle.path.to_string_lossy()))
+    };
+    let lines: String = bundles.iter().map(line).collect();
+    format!("Each bundle holds a private key, and has mode 0600. Copy it only to its own host:\n{lines}")
+}

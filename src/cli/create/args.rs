@@ -1,0 +1,98 @@
+//! The command line of `sitegate create`.
+
+use std::path::PathBuf;
+use std::str::FromStr;
+
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
+use sitegate_host::diagnostic::{Period, Rejected};
+use sitegate_member::config::{Address, FormationName, MemberName, parse_ticket};
+use sitegate_protocol::TicketName;
+
+use crate::workload::{KINDS, Workload};
+
+/// `sitegate create`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct CreateArgs {
+    /// The formation's name
+    pub(super) name: Option<FormationName>,
+    /// A site and its addresses, as in paris=paris.example.net; repeat it, preferred site first
+    #[arg(long = "site", value_name = "NAME=HOST[:PORT]")]
+    pub(super) sites: Vec<NewMember>,
+    /// An arbitrator and its addresses; can be repeated
+    #[arg(long = "arbitrator", value_name = "NAME=HOST[:PORT]")]
+    pub(super) arbitrators: Vec<NewMember>,
+    /// A ticket; for several, repeat it, each followed by what it gates
+    #[arg(long = "ticket", value_name = "TICKET", value_parser = parse_ticket)]
+    pub(super) tickets: Vec<TicketName>,
+    #[command(flatten)]
+    pub(super) workloads: Workloads,
+    /// The lease: how long the holder keeps a ticket without quorum
+    #[arg(long, value_name = "TIME", default_value = "60s")]
+    pub(super) expire: Period,
+    /// How long fencing may take before the host is reset [default: depends on what is gated]
+    #[arg(long, value_name = "TIME")]
+    pub(super) fence_within: Option<Period>,
+    /// The directory for the configuration, the CA and the bundles
+    #[arg(long, value_name = "DIR", default_value = ".")]
+    pub(super) dir: PathBuf,
+    /// Print the result as JSON
+    #[arg(long)]
+    pub(super) json: bool,
+}
+
+/// `NAME=HOST[:PORT]`, with commas between several addresses.
+#[derive(Clone, Debug)]
+pub(super) struct NewMember {
+    pub(super) name: MemberName,
+    pub(super) addresses: Vec<Address>,
+}
+
+impl FromStr for NewMember {
+    type Err = Rejected;
+
+    fn from_str(text: &str) -> Result<Self, Rejected> {
+        let (name, addresses) = text.split_once('=').ok_or_else(|| {
+            Rejected::new(
+                "a member needs a name and an address",
+                "write NAME=HOST, as in paris=paris.example.net",
+            )
+        })?;
+        let addresses = addresses.split(',').map(str::parse).collect::<Result<_, _>>()?;
+        Ok(Self { name: name.trim().parse()?, addresses })
+    }
+}
+
+/// The flags of all [`KINDS`], in the order in which they were given.
+#[derive(Clone, Debug)]
+pub(super) struct Workloads(pub(super) Vec<Workload>);
+
+impl Args for Workloads {
+    fn augment_args(command: Command) -> Command {
+        command.args(KINDS.map(|kind| {
+            let flag = Arg::new(kind.flag).long(kind.flag).value_name(kind.value_name);
+            flag.action(ArgAction::Append).value_parser(kind.parse).help(format!("Gate {}", kind.what))
+        }))
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+impl FromArgMatches for Workloads {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let mut given = Vec::new();
+        for kind in KINDS {
+            let subjects = matches.get_many::<String>(kind.flag).into_iter().flatten().cloned();
+            let positions = matches.indices_of(kind.flag).into_iter().flatten();
+            given.extend(positions.zip(subjects.map(|subject| Workload { kind, subject })));
+        }
+        given.sort_by_key(|(position, _)| *position);
+        Ok(Self(given.into_iter().map(|(_, workload)| workload).collect()))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}

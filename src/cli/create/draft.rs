@@ -1,0 +1,155 @@
+//! The configuration files of a new formation, and the timers that follow from its fence plans.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use sitegate_check::{Checked, check_sources};
+use sitegate_host::diagnostic::{ConfigError, Period, Source};
+use sitegate_member::config::{FENCED_FILE, FORMATION_FILE, FormationName, PORT_DEFAULT, Role};
+
+use super::args::{CreateArgs, NewMember};
+use super::interview::MEMBERS_FOR_FAILOVER;
+use crate::pki::member_toml;
+use crate::workload::{Gate, Kind, quoted};
+
+/// How long a service may be down before its site gives the ticket up: time for systemd or Pacemaker to restart it.
+pub(super) const FAILOVER_AFTER: Period = Period::from_secs(30);
+/// The longest `acquire-after`. Every plan is measured against it.
+const ACQUIRE_AFTER_MAX: Period = Period::from_secs(24 * 3600);
+/// `acquire-after` is rounded up to a multiple of this.
+const ROUND_TO_MS: u64 = 5000;
+/// It exceeds the minimum by at least this, so that a small change of the plan needs no new timers.
+const HEADROOM_MS: u64 = 2000;
+
+/// A formation that is not written yet.
+pub(super) struct Draft<'a> {
+    name: &'a FormationName,
+    args: &'a CreateArgs,
+    pub(super) gates: Vec<(&'static Kind, Gate<'a>)>,
+}
+
+impl<'a> Draft<'a> {
+    /// `args` must have a workload for each ticket.
+    pub(super) fn new(name: &'a FormationName, args: &'a CreateArgs) -> Self {
+        let pairs = args.tickets.iter().zip(&args.workloads.0);
+        let gates = pairs
+            .map(|(ticket, workload)| (workload.kind, workload.gate(ticket.as_str(), args.fence_within)));
+        Self { name, args, gates: gates.collect() }
+    }
+
+    /// In the order of their ids.
+    pub(super) fn members(&self) -> impl Iterator<Item = (&'a NewMember, Role)> {
+        let sites = self.args.sites.iter().map(|site| (site, Role::Site));
+        sites.chain(self.args.arbitrators.iter().map(|arbitrator| (arbitrator, Role::Arbitrator)))
+    }
+
+    /// With two members, a lease would end whenever either fails.
+    pub(super) fn is_manual(&self) -> bool {
+        self.members().count() < MEMBERS_FOR_FAILOVER
+    }
+
+    /// formation.toml, and what its timers mean.
+    pub(super) fn formation(&self) -> Result<(String, Checked), ConfigError> {
+        let fenced = Source::new(FENCED_FILE, self.fenced_toml());
+        let check = |text: &str| check_sources(&Source::new(FORMATION_FILE, text), None, Some(&fenced));
+        let measured = check(&self.formation_toml(&BTreeMap::new()))?;
+        let acquire_after = measured.tickets.iter().filter_map(|ticket| {
+            let least_ms = ticket.fencing.as_ref()?.acquire_after_min_ms + HEADROOM_MS;
+            Some((ticket.name.as_str(), Period::from_millis(least_ms.next_multiple_of(ROUND_TO_MS))))
+        });
+        let text = self.formation_toml(&acquire_after.collect());
+        check(&text).map(|checked| (text, checked))
+    }
+
+    fn formation_toml(&self, acquire_after: &BTreeMap<&str, Period>) -> String {
+        let mut text = format!(
+            r#"# /etc/sitegate/formation.toml: settings shared by all members. Once the formation runs, change them with
+# `sitegate config apply`. `sitegate check` shows the resulting failover times, and docs/configuration.md lists every key.
+
+# Certificates carry this name.
+formation = "{}"
+
+# Each member has one vote. A site may hold tickets, and an arbitrator only votes. Never change or reuse an id.
+# Addresses are tried in order, and the default port is {PORT_DEFAULT}.
+"#,
+            self.name
+        );
+        for (id, (NewMember { name, addresses }, role)) in (1..).zip(self.members()) {
+            let default_port = format!(":{PORT_DEFAULT}");
+            let addresses =
+                addresses.iter().map(|address| quoted(address.to_string().trim_end_matches(&default_port)));
+            let addresses = addresses.collect::<Vec<_>>().join(", ");
+            text += &format!(
+                "[[member]]\nid = {id}\nname = \"{name}\"\nrole = \"{role}\"\naddress = [{addresses}]\n\n"
+            );
+        }
+        text += "[ticket-defaults]\n";
+        if self.is_manual() {
+            text += "# Two members cannot tell a dead peer from a broken link, so only operators move tickets\n\
+                     # (docs/operations.md, \"Run without an arbitrator\").\nmanual = true\n";
+            return text + &self.tables("ticket", |_, _| String::new());
+        }
+        let order =
+            self.args.sites.iter().map(|site| quoted(site.name.as_str())).collect::<Vec<_>>().join(", ");
+        text += &format!(
+            "# The lease: a site that has no quorum for this long loses its tickets and fences their resources.\n\
+             expire = \"{}\"\n# The takeover order, preferred site first.\norder = [{order}]\n",
+            self.args.expire
+        );
+        text + &self.tables("ticket", |_, gate| {
+            format!(
+                "# How much longer the other sites wait, while the holder fences. It must cover the whole plan in fenced.toml.\n\
+                 acquire-after = \"{}\"\n",
+                acquire_after.get(gate.ticket).unwrap_or(&ACQUIRE_AFTER_MAX)
+            )
+        })
+    }
+
+    pub(super) fn fenced_toml(&self) -> String {
+        let head = "# /etc/sitegate/fenced.toml: how this site starts, monitors, stops and fences each ticket's resources\n\
+                    # (docs/fencing.md). After a change, run `sitegate check` and `sitegate reload`.\n";
+        let failover = if self.is_manual() {
+            String::new()
+        } else {
+            format!(
+                "# Hand the ticket to another site once `status` has found the service down for this long.\n\
+                 failover-after = \"{FAILOVER_AFTER}\"\n"
+            )
+        };
+        head.to_owned()
+            + &self.tables("resource", |kind, gate| {
+                format!(
+                    "{}{failover}# The plan: when the ticket is lost, these levels are tried in order until one succeeds.\n\
+                     fence = [\n{}  # The last level resets this host, without stopping services or syncing disks.\n  \
+                     {{ driver = \"reboot\" }},\n]\n",
+                    (kind.hooks)(gate),
+                    (kind.level)(gate)
+                )
+            })
+    }
+
+    pub(super) fn member_toml(&self, member: &NewMember, role: Role) -> String {
+        let has_checks =
+            role == Role::Site && self.gates.iter().any(|(kind, gate)| !(kind.checks)(gate).is_empty());
+        let checks = has_checks.then(|| self.tables("ticket", |kind, gate| (kind.checks)(gate)));
+        member_toml(&member.name) + &checks.unwrap_or_default()
+    }
+
+    /// A table `[parent.TICKET]` for each ticket. Only the first of each kind keeps its comments.
+    fn tables(&self, parent: &str, keys: impl Fn(&Kind, &Gate<'_>) -> String) -> String {
+        let (mut text, mut commented) = (String::new(), BTreeSet::new());
+        for (kind, gate) in &self.gates {
+            let is_bare = gate.ticket.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
+            text += &format!(
+                "\n[{parent}.{}]\n",
+                if is_bare { gate.ticket.to_owned() } else { quoted(gate.ticket) }
+            );
+            let is_first = commented.insert(kind.flag);
+            text.extend(
+                keys(kind, gate)
+                    .split_inclusive('\n')
+                    .filter(|line| is_first || !line.trim_start().starts_with('#')),
+            );
+        }
+        text
+    }
+}

@@ -1,0 +1,19 @@
+//! Checks a host's configuration files before they are written or packed.
+
+use sitegate_check::check_sources;
+use sitegate_host::diagnostic::{ConfigError, Diagnostic, Source};
+
+/// Fails with what the daemons would refuse in these files. The certificates that `member` names do not count: they may be on another
+/// host, or about to be replaced.
+pub(crate) fn check(formation: &Source, member: &Source, fenced: Option<&Source>) -> Result<(), ConfigError> {
+    // member.toml tells which tickets need no plan here, but it also brings in the problems of its certificates.
+    let with_member = check_sources(formation, Some(member), fenced)?.problems;
+    if with_member.is_empty() {
+        return Ok(());
+    }
+    let without = check_sources(formation, None, fenced)?.problems;
+    let problem = with_member.into_iter().find(|problem| without.contains(problem));
+    problem.map_or(Ok(()), |problem| {
+        Err(Diagnostic::of_file(fenced.unwrap_or(formation).file(), problem).into())
+    })
+}

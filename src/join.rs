@@ -1,0 +1,247 @@
+//! `sitegate join`: sets a member's host up from a bundle.
+//!
+//! Everything that can be refused is refused before the first file is written. Each later step runs only if it is needed, so an
+//! interrupted `join` can be repeated.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use sitegate_api::Client;
+use sitegate_check::check_on_host;
+use sitegate_fence::backends::registry;
+use sitegate_fence_config::Config as FenceConfig;
+use sitegate_host::diagnostic::Source;
+use sitegate_host::errln;
+use sitegate_member::config::{Configuration, FENCED_FILE};
+use sitegate_member::init::init;
+
+use crate::api::place::{CONFIG_VARIABLE, SOCKET_VARIABLE};
+use crate::bundle::Bundle;
+use crate::terminal::exit::Exit;
+use crate::terminal::failure::Failure;
+use crate::{drafts, workload};
+
+mod args;
+mod error;
+mod host;
+mod install;
+mod report;
+mod units;
+mod wait;
+
+pub(crate) use args::JoinArgs;
+use args::Step;
+use error::{REPEAT, failed};
+use install::Installation;
+use report::Report;
+
+/// Sets this host up, and prints the progress and the result.
+///
+/// # Errors
+/// The bundle is damaged or does not belong here, the host is not ready, a daemon fails, or the member does not vote in time.
+pub(crate) async fn run(args: &JoinArgs) -> Result<(), Failure> {
+    let bundle = Bundle::read(&args.bundle)?;
+    let mut join = Join::prepare(args, &bundle).await?;
+    join.note_files();
+    if args.dry_run {
+        return join.rehearse();
+    }
+    join.install()?;
+    join.report.started.iter().try_for_each(|unit| units::start(unit))?;
+    join.finish().await
+}
+
+/// A join that nothing stands in the way of.
+struct Join<'a> {
+    args: &'a JoinArgs,
+    installation: Installation,
+    member: Client,
+    last_step: Step,
+    /// What is to be done, and then what was done.
+    report: Report,
+}
+
+impl<'a> Join<'a> {
+    /// Decides what to do, and changes nothing.
+    async fn prepare(args: &'a JoinArgs, bundle: &Bundle) -> Result<Self, Failure> {
+        if units::suffix(&args.config).is_some() && !rustix::process::geteuid().is_root() {
+            let text = format!("only root can set up {}", args.config.display());
+            return Err(Failure::new(Exit::Forbidden, text).hint("run the command as root"));
+        }
+        let installation = Installation::plan(bundle, &args.config, args.overwrite)?;
+        let Installation { formation_file, member_file, fenced_file, formation, local, me, .. } =
+            &installation;
+        if !installation.is_installed && !args.any_host {
+            host::check(formation, me).await?;
+        }
+        if installation.changes_configuration() {
+            drafts::check(formation_file, member_file, fenced_file.as_ref())?;
+        }
+        let fenced =
+            fenced_file.as_ref().map(|file| sitegate_fence_config::parse(file, &registry())).transpose()?;
+        let mut last_step = args.last_step();
+        if fenced.as_ref().is_some_and(|fenced| fenced.roster.is_shared()) && last_step > Step::Install {
+            errln!(
+                "note: Pacemaker starts this site's sitegated; see \"Clusters of several nodes\" in docs/pacemaker.md"
+            );
+            last_step = Step::Install;
+        }
+        let member = Client::unix(&local.socket);
+        let is_running = member.is_listening().await;
+        let mut started = Vec::new();
+        if last_step >= Step::Start {
+            started = units::to_start(&args.config, me.role, is_running)?;
+            if let Some(fenced) = fenced.as_ref().filter(|_| !is_running) {
+                refuse_unless_ready(fenced, !installation.has_store())?;
+            }
+        }
+        if let Some(fenced) = fenced.as_ref().filter(|_| is_running && installation.changes_configuration()) {
+            refuse_unless_ready(&only_added(fenced, &args.config), true)?;
+        }
+        // On a cluster's other nodes, the fence daemon and the deputy read the files too.
+        let is_deputy = fenced.is_some_and(|fenced| fenced.roster.is_shared() && fenced.socket.exists())
+            && Client::unix(&local.fence_socket).is_listening().await;
+        let (written, initialized) =
+            (installation.written(), last_step >= Step::Init && !installation.has_store());
+        let report = Report {
+            formation: bundle.formation.to_string(),
+            member: bundle.member.to_string(),
+            role: me.role.to_string(),
+            changed: !written.is_empty() || initialized || !started.is_empty(),
+            reloaded: !written.is_empty() && !args.no_reload && (is_running || is_deputy),
+            kept: installation.kept.clone(),
+            written,
+            initialized,
+            started,
+            ..Report::default()
+        };
+        Ok(Self { args, installation, member, last_step, report })
+    }
+
+    fn note_files(&mut self) {
+        let Installation { kept, local, .. } = &self.installation;
+        for path in kept {
+            let why = if *path == local.tls.cert {
+                "it is newer than the bundle's"
+            } else if self.args.overwrite {
+                "the bundle's differs from the configuration in force, which only `sitegate config apply` changes"
+            } else {
+                "it differs from the bundle's, and only --overwrite replaces it"
+            };
+            errln!("note: keeping {}: {why}", path.display());
+        }
+        let bundle = &self.args.bundle;
+        if bundle.metadata().is_ok_and(|found| found.is_file() && found.mode() & 0o044 != 0) {
+            let file = bundle.display();
+            self.report.warn(format!(
+                "{file} holds a private key, and other users can read it; delete it or run `chmod 600 {file}`"
+            ));
+        }
+    }
+
+    fn rehearse(&self) -> Result<(), Failure> {
+        let Report { member, changed, written, initialized, started, reloaded, .. } = &self.report;
+        let steps = (written.iter().map(|path| format!("write {}", path.display())))
+            .chain(reloaded.then(|| "reload the daemons".to_owned()))
+            .chain(initialized.then(|| "create the store".to_owned()))
+            .chain(started.iter().map(|unit| format!("enable and start {unit}")));
+        let steps: String = steps.map(|step| format!("would {step}\n")).collect();
+        let result = if *changed { "can join" } else { "is set up already" };
+        self.report.print(&format!("{steps}dry run: {member} {result}; nothing was changed"), self.args.json)
+    }
+
+    /// Writes the files, and does what `check`, `reload` and `init` do.
+    fn install(&mut self) -> Result<(), Failure> {
+        let directory = &self.args.config;
+        self.installation.write().map_err(failed)?;
+        for path in &self.report.written {
+            errln!("wrote {}", path.display());
+        }
+        let checked = check_on_host(directory, &registry())?;
+        checked.warnings.into_iter().for_each(|warning| self.report.warn(warning));
+        if !checked.problems.is_empty() {
+            let text = format!(
+                "the files are installed, but `sitegate check` fails:\n  {}",
+                checked.problems.join("\n  ")
+            );
+            return Err(Failure::new(Exit::Configuration, text).hint(REPEAT));
+        }
+        if self.report.reloaded {
+            self.reload()?;
+            errln!("reloaded the daemons");
+        }
+        if self.report.initialized {
+            errln!("{}", init(&Configuration::load(directory)?).map_err(failed)?);
+        }
+        Ok(())
+    }
+
+    /// In a process of its own, because `reload` finds the daemons through the environment and prints its own result.
+    fn reload(&self) -> Result<(), Failure> {
+        let mut reload = Command::new(std::env::current_exe().map_err(failed)?);
+        reload.arg("reload").env(CONFIG_VARIABLE, &self.args.config).env_remove(SOCKET_VARIABLE);
+        let output = reload.stdin(Stdio::null()).output().map_err(failed)?;
+        if output.status.success() {
+            return Ok(());
+        }
+        let messages = [output.stdout, output.stderr].concat();
+        let text = format!(
+            "the files are installed, but `sitegate reload` fails:\n{}",
+            String::from_utf8_lossy(&messages)
+        );
+        Err(Failure::rendered(Exit::Failed, format!("error: {text}")))
+    }
+
+    async fn finish(mut self) -> Result<(), Failure> {
+        let (args, report) = (self.args, &mut self.report);
+        let is_waiting = self.last_step == Step::Wait;
+        if is_waiting || self.member.is_listening().await {
+            let timeout = if is_waiting { args.timeout.get() } else { Duration::ZERO };
+            report.waiting_for = wait::until_voting(&self.member, timeout).await?;
+            report.voting = report.waiting_for.is_empty();
+        }
+        let Report { member, formation, .. } = &*report;
+        let state = match self.last_step {
+            _ if report.voting => format!("{member} has joined {formation}, and votes"),
+            Step::Install => format!("the files of {member} are installed"),
+            Step::Init => format!("{member} is ready to start"),
+            Step::Start => format!("{member} is running, and votes once the other members have connected"),
+            Step::Wait => {
+                if args.json {
+                    report.print("", true)?;
+                }
+                let state = format!("{member} does not vote yet\n  {}", report.waiting_for.join("\n  "));
+                return Err(Failure::timed_out(args.timeout.get(), &state).hint(
+                    "the daemons keep trying; repeat the command to wait again, or run `sitegate status`",
+                ));
+            }
+        };
+        report.print(
+            &format!("{state}{}", if report.changed { "" } else { "; nothing was changed" }),
+            args.json,
+        )
+    }
+}
+
+/// `fenced` with only the resources that the file in `directory` lacks.
+fn only_added(fenced: &FenceConfig, directory: &Path) -> FenceConfig {
+    let present = Source::read(&directory.join(FENCED_FILE))
+        .and_then(|file| sitegate_fence_config::parse(&file, &registry()));
+    let mut added = fenced.clone();
+    added
+        .resources
+        .retain(|name, _| present.as_ref().is_ok_and(|present| !present.resources.contains_key(name)));
+    added
+}
+
+/// Refuses to give the fence daemon a resource that it would stop while it runs, or could not fence.
+fn refuse_unless_ready(fenced: &FenceConfig, is_new: bool) -> Result<(), Failure> {
+    let obstacles = workload::obstacles(fenced, is_new);
+    if obstacles.is_empty() {
+        return Ok(());
+    }
+    let text = format!("this host is not ready; nothing was changed\n  {}", obstacles.join("\n  "));
+    Err(Failure::new(Exit::Refused, text).hint(REPEAT))
+}

@@ -1,0 +1,261 @@
+//! Which files of a bundle go where on this host, and whether they may.
+
+use std::fs::{self};
+use std::os::unix::fs::{MetadataExt, chown};
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject;
+use sitegate_host::diagnostic::Source;
+use sitegate_host::durable::{self, DurableError};
+use sitegate_host::modes::{PRIVATE_FILE, PUBLIC_DIRECTORY, PUBLIC_FILE, ensure_directory};
+use sitegate_member::config::{
+    Committed, Effective, FENCED_FILE, FORMATION_FILE, Formation, Local, MEMBER_FILE, Member, Role, TlsFiles,
+};
+use sitegate_member::tls::{subject_of, validity_of};
+
+use super::error::{failed, refused};
+use crate::bundle::Bundle;
+use crate::terminal::failure::Failure;
+
+/// The store's name in the state directory.
+const STORE_FILE: &str = "store.redb";
+
+const START_OVER: &str = "to start over, see \"Uninstall\" in docs/install.md; for a second formation, add --config /etc/sitegate/instances/NAME";
+
+/// The host's configuration as it is once the bundle is installed. Making one changes nothing.
+pub(super) struct Installation {
+    /// The formation in force, as a file.
+    pub(super) formation_file: Source,
+    pub(super) member_file: Source,
+    pub(super) fenced_file: Option<Source>,
+    pub(super) formation: Formation,
+    pub(super) local: Local,
+    pub(super) me: Member,
+    /// Whether the host has the member's certificate already.
+    pub(super) is_installed: bool,
+    /// Files that differ from the bundle's, and stay.
+    pub(super) kept: Vec<PathBuf>,
+    writes: Vec<Write>,
+}
+
+struct Write {
+    path: PathBuf,
+    text: String,
+    /// What it replaces, if that is to be kept as `.old`.
+    previous: Option<String>,
+}
+
+/// Chooses between the host's configuration files and the bundle's.
+struct Choice<'a> {
+    directory: &'a Path,
+    writes: Vec<Write>,
+    kept: Vec<PathBuf>,
+}
+
+impl Installation {
+    /// Compares `bundle` with what is in `directory`.
+    ///
+    /// # Errors
+    /// The host belongs to another formation or member, or the resulting configuration is incomplete or invalid.
+    pub(super) fn plan(bundle: &Bundle, directory: &Path, overwrite: bool) -> Result<Self, Failure> {
+        refuse_foreign_files(bundle, directory)?;
+        let mut choice = Choice { directory, writes: Vec::new(), kept: Vec::new() };
+        let missing = |name: &str| {
+            refused(
+                format!("neither the bundle nor {} has a {name}", directory.display()),
+                "write the file first (docs/install.md), or make a complete bundle with `sitegate bundle`",
+            )
+        };
+        let member_file = choice.choose(MEMBER_FILE, bundle.member_toml.as_ref(), overwrite)?;
+        let member_file = member_file.ok_or_else(|| missing(MEMBER_FILE))?;
+        let unchecked = Local::parse(&member_file, None)?;
+        refuse_foreign_state(bundle, &unchecked)?;
+
+        let committed = Committed::read(&unchecked.state_dir)?;
+        let overwrite_formation = overwrite && is_in_force(bundle, directory, &committed);
+        let file = choice.choose(FORMATION_FILE, bundle.formation_toml.as_ref(), overwrite_formation)?;
+        let file = file.ok_or_else(|| missing(FORMATION_FILE))?;
+        let effective = Effective::of(Ok(file.clone()), &committed)?;
+        let local = effective.local(&member_file, &committed)?;
+        let me = effective.formation.member(&bundle.member).cloned().ok_or_else(|| {
+            refused(format!("{} was removed from the formation", bundle.member), START_OVER)
+        })?;
+        let fenced_file = match me.role {
+            Role::Arbitrator => None,
+            Role::Site => {
+                let file = choice.choose(FENCED_FILE, bundle.fenced_toml.as_ref(), overwrite)?;
+                Some(file.ok_or_else(|| missing(FENCED_FILE))?)
+            }
+        };
+        let Choice { writes: configuration, mut kept, .. } = choice;
+        // The CA goes first: it marks the host as this formation's.
+        let mut writes = certificate_writes(bundle, &local.tls, &mut kept).map_err(failed)?;
+        writes.extend(configuration);
+        Ok(Self {
+            formation_file: Source::new(file.file(), &*effective.text),
+            member_file,
+            fenced_file,
+            formation: effective.formation,
+            is_installed: local.tls.cert.exists(),
+            local,
+            me,
+            kept,
+            writes,
+        })
+    }
+
+    /// The files that [`write`](Self::write) creates or replaces.
+    pub(super) fn written(&self) -> Vec<PathBuf> {
+        self.writes.iter().map(|write| write.path.clone()).collect()
+    }
+
+    pub(super) fn changes_configuration(&self) -> bool {
+        self.writes.iter().any(|write| write.path.extension().is_some_and(|extension| extension == "toml"))
+    }
+
+    pub(super) fn has_store(&self) -> bool {
+        self.local.state_dir.join(STORE_FILE).exists()
+    }
+
+    pub(super) fn write(&self) -> Result<(), DurableError> {
+        for Write { path, text, previous } in &self.writes {
+            if let Some(parent) = path.parent() {
+                ensure_directory(parent, PUBLIC_DIRECTORY).map_err(DurableError::on("create", parent))?;
+            }
+            let before = fs::metadata(path).ok();
+            let usual = if *path == self.local.tls.key { PRIVATE_FILE } else { PUBLIC_FILE };
+            let mode = before.as_ref().map_or(usual, |before| before.mode() & 0o777);
+            if let Some(previous) = previous {
+                durable::write_with_mode(&path.with_added_extension("old"), previous.as_bytes(), mode)?;
+            }
+            durable::write_with_mode(path, text.as_bytes(), mode)?;
+            if let Some(before) = before {
+                chown(path, Some(before.uid()), Some(before.gid()))
+                    .map_err(DurableError::on("keep the owner of", path))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Choice<'_> {
+    fn choose(
+        &mut self,
+        name: &str,
+        offered: Option<&String>,
+        overwrite: bool,
+    ) -> Result<Option<Source>, Failure> {
+        let path = self.directory.join(name);
+        let present = path.symlink_metadata().is_ok().then(|| Source::read(&path)).transpose()?;
+        let previous = present.as_ref().map(|file| file.text().to_owned());
+        let Some(text) = offered.filter(|text| previous.as_ref() != Some(text)) else { return Ok(present) };
+        if present.is_some() && !overwrite {
+            self.kept.push(path);
+            return Ok(present);
+        }
+        self.writes.push(Write { path: path.clone(), text: text.clone(), previous });
+        Ok(Some(Source::new(path, text)))
+    }
+}
+
+/// Whether the bundle's formation.toml may replace the host's: nothing is committed yet, or it means the same as what is.
+fn is_in_force(bundle: &Bundle, directory: &Path, committed: &Committed) -> bool {
+    let is_same = || {
+        let offered = Formation::parse(&Source::new(FORMATION_FILE, bundle.formation_toml.as_ref()?)).ok()?;
+        Some(
+            Effective::of(Source::read(&directory.join(FORMATION_FILE)), committed).ok()?.formation
+                == offered,
+        )
+    };
+    !committed.is_changed() || is_same() == Some(true)
+}
+
+/// Only the names are read, so that a file with a mistake elsewhere still protects its formation.
+fn refuse_foreign_files(bundle: &Bundle, directory: &Path) -> Result<(), Failure> {
+    let names = [
+        (FORMATION_FILE, "formation", "formation", bundle.formation.as_str()),
+        (MEMBER_FILE, "name", "member", bundle.member.as_str()),
+    ];
+    for (file, key, what, ours) in names {
+        let path = directory.join(file);
+        let table = Source::read(&path).ok().and_then(|file| file.text().parse::<toml::Table>().ok());
+        let theirs = table.as_ref().and_then(|table| table.get(key)?.as_str());
+        if let Some(theirs) = theirs.filter(|theirs| *theirs != ours) {
+            let cause = format!(
+                "this host belongs to {what} {theirs} according to {}, but the bundle is for {}",
+                path.display(),
+                bundle.owner()
+            );
+            return Err(refused(cause, START_OVER));
+        }
+    }
+    let local = Source::read(&directory.join(MEMBER_FILE)).and_then(|file| Local::parse(&file, None));
+    local.map_or(Ok(()), |local| refuse_foreign_state(bundle, &local))
+}
+
+/// Two formations can have the same name, but never the same CA.
+fn refuse_foreign_state(bundle: &Bundle, local: &Local) -> Result<(), Failure> {
+    let (ca, store) = (&local.tls.ca, local.state_dir.join(STORE_FILE));
+    let Some(trusted) = durable::read(ca).map_err(failed)? else {
+        if !store.try_exists().map_err(DurableError::on("read", &store)).map_err(failed)? {
+            return Ok(());
+        }
+        return Err(refused(
+            format!("{} is left from an earlier formation: {} is missing", store.display(), ca.display()),
+            format!(
+                "if the store is this member's, restore ca.pem from the bundle, which is a tar.gz; {START_OVER}"
+            ),
+        ));
+    };
+    let trusted = certificates(&trusted);
+    if !certificates(bundle.ca.as_bytes()).iter().any(|ours| trusted.contains(ours)) {
+        let cause = format!(
+            "the bundle is from another formation: its CA is not the one in {}, whatever its name",
+            ca.display()
+        );
+        return Err(refused(cause, START_OVER));
+    }
+    let subject = |pem: &[u8]| subject_of(certificates(pem).first()?).ok();
+    match durable::read(&local.tls.cert).map_err(failed)?.and_then(|pem| subject(&pem)) {
+        Some(theirs) if Some(&theirs) != subject(bundle.cert.as_bytes()).as_ref() => Err(refused(
+            format!("{} is the certificate of {theirs}, not of {}", local.tls.cert.display(), bundle.owner()),
+            START_OVER,
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// An old bundle must not undo a renewal or a revocation, so it replaces neither a later certificate nor any list.
+fn certificate_writes(
+    bundle: &Bundle,
+    tls: &TlsFiles,
+    kept: &mut Vec<PathBuf>,
+) -> Result<Vec<Write>, DurableError> {
+    let mut files = Vec::new();
+    let lists = tls.crl.iter().zip(&bundle.crl);
+    files.extend([(&tls.ca, &bundle.ca)].into_iter().chain(lists).filter(|(path, _)| !path.exists()));
+    let installed = durable::read(&tls.cert)?.and_then(|pem| issued_at(&pem));
+    if installed > issued_at(bundle.cert.as_bytes()) && tls.key.exists() {
+        kept.push(tls.cert.clone());
+    } else {
+        for (path, text) in [(&tls.key, &bundle.key), (&tls.cert, &bundle.cert)] {
+            if durable::read(path)?.as_deref() != Some(text.as_bytes()) {
+                files.push((path, text));
+            }
+        }
+    }
+    Ok(files
+        .into_iter()
+        .map(|(path, text)| Write { path: path.clone(), text: text.clone(), previous: None })
+        .collect())
+}
+
+fn certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {
+    CertificateDer::pem_slice_iter(pem).flatten().collect()
+}
+
+fn issued_at(pem: &[u8]) -> Option<SystemTime> {
+    Some(validity_of(certificates(pem).first()?).ok()?.not_before)
+}

@@ -1,0 +1,40 @@
+//! What `join` has done, for people and as JSON.
+
+use std::path::PathBuf;
+
+use serde::Serialize;
+use sitegate_host::errln;
+use sitegate_host::text::{one_line, printable};
+
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{print, print_json};
+
+/// The result of `join`; of a dry run, what it would be.
+#[derive(Debug, Default, Serialize)]
+pub(super) struct Report {
+    pub(super) formation: String,
+    pub(super) member: String,
+    pub(super) role: String,
+    pub(super) changed: bool,
+    pub(super) written: Vec<PathBuf>,
+    pub(super) kept: Vec<PathBuf>,
+    pub(super) initialized: bool,
+    /// The units that were enabled or started.
+    pub(super) started: Vec<String>,
+    pub(super) reloaded: bool,
+    pub(super) voting: bool,
+    pub(super) waiting_for: Vec<String>,
+    pub(super) warnings: Vec<String>,
+}
+
+impl Report {
+    pub(super) fn warn(&mut self, warning: String) {
+        errln!("warning: {}", one_line(&warning));
+        self.warnings.push(warning);
+    }
+
+    /// Prints `result`, or the whole report as JSON.
+    pub(super) fn print(&self, result: &str, json: bool) -> Result<(), Failure> {
+        if json { print_json(self) } else { print(&format!("{}\n", printable(result))) }
+    }
+}

@@ -1,0 +1,53 @@
+//! The systemd units of a member's daemons.
+
+use std::path::Path;
+
+use sitegate_host::{errln, instance};
+use sitegate_member::config::{DIRECTORY_DEFAULT, Role};
+
+use super::error::{failed, refused};
+use crate::systemctl::{UnitState, is_booted, last_log_lines, systemctl};
+use crate::terminal::exit::Exit;
+use crate::terminal::failure::Failure;
+
+/// What follows a daemon's name in the unit that reads `directory`; `None` if no shipped unit does.
+pub(super) fn suffix(directory: &Path) -> Option<String> {
+    let is_default = std::path::absolute(directory).is_ok_and(|path| path == Path::new(DIRECTORY_DEFAULT));
+    if is_default { Some(String::new()) } else { instance::name(directory).map(|name| format!("@{name}")) }
+}
+
+/// The units for `directory` that are not both enabled and running. A member that `is_running` needs no systemd.
+pub(super) fn to_start(directory: &Path, role: Role, is_running: bool) -> Result<Vec<String>, Failure> {
+    const BY_HAND: &str = "add --no-start, and start the daemons yourself";
+    let suffix = match suffix(directory) {
+        Some(suffix) if is_booted() => suffix,
+        _ if is_running => return Ok(Vec::new()),
+        Some(_) => return Err(refused("systemd is not running on this host", BY_HAND)),
+        None => return Err(refused(format!("no systemd unit reads {}", directory.display()), BY_HAND)),
+    };
+    let daemons: &[&str] = match role {
+        Role::Site => &["sitegate-fenced", "sitegated"],
+        Role::Arbitrator => &["sitegate-arbitrator"],
+    };
+    let mut units = Vec::new();
+    for unit in daemons.iter().map(|daemon| format!("{daemon}{suffix}.service")) {
+        let state = UnitState::of(&unit).map_err(failed)?;
+        if !state.is_loaded {
+            let hint = "install the package sitegate (docs/install.md), or unmask the unit";
+            return Err(refused(format!("{unit} is missing or masked"), hint));
+        }
+        units.extend((!state.is_enabled || !state.is_active).then_some(unit));
+    }
+    Ok(units)
+}
+
+/// Enables and starts `unit`, and waits until its daemon is ready.
+pub(super) fn start(unit: &str) -> Result<(), Failure> {
+    let started = systemctl(&["enable", "--quiet", unit]).and_then(|_| systemctl(&["start", unit]));
+    started.map_err(|error| {
+        Failure::new(Exit::Failed, format!("{error}\n{}", last_log_lines(unit)).trim_end())
+            .hint(format!("see `journalctl -u {unit}`, remove the cause, and repeat the command"))
+    })?;
+    errln!("enabled and started {unit}");
+    Ok(())
+}

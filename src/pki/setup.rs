@@ -1,0 +1,300 @@
+//! The directory in which an operator keeps a formation, and the bundles that are made from it.
+//!
+//! ```text
+//! formation.toml
+//! hosts/NAME/member.toml, hosts/NAME/fenced.toml
+//! pki/
+//! NAME.bundle
+//! ```
+
+use std::path::{Path, PathBuf};
+
+use sitegate_host::diagnostic::{Diagnostic, Source};
+use sitegate_member::config::{
+    FENCED_FILE, FORMATION_FILE, Formation, FormationName, MEMBER_FILE, Member, MemberName, Role,
+};
+use sitegate_member::tls::Principal;
+
+use super::authority::Authority;
+use super::error::PkiError;
+use super::files::{self, Readers};
+use super::hosts::Hosts;
+use super::pack::{paths, place_of, usual_days};
+use crate::bundle::Bundle;
+use crate::drafts;
+
+/// The operator whom a new formation gets a certificate for.
+const OPERATOR: &str = "admin";
+
+/// The directory that `sitegate create` writes.
+#[derive(Debug)]
+pub(crate) struct SetupDirectory(PathBuf);
+
+/// A bundle in a [`SetupDirectory`].
+#[derive(Debug)]
+pub(crate) struct Written {
+    pub(crate) member: MemberName,
+    pub(crate) path: PathBuf,
+    /// Whether the file was missing or different before.
+    pub(crate) changed: bool,
+}
+
+/// The configuration files of one host.
+struct HostFiles {
+    member: Source,
+    fenced: Option<Source>,
+}
+
+impl SetupDirectory {
+    pub(crate) fn new(path: &Path) -> Self {
+        // Messages name `paris.bundle`, not `./paris.bundle`.
+        Self(path.strip_prefix(".").unwrap_or(path).to_owned())
+    }
+
+    /// The directory that contains `pki`.
+    pub(super) fn around(pki: &Path) -> Self {
+        Self::new(&pki.file_name().and(pki.parent()).map_or_else(|| pki.join(".."), Path::to_owned))
+    }
+
+    /// Whether `create` or `bundle` has written here.
+    pub(crate) fn is_in_use(&self) -> bool {
+        self.0.join("hosts").is_dir() && self.pki().is_dir()
+    }
+
+    pub(crate) fn formation_file(&self) -> PathBuf {
+        self.0.join(FORMATION_FILE)
+    }
+
+    pub(crate) fn pki(&self) -> PathBuf {
+        self.0.join("pki")
+    }
+
+    /// The directory with a member's own configuration files.
+    pub(crate) fn host(&self, member: &MemberName) -> Result<PathBuf, PkiError> {
+        let name = member.as_str();
+        if ["ca", "crl", ".", ".."].contains(&name) || name == format!("operator-{OPERATOR}") {
+            let cause = format!("the files of a member named `{member}` would replace other files");
+            return Err(Diagnostic::of_file(self.pki(), cause)
+                .hint("choose another name for the member")
+                .into());
+        }
+        Ok(self.0.join("hosts").join(name))
+    }
+
+    /// Creates the CA unless it has issued certificates here before, and writes `files`. Returns whether the CA is new.
+    pub(crate) fn create<'m>(
+        &self,
+        formation: &FormationName,
+        mut members: impl Iterator<Item = &'m MemberName>,
+        files: &[(PathBuf, String)],
+    ) -> Result<bool, PkiError> {
+        let pki = self.pki();
+        let operator = Principal::Operator(OPERATOR.parse().expect("this is a name"));
+        // A CA that was moved to offline storage must not be replaced.
+        let is_new = !pki.join("ca").exists() && !members.any(|member| pki.join(member.as_str()).exists());
+        if is_new {
+            Authority::create(&pki, formation)?;
+        }
+        if is_new || !files.is_empty() {
+            self.authority(formation)?;
+            self.issue_if_missing(formation, &operator, Hosts::default())?;
+        }
+        files.iter().try_for_each(|(path, text)| write_with_parents(path, text))?;
+        Ok(is_new)
+    }
+
+    /// Loads the CA, which must be that of `formation`.
+    pub(crate) fn authority(&self, formation: &FormationName) -> Result<Authority, PkiError> {
+        let authority = Authority::load(&self.pki())?;
+        if authority.formation() != formation {
+            let cause = format!("the CA belongs to formation {}, not to {formation}", authority.formation());
+            return Err(Diagnostic::of_file(authority.directory(), cause)
+                .hint("choose another directory with --dir")
+                .into());
+        }
+        Ok(authority)
+    }
+
+    /// Replaces formation.toml, and keeps a different one as `.old`. Returns whether it differed.
+    pub(crate) fn update_formation(&self, text: &str) -> Result<bool, PkiError> {
+        let path = self.formation_file();
+        match Source::read(&path) {
+            Ok(file) if file.text() == text => return Ok(false),
+            Ok(_) => drop(files::keep_old(&path, Readers::All)?),
+            Err(_) => {}
+        }
+        files::write(&path, text, Readers::All).map(|()| true)
+    }
+
+    /// Checks the files of `members`, or of all if there are none, and then writes their bundles. A new member gets a certificate,
+    /// and the files of another member of its role.
+    pub(crate) fn write_bundles(&self, members: &[MemberName]) -> Result<Vec<Written>, PkiError> {
+        let source = Source::read(&self.formation_file())?;
+        let formation = Formation::parse(&source)?;
+        if let Some(unknown) = members.iter().find(|name| formation.member(name).is_none()) {
+            let hint = "after `sitegate member add`, save the output of `sitegate config show` in this file";
+            return Err(Diagnostic::of_file(source.file(), format!("lists no member named {unknown}"))
+                .hint(hint)
+                .into());
+        }
+        let mut hosts = Vec::new();
+        for member in
+            formation.members.iter().filter(|member| members.is_empty() || members.contains(&member.name))
+        {
+            let host = self.host_files(&formation, member)?;
+            drafts::check(&source, &host.member, host.fenced.as_ref())?;
+            hosts.push((member, host));
+        }
+        let mut written = Vec::new();
+        for (member, host) in hosts {
+            let principal = Principal::Member(member.name.clone());
+            let pack = self.issue_if_missing(&formation.name, &principal, Hosts::of(&member.addresses))?;
+            for file in std::iter::once(&host.member).chain(&host.fenced).filter(|file| !file.file().exists())
+            {
+                write_with_parents(file.file(), file.text())?;
+            }
+            let bundle = Bundle {
+                formation_toml: Some(source.text().to_owned()),
+                member_toml: Some(host.member.text().to_owned()),
+                fenced_toml: host.fenced.map(|file| file.text().to_owned()),
+                ..certificates(&formation.name, &member.name, &pack, &self.pki())?
+            };
+            written.push(self.write(&bundle)?);
+        }
+        Ok(written)
+    }
+
+    /// Writes the bundle for the renewed certificate in `pack`. It has the member's configuration too, if that is here and valid.
+    pub(super) fn write_renewal(
+        &self,
+        authority: &Authority,
+        member: &MemberName,
+        pack: &Path,
+    ) -> Result<Written, PkiError> {
+        let pki = authority.directory().parent().unwrap_or(Path::new(""));
+        let renewal = certificates(authority.formation(), member, pack, pki)?;
+        let text = |path: PathBuf| Source::read(&path).ok().map(|file| file.text().to_owned());
+        let host = self.host(member)?;
+        let complete = Bundle {
+            formation_toml: text(self.formation_file()),
+            member_toml: text(host.join(MEMBER_FILE)),
+            fenced_toml: text(host.join(FENCED_FILE)),
+            ..renewal.clone()
+        };
+        self.write(if complete.member_toml.is_some() && complete.verify().is_ok() {
+            &complete
+        } else {
+            &renewal
+        })
+    }
+
+    fn write(&self, bundle: &Bundle) -> Result<Written, PkiError> {
+        let path = self.0.join(format!("{}.bundle", bundle.member));
+        bundle.verify().map_err(|error| Diagnostic::of_file(&path, error.to_string()))?;
+        let changed = files::write_if_different(&path, &bundle.to_bytes(), Readers::Owner)?;
+        Ok(Written { member: bundle.member.clone(), path, changed })
+    }
+
+    /// The directory with the certificate of `principal`.
+    fn issue_if_missing(
+        &self,
+        formation: &FormationName,
+        principal: &Principal,
+        hosts: Hosts,
+    ) -> Result<PathBuf, PkiError> {
+        let pack = place_of(&self.pki(), principal);
+        if !pack.exists() {
+            self.authority(formation)?.make_pack(&self.pki(), principal, hosts, usual_days(principal))?;
+        }
+        Ok(pack)
+    }
+
+    /// The files of `member`. Those that it lacks are drafted under their future paths.
+    fn host_files(&self, formation: &Formation, member: &Member) -> Result<HostFiles, PkiError> {
+        let own = self.host(&member.name)?;
+        let peers = formation.members.iter().filter(|peer| peer.role == member.role);
+        let directories = std::iter::once(member).chain(peers).map(|member| self.host(&member.name));
+        let directories = directories.collect::<Result<Vec<_>, _>>()?;
+        let find = |name: &str| {
+            let path = directories.iter().map(|directory| directory.join(name)).find(|path| path.exists());
+            path.map(|path| Source::read(&path)).transpose()
+        };
+        let member_file = own.join(MEMBER_FILE);
+        let text = match find(MEMBER_FILE)? {
+            Some(file) if file.file() == member_file => file.text().to_owned(),
+            Some(file) => renamed(&file, &member.name)?,
+            None => member_toml(&member.name),
+        };
+        let fenced = if member.role == Role::Site { find(FENCED_FILE)? } else { None };
+        Ok(HostFiles {
+            member: Source::new(member_file, text),
+            fenced: fenced.map(|file| Source::new(own.join(FENCED_FILE), file.text())),
+        })
+    }
+}
+
+/// The member.toml of a new member.
+pub(crate) fn member_toml(name: &MemberName) -> String {
+    format!(
+        r#"# /etc/sitegate/member.toml: this host's own settings. After a change, run `sitegate check` and `sitegate reload`.
+
+# Which member of formation.toml this host is.
+name = "{name}"
+
+# Paths are relative to this file. Only the daemon may read the key.
+[tls]
+ca = "pki/ca.pem"
+cert = "pki/{name}.pem"
+key = "pki/{name}.key"
+# Revoked certificates, from `sitegate pki revoke`:
+# crl = "pki/crl.pem"
+
+# Sends an event when a ticket changes its holder, and when a problem begins or ends. Try it with `sitegate notify test`.
+# [notify]
+# webhook = "https://alerts.example.net/sitegate"
+"#
+    )
+}
+
+/// Another member's member.toml, without what belongs to that member alone.
+fn renamed(file: &Source, name: &MemberName) -> Result<String, PkiError> {
+    sitegate_member::config::Local::parse(file, None)?;
+    let mut document: toml_edit::DocumentMut = file
+        .text()
+        .parse()
+        .map_err(|error: toml_edit::TomlError| Diagnostic::of_file(file.file(), error.message()))?;
+    document["name"] = toml_edit::value(name.as_str());
+    document["tls"]["cert"] = toml_edit::value(format!("pki/{name}.pem"));
+    document["tls"]["key"] = toml_edit::value(format!("pki/{name}.key"));
+    document.remove("listen");
+    Ok(document.to_string())
+}
+
+/// A bundle with the certificates in `pack`, and no configuration.
+fn certificates(
+    formation: &FormationName,
+    member: &MemberName,
+    pack: &Path,
+    pki: &Path,
+) -> Result<Bundle, PkiError> {
+    let read =
+        |path: &Path| files::read(path, "restore the file, or issue a certificate with `sitegate pki renew`");
+    let [ca, cert, key] = paths(pack, member.as_str());
+    let list = Authority::revoked_file_in(pki);
+    Ok(Bundle {
+        formation: formation.clone(),
+        member: member.clone(),
+        formation_toml: None,
+        member_toml: None,
+        fenced_toml: None,
+        ca: read(&ca)?,
+        cert: read(&cert)?,
+        key: read(&key)?,
+        crl: list.exists().then(|| read(&list)).transpose()?,
+    })
+}
+
+fn write_with_parents(path: &Path, text: &str) -> Result<(), PkiError> {
+    files::make_directory(path.parent().unwrap_or(Path::new("")), Readers::All)?;
+    files::write(path, text, Readers::All)
+}

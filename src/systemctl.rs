@@ -1,0 +1,55 @@
+//! Units, through `systemctl`.
+
+use std::io;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+/// What systemd knows of a unit.
+#[derive(Debug)]
+pub(crate) struct UnitState {
+    /// Whether it is installed, and not masked.
+    pub(crate) is_loaded: bool,
+    /// Whether it starts at boot.
+    pub(crate) is_enabled: bool,
+    /// Whether it runs, or is starting or stopping.
+    pub(crate) is_active: bool,
+}
+
+impl UnitState {
+    /// Asks systemd.
+    ///
+    /// # Errors
+    /// systemd does not answer.
+    pub(crate) fn of(unit: &str) -> io::Result<Self> {
+        let shown = systemctl(&["show", "--property=LoadState,UnitFileState,ActiveState", "--", unit])?;
+        let has = |property: &str| shown.lines().any(|line| line == property);
+        Ok(Self {
+            is_loaded: has("LoadState=loaded"),
+            is_enabled: has("UnitFileState=enabled"),
+            is_active: !has("ActiveState=inactive") && !has("ActiveState=failed"),
+        })
+    }
+}
+
+/// Whether systemd is this host's init (`sd_booted(3)`).
+pub(crate) fn is_booted() -> bool {
+    Path::new("/run/systemd/system").is_dir()
+}
+
+/// Returns the standard output, or fails with the error output.
+pub(crate) fn systemctl(arguments: &[&str]) -> io::Result<String> {
+    let output = Command::new("systemctl").args(arguments).stdin(Stdio::null()).output();
+    let output = output.map_err(|error| io::Error::other(format!("cannot run systemctl: {error}")))?;
+    if !output.status.success() {
+        let why = String::from_utf8_lossy(&output.stderr);
+        return Err(io::Error::other(format!("`systemctl {}` failed: {}", arguments.join(" "), why.trim())));
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// The last lines that `unit` has logged; empty if the journal cannot be read.
+pub(crate) fn last_log_lines(unit: &str) -> String {
+    let mut journalctl = Command::new("journalctl");
+    let output = journalctl.args(["--lines=10", "--output=cat", "--no-pager", "--unit", unit]).output();
+    output.map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned()).unwrap_or_default()
+}

@@ -1,0 +1,60 @@
+//! `--command`: a shell command that runs in the foreground.
+//!
+//! The command's processes inherit a lock, which tells the hooks whether it runs: unlike a process id, a lock ends with its holder.
+
+use sitegate_host::diagnostic::{Period, Rejected};
+use sitegate_host::text::is_control;
+
+use super::kind::{Gate, Kind, quoted};
+
+pub(super) static KIND: Kind = Kind {
+    flag: "command",
+    value_name: "COMMAND",
+    what: "a shell command that runs in the foreground, as root",
+    parse,
+    fence_within: Period::from_secs(2),
+    hooks,
+    level,
+    checks: |_| String::new(),
+    preparation: |gate| format!("install what `{}` needs", gate.subject),
+    obstacles: |_, _| Vec::new(),
+};
+
+fn parse(text: &str) -> Result<String, Rejected> {
+    if text.trim().is_empty() || text.contains(is_control) {
+        return Err(Rejected::new(
+            "the command must be one line of text",
+            "put longer commands into a script",
+        ));
+    }
+    Ok(text.trim().to_owned())
+}
+
+fn hooks(Gate { ticket, subject, .. }: &Gate<'_>) -> String {
+    let (lock, command) =
+        (quoted(&format!("/run/sitegate-{}.lock", ticket.replace('/', ":"))), quoted(subject));
+    format!(
+        r#"# Runs the command ($1) in the background, and fails if it ends within a second. The command holds a lock ($0) while it runs.
+start = {{ within = "10s", command = ["/bin/sh", "-ec", '''
+  (umask 077; : >>"$0"); exec 9>>"$0"; flock -w 2 9 || exit 0
+  setsid /bin/sh -c 'trap : TERM; eval "$0"' "$1" & echo $! >"$0"
+  exec 9>&-; sleep 1; ! flock -ns "$0" true
+''', {lock}, {command}] }}
+# A clean stop with SIGTERM, before a move, revoke or standby. The site keeps its lease meanwhile.
+stop = {{ within = "1m", command = ["/bin/sh", "-c", '''
+  umask 077; flock -ns "$0" true || {{ kill -TERM "-$(cat "$0")"; flock -s "$0" true; }}
+''', {lock}] }}
+# The health check: exits with 0 while the lock is held, and otherwise with 3.
+status = {{ within = "5s", command = ["/bin/sh", "-c", 'umask 077; flock -ns -E 0 "$0" sh -c "exit 3"', {lock}] }}
+"#
+    )
+}
+
+fn level(Gate { fence_within, .. }: &Gate<'_>) -> String {
+    format!(
+        r#"  # The fence daemon kills the command's processes by itself. If the command hands work to systemd or a container engine,
+  # stop that work here.
+  {{ driver = "command", command = ["/bin/true"], within = "{fence_within}" }},
+"#
+    )
+}

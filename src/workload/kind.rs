@@ -1,0 +1,41 @@
+//! What describes a kind of workload.
+
+use sitegate_fence_config::Config as FenceConfig;
+use sitegate_host::diagnostic::{Period, Rejected};
+
+/// A kind of workload: its flag, and the configuration that follows from it.
+#[derive(Debug)]
+pub(crate) struct Kind {
+    /// The flag of `create`, without dashes.
+    pub(crate) flag: &'static str,
+    pub(crate) value_name: &'static str,
+    /// What the flag's value is, as in "a systemd unit".
+    pub(crate) what: &'static str,
+    /// Validates and completes the flag's value.
+    pub(crate) parse: fn(&str) -> Result<String, Rejected>,
+    /// The usual time limit of the first fence level.
+    pub(crate) fence_within: Period,
+    /// The keys `start`, `stop` and `status` of `[resource.TICKET]` in fenced.toml, with comments.
+    pub(crate) hooks: fn(&Gate<'_>) -> String,
+    /// The first fence level, with comments and a trailing comma. A `reboot` level follows it.
+    pub(crate) level: fn(&Gate<'_>) -> String,
+    /// The keys of `[ticket.TICKET]` in member.toml, with comments; may be empty.
+    pub(crate) checks: fn(&Gate<'_>) -> String,
+    /// What the operator has to do at each site before `join`.
+    pub(crate) preparation: fn(&Gate<'_>) -> String,
+    /// Why `join` should not start the daemons on this host yet, each with its remedy. The flag is set if the resources are new here, so none may run.
+    pub(crate) obstacles: fn(&FenceConfig, bool) -> Vec<String>,
+}
+
+/// One workload under its ticket.
+#[derive(Debug)]
+pub(crate) struct Gate<'a> {
+    pub(crate) ticket: &'a str,
+    pub(crate) subject: &'a str,
+    pub(crate) fence_within: Period,
+}
+
+/// `text` as a TOML string.
+pub(crate) fn quoted(text: &str) -> String {
+    toml::Value::from(text).to_string()
+}

@@ -1,0 +1,77 @@
+//! `--pacemaker`: a resource of a Pacemaker cluster.
+
+use std::path::Path;
+
+use sitegate_fence_config::{Config as FenceConfig, DEFAULT_PATH};
+use sitegate_host::diagnostic::{Period, Rejected};
+
+use super::kind::{Gate, Kind, quoted};
+
+pub(super) static KIND: Kind = Kind {
+    flag: "pacemaker",
+    value_name: "RESOURCE",
+    what: "a Pacemaker resource, group or clone",
+    parse,
+    // Three times Pacemaker's default timeout for a stop.
+    fence_within: Period::from_secs(60),
+    hooks,
+    level,
+    checks,
+    preparation: |Gate { ticket, subject, .. }| {
+        format!(
+            "run `pcs constraint ticket add {ticket} {subject} loss-policy=stop`; docs/pacemaker.md has the command for crmsh, and the \
+             steps for a cluster of several nodes"
+        )
+    },
+    obstacles,
+};
+
+fn parse(text: &str) -> Result<String, Rejected> {
+    let is_id = text.starts_with(|c: char| c.is_alphabetic() || c == '_')
+        && text.chars().all(|c| c.is_alphanumeric() || "-_.".contains(c));
+    is_id.then(|| text.to_owned()).ok_or_else(|| {
+        Rejected::new(
+            format!("{text:?} is not the id of a resource"),
+            "name one resource as `crm_mon` shows it",
+        )
+    })
+}
+
+fn hooks(gate: &Gate<'_>) -> String {
+    let ticket = quoted(gate.ticket);
+    format!(
+        r#"# Grants the ticket in the CIB. An rsc_ticket constraint ties the resources to it.
+start = {{ pacemaker = {ticket}, within = "2m" }}
+# A clean stop, before a move, revoke or standby. The site keeps its lease meanwhile.
+stop = {{ pacemaker = {ticket}, within = "5m" }}
+# The health check: fails once Pacemaker no longer recovers the resources.
+status = {{ pacemaker = {ticket}, within = "5s" }}
+"#
+    )
+}
+
+fn level(Gate { ticket, fence_within, .. }: &Gate<'_>) -> String {
+    format!(
+        r#"  # `within` must exceed the slowest stop in the cluster.
+  {{ driver = "pacemaker", ticket = {}, within = "{fence_within}" }},
+"#,
+        quoted(ticket)
+    )
+}
+
+fn checks(gate: &Gate<'_>) -> String {
+    format!(
+        r#"# The site takes the ticket only if its cluster could run the resource.
+before-acquire = {{ command = ["/usr/sbin/sitegate-runnable", {}], within = "10s" }}
+"#,
+        quoted(gate.subject)
+    )
+}
+
+fn obstacles(fenced: &FenceConfig, _is_new: bool) -> Vec<String> {
+    if !fenced.uses(KIND.flag) {
+        return Vec::new();
+    }
+    let warnings = fenced.warnings(Path::new(DEFAULT_PATH));
+    warnings.into_iter().filter(|warning| sitegate_pacemaker::forbids_start(warning)).collect()
+}

@@ -1,0 +1,75 @@
+//! `--unit`: a systemd unit.
+
+use std::collections::BTreeSet;
+
+use sitegate_drivers::systemd::{Systemd, UnitName};
+use sitegate_fence_config::Config as FenceConfig;
+use sitegate_host::diagnostic::{Period, Rejected};
+
+use super::kind::{Gate, Kind, quoted};
+use crate::systemctl::UnitState;
+
+pub(super) static KIND: Kind = Kind {
+    flag: "unit",
+    value_name: "UNIT",
+    what: "a systemd unit, such as mydb.service",
+    parse,
+    fence_within: Period::from_secs(15),
+    hooks,
+    level,
+    checks: |_| String::new(),
+    preparation: |gate| format!("install {}, but neither enable nor start it", gate.subject),
+    obstacles,
+};
+
+/// Like systemctl, takes a name without a suffix for a service.
+fn parse(text: &str) -> Result<String, Rejected> {
+    let unit = if text.contains('.') { text.to_owned() } else { format!("{text}.service") };
+    match UnitName::new(&unit) {
+        Ok(_) => Ok(unit),
+        Err(error) => Err(Rejected::new(error.to_string(), "name one unit, such as mydb.service")),
+    }
+}
+
+fn hooks(gate: &Gate<'_>) -> String {
+    let unit = quoted(gate.subject);
+    format!(
+        r#"start = {{ unit = {unit}, within = "2m" }}
+# A clean stop, before a move, revoke or standby. The site keeps its lease meanwhile.
+stop = {{ unit = {unit}, within = "5m" }}
+# The health check at the holder. Elsewhere, it finds the unit if it runs without the ticket.
+status = {{ unit = {unit}, within = "5s" }}
+"#
+    )
+}
+
+fn level(Gate { subject, fence_within, .. }: &Gate<'_>) -> String {
+    let unit = quoted(subject);
+    format!(
+        r#"  # If the unit's ExecStop= only ends its own processes, add kill-is-enough = [{unit}]. Without that key, a crash of
+  # such a unit ends in a reset (docs/fencing.md, "Stop commands").
+  {{ driver = "systemd", unit = {unit}, within = "{fence_within}" }},
+"#
+    )
+}
+
+fn obstacles(fenced: &FenceConfig, is_new: bool) -> Vec<String> {
+    let drivers = fenced.resources.values().flat_map(|resource| resource.drivers());
+    let units: BTreeSet<String> =
+        drivers.filter_map(|driver| Some(driver.settings::<Systemd>()?.unit.to_string())).collect();
+    let obstacle = |unit: String| {
+        match UnitState::of(&unit) {
+        Err(error) => Some(format!("cannot check {unit}: {error}")),
+        Ok(state) if !state.is_loaded => {
+            Some(format!("{unit} is missing or masked: install it, and run `systemctl daemon-reload`"))
+        }
+        Ok(state) if state.is_enabled => Some(format!(
+            "{unit} is enabled at boot, so it would run without its ticket: run `systemctl disable --now {unit}`"
+        )),
+        Ok(state) => (state.is_active && is_new).then(|| {
+            format!("{unit} is running, and would be fenced until its ticket is granted: run `systemctl stop {unit}`")
+        }),
+    }
+    };
+    units.into_iter().filter_map(obstacle).collect()
+}

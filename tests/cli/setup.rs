@@ -1,0 +1,335 @@
+//! `sitegate create`, `bundle` and `join`, as far as they need no daemon.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{Read, Write};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use flate2::Compression;
+use flate2::read::GzDecoder;
+use flate2::write::GzEncoder;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+const MEMBERS: &str = "--site paris=127.0.0.1:1 --site lyon=127.0.0.1:2 --arbitrator tiebreak=127.0.0.1:3";
+/// Joining with this workload asks neither systemd nor Pacemaker.
+const WORKER: &str = "--ticket db --command /bin/worker";
+
+/// A working directory. The hosts' configurations are directories in it.
+struct Desk(TempDir);
+
+impl Desk {
+    fn new() -> Self {
+        Self(tempfile::tempdir().unwrap())
+    }
+
+    /// With a formation in `directory` whose members keep their state beside their configuration.
+    fn with_formation(self, name: &str, directory: &str, members: &str) -> Self {
+        self.ok(&format!("create {name} {members} {WORKER} --dir {directory}"));
+        for member in ["paris", "lyon", "tiebreak"] {
+            let file = format!("{directory}/hosts/{member}/member.toml");
+            self.edit(&file, "\nname =", "\nstate-dir = \"state\"\nruntime-dir = \"run\"\nname =");
+        }
+        self.ok(&format!("bundle --dir {directory}"));
+        self
+    }
+
+    fn acme() -> Self {
+        Self::new().with_formation("acme", ".", MEMBERS)
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).unwrap()
+    }
+
+    fn edit(&self, name: &str, old: &str, new: &str) {
+        let text = self.read(name);
+        assert!(text.contains(old), "{name}: {text}");
+        fs::write(self.path(name), text.replace(old, new)).unwrap();
+    }
+
+    fn mode(&self, name: &str) -> u32 {
+        self.path(name).metadata().unwrap().permissions().mode() & 0o777
+    }
+
+    /// The exit code, the output and the messages.
+    fn run<'w>(&self, words: impl IntoIterator<Item = &'w str>) -> (Option<i32>, String, String) {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_sitegate"));
+        command.args(words).current_dir(self.0.path()).env("SITEGATE_CONFIG", self.path("host"));
+        let output = command.stdin(Stdio::null()).output().unwrap();
+        let text = |bytes| String::from_utf8(bytes).unwrap();
+        (output.status.code(), text(output.stdout), text(output.stderr))
+    }
+
+    #[track_caller]
+    fn ok(&self, line: &str) -> String {
+        let (code, out, err) = self.run(line.split(' '));
+        assert_eq!(code, Some(0), "{line}: {out}{err}");
+        out
+    }
+
+    #[track_caller]
+    fn json(&self, line: &str) -> Value {
+        serde_json::from_str(&self.ok(&format!("{line} --json"))).unwrap()
+    }
+
+    /// The command must fail with `code` and `words`, and leave every file as it is.
+    #[track_caller]
+    fn refuses(&self, line: &str, code: i32, words: &str) {
+        let before = snapshot(self.0.path());
+        let (ended, out, err) = self.run(line.split(' '));
+        assert!(ended == Some(code) && err.contains(words) && out.is_empty(), "{line}: {ended:?} {out}{err}");
+        assert!(before == snapshot(self.0.path()), "{line} changed something");
+    }
+
+    /// Writes paris.bundle as `changed.bundle`, with its files as `change` leaves them.
+    fn repack(&self, change: impl Fn(&mut BTreeMap<String, String>)) {
+        let mut files = unpacked(&self.path("paris.bundle"));
+        change(&mut files);
+        let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::fast()));
+        for (name, text) in files {
+            let mut header = tar::Header::new_gnu();
+            header.set_size(text.len() as u64);
+            archive.append_data(&mut header, name, text.as_bytes()).unwrap();
+        }
+        fs::write(self.path("changed.bundle"), archive.into_inner().unwrap().finish().unwrap()).unwrap();
+    }
+}
+
+fn snapshot(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut found = BTreeMap::new();
+    for path in fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()) {
+        if path.is_dir() {
+            found.extend(snapshot(&path));
+        }
+        found.insert(path.clone(), fs::read(path).unwrap_or_default());
+    }
+    found
+}
+
+fn unpacked(bundle: &Path) -> BTreeMap<String, String> {
+    let mut archive = tar::Archive::new(GzDecoder::new(fs::File::open(bundle).unwrap()));
+    let file = |mut entry: tar::Entry<'_, _>| {
+        let mut text = String::new();
+        entry.read_to_string(&mut text).unwrap();
+        (entry.path().unwrap().display().to_string(), text)
+    };
+    archive.entries().unwrap().map(Result::unwrap).map(file).collect()
+}
+
+#[test]
+fn create_writes_private_bundles_and_says_what_a_failover_costs() {
+    let desk = Desk::new();
+    let create = format!("create acme {MEMBERS} --ticket db --unit mydb");
+    let out = desk.ok(&create);
+    for words in ["within 87 s", "RESETS THE HOST", "private key", "0600", "grant db --site paris"] {
+        assert!(out.contains(words), "{words}: {out}");
+    }
+    let site = unpacked(&desk.path("paris.bundle"));
+    let names = Vec::from_iter(site.keys().map(String::as_str)).join(" ");
+    assert_eq!(
+        names,
+        "bundle.toml fenced.toml formation.toml member.toml pki/ca.pem pki/paris.key pki/paris.pem"
+    );
+    assert!(site["fenced.toml"].contains("status = { unit = \"mydb.service\""));
+    assert_eq!(site["formation.toml"], desk.read("formation.toml"));
+    assert!(!unpacked(&desk.path("tiebreak.bundle")).contains_key("fenced.toml"));
+    assert_eq!(
+        ["paris.bundle", "tiebreak.bundle", "pki/ca"].map(|name| desk.mode(name)),
+        [0o600, 0o600, 0o700]
+    );
+
+    let before = snapshot(desk.0.path());
+    assert_eq!(desk.json(&create)["changed"], false);
+    fs::remove_file(desk.path("lyon.bundle")).unwrap();
+    assert_eq!(
+        desk.json(&create)["bundles"][1],
+        json!({"member": "lyon", "path": "lyon.bundle", "changed": true})
+    );
+    assert!(before == snapshot(desk.0.path()));
+    desk.refuses(&format!("{create} --expire 30s"), 1, "formation.toml");
+    desk.refuses(&create.replace("acme", "shop"), 1, "--dir");
+
+    fs::rename(desk.path("pki/ca"), desk.path("offline")).unwrap();
+    assert_eq!(desk.json(&create)["changed"], false, "a CA in offline storage is not replaced");
+}
+
+#[test]
+fn each_ticket_gets_timers_that_cover_its_own_plan() {
+    let desk = Desk::new();
+    let workloads = "--ticket a --pacemaker mydb --ticket b/1 --command work --ticket c --unit c.mount";
+    let created = desk.json(&format!("create acme {MEMBERS} {workloads}"));
+    let waits =
+        created["tickets"].as_array().unwrap().iter().map(|ticket| ticket["acquire_after_ms"].clone());
+    assert_eq!(Value::from_iter(waits), json!([70_000, 15_000, 25_000]));
+    assert!(desk.read("hosts/lyon/member.toml").contains("[\"/usr/sbin/sitegate-runnable\", \"mydb\"]"));
+    assert!(!desk.read("hosts/tiebreak/member.toml").contains("runnable"));
+
+    // More plans than run at once have to wait for each other.
+    let many = Vec::from_iter((0..100).map(|n| format!("--ticket t{n} --unit u{n}"))).join(" ");
+    let created = desk.json(&format!("create acme {MEMBERS} {many} --dir many"));
+    assert_eq!(created["tickets"][99]["acquire_after_ms"], 90_000);
+}
+
+#[test]
+fn two_members_get_manual_tickets() {
+    let desk = Desk::new();
+    let created = desk.json(
+        "create acme --site paris=192.0.2.1 --site lyon=[2001:db8::2],lyon.test:99 --ticket db --unit a",
+    );
+    assert_eq!(created["tickets"][0]["failover_ms"], Value::Null);
+    assert!(created["warnings"].to_string().contains("--arbitrator"));
+    let formation = desk.read("formation.toml");
+    assert!(
+        formation.contains("manual = true") && formation.contains("[\"[2001:db8::2]\", \"lyon.test:99\"]")
+    );
+}
+
+#[test]
+fn a_command_is_written_as_it_was_given() {
+    let desk = Desk::new();
+    let command = r#"run "a b" ''' \n # $HOME"#;
+    let line = format!("create acme {MEMBERS} --ticket db --command");
+    assert_eq!(desk.run(line.split(' ').chain([command])).0, Some(0));
+    let fenced: toml::Table = desk.read("hosts/paris/fenced.toml").parse().unwrap();
+    assert_eq!(fenced["resource"]["db"]["start"]["command"][4].as_str(), Some(command));
+}
+
+#[test]
+fn invalid_arguments_write_nothing() {
+    let desk = Desk::new();
+    desk.refuses("create", 2, "missing: the formation's name, --site, --ticket, what each ticket gates");
+    for (arguments, words) in [
+        ("--ticket db", "--unit, --pacemaker, --command"),
+        ("--ticket db --unit a --pacemaker b", "each ticket gates one"),
+        ("--ticket db --unit a --ticket db --unit b", "ticket db is given twice"),
+        ("--ticket db --unit a --ticket web --unit a", "--unit a.service is given twice"),
+        ("--ticket db --unit dbus.service", "dbus.service"),
+        ("--ticket db --command a\nb", "one line"),
+        ("--ticket db --unit a --expire 1s", "expire"),
+        ("--ticket db --unit a --site rome", "NAME=HOST"),
+        ("--ticket db --unit a --site paris=192.0.2.9", "paris"),
+        ("--ticket db --unit a --site rome=127.0.0.1:1", "127.0.0.1:1"),
+    ] {
+        desk.refuses(&format!("create acme {MEMBERS} {arguments}"), 2, words);
+    }
+    desk.refuses(&format!("create acme {MEMBERS} {WORKER} --site ca=192.0.2.9"), 5, "another name");
+}
+
+#[test]
+fn bundle_checks_edited_files_and_sets_a_new_member_up() {
+    let desk = Desk::acme();
+    assert_eq!(desk.json("bundle")["changed"], false);
+    desk.refuses("bundle rome", 5, "no member named rome");
+    desk.edit("hosts/lyon/fenced.toml", "within = \"2s\"", "within = \"2m\"");
+    desk.refuses("bundle", 5, "raise acquire-after");
+
+    let rome = "[[member]]\nid = 4\nname = \"rome\"\nrole = \"site\"\naddress = \"127.0.0.1:4\"\n";
+    desk.edit("formation.toml", "[ticket-defaults]", &format!("{rome}[ticket-defaults]"));
+    desk.ok("bundle rome");
+    let files = unpacked(&desk.path("rome.bundle"));
+    assert_eq!(files["fenced.toml"], desk.read("hosts/paris/fenced.toml"));
+    assert_eq!(files["member.toml"], desk.read("hosts/paris/member.toml").replace("paris", "rome"));
+    assert_eq!(files["member.toml"], desk.read("hosts/rome/member.toml"));
+}
+
+#[test]
+fn join_can_be_repeated_and_keeps_edits() {
+    let desk = Desk::acme();
+    let join = "join paris.bundle --no-start";
+    desk.refuses("join paris.bundle", 1, "--no-start");
+    assert_eq!(desk.json(&format!("{join} --dry-run"))["changed"], true);
+    assert!(!desk.path("host").exists());
+    assert_eq!(desk.json("join paris.bundle --files-only")["written"].as_array().unwrap().len(), 6);
+    assert!(!desk.path("host/state").exists());
+    assert_eq!(desk.json(join)["initialized"], true);
+    assert_eq!(["host/pki/paris.key", "host/formation.toml"].map(|name| desk.mode(name)), [0o600, 0o644]);
+    let before = snapshot(desk.0.path());
+    assert_eq!(desk.ok(join), "paris is ready to start; nothing was changed\n");
+    assert!(before == snapshot(desk.0.path()));
+
+    desk.edit("host/fenced.toml", "\"30s\"", "\"45s\"");
+    let repeated = desk.json(join);
+    assert_eq!(
+        (&repeated["changed"], &repeated["kept"]),
+        (&json!(false), &json!([desk.path("host/fenced.toml")]))
+    );
+    desk.ok(&format!("{join} --overwrite"));
+    assert_eq!(desk.read("host/fenced.toml"), desk.read("hosts/paris/fenced.toml"));
+    assert!(desk.read("host/fenced.toml.old").contains("\"45s\""));
+}
+
+#[test]
+fn a_damaged_bundle_writes_nothing() {
+    let desk = Desk::acme();
+    let whole = fs::read(desk.path("paris.bundle")).unwrap();
+    let flipped = |at: usize| [&whole[..at], &[!whole[at]], &whole[at + 1..]].concat();
+    let mut endless = GzEncoder::new(Vec::new(), Compression::fast());
+    endless.write_all(&vec![0; 17 << 20]).unwrap();
+    for (bytes, words) in [
+        (Vec::new(), "not a sitegate bundle"),
+        (desk.read("formation.toml").into_bytes(), "not a sitegate bundle"),
+        (whole[..whole.len() / 2].to_vec(), "damaged"),
+        (whole[..whole.len() - 1].to_vec(), "damaged"),
+        (flipped(whole.len() / 2), "damaged"),
+        (flipped(whole.len() - 6), "damaged"),
+        (endless.finish().unwrap(), "more than 16 MiB"),
+    ] {
+        fs::write(desk.path("changed.bundle"), bytes).unwrap();
+        desk.refuses("join changed.bundle --no-start", 5, words);
+    }
+    desk.refuses("join pki --no-start", 5, "cannot be read");
+}
+
+#[test]
+fn a_bundle_whose_files_do_not_belong_together_writes_nothing() {
+    let desk = Desk::acme();
+    for (name, text, words) in [
+        ("bundle.toml", "format = 2".to_owned(), "upgrade sitegate"),
+        ("pki/paris.key", desk.read("pki/lyon/lyon.key"), "pki/paris.key: the private key does not match"),
+        ("member.toml", desk.read("hosts/lyon/member.toml"), "is for lyon"),
+        ("formation.toml", desk.read("formation.toml").replace("acme", "shop"), "does not list member paris"),
+        ("fenced.toml", "[resource.db]\nfence = 1".to_owned(), "fenced.toml"),
+        (
+            "fenced.toml",
+            desk.read("hosts/paris/fenced.toml").replace("\"2s\"", "\"2m\""),
+            "raise acquire-after",
+        ),
+    ] {
+        desk.repack(|files| drop(files.insert(name.to_owned(), text.clone())));
+        desk.refuses("join changed.bundle --no-start", 5, words);
+    }
+    desk.repack(|files| drop(files.remove("pki/ca.pem")));
+    desk.refuses("join changed.bundle --no-start", 5, "pki/ca.pem is missing");
+}
+
+#[test]
+fn join_never_overwrites_another_formation_or_member() {
+    let desk = Desk::acme().with_formation("acme", "twin", MEMBERS).with_formation("shop", "shop", MEMBERS);
+    desk.ok("join paris.bundle --no-start");
+    let forced = "--no-start --overwrite --any-host";
+    desk.refuses(&format!("join lyon.bundle {forced}"), 1, "belongs to member paris");
+    desk.refuses(&format!("join shop/paris.bundle {forced}"), 1, "belongs to formation acme");
+    desk.refuses(&format!("join twin/paris.bundle {forced}"), 1, "its CA is not the one");
+    fs::remove_dir_all(desk.path("host/pki")).unwrap();
+    desk.refuses(&format!("join twin/paris.bundle {forced}"), 1, "left from an earlier formation");
+}
+
+#[test]
+fn a_renewal_reaches_a_host_that_was_set_up_by_hand() {
+    let desk = Desk::acme();
+    desk.ok("join tiebreak.bundle --no-start");
+    fs::remove_dir_all(desk.path("hosts")).unwrap();
+    desk.ok("pki renew pki/tiebreak");
+    assert_eq!(desk.mode("tiebreak.bundle"), 0o600);
+    desk.refuses("join tiebreak.bundle --no-start --config elsewhere", 1, "has a member.toml");
+    let written = ["key", "pem"].map(|extension| desk.path(&format!("host/pki/tiebreak.{extension}")));
+    assert_eq!(desk.json("join tiebreak.bundle --no-start")["written"], json!(written));
+    assert_eq!(desk.read("host/pki/tiebreak.key"), desk.read("pki/tiebreak/tiebreak.key"));
+}
