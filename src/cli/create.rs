@@ -160,7 +160,7 @@ fn summary(draft: &Draft<'_>, checked: &Checked, directory: &SetupDirectory, bun
     text += &format!(
         "\n{}{} holds the CA's key. No member needs it: keep it off them, and back it up.\n\nNext:\n",
         bundles_text(bundles),
-        directory.pki().join("ca").display()
+        one_line(&directory.pki().join("ca").to_string_lossy())
     );
     for (kind, gate) in shown {
         text += &format!("  at each site   {}\n", (kind.preparation)(gate));

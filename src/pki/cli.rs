@@ -188,7 +188,7 @@ impl HostArgs {
 pub struct RenewArgs {
     #[command(flatten)]
     directory: PkiDirectory,
-    /// The certificate bundles to renew
+    /// The directories with the certificates to renew, such as pki/paris
     #[arg(required = true, value_name = "BUNDLE")]
     packs: Vec<PathBuf>,
     #[command(flatten)]

@@ -10,8 +10,9 @@
 use std::path::{Path, PathBuf};
 
 use sitegate_host::diagnostic::{Diagnostic, Source};
+use sitegate_host::errln;
 use sitegate_member::config::{
-    FENCED_FILE, FORMATION_FILE, Formation, FormationName, MEMBER_FILE, Member, MemberName, Role,
+    FENCED_FILE, FORMATION_FILE, Formation, FormationName, Local, MEMBER_FILE, Member, MemberName, Role,
 };
 use sitegate_member::tls::Principal;
 
@@ -152,6 +153,7 @@ impl SetupDirectory {
             for file in std::iter::once(&host.member).chain(&host.fenced).filter(|file| !file.file().exists())
             {
                 write_with_parents(file.file(), file.text())?;
+                errln!("note: created {}; check that it suits {}", file.file().display(), member.name);
             }
             let bundle = Bundle {
                 formation_toml: Some(source.text().to_owned()),
@@ -258,7 +260,7 @@ key = "pki/{name}.key"
 
 /// Another member's member.toml, without what belongs to that member alone.
 fn renamed(file: &Source, name: &MemberName) -> Result<String, PkiError> {
-    sitegate_member::config::Local::parse(file, None)?;
+    Local::parse(file, None)?;
     let mut document: toml_edit::DocumentMut = file
         .text()
         .parse()

@@ -4,7 +4,7 @@ use std::io::{BufRead, Read, Write};
 
 use sitegate_host::diagnostic::Rejected;
 use sitegate_host::text::one_line;
-use sitegate_member::config::{MEMBERS_MAX, parse_ticket};
+use sitegate_member::config::{MEMBERS_MAX, MemberName, parse_ticket};
 
 use super::args::{CreateArgs, NewMember};
 use crate::terminal::exit::Exit;
@@ -68,7 +68,7 @@ impl<R: BufRead, W: Write> Interview<R, W> {
         Ok(())
     }
 
-    fn member(&mut self, name: sitegate_member::config::MemberName) -> Result<NewMember, Failure> {
+    fn member(&mut self, name: MemberName) -> Result<NewMember, Failure> {
         self.ask(&format!("Host name or IP address of {name}"), |answer| format!("{name}={answer}").parse())
     }
 
