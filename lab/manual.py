@@ -17,6 +17,7 @@ from history import Log, Tail, read_events, read_writes
 from machine import HERE, until
 from network import Network, address
 from pacemaker_node import PacemakerNode
+from page import Page
 
 GUIDE = "docs/pacemaker.md"
 TICKET, RESOURCE = "db", "mydb"
@@ -29,31 +30,6 @@ COMMAND_S_MAX = 120
 NEEDED = ("pcs", "crm", "corosync", "pacemakerd", "sshd", "systemctl")
 PROGRAMS = ("sitegate", "sitegated", "sitegate-fenced", "sitegate-deputy", "sitegate-runnable", "sitegate-arbitrator")
 PACKAGES = "corosync pacemaker pacemaker-cli-utils resource-agents pcs crmsh openssh-server systemd"
-
-
-class Page:
-    """The blocks of commands and files of a page."""
-
-    def __init__(self, path):
-        self.name = path.name
-        self.blocks = [found.groups() for found in re.finditer(r"^```(\w+)\n(.*?)^```$", path.read_text(), re.DOTALL | re.MULTILINE)]
-
-    def block(self, kind, has):
-        """The first one with this in it."""
-        found = next((text for language, text in self.blocks if language == kind and has in text), None)
-        if found is None:
-            raise RuntimeError(f"{self.name} has no block of {kind} with `{has}`: what it says has changed, and so must this")
-        return found
-
-    def commands(self, has):
-        """Each with its prompt."""
-        commands = []
-        for line in self.block("console", has).splitlines():
-            if found := re.match(r"(\$|(?:root@\w+)?#) (.*)", line):
-                commands.append(list(found.groups()))
-            elif line.startswith(">"):
-                commands[-1][1] += "\n" + line[1:]
-        return commands
 
 
 class SystemdNode(PacemakerNode):
@@ -164,7 +140,7 @@ class ManualLab:
             site = self.nodes[node].site
             line = ["ssh", f"root@{node}", command.replace("paris1", f"{site}1").replace("paris2", f"{site}2")]
         else:
-            line = ["bash", "-ec", f"cd /srv/lab/desk; {command}"]
+            line = ["bash", "-ec", f"cd /srv/lab/desk; PATH=$PWD/target/dist:$PATH; {command}"]
         done = self.nodes[DESK].run("env", "HOME=/root", *line, timeout=COMMAND_S_MAX)
         said = done.stdout + done.stderr
         self.log("said", node=node or DESK, exit=done.returncode, said=said)

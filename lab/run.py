@@ -29,6 +29,7 @@ import compare
 import fencing
 import from_booth
 import from_crm
+import install
 import lifecycle
 import manual
 import membership
@@ -56,6 +57,7 @@ CLUSTERS = {"pacemaker": pacemaker, "manual": manual, "from-booth": from_booth, 
 CLUSTERS["lifecycle"] = lifecycle
 # Suites that judge what the members report.
 MONITORED = {"problems": problems, "alerts": alerts}
+CLUSTERS["install"] = install
 CLUSTERS["packages"] = package_suite
 CLUSTERS["ansible"] = ansible_suite
 
@@ -63,7 +65,7 @@ CLUSTERS["ansible"] = ansible_suite
 def arguments():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--programs", default=HERE.parent / "target/release", type=Path, help="where the daemons are")
-    parser.add_argument("--suite", default="chaos", choices=["chaos", "compare", "latency", "fencing", "pacemaker", "manual", "from-booth", "from-crm", "booth", "systemd", "lifecycle", "packages", "membership", "vm", "ansible", *MONITORED])
+    parser.add_argument("--suite", default="chaos", choices=["chaos", "compare", "latency", "fencing", "pacemaker", "manual", "from-booth", "from-crm", "booth", "systemd", "install", "lifecycle", "packages", "membership", "vm", "ansible", *MONITORED])
     parser.add_argument("--faults", type=int, default=60, help="how many, over all sizes of formations")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--members", default="3,4,5", help="sizes of the formations, all at work at once")

@@ -1,0 +1,27 @@
+"""The blocks of commands and files in a page of the manual."""
+
+import re
+from pathlib import Path
+
+
+class Page:
+    def __init__(self, path: Path) -> None:
+        self.name = path.name
+        self.blocks: list[tuple[str, str]] = re.findall(r"^```(\w+)\n(.*?)^```$", path.read_text(), re.DOTALL | re.MULTILINE)
+
+    def block(self, kind: str, has: str) -> str:
+        """The first one with this in it."""
+        found = next((text for language, text in self.blocks if language == kind and has in text), None)
+        if found is None:
+            raise RuntimeError(f"{self.name} has no block of {kind} with `{has}`: the lab must follow what the page says")
+        return found
+
+    def commands(self, has: str) -> list[list[str]]:
+        """Each with its prompt."""
+        commands: list[list[str]] = []
+        for line in self.block("console", has).splitlines():
+            if found := re.match(r"(\$|(?:root@\w+)?#) (.*)", line):
+                commands.append(list(found.groups()))
+            elif line.startswith(">") or commands[-1][1].endswith("\\"):
+                commands[-1][1] += "\n" + line.removeprefix(">")
+        return commands
