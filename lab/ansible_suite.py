@@ -66,9 +66,8 @@ def ticket(**options: object) -> dict[str, Any]:
 
 
 def move(lab: AnsibleLab, site: str) -> None:
-    until(
-        f"db can move to {site}", lambda: lab.tiebreak.run("sitegate", "move", "db", "--to", site, "--dry-run", check=False).returncode == 0
-    )
+    rehearsal = ("sitegate", "move", "db", "--to", site, "--dry-run")
+    until(f"db can move to {site}", lambda: lab.tiebreak.run(*rehearsal, check=False).returncode == 0, PATIENCE_S)
     expect("changes of a move", lab.tasks("tiebreak", ticket(state="granted", site=site, move=True)).changes, 1)
     lab.expect_at(site)
 

@@ -186,5 +186,6 @@ class Parts(unittest.TestCase):
             </constraints>
             </configuration>""")
         gates = {"a": {"resource": "db", "promoted": False}, "b": {"resource": "web", "promoted": True}}
+        gates["c"] = {"resource": "elsewhere", "promoted": False, "optional": True}
         wanted = {"id": "web-needs-b-2", "rsc": "web", "ticket": "b", "rsc-role": "Promoted", "loss-policy": "demote"}
         self.assertEqual([constraint.attrib for constraint in missing_constraints(cib, gates, clustered=False)], [wanted])

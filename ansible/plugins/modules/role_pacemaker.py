@@ -10,7 +10,7 @@ description:
 author: The sitegate contributors
 options:
   gates:
-    description: For each ticket, the C(resource) that it gates and whether it gates only the C(promoted) role.
+    description: For each ticket, the C(resource) that it gates, whether only its C(promoted) role, and whether it is C(optional).
     type: dict
     required: true
   clustered:
@@ -91,6 +91,8 @@ class Cib:
 def missing_constraints(cib: Cib, gates: Json, clustered: bool) -> list[Element]:
     missing = []
     for ticket, gate in gates.items():
+        if gate.get("optional") and gate["resource"] not in cib.resources:
+            continue
         resource, lineage = gate["resource"], cib.lineage(gate["resource"])
         if not lineage & cib.gated.get(ticket, set()):
             policy = {"rsc-role": "Promoted", "loss-policy": "demote"} if gate["promoted"] else {"loss-policy": "stop"}

@@ -91,11 +91,17 @@ def host_steps(inventory: Inventory, running: Running | None, member: Member, ho
         "founds_site": not with_store and len(member.present) == len(member.hosts) and host is member.hosts[0],
         "starts_site": not any(node.survey["has_site_resource"] for node in member.present) and host is (with_store or member.hosts)[0],
         "edits_cib": host is in_cluster[0],
-        "gates": {
-            name: {"resource": ticket["pacemaker"], "promoted": ticket.get("promoted", False)}
-            for name, ticket in inventory.tickets_of(member).items()
-            if "pacemaker" in ticket and host is in_cluster[0]
-        },
+        "gates": gates(inventory, member, host) if member.role == "site" and host is in_cluster[0] else {},
+    }
+
+
+def gates(inventory: Inventory, member: Member, host: Host) -> Json:
+    """A site that may never hold a ticket need not have its resource. If the site has the resource, it must be gated there too."""
+    own = inventory.tickets_of(member)
+    return {
+        name: {"resource": ticket["pacemaker"], "promoted": ticket.get("promoted", False), "optional": name not in own}
+        for name, ticket in inventory.tickets.items()
+        if "pacemaker" in ticket and (name in own or host.survey["node"])
     }
 
 
