@@ -14,7 +14,7 @@ mod unit;
 pub(crate) use kind::{Gate, Kind, quoted};
 
 /// Every kind, in the order of the help.
-pub(crate) static KINDS: [&Kind; 3] = [&unit::KIND, &pacemaker::KIND, &command::KIND];
+pub(crate) const KINDS: [&Kind; 3] = [&unit::KIND, &pacemaker::KIND, &command::KIND];
 
 /// What a ticket gates.
 #[derive(Clone, Debug)]

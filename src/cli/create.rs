@@ -150,7 +150,7 @@ fn summary(draft: &Draft<'_>, checked: &Checked, directory: &SetupDirectory, bun
             ),
         };
         text += &format!(
-            "  Fencing   if the service is not stopped within {} s, the last level RESETS THE HOST\n",
+            "  Fencing   if a lost ticket is not fenced within {} s, the last level RESETS THE HOST\n",
             gate.fence_within.get().as_secs_f64()
         );
     }

@@ -7,7 +7,7 @@ use sitegate_host::text::is_control;
 
 use super::kind::{Gate, Kind, quoted};
 
-pub(super) static KIND: Kind = Kind {
+pub(super) const KIND: Kind = Kind {
     flag: "command",
     value_name: "COMMAND",
     what: "a shell command that runs in the foreground, as root",

@@ -7,7 +7,7 @@ use sitegate_host::diagnostic::{Period, Rejected};
 
 use super::kind::{Gate, Kind, quoted};
 
-pub(super) static KIND: Kind = Kind {
+pub(super) const KIND: Kind = Kind {
     flag: "pacemaker",
     value_name: "RESOURCE",
     what: "a Pacemaker resource, group or clone",

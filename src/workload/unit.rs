@@ -9,7 +9,7 @@ use sitegate_host::diagnostic::{Period, Rejected};
 use super::kind::{Gate, Kind, quoted};
 use crate::systemctl::UnitState;
 
-pub(super) static KIND: Kind = Kind {
+pub(super) const KIND: Kind = Kind {
     flag: "unit",
     value_name: "UNIT",
     what: "a systemd unit, such as mydb.service",
