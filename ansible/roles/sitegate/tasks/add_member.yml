@@ -9,11 +9,12 @@
   delegate_to: "{{ sitegate_plan.contact }}"
   run_once: true
 
+# The surveys are included, not imported: a task that is skipped overwrites the variable that it registers.
 - name: Set up the new member
   when: not ansible_check_mode
   block:
     - name: Survey the hosts again, for the new member's id
-      ansible.builtin.import_tasks: survey.yml
+      ansible.builtin.include_tasks: survey.yml
 
     - name: Write the new member's bundle
       sitegate.geo.role_bundles:
@@ -36,4 +37,4 @@
       run_once: true
 
     - name: Survey the hosts again
-      ansible.builtin.import_tasks: survey.yml
+      ansible.builtin.include_tasks: survey.yml
