@@ -1,6 +1,6 @@
 //! Waits until the member votes, and names what keeps it from voting.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use sitegate_api::{Client, FenceDaemon, MemberStatus, Standing, Status, StatusQuery, Vote};
@@ -12,8 +12,8 @@ use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 
 const POLL_EVERY: Duration = Duration::from_millis(200);
-/// Members that have just started need a moment to connect, which is no news.
-const QUIET_FOR: Duration = Duration::from_secs(1);
+/// How long an obstacle must last to be shown: members that have just started need a moment to connect.
+const QUIET_FOR: Duration = Duration::from_secs(2);
 
 /// Returns what the member still waits for after `timeout`: nothing if it votes.
 ///
@@ -21,7 +21,9 @@ const QUIET_FOR: Duration = Duration::from_secs(1);
 /// The member was removed, so waiting is of no use.
 pub(super) async fn until_voting(member: &Client, timeout: Duration) -> Result<Vec<String>, Failure> {
     let began = Instant::now();
-    let mut shown = BTreeSet::new();
+    let (mut seen_since, mut shown) = (BTreeMap::new(), BTreeSet::new());
+    // Texts that differ only in a count or a duration are one obstacle.
+    let key = |obstacle: &String| obstacle.replace(|c: char| c.is_ascii_digit(), "");
     loop {
         let obstacles = match member.status(&StatusQuery::first(1)).await {
             Ok(status) if status.standing == Standing::Retired => {
@@ -36,12 +38,16 @@ pub(super) async fn until_voting(member: &Client, timeout: Duration) -> Result<V
         if obstacles.is_empty() || began.elapsed() >= timeout {
             return Ok(obstacles);
         }
-        for obstacle in obstacles.iter().filter(|_| began.elapsed() >= QUIET_FOR) {
+        let keys: BTreeSet<String> = obstacles.iter().map(key).collect();
+        seen_since.retain(|seen: &String, _: &mut Instant| keys.contains(seen));
+        for obstacle in &obstacles {
+            if seen_since.entry(key(obstacle)).or_insert_with(Instant::now).elapsed() < QUIET_FOR {
+                continue;
+            }
             if shown.is_empty() {
                 errln!("waiting for the other members; Ctrl-C ends the wait and leaves the daemons running");
             }
-            // Texts that differ only in a count or a duration are shown once.
-            if shown.insert(obstacle.replace(|c: char| c.is_ascii_digit(), "")) {
+            if shown.insert(key(obstacle)) {
                 errln!("  {}", one_line(obstacle));
             }
         }
