@@ -45,6 +45,8 @@ class InstallLab(Lab):
             host.put("/etc/nsswitch.conf", "passwd: files\ngroup: files\nshadow: files\nhosts: files\n")
             host.put("/etc/systemd/journald.conf", "[Journal]\nStorage=persistent\nSystemMaxUse=32M\nReadKMsg=no\n")
             host.put("/etc/systemd/system/mydb.service", MYDB)
+            # The shell setup of the machine below would run at every login.
+            host.put("/root/.bashrc", "")
             host.put("/root/.ssh/authorized_keys", key.with_suffix(".pub").read_text())
         self.desk.put("/root/.ssh/id_ed25519", key.read_text(), 0o600)
         self.desk.put("/root/.ssh/config", SSH_CONFIG)
