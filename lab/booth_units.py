@@ -56,6 +56,11 @@ def template_units(lab: Lab) -> None:
     token = lab.expect_at("lyon", "job")
     for unit in ("sitegate-arbitrator", "sitegate-arbitrator@second"):
         lab.tiebreak.run("systemctl", "is-active", unit)
+    # An upgrade restarts the daemons of every instance.
+    for host, unit in ((paris, "sitegated"), (lab.tiebreak, "sitegate-arbitrator")):
+        said = host.out("dpkg", "--install", "/opt/sitegate.deb").splitlines()
+        if not {f"restarted {unit}", f"restarted {unit}@second"} <= set(said):
+            raise RuntimeError(f"the upgrade of {host.name} said: {said}")
     # The instance's guard enforces the deadline.
     paris.run("systemctl", "stop", "booth@second", "sitegate-fenced@second")
     lab.expect_at("site2")

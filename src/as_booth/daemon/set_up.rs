@@ -6,6 +6,7 @@ use std::path::Path;
 use sitegate_booth::{Choices, import};
 use sitegate_host::diagnostic::Source;
 use sitegate_host::durable;
+use sitegate_host::lock::LockError;
 use sitegate_host::modes::{PUBLIC_DIRECTORY, ensure_directory};
 use sitegate_member::config::{Configuration, FORMATION_FILE, Formation, MEMBER_FILE};
 use sitegate_member::init::{InitError, init};
@@ -36,7 +37,8 @@ pub(super) fn set_up(own: &Own, directory: &Path) -> Result<(), Failure> {
     }
     match init(&Configuration::load(directory)?) {
         Ok(done) => log::info(&done),
-        Err(InitError::Create(CreateError::Exists(_))) => {}
+        // The member holds the lock if systemd or an upgrade has just restarted it.
+        Err(InitError::Create(CreateError::Exists(_) | CreateError::Locked(LockError::Held { .. }))) => {}
         Err(error) => return Err(failed(&error)),
     }
     Ok(())
