@@ -70,7 +70,8 @@ pub(crate) async fn run(args: &ReloadArgs) -> Result<(), Failure> {
 
 /// An arbitrator runs as its own user, who cannot read a key that root has just installed.
 fn share_with_arbitrator(directory: &Path) {
-    for error in ServiceUser::of_unit(directory).iter().flat_map(|user| user.share_configuration(directory)) {
+    for error in ServiceUser::of_daemon(directory).iter().flat_map(|user| user.share_configuration(directory))
+    {
         errln!("warning: {}", with_causes(&error));
     }
 }

@@ -35,7 +35,6 @@ pub(crate) use digest::id_map;
 pub use drift::ClockDrift;
 pub use effective::{Effective, Outdated};
 pub use formation::{Formation, TICKETS_MAX, profiles};
-pub(crate) use local::RUNTIME_DIR_DEFAULT;
 pub use local::{
     Check, FENCE_SOCKET_DEFAULT, GroupError, Hook, Listen, Local, LocalTicket, Notify, SocketGroup, Target,
     TlsFiles, Url, Webhook,

@@ -13,10 +13,9 @@ use std::{env, io};
 use rustix::fs::{AtFlags, Dir, FileType, Gid, Mode, OFlags, Uid, chownat, fstat, openat};
 use sitegate_host::diagnostic::Source;
 use sitegate_host::durable::DurableError;
-use sitegate_host::instance::default_path;
 use sitegate_host::modes::PRIVATE_DIRECTORY;
 
-use crate::config::{DIRECTORY_DEFAULT, FORMATION_FILE, Local, MEMBER_FILE, RUNTIME_DIR_DEFAULT, Target};
+use crate::config::{DIRECTORY_DEFAULT, FORMATION_FILE, Local, MEMBER_FILE, Target};
 
 /// The state directory has subdirectories, and they have none.
 const DEPTH_MAX: usize = 2;
@@ -34,12 +33,23 @@ pub struct ServiceUser {
 }
 
 impl ServiceUser {
-    /// The user of the unit for the configuration in `directory`: systemd makes that user the owner of the unit's runtime directory.
-    /// `None` if that is root, if the unit has not run, or if this process is not root and so cannot grant anything.
+    /// The user of the unit that runs this process: systemd makes that user the owner of the unit's runtime directory. Outside a
+    /// unit, it is [`Self::of_daemon`].
+    pub(crate) fn of_unit(directory: &Path) -> Option<Self> {
+        match env::var_os("RUNTIME_DIRECTORY") {
+            Some(list) => Self::owner_of(&env::split_paths(&list).next()?),
+            None => Self::of_daemon(directory),
+        }
+    }
+
+    /// The user who has run the daemon for the configuration in `directory` since the boot. `None` if that is root or nobody, or if this
+    /// process is not root and so cannot grant anything.
     #[must_use]
-    pub fn of_unit(directory: &Path) -> Option<Self> {
-        let of_systemd = env::var_os("RUNTIME_DIRECTORY").and_then(|list| env::split_paths(&list).next());
-        let runtime = of_systemd.unwrap_or_else(|| default_path(RUNTIME_DIR_DEFAULT, directory));
+    pub fn of_daemon(directory: &Path) -> Option<Self> {
+        Self::owner_of(&local_of(directory)?.runtime_dir)
+    }
+
+    fn owner_of(runtime: &Path) -> Option<Self> {
         let owner = fs::metadata(runtime).ok()?;
         let users = fs::read_to_string("/etc/passwd").unwrap_or_default();
         let user = Self { uid: owner.uid(), gid: group_of(owner.uid(), &users).unwrap_or(owner.gid()) };

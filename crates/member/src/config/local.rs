@@ -26,7 +26,7 @@ use notify::NotifySection;
 pub use notify::{Notify, Target, Url, Webhook};
 
 const STATE_DIR_DEFAULT: &str = "/var/lib/sitegate";
-pub(crate) const RUNTIME_DIR_DEFAULT: &str = "/run/sitegate";
+const RUNTIME_DIR_DEFAULT: &str = "/run/sitegate";
 /// In the runtime directory.
 const SOCKET_DEFAULT: &str = "sitegate.sock";
 /// Where `sitegate-fenced` listens unless its configuration says otherwise.
