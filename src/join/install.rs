@@ -1,6 +1,6 @@
 //! Which files of a bundle go where on this host, and whether they may.
 
-use std::fs::{self};
+use std::fs;
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;

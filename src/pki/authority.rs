@@ -89,8 +89,8 @@ impl Authority {
         let certificate = params.self_signed(&key).map_err(PkiError::making("CA certificate"))?;
         files::make_directory(&directory, Readers::Owner)?;
         // The key first: a certificate without a key looks like a CA, and is none.
-        files::write(&directory.join(KEY_FILE), &key.serialize_pem(), Readers::Owner)?;
-        files::write(&directory.join(CERTIFICATE_FILE), &certificate.pem(), Readers::All)?;
+        files::write(&directory.join(KEY_FILE), key.serialize_pem(), Readers::Owner)?;
+        files::write(&directory.join(CERTIFICATE_FILE), certificate.pem(), Readers::All)?;
         Self::load(pki)
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use sitegate_drivers::systemd::{Systemd, UnitName};
-use sitegate_fence_config::Config as FenceConfig;
+use sitegate_fence_config::{Config as FenceConfig, Resource};
 use sitegate_host::diagnostic::{Period, Rejected};
 
 use super::kind::{Gate, Kind, quoted};
@@ -54,22 +54,27 @@ fn level(Gate { subject, fence_within, .. }: &Gate<'_>) -> String {
 }
 
 fn obstacles(fenced: &FenceConfig, is_new: bool) -> Vec<String> {
-    let drivers = fenced.resources.values().flat_map(|resource| resource.drivers());
+    let drivers = fenced.resources.values().flat_map(Resource::drivers);
     let units: BTreeSet<String> =
         drivers.filter_map(|driver| Some(driver.settings::<Systemd>()?.unit.to_string())).collect();
-    let obstacle = |unit: String| {
-        match UnitState::of(&unit) {
-        Err(error) => Some(format!("cannot check {unit}: {error}")),
+    units.iter().filter_map(|unit| obstacle(unit, is_new)).collect()
+}
+
+fn obstacle(unit: &str, is_new: bool) -> Option<String> {
+    let (cause, remedy) = match UnitState::of(unit) {
+        Err(error) => return Some(format!("cannot check {unit}: {error}")),
         Ok(state) if !state.is_loaded => {
-            Some(format!("{unit} is missing or masked: install it, and run `systemctl daemon-reload`"))
+            ("is missing or masked", "install it, and run `systemctl daemon-reload`".to_owned())
         }
-        Ok(state) if state.is_enabled => Some(format!(
-            "{unit} is enabled at boot, so it would run without its ticket: run `systemctl disable --now {unit}`"
-        )),
-        Ok(state) => (state.is_active && is_new).then(|| {
-            format!("{unit} is running, and would be fenced until its ticket is granted: run `systemctl stop {unit}`")
-        }),
-    }
+        Ok(state) if state.is_enabled => (
+            "is enabled at boot, so it would run without its ticket",
+            format!("run `systemctl disable --now {unit}`"),
+        ),
+        Ok(state) if state.is_active && is_new => (
+            "is running, and would be fenced until its ticket is granted",
+            format!("run `systemctl stop {unit}`"),
+        ),
+        Ok(_) => return None,
     };
-    units.into_iter().filter_map(obstacle).collect()
+    Some(format!("{unit} {cause}: {remedy}"))
 }

@@ -44,20 +44,20 @@ impl<R: BufRead, W: Write> Interview<R, W> {
         let had_sites = !args.sites.is_empty();
         while args.sites.is_empty() || args.sites.len() == 1 && (!had_sites || args.arbitrators.is_empty()) {
             let name = self.ask(&format!("Name of site {}", args.sites.len() + 1), str::parse)?;
-            args.sites.push(self.member(name)?);
+            args.sites.push(self.member(&name)?);
         }
         while !had_sites
             && args.sites.len() < MEMBERS_MAX
             && let Some(name) = self.ask("Name of another site (Enter for none)", optional)?
         {
-            args.sites.push(self.member(name)?);
+            args.sites.push(self.member(&name)?);
         }
         if args.sites.len() + args.arbitrators.len() < MEMBERS_FOR_FAILOVER
             && args.arbitrators.is_empty()
             && let Some(name) =
                 self.ask("Name of the arbitrator (Enter for none, and no automatic failover)", optional)?
         {
-            args.arbitrators.push(self.member(name)?);
+            args.arbitrators.push(self.member(&name)?);
         }
         if args.tickets.is_empty() {
             args.tickets.push(self.ask("Name of the ticket, such as db", parse_ticket)?);
@@ -68,7 +68,7 @@ impl<R: BufRead, W: Write> Interview<R, W> {
         Ok(())
     }
 
-    fn member(&mut self, name: MemberName) -> Result<NewMember, Failure> {
+    fn member(&mut self, name: &MemberName) -> Result<NewMember, Failure> {
         self.ask(&format!("Host name or IP address of {name}"), |answer| format!("{name}={answer}").parse())
     }
 
