@@ -7,6 +7,7 @@ import tarfile
 from collections.abc import Iterator
 from pathlib import Path
 
+import notices
 from contents import ABOUT, Trees, clone, install
 from release import LICENSE, Release
 from tools import run, write
@@ -81,6 +82,8 @@ def lay_out(package: Path, root: Path) -> None:
     write(root / "etc/group", f"root:x:0:\nsitegate:x:{IMAGE_USER}:\n")
     write(root / "etc/nsswitch.conf", "hosts: files dns\n")
     install(root / "usr/share/doc/sitegate", "LICENSE-*")
+    for file in package.glob(f"usr/share/doc/sitegate/{notices.FILE}"):
+        write(root / file.relative_to(package), file.read_bytes())
     for directory in ("etc/sitegate", *IMAGE_WRITABLE):
         (root / directory).mkdir(parents=True)
     (root / "var/lib/sitegate").chmod(0o700)

@@ -43,7 +43,7 @@ def arguments() -> argparse.Namespace:
     add("--package-version", metavar="VERSION", help="[default: the programs' version, with the time and hash of their commit]")
     add("--maintainer", metavar="'NAME <ADDRESS>'", help="whom users of your packages can contact [default: no address]")
     add("--sign", metavar="KEY", help="sign the .rpm packages with this key of GnuPG")
-    add("--quick", action="store_true", help="compress as little as possible, for tests")
+    add("--quick", action="store_true", help="for tests: compress little, and leave out the libraries' licences")
     return parser.parse_args()
 
 

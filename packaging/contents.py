@@ -5,6 +5,7 @@ import shutil
 from pathlib import Path
 
 import man
+import notices
 from release import PROGRAMS, Release
 from tools import HERE, ROOT, run, write
 
@@ -79,6 +80,9 @@ def stage_arbitrator(release: Release, programs: Path, tree: Path) -> None:
     # The units and the programs' messages refer to this directory, whichever package is installed.
     documents = tree / "usr/share/doc/sitegate"
     install(documents, "docs/*.md", "docs/*.png", "README.md", "CHANGELOG.md", "SECURITY.md")
+    # Labs run where cargo may be missing.
+    if not release.is_quick:
+        write(documents / notices.FILE, notices.text())
     install(documents / "dev", "docs/dev/*.md")
     install(documents / "examples", "conf/*.toml")
     install(tree / "usr/share/sitegate/prometheus", "conf/prometheus/*")

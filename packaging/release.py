@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
-from tools import ROOT, Failure, run
+from tools import CARGO, ROOT, Failure, run
 
 PROGRAMS = ("sitegate", "sitegated", "sitegate-arbitrator", "sitegate-deputy", "sitegate-fenced", "sitegate-runnable")
 LICENSE = "MIT OR Apache-2.0"
@@ -66,7 +66,7 @@ def time_of(commit: str) -> int:
 
 def build_programs() -> Path:
     """Builds the programs with the profile dist, and returns their directory."""
-    cargo = [os.environ.get("CARGO", "cargo"), "build", "--locked", "--profile", "dist", "--package", "sitegate", "--bins"]
+    cargo = [CARGO, "build", "--locked", "--profile", "dist", "--package", "sitegate", "--bins"]
     built = subprocess.run([*cargo, "--message-format", "json-render-diagnostics"], cwd=ROOT, stdout=subprocess.PIPE)
     if built.returncode != 0:
         raise Failure("the build failed")

@@ -7,6 +7,7 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent
+CARGO = os.environ.get("CARGO", "cargo")
 
 
 class Failure(Exception):

@@ -189,6 +189,12 @@ class Packages(unittest.TestCase):
         self.assertEqual((installed, set(os.listdir(prefix / "sbin"))), (PROGRAMS, PROGRAMS))
         run("sitegate", "playground", "--scenario", "move", cwd="/", env={"PATH": f"{prefix}/sbin:/usr/bin:/bin"})
 
+    def test_the_notices_have_the_linked_libraries_and_not_those_of_the_tests(self):
+        notices = run(sys.executable, "-B", "-c", "import notices; print(notices.text())", cwd=ROOT / "packaging")
+        self.assertRegex(notices, r"(?m)^ring v[\d.]+: .*ISC")
+        self.assertRegex(notices, r"(?m)^==== .*\brustls v")
+        self.assertNotRegex(notices, r"(?m)^(stateright|sitegate-\w+) v")
+
     def test_bad_arguments_are_named_before_anything_is_built(self):
         for words, cause in (
             (["--formats", "deb,apk"], "unknown format 'apk'"),
