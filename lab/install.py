@@ -85,6 +85,9 @@ def obstacles(lab: InstallLab) -> None:
     lab.network.heal("firewall")
     if lab.follow(INSTALL, JOIN).count("and votes; nothing was changed") != 3:
         raise RuntimeError("a repeated join has changed something")
+    wanting = "printf '[Unit]\\nWants=mydb.service\\n[Install]\\nWantedBy=multi-user.target\\n' >/etc/systemd/system/app.target"
+    lab.do(PARIS, f"{wanting} && systemctl enable app.target && {join}", says="mydb.service is started by app.target too")
+    lab.do(PARIS, "systemctl disable app.target && rm /etc/systemd/system/app.target && systemctl daemon-reload")
     lab.follow(INSTALL, GRANT)
     lab.expect_at("paris")
 

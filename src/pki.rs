@@ -1,7 +1,7 @@
 //! A CA for one formation, without openssl: it issues, renews, shows and revokes the certificates of members, operators
 //! and viewers.
 //!
-//! Everything is in one directory: `ca/` with the CA's key, which belongs on no member, and one certificate bundle (a
+//! Everything is in one directory: `ca/` with the CA's key, which belongs on no member, and one certificate directory (a
 //! [`Pack`]) for each certificate, with what its owner needs: `ca.pem`, `NAME.pem` and `NAME.key`.
 //!
 //! Keys are ECDSA on P-256 with SHA-256 rather than Ed25519: TLS libraries, browsers, smart cards and FIPS-bound hosts all

@@ -14,7 +14,7 @@ scrape_configs:
     scrape_interval: 10s
     scrape_timeout: 5s
     scheme: https
-    # The bundle from `sitegate pki issue --viewer prometheus`.
+    # The files from `sitegate pki issue --viewer prometheus`.
     tls_config:
       ca_file: sitegate/ca.pem
       cert_file: sitegate/prometheus.pem

@@ -145,7 +145,7 @@ fn configured(directory: &Path) -> Option<Local> {
     Source::read(&directory.join(MEMBER_FILE)).and_then(|file| Local::parse(&file, None)).ok()
 }
 
-/// Where a person keeps their certificate bundle.
+/// Where a person keeps their certificate directory.
 fn own_directory() -> Result<PathBuf, Failure> {
     let from =
         |variable: &str| std::env::var_os(variable).filter(|value| !value.is_empty()).map(PathBuf::from);
@@ -167,7 +167,7 @@ fn find_certificate(directory: &Path) -> Result<PathBuf, Failure> {
             format!("--member needs a certificate, and there is none in {}", directory.display()),
         )
         .hint(
-            "issue one with `sitegate pki issue --operator NAME`, and copy the bundle to that directory or pass it with --cert",
+            "issue one with `sitegate pki issue --operator NAME`, and copy its files to that directory or pass the certificate with --cert",
         )),
         (Some(_), Some(_)) => Err(Failure::new(
             Exit::Configuration,

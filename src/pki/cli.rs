@@ -44,8 +44,8 @@ pub enum PkiCommand {
 const INIT_ABOUT: &str = "\
 Create a CA, and certificates for all members and one operator
 
-Reads the members' names and addresses from the formation file. Creates `ca/` with the CA's key, and a certificate bundle \
-for each member and operator: ca.pem, NAME.pem and NAME.key. Copy each bundle to /etc/sitegate/pki/ on its host. Then move \
+Reads the members' names and addresses from the formation file. Creates `ca/` with the CA's key, and a certificate directory \
+for each member and operator: ca.pem, NAME.pem and NAME.key. Copy these files to /etc/sitegate/pki/ on each host. Then move \
 `ca/` to safe offline storage: no member needs the CA's key, and anyone who has it can impersonate any member or operator.";
 
 const INIT_EXAMPLES: &str = "\
@@ -72,7 +72,8 @@ const RENEW_ABOUT: &str = "\
 Renew certificates, or change their host names
 
 Also generates a new key, unless you pass --keep-key. The previous files are kept with the suffix .old. For a member, \
-writes NAME.bundle next to the PKI directory: run `sitegate join` with it on the member's host. Connections are replaced one at a time, and no ticket is lost.
+writes NAME.bundle next to the PKI directory: run `sitegate join` with it on the member's host. Connections are replaced one at a \
+time, and no ticket is lost.
 
 A member's certificate keeps its host names and IP addresses, unless --formation or --host replaces them. A certificate that \
 has none gets them from /etc/sitegate/formation.toml if that file lists the member.";
@@ -111,7 +112,7 @@ pub struct InitArgs {
     /// The formation file, which lists the members and their addresses
     #[arg(long, value_name = "FILE", default_value = FORMATION_DEFAULT)]
     formation: PathBuf,
-    /// The directory for the CA and the certificate bundles
+    /// The directory for the CA and the certificates
     #[arg(long, value_name = "DIR", default_value = "pki")]
     out: PathBuf,
     /// Issue an operator certificate with this name; can be repeated
@@ -189,7 +190,7 @@ pub struct RenewArgs {
     #[command(flatten)]
     directory: PkiDirectory,
     /// The directories with the certificates to renew, such as pki/paris
-    #[arg(required = true, value_name = "BUNDLE")]
+    #[arg(required = true, value_name = "DIR")]
     packs: Vec<PathBuf>,
     #[command(flatten)]
     hosts: HostArgs,
@@ -206,15 +207,15 @@ pub struct RenewArgs {
 pub struct RevokeArgs {
     #[command(flatten)]
     directory: PkiDirectory,
-    /// The certificates or certificate bundles to revoke
-    #[arg(required = true, value_name = "CERT|BUNDLE")]
+    /// The certificates or certificate directories to revoke
+    #[arg(required = true, value_name = "CERT|DIR")]
     certificates: Vec<PathBuf>,
 }
 
 /// `sitegate pki show`.
 #[derive(Debug, Args)]
 pub struct ShowArgs {
-    /// Certificates, certificate bundles, or the directory that `sitegate pki init` created
+    /// Certificates, certificate directories, or the directory that `sitegate pki init` created
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<PathBuf>,
     /// Print a JSON array with an object for each certificate
@@ -264,15 +265,15 @@ fn init(args: &InitArgs, out: &mut dyn Write, talk: &mut dyn Write) -> Result<()
     for pack in &packs {
         say_pack(out, pack)?;
         if let Some(cause) = lacking(pack, &wanted.hosts_of(&pack.principal)) {
-            let (pki, file, bundle) =
+            let (pki, file, directory) =
                 (args.out.display(), args.formation.display(), pack.directory.display());
-            let renew = format!("sitegate pki renew --pki {pki} --formation {file} {bundle}");
+            let renew = format!("sitegate pki renew --pki {pki} --formation {file} {directory}");
             say(talk, &format!("warning: {cause}; run `{renew}`"))?;
         }
     }
     say(
         talk,
-        "hint: copy each bundle to /etc/sitegate/pki/ on its host; only the daemon's user may read the key",
+        "hint: copy each member's files to /etc/sitegate/pki/ on its host; only the daemon's user may read the key",
     )?;
     say(talk, &format!("hint: then move {ca} to safe offline storage; no member needs the CA's key"))
 }
@@ -299,14 +300,14 @@ fn issue(args: &IssueArgs, out: &mut dyn Write, talk: &mut dyn Write) -> Result<
 
 fn renew(args: &RenewArgs, out: &mut dyn Write, talk: &mut dyn Write) -> Result<(), PkiError> {
     let authority = Authority::load(&args.directory.pki)?;
-    // All bundles are checked before the first is changed.
+    // All directories are checked before the first is changed.
     let mut renewals = Vec::new();
     for path in &args.packs {
         let (principal, current) = authority.names_in(&certificate_in(path)?)?;
         let is_one_member = args.packs.len() == 1 && matches!(principal, Principal::Member(_));
         if !args.hosts.host.is_empty() && !is_one_member {
             let hint = "renew each member separately, or take the hosts from --formation";
-            return Err(Diagnostic::of_file(path, "--host needs the bundle of exactly one member")
+            return Err(Diagnostic::of_file(path, "--host needs the directory of exactly one member")
                 .hint(hint)
                 .into());
         }

@@ -1,4 +1,4 @@
-//! Certificate bundles: what one member, operator or viewer needs, in a directory of its own.
+//! Certificate directories: the files that one member, operator or viewer needs.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -169,10 +169,10 @@ impl Authority {
 
     /// The owner and the hosts of the certificate in `file`, if it belongs to this CA's formation.
     pub(super) fn names_in(&self, file: &Path) -> Result<(Principal, Hosts), PkiError> {
-        let text = files::read(file, "pass a certificate bundle, or a certificate in PEM form")?;
+        let text = files::read(file, "pass a certificate directory, or a certificate in PEM form")?;
         let certificate = CertificateDer::from_pem_slice(text.as_bytes()).map_err(|error| {
             Diagnostic::of_file(file, format!("no certificate in PEM form: {error}"))
-                .hint("pass a certificate bundle that `sitegate pki` created")
+                .hint("pass a certificate directory that `sitegate pki` created")
         })?;
         let subject = subject_of(&certificate).map_err(|error| error.of_file(file))?;
         if subject.formation != *self.formation() {
@@ -193,7 +193,7 @@ impl Authority {
 pub(super) fn certificate_in(pack: &Path) -> Result<PathBuf, PkiError> {
     let not_a_pack = |cause: String| {
         Diagnostic::of_file(pack, cause)
-            .hint("pass a certificate bundle that `sitegate pki init` or `issue` created")
+            .hint("pass a certificate directory that `sitegate pki init` or `issue` created")
     };
     let entries = pack.read_dir().map_err(|error| not_a_pack(format!("cannot be read: {error}")))?;
     let files = entries.filter_map(|entry| entry.ok().map(|entry| entry.path()));
@@ -225,7 +225,7 @@ fn check_place(pki: &Path, principal: &Principal) -> Result<PathBuf, PkiError> {
     if matches!(principal, Principal::Member(name) if name.as_str() == "ca") {
         return Err(Diagnostic::of_file(
             &directory,
-            "the bundle of a member named `ca` would replace the CA's directory",
+            "the files of a member named `ca` would replace the CA's directory",
         )
         .hint("choose another name for the member")
         .into());

@@ -71,7 +71,7 @@ pub(super) fn show(path: &Path, now: SystemTime) -> Result<Vec<Shown>, PkiError>
     if found.is_empty() {
         return Err(Diagnostic::of_file(path, "there are no certificates in this directory")
             .hint(
-                "pass a certificate, a certificate bundle, or the directory that `sitegate pki init` created",
+                "pass a certificate, a certificate directory, or the directory that `sitegate pki init` created",
             )
             .into());
     }

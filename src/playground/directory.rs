@@ -102,7 +102,7 @@ impl RootDirectory {
         format!("127.0.0.1:{}", self.ports[index])
     }
 
-    /// The certificate bundle of the operator `you`.
+    /// The certificate directory of the operator `you`.
     pub(super) fn operator(&self) -> TlsFiles {
         let file = |name| self.path().join("pki/operator-you").join(name);
         TlsFiles {

@@ -21,7 +21,7 @@ class Authority:
     check_mode: bool
     # What was done, or would be.
     steps: list[str] = field(default_factory=list)
-    # The certificate bundles that are new or renewed.
+    # The certificate directories that are new or renewed.
     issued: set[str] = field(default_factory=set)
 
     @property
@@ -29,7 +29,7 @@ class Authority:
         return self.inventory.directory / "pki"
 
     def doomed(self, running: Running | None) -> list[Path]:
-        """The certificate bundles of removed members and of revoked users."""
+        """The certificate directories of removed members and of revoked users."""
         options = self.inventory.options
         if both := [name for name in options["revoked_users"] if name in options["operators"] + options["viewers"]]:
             raise Failure(f"These users are in sitegate_revoked_users, so remove them from the operators and viewers: {few(both)}")

@@ -13,7 +13,7 @@ use sitegate_api::{
 
 use super::formation::Formation;
 
-/// A client of paris with nothing but rustls and a viewer's certificate bundle.
+/// A client of paris with nothing but rustls and a viewer's certificate directory.
 fn viewer(formation: &Formation) -> Client {
     formation.ok("", "pki issue --viewer grafana");
     let file = |name: &str| fs::read(formation.path(&format!("pki/viewer-grafana/{name}"))).unwrap();

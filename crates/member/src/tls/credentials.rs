@@ -182,7 +182,7 @@ fn pair(
     pair.keys_match().map_err(|_| {
         let cause = format!("the private key does not match the certificate {}", files.cert.display());
         Diagnostic::of_file(&files.key, cause)
-            .hint("copy the key and the certificate from the same certificate bundle")
+            .hint("copy the key and the certificate from the same certificate directory")
     })?;
     Ok((pair, subject))
 }
@@ -204,7 +204,7 @@ fn check_own(
         let (cause, hint) = match &refusal {
             Refusal::OtherCa(_) => (
                 format!("not signed by the CA in {}", files.ca.display()),
-                "copy ca.pem and the certificate from the same certificate bundle; if an intermediate CA issued the \
+                "copy ca.pem and the certificate from the same certificate directory; if an intermediate CA issued the \
                  certificate, append the intermediate to it".to_owned(),
             ),
             Refusal::Expired(who, days) => (

@@ -355,7 +355,7 @@ fn files_that_do_not_fit_are_named() {
     assert_eq!(
         with(&|files| files.key = other.key.clone()),
         "error: DIR/2-lyon.key: the private key does not match the certificate DIR/1-paris.pem\n\
-         hint: copy the key and the certificate from the same certificate bundle"
+         hint: copy the key and the certificate from the same certificate directory"
     );
     assert_eq!(
         with(&|files| (files.cert, files.key) = (other.cert.clone(), other.key.clone())),

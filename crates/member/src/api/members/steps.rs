@@ -269,7 +269,7 @@ fn set_up(Profile { name, role, .. }: &Profile) -> [String; 5] {
     [
         format!("{name} is a learner, and votes once it has caught up. To set up its host:"),
         format!(
-            "  1. run `sitegate pki issue --member {name}` where the CA is, and copy the bundle to /etc/sitegate/pki/"
+            "  1. run `sitegate pki issue --member {name}` where the CA is, and copy its files to /etc/sitegate/pki/"
         ),
         "  2. save the output of `sitegate config show` as /etc/sitegate/formation.toml".to_owned(),
         format!("  3. write {files}, with name = \"{name}\""),
