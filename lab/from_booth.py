@@ -154,6 +154,9 @@ def inside(options, ground, say):
 
 
 def run(options, directory, spawn, wait, say):
+    if not options.booth:
+        say("error: --booth is missing: the directory where lab/get_booth.sh has unpacked booth")
+        return 2
     return manual.run(options, directory, spawn, wait, say, guide=GUIDE)
 
 
