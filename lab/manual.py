@@ -66,6 +66,8 @@ class ManualLab:
         self.shared, self.disks = directory / "shared", ground / "disks"
         for path in (self.shared / "fence", self.shared / "ssh", self.shared / "desk/target/dist", self.disks):
             path.mkdir(parents=True)
+        # Packages of unoptimised programs do not fit into `ground`.
+        subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=755,size=3g", "tmpfs", self.disks], check=True)
         self.writes = self.shared / "writes"
         self.writes.touch()
         self.log = Log(directory / "history.jsonl")
