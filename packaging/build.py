@@ -71,6 +71,8 @@ def build(options: argparse.Namespace) -> None:
                 if options.sign and file.suffix == ".rpm":
                     rpms.sign(file, options.sign)
                 print(shutil.move(file, options.out / file.name), flush=True)
+    if "rpm" in options.formats and not options.sign:
+        contents.install(options.out, "packaging/rpm/sitegate.rpmlintrc")
 
 
 def main() -> int:
