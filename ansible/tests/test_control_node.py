@@ -15,7 +15,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 from plugins.module_utils.cli import Failure
 from plugins.module_utils.host import DAEMONS
 from plugins.modules.role_pacemaker import Cib, missing_constraints
-from plugins.modules.ticket import steps
+from plugins.modules.ticket import state_of, steps
 from plugins.plugin_utils import toml
 from plugins.plugin_utils.bundles import converge
 from plugins.plugin_utils.inventory import Inventory
@@ -142,6 +142,18 @@ class Formation(unittest.TestCase):
         self.start()
         self.assertEqual(plan(self.inventory(["paris"]))["leaving"], [])
 
+    def test_a_ticket_is_new_only_if_the_formation_is_known_to_lack_it(self):
+        self.assertEqual(plan(self.inventory())["new_tickets"], ["db"])
+        self.start()
+        self.options["tickets"]["web"] = {"unit": "web.service"}
+        self.assertEqual(plan(self.inventory())["new_tickets"], ["web"])
+        for survey in self.surveys.values():
+            del survey["view"]["config"]
+        self.assertEqual(plan(self.inventory())["new_tickets"], [], "a release that does not tell its configuration")
+        for survey in self.surveys.values():
+            survey["view"] = None
+        self.assertEqual(plan(self.inventory())["new_tickets"], [], "all daemons are down")
+
     def test_the_holder_is_upgraded_last_and_each_host_gets_its_rpm(self):
         self.start()
         self.packages = str(self.directory)
@@ -176,6 +188,8 @@ class Parts(unittest.TestCase):
         self.assertEqual(steps(held, grant | {"move": True})[0], ["move"])
         self.assertEqual(steps(revoked, grant | {"paused": False})[0], ["resume", "grant"])
         self.assertEqual(steps(revoked, grant | {"once": True})[0], [])
+        manual = state_of({"wanted": "manual", "holder": None, "token": None, "paused": False})
+        self.assertEqual((steps(manual, grant)[0], steps(manual, grant | {"once": True})[0]), (["grant"], []))
 
     def test_constraints_on_groups_and_tags_count(self):
         cib = Cib("""<configuration>

@@ -27,7 +27,9 @@ options:
     type: bool
     default: false
   once:
-    description: Grant only tickets that have never been granted or revoked, so that an operator's revoke lasts.
+    description:
+      - Grant only tickets that have never been granted or revoked, so that an operator's revoke lasts.
+      - A manual ticket without a holder counts as revoked.
     type: bool
     default: false
   paused:
@@ -87,7 +89,8 @@ def select(status: Json, patterns: list[str]) -> dict[str, Json]:
 
 def state_of(ticket: Json) -> Json:
     if ticket["wanted"] == "manual":
-        state = "granted" if holders(ticket) else "revoked" if ticket["token"] else "unset"
+        # The status does not tell a manual ticket that was revoked from one that was never granted.
+        state = "granted" if holders(ticket) else "revoked"
     else:
         state = "granted" if ticket["wanted"] == "managed" else ticket["wanted"]
     return {"state": state, "holders": holders(ticket), "paused": ticket["paused"]}

@@ -36,6 +36,7 @@ def plan(inventory: Inventory) -> Json:
         "down": [name for name in order if hosts[name]["down"] and (hosts[name]["packages"] or hosts[name]["has_store"])],
         "outdated": [name for name in order if hosts[name]["outdated"] or (hosts[name]["packages"] and not hosts[name]["down"])],
         "grants": grants(inventory, running),
+        "new_tickets": new_tickets(inventory, running),
         **member_steps(inventory, running),
     }
 
@@ -151,3 +152,11 @@ def grants(inventory: Inventory, running: Running | None) -> list[Json]:
             by_site.setdefault(ticket["site"], []).append(name)
     known = running.tickets if running else {}
     return [{"site": site, "tickets": names, "known": [name for name in names if name in known]} for site, names in by_site.items()]
+
+
+def new_tickets(inventory: Inventory, running: Running | None) -> list[str]:
+    """The tickets that nobody can have revoked, because the formation is known to lack them."""
+    if running:
+        return [name for name in inventory.tickets if running.text and name not in running.tickets]
+    has_run = any(host.survey["has_store"] for member in inventory.members.values() for host in member.present)
+    return [] if has_run else list(inventory.tickets)

@@ -18,6 +18,10 @@
     - name: Survey the hosts
       ansible.builtin.import_tasks: survey.yml
 
+    - name: Note which tickets this run adds
+      ansible.builtin.set_fact:
+        sitegate_new_tickets: "{{ sitegate_plan.new_tickets }}"
+
     - name: Validate the inventory before anything changes
       sitegate.geo.role_bundles:
         options: "{{ sitegate_options }}"
@@ -58,7 +62,21 @@
       sitegate.geo.role_check:
       when: sitegate_host.voter and not ansible_check_mode
 
-    - name: Grant the tickets that were never granted
+    # A later run could not tell whether a manual ticket was revoked, so the next task leaves those alone.
+    - name: Grant the tickets that this run has added
+      sitegate.geo.ticket:
+        name: "{{ item.tickets | intersect(sitegate_new_tickets) }}"
+        state: granted
+        site: "{{ item.site }}"
+        timeout: "{{ sitegate_timeout }}"
+      loop: "{{ sitegate_plan.grants }}"
+      loop_control:
+        label: "{{ item.site }}"
+      when: not ansible_check_mode and item.tickets | intersect(sitegate_new_tickets) | length > 0
+      delegate_to: "{{ sitegate_plan.contact }}"
+      run_once: true
+
+    - name: Grant the other tickets that were never granted
       sitegate.geo.ticket:
         name: "{{ item.known if ansible_check_mode else item.tickets }}"
         state: granted
