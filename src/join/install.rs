@@ -13,14 +13,12 @@ use sitegate_host::modes::{PRIVATE_FILE, PUBLIC_DIRECTORY, PUBLIC_FILE, ensure_d
 use sitegate_member::config::{
     Committed, Effective, FENCED_FILE, FORMATION_FILE, Formation, Local, MEMBER_FILE, Member, Role, TlsFiles,
 };
+use sitegate_member::store;
 use sitegate_member::tls::{subject_of, validity_of};
 
 use super::error::{failed, refused};
 use crate::bundle::Bundle;
 use crate::terminal::failure::Failure;
-
-/// The store's name in the state directory.
-const STORE_FILE: &str = "store.redb";
 
 const START_OVER: &str = "to start over, see \"Uninstall\" in docs/install.md; for a second formation, add --config /etc/sitegate/instances/NAME";
 
@@ -116,7 +114,7 @@ impl Installation {
     }
 
     pub(super) fn has_store(&self) -> bool {
-        self.local.state_dir.join(STORE_FILE).exists()
+        self.local.state_dir.join(store::FILE).exists()
     }
 
     pub(super) fn write(&self) -> Result<(), DurableError> {
@@ -197,7 +195,7 @@ fn refuse_foreign_files(bundle: &Bundle, directory: &Path) -> Result<(), Failure
 
 /// Two formations can have the same name, but never the same CA.
 fn refuse_foreign_state(bundle: &Bundle, local: &Local) -> Result<(), Failure> {
-    let (ca, store) = (&local.tls.ca, local.state_dir.join(STORE_FILE));
+    let (ca, store) = (&local.tls.ca, local.state_dir.join(store::FILE));
     let Some(trusted) = durable::read(ca).map_err(failed)? else {
         if !store.try_exists().map_err(DurableError::on("read", &store)).map_err(failed)? {
             return Ok(());

@@ -34,5 +34,5 @@ pub use directory::{create, open, open_once_free, open_with_faults, receive};
 pub(crate) use directory::{identity_in, is_there};
 pub use error::{CommitError, CreateError, OpenError};
 pub use file::FaultPoint;
-pub use layout::FORMAT_VERSION;
+pub use layout::{FILE, FORMAT_VERSION};
 pub use owner::Owner;

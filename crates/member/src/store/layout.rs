@@ -9,7 +9,7 @@ pub const FORMAT_VERSION: u32 = 4;
 pub(super) const FORMAT_PLAIN: u32 = 1;
 
 /// The store's name in the state directory.
-pub(crate) const FILE: &str = "store.redb";
+pub const FILE: &str = "store.redb";
 /// The name under which a store is built, so that an incomplete one is never opened.
 pub(super) const FILE_NEW: &str = "store.redb.new";
 /// The lock's name in the state directory.
