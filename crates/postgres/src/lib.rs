@@ -1,0 +1,1 @@
+//! Fails PostgreSQL over with a ticket.
