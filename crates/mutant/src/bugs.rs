@@ -57,6 +57,10 @@ mutants! {
         GuardForgottenAtStart = "guard-forgotten-at-start": "a restarted acceptor guards no lease";
         GuardNotRenewed = "guard-not-renewed": "heartbeats renew nothing at the acceptor";
         GuardIgnored = "guard-ignored": "a candidate is promised during another's lease";
+        RestOutlastsCheck = "rest-outlasts-check": "a site rests for all of check-hold, although its check passes again";
+        RestBounces = "rest-bounces": "a check that always passes lets a ticket bounce until it is paused";
+        RestingNeverTakes = "resting-never-takes": "a resting site leaves a ticket that no other site takes";
+        RestingTakesBack = "resting-takes-back": "a resting site takes a ticket back before its successor has had time";
         LeaseByFewer = "lease-by-fewer": "a lease needs one base less than a majority";
         AckFromOldState = "ack-from-old-state": "an ack during a commit lists what was supported before it";
         AckFromNewState = "ack-from-new-state": "an ack lists what is not committed yet";

@@ -128,7 +128,7 @@ pub enum Twice {
 pub struct LocalTicket {
     /// How long the check before acquiring may take; `None` if there is none, and nothing else that keeps this site from it.
     pub check: Option<Span>,
-    /// How long the site stays unwilling after its health check failed.
+    /// How long the site rests at most after a failed start or health check.
     pub check_hold: Span,
     /// What the fence plans in force at this site need.
     pub plans: Plans,
@@ -258,6 +258,19 @@ impl Settings {
         }
         let rank = ranked.iter().position(|&m| m == site).unwrap_or(ranked.len());
         u8::try_from(rank).unwrap_or(u8::MAX)
+    }
+
+    /// The same for a site that may be `resting`: it then comes after every site that is not.
+    #[must_use]
+    pub fn candidate_rank(
+        &self,
+        ticket: &TicketName,
+        preferred: Option<MemberId>,
+        site: MemberId,
+        resting: bool,
+    ) -> u8 {
+        let behind = if resting { u8::try_from(self.sites().count()).unwrap_or(u8::MAX) } else { 0 };
+        self.rank(ticket, preferred, site).saturating_add(behind)
     }
 
     /// What this site's fence plans for `ticket` need.

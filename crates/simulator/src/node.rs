@@ -36,6 +36,8 @@ pub(crate) struct Node {
     pub(crate) slow_disk: Slow,
     /// Its resources fare badly, for a while: hooks and checks fail.
     pub(crate) ill_until: Time,
+    /// In scenes: its check before acquiring fails for certain until then.
+    pub(crate) unready_until: Time,
     /// What administrators have changed on it.
     pub(crate) edits: Edits,
 }

@@ -272,6 +272,7 @@ impl World {
     pub(crate) fn run_check(&mut self, i: usize, ticket: TicketName, check: CheckId) {
         let ill = self.nodes[i].ill_until > self.time;
         let passes = self.calm || self.rng.percent(if ill { 20 } else { 90 });
+        let passes = passes && self.nodes[i].unready_until <= self.time;
         let result = if passes { CheckResult::Passed } else { CheckResult::Failed };
         let at = self.time + self.rng.range(MS, self.plan.faults.check_max);
         let generation = self.nodes[i].generation;

@@ -16,6 +16,7 @@ mod members;
 mod memory;
 mod publication;
 mod purge;
+mod rest;
 mod rounds;
 mod seats;
 mod site;

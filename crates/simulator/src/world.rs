@@ -188,6 +188,7 @@ impl World {
                 asleep_until: 0,
                 slow_disk: Slow::default(),
                 ill_until: 0,
+                unready_until: 0,
                 edits: Edits::default(),
             })
             .collect();

@@ -9,10 +9,11 @@ use sitegate_api::{
     ProblemId, Role, ServiceState, Severity, Standby, Takeover, TicketStatus, Vote, Wanted,
 };
 use sitegate_host::clock::length;
-use sitegate_protocol::{StandingView, TicketName};
+use sitegate_protocol::{Refusal, StandingView, TicketName};
 
 use super::conditions::kept_away;
 use super::error::ApiError;
+use super::refusal::unwilling;
 use super::state::{Api, Observed};
 use crate::journal::barred;
 
@@ -359,7 +360,11 @@ impl Explainer {
             ));
         }
         if let Some(refusal) = &local.refusal {
-            sentences.push(format!("{me} cannot take {ticket}: {refusal}."));
+            sentences.push(if refusal == unwilling(Refusal::Resting) {
+                format!("{me} takes {ticket} only if no other site can: {refusal}.")
+            } else {
+                format!("{me} cannot take {ticket}: {refusal}.")
+            });
         }
         match local.check {
             CheckState::Running => sentences.push(format!("{me} is running the before-acquire check.")),

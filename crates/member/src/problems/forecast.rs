@@ -64,8 +64,6 @@ pub(super) enum Hindrance {
     CannotArm,
     #[error("has no usable fence plan for the ticket")]
     NotConfigured,
-    #[error("is waiting after a failed start or health check")]
-    Resting,
     #[error("fails its `before-acquire` check")]
     CheckFailed,
     #[error("does not meet the prerequisite on the attribute `{0}`")]
@@ -176,9 +174,9 @@ impl Prospects {
         }
         let refused = || match member.refusals.get(name)? {
             Refusal::NotConfigured => Some(Hindrance::NotConfigured),
-            // An operator's grant ends the wait.
-            Refusal::Resting => (occasion != Occasion::Granted).then_some(Hindrance::Resting),
             Refusal::CheckFailed => Some(Hindrance::CheckFailed),
+            // A resting site still takes a ticket that no other site takes, or that an operator grants to it.
+            Refusal::Resting => None,
             Refusal::Standby | Refusal::NoFence | Refusal::NotVoting | Refusal::Unmet => None,
         };
         let unmet = || {
@@ -240,7 +238,10 @@ impl Prospects {
             self.settings.voters().filter(|it| *it != holder).count() - lacking(site).count() >= majority
         };
         let willing = others().filter(|site| hindrance(*site).is_none());
-        let ranked = willing.map(|site| (site, self.settings.rank(name, preferred, site)));
+        let rests =
+            |site| self.member(site).is_some_and(|it| it.refusals.get(name) == Some(&Refusal::Resting));
+        let ranked =
+            willing.map(|site| (site, self.settings.candidate_rank(name, preferred, site, rests(site))));
         let Some((site, rank)) = ranked.min_by_key(|(site, rank)| (!has_quorum(*site), *rank)) else {
             return Err(Obstacle::Hindered(
                 others().filter_map(|site| Some((site, hindrance(site)?))).collect(),

@@ -104,8 +104,8 @@ impl Surveyor<'_> {
         if let Some(local) = ticket.view.local.as_ref().filter(|_| !settings.excludes(name, settings.me)) {
             let refusals = [
                 (!local.configured, Refusal::NotConfigured),
-                (local.resting, Refusal::Resting),
                 (self.failed_checks.contains(name), Refusal::CheckFailed),
+                (local.resting, Refusal::Resting),
             ];
             survey.refusals.push(name, refusals.into_iter().find_map(|(holds, why)| holds.then_some(why)));
         }

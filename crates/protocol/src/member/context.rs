@@ -7,7 +7,6 @@ use sitegate_mutant::planted;
 use sitegate_types::{Arming, Deadline, Now, Span, Timers};
 
 use super::leases::cohort::Cohorts;
-use super::leases::ticket::Local;
 use super::memory::Memory;
 use super::outbox::Outbox;
 use super::peers::{Peer, Peers};
@@ -214,9 +213,9 @@ impl Context {
     }
 
     /// Why this site would not take the ticket, whatever the wishes for it are.
-    pub(super) fn refusal(&self, ticket: &TicketName, local: &Local, fence_up: bool) -> Option<Refusal> {
+    pub(super) fn refusal(&self, ticket: &TicketName, rests: bool, fence_up: bool) -> Option<Refusal> {
         let online = self.standby_mode(self.me()) == StandbyMode::Online && self.takes_tickets();
-        Refusal::of(self.votes(), self.is_configured(ticket), online, local.resting.is_some(), fence_up)
+        Refusal::of(self.votes(), self.is_configured(ticket), online, rests, fence_up)
     }
 
     /// Whether `ballot` is so far above all that this register has seen that its proposer must have run wild.

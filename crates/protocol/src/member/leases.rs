@@ -7,6 +7,7 @@ pub(super) mod fence_link;
 pub(super) mod heartbeats;
 pub(super) mod readiness;
 pub(super) mod renewer;
+pub(super) mod rest;
 pub(super) mod silence;
 pub(super) mod site;
 pub(super) mod tenure;

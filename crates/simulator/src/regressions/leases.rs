@@ -144,7 +144,7 @@ fn a_smaller_e_goes_on_counting_when_a_round_chooses_the_old_one() {
 
 #[test]
 fn a_rest_that_is_over_on_one_clock_only_is_waited_for() {
-    let mut s = Stage::held();
+    let mut s = Stage::held_with(without_check(plan(vec![db()], 5 * MS, MS)));
     s.world.change_clocks(PARIS, |clocks, time| clocks.raw.run_at(time, -500_000));
     let token = s.token(PARIS).expect("it holds");
     s.world.deliver(PARIS, Event::Unhealthy(db(), token));

@@ -1,6 +1,6 @@
 //! A site's own daemons and programs.
 
-use sitegate_protocol::{Body, Command, Done, Event, FreeReason, Note, Reply, Span, StandbyMode};
+use sitegate_protocol::{Body, Command, Done, Event, FreeReason, Note, Reply, StandbyMode};
 
 use super::*;
 
@@ -16,22 +16,6 @@ fn a_member_that_dies_while_its_fence_runs_releases_when_it_is_back() {
     };
     assert_eq!(*proof, FreeReason::Receipt);
     assert!(!s.runs_at(PARIS));
-}
-
-#[test]
-fn a_rest_after_ill_health_survives_a_restart() {
-    let mut plan = plan(vec![db()], 5 * MS, MS);
-    plan.settings.local.values_mut().for_each(|local| local.check_hold = Span::from_secs(30));
-    let mut s = Stage::held_with(plan);
-    let token = s.token(PARIS).expect("it holds");
-    s.world.deliver(PARIS, Event::Unhealthy(db(), token));
-    s.wait_for(3 * SECOND, "lyon takes it", |s| s.holder() == Some(LYON));
-    s.restart_member(PARIS);
-    s.run(SECOND);
-    s.world.power_off(LYON);
-    s.run(25 * SECOND);
-    assert_eq!(s.holder(), None, "paris rests");
-    s.wait_for(10 * SECOND, "its rest is over", |s| s.holder() == Some(PARIS));
 }
 
 #[test]

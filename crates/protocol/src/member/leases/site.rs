@@ -10,10 +10,10 @@ use sitegate_types::{Arming, Boot, Deadline, Guard, Now, Span};
 use super::deadlines;
 use super::heartbeats::Heartbeats;
 use super::readiness::{self, CHECK_AGAIN};
+use super::rest;
 use super::tenure::{FORGIVEN_AFTER, Progress, Tenure};
 use super::ticket::{Local, Readiness, Stage, State, Waiter};
 use crate::attributes::{Attributes, Occasion};
-use crate::durable::Record;
 use crate::ids::{Ballot, MemberId, TicketName, Token};
 use crate::key::Key;
 use crate::member::conditions;
@@ -187,6 +187,7 @@ impl Site<'_> {
         if let Some(token) = self.unreleased_tenure(ticket, local) {
             return self.step_stopped(now, ticket, token, true, soonest);
         }
+        rest::step(self.cx, now, ticket, local, self.fence_up, soonest);
         self.answer_askers(now, ticket, local);
         if self.step_settle(now, ticket, local, soonest) {
             return State::Idle;
@@ -196,10 +197,6 @@ impl Site<'_> {
         } else {
             local.eligible = None;
             self.withdraw(ticket);
-            if let Some(since) = local.resting {
-                soonest.guard(Guard::after(since, self.check_hold(ticket)), now);
-                self.step_rest(now, ticket, local, since, soonest);
-            }
         }
         State::Idle
     }
@@ -235,28 +232,6 @@ impl Site<'_> {
         self.cx.ownership(ticket).held().filter(|t| t.site == me).map(|t| t.token)
     }
 
-    fn step_rest(
-        &mut self,
-        now: Now,
-        ticket: &TicketName,
-        local: &mut Local,
-        since: Now,
-        soonest: &mut Soonest,
-    ) {
-        let version = self.cx.intent(ticket).map_or(0, |intent| intent.version);
-        let resting = &self.cx.memory.durable().resting;
-        let commanded = resting.get(ticket).is_some_and(|&at| at != version);
-        if commanded || now.certainly_past(since, self.check_hold(ticket)) {
-            local.resting = None;
-            self.cx.write(Record::Resting(ticket.clone(), None));
-            soonest.boot(now.boot);
-        }
-    }
-
-    fn check_hold(&self, ticket: &TicketName) -> Span {
-        self.cx.settings.local.get(ticket).map_or(Span::ZERO, |local| local.check_hold)
-    }
-
     /// Whether this site would hold the ticket, by the wishes it knows or is writing; and which site they prefer.
     fn would_hold(&self, now: Now, ticket: &TicketName, local: &Local) -> Option<Option<MemberId>> {
         let intent = self.cx.intent(ticket);
@@ -266,7 +241,9 @@ impl Site<'_> {
             None => return None,
         };
         let paused = intent.is_some_and(|intent| intent.paused);
-        let willing = !paused && self.cx.refusal(ticket, local, self.fence_up).is_none();
+        // A resting site is a candidate too, behind all others.
+        let declines = local.resting.is_some() && planted!(RestingNeverTakes);
+        let willing = !paused && self.cx.refusal(ticket, declines, self.fence_up).is_none();
         // It may run where it was held as a manual ticket.
         let is_free = self.cx.claimants(ticket).next().is_none();
         (willing && is_free && !self.knows_to_be_kept_away(now, ticket, local)).then_some(preferred)
@@ -312,7 +289,7 @@ impl Site<'_> {
         preferred: Option<MemberId>,
         soonest: &mut Soonest,
     ) {
-        let rank = self.cx.settings.rank(ticket, preferred, self.cx.me());
+        let rank = self.cx.settings.candidate_rank(ticket, preferred, self.cx.me(), local.resting.is_some());
         if self.is_hindered(now, ticket, local, rank, soonest) {
             return self.withdraw(ticket);
         }
@@ -376,8 +353,9 @@ impl Site<'_> {
             return guard.and_then(|guard| self.guarded_until(now, ticket, guard, rank));
         }
         let steps = self.cx.settings.step().times(u64::from(rank));
-        let checking = rank - u8::from(self.better_site_gave_up(ticket, rank));
-        let checks = self.cx.check_within(ticket).times(u64::from(checking));
+        let ahead = u64::from(rank).min(self.cx.settings.sites().count().saturating_sub(1) as u64);
+        let checking = ahead.saturating_sub(u64::from(self.better_site_gave_up(ticket, rank)));
+        let checks = self.cx.check_within(ticket).times(checking);
         let since = *local.eligible.get_or_insert(now);
         let at = since.boot.plus(steps).plus(checks).plus(self.courtesy(ticket, local));
         (now.boot < at).then_some(at)
@@ -396,17 +374,21 @@ impl Site<'_> {
         };
         let preferred = intent.wanted.preferred().flatten();
         let commanded = preferred.is_some_and(|site| intent.gives(site, last_token));
-        !commanded && self.cx.settings.rank(ticket, preferred, holder) < rank && !planted!(AwaitsLastHolder)
+        let is_better = holder != self.cx.me() && self.cx.settings.rank(ticket, preferred, holder) < rank;
+        !commanded && is_better && !planted!(AwaitsLastHolder)
     }
 
-    /// How much longer another site has for a ticket that somebody has just given it: the network may be slower than expected.
+    /// How much longer another site has for a ticket that a command or this site has just given it: the network may be slower than
+    /// expected.
     fn courtesy(&self, ticket: &TicketName, local: &Local) -> Span {
         let (me, last) =
             (self.cx.me(), local.last_tenure(self.cx.ownership(ticket).token()).unwrap_or_default());
         let given = |intent: &Intent| {
             intent.wanted.preferred().flatten().is_some_and(|to| to != me && intent.gives(to, last))
         };
-        if self.cx.intent(ticket).is_some_and(given) && !planted!(GiftNotAwaited) {
+        let handed_over =
+            local.resting.is_some() && rest::was_last_holder(self.cx, ticket) && !planted!(RestingTakesBack);
+        if handed_over || (self.cx.intent(ticket).is_some_and(given) && !planted!(GiftNotAwaited)) {
             self.cx.settings.timing.heartbeat.times(COURTESY_HEARTBEATS)
         } else {
             Span::ZERO
@@ -454,7 +436,8 @@ impl Site<'_> {
         }
         let unmet =
             conditions::unmet(self.cx, now, ticket, self.cx.me(), Occasion::Held).map(|_| Refusal::Unmet);
-        let refusal = self.cx.refusal(ticket, local, self.fence_up).or(unmet);
+        let rests = local.resting.is_some() && !rest::may_end_early(self.cx, ticket);
+        let refusal = self.cx.refusal(ticket, rests, self.fence_up).or(unmet);
         let failed = |at: Now| now.since_at_most(at) < CHECK_AGAIN;
         let answer = match (refusal, local.readiness) {
             (Some(refusal), _) => Some(refusal),
@@ -672,6 +655,7 @@ impl Site<'_> {
             (State::Idle, Ownership::Held(terms)) if aim == Aim::Acquire && terms.token == ballot.token() => {
                 local.readiness = Readiness::Unknown;
                 local.eligible = None;
+                rest::end(self.cx, ticket, local);
                 self.cx.note(Note::Acquired(ticket.clone(), terms.token));
                 self.arm(now, ticket, local, terms.clone(), ballot, votes)
             }
@@ -852,7 +836,7 @@ impl Site<'_> {
         }
         self.step_health(now, ticket, &mut tenure, soonest);
         if let Progress::GivingUp = tenure.progress {
-            self.rest(now, ticket, local);
+            rest::begin(self.cx, now, ticket, local);
             return self.leave(ticket, tenure, GiveUp::Unhealthy);
         }
         // A move to the holder needs no check before acquiring: nothing is acquired.
@@ -924,13 +908,6 @@ impl Site<'_> {
             soonest.boot(at);
         }
         false
-    }
-
-    /// Durably unwilling for a while, so that nothing bounces.
-    fn rest(&mut self, now: Now, ticket: &TicketName, local: &mut Local) {
-        let version = self.cx.intent(ticket).map_or(0, |intent| intent.version);
-        local.resting = Some(now);
-        self.cx.write(Record::Resting(ticket.clone(), Some(version)));
     }
 
     /// Whether the holder should propose its tenure anew: other terms, wider support, forgiven takeovers, failback.

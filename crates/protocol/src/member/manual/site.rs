@@ -377,7 +377,7 @@ impl ManualSite<'_> {
     /// Why this site would not take it.
     fn refusal(&self, now: Now, ticket: &TicketName, local: &Local) -> Option<CommandRefusal> {
         let me = self.cx.me();
-        if let Some(why) = self.cx.refusal(ticket, local, self.fence_up) {
+        if let Some(why) = self.cx.refusal(ticket, local.resting.is_some(), self.fence_up) {
             return Some(CommandRefusal::Unwilling(me, why));
         }
         if local.state != State::Idle {

@@ -1,0 +1,101 @@
+//! A site that has handed a ticket over after a failed health check.
+
+use sitegate_protocol::{CommandRefusal, Done, Note, Refusal, Span};
+
+use super::*;
+
+/// Paris has handed db to lyon, and its `check-hold` is ten minutes.
+fn handed_over(mut plan: Plan) -> Stage {
+    plan.settings.local.values_mut().for_each(|local| local.check_hold = Span::from_secs(600));
+    let mut s = Stage::held_with(plan);
+    fall_ill(&mut s, PARIS);
+    s.wait_for(3 * SECOND, "lyon takes it", |s| s.runs_at(LYON));
+    s.run(SECOND);
+    s
+}
+
+fn fall_ill(s: &mut Stage, i: usize) {
+    let token = s.token(i).expect("it holds");
+    s.world.deliver(i, Event::Unhealthy(db(), token));
+}
+
+fn rests(s: &Stage, i: usize) -> bool {
+    s.ticket(i).local.is_some_and(|local| local.resting)
+}
+
+fn usual() -> Plan {
+    plan(vec![db()], 5 * MS, MS)
+}
+
+#[test]
+fn a_rest_survives_a_restart() {
+    let mut s = handed_over(without_check(usual()));
+    s.restart_member(PARIS);
+    s.run(60 * SECOND);
+    let refusal = CommandRefusal::Unwilling(id_of(PARIS), Refusal::Resting);
+    assert_eq!(s.finish(TIEBREAK, Command::Move(db(), id_of(PARIS))), Reply::Refused(refusal));
+}
+
+#[test]
+fn a_rest_ends_when_the_check_passes_again() {
+    let mut plan = usual();
+    plan.settings.local.values_mut().for_each(|local| local.check_hold = Span::from_secs(600));
+    let mut s = Stage::held_with(plan);
+    s.world.nodes[PARIS].unready_until = s.world.time + 100 * SECOND;
+    fall_ill(&mut s, PARIS);
+    s.run(99 * SECOND);
+    assert!(rests(&s, PARIS) && s.runs_at(LYON));
+    let failed = s.world.noted.iter().flatten().filter(|(.., note)| matches!(note, Note::CheckFailed(_)));
+    assert!((5..20).contains(&failed.count()), "the check runs ever less often");
+    s.run(3 * SECOND);
+    let moved = s.finish(TIEBREAK, Command::Move(db(), id_of(PARIS)));
+    assert!(matches!(moved, Reply::Done(Done::Held(site, _)) if site == id_of(PARIS)), "{moved:?}");
+}
+
+#[test]
+fn a_resting_site_takes_over_from_a_lost_holder() {
+    let mut s = handed_over(without_check(usual()));
+    assert!(rests(&s, PARIS));
+    s.world.power_off(LYON);
+    s.wait_for(8 * SECOND, "paris takes over", |s| s.runs_at(PARIS));
+    assert!(!rests(&s, PARIS));
+}
+
+#[test]
+fn a_resting_site_leaves_its_successor_time() {
+    let mut s = Stage::held();
+    fall_ill(&mut s, PARIS);
+    s.wait_for(SECOND, "lyon has agreed", |s| s.state(PARIS) == "stopping");
+    s.isolate(LYON, 2 * SECOND);
+    s.run(10 * SECOND);
+    assert_eq!(s.holder(), Some(LYON));
+}
+
+#[test]
+fn a_resting_site_takes_back_what_nobody_else_takes() {
+    let mut plan = usual();
+    plan.settings.local.values_mut().for_each(|local| local.check_hold = Span::from_secs(600));
+    let mut s = Stage::held_with(plan);
+    fall_ill(&mut s, PARIS);
+    s.wait_for(SECOND, "lyon has agreed", |s| s.state(PARIS) == "stopping");
+    s.world.power_off(LYON);
+    s.wait_for(SECOND, "paris stops", |s| !s.runs_at(PARIS));
+    s.wait_for(8 * SECOND, "paris takes it back", |s| s.runs_at(PARIS));
+}
+
+#[test]
+fn a_check_that_always_passes_neither_fails_back_nor_pauses_the_ticket() {
+    let mut s = handed_over(with_ticket(|ticket| ticket.failback = true));
+    s.run(60 * SECOND);
+    assert_eq!(s.holder(), Some(LYON));
+
+    let mut s = handed_over(usual());
+    for _ in 0..6 {
+        let holder = s.holder().expect("it runs somewhere");
+        fall_ill(&mut s, holder);
+        s.run(3 * SECOND);
+    }
+    assert_eq!(s.holder(), Some(PARIS));
+    s.world.power_off(PARIS);
+    s.wait_for(8 * SECOND, "one takeover is left", |s| s.token(LYON).is_some());
+}
