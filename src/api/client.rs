@@ -7,8 +7,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use hyper::StatusCode;
+use rustix::fs::{Access, access};
+use rustix::io::Errno;
 use sitegate_api::{Client, Connect, Connecting, Connection, Error};
-use sitegate_member::config::{Address, Configuration};
+use sitegate_member::config::{Address, Configuration, attribute_socket};
 use sitegate_member::net::Resolver;
 use sitegate_member::tls::{Credentials, Service, call, explain, is_tls};
 use sitegate_site::seat::{SeatCallError, WayToSeat};
@@ -29,11 +31,21 @@ const OTHER_PKI: &str = "check your certificate and CA with `sitegate pki show`:
 pub(crate) fn client_of(place: Place) -> Client {
     let resolver = Resolver::for_command();
     let client = match place {
-        Place::Socket(path) => Client::unix(path),
-        Place::Here(socket, directory) => Client::new(OwnSite { socket, directory, resolver }),
+        Place::Socket(path) => Client::unix(usable(path)),
+        Place::Here(socket, directory) => {
+            Client::new(OwnSite { socket: usable(socket), directory, resolver })
+        }
         Place::Member(address, credentials) => Client::new(Remote { address, credentials, resolver }),
     };
     client.on_behalf_of(std::env::var("SUDO_USER").ok().filter(|user| !user.is_empty()))
+}
+
+/// The socket for attribute writers if this user may only connect to that one, and else `socket`.
+fn usable(socket: PathBuf) -> PathBuf {
+    let limited = attribute_socket(&socket);
+    let is_limited =
+        access(&socket, Access::WRITE_OK) == Err(Errno::ACCESS) && access(&limited, Access::WRITE_OK).is_ok();
+    if is_limited { limited } else { socket }
 }
 
 /// The member of this host: at its socket, or else on another node of its site.

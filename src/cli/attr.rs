@@ -1,13 +1,18 @@
 //! `sitegate attr`: a ticket's attributes at each site.
 
 use clap::{Args, Subcommand};
-use sitegate_api::{AttributeStatus, Command, CommandRequest, Role, Status, StatusQuery, TicketStatus};
+use hyper::StatusCode;
+use serde::Serialize;
+use sitegate_api::{
+    AttributeStatus, AttributesQuery, Client, Command, CommandRequest, Error, Role, SiteAttributes, Status,
+    StatusQuery, TicketStatus,
+};
 use sitegate_host::clock::length;
 use sitegate_host::errln;
 use sitegate_member::config::{MemberName, parse_attribute, parse_ticket};
 use sitegate_protocol::TicketName;
 
-use super::command::{HowArgs, give};
+use super::command::{HowArgs, give, older_release};
 use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
 use crate::terminal::exit::Exit;
@@ -26,16 +31,21 @@ const SET: &str = "\
 Examples:
   sitegate attr set db replica ok
   sitegate attr set db lag 3 --site lyon --timeout 5s
+  sitegate attr set db in-sync no --site lyon --token 257 --if-version 12
 
 Waits until a quorum has stored the value. Every later acquisition of the ticket takes the value into account.
+
+A write can take effect long after it was given, even after a later one. Use --token to keep a former holder from \
+writing, and --if-version to keep a late write from replacing a newer value. A refused write never takes effect.
 
 Exit codes: 0 the attribute is set, 1 refused, 3 no member answers, 4 timed out: the request may still take effect.";
 
 const GET: &str = "\
-Example:
+Examples:
   sitegate attr get db replica --site lyon
+  sitegate attr get db in-sync --with-version
 
-Exit codes: 0 the attribute is set, 1 it is not set, 3 no member answers.";
+Exit codes: 0 the attribute is set, 1 it is not set, 3 no member answers, 4 no quorum answers.";
 
 /// The commands of `sitegate attr`.
 #[derive(Debug, Subcommand)]
@@ -49,7 +59,7 @@ pub(crate) enum AttrCommand {
     /// List a ticket's attributes, with their sites and ages
     List(ListArgs),
     /// Delete an attribute
-    Delete(DeleteArgs),
+    Delete(WriteArgs),
 }
 
 /// Which attribute.
@@ -70,18 +80,23 @@ pub(crate) struct WhichArgs {
 #[derive(Debug, Args)]
 pub(crate) struct SetArgs {
     #[command(flatten)]
-    which: WhichArgs,
+    write: WriteArgs,
     /// The new value
+    #[arg(help_heading = None::<&str>)]
     value: String,
-    #[command(flatten)]
-    how: HowArgs,
 }
 
-/// `sitegate attr delete`.
+/// `sitegate attr delete`, and what `set` shares with it.
 #[derive(Debug, Args)]
-pub(crate) struct DeleteArgs {
+pub(crate) struct WriteArgs {
     #[command(flatten)]
     which: WhichArgs,
+    /// Write only if this is the ticket's newest token; hooks get theirs in SITEGATE_TOKEN
+    #[arg(long, value_name = "TOKEN")]
+    token: Option<u64>,
+    /// Write only if the site's attributes have this version, as printed by `get --with-version`
+    #[arg(long, value_name = "VERSION")]
+    if_version: Option<u64>,
     #[command(flatten)]
     how: HowArgs,
 }
@@ -91,6 +106,15 @@ pub(crate) struct DeleteArgs {
 pub(crate) struct GetArgs {
     #[command(flatten)]
     which: WhichArgs,
+    /// Read from a quorum instead of the member's own copy
+    #[arg(long)]
+    consistent: bool,
+    /// Like --consistent, and print the version of the site's attributes before the value
+    #[arg(long)]
+    with_version: bool,
+    /// Print the attribute as JSON
+    #[arg(long)]
+    json: bool,
     #[command(flatten)]
     place: PlaceArgs,
 }
@@ -104,11 +128,46 @@ pub(crate) struct ListArgs {
     /// List only the attributes at this site
     #[arg(long)]
     site: Option<MemberName>,
+    /// Read from a quorum instead of the member's own copy, and show each site's version and token
+    #[arg(long)]
+    consistent: bool,
     /// Print the attributes as JSON
     #[arg(long)]
     json: bool,
     #[command(flatten)]
     place: PlaceArgs,
+}
+
+/// An attribute as `--json` prints it.
+#[derive(Serialize)]
+struct Listed {
+    #[serde(flatten)]
+    attribute: AttributeStatus,
+    #[serde(flatten)]
+    register: Option<Register>,
+}
+
+/// What a quorum read adds to the attributes of one site.
+#[derive(Clone, Copy, Serialize)]
+struct Register {
+    version: u64,
+    token: Option<u64>,
+}
+
+impl Register {
+    const fn of(site: &SiteAttributes) -> Self {
+        Self { version: site.version, token: site.token }
+    }
+}
+
+/// What `get --json` prints, whether or not the attribute is set.
+#[derive(Serialize)]
+struct Got<'a> {
+    site: &'a str,
+    name: &'a str,
+    value: Option<&'a str>,
+    #[serde(flatten)]
+    register: Option<Register>,
 }
 
 /// Carries out a command about attributes.
@@ -117,23 +176,26 @@ pub(crate) struct ListArgs {
 /// It was refused, nobody answers, or there is no such attribute.
 pub(crate) async fn run(command: &AttrCommand) -> Result<(), Failure> {
     match command {
-        AttrCommand::Set(SetArgs { which, value, how }) => {
-            give(request(Command::SetAttribute, which, Some(value), how), &how.wait).await
+        AttrCommand::Set(SetArgs { value, write }) => {
+            give(request(Command::SetAttribute, write, Some(value)), &write.how.wait).await
         }
-        AttrCommand::Delete(DeleteArgs { which, how }) => {
-            give(request(Command::DeleteAttribute, which, None, how), &how.wait).await
+        AttrCommand::Delete(write) => {
+            give(request(Command::DeleteAttribute, write, None), &write.how.wait).await
         }
         AttrCommand::Get(args) => get(args).await,
         AttrCommand::List(args) => list(args).await,
     }
 }
 
-fn request(command: Command, which: &WhichArgs, value: Option<&String>, how: &HowArgs) -> CommandRequest {
+fn request(command: Command, write: &WriteArgs, value: Option<&String>) -> CommandRequest {
+    let WriteArgs { which, token, if_version, how } = write;
     CommandRequest {
         ticket: Some(which.ticket.to_string()),
         site: which.site.as_ref().map(ToString::to_string),
         attribute: Some(which.name.clone()),
         value: value.cloned(),
+        token: *token,
+        if_version: *if_version,
         reason: how.reason.clone(),
         ..CommandRequest::new(command)
     }
@@ -141,8 +203,9 @@ fn request(command: Command, which: &WhichArgs, value: Option<&String>, how: &Ho
 
 async fn get(args: &GetArgs) -> Result<(), Failure> {
     let WhichArgs { ticket, name, site } = &args.which;
-    let (status, found) = ask(&args.place, ticket).await?;
-    let site = match site {
+    let client = client_of(args.place.resolve()?);
+    let (status, found) = ask(&client, ticket).await?;
+    let mut site = match site {
         Some(site) => site.to_string(),
         None if status.role == Role::Site => status.member,
         None => {
@@ -151,35 +214,88 @@ async fn get(args: &GetArgs) -> Result<(), Failure> {
             );
         }
     };
-    let mut attributes = found.attributes.into_iter();
-    match attributes.find(|attribute| attribute.site == site && attribute.name == name.as_str()) {
-        Some(attribute) => print(&format!("{}\n", attribute.value)),
-        None => Err(Failure::new(Exit::Refused, format!("`{name}` of {ticket} is not set at {site}"))
-            .hint(format!("`sitegate attr list {ticket}` lists the attributes"))),
+    let (mut attributes, mut register) = (found.attributes, None);
+    if args.consistent || args.with_version {
+        let read = read(&client, ticket, Some(site)).await?.pop();
+        let read = read.ok_or_else(|| Failure::new(Exit::Failed, "the member's reply names no site"))?;
+        (register, site, attributes) = (Some(Register::of(&read)), read.site, read.attributes);
     }
+    let attribute = attributes.iter().find(|attribute| attribute.site == site && attribute.name == *name);
+    let value = attribute.map(|attribute| attribute.value.as_str());
+    match (register.filter(|_| args.with_version), value) {
+        _ if args.json => print_json(&Got { site: &site, name, value, register })?,
+        (Some(Register { version, .. }), Some(value)) => print(&format!("{version} {value}\n"))?,
+        (Some(Register { version, .. }), None) => print(&format!("{version}\n"))?,
+        (None, Some(value)) => print(&format!("{value}\n"))?,
+        (None, None) => {}
+    }
+    value.map(drop).ok_or_else(|| {
+        Failure::new(Exit::Refused, format!("`{name}` of {ticket} is not set at {site}"))
+            .hint(format!("`sitegate attr list {ticket}` lists the attributes"))
+    })
 }
 
 async fn list(args: &ListArgs) -> Result<(), Failure> {
-    let (_, found) = ask(&args.place, &args.ticket).await?;
-    let wanted =
-        |attribute: &AttributeStatus| args.site.as_ref().is_none_or(|site| site.as_str() == attribute.site);
-    let attributes: Vec<AttributeStatus> = found.attributes.into_iter().filter(wanted).collect();
+    let client = client_of(args.place.resolve()?);
+    let (_, found) = ask(&client, &args.ticket).await?;
+    let site = args.site.as_ref().map(ToString::to_string);
+    let listed: Vec<Listed> = if args.consistent {
+        let of_site = |site: SiteAttributes| {
+            let register = Some(Register::of(&site));
+            site.attributes.into_iter().map(move |attribute| Listed { attribute, register })
+        };
+        read(&client, &args.ticket, site).await?.into_iter().flat_map(of_site).collect()
+    } else {
+        let wanted = |attribute: &AttributeStatus| site.as_ref().is_none_or(|site| *site == attribute.site);
+        found
+            .attributes
+            .into_iter()
+            .filter(wanted)
+            .map(|attribute| Listed { attribute, register: None })
+            .collect()
+    };
     if args.json {
-        return print_json(&attributes);
+        return print_json(&listed);
     }
-    if attributes.is_empty() {
+    if listed.is_empty() {
         errln!("{} has no attributes", args.ticket);
         return Ok(());
     }
-    let mut table = Table::new(&["SITE", "ATTRIBUTE", "VALUE", "SET"]);
-    for AttributeStatus { site, name, value, age_ms, .. } in attributes {
-        table.row([site, name, value, format!("{} ago", length(age_ms))]);
+    let headings = ["SITE", "ATTRIBUTE", "VALUE", "SET", "VERSION", "TOKEN"];
+    let mut table = Table::new(if args.consistent { &headings } else { &headings[..4] });
+    for Listed { attribute: AttributeStatus { site, name, value, age_ms, .. }, register } in listed {
+        let mut row = vec![site, name, value, format!("{} ago", length(age_ms))];
+        if let Some(Register { version, token }) = register {
+            row.extend([
+                version.to_string(),
+                token.map_or_else(|| "-".to_owned(), |token| token.to_string()),
+            ]);
+        }
+        table.row(row);
     }
     print(&table.to_string())
 }
 
-async fn ask(place: &PlaceArgs, ticket: &TicketName) -> Result<(Status, TicketStatus), Failure> {
-    let client = client_of(place.resolve()?);
+/// A quorum read of a ticket that the member is known to have, so that "not found" means the route.
+async fn read(
+    client: &Client,
+    ticket: &TicketName,
+    site: Option<String>,
+) -> Result<Vec<SiteAttributes>, Failure> {
+    match client.attributes(ticket.as_str(), &AttributesQuery { site }).await {
+        Ok(read) => Ok(read.sites),
+        Err(error) if error.is_not_found() => Err(older_release("quorum reads of attributes")),
+        // Exit code 1 of `get` means that the attribute is not set.
+        Err(error @ Error::Refused { status: StatusCode::SERVICE_UNAVAILABLE, .. }) => {
+            let mut failure = Failure::from(error);
+            failure.exit = Exit::Unfinished;
+            Err(failure)
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+async fn ask(client: &Client, ticket: &TicketName) -> Result<(Status, TicketStatus), Failure> {
     let mut status = client.status(&StatusQuery::matching(&[ticket.to_string()])).await?;
     let found = status.tickets.pop().ok_or_else(|| {
         Failure::new(Exit::Refused, format!("there is no ticket `{ticket}`"))

@@ -7,7 +7,8 @@ use clap::Args;
 use ring::rand::{SecureRandom, SystemRandom};
 use serde_json::Value;
 use sitegate_api::{
-    ApplyRequest, Client, Command, CommandRequest, Lines, MembersRequest, Progress, RefusalCode, StatusQuery,
+    ApplyRequest, Client, Command, CommandRequest, Error, Lines, MembersRequest, Progress, RefusalCode,
+    StatusQuery,
 };
 use sitegate_host::diagnostic::Period;
 use sitegate_host::errln;
@@ -208,7 +209,7 @@ impl Change {
         outcome.unwrap_or_else(|| Err(running.interrupted())).map(|()| running.outcome)
     }
 
-    async fn send(&self, client: &Client) -> Result<Lines<Progress>, sitegate_api::Error> {
+    async fn send(&self, client: &Client) -> Result<Lines<Progress>, Error> {
         match self {
             Self::Command(request) => client.command(request).await,
             Self::Members(request) => client.change_members(request).await,
@@ -235,6 +236,10 @@ impl Change {
         matches!(self, Self::Command(CommandRequest { dry_run: true, .. }))
     }
 
+    const fn is_conditional(&self) -> bool {
+        matches!(self, Self::Command(request) if request.is_conditional())
+    }
+
     /// What the messages call it.
     const fn noun(&self) -> &'static str {
         match self {
@@ -250,8 +255,16 @@ pub(crate) fn too_old(failure: impl Into<Failure>) -> Failure {
     if !failure.is_not_found {
         return failure;
     }
-    Failure::new(Exit::Refused, "the member runs an older release of sitegate, which lacks this command")
-        .hint("upgrade every member first; `sitegate member list` shows their versions")
+    older_release("this command")
+}
+
+/// The member lacks `feature`.
+pub(super) fn older_release(feature: &str) -> Failure {
+    Failure::new(
+        Exit::Refused,
+        format!("the member runs an older release of sitegate, which lacks {feature}"),
+    )
+    .hint("upgrade every member first; `sitegate member list` shows their versions")
 }
 
 /// The same about the only ticket there is, if it names none.
@@ -307,6 +320,11 @@ impl Running {
             if !gone {
                 return Err(failure);
             }
+            // The refusal of a second attempt would not prove that the first had no effect.
+            if self.change.is_conditional() && failure.code != Some(RefusalCode::NotVoting) {
+                return Err(Failure::new(Exit::Unfinished, failure.text())
+                    .hint("the write may have taken effect, or may still do so; read the attribute with --consistent"));
+            }
             self.shown.waits_for(&format!("{}; retrying", failure.text()));
             if Instant::now() + ASK_AGAIN >= self.until {
                 return Err(self.late(failure.text()));
@@ -320,7 +338,15 @@ impl Running {
         let Ok(lines) = timeout_at(self.until, self.change.send(client)).await else {
             return Err(self.late("the member has not answered"));
         };
-        let mut lines = lines?;
+        self.asked |= self.change.is_conditional()
+            && matches!(lines, Err(Error::Closed { .. } | Error::Timeout { .. }));
+        let mut lines = lines.map_err(|error| {
+            if error.is_unknown_field(&["token", "if_version"]) {
+                older_release("conditional writes")
+            } else {
+                error.into()
+            }
+        })?;
         self.asked = true;
         let mut seconds = interval(Duration::from_secs(1));
         seconds.set_missed_tick_behavior(MissedTickBehavior::Skip);
@@ -347,7 +373,8 @@ impl Running {
         if matches!(&progress, Progress::Refused { code: RefusalCode::NotVoting, .. })
             && Instant::now() < self.votes_by
         {
-            return Err(Failure::new(Exit::Unreachable, "the member does not vote yet"));
+            return Err(Failure::new(Exit::Unreachable, "the member does not vote yet")
+                .with_code(RefusalCode::NotVoting));
         }
         if self.json {
             print_json_line(json)?;

@@ -21,9 +21,10 @@ impl Table {
     }
 
     /// Adds a row, a cell for each heading.
-    pub(crate) fn row<const N: usize>(&mut self, cells: [String; N]) {
+    pub(crate) fn row(&mut self, cells: impl IntoIterator<Item = String>) {
+        let cells: Vec<String> = cells.into_iter().map(|cell| one_line(&cell).into_owned()).collect();
         debug_assert_eq!(cells.len(), self.rows[0].len(), "a row has a cell for each heading");
-        self.rows.push(cells.map(|cell| one_line(&cell).into_owned()).into());
+        self.rows.push(cells);
     }
 }
 

@@ -1,6 +1,7 @@
 //! Tests with a formation of real daemons on loopback.
 
 mod api;
+mod attributes;
 mod config;
 mod dashboard;
 mod formation;

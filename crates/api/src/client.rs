@@ -16,7 +16,8 @@ use serde_json::{Value, json};
 use sitegate_host::reload::{self, Allowance};
 use sitegate_journal::History;
 
-use crate::command::{CommandRequest, Progress, SiteVerdict, Starts, StartsQuery};
+use crate::attributes::{AttributeWrite, AttributesQuery, TicketAttributes, WriteOutcome};
+use crate::command::{CommandRequest, Progress, RefusalCode, SiteVerdict, Starts, StartsQuery};
 use crate::event::{EventLine, EventsQuery, NotifyTest, Story, StoryQuery};
 use crate::formation::{
     ApplyRequest, CheckRequest, ConfigHistory, ConfigText, MembersRequest, ReloadAnswer, Verdict,
@@ -38,6 +39,8 @@ use transport::{Request, Transport};
 
 /// How long a reply may take for which the member has to ask another daemon: longer than the member waits.
 const SLOW_REPLY_WITHIN: Duration = Duration::from_secs(40);
+/// How much longer than a write's timeout the client waits, so that the member can say what it waited for.
+const WRITE_GRACE: Duration = Duration::from_secs(1);
 /// The default limit of a reply, in bytes: the status of 10 000 tickets is a tenth of this.
 const REPLY_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The longest line of progress, in bytes: a sentence or two.
@@ -166,6 +169,41 @@ impl Client {
     /// `POST /v1/commands`. Dropping the stream does not cancel a command that is recorded.
     pub async fn command(&self, request: &CommandRequest) -> Result<Lines<Progress>, Error> {
         self.progress("/v1/commands", request).await
+    }
+
+    /// `GET /v1/attributes/TICKET`: a quorum read. It shows every write that was complete before it began.
+    pub fn attributes(&self, ticket: &str, query: &AttributesQuery) -> Call<'_, TicketAttributes> {
+        let path = format!("/v1/attributes/{}", utf8_percent_encode(ticket, RESERVED));
+        self.call(Request::get(path).query(query))
+    }
+
+    /// `POST /v1/commands` for one attribute, followed to its end. The write is sent once. [`Error`] tells after which errors it
+    /// may have taken effect.
+    pub async fn write_attribute(&self, write: &AttributeWrite) -> Result<WriteOutcome, Error> {
+        let unknown = |text: &str| WriteOutcome::Unknown { text: text.to_owned() };
+        let outcome = async {
+            let mut lines = self.command(&write.request()).await?;
+            while let Some(progress) = lines.next().await? {
+                match progress {
+                    Progress::Done { version, .. } => return Ok(WriteOutcome::Written { version }),
+                    Progress::Refused { code, text, hint } => {
+                        return Ok(WriteOutcome::Refused { code, text, hint });
+                    }
+                    Progress::Timeout { text } => return Ok(WriteOutcome::Unknown { text }),
+                    _ => {}
+                }
+            }
+            Ok::<_, Error>(unknown("the member closed the connection"))
+        };
+        match tokio::time::timeout(write.timeout.saturating_add(WRITE_GRACE), outcome).await {
+            Ok(Err(error)) if error.is_unknown_field(&["token", "if_version"]) => Ok(WriteOutcome::Refused {
+                code: RefusalCode::UpgradeNeeded,
+                text: "the member runs an older release of sitegate, which lacks conditional writes".into(),
+                hint: "upgrade every member first; `sitegate member list` shows their versions".into(),
+            }),
+            Ok(outcome) => outcome,
+            Err(_elapsed) => Ok(unknown("the member has not answered in time")),
+        }
     }
 
     /// `POST /v1/commands/check`.

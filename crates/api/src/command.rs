@@ -38,6 +38,12 @@ pub struct CommandRequest {
     /// The value of that attribute.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,
+    /// For attributes: write only if this is the ticket's newest token. An older member refuses the request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token: Option<u64>,
+    /// For attributes: write only if the ticket's attributes at the site have this version. An older member refuses the request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub if_version: Option<u64>,
     /// The reason, for the history. Required for `attest-dead`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
@@ -64,10 +70,18 @@ impl CommandRequest {
             dry_run: false,
             attribute: None,
             value: None,
+            token: None,
+            if_version: None,
             reason: None,
             request: None,
             timeout_ms: None,
         }
+    }
+
+    /// Whether this is a write of an attribute with a condition.
+    #[must_use]
+    pub const fn is_conditional(&self) -> bool {
+        self.token.is_some() || self.if_version.is_some()
     }
 }
 
@@ -157,6 +171,9 @@ pub enum Progress {
         /// Only for changes of the members or the configuration.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         formation: Option<Box<Outcome>>,
+        /// Only for conditional writes of attributes: the version that the write has made.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        version: Option<u64>,
     },
     /// The command was not carried out. The last line.
     Refused {
@@ -178,6 +195,12 @@ pub enum Progress {
 }
 
 impl Progress {
+    /// A [`Done`](Self::Done) with no other field set.
+    #[must_use]
+    pub const fn done(text: String) -> Self {
+        Self::Done { text, holder: None, token: None, formation: None, version: None }
+    }
+
     /// Turns [`Refused`](Self::Refused) into the refusal of one `ticket` of several. Other lines stay as they are.
     #[must_use]
     pub fn of_ticket(self, ticket: &impl ToString) -> Self {
@@ -279,7 +302,7 @@ open_enum! {
         SomeRefused = "some-refused",
         /// The member that was asked was removed from the formation.
         Retired = "retired",
-        /// A member runs a release that cannot change members or configuration.
+        /// A member runs a release that lacks what the request needs.
         UpgradeNeeded = "upgrade-needed",
         /// The formation has no such member.
         NoSuchMember = "no-such-member",
@@ -305,5 +328,11 @@ open_enum! {
         RemovesItself = "removes-itself",
         /// A member cannot run with the text.
         CheckFailed = "check-failed",
+        /// The ticket has a newer token than the write's.
+        StaleToken = "stale-token",
+        /// The ticket has never had the write's token.
+        UnknownToken = "unknown-token",
+        /// The attributes have another version than the write names.
+        VersionMismatch = "version-mismatch",
     }
 }

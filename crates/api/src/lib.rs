@@ -3,6 +3,7 @@
 //! Members are identified by name, durations are milliseconds, and times are RFC 3339. Members of different releases answer, so
 //! replies may have fields that these types lack, and every enum keeps a value that it does not know as `Other`.
 
+mod attributes;
 mod client;
 mod command;
 mod event;
@@ -15,6 +16,7 @@ mod query;
 mod site;
 mod status;
 
+pub use attributes::{AttributeWrite, AttributesQuery, SiteAttributes, TicketAttributes, WriteOutcome};
 pub use client::{BoxError, Call, Client, Connect, Connecting, Connection, Error, Lines};
 pub use command::{Command, CommandRequest, Progress, RefusalCode, SiteVerdict, Starts, StartsQuery};
 pub use event::*;

@@ -300,6 +300,7 @@ impl<'a> Host<'a> {
         warnings.extend(
             self.local.into_iter().flat_map(|local| sitegate_member::notify::warnings(&local.notify)),
         );
+        warnings.extend(self.local.into_iter().flat_map(|local| local.attribute_writers.warnings()));
         warnings.extend(self.fence.into_iter().flat_map(unusable_programs));
         warnings
     }

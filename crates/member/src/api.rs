@@ -15,6 +15,8 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 mod apply;
+mod attribute_writer;
+mod attributes;
 mod commands;
 mod conditions;
 mod configuration;
@@ -52,7 +54,7 @@ pub use http::serve_connection;
 pub use limits::Limits;
 pub(crate) use problems::keep_assessing;
 pub use query::ApiQuery;
-pub use serve::{Server, serve_socket};
+pub use serve::{AttributeSocket, Server, serve_socket};
 pub use state::{Api, Observed, Reload, observe};
 #[cfg(test)]
 pub(crate) use status::nothing_known;
@@ -76,6 +78,7 @@ impl Api {
             .route(configuration::CHECK_PATH, post(configuration::check))
             .route("/v1/watch", get(watch::watch))
             .route("/v1/explain/{ticket}", get(explain::explain))
+            .route("/v1/attributes/{ticket}", get(attributes::read))
             .merge(history::routes())
             .route("/v1/commands", post(commands::give))
             .route(commands::CHECK_PATH, post(commands::check))
@@ -96,6 +99,12 @@ impl Api {
 async fn admit(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
     api.shared.metrics.requests.add(1);
     let who = request.extensions().get::<Who>();
+    if let Some(&Who::AttributeWriter { uid }) = who {
+        return match attribute_writer::admit(&api, uid, request).await {
+            Ok(request) => next.run(request).await,
+            Err(error) => error.into_response(),
+        };
+    }
     let checks = [configuration::CHECK_PATH, commands::CHECK_PATH].contains(&request.uri().path())
         && who.is_some_and(Who::is_member);
     let looks = checks || matches!(*request.method(), Method::GET | Method::HEAD);

@@ -36,8 +36,8 @@ pub use drift::ClockDrift;
 pub use effective::{Effective, Outdated};
 pub use formation::{Formation, TICKETS_MAX, profiles};
 pub use local::{
-    Check, FENCE_SOCKET_DEFAULT, GroupError, Hook, Listen, Local, LocalTicket, Notify, SocketGroup, Target,
-    TlsFiles, Url, Webhook,
+    AttributeWriters, Check, FENCE_SOCKET_DEFAULT, GroupError, Hook, Listen, Local, LocalTicket, Notify,
+    SocketGroup, Target, TlsFiles, Url, Webhook, attribute_socket,
 };
 pub use member::{MEMBERS_MAX, MEMBERS_MIN, Member, Role};
 pub use names::{FormationName, MemberName, NAME_LENGTH_MAX, PersonName, parse_attribute, parse_ticket};

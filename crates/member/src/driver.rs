@@ -244,7 +244,7 @@ impl Driver {
                 self.shared.metrics.commands.add(1);
                 self.note_command(&command, &caller);
                 self.commands.insert(id, replies);
-                if !matches!(command, Command::Inspect(_)) {
+                if !command.is_read() {
                     self.batch.begun(id, Instant::now());
                 }
                 self.offer(Event::Command(id, command, caller));
@@ -449,9 +449,7 @@ impl Driver {
 
     /// Questions and dry runs are not worth an entry.
     fn note_command(&mut self, command: &Command, caller: &Caller) {
-        if matches!(command, Command::Inspect(_))
-            || matches!(command, Command::Members(request) if request.dry_run)
-        {
+        if command.is_read() || matches!(command, Command::Members(request) if request.dry_run) {
             return;
         }
         self.commanded.push(describe_command(command, caller, &self.shared.names));

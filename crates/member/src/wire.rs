@@ -13,8 +13,8 @@ mod probe;
 mod report;
 
 pub use hello::{
-    Extras, Hello, HelloReply, Lane, Refused, Sender, VERSION_CHANGES, VERSION_NEWEST, VERSION_OLDEST,
-    encode_greeting,
+    Extras, Hello, HelloReply, Lane, Refused, Sender, VERSION_CHANGES, VERSION_CONDITIONS, VERSION_NEWEST,
+    VERSION_OLDEST, encode_greeting,
 };
 pub use message::{WireError, decode, encode, read_length, read_message, read_rest, write_message};
 pub use probe::{ECHO, PADDING_BYTES_MAX, VERSION_PROBES, padding_of, probe};
@@ -25,7 +25,7 @@ pub use report::{
 
 use message::with_length;
 
-/// The longest packet, in bytes. The longest single body is a page of a recovery (500 registers of at most some 1200
+/// The longest packet, in bytes. The longest single body is a page of a recovery (500 registers of at most some 1400
 /// bytes), two thirds of this; frames with more bodies than fit are sent in parts. It bounds what a peer can make us keep.
 pub const PACKET_BYTES_MAX: usize = 1024 * 1024;
 /// The longest hello or answer, in bytes: names, two digests and room for what later versions add.

@@ -152,6 +152,16 @@ mutants! {
         StandbyIgnored = "standby-ignored": "a standby between promise and accept is overlooked";
         ForbiddenAccepted = "forbidden-accepted": "an acceptor accepts a tenure that a wish it knows forbids";
         UnmetOverlooked = "unmet-overlooked": "a site acquires a ticket against what is said about it there";
+        WriteIgnoresToken = "write-ignores-token": "an attribute is written whatever the writer's token is";
+        WriteOnlyAsksForHolder = "write-only-asks-for-holder": "a write's token is compared with the ticket's lease, and not with the register's token";
+        WriteIgnoresLease = "write-ignores-lease": "a write's token is compared with the register's token, and not with the ticket's lease";
+        TokenLostByPlainWrite = "token-lost-by-plain-write": "a write without a token erases the register's token";
+        WriteIgnoresVersion = "write-ignores-version": "an attribute is written whatever version the writer has read";
+        WriteRefusedWithoutVote = "write-refused-without-vote": "a conditional write is refused on promises alone";
+        OvertakenWriteRefused = "overtaken-write-refused": "a write that took effect and was overwritten is reported as refused";
+        ForgottenWriteRefused = "forgotten-write-refused": "a write whose outcome the register has forgotten is reported as refused";
+        AttributesReadLocally = "attributes-read-locally": "a quorum read returns the member's own copy";
+        AttributesReadWithoutVote = "attributes-read-without-vote": "a quorum read returns a value that may never be chosen";
         TenureWithoutItsWish = "tenure-without-its-wish": "an acceptor votes for a tenure that was proposed along with a wish, and not for the wish";
         WaitersForEver = "waiters-for-ever": "a site runs a round for a question that nobody asks any more";
         EarlierRoundConfirms = "earlier-round-confirms": "a round that began before a wish confirms it";

@@ -2,12 +2,13 @@
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
+use alloc::vec::Vec;
 use core::fmt;
 
 use serde::{Deserialize, Serialize};
 use sitegate_mutant::planted;
 
-use crate::ids::MemberId;
+use crate::ids::{MemberId, Token};
 use sitegate_types::Span;
 
 /// Time of day in ms since 1970, by the clock that people set. Nothing rests on it but the age of attributes.
@@ -43,6 +44,57 @@ pub struct Change {
     pub value: Option<String>,
     /// When that was asked for.
     pub at: Date,
+    /// What must hold for the change to be made.
+    pub only_if: OnlyIf,
+}
+
+/// The conditions of a write (docs/dev/protocol.md, "Conditional writes").
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct OnlyIf {
+    /// The writer's token, which must be the newest one.
+    pub token: Option<Token>,
+    /// The version that the write replaces.
+    pub version: Option<u64>,
+}
+
+impl OnlyIf {
+    /// An unconditional write.
+    pub const NONE: Self = Self { token: None, version: None };
+
+    /// Whether there is any condition.
+    #[must_use]
+    pub const fn is_conditional(self) -> bool {
+        self.token.is_some() || self.version.is_some()
+    }
+}
+
+/// What a register of attributes remembers of its writers, from its first conditional write on.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Writers {
+    /// The greatest token that has written the register.
+    pub token: Option<Token>,
+    /// The requests that made the versions before the current one, newest first.
+    pub earlier: Vec<u64>,
+}
+
+impl Writers {
+    /// How many earlier requests are kept: enough for the writes that overtake one retry, and small beside the attributes.
+    pub const EARLIER_MAX: usize = 15;
+
+    /// The writers after a write with `token` has replaced `replaced`.
+    pub(crate) fn after(&self, replaced: &Attributes, token: Option<Token>) -> Self {
+        let earlier = core::iter::once(replaced.request).chain(self.earlier.iter().copied());
+        let token = if planted!(TokenLostByPlainWrite) { token } else { self.token.max(token) };
+        Self { token, earlier: earlier.take(Self::EARLIER_MAX).collect() }
+    }
+
+    /// The version that `request` made, if that is `current` or one of the remembered versions before it.
+    #[must_use]
+    pub fn version_by(&self, current: &Attributes, request: u64) -> Option<u64> {
+        let requests = core::iter::once(&current.request).chain(&self.earlier);
+        let mut versions = (1..=current.version).rev().zip(requests);
+        versions.find(|(_, by)| request != 0 && **by == request).map(|(version, _)| version)
+    }
 }
 
 impl Attributes {
@@ -54,13 +106,15 @@ impl Attributes {
     /// What an attribute takes beside its name and value, in bytes.
     const EACH: usize = 16;
 
-    /// With one change more; `None` if there is no room for it, or nothing to delete.
+    /// With one change more; `None` if there is no room for it, or an unconditional change has nothing to delete.
     pub(crate) fn changed(mut self, change: &Change, request: u64) -> Option<Self> {
         match &change.value {
             Some(value) => {
                 let attribute = Attribute { value: value.clone(), at: change.at };
                 self.of.insert(change.name.clone(), attribute);
             }
+            // It makes a version even if there is nothing to delete, so that a late write of the attribute is refused.
+            None if change.only_if.is_conditional() => drop(self.of.remove(&change.name)),
             None => drop(self.of.remove(&change.name)?),
         }
         let version = self.version + 1;
@@ -78,9 +132,9 @@ impl Attributes {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Conditions {
     /// Sites that never hold it.
-    pub never: alloc::vec::Vec<MemberId>,
+    pub never: Vec<MemberId>,
     /// What must be said of it at a site.
-    pub prerequisites: alloc::vec::Vec<Prerequisite>,
+    pub prerequisites: Vec<Prerequisite>,
 }
 
 /// What an attribute must be for a site to hold the ticket.
@@ -249,6 +303,7 @@ mod tests {
             name: name.to_string(),
             value: value.map(Into::into),
             at: Date(0),
+            only_if: OnlyIf::NONE,
         };
         while let Some(more) = all.clone().changed(&change(all.of.len(), Some("x")), 1) {
             all = more;

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use crate::attributes::{Attribute, Change, Prerequisite};
+use crate::attributes::{Attribute, Attributes, Change, Prerequisite};
 use crate::ids::{Epoch, MemberId, TicketName, Token};
 use crate::membership::{MemberRequest, Membership, Obstacle};
 use crate::ownership::Ownership;
@@ -52,9 +52,17 @@ pub enum Command {
     Members(Box<MemberRequest>),
     /// Commits a new version of the configuration.
     Configure(Arc<Draft>),
+    /// Reads a ticket's attributes at a site from a majority.
+    ReadAttributes(TicketName, MemberId),
 }
 
 impl Command {
+    /// Whether it changes nothing.
+    #[must_use]
+    pub const fn is_read(&self) -> bool {
+        matches!(self, Self::Inspect(_) | Self::ReadAttributes(..))
+    }
+
     /// The ticket that it is about, if it names one.
     #[must_use]
     pub const fn ticket(&self) -> Option<&TicketName> {
@@ -69,6 +77,7 @@ impl Command {
             | Self::Resume(ticket)
             | Self::Inspect(ticket)
             | Self::Attribute(ticket, ..)
+            | Self::ReadAttributes(ticket, _)
             | Self::AttestDead(_, Some(ticket)) => Some(ticket),
             Self::Standby(..)
             | Self::AttestDead(_, None)
@@ -139,6 +148,10 @@ pub enum Done {
     Members(Arc<Membership>),
     /// The configuration is committed as this version. Never sent to another member.
     Configured(u64),
+    /// A conditional write has made this version of the attributes. Never sent to another member.
+    Written(u64),
+    /// The attributes that are chosen, and the greatest token that has written them. Never sent to another member.
+    Attributes(Arc<Attributes>, Option<Token>),
 }
 
 /// Why a command was not carried out.
@@ -196,4 +209,12 @@ pub enum CommandRefusal {
     Full(usize),
     /// The members cannot be changed like this. Never sent to another member.
     Members(Obstacle),
+    /// The write's token is smaller than this one. Never sent to another member.
+    StaleToken(Token),
+    /// The write's token is greater than any that the ticket has had. Never sent to another member.
+    UnknownToken,
+    /// The attributes have this version, and not the one that the write names. Never sent to another member.
+    VersionMismatch(u64),
+    /// The conditional write was proposed, and this member cannot find out whether it took effect. Never sent to another member.
+    OutcomeUnknown,
 }

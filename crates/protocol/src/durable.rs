@@ -187,6 +187,15 @@ impl Record {
             _ => false,
         }
     }
+
+    /// Whether only format 5 of the store or a later one can hold it.
+    #[must_use]
+    pub fn needs_format_5(&self) -> bool {
+        match self {
+            Self::Register(_, register) => register.accepted().is_some_and(|a| a.value.needs_version_5()),
+            _ => false,
+        }
+    }
 }
 
 /// What a store must do. One commit at a time; a failure is final.

@@ -6,6 +6,7 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::attributes::Writers;
 use crate::ids::{Ballot, Epoch, Identity, Life, Lsn, MemberId, Nonce};
 use crate::key::Key;
 use crate::membership::Identities;
@@ -191,6 +192,11 @@ fn check_value(key: &Key, ballot: Ballot, value: &Value, settings: Fixed<'_>) ->
         }
         Value::Identities(identities) => check_identities(identities, settings),
         Value::Attributes(attributes) if !attributes.are_bounded() => Err(Misbehaved::OutOfRange),
+        Value::ConditionalAttributes(attributes, writers)
+            if !attributes.are_bounded() || writers.earlier.len() > Writers::EARLIER_MAX =>
+        {
+            Err(Misbehaved::OutOfRange)
+        }
         Value::Membership(membership) if !membership.is_valid() => Err(Misbehaved::OutOfRange),
         Value::Configuration(revision) if revision.text.len() > Revision::TEXT_BYTES_MAX => {
             Err(Misbehaved::OutOfRange)
@@ -203,6 +209,7 @@ fn check_value(key: &Key, ballot: Ballot, value: &Value, settings: Fixed<'_>) ->
         | Value::Intent(_)
         | Value::Standby(_)
         | Value::Attributes(_)
+        | Value::ConditionalAttributes(..)
         | Value::Membership(_)
         | Value::Configuration(_)
         | Value::Claim(_) => Ok(()),

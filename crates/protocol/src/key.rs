@@ -65,12 +65,12 @@ impl Key {
                 let attributes = Self::Attributes(ticket.clone(), proposer);
                 [Self::Intent(ticket.clone()), Self::Standby(proposer), attributes].map(Some)
             }
-            Self::Intent(ticket) => [Some(Self::Ownership(ticket.clone())), None, None],
-            Self::Standby(_)
-            | Self::Identities
-            | Self::Attributes(..)
-            | Self::Claim(..)
-            | Self::Configuration(_) => [None, None, None],
+            Self::Intent(ticket) | Self::Attributes(ticket, _) => {
+                [Some(Self::Ownership(ticket.clone())), None, None]
+            }
+            Self::Standby(_) | Self::Identities | Self::Claim(..) | Self::Configuration(_) => {
+                [None, None, None]
+            }
         };
         related.into_iter().flatten()
     }

@@ -50,7 +50,8 @@ mod value;
 mod view;
 
 pub use attributes::{
-    Asked, Attribute, Attributes, Change, Comparison, Conditions, Date, Occasion, Prerequisite,
+    Asked, Attribute, Attributes, Change, Comparison, Conditions, Date, Occasion, OnlyIf, Prerequisite,
+    Writers,
 };
 pub use author::Author;
 pub use command::{Caller, Command, CommandId, CommandRefusal, Done, Errand, Reply};

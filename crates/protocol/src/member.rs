@@ -538,9 +538,9 @@ impl Member {
                 intent.map(|intent| Value::Intent(Arc::new(intent)))
             }
             Key::Standby(_) => self.commands.standby(&self.cx, round.aim, &found).map(Value::Standby),
-            Key::Attributes(..) => {
-                let attributes = self.commands.attributes(&mut self.cx, round.aim, &found);
-                attributes.map(Value::Attributes)
+            Key::Attributes(ticket, _) => {
+                let ownership = promises.found_related(&self.cx, &Key::Ownership(ticket.clone()));
+                self.commands.attributes(&mut self.cx, round.aim, found, &ownership)
             }
             // There are no rounds about what a site says for itself.
             Key::Claim(..) => None,

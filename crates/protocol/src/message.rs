@@ -380,6 +380,22 @@ impl Body {
         }
     }
 
+    /// Whether only version 5 of the wire or a later one can carry it. To an older member it is lost whole, which is always safe.
+    #[must_use]
+    pub fn needs_version_5(&self) -> bool {
+        let is_new = |accepted: &Accepted| accepted.value.needs_version_5();
+        match self {
+            Self::Accept { value, .. } | Self::Chosen { value, .. } => value.needs_version_5(),
+            Self::Promise { accepted, context, .. } => {
+                accepted.as_deref().into_iter().chain(context.iter().map(|(_, related)| related)).any(is_new)
+            }
+            Self::RecoverPage { registers, .. } => {
+                registers.iter().filter_map(|(_, register)| register.accepted()).any(is_new)
+            }
+            _ => false,
+        }
+    }
+
     /// Whether it belongs to a round: an ask for promises or votes, or an answer to one.
     pub(crate) const fn is_of_round(&self) -> bool {
         matches!(

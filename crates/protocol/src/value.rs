@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use sitegate_mutant::planted;
 use sitegate_types::Span;
 
-use crate::attributes::Attributes;
+use crate::attributes::{Attributes, Writers};
 use crate::author::Author;
 use crate::ids::{Incarnation, MemberId, Token};
 use crate::key::Key;
@@ -26,7 +26,7 @@ impl Key {
                 | (Self::Standby(_), Value::Standby(_))
                 | (Self::Identities, Value::Identities(_) | Value::Membership(_))
                 | (Self::Configuration(0..=Revision::KEPT), Value::Configuration(_))
-                | (Self::Attributes(..), Value::Attributes(_))
+                | (Self::Attributes(..), Value::Attributes(_) | Value::ConditionalAttributes(..))
                 | (Self::Claim(..), Value::Claim(_))
         )
     }
@@ -51,6 +51,8 @@ pub enum Value {
     Membership(Arc<Membership>),
     /// Of [`Key::Configuration`].
     Configuration(Arc<Revision>),
+    /// Of [`Key::Attributes`], from the register's first conditional write on.
+    ConditionalAttributes(Arc<Attributes>, Arc<Writers>),
 }
 
 /// What a site says for itself of a manual ticket.
@@ -110,9 +112,23 @@ impl Value {
     #[must_use]
     pub const fn attributes(&self) -> Option<&Arc<Attributes>> {
         match self {
-            Self::Attributes(attributes) => Some(attributes),
+            Self::Attributes(attributes) | Self::ConditionalAttributes(attributes, _) => Some(attributes),
             _ => None,
         }
+    }
+
+    /// The writers of the attributes in it.
+    #[must_use]
+    pub fn writers(&self) -> Option<&Writers> {
+        match self {
+            Self::ConditionalAttributes(_, writers) => Some(writers),
+            _ => None,
+        }
+    }
+
+    /// Whether it needs version 5 of the wire, and format 5 of the store.
+    pub(crate) const fn needs_version_5(&self) -> bool {
+        matches!(self, Self::ConditionalAttributes(..))
     }
 
     /// The identities in it.

@@ -66,6 +66,7 @@ const EXPECTED: [(&str, &[&str]); 9] = [
             "AttestDead",
             "Readmit",
             "Attribute",
+            "ReadAttributes",
             "Forget",
             "Members",
             "Configure",
@@ -125,6 +126,9 @@ const EXPECTED: [(&str, &[&str]); 9] = [
             "Excluded",
             "Unmet",
             "NoSuchAttribute",
+            "StaleToken",
+            "UnknownToken",
+            "VersionMismatch",
         ],
     ),
     (

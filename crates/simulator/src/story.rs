@@ -98,7 +98,7 @@ fn value_text(value: &Value) -> String {
         Value::Identities(identities) => format!("epoch {}", identities.epoch.0),
         Value::Claim(claim) if claim.held => format!("Held under token {}", claim.token),
         Value::Claim(claim) => format!("Free after token {}", claim.token),
-        Value::Attributes(attributes) => {
+        Value::Attributes(attributes) | Value::ConditionalAttributes(attributes, _) => {
             let of = attributes.of.iter().map(|(name, attribute)| format!(" {name}={}", attribute.value));
             format!("version {}{}", attributes.version, of.collect::<String>())
         }

@@ -1,5 +1,6 @@
 //! The commands that administrators have given, as far as nobody has answered them.
 
+mod attributes;
 mod commands;
 
 use std::collections::BTreeMap;

@@ -66,6 +66,13 @@ pub enum Error {
 }
 
 impl Error {
+    /// Whether the member has refused the request because its release does not know one of `fields`.
+    #[must_use]
+    pub fn is_unknown_field(&self, fields: &[&str]) -> bool {
+        let Self::Refused { status: StatusCode::BAD_REQUEST, error, .. } = self else { return false };
+        fields.iter().any(|field| error.contains(&format!("unknown field `{field}`")))
+    }
+
     /// Whether the member lacks the route, or the ticket that the request names.
     #[must_use]
     pub fn is_not_found(&self) -> bool {

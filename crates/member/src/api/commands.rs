@@ -13,7 +13,8 @@ use sitegate_api::{Command as Kind, CommandRequest, Progress, SiteVerdict};
 use sitegate_host::clock::unix_ms;
 use sitegate_host::diagnostic::Rejected;
 use sitegate_protocol::{
-    Caller, Change, Command, CommandId, Date, Done, MemberId, Reply, Role, StandbyMode, TicketName,
+    Caller, Change, Command, CommandId, Date, Done, MemberId, OnlyIf, Reply, Role, StandbyMode, TicketName,
+    Token,
 };
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until, timeout, timeout_at};
@@ -29,6 +30,7 @@ use crate::driver::{Handle, Request};
 use crate::settings::Names;
 use crate::snapshot::Ticket;
 
+mod conditional;
 mod many;
 mod messages;
 mod preview;
@@ -59,6 +61,9 @@ pub(super) async fn give(
     let Json(mut asked) = body.map_err(|error| ApiError::bad_request(error.body_text(), SEE_MANUAL))?;
     if asked.dry_run && !matches!(asked.command, Kind::Grant | Kind::Move) {
         return Err(ApiError::bad_request("`dry_run` is only for `grant` and `move`", SEE_MANUAL));
+    }
+    if asked.is_conditional() {
+        conditional::check(&asked)?;
     }
     if api.revokes_one_lease(&asked) {
         asked.site = None;
@@ -97,6 +102,8 @@ pub(super) async fn give(
                 lines.write(&line).await;
             }
         });
+    } else if let Some(refusal) = conditional::needs_upgrade(&api, &asked).await? {
+        tokio::spawn(async move { lines.write(&refusal).await });
     } else if many.len() > 1 {
         tokio::spawn(Many::new(api, lines, many, until).follow(caller));
     } else {
@@ -208,7 +215,8 @@ fn change(asked: &CommandRequest, set: bool) -> Result<Change, ApiError> {
     } else {
         None
     };
-    Ok(Change { name, value, at: Date(unix_ms()) })
+    let only_if = OnlyIf { token: asked.token.map(Token), version: asked.if_version };
+    Ok(Change { name, value, at: Date(unix_ms()), only_if })
 }
 
 fn missing(command: &Kind, field: &str) -> ApiError {
@@ -216,7 +224,7 @@ fn missing(command: &Kind, field: &str) -> ApiError {
 }
 
 /// The site of that name; `other` is the other one of two.
-fn site(name: &str, names: &Names) -> Result<MemberId, ApiError> {
+pub(super) fn site(name: &str, names: &Names) -> Result<MemberId, ApiError> {
     if name != "other" || names.id(name).is_some() {
         return find(name, names);
     }
@@ -314,16 +322,26 @@ impl Api {
     pub(super) async fn ask_once(&self, command: Command) -> Result<Option<Reply>, ApiError> {
         let caller = Caller { who: String::new(), reason: String::new(), request: 0 };
         let (id, mut replies) = self.begin(command, caller).await?;
+        let mut open = Unanswered(Some((self.handle.clone(), id)));
         let reply = timeout(ASK_WITHIN, replies.recv()).await.ok().flatten();
-        if reply.is_none() {
-            self.abandon(id).await;
-        }
+        open.0.take_if(|_| reply.is_some());
         Ok(reply)
     }
 
     pub(super) async fn abandon(&self, id: CommandId) {
         // A member that is ending has forgotten it anyway.
         let _ = self.handle.ask(Request::Abandon(id)).await;
+    }
+}
+
+/// Abandons a command when it is dropped, so that callers who hang up cannot fill the member's queue of commands.
+struct Unanswered(Option<(Handle, CommandId)>);
+
+impl Drop for Unanswered {
+    fn drop(&mut self) {
+        if let Some((handle, id)) = self.0.take() {
+            tokio::spawn(async move { handle.ask(Request::Abandon(id)).await });
+        }
     }
 }
 
@@ -351,7 +369,7 @@ impl Watched {
                     Some(Reply::Done(done)) => return self.end(accepted, self.done(&done).await).await,
                     Some(Reply::Refused(why)) => {
                         let last = match already_holds(&self.api, &self.command, &why).await {
-                            Some(text) => Progress::Done { text, holder: None, token: None, formation: None },
+                            Some(text) => Progress::done(text),
                             None => refused(&self.command, &why, &self.api.shared.names),
                         };
                         return self.end(accepted, last).await;

@@ -11,19 +11,23 @@ use crate::settings::Names;
 
 /// All attributes of one ticket.
 pub(super) fn attributes(view: &TicketView, names: &Names) -> Vec<AttributeStatus> {
+    view.attributes
+        .iter()
+        .flat_map(|(site, attributes)| attributes_at(&names.name(*site), attributes))
+        .collect()
+}
+
+/// The attributes of one ticket at `site`.
+pub(super) fn attributes_at(site: &str, attributes: &Attributes) -> Vec<AttributeStatus> {
     let now = unix_ms();
-    let of_site = |(site, attributes): &(MemberId, std::sync::Arc<Attributes>)| {
-        let site = names.name(*site);
-        let status = |(name, attribute): (&String, &Attribute)| AttributeStatus {
-            site: site.clone(),
-            name: name.clone(),
-            value: attribute.value.clone(),
-            set_at: moment(attribute.at),
-            age_ms: now.saturating_sub(attribute.at.0),
-        };
-        attributes.of.iter().map(status).collect::<Vec<_>>()
+    let status = |(name, attribute): (&String, &Attribute)| AttributeStatus {
+        site: site.to_owned(),
+        name: name.clone(),
+        value: attribute.value.clone(),
+        set_at: moment(attribute.at),
+        age_ms: now.saturating_sub(attribute.at.0),
     };
-    view.attributes.iter().flat_map(of_site).collect()
+    attributes.of.iter().map(status).collect()
 }
 
 pub(super) fn moment(Date(ms): Date) -> String {

@@ -32,7 +32,7 @@ pub struct Connections {
 pub struct TooMany;
 
 impl Connections {
-    /// For the members' port.
+    /// For the members' port, and for the socket of attribute writers.
     #[must_use]
     pub fn remote() -> Self {
         Self::new(Permits::new(4, 32), Permits::new(4, 32))

@@ -84,7 +84,7 @@ impl Class {
     const fn of(who: &Who) -> Self {
         match who {
             Who::Local { uid: 0 } => Self::Root,
-            Who::Local { .. } => Self::LocalUser,
+            Who::Local { .. } | Who::AttributeWriter { .. } => Self::LocalUser,
             Who::Node(_) => Self::Node,
             Who::Certificate(Principal::Operator(_)) => Self::Operator,
             Who::Certificate(Principal::Viewer(_) | Principal::Member(_)) => Self::Viewer,

@@ -1,7 +1,7 @@
 //! Why a command was refused, and what to do instead.
 
 use sitegate_api::{Progress, RefusalCode};
-use sitegate_protocol::{Attributes, Command, CommandRefusal, MemberId, Refusal, TicketName};
+use sitegate_protocol::{Attributes, Command, CommandRefusal, MemberId, OnlyIf, Refusal, TicketName};
 
 use super::conditions::lack;
 use crate::settings::Names;
@@ -9,7 +9,12 @@ use crate::settings::Names;
 /// The last line of a refused command.
 pub(super) fn refused(command: &Command, refusal: &CommandRefusal, names: &Names) -> Progress {
     let refused = RefusedCommand { command, names };
-    Progress::Refused { code: code(refusal), text: refused.text(refusal), hint: refused.hint(refusal) }
+    let (text, hint) = (refused.text(refusal), refused.hint(refusal));
+    match refusal {
+        // To callers, a refusal means that nothing was written.
+        CommandRefusal::OutcomeUnknown => Progress::Timeout { text: format!("{text}; {hint}") },
+        _ => Progress::Refused { code: code(refusal), text, hint },
+    }
 }
 
 const fn code(refusal: &CommandRefusal) -> RefusalCode {
@@ -27,7 +32,10 @@ const fn code(refusal: &CommandRefusal) -> RefusalCode {
         CommandRefusal::Unreachable(_) => RefusalCode::Unreachable,
         CommandRefusal::Heard(_) => RefusalCode::Heard,
         CommandRefusal::NothingHeld(_) => RefusalCode::NothingHeld,
-        CommandRefusal::Overruled => RefusalCode::Overruled,
+        CommandRefusal::Overruled | CommandRefusal::OutcomeUnknown => RefusalCode::Overruled,
+        CommandRefusal::StaleToken(_) => RefusalCode::StaleToken,
+        CommandRefusal::UnknownToken => RefusalCode::UnknownToken,
+        CommandRefusal::VersionMismatch(_) => RefusalCode::VersionMismatch,
         CommandRefusal::WentTo(_) => RefusalCode::WentElsewhere,
         CommandRefusal::NotQuarantined(_) => RefusalCode::NotQuarantined,
         CommandRefusal::TooFewMembers => RefusalCode::TooFewMembers,
@@ -112,6 +120,23 @@ impl RefusedCommand<'_> {
                 "the attributes of {ticket} at {site} would take more than {} bytes",
                 Attributes::BYTES_MAX
             ),
+            CommandRefusal::StaleToken(newest) => {
+                format!(
+                    "token {} of {ticket} is stale: the newest is {newest}. Nothing was written",
+                    self.only_if().token.map_or(0, |token| token.0)
+                )
+            }
+            CommandRefusal::UnknownToken => {
+                format!(
+                    "token {} was not issued for {ticket}. Nothing was written",
+                    self.only_if().token.map_or(0, |token| token.0)
+                )
+            }
+            CommandRefusal::VersionMismatch(version) => format!(
+                "the attributes of {ticket} at {site} have version {version}, not {}. Nothing was written",
+                self.only_if().version.unwrap_or_default()
+            ),
+            CommandRefusal::OutcomeUnknown => "it is unknown whether the write took effect".into(),
         }
     }
 
@@ -197,10 +222,26 @@ impl RefusedCommand<'_> {
                 self.names.name(*id)
             ),
             CommandRefusal::NoSuchAttribute => format!("`sitegate attr list {ticket}` lists the attributes"),
+            CommandRefusal::StaleToken(_) => {
+                format!("the lease with that token has ended, so stop acting as the holder of {ticket}")
+            }
+            CommandRefusal::UnknownToken => {
+                format!("`sitegate status {ticket}` at the holder shows its token")
+            }
+            CommandRefusal::VersionMismatch(_) | CommandRefusal::OutcomeUnknown => {
+                format!("read the attributes again: `sitegate attr list {ticket} --site {site} --consistent`")
+            }
             CommandRefusal::TooFewMembers => {
                 "continue without the member and add it again: see \"Lost disks\" in docs/operations.md"
                     .into()
             }
+        }
+    }
+
+    const fn only_if(&self) -> OnlyIf {
+        match self.command {
+            Command::Attribute(_, _, change) => change.only_if,
+            _ => OnlyIf::NONE,
         }
     }
 

@@ -305,21 +305,35 @@ impl Api {
     async fn inspect(&self, ticket: TicketName) -> Result<(Ownership, sitegate_protocol::Intent), ApiError> {
         match self.ask_once(sitegate_protocol::Command::Inspect(ticket)).await? {
             Some(Reply::Done(Done::Inspected { ownership, intent })) => Ok((ownership, intent)),
-            Some(Reply::Refused(CommandRefusal::NoSuchTicket)) => Err(ApiError::not_found(
-                "the formation has no such ticket".into(),
-                "`sitegate status` lists them",
-            )),
-            Some(Reply::Refused(_) | Reply::Recorded | Reply::Done(_)) => Err(ApiError::unavailable(
+            other => Err(self.unread(other.as_ref()).await),
+        }
+    }
+
+    /// Why a quorum read has ended with `reply`, or with none in time.
+    pub(super) async fn unread(&self, reply: Option<&Reply>) -> ApiError {
+        match reply {
+            Some(Reply::Refused(CommandRefusal::NoSuchTicket)) => {
+                ApiError::not_found("the formation has no such ticket".into(), "`sitegate status` lists them")
+            }
+            Some(Reply::Refused(CommandRefusal::Busy)) => {
+                ApiError::unavailable("too many commands are waiting".into(), "try again in a moment")
+            }
+            Some(Reply::Refused(CommandRefusal::Full(limit))) => ApiError::unavailable(
+                format!("the read needs a new register, and this member has reached the limit of {limit}"),
+                "free the registers of removed tickets with `sitegate ticket forget`",
+            ),
+            Some(_) => ApiError::unavailable(
                 "this member is not voting".into(),
                 "ask another member; `sitegate status` shows the reason",
-            )),
-            None => Err(ApiError::unavailable(
-                match self.lacks_majority(&self.look().await?) {
-                    Some(who) => format!("no quorum answered in time: {who}"),
-                    None => "no quorum answered in time".into(),
-                },
-                "omit --consistent to see this member's own view",
-            )),
+            ),
+            None => {
+                let missing = self.look().await.ok().and_then(|observed| self.lacks_majority(&observed));
+                let missing = missing.map(|who| format!(": {who}")).unwrap_or_default();
+                ApiError::unavailable(
+                    format!("no quorum answered in time{missing}"),
+                    "omit --consistent to see this member's own view",
+                )
+            }
         }
     }
 }

@@ -6,6 +6,7 @@ use std::thread;
 
 use rustix::process::setpriority_process;
 use tokio::runtime::{Builder, EnterGuard, Handle};
+use tokio::task::AbortHandle;
 use tracing::warn;
 
 /// How far it gives way to the loop where both want a processor, as nice(1) counts.
@@ -34,8 +35,8 @@ impl ApiThread {
     }
 
     /// Runs `task` there.
-    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.0.spawn(task);
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
+        self.0.spawn(task).abort_handle()
     }
 
     /// Sockets made while the guard lives belong to that thread.

@@ -19,6 +19,11 @@ pub enum Who {
         /// Its user.
         uid: u32,
     },
+    /// A process of this host at the socket for attribute writers. It may do only what `[[attribute-writer]]` allows its user.
+    AttributeWriter {
+        /// Its user.
+        uid: u32,
+    },
     /// A process on another node of this site, with the site's own certificate: whoever has that can speak for the site as it is.
     Node(IpAddr),
     /// Somebody with a certificate.
@@ -55,7 +60,7 @@ impl Who {
 impl fmt::Display for Who {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Local { uid } => match user_name(*uid) {
+            Self::Local { uid } | Self::AttributeWriter { uid } => match user_name(*uid) {
                 Some(name) => f.write_str(&name),
                 None => write!(f, "uid {uid}"),
             },

@@ -18,12 +18,15 @@ use super::names::{MemberName, WrittenTicket};
 mod group;
 mod hooks;
 mod notify;
+mod writers;
 
 pub use group::{GroupError, SocketGroup};
 use hooks::LocalTicketEntry;
 pub use hooks::{Check, Hook, LocalTicket};
 use notify::NotifySection;
 pub use notify::{Notify, Target, Url, Webhook};
+use writers::WriterEntry;
+pub use writers::{AttributeWriters, attribute_socket};
 
 const STATE_DIR_DEFAULT: &str = "/var/lib/sitegate";
 const RUNTIME_DIR_DEFAULT: &str = "/run/sitegate";
@@ -50,6 +53,8 @@ pub struct Local {
     pub socket: PathBuf,
     /// The group that may use the socket, if not the daemon's own.
     pub socket_group: Option<SocketGroup>,
+    /// The users who may only write attributes.
+    pub attribute_writers: AttributeWriters,
     /// The Unix socket of sitegate-fenced; sites only look at it.
     pub fence_socket: PathBuf,
     /// Where to listen for members and for API clients with a certificate.
@@ -129,6 +134,8 @@ struct LocalFile {
     #[serde(default)]
     notify: NotifySection,
     #[serde(default)]
+    attribute_writer: Vec<WriterEntry>,
+    #[serde(default)]
     ticket: BTreeMap<Spanned<WrittenTicket>, LocalTicketEntry>,
 }
 
@@ -193,6 +200,7 @@ impl LocalFile {
             runtime_dir,
             socket,
             socket_group: self.socket_group.map(Spanned::into_inner),
+            attribute_writers: resolve_writers(self.attribute_writer, formation, source, &mut problems),
             fence_socket,
             listen: resolve_listen(self.listen, me, source, &mut problems),
             tls: TlsFiles {
@@ -318,23 +326,43 @@ fn resolve_tickets(
     source: &Source,
     problems: &mut Problems,
 ) -> BTreeMap<TicketName, LocalTicket> {
-    let mut tickets = BTreeMap::new();
-    for (written, entry) in entries {
-        let (span, WrittenTicket(name)) = (written.span(), written.into_inner());
-        // Each suggestion takes a search through all tickets.
-        let formation = formation.filter(|_| !problems.is_full());
-        if let Some(formation) = formation.filter(|formation| !formation.tickets.contains_key(&name)) {
-            let known = formation.tickets.keys().map(TicketName::as_str);
-            let hint = match nearest(name.as_str(), known) {
-                Some(near) => format!("did you mean `{near}`?"),
-                None => {
-                    format!("add [ticket.{name}] to formation.toml on every member, or remove this table")
-                }
-            };
-            let cause = format!("formation.toml has no ticket `{name}`");
-            problems.add(Diagnostic::at(source, span, cause).hint(hint));
-        }
-        tickets.insert(name, entry.resolve(source, problems));
+    let resolve = |(written, entry): (_, LocalTicketEntry)| {
+        (known_ticket(written, formation, source, problems), entry.resolve(source, problems))
+    };
+    entries.into_iter().map(resolve).collect()
+}
+
+fn resolve_writers(
+    entries: Vec<WriterEntry>,
+    formation: Option<&Formation>,
+    source: &Source,
+    problems: &mut Problems,
+) -> AttributeWriters {
+    let mut writers = AttributeWriters::default();
+    for WriterEntry { user, ticket } in entries {
+        writers.0.entry(user).or_default().insert(known_ticket(ticket, formation, source, problems));
     }
-    tickets
+    writers
+}
+
+/// The ticket that a table is about. It is a problem if `formation` lacks it.
+fn known_ticket(
+    written: Spanned<WrittenTicket>,
+    formation: Option<&Formation>,
+    source: &Source,
+    problems: &mut Problems,
+) -> TicketName {
+    let (span, WrittenTicket(name)) = (written.span(), written.into_inner());
+    // Each suggestion takes a search through all tickets.
+    let formation = formation.filter(|_| !problems.is_full());
+    if let Some(formation) = formation.filter(|formation| !formation.tickets.contains_key(&name)) {
+        let known = formation.tickets.keys().map(TicketName::as_str);
+        let hint = match nearest(name.as_str(), known) {
+            Some(near) => format!("did you mean `{near}`?"),
+            None => format!("add [ticket.{name}] to formation.toml on every member, or remove this table"),
+        };
+        let cause = format!("formation.toml has no ticket `{name}`");
+        problems.add(Diagnostic::at(source, span, cause).hint(hint));
+    }
+    name
 }

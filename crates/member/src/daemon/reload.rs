@@ -7,7 +7,7 @@ use tracing::{error, info, warn};
 
 use super::follow;
 use super::load::{Setup, load};
-use crate::api::Reload;
+use crate::api::{AttributeSocket, Reload};
 use crate::config::{Configuration, Formation, FormationDigest, Strictness};
 use crate::config::{compare_formations, compare_hooks, compare_notify, compare_tls};
 use crate::driver::{self, Gone, Handle, Request};
@@ -36,6 +36,7 @@ pub(super) struct Reloader {
     pub(super) site: Option<SiteReload>,
     pub(super) service: Service,
     pub(super) journal: Journal,
+    pub(super) attribute_socket: Arc<AttributeSocket>,
 }
 
 impl Reloader {
@@ -97,6 +98,7 @@ impl Reloader {
         self.filter.change(&new.local.log);
         self.shared.tls.swap(tls);
         self.put_in_force(new, self.site.as_ref()).await.map_err(|gone| gone.to_string())?;
+        self.attribute_socket.follow(&self.shared.configuration.get().local);
         notify::reloaded(&self.shared, &old.local.notify);
         if !changed.is_empty() {
             self.write_down(&changed);
@@ -147,6 +149,8 @@ impl Reloader {
         changes.compare(["tls", "", "crl-fingerprints"], &before, &after, String::clone);
         compare_formations(&mut changes, &old.formation, &new.formation);
         compare_hooks(&mut changes, &old.local, &new.local);
+        let [before, after] = [old, new].map(|it| &it.local.attribute_writers);
+        changes.compare(["", "", "attribute-writer"], &before, &after, |writers| list(writers.rights()));
         compare_notify(&mut changes, &old.local.notify, &new.local.notify);
         changes.finish()
     }
@@ -155,6 +159,9 @@ impl Reloader {
         let mut changed = formation_changes(&old.formation, &new.formation);
         if old.local.tickets != new.local.tickets {
             changed.push("hooks".into());
+        }
+        if old.local.attribute_writers != new.local.attribute_writers {
+            changed.push("attribute writers".into());
         }
         if old.local.notify != new.local.notify {
             changed.push("notify".into());

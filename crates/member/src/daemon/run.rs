@@ -24,7 +24,7 @@ use super::load::Setup;
 use super::program::Program;
 use super::reload::Reloader;
 use super::signals::{ServiceCommand, Signals};
-use crate::api::{Api, ApiThread, Limits, Server, serve_socket};
+use crate::api::{Api, ApiThread, AttributeSocket, Limits, Server, serve_socket};
 use crate::arguments::Arguments;
 use crate::config::Configuration;
 use crate::driver::{self, Driver, Ended, Handle, Parts, Request};
@@ -158,6 +158,7 @@ struct Alive {
     service: Service,
     reloads: mpsc::Sender<crate::api::Reload>,
     api: ApiThread,
+    attribute_socket: Arc<AttributeSocket>,
     disk: Arc<DiskProbe>,
 }
 
@@ -186,6 +187,7 @@ async fn live(
         error!("{error}");
     }
     alive.api.spawn(serve_socket(server));
+    alive.attribute_socket.follow(&alive.shared.configuration.get().local);
     alive.service.ready();
     alive.note_start(setup);
     tokio::spawn(member_list::record_once_bootstrapped(alive.handle.clone(), Arc::clone(&alive.shared)));
@@ -201,6 +203,7 @@ async fn live(
     }
     // A socket that nobody serves helps nobody.
     let _ = std::fs::remove_file(&socket);
+    alive.attribute_socket.close(&socket);
     Ok(exit)
 }
 
@@ -278,7 +281,9 @@ fn assemble(
         tokio::spawn(Arc::clone(&port).serve(listener));
     }
     peers.call();
+    let attribute_socket = Arc::new(AttributeSocket::new(router.clone(), thread.clone()));
     let reloader = Reloader {
+        attribute_socket: Arc::clone(&attribute_socket),
         setup: setup.clone(),
         shared: Arc::clone(&shared),
         peers,
@@ -289,7 +294,11 @@ fn assemble(
         journal: journal.clone(),
     };
     tokio::spawn(reloader.serve(queue));
-    Ok((driver, Alive { shared, handle, journal, service, reloads, api: thread, disk }, router))
+    Ok((
+        driver,
+        Alive { shared, handle, journal, service, reloads, api: thread, attribute_socket, disk },
+        router,
+    ))
 }
 
 /// Runs the loop, and hears signals, until it ends.

@@ -65,20 +65,23 @@ fn parts(command: &Command, names: &Names) -> (&'static str, Option<String>, Opt
             ("attest-dead", t.as_ref().map(ToString::to_string), member(site), text)
         }
         Command::Readmit(id) => ("readmit", None, member(id), format!("readmit {}", names.name(*id))),
-        Command::Attribute(t, site, Change { name, value, .. }) => {
+        Command::Attribute(t, site, Change { name, value, only_if, .. }) => {
             let site_name = names.name(*site);
+            let token = only_if.token.map(|token| format!(", with token {token}")).unwrap_or_default();
+            let version =
+                only_if.version.map(|version| format!(", if the version is {version}")).unwrap_or_default();
             match value {
                 Some(value) => (
                     "set-attribute",
                     ticket(t),
                     member(site),
-                    format!("set {name} of {t} at {site_name} to `{value}`"),
+                    format!("set {name} of {t} at {site_name} to `{value}`{token}{version}"),
                 ),
                 None => (
                     "delete-attribute",
                     ticket(t),
                     member(site),
-                    format!("delete {name} of {t} at {site_name}"),
+                    format!("delete {name} of {t} at {site_name}{token}{version}"),
                 ),
             }
         }
@@ -93,6 +96,9 @@ fn parts(command: &Command, names: &Names) -> (&'static str, Option<String>, Opt
             format!("apply configuration version {}", draft.replaces.saturating_add(1)),
         ),
         Command::Inspect(t) => ("inspect", ticket(t), None, format!("read {t} from a quorum")),
+        Command::ReadAttributes(t, site) => {
+            ("inspect", ticket(t), member(site), format!("read the attributes of {t} from a quorum"))
+        }
     }
 }
 

@@ -123,7 +123,7 @@ fn describe_value(value: &Value, names: &Names) -> (String, ChosenValue) {
             let value = ChosenValue::Version { version: standby.version };
             (format!("{:?}", standby.mode).to_lowercase(), value)
         }
-        Value::Attributes(attributes) => {
+        Value::Attributes(attributes) | Value::ConditionalAttributes(attributes, _) => {
             let value = ChosenValue::Version { version: attributes.version };
             (format!("version {}", attributes.version), value)
         }

@@ -15,7 +15,7 @@ use crate::config::MemberName;
 use crate::metrics::{RoundTripScale, Times};
 use crate::net::PACKET_BYTES_SMALL;
 use crate::repeats::Repeats;
-use crate::wire::{Extras, Lane, Report, VERSION_CHANGES, VERSION_REPORTS};
+use crate::wire::{Extras, Lane, Report, VERSION_REPORTS};
 
 /// What may take the pulse lane while the bulk lane is down, in bytes: votes and commands, no lists.
 const DETOUR_BYTES_MAX: usize = 4096;
@@ -217,7 +217,7 @@ impl Link {
     /// Records a handshake that has succeeded, in either direction.
     pub(super) fn welcomed(&self, configuration: [u8; 32], version: Version) {
         self.refusals.lock().unwrap_or_else(PoisonError::into_inner).succeeded();
-        if version.wire < VERSION_CHANGES && self.wire() >= Some(VERSION_CHANGES) {
+        if self.wire() > Some(version.wire) {
             // The member was downgraded, and may be unable to read what waits.
             self.outboxes.values().for_each(Outbox::clear);
         }

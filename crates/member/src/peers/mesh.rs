@@ -14,7 +14,7 @@ use crate::live::Live;
 use crate::metrics::{RoundTripScale, Times};
 use crate::net::Resolver;
 use crate::shared::Shared;
-use crate::wire::{self, Lane, Report, VERSION_CHANGES};
+use crate::wire::{self, Lane, Report, VERSION_CHANGES, VERSION_CONDITIONS};
 
 /// The file in the state directory with the last known addresses of the other members.
 const ADDRESSES_FILE: &str = "addresses.json";
@@ -82,6 +82,7 @@ impl Peers {
         let Some(link) = self.link(to) else { return };
         let Frame { header, mut bodies } = frame;
         bodies.retain(|body| !body.is_of_changing_formation() || link.wire() >= Some(VERSION_CHANGES));
+        bodies.retain(|body| !body.needs_version_5() || link.wire() >= Some(VERSION_CONDITIONS));
         let prompt = bodies.extract_if(.., |body| body.is_prompt()).collect();
         for (lane, bodies) in [(Lane::Pulse, prompt), (Lane::Bulk, bodies)] {
             if bodies.is_empty() {

@@ -5,7 +5,7 @@ use sitegate_protocol::{Durable, Lsn, Record, Slot};
 
 use super::error::ReadError;
 use super::layout::{
-    FORMAT_PLAIN, FORMAT_VERSION, META, META_FORMAT, META_LSN, META_OWNER, META_SUM, RECORDS,
+    FORMAT_CHANGES, FORMAT_PLAIN, FORMAT_VERSION, META, META_FORMAT, META_LSN, META_OWNER, META_SUM, RECORDS,
 };
 use super::legacy::{FORMAT_BACKLOG, read_backlog, read_log};
 use super::owner::{Owner, OwnerRecord};
@@ -32,7 +32,7 @@ pub(super) fn read_all(database: &Database, log: &[u8]) -> Result<Contents, Read
         value.ok_or_else(|| ReadError::Corrupt(format!("the field `{name}` is missing")))
     };
     let format = u32::from_le_bytes(number(META_FORMAT, &fact(META_FORMAT)?)?);
-    if !matches!(format, FORMAT_PLAIN | FORMAT_BACKLOG | FORMAT_VERSION) {
+    if !matches!(format, FORMAT_PLAIN | FORMAT_BACKLOG | FORMAT_CHANGES | FORMAT_VERSION) {
         return Err(ReadError::OtherFormat(format));
     }
     let (lsn, owner) = (fact(META_LSN)?, fact(META_OWNER)?);
@@ -48,7 +48,7 @@ pub(super) fn read_all(database: &Database, log: &[u8]) -> Result<Contents, Read
         sum.add((key.value(), value.value()));
         durable.apply(&decode(key.value(), value.value())?);
     }
-    let tally = Tally { lsn, sum, has_newest_format: format == FORMAT_VERSION };
+    let tally = Tally { lsn, sum, format: if format == FORMAT_BACKLOG { FORMAT_PLAIN } else { format } };
 
     let mut unmerged = read_backlog(&transaction, &mut sum)?;
     if sum != Sum::from_bytes(number(META_SUM, &fact(META_SUM)?)?) {

@@ -4,7 +4,7 @@ use redb::WriteTransaction;
 use sitegate_protocol::{Identity, Lsn, Record};
 
 use super::layout::{
-    FORMAT_PLAIN, FORMAT_VERSION, META, META_FORMAT, META_LSN, META_OWNER, META_SUM, RECORDS,
+    FORMAT_CHANGES, FORMAT_PLAIN, FORMAT_VERSION, META, META_FORMAT, META_LSN, META_OWNER, META_SUM, RECORDS,
 };
 use super::owner::{Owner, OwnerRecord};
 use super::sum::Sum;
@@ -15,8 +15,8 @@ pub(super) struct Tally {
     /// The count of commits.
     pub(super) lsn: Lsn,
     pub(super) sum: Sum,
-    /// Whether the database has ever had a record that needs [`FORMAT_VERSION`].
-    pub(super) has_newest_format: bool,
+    /// The earliest format that can hold all records that the database has ever had.
+    pub(super) format: u32,
 }
 
 impl Tally {
@@ -31,7 +31,7 @@ impl Tally {
         let mut sum = Sum::default();
         sum.add((META_OWNER.as_bytes(), &owner));
         sum.add((META_LSN.as_bytes(), &0_u64.to_le_bytes()));
-        Self { lsn: Lsn(0), sum, has_newest_format: false }.write(transaction, Lsn(0), [].iter())
+        Self { lsn: Lsn(0), sum, format: FORMAT_PLAIN }.write(transaction, Lsn(0), [].iter())
     }
 
     /// Writes `records`, with `lsn` as the count of commits.
@@ -43,7 +43,7 @@ impl Tally {
     ) -> Result<Self, redb::Error> {
         let mut table = transaction.open_table(RECORDS)?;
         for record in records {
-            self.has_newest_format |= record.is_of_changing_formation();
+            self.format = self.format.max(format_of(record));
             let key = encode(&record.slot());
             let replaced = if matches!(record, Record::Purge(_)) {
                 table.remove(key.as_slice())?
@@ -60,12 +60,22 @@ impl Tally {
         self.sum.remove((META_LSN.as_bytes(), &self.lsn.0.to_le_bytes()));
         self.sum.add((META_LSN.as_bytes(), &lsn.0.to_le_bytes()));
         self.lsn = lsn;
-        let format = if self.has_newest_format { FORMAT_VERSION } else { FORMAT_PLAIN };
         let mut meta = transaction.open_table(META)?;
         meta.insert(META_LSN, lsn.0.to_le_bytes().as_slice())?;
-        meta.insert(META_FORMAT, format.to_le_bytes().as_slice())?;
+        meta.insert(META_FORMAT, self.format.to_le_bytes().as_slice())?;
         meta.insert(META_SUM, self.sum.to_bytes().as_slice())?;
         Ok(self)
+    }
+}
+
+/// The earliest format that can hold `record`.
+fn format_of(record: &Record) -> u32 {
+    if record.needs_format_5() {
+        FORMAT_VERSION
+    } else if record.is_of_changing_formation() {
+        FORMAT_CHANGES
+    } else {
+        FORMAT_PLAIN
     }
 }
 

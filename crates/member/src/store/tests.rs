@@ -1,15 +1,18 @@
 use std::fs;
 use std::path::Path;
+use std::sync::Arc;
 
 use redb::backends::InMemoryBackend;
 use redb::{Database, ReadableDatabase};
 use sitegate_protocol::{
     Author, Ballot, Date, Durable, Identity, Key, Lsn, MemberId, Record, Register, Revision, Slot,
-    Store as _, TicketName, Value,
+    Store as _, TicketName, Token, Value, Writers,
 };
 use tempfile::TempDir;
 
-use super::layout::{FILE, FILE_NEW, FORMAT_PLAIN, LOCK, META, META_FILE, META_FORMAT, RECORDS};
+use super::layout::{
+    FILE, FILE_NEW, FORMAT_CHANGES, FORMAT_PLAIN, LOCK, META, META_FILE, META_FORMAT, RECORDS,
+};
 use super::legacy::{BLOCK_BYTES, DATABASE_OFFSET, MAGIC};
 use super::records::encode;
 use super::*;
@@ -151,8 +154,8 @@ fn another_format_is_told() {
     drop(database);
     let error = open(directory.path(), &paris()).unwrap_err();
     assert!(matches!(error, OpenError::OtherFormat { found: 9, .. }), "{error}");
-    let error = open(directory_with(&[&MAGIC[..], &[5]].concat()).path(), &paris()).unwrap_err();
-    assert!(matches!(error, OpenError::OtherFormat { found: 5, .. }), "{error}");
+    let error = open(directory_with(&[&MAGIC[..], &[6]].concat()).path(), &paris()).unwrap_err();
+    assert!(matches!(error, OpenError::OtherFormat { found: 6, .. }), "{error}");
 }
 
 #[test]
@@ -173,7 +176,7 @@ fn the_format_changes_in_the_commit_that_earlier_releases_cannot_read() {
     let mut register = Register::default();
     register.promise(Ballot::new(1, 1)).unwrap();
     store.commit([Record::Register(Revision::CURRENT, register.clone())].iter()).unwrap();
-    assert_eq!(format(&store), FORMAT_VERSION);
+    assert_eq!(format(&store), FORMAT_CHANGES);
     let value = Value::Configuration(revision.into());
     register.accept(Ballot::new(1, 1), &value).unwrap();
     store.commit([Record::Register(Revision::CURRENT, register.clone())].iter()).unwrap();
@@ -181,6 +184,21 @@ fn the_format_changes_in_the_commit_that_earlier_releases_cannot_read() {
     let Loaded { mut store, durable, .. } = open(directory.path(), &paris()).unwrap();
     assert_eq!(durable.registers.get(&Revision::CURRENT), Some(&register));
     store.commit([Record::Touch].iter()).unwrap();
+    assert_eq!(format(&store), FORMAT_CHANGES, "it never goes back");
+
+    let key = Key::Attributes(TicketName::new("db").unwrap(), MemberId::new(1).unwrap());
+    register.accept(Ballot::new(2, 1), &Value::Attributes(Arc::default())).unwrap();
+    store.commit([Record::Register(key.clone(), register.clone())].iter()).unwrap();
+    assert_eq!(format(&store), FORMAT_CHANGES, "plain attributes prevent no rollback");
+    let writers = Writers { token: Some(Token(257)), earlier: vec![7] };
+    register
+        .accept(Ballot::new(3, 1), &Value::ConditionalAttributes(Arc::default(), writers.into()))
+        .unwrap();
+    store.commit([Record::Register(key.clone(), register.clone())].iter()).unwrap();
+    drop(store);
+    let Loaded { mut store, durable, .. } = open(directory.path(), &paris()).unwrap();
+    assert_eq!(durable.registers.get(&key), Some(&register));
+    store.commit([Record::Purge(key)].iter()).unwrap();
     assert_eq!(format(&store), FORMAT_VERSION, "it never goes back");
 }
 
@@ -225,7 +243,7 @@ fn an_entry_that_cannot_be_read_is_corrupt() {
 
 #[test]
 fn a_migrated_store_is_a_plain_database_of_the_earliest_format_that_fits() {
-    for (before, after) in [(2, FORMAT_PLAIN), (3, FORMAT_PLAIN), (4, FORMAT_VERSION)] {
+    for (before, after) in [(2, FORMAT_PLAIN), (3, FORMAT_PLAIN), (4, FORMAT_CHANGES)] {
         let directory = directory_with(&legacy_file(before));
         assert_eq!(format(&open(directory.path(), &paris()).unwrap().store), after);
         let tables = database(directory.path()).begin_read().unwrap().list_tables().unwrap().count();

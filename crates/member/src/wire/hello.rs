@@ -10,9 +10,11 @@ use crate::config::{Formation, FormationDigest};
 /// The oldest version of frames that this one understands.
 pub const VERSION_OLDEST: u16 = 1;
 /// The newest version of frames that this one understands.
-pub const VERSION_NEWEST: u16 = 4;
+pub const VERSION_NEWEST: u16 = 5;
 /// The first version in which members and configuration can change. Once they have, no earlier one is spoken.
 pub const VERSION_CHANGES: u16 = 3;
+/// The first version that carries conditional writes of attributes.
+pub const VERSION_CONDITIONS: u16 = 5;
 /// The longest release that is shown, in characters.
 const RELEASE_CHARS_MAX: usize = 32;
 

@@ -20,13 +20,15 @@ use sitegate_protocol::{
     Wanted,
 };
 use sitegate_protocol::{
-    Date, MemberEntry, MemberStatus, Membership, MembershipPhase, Profile, Report, Revision, Role,
+    Attribute, Attributes, Date, MemberEntry, MemberStatus, Membership, MembershipPhase, Profile, Report,
+    Revision, Role, Writers,
 };
 
 const VERSION_1: &str = include_str!("../golden/version-1.txt");
 const VERSION_2: &str = include_str!("../golden/version-2.txt");
 const VERSION_3: &str = include_str!("../golden/version-3.txt");
 const VERSION_4: &str = include_str!("../golden/version-4.txt");
+const VERSION_5: &str = include_str!("../golden/version-5.txt");
 
 fn member(id: u8) -> MemberId {
     MemberId::new(id).unwrap()
@@ -451,4 +453,59 @@ fn version_4_is_written_and_read_as_ever() {
     let golden = &lines(VERSION_4)["report"];
     assert_eq!(hex(golden), hex(&report.message()));
     assert_eq!(wire::Report::decode(&[&golden[4..], b"a later field"].concat()).unwrap(), report);
+}
+
+fn bodies_of_version_5() -> Vec<(&'static str, Body)> {
+    let of = [("in-sync".into(), Attribute { value: "yes".into(), at: Date(1_800_000_000_000) })].into();
+    let value = Value::ConditionalAttributes(
+        Arc::new(Attributes { version: 3, of, request: 33 }),
+        Arc::new(Writers { token: Some(Token(514)), earlier: vec![22, 11] }),
+    );
+    let (key, ballot) = (Key::Attributes(ticket("db"), member(2)), ballot(7, 1));
+    let mut register = Register::default();
+    register.accept(ballot, &value).unwrap();
+    let accepted = register.accepted().unwrap().clone();
+    let promise = |key, accepted, context| Body::Promise { key, ballot, accepted, context };
+    vec![
+        (
+            "accept-conditional",
+            Body::Accept { key: key.clone(), ballot, value: value.clone(), attempt: 1, wish: None },
+        ),
+        ("chosen-conditional", Body::Chosen { key: key.clone(), ballot, value }),
+        ("promise-conditional", promise(key.clone(), Some(Box::new(accepted.clone())), Vec::new())),
+        (
+            "promise-related-conditional",
+            promise(Key::Ownership(ticket("db")), None, vec![(key.clone(), accepted)]),
+        ),
+        (
+            "recover-page-conditional",
+            Body::RecoverPage {
+                after: None,
+                registers: vec![(key, register)],
+                last: true,
+                sureness: Sureness::Sure,
+            },
+        ),
+    ]
+}
+
+#[test]
+fn version_5_is_written_and_read_as_ever() {
+    let bodies = bodies_of_version_5().into_iter();
+    let written: Vec<_> =
+        bodies.map(|(name, body)| (format!("packet/{name}"), encode(&packet(body)))).collect();
+    if std::env::var_os("SITEGATE_WRITE_GOLDEN").is_some() {
+        return write_anew("version-5.txt", VERSION_5, &written);
+    }
+    let golden = lines(VERSION_5);
+    assert_eq!(golden, written.iter().map(|(name, bytes)| (name.as_str(), bytes.clone())).collect());
+    for (name, body) in bodies_of_version_5() {
+        assert!(body.needs_version_5(), "{name}");
+        assert_eq!(
+            decode::<Packet>(&golden[format!("packet/{name}").as_str()]).unwrap(),
+            packet(body),
+            "{name}"
+        );
+    }
+    assert!(!bodies_of_version_3().iter().any(|(_, body)| body.needs_version_5()));
 }

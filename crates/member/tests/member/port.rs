@@ -166,6 +166,12 @@ fn probes_are_echoed_in_version_2_and_version_1_is_still_spoken() {
         let lyon = held.daemons[0].get("/v1/status").json()["members"][1].clone();
         (lyon["protocol_version"] == 1 && lyon["version"].is_null()).then_some(())
     });
+    let write = json!({ "command": "set-attribute", "ticket": "db", "attribute": "a", "value": "b", "if_version": 0 });
+    let refused = held.daemons[0].give(&write).pop().unwrap();
+    assert!(
+        refused["code"] == "upgrade-needed" && refused["text"].as_str().unwrap().ends_with("lyon"),
+        "{refused}"
+    );
     // Version 1 has no probes, and a caller of that version hangs up on any byte.
     stream.write_all(&probe(0)).unwrap();
     let mut sent = Vec::new();

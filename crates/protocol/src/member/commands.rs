@@ -1,5 +1,6 @@
 //! Commands: they write wishes and watch them come true (docs/dev/protocol.md, "Desired state").
 
+mod attributes;
 mod intent;
 mod pending;
 pub(super) mod room;
@@ -18,7 +19,6 @@ use super::consensus::round::{Aim, Found};
 use super::context::Context;
 use super::leases::ticket::{Locals, State};
 use super::membership::identity::{self, Readmission};
-use crate::attributes::Attributes;
 use crate::author::Author;
 use crate::command::{Caller, Command, CommandId, CommandRefusal, Done, Reply};
 use crate::ids::{Epoch, MemberId, Nonce, TicketName, Token};
@@ -77,7 +77,7 @@ impl Commands {
             Command::Standby(site, _) => Stage::Writing(BTreeSet::from([Key::Standby(*site)])),
             Command::Readmit(_) | Command::Members(_) => Stage::Writing(BTreeSet::from([Key::Identities])),
             Command::Configure(draft) => Stage::Writing(BTreeSet::from([Self::first_register(cx, draft)?])),
-            Command::Attribute(ticket, site, _) => {
+            Command::Attribute(ticket, site, _) | Command::ReadAttributes(ticket, site) => {
                 Stage::Writing(BTreeSet::from([Key::Attributes(ticket.clone(), *site)]))
             }
             Command::Forget(ticket) => {
@@ -108,6 +108,8 @@ impl Commands {
             vouched,
             readmission,
             follows_relay,
+            attempted: None,
+            outcome: None,
         };
         if self.pending.is_empty() {
             cx.timers.set_boot(Timer::Commands, now.boot.plus(cx.settings.timing.retry()));
@@ -135,6 +137,7 @@ impl Commands {
             Command::GrantUnasked(..) | Command::RevokeAt(..) => return Err(CommandRefusal::NotManual),
             Command::Grant(ticket, site)
             | Command::Move(ticket, site)
+            | Command::ReadAttributes(ticket, site)
             | Command::Attribute(ticket, site, _) => (Some(ticket), Some(*site)),
             Command::AttestDead(site, ticket) => (ticket.as_ref(), Some(*site)),
             Command::Standby(site, _) => (None, Some(*site)),
@@ -194,12 +197,22 @@ impl Commands {
         for id in about.map(|(id, _)| *id).collect::<Vec<_>>() {
             self.answer(cx, id, Reply::Refused(CommandRefusal::Overruled));
         }
+        // Versions begin again after a purge, so a condition from before could match by chance.
+        let conditional = self.pending.iter().filter(|(_, pending)| {
+            matches!(&pending.command, Command::Attribute(of, _, change) if of == ticket && change.only_if.is_conditional())
+        });
+        for (id, refusal) in conditional
+            .map(|(id, pending)| (*id, pending.interrupted(CommandRefusal::Overruled)))
+            .collect::<Vec<_>>()
+        {
+            self.answer(cx, id, Reply::Refused(refusal));
+        }
     }
 
     /// This member is retired, and finishes no command.
     pub(super) fn refuse_all(&mut self, cx: &mut Context) {
-        for id in core::mem::take(self).pending.into_keys() {
-            cx.out.answer(id, Reply::Refused(CommandRefusal::NotVoting));
+        for (id, pending) in core::mem::take(self).pending {
+            cx.out.answer(id, Reply::Refused(pending.interrupted(CommandRefusal::NotVoting)));
         }
     }
 
@@ -476,37 +489,25 @@ impl Commands {
         Some(Standby { version: current.version + 1, mode, author, request })
     }
 
-    /// What a round with this aim proposes to be said about a ticket at a site.
+    /// What a round with this aim proposes as the attributes of a ticket at a site.
     pub(super) fn attributes(
         &mut self,
         cx: &mut Context,
         aim: Aim,
-        found: &Found,
-    ) -> Option<Arc<Attributes>> {
-        let current = found.accepted.as_ref().and_then(|a| a.value.attributes()).cloned();
+        found: Found,
+        ownership: &Found,
+    ) -> Option<Value> {
+        let current = found.accepted.map(|accepted| accepted.value);
         let Aim::Command(id) = aim else { return current.filter(|_| aim == Aim::Complete) };
-        let pending = self.pending.get(&id)?;
-        let current = current.unwrap_or_default();
-        let request = pending.caller.request;
-        let change = match &pending.command {
-            Command::Attribute(_, _, change) => change,
-            Command::Forget(_) => {
-                return Some(Arc::new(Attributes {
-                    version: current.version + 1,
-                    of: BTreeMap::new(),
-                    request,
-                }));
+        let pending = self.pending.get_mut(&id)?;
+        let ownership = ownership.accepted.as_ref().and_then(|accepted| accepted.value.ownership());
+        match attributes::propose(cx, pending, current, ownership.unwrap_or(&Ownership::NEVER)) {
+            Ok(value) => Some(value),
+            Err(reply) => {
+                self.answer(cx, id, reply);
+                None
             }
-            _ => return None,
-        };
-        if request != 0 && current.request == request {
-            return Some(current);
         }
-        let next = Arc::unwrap_or_clone(current).changed(change, request);
-        if next.is_none() {
-            self.answer(cx, id, Reply::Refused(CommandRefusal::NoSuchAttribute));
-        }
-        next.map(Arc::new)
     }
 
     /// What command `id` proposes: today's members in the next epoch, one of them with another identity.
@@ -534,6 +535,9 @@ impl Commands {
             return self.soon(cx, now); // somebody else's readmission had to be finished first
         }
         let Some(pending) = self.pending.get_mut(&id) else { return };
+        if let Some(reply) = pending.outcome.take() {
+            return self.answer(cx, id, reply);
+        }
         let Stage::Writing(open) = &mut pending.stage else { return };
         open.remove(key);
         if !open.is_empty() {

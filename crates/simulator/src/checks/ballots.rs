@@ -1,5 +1,6 @@
 //! What was proposed and what was voted for under every ballot, as the observer saw it.
 
+mod attributes;
 mod choices;
 mod proposals;
 
@@ -7,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, Range};
 
 use sitegate_protocol::{
-    Ballot, Durable, Epoch, Key, Record, Register, Table, Takeover, TicketName, Token, Value,
+    Ballot, CommandId, Durable, Epoch, Key, OnlyIf, Record, Register, Table, Takeover, TicketName, Token,
+    Value,
 };
 
 use super::voters::{Machines, Voters};
@@ -49,6 +51,20 @@ pub(super) struct Choices {
     wishes: Table<(TicketName, Ballot), Ballot>,
     /// When each round about who holds a ticket was begun.
     begun: Table<(TicketName, Ballot), Time>,
+    /// Conditional writes and quorum reads of attributes, by request.
+    accesses: BTreeMap<u64, Access>,
+}
+
+/// A conditional write or a quorum read of attributes.
+struct Access {
+    id: CommandId,
+    key: Key,
+    only_if: OnlyIf,
+    /// The newest ballot that was chosen for the register when the command was given.
+    attributes_before: Option<Ballot>,
+    /// The newest ballot that was chosen for the ticket's ownership at that time.
+    ownership_before: Option<Ballot>,
+    is_refused: bool,
 }
 
 struct Vote {
@@ -196,7 +212,10 @@ pub(crate) fn follows(earlier: &Value, later: &Value, ballot: Ballot) -> bool {
             earlier == later || earlier.identities().map(|a| a.epoch) < later.identities().map(|b| b.epoch)
         }
         (Value::Configuration(a), Value::Configuration(b)) => a.version < b.version || a == b,
-        (Value::Attributes(a), Value::Attributes(b)) => a.version < b.version || a == b,
+        (Value::Attributes(a), Value::Attributes(b) | Value::ConditionalAttributes(b, _))
+        | (Value::ConditionalAttributes(a, _), Value::ConditionalAttributes(b, _)) => {
+            a.version < b.version || earlier == later
+        }
         (Value::Claim(a), Value::Claim(b)) => a.token < b.token || (a.token == b.token && a.held >= b.held),
         _ => false,
     }

@@ -45,7 +45,9 @@ impl World {
         attributes.chain([Key::Intent(ticket.clone())]).all(|key| {
             let registers = self.nodes.iter().filter_map(|node| node.disk.durable.registers.get(&key));
             match registers.filter_map(Register::accepted).max_by_key(|a| a.ballot).map(|a| &a.value) {
-                Some(Value::Attributes(attributes)) => attributes.of.is_empty(),
+                Some(Value::Attributes(attributes) | Value::ConditionalAttributes(attributes, _)) => {
+                    attributes.of.is_empty()
+                }
                 // Sitegate pauses a ticket that flaps by itself.
                 Some(Value::Intent(intent)) => !intent.paused || intent.request == 0,
                 _ => true,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use sitegate_protocol::{Change, Command, MemberId, StandbyMode, TicketName, Token};
 
 use crate::clock::Time;
-use crate::plan::OFF;
+use crate::plan::{OFF, STATE};
 
 /// What nobody may act against, and since when.
 #[derive(Default)]
@@ -48,7 +48,7 @@ impl Wishes {
                 self.off.retain(|(of, _), _| of != ticket);
             }
             Command::Standby(site, StandbyMode::Online) => drop(self.standing_by.remove(site)),
-            Command::Attribute(ticket, site, change) if !is_off(change) => {
+            Command::Attribute(ticket, site, change) if lifts(change) => {
                 self.off.remove(&(ticket.clone(), *site));
             }
             _ => {}
@@ -67,7 +67,7 @@ impl Wishes {
             Command::Resume(ticket) => drop(self.resumed.insert(ticket.clone(), time)),
             Command::Forget(ticket) => drop(self.forgotten.insert(ticket.clone(), time)),
             Command::Standby(site, StandbyMode::Online) => drop(self.online.insert(*site, time)),
-            Command::Attribute(ticket, site, change) if !is_off(change) => {
+            Command::Attribute(ticket, site, change) if lifts(change) => {
                 self.on.insert((ticket.clone(), *site), time);
             }
             _ => {}
@@ -116,7 +116,7 @@ impl Wishes {
             }
             Command::Attribute(ticket, site, change) if is_off(change) => {
                 let at = (ticket.clone(), *site);
-                let is_on = |command: &Command| matches!(command, Command::Attribute(t, s, change) if !is_off(change) && (t, s) == (&at.0, &at.1));
+                let is_on = |command: &Command| matches!(command, Command::Attribute(t, s, change) if lifts(change) && (t, s) == (&at.0, &at.1));
                 let clears = |command: &Command| {
                     is_on(command) || matches!(command, Command::Forget(t) if t == ticket)
                 };
@@ -143,6 +143,10 @@ impl Wishes {
         let revoked = self.revoked.get(ticket);
         revoked.max(self.paused.get(ticket)).max(self.standing_by.get(&site)).copied()
     }
+}
+
+fn lifts(change: &Change) -> bool {
+    change.name == STATE && !is_off(change)
 }
 
 fn is_off(change: &Change) -> bool {

@@ -188,7 +188,12 @@ fn set(ticket: TicketName) -> Command {
     Command::Attribute(
         ticket,
         id_of(LYON),
-        Change { name: "replica".into(), value: Some("ok".into()), at: Date(0) },
+        Change {
+            name: "replica".into(),
+            value: Some("ok".into()),
+            at: Date(0),
+            only_if: sitegate_protocol::OnlyIf::NONE,
+        },
     )
 }
 

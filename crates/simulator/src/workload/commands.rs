@@ -1,7 +1,7 @@
 //! What administrators do, and whether what they were told holds.
 
 use sitegate_protocol::{
-    Caller, Change, Command, CommandId, CommandRefusal, Date, Done, Event, Key, MemberId, Ownership,
+    Caller, Change, Command, CommandId, CommandRefusal, Date, Done, Event, Key, MemberId, OnlyIf, Ownership,
     Register, Reply, Role, StandbyMode, TicketName, Value, Wanted,
 };
 
@@ -25,6 +25,7 @@ impl World {
         if self.plan.manual.is_some() && self.rng.percent(30) {
             return self.command_manual();
         }
+        self.give_conditional_commands();
         let via = self.rng.index(self.nodes.len());
         let command = self.draw_change().unwrap_or_else(|| self.draw_command());
         self.command_impatiently(via, command);
@@ -75,6 +76,7 @@ impl World {
             Command::AttestDead(..)
             | Command::Readmit(_)
             | Command::Inspect(_)
+            | Command::ReadAttributes(..)
             | Command::Members(_)
             | Command::Configure(_) => return,
         };
@@ -178,6 +180,7 @@ impl World {
         self.workload.open.insert(id, (wish, via, self.time));
         self.trace(via, || format!("command {id:?} {command:?}"));
         let request = self.rng.next();
+        self.record_access(id, &command, request);
         let caller = Caller { who: "simulator".into(), reason: String::new(), request };
         self.deliver(via, Event::Command(id, command, caller));
         Some(id)
@@ -208,6 +211,7 @@ impl World {
         if matches!(reply, Reply::Recorded) {
             return;
         }
+        self.check_access(id, reply);
         let Some((command, _, given)) = self.workload.open.remove(&id) else { return };
         let before = self.checks.wishes.ended(&command, self.time);
         match reply {
@@ -255,5 +259,9 @@ impl World {
 }
 
 fn state(ticket: TicketName, site: MemberId, value: Option<&str>) -> Command {
-    Command::Attribute(ticket, site, Change { name: STATE.into(), value: value.map(Into::into), at: Date(0) })
+    Command::Attribute(
+        ticket,
+        site,
+        Change { name: STATE.into(), value: value.map(Into::into), at: Date(0), only_if: OnlyIf::NONE },
+    )
 }

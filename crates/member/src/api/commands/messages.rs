@@ -70,6 +70,7 @@ pub(super) fn waits_for(api: &Api, command: &Command, recorded: bool, observed: 
         Command::Standby(..)
         | Command::Readmit(_)
         | Command::Attribute(..)
+        | Command::ReadAttributes(..)
         | Command::Members(_)
         | Command::Configure(_) => None,
     });
@@ -150,7 +151,7 @@ pub(super) fn many(
         _ => format!("the command is done for {tickets}"),
     };
     if refused == 0 {
-        return Progress::Done { text: holds, holder, token: None, formation: None };
+        return Progress::Done { text: holds, holder, token: None, formation: None, version: None };
     }
     let all = done + refused;
     let text = match done {
@@ -195,8 +196,11 @@ pub(super) fn done(
             };
             (text, None, Some(ownership.token().0))
         }
-        Done::Wish | Done::Members(_) | Done::Configured(_) => {
+        Done::Wish | Done::Members(_) | Done::Configured(_) | Done::Attributes(..) => {
             (desired_state(command, request, tickets, names), None, None)
+        }
+        Done::Written(version) => {
+            (format!("{} (version {version})", desired_state(command, request, tickets, names)), None, None)
         }
         Done::Readmitted(epoch) => {
             let text = match command {
@@ -210,7 +214,8 @@ pub(super) fn done(
             ("a quorum has answered".into(), holder, Some(ownership.token().0))
         }
     };
-    Progress::Done { text, holder, token, formation: None }
+    let version = if let Done::Written(version) = done { Some(*version) } else { None };
+    Progress::Done { text, holder, token, formation: None, version }
 }
 
 fn desired_state(command: &Command, request: u64, tickets: Option<&Tickets>, names: &Names) -> String {
@@ -252,6 +257,7 @@ fn desired_state(command: &Command, request: u64, tickets: Option<&Tickets>, nam
         | Command::Readmit(_)
         | Command::Members(_)
         | Command::Configure(_)
+        | Command::ReadAttributes(..)
         | Command::Inspect(_) => "the request has taken effect".into(),
     }
 }
@@ -341,7 +347,12 @@ mod tests {
     #[test]
     fn the_last_line_about_many_tickets_names_the_command() {
         let names = Names::of(&example::configuration("tiebreak", ""));
-        let lag = Change { name: "lag".into(), value: Some("3".into()), at: sitegate_protocol::Date(0) };
+        let lag = Change {
+            name: "lag".into(),
+            value: Some("3".into()),
+            at: sitegate_protocol::Date(0),
+            only_if: sitegate_protocol::OnlyIf::NONE,
+        };
         for (command, expected) in [
             (Command::Attribute(db(), id(2), lag), "`lag` of 2 tickets is `3` at lyon"),
             (Command::AttestDead(id(1), Some(db())), "paris is attested dead for 2 tickets"),

@@ -188,12 +188,7 @@ impl Preview<'_> {
             _ => messages::tickets(routes.len()),
         };
         let last = match refusals.len() {
-            0 => Progress::Done {
-                text: format!("dry run: {site} would hold {what}; nothing was changed"),
-                holder: None,
-                token: None,
-                formation: None,
-            },
+            0 => Progress::done(format!("dry run: {site} would hold {what}; nothing was changed")),
             refused if routes.is_empty() => Progress::Refused {
                 code: RefusalCode::SomeRefused,
                 text: format!("dry run: all {refused} tickets would be refused"),

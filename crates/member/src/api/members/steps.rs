@@ -255,7 +255,7 @@ pub(in crate::api) fn done(
     let prefix = if dry_run { "dry run: " } else { "" };
     let text = format!("{prefix}{result}; {}", tolerance(voters.len()));
     let outcome = Outcome { survives: survives(voters.len()), voters, config_version };
-    Progress::Done { text, holder: None, token: None, formation: Some(Box::new(outcome)) }
+    Progress::Done { text, holder: None, token: None, formation: Some(Box::new(outcome)), version: None }
 }
 
 /// What the operator has to do on a new host.

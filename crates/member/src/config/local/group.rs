@@ -41,8 +41,7 @@ impl SocketGroup {
 
     /// `groups` is in the format of group(5).
     fn id_in(&self, groups: &str) -> Option<u32> {
-        let line = groups.lines().find(|line| line.split(':').next() == Some(self.0.as_str()));
-        line.and_then(|line| line.split(':').nth(2)).unwrap_or(&self.0).parse().ok()
+        super::writers::id_in(groups, &self.0)
     }
 }
 

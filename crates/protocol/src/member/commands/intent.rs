@@ -77,6 +77,7 @@ pub(super) fn next_intent(
         Command::Standby(..)
         | Command::Readmit(_)
         | Command::Attribute(..)
+        | Command::ReadAttributes(..)
         | Command::GrantUnasked(..)
         | Command::RevokeAt(..)
         | Command::Members(_)

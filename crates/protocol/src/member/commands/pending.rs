@@ -5,7 +5,7 @@ use alloc::sync::Arc;
 
 use sitegate_types::{Boot, Now, Span};
 
-use crate::command::{Caller, Command};
+use crate::command::{Caller, Command, CommandRefusal, Reply};
 use crate::ids::{TicketName, Token};
 use crate::key::Key;
 use crate::member::membership::identity::Readmission;
@@ -33,6 +33,10 @@ pub(super) struct Pending {
     pub(super) replaced: Option<Arc<Revision>>,
     /// Whether it completes the revoke of a manual ticket.
     pub(super) follows_relay: bool,
+    /// The lowest version of attributes that it has proposed to make.
+    pub(super) attempted: Option<u64>,
+    /// The answer that is true once the value of its current round is chosen.
+    pub(super) outcome: Option<Reply>,
 }
 
 /// How far it has come.
@@ -63,6 +67,11 @@ impl Pending {
     /// Whether an operator vouches that nothing runs under this tenure.
     pub(super) fn vouches_for(&self, tenancy: &Tenancy) -> bool {
         self.vouched.values().any(|token| *token == tenancy.token)
+    }
+
+    /// The answer if it must end early because of `why`. A conditional write that was proposed may have been chosen.
+    pub(super) fn interrupted(&self, why: CommandRefusal) -> CommandRefusal {
+        if self.attempted.is_some() { CommandRefusal::OutcomeUnknown } else { why }
     }
 
     /// Whether it has asked lately, and there is nothing to do but wait. A standby may be taken back meanwhile.

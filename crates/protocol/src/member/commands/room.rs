@@ -27,7 +27,9 @@ pub(crate) fn check(cx: &Context, command: &Command) -> Result<(), CommandRefusa
         | Command::Inspect(ticket) => {
             Vec::from([Key::Intent(ticket.clone()), Key::Ownership(ticket.clone())])
         }
-        Command::Attribute(ticket, site, _) => Vec::from([Key::Attributes(ticket.clone(), *site)]),
+        Command::Attribute(ticket, site, _) | Command::ReadAttributes(ticket, site) => {
+            Vec::from([Key::Attributes(ticket.clone(), *site)])
+        }
         Command::Standby(site, _) => Vec::from([Key::Standby(*site)]),
         Command::Readmit(_) | Command::Members(_) => Vec::from([Key::Identities]),
         Command::Configure(_) => Vec::from([Revision::CURRENT]),

@@ -103,6 +103,7 @@ impl Relay {
             | Command::Forget(_)
             | Command::Members(_)
             | Command::Configure(_)
+            | Command::ReadAttributes(..)
             | Command::Attribute(..) => return false,
         };
         if !cx.settings.is_manual(ticket) {

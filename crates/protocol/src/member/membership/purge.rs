@@ -25,7 +25,9 @@ pub(crate) fn is_final(cx: &Context, key: &Key, value: &Value) -> bool {
         (Key::Attributes(_, site) | Key::Claim(_, site), _) if !cx.settings.is_site(*site) => true,
         (_, Value::Ownership(ownership)) => ownership.held().is_none(),
         (_, Value::Intent(intent)) => intent.wanted == Wanted::Revoked && !intent.paused,
-        (_, Value::Attributes(attributes)) => attributes.of.is_empty(),
+        (_, Value::Attributes(attributes) | Value::ConditionalAttributes(attributes, _)) => {
+            attributes.of.is_empty()
+        }
         (_, Value::Claim(claim)) => !claim.held,
         _ => false,
     };

@@ -53,6 +53,7 @@ impl World {
         if newly {
             self.check_chain(&key, ballot);
             self.check_begin(&key, ballot);
+            self.check_writes(&key);
         }
     }
 
