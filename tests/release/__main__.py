@@ -60,6 +60,7 @@ def plan(parts: list[str], old: Path, new: Path, libraries: dict[str, builds.Bui
     cases: dict[str, Case] = {}
     for name, upgraded in MIXTURES.items():
         cases[f"mixed/{name}"] = in_formation(old, upgrades.mixed, old, new, upgraded, lease_s=FAILOVER_LEASE_S)
+    cases["mixed/conditional-writes"] = in_formation(old, upgrades.conditional_writes, old, new)
     for name, order in ORDERS.items():
         cases[f"rolling/{name}"] = in_formation(old, upgrades.rolling, old, new, order)
     for name, ours, other in (("old", old, new), ("new", new, old)):

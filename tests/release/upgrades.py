@@ -2,11 +2,12 @@
 
 import json
 import signal
+import subprocess
 from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import Any
 
-from formation import DAEMONS, LEASED, MANUAL, MEMBERS, SITES, Formation, expect
+from formation import DAEMONS, LEASED, MANUAL, MEMBERS, PATIENCE_S, SITES, Formation, expect
 
 # What a member reports of a ticket from its store.
 STORED = ("ticket", "holder", "token", "wanted", "preferred", "paused", "intent_version", "intent_by", "intent_reason")
@@ -63,6 +64,52 @@ def mixed(formation: Formation, old: Path, new: Path, upgraded: Collection[str])
     formation.expect_no_accident()
     formation.expect_same_wire()
     expect(formation.ticket("db", "lyon")["token"] > token, "the token did not grow in the failover")
+
+
+def conditional_writes(formation: Formation, old: Path, new: Path) -> None:
+    """They are refused until the upgrade is complete. A member that was down and comes back with the old version costs no ticket."""
+
+    def expect_refused(at: str, reason: str) -> None:
+        refusal = formation.sitegate(f"{write} 2", at, check=False)
+        expect(refusal.returncode == 1 and reason in refusal.stderr, f"{at} does not refuse with `{reason}`: {refusal.stderr}")
+
+    def expect_read(at: str, expected: str) -> None:
+        read = formation.sitegate("attr get db in-sync --site lyon --with-version", at).stdout.strip()
+        expect(read == expected, f"{at} reads `{read}`, not `{expected}`")
+
+    formation.start(dict.fromkeys(DAEMONS, old))
+    formation.grant_db("paris")
+    formation.sitegate("attr set db in-sync no --site lyon")
+    before = formation.ticket("db")["token"], formation.workload("paris")
+    write = f"attr set db in-sync yes --site lyon --token {before[0]} --if-version"
+    formation.programs = new
+    formation.stop("lyon")
+    formation.start({"lyon": new})
+    expect_refused("paris", "lacks conditional writes")
+    expect_refused("lyon", "runs on paris, tiebreak")
+    expect_read("lyon", "1 no")
+
+    # A new process does not know the version of a member that is down.
+    formation.stop("tiebreak", "paris")
+    formation.spawn("paris", [new / "sitegated", "--config", formation.directory / "paris"])
+    formation.wait("paris answers", formation.status)
+    formation.sitegate(f"{write} 1")
+    formation.start({"tiebreak": old})
+    expect_refused("paris", "runs on tiebreak")
+    expect_read("paris", "2 yes")
+    await_renewal(formation, "beside the old arbitrator")
+    formation.expect_same_wire()
+
+    formation.stop("tiebreak")
+    formation.start({"tiebreak": new})
+    formation.sitegate(f"{write} 2", "tiebreak")
+    expect_read("lyon", "3 yes")
+    after = formation.ticket("db")["token"], formation.workload("paris")
+    expect(after == before, f"the upgrade changed the token and process of db from {before} to {after}")
+    expect_proven(formation, new)
+    command = [str(old / "sitegate-arbitrator"), "--config", str(formation.directory / "tiebreak")]
+    rollback = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S)
+    expect("has format 5" in rollback.stderr, f"the last release does not refuse the store for its format: {rollback.stderr}")
 
 
 def fill(formation: Formation) -> None:
