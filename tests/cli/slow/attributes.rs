@@ -72,6 +72,15 @@ async fn stale_tokens_and_versions_are_refused_across_a_move_and_a_restart() {
     assert!(matches!(client.command(&pause).await, Err(Error::Refused { status, .. }) if status == 400));
     formation.kill("tiebreak");
     assert_eq!(formation.run("lyon", "attr set db in-sync no --if-version 4 --timeout 200ms").code, Some(4));
+    // A new process cannot know whether the others could store the write.
+    formation.kill("lyon");
+    formation.boot("lyon");
+    formation.fails(
+        "lyon",
+        "attr set db in-sync no --if-version 4 --timeout 200ms",
+        1,
+        &["no answer from paris, tiebreak"],
+    );
 }
 
 #[tokio::test]

@@ -1,10 +1,18 @@
 //! What a conditional write of an attribute needs before the protocol sees it.
 
-use sitegate_api::{Command, CommandRequest, Progress, RefusalCode, Vote};
+use std::time::Duration;
 
+use sitegate_api::{Command, CommandRequest, Progress, RefusalCode, Vote};
+use sitegate_protocol::majority;
+use tokio::time::{Instant, sleep};
+
+use super::messages::LOOK_EVERY;
 use crate::api::error::ApiError;
 use crate::api::state::Api;
 use crate::wire::VERSION_CONDITIONS;
+
+/// How long a write waits for a member that has just started to learn the versions of the others.
+const CONNECTED_WITHIN: Duration = Duration::from_secs(5);
 
 /// Refuses conditions where they would be ignored or meaningless.
 pub(super) fn check(asked: &CommandRequest) -> Result<(), ApiError> {
@@ -21,25 +29,51 @@ pub(super) fn check(asked: &CommandRequest) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// The refusal of a conditional write while a voter is known to run a release that cannot store it. A voter whose release is
-/// unknown is no obstacle, because a failover must work while the other site is down.
+/// The refusal of a conditional write unless a majority of the voters can store it, and none is known to be unable to. A minority
+/// whose release is unknown is no obstacle, because a failover must work while the other site is down.
 pub(super) async fn needs_upgrade(api: &Api, asked: &CommandRequest) -> Result<Option<Progress>, ApiError> {
     if !asked.is_conditional() {
         return Ok(None);
     }
-    let older = api.members(&api.look().await?).into_iter().filter(|member| {
-        member.membership == Vote::Voter
-            && member.protocol_version.is_some_and(|version| version < VERSION_CONDITIONS)
-    });
-    let older: Vec<String> = older.map(|member| member.name).collect();
-    Ok((!older.is_empty()).then(|| Progress::Refused {
-        code: RefusalCode::UpgradeNeeded,
-        text: format!(
-            "an older release of sitegate, which lacks conditional writes, runs on {}",
-            older.join(", ")
-        ),
-        hint: format!(
-            "upgrade first: `sitegate member list` must show protocol {VERSION_CONDITIONS} for every member"
-        ),
-    }))
+    let until = Instant::now()
+        + asked.timeout_ms.map_or(CONNECTED_WITHIN, Duration::from_millis).min(CONNECTED_WITHIN);
+    loop {
+        let mut voters = api.members(&api.look().await?);
+        voters.retain(|member| member.membership == Vote::Voter);
+        let names = |has: fn(Option<u16>) -> bool| -> Vec<&str> {
+            voters
+                .iter()
+                .filter(|voter| has(voter.protocol_version))
+                .map(|voter| voter.name.as_str())
+                .collect()
+        };
+        let older = names(|version| version.is_some_and(|version| version < VERSION_CONDITIONS));
+        if !older.is_empty() {
+            return Ok(Some(Progress::Refused {
+                code: RefusalCode::UpgradeNeeded,
+                text: format!(
+                    "an older release of sitegate, which lacks conditional writes, runs on {}",
+                    older.join(", ")
+                ),
+                hint: format!(
+                    "upgrade first: `sitegate member list` must show protocol {VERSION_CONDITIONS} for every member"
+                ),
+            }));
+        }
+        let unknown = names(|version| version.is_none());
+        if voters.len() - unknown.len() >= majority(voters.len()) {
+            return Ok(None);
+        }
+        if Instant::now() >= until {
+            return Ok(Some(Progress::Refused {
+                code: RefusalCode::NoQuorum,
+                text: format!(
+                    "no answer from {} since this member started. Nothing was written",
+                    unknown.join(", ")
+                ),
+                hint: "`sitegate status` shows the members; try again once there is a quorum".into(),
+            }));
+        }
+        sleep(LOOK_EVERY).await;
+    }
 }
