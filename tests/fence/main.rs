@@ -1,10 +1,12 @@
 //! The real daemon, as an ordinary user, in temporary directories. Every test that kills or keeps processes runs twice: with
 //! process trees, and, as root with `--include-ignored`, with control groups.
 
+mod adoption;
 mod agents;
 mod bad_input;
 mod cohorts;
 mod disk;
+mod dns;
 mod fencing;
 mod findings;
 mod joins;
@@ -13,10 +15,12 @@ mod reload;
 mod restart;
 mod site;
 mod socket;
+mod steps;
 mod strays;
 mod trial;
 mod units;
 mod unstarted;
+mod users;
 mod watchdog;
 
 /// Makes two tests of an async function: `tree`, which gets its attributes, and `cgroup`.

@@ -2,6 +2,7 @@
 
 mod compatibility;
 mod deputy;
+mod health_check;
 mod member_list;
 mod modes;
 mod output;

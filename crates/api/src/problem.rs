@@ -103,6 +103,8 @@ open_enum! {
         WatchdogFails = "watchdog-fails",
         /// The `status` check of a service gives no answer at the holder.
         ServiceUnknown = "service-unknown",
+        /// The holder cannot point a ticket's DNS name at itself.
+        DnsUpdateFails = "dns-update-fails",
         /// A member has just restarted after a crash, or its fence daemon has.
         MemberRestarted = "member-restarted",
         /// A site has handed its tickets over, and takes none.

@@ -1,13 +1,16 @@
 //! What the daemon hands to a back end for one operation.
 
+use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use sitegate_fence_client::wire::{Name, Token};
 use tokio::sync::oneshot;
+use tokio::time::timeout;
 
 use crate::error::BackendError;
-use crate::program::{Environment, Exited, Input, Role, Run, Runner};
+use crate::program::{AdoptError, BoxFuture, Environment, Exited, Input, Role, Run, Runner};
 
 /// One run of a hook, a level, or a level's test.
 #[derive(Debug)]
@@ -20,6 +23,10 @@ pub struct Attempt {
     pub run: u64,
     /// The role of its program, if it runs only one.
     pub role: Role,
+    /// The name or id of the user that its program runs as; `None` for the daemon's own. A back end sets this.
+    pub user: Option<String>,
+    /// Whether the same operation goes on with another hook or level of this back end, which cleans up for the whole resource.
+    pub more_follow: bool,
     /// How long it may take.
     pub within: Duration,
     /// The site, the reason and the deadline.
@@ -35,10 +42,19 @@ pub struct Attempt {
 }
 
 impl Attempt {
+    /// In `start`: hands a running process tree to the containment, as [`Runner::adopt`] describes. Call it before the tree is allowed
+    /// to do what the ticket gates.
+    pub fn adopt(&self, pid_file: &Path) -> BoxFuture<Result<usize, AdoptError>> {
+        let adopting = self.programs.adopt(self.resource.clone(), self.token, pid_file.to_path_buf());
+        let (within, late) = (self.within, |_| Err(AdoptError::Unfinished(io::ErrorKind::TimedOut.into())));
+        Box::pin(async move { timeout(within, adopting).await.unwrap_or_else(late) })
+    }
+
     /// Runs a program to its end. The log calls it `shown`.
     pub async fn exit(self, command: Vec<String>, shown: String) -> Result<Exited, BackendError> {
-        let Self { resource, token, role, within, environment, programs, cancel, .. } = self;
-        let run = Run { resource, token, role, command, input: Input::default(), shown, within, environment };
+        let Self { resource, token, role, user, within, environment, programs, cancel, .. } = self;
+        let run =
+            Run { resource, token, role, command, user, input: Input::default(), shown, within, environment };
         Ok(programs.run(run, cancel).await?)
     }
 

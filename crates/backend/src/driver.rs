@@ -66,6 +66,7 @@ pub trait AnyDriver: Send + Sync {
     fn with_levels(&self, levels: &mut dyn Iterator<Item = &Driver>) -> Driver;
     fn cluster_ticket(&self) -> Option<&Name>;
     fn programs(&self) -> Vec<PathBuf>;
+    fn user(&self) -> Option<&str>;
     fn programs_at_once(&self) -> usize;
     fn start(&self, attempt: Attempt) -> Outcome<()>;
     fn stop(&self, attempt: Attempt) -> Outcome<()>;
@@ -110,6 +111,10 @@ impl<B: Backend> AnyDriver for Bound<B> {
 
     fn programs(&self) -> Vec<PathBuf> {
         self.settings.programs()
+    }
+
+    fn user(&self) -> Option<&str> {
+        self.settings.user()
     }
 
     fn programs_at_once(&self) -> usize {

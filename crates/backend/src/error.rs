@@ -2,7 +2,7 @@
 
 use std::error::Error;
 
-use crate::program::{Exited, ProgramError};
+use crate::program::{AdoptError, Exited, ProgramError};
 use crate::verb::Verb;
 
 /// Why a hook or level has failed. The text goes into the log and into replies, without the error's sources.
@@ -14,6 +14,17 @@ pub enum BackendError {
     /// Its program exited with a code that means failure.
     #[error("{0}")]
     Exited(Exited),
+    /// A running process tree was not taken into the containment.
+    #[error(transparent)]
+    Adopt(#[from] AdoptError),
+    /// One of several hooks or levels has failed.
+    #[error("{subject}: {cause}")]
+    Step {
+        /// What the hook or level acts on.
+        subject: String,
+        /// Its error.
+        cause: Box<Self>,
+    },
     /// The daemon has cancelled the attempt.
     #[error("was cancelled")]
     Cancelled,
@@ -31,6 +42,16 @@ pub enum BackendError {
 }
 
 impl BackendError {
+    /// Why its program did not run to its end, if that is the cause.
+    #[must_use]
+    pub fn program(&self) -> Option<&ProgramError> {
+        match self {
+            Self::Program(error) => Some(error),
+            Self::Step { cause, .. } => cause.program(),
+            _ => None,
+        }
+    }
+
     /// Wraps an error of the back end's own type.
     pub fn other(error: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
         Self::Other(error.into())

@@ -10,6 +10,7 @@ use sitegate_host::diagnostic::{Diagnostic, Period, Problems, Source, Spanned};
 
 use crate::machine::WatchdogConfig;
 use crate::value::{Table, Value};
+use crate::verb::Verb;
 
 /// The keys of one hook or level. Report every problem and go on where possible, so that the user sees them all at once: a file
 /// with any problem is refused.
@@ -18,6 +19,7 @@ pub struct Keys<'a> {
     source: &'a Source,
     watchdog: Option<&'a WatchdogConfig>,
     problems: &'a mut Problems,
+    verb: Verb,
 }
 
 /// Proof that a problem has been reported, so that no hook or level is dropped silently.
@@ -37,7 +39,19 @@ impl<'a> Keys<'a> {
         watchdog: Option<&'a WatchdogConfig>,
         problems: &'a mut Problems,
     ) -> Self {
-        Self { table, source, watchdog, problems }
+        Self { table, source, watchdog, problems, verb: Verb::Fence }
+    }
+
+    /// Marks the keys as those of the hook for `verb`, not of a level.
+    #[must_use]
+    pub fn of_hook(self, verb: Verb) -> Self {
+        Self { verb, ..self }
+    }
+
+    /// What the hook is for; [`Verb::Fence`] for a level.
+    #[must_use]
+    pub fn verb(&self) -> Verb {
+        self.verb
     }
 
     /// The value of `key`, if it is written. `T` must not contain a [`Spanned`]; see [`list`](Self::list) and [`table`](Self::table).

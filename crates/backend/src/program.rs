@@ -1,6 +1,7 @@
 //! Programs that a back end has the daemon run: contained, limited in time, and with their output logged.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::pin::Pin;
 use std::process::Stdio;
 use std::time::Duration;
@@ -10,11 +11,13 @@ use sitegate_fence_client::wire::{Deadline, Name, Reason, Token};
 use sitegate_host::spawn;
 use tokio::sync::oneshot;
 
+mod adopt;
 mod exit;
 mod role;
 
+pub use adopt::AdoptError;
 pub use exit::{Abort, Exited, ProgramError};
-pub use role::{LEVEL_PREFIX, MONITOR, Role};
+pub use role::{ANNOUNCE, LEVEL_PREFIX, MONITOR, Role};
 
 /// The program that runs, as whoever runs it sees itself; also when its file has been replaced by an upgrade.
 pub const OWN_PROGRAM: &str = "/proc/self/exe";
@@ -27,6 +30,10 @@ pub trait Runner: fmt::Debug + Send + Sync {
     /// Runs a program to its end or its limit, or until `cancel` is sent or dropped. Nothing of it is left afterwards, except what a
     /// successful `start` has started. The future must be run to its end, because it does the killing.
     fn run(&self, run: Run, cancel: oneshot::Receiver<()>) -> BoxFuture<Result<Exited, ProgramError>>;
+
+    /// Takes the process that `pid_file` names into the containment of `resource`, with all its descendants, and returns their
+    /// number. After a success, the fence that ends `token` kills them. After an error, a fence may kill some of them.
+    fn adopt(&self, resource: Name, token: Token, pid_file: PathBuf) -> BoxFuture<Result<usize, AdoptError>>;
 }
 
 /// One run of a program.
@@ -40,6 +47,8 @@ pub struct Run {
     pub role: Role,
     /// Program and arguments.
     pub command: Vec<String>,
+    /// The name or id of the user that it runs as; `None` for the daemon's own.
+    pub user: Option<String>,
     /// What it reads on stdin, and its own variables.
     pub input: Input,
     /// What the log calls it.

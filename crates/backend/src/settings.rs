@@ -45,6 +45,11 @@ pub trait Settings: Clone + fmt::Debug + PartialEq + Send + Sync + 'static {
         Vec::new()
     }
 
+    /// The user that its programs run as, unless that is the daemon's own. An unknown user is an error of the configuration.
+    fn user(&self) -> Option<&str> {
+        None
+    }
+
     /// The most programs that it runs at once through the daemon, which reserves file descriptors for them. A hook that runs none
     /// does not queue behind other hooks.
     fn programs_at_once(&self) -> usize {
@@ -61,6 +66,8 @@ pub struct Descriptor {
     pub level_keys: &'static [&'static str],
     /// How a hook selects the back end; `None` if it only fences.
     pub hook: Option<HookSyntax>,
+    /// The keys that a hook may have, apart from the one that selects the back end and `within`.
+    pub hook_keys: &'static [&'static str],
     /// Where the resource runs.
     pub reach: Reach,
     /// What a level ends.
@@ -71,7 +78,14 @@ impl Descriptor {
     /// A back end without hooks whose levels stop something on this host, and can fail.
     #[must_use]
     pub const fn new(name: &'static str, level_keys: &'static [&'static str]) -> Self {
-        Self { name, level_keys, hook: None, reach: Reach::Host, effect: Effect::StopsResource }
+        Self {
+            name,
+            level_keys,
+            hook: None,
+            hook_keys: &[],
+            reach: Reach::Host,
+            effect: Effect::StopsResource,
+        }
     }
 
     /// Whether a level restarts this machine. Such a level counts as one that cannot fail. It has succeeded once the machine has
@@ -82,7 +96,7 @@ impl Descriptor {
     }
 }
 
-/// A hook is a table of `within` and one key, which selects the back end.
+/// The key of a hook that selects the back end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HookSyntax {
     /// The key. No two back ends may have the same.
@@ -100,6 +114,9 @@ pub enum Reach {
     Host,
     /// On any node of a cluster: the plan must begin with a level that stops it, and a restart of this machine proves nothing.
     Cluster,
+    /// Nowhere: `start` only tells clients where the resource runs, so there is nothing to stop or fence. The daemon repeats it while
+    /// the resource is started, and its failure is a problem, not a failed start.
+    Announcement,
 }
 
 /// What a level ends.

@@ -1,11 +1,12 @@
 //! The back end `command`: programs, which have succeeded if they exit with 0.
 
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use sitegate_backend::program::Exited;
 use sitegate_backend::{
-    Attempt, Backend, BoxFuture, Descriptor, Health, HookSyntax, Keys, Machine, Outcome, Presence, Reach,
-    Reported, Settings,
+    Attempt, Backend, BackendError, BoxFuture, Descriptor, Health, HookSyntax, Keys, Machine, Outcome,
+    Presence, Reach, Reported, Settings, Verb,
 };
 use sitegate_fence_client::status::Found;
 use sitegate_host::diagnostic::Spanned;
@@ -18,13 +19,18 @@ pub struct Command {
     pub command: Vec<String>,
     /// The program that checks whether it would work, and fences nothing.
     pub check: Option<Vec<String>>,
+    /// The user that both run as, unless that is the daemon's own.
+    pub user: Option<String>,
+    /// The PID file of a running process tree that `start` hands to the containment before it runs the program.
+    pub adopt: Option<PathBuf>,
 }
 
 impl Settings for Command {
     const DESCRIPTOR: Descriptor = Descriptor {
         hook: Some(HookSyntax { key: "command", example: "[\"/path\", …]" }),
+        hook_keys: &["user", "adopt"],
         reach: Reach::Contained,
-        ..Descriptor::new("command", &["command", "check"])
+        ..Descriptor::new("command", &["command", "check", "user"])
     };
 
     fn level(keys: &mut Keys<'_>, within: Option<Duration>) -> Result<(Self, Duration), Reported> {
@@ -33,11 +39,21 @@ impl Settings for Command {
             return Err(keys.refuse("driver \"command\" needs `command` and `within`", hint));
         };
         let check = keys.get("check")?.map(|check| checked(check, keys)).transpose();
-        Ok((Self { command: checked(command, keys)?, check: check? }, within))
+        let user = user(keys);
+        Ok((Self { command: checked(command, keys)?, check: check?, user: user?, adopt: None }, within))
     }
 
     fn hook(keys: &mut Keys<'_>) -> Result<Self, Reported> {
-        Ok(Self { command: checked(keys.require("command")?, keys)?, check: None })
+        let (user, adopt) = (user(keys), keys.path("adopt"));
+        if matches!(adopt, Ok(Some(_))) && keys.verb() != Verb::Start {
+            keys.problem(keys.span("adopt"), "only `start` can adopt a process", "move `adopt` to `start`");
+        }
+        Ok(Self {
+            command: checked(keys.require("command")?, keys)?,
+            check: None,
+            user: user?,
+            adopt: adopt?,
+        })
     }
 
     /// Arguments may hold passwords.
@@ -49,8 +65,35 @@ impl Settings for Command {
         [&self.command].into_iter().chain(&self.check).map(|command| PathBuf::from(&command[0])).collect()
     }
 
+    fn user(&self) -> Option<&str> {
+        self.user.as_deref()
+    }
+
     fn programs_at_once(&self) -> usize {
         1
+    }
+}
+
+impl Command {
+    /// `attempt`, for a program that runs as the configured user.
+    fn as_user(&self, attempt: Attempt) -> Attempt {
+        Attempt { user: self.user.clone(), ..attempt }
+    }
+
+    fn exit(&self, attempt: Attempt) -> impl Future<Output = Result<Exited, BackendError>> + use<> {
+        self.as_user(attempt).exit(self.command.clone(), self.subject())
+    }
+
+    fn succeed(&self, attempt: Attempt) -> impl Future<Output = Result<Exited, BackendError>> + use<> {
+        self.as_user(attempt).succeed(self.command.clone(), self.subject())
+    }
+}
+
+fn user(keys: &mut Keys<'_>) -> Result<Option<String>, Reported> {
+    match keys.get::<String>("user")? {
+        Some(user) if user.get_ref().is_empty() || user.get_ref().contains(char::is_control) => Err(keys
+            .problem(user.span(), "invalid user name", "write a name or an id, as in user = \"postgres\"")),
+        user => Ok(user.map(Spanned::into_inner)),
     }
 }
 
@@ -86,9 +129,16 @@ pub struct CommandBackend;
 impl Backend for CommandBackend {
     type Settings = Command;
 
-    fn start(&self, hook: &Command, attempt: Attempt) -> Outcome<()> {
-        let run = attempt.succeed(hook.command.clone(), hook.subject());
-        Box::pin(async { run.await.map(drop) })
+    fn start(&self, hook: &Command, mut attempt: Attempt) -> Outcome<()> {
+        let hook = hook.clone();
+        Box::pin(async move {
+            if let Some(pid_file) = &hook.adopt {
+                let began = Instant::now();
+                attempt.adopt(pid_file).await?;
+                attempt.within = attempt.within.saturating_sub(began.elapsed());
+            }
+            hook.succeed(attempt).await.map(drop)
+        })
     }
 
     fn stop(&self, hook: &Command, attempt: Attempt) -> Outcome<()> {
@@ -97,12 +147,12 @@ impl Backend for CommandBackend {
     }
 
     fn status(&self, hook: &Command, attempt: Attempt) -> Outcome<Presence> {
-        let run = attempt.exit(hook.command.clone(), hook.subject());
+        let run = hook.exit(attempt);
         Box::pin(async { run.await?.try_into() })
     }
 
     fn monitor(&self, hook: &Command, attempt: Attempt) -> Outcome<Health> {
-        let (program, run) = (hook.subject(), attempt.exit(hook.command.clone(), hook.subject()));
+        let (program, run) = (hook.subject(), hook.exit(attempt));
         Box::pin(async move {
             let exited = run.await?;
             Ok(match exited.clone().try_into()? {
@@ -114,12 +164,12 @@ impl Backend for CommandBackend {
 
     fn fence(&self, level: &Command, attempt: Attempt, _machine: &mut dyn Machine) -> Outcome<String> {
         let proof = format!("{} exited with 0", level.subject());
-        let run = attempt.succeed(level.command.clone(), level.subject());
+        let run = level.succeed(attempt);
         Box::pin(async { run.await.map(|_| proof) })
     }
 
     fn test(&self, level: &Command, attempt: Attempt) -> BoxFuture<Found> {
-        let (program, check) = (level.subject(), level.check.clone());
+        let (program, check, attempt) = (level.subject(), level.check.clone(), level.as_user(attempt));
         Box::pin(async move {
             let Some(check) = check else {
                 let what =

@@ -7,6 +7,7 @@ use sitegate_backend::Registry;
 
 pub mod agent;
 pub mod command;
+pub mod dns;
 pub mod pacemaker;
 pub mod reboot;
 pub mod systemd;
@@ -20,6 +21,7 @@ pub fn registry() -> Registry {
         .with_settings::<agent::Agent>()
         .with_settings::<systemd::Systemd>()
         .with_settings::<pacemaker::Pacemaker>()
+        .with_settings::<dns::Dns>()
         .with(reboot::RebootBackend)
         .with_settings::<watchdog::Watchdog>()
 }

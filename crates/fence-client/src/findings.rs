@@ -46,6 +46,8 @@ pub enum Kind {
     WatchdogFails,
     /// The daemon cannot write its log, because nothing reads it.
     LogBlocked,
+    /// Clients cannot be told that a started resource runs here: its DNS update fails.
+    AnnouncementFails,
     /// A kind that this release does not know.
     #[serde(other)]
     Unknown,

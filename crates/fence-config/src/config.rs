@@ -1,6 +1,6 @@
 //! The configuration as a whole, and how long fencing may take by it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -11,8 +11,9 @@ use sitegate_fence_client::wire::Name;
 use sitegate_host::diagnostic::Source;
 use sitegate_host::log::Log;
 use sitegate_host::spawn::{SpawnError, inspect};
+use sitegate_host::user::User;
 
-use crate::plan::Plan;
+use crate::plan::{Level, Plan};
 use crate::resource::Resource;
 
 /// Where `sitegate-fenced` looks for its configuration unless told otherwise.
@@ -197,13 +198,17 @@ impl Config {
     /// The programs that could not be run as things stand on this machine, with the resource they are for.
     #[must_use]
     pub fn unusable_programs(&self) -> Vec<(Name, SpawnError)> {
-        let mut unusable = Vec::new();
+        let (mut unusable, mut users) = (Vec::new(), BTreeMap::new());
         for (name, resource) in &self.resources {
             let problems = resource
                 .drivers()
                 .flat_map(|driver| driver.programs())
                 .filter_map(|program| inspect(&program).err());
             unusable.extend(problems.map(|problem| (name.clone(), problem)));
+            for user in resource.drivers().filter_map(|driver| driver.user()).collect::<BTreeSet<_>>() {
+                let problem = users.entry(user).or_insert_with(|| User::find(user).err());
+                unusable.extend(problem.clone().map(|problem| (name.clone(), problem.into())));
+            }
         }
         unusable
     }
@@ -214,11 +219,12 @@ impl Config {
     #[must_use]
     pub fn findings(&self, file: &Path) -> Findings {
         let source = Source::new(file, self.text.as_str());
-        let levels = self.level_spans.iter().filter_map(|spans| {
-            let plan = &self.resources.get(&spans.resource)?.plan;
-            Some((spans, &plan.levels.get(spans.number - 1)?.driver))
+        let by_level = self.level_spans.chunk_by(|a, b| (&a.resource, a.number) == (&b.resource, b.number));
+        let levels = by_level.filter_map(|spans| {
+            let level = self.resources.get(&spans[0].resource)?.plan.levels.get(spans[0].number - 1)?;
+            Some(spans.iter().zip(level.parts().iter().map(|part| &part.driver)))
         });
-        let (levels, mut findings) = (levels.collect::<Vec<_>>(), Findings::default());
+        let (levels, mut findings) = (levels.flatten().collect::<Vec<_>>(), Findings::default());
         for backend in self.backends.entries() {
             findings.append(backend.check(&levels, self.context(&source)));
         }
@@ -232,7 +238,8 @@ impl Config {
         let mut usages = Vec::new();
         for (resource, configured) in &self.resources {
             let hooks = configured.hooks().map(|hook| (&hook.driver, None));
-            let levels = configured.plan.levels.iter().map(|level| (&level.driver, Some(level.within)));
+            let levels = configured.plan.levels.iter().flat_map(Level::parts);
+            let levels = levels.map(|level| (&level.driver, Some(level.within)));
             usages.extend(hooks.chain(levels).map(|(settings, level_within)| Usage {
                 resource,
                 settings,

@@ -1,6 +1,6 @@
 //! Finds the back end of a hook or level, and has it read its keys.
 
-use sitegate_backend::{Entry, Keys, Registry, Reported, Table};
+use sitegate_backend::{Entry, Keys, Reach, Registry, Reported, Table};
 use sitegate_host::diagnostic::nearest;
 
 use crate::plan::Level;
@@ -17,7 +17,10 @@ pub(crate) fn level(table: &Table, keys: &mut Keys<'_>, backends: &Registry) -> 
     let within = keys.get("within");
     let name = keys.require::<String>("driver")?;
     let Some(backend) = backends.get(name.get_ref()) else {
-        let names: Vec<&str> = descriptors().map(|backend| backend.name).collect();
+        let names: Vec<&str> = descriptors()
+            .filter(|backend| backend.reach != Reach::Announcement)
+            .map(|backend| backend.name)
+            .collect();
         let (at, name) = (name.span(), name.get_ref());
         return Err(keys.problem(at, format!("unknown value `{name}`"), suggestion(name, &names)));
     };
@@ -38,15 +41,19 @@ pub(crate) fn level(table: &Table, keys: &mut Keys<'_>, backends: &Registry) -> 
     Ok(Level { driver, within })
 }
 
-/// A hook. Its one key beside `within` selects the back end.
+/// A hook. One of its keys selects the back end.
 pub(crate) fn hook(table: &Table, keys: &mut Keys<'_>, backends: &Registry) -> Result<Hook, Reported> {
     let syntaxes: Vec<_> =
         backends.entries().filter_map(|backend| Some((backend, backend.descriptor().hook?))).collect();
-    let known: Vec<&str> = syntaxes.iter().map(|(_, syntax)| syntax.key).chain(["within"]).collect();
+    let mut selected =
+        syntaxes.iter().filter(|(_, syntax)| table.keys().any(|key| key.get_ref() == syntax.key)).peekable();
+    let mut known: Vec<&str> = syntaxes.iter().map(|(_, syntax)| syntax.key).chain(["within"]).collect();
+    // Without a back end, the missing key is the problem to report, not the keys that go with it.
+    let owners: Vec<_> =
+        if selected.peek().is_some() { selected.clone().collect() } else { syntaxes.iter().collect() };
+    known.extend(owners.iter().flat_map(|(backend, _)| backend.descriptor().hook_keys));
     known_keys(table, keys, &known)?;
     let within = keys.require("within").map(|within| keys.limit(&within));
-    let mut selected =
-        syntaxes.iter().filter(|(_, syntax)| table.keys().any(|key| key.get_ref() == syntax.key));
     match (selected.next(), selected.next()) {
         (Some((backend, _)), None) => Ok(Hook { driver: backend.hook(keys)?, within: within? }),
         (first, _) => {

@@ -9,6 +9,7 @@ mod plan;
 mod resource;
 #[cfg(test)]
 mod tests;
+mod written;
 
 pub use config::{Config, ContainmentChoice, DEFAULT_PATH, DEFAULT_RUNTIME_DIR, Limits};
 pub use parse::{ROSTER_TABLE, load, parse};

@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use sitegate_backend::cluster::host_name;
-use sitegate_backend::{Driver, Entry, Keys, LevelSpans, Reach, Registry, Roster, Table, WatchdogConfig};
+use sitegate_backend::{
+    Entry, Keys, LevelSpans, Reach, Registry, Roster, STEPS_MAX, Table, Verb, WatchdogConfig,
+};
 use sitegate_fence_client::wire::Name;
 use sitegate_host::diagnostic::{ConfigError, Diagnostic, List, Period, Problems, Source, Spanned};
 use sitegate_host::instance::default_path;
@@ -22,6 +24,7 @@ use crate::config::{
 use crate::driver_keys;
 use crate::plan::{Level, Plan};
 use crate::resource::{DEFAULT_JOIN_WITHIN, Hook, Join, Resource};
+use crate::written::Written;
 
 /// The table with the nodes that keep deadlines.
 pub const ROSTER_TABLE: &str = "pacemaker";
@@ -79,14 +82,25 @@ enum RawContainment {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 struct RawResource {
-    start: Option<Spanned<Table>>,
-    stop: Option<Spanned<Table>>,
-    status: Option<Spanned<Table>>,
+    start: Option<Written>,
+    stop: Option<Written>,
+    status: Option<Written>,
+    #[serde(default)]
+    then: Vec<Spanned<RawStep>>,
     failover_after: Option<Spanned<Period>>,
     join: Option<Spanned<RawJoin>>,
-    fence: Spanned<Vec<Spanned<Table>>>,
+    fence: Spanned<Vec<Written>>,
     unfenced: Option<Spanned<bool>>,
     last_level_may_fail: Option<Spanned<bool>>,
+}
+
+/// The hooks of one of the things that a resource starts.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RawStep {
+    start: Option<Written>,
+    stop: Option<Written>,
+    status: Option<Written>,
 }
 
 #[derive(Deserialize)]
@@ -287,7 +301,7 @@ impl Check<'_> {
         let fence_at = raw.fence.span();
         let written = (1..).zip(raw.fence.get_ref());
         let levels: Vec<(Range<usize>, Level)> =
-            written.filter_map(|(n, l)| Some((l.span(), self.level((name, n), l)?))).collect();
+            written.filter_map(|(n, l)| Some((l.span.clone(), self.level((name, n), l)?))).collect();
         // A level that cannot be read is a problem already, and what follows from its absence would mislead.
         let is_complete = levels.len() == raw.fence.get_ref().len();
         let unfenced = raw.unfenced.as_ref().is_some_and(|u| *u.get_ref());
@@ -309,8 +323,9 @@ impl Check<'_> {
             (None, _) => {}
         }
         let plan = Plan { levels: levels.into_iter().map(|(_, level)| level).collect() };
-        let start = raw.start.and_then(|hook| self.start(&hook, is_complete.then_some(&plan)));
-        if let Some(after) = raw.failover_after.as_ref().filter(|_| raw.status.is_none()) {
+        let steps = self.steps(RawStep { start: raw.start, stop: raw.stop, status: raw.status }, raw.then);
+        if let Some(after) = raw.failover_after.as_ref().filter(|_| steps.iter().all(|s| s.status.is_none()))
+        {
             let hint = "add a `status` hook to this resource, or remove `failover-after`";
             self.problem(
                 after.span(),
@@ -319,12 +334,37 @@ impl Check<'_> {
             );
         }
         let failover_after = raw.failover_after.map(|after| after.get_ref().get());
-        let (stop, status) =
-            (raw.stop.and_then(|hook| self.hook(&hook)), raw.status.and_then(|hook| self.hook(&hook)));
+        let [mut starts, mut stops, mut statuses]: [Vec<Hook>; 3] = Default::default();
+        for RawStep { start, stop, status } in steps {
+            starts.extend(start.and_then(|hook| self.start(&hook, is_complete.then_some(&plan))));
+            stops.extend(stop.and_then(|hook| self.hook(&hook, Verb::Stop)));
+            statuses.extend(status.and_then(|hook| self.hook(&hook, Verb::Status)));
+        }
+        stops.reverse();
+        let announcements = starts.iter().filter(|hook| hook.is_announcement()).cloned().collect();
+        // A start does not wait for an announcement that nothing follows.
+        while starts.pop_if(|hook| hook.is_announcement()).is_some() {}
         let join = raw.join.map(|join| self.join(join));
         // Boxed, since thousands of resources may have none.
-        let [start, stop, status] = [start, stop, status].map(|hook| hook.map(Box::new));
-        Resource { start, stop, status, failover_after, join, plan }
+        let [start, stop, status] =
+            [starts, stops, statuses].map(|hooks| Hook::sequence(hooks).map(Box::new));
+        Resource { start, announcements, stop, status, failover_after, join, plan }
+    }
+
+    /// The resource's own hooks, then those of each `then`.
+    fn steps(&mut self, first: RawStep, then: Vec<Spanned<RawStep>>) -> Vec<RawStep> {
+        if let Some(excess) = then.get(STEPS_MAX - 1) {
+            let cause = format!("a resource is limited to {STEPS_MAX} steps");
+            self.problem(excess.span(), cause, "combine steps in a script or a systemd target");
+        }
+        let mut steps = vec![first];
+        for step in then {
+            if matches!(step.get_ref(), RawStep { start: None, stop: None, status: None }) {
+                self.problem(step.span(), "this step has no hooks", "add `start`, or remove the step");
+            }
+            steps.push(step.into_inner());
+        }
+        steps
     }
 
     /// When the last level fails too, the other site still acquires, and both run.
@@ -332,44 +372,75 @@ impl Check<'_> {
         if last.driver.descriptor().restarts_machine() || may_fail.is_some_and(|may| *may.get_ref()) {
             return;
         }
-        let cause = format!(
-            "the last level, driver \"{}\", can fail, and then nothing is left to try",
-            last.driver.descriptor().name
-        );
+        let cause =
+            format!("the last level, driver \"{}\", can fail, and then nothing is left to try", last.name());
         let hint = "end the list with { driver = \"reboot\" }, or set last-level-may-fail = true if the ticket's takeover is \
                     \"confirmed\" or you accept that both sites may run";
         self.problem(at, cause, hint);
     }
 
     /// Level `number` of `resource`, counted from 1; `None` if it has a problem.
-    fn level(&mut self, (resource, number): (&Name, usize), table: &Spanned<Table>) -> Option<Level> {
+    fn level(&mut self, place: (&Name, usize), written: &Written) -> Option<Level> {
+        if !(1..=STEPS_MAX).contains(&written.tables.len()) {
+            let cause = format!("a level must have 1 to {STEPS_MAX} parts");
+            self.problem(written.span.clone(), cause, "list the drivers that must all succeed");
+            return None;
+        }
+        let is_alone = written.tables.len() == 1;
+        let parts: Vec<_> = written.tables.iter().map(|table| self.part(place, table, is_alone)).collect();
+        Level::sequence(parts.into_iter().collect::<Option<_>>()?)
+    }
+
+    fn part(
+        &mut self,
+        (resource, number): (&Name, usize),
+        table: &Spanned<Table>,
+        is_alone: bool,
+    ) -> Option<Level> {
         let mut keys = Keys::new(table, self.source, self.watchdog.as_ref(), &mut self.problems);
         let level = driver_keys::level(table.get_ref(), &mut keys, self.backends).ok()?;
-        let keys = keys.spans(level.driver.descriptor().level_keys);
+        let backend = level.driver.descriptor();
+        // A restart ends the other parts too, and the other nodes of a cluster would run them for a host that they are not.
+        if !is_alone && (backend.restarts_machine() || backend.reach == Reach::Cluster) {
+            let cause = format!("driver \"{}\" cannot share a level with other drivers", backend.name);
+            keys.refuse(cause, "make it a level of its own");
+            return None;
+        }
+        let keys = keys.spans(backend.level_keys);
         self.level_spans.push(LevelSpans { resource: resource.clone(), number, whole: table.span(), keys });
         Some(level)
     }
 
-    fn hook(&mut self, table: &Spanned<Table>) -> Option<Hook> {
-        let mut keys = Keys::new(table, self.source, self.watchdog.as_ref(), &mut self.problems);
+    fn hook(&mut self, written: &Written, verb: Verb) -> Option<Hook> {
+        if written.is_list {
+            let hint = format!(
+                "write {verb} = {{ command = [\"/path\", …], within = \"…\" }}, and a [[resource.NAME.then]] table for each further step"
+            );
+            self.problem(written.span.clone(), format!("`{verb}` must be a table, not a list"), hint);
+            return None;
+        }
+        let table = &written.tables[0];
+        let mut keys =
+            Keys::new(table, self.source, self.watchdog.as_ref(), &mut self.problems).of_hook(verb);
         driver_keys::hook(table.get_ref(), &mut keys, self.backends).ok()
     }
 
     /// A `start` hook, checked against the plan that has to stop what it starts.
-    fn start(&mut self, table: &Spanned<Table>, plan: Option<&Plan>) -> Option<Hook> {
-        let hook = self.hook(table)?;
-        if plan.is_some_and(|plan| !is_stopped(plan, &hook.driver)) {
-            let mut keys = Keys::new(table, self.source, None, &mut self.problems);
-            let at = keys.span(hook.driver.descriptor().hook.map_or("within", |syntax| syntax.key));
+    fn start(&mut self, written: &Written, plan: Option<&Plan>) -> Option<Hook> {
+        let hook = self.hook(written, Verb::Start)?;
+        if plan.is_some_and(|plan| !plan.stops(&hook.driver)) {
+            let mut keys = Keys::new(&written.tables[0], self.source, None, &mut self.problems);
+            let backend = hook.driver.descriptor();
+            let at = keys.span(backend.hook.map_or("within", |syntax| syntax.key));
             let cause = format!(
                 "{} is started, but the first level of `fence` does not stop it",
                 hook.driver.subject()
             );
-            keys.problem(
-                at,
-                cause,
-                format!("add {{ {} }} as the first level of `fence`", hook.driver.level_example()),
-            );
+            let mut hint = format!("add {{ {} }} as the first level of `fence`", hook.driver.level_example());
+            if backend.reach == Reach::Host && plan.and_then(Plan::first_fallible).is_some() {
+                hint += "; a level that stops several things is a list: fence = [[{ … }, { … }], …]";
+            }
+            keys.problem(at, cause, hint);
         }
         Some(hook)
     }
@@ -432,20 +503,5 @@ impl Check<'_> {
             );
         }
         Roster { nodes: raw.nodes.into_items(), here: raw.node.unwrap_or_else(host_name) }
-    }
-}
-
-/// Whether what `started` starts is stopped before any other level can have succeeded: by the daemon's kill, by the first level
-/// that can fail, or, if it runs on this host, by a plan that only ends the machine.
-fn is_stopped(plan: &Plan, started: &Driver) -> bool {
-    let first = plan.drivers().find(|level| !level.descriptor().restarts_machine());
-    match (started.descriptor().reach, first) {
-        (Reach::Contained, _) => true,
-        (_, Some(level)) => {
-            level.descriptor() == started.descriptor() && level.subject() == started.subject()
-        }
-        (Reach::Host, None) => !plan.levels.is_empty(),
-        // The other nodes of the cluster go on.
-        (Reach::Cluster, None) => false,
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use sitegate_backend::{Driver, Effect, Reach};
+use sitegate_backend::{Driver, Effect, Reach, Step};
 use sitegate_deadman::Schedule;
 use sitegate_host::clock::duration_ns;
 
@@ -14,19 +14,33 @@ pub struct Plan {
     pub levels: Vec<Level>,
 }
 
-/// One level of a plan.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Level {
-    /// What does it.
-    pub driver: Driver,
-    /// How long it may take before the next level has its turn.
-    pub within: Duration,
-}
+/// One level of a plan, with the time that it may take before the next level has its turn. If it is written as a list, it consists
+/// of several parts, which must all succeed.
+pub type Level = Step;
 
 impl Plan {
-    /// The drivers of the levels.
-    pub fn drivers(&self) -> impl Iterator<Item = &Driver> {
-        self.levels.iter().map(|level| &level.driver)
+    /// The drivers of the single levels.
+    pub fn drivers(&self) -> impl Iterator<Item = &Driver> + Clone {
+        self.levels.iter().flat_map(Level::parts).map(|level| &level.driver)
+    }
+
+    /// Whether what `started` starts is stopped before any other level can have succeeded: by the daemon's kill, by the first level
+    /// that can fail, or, if it runs on this host, by a plan that only ends the machine.
+    #[must_use]
+    pub fn stops(&self, started: &Driver) -> bool {
+        match (started.descriptor().reach, self.first_fallible()) {
+            (Reach::Contained | Reach::Announcement, _) => true,
+            (_, Some(level)) => level.parts().iter().any(|Level { driver, .. }| {
+                driver.descriptor() == started.descriptor() && driver.subject() == started.subject()
+            }),
+            (Reach::Host, None) => !self.levels.is_empty(),
+            // The other nodes of the cluster go on.
+            (Reach::Cluster, None) => false,
+        }
+    }
+
+    pub(crate) fn first_fallible(&self) -> Option<&Level> {
+        self.levels.iter().find(|level| !level.driver.descriptor().restarts_machine())
     }
 
     /// The longest that the levels take from the first one's begin until the last one has succeeded and nothing is left, or

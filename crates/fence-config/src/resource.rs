@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use sitegate_backend::Driver;
+use sitegate_backend::{Driver, Step};
 use sitegate_fence_client::wire::Name;
 
 use crate::plan::Plan;
@@ -15,6 +15,9 @@ pub(crate) const DEFAULT_JOIN_WITHIN: Duration = Duration::from_secs(10);
 pub struct Resource {
     /// Starts it.
     pub start: Option<Box<Hook>>,
+    /// The `start` hooks that only tell clients where it runs, which are repeated while it is started. `start` includes them only if
+    /// it starts something after them.
+    pub announcements: Vec<Hook>,
     /// Stops it gracefully.
     pub stop: Option<Box<Hook>>,
     /// Tells whether it runs here: exits with 0 if so, with 3 if not.
@@ -36,22 +39,24 @@ pub struct Join {
     pub within: Duration,
 }
 
-/// What starts, stops or tells of a resource, with its time limit.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Hook {
-    /// What does it.
-    pub driver: Driver,
-    /// How long it may take.
-    pub within: Duration,
-}
+/// What starts, stops or tells of a resource, with its time limit. With `then`, it consists of the hooks of all steps.
+pub type Hook = Step;
 
 impl Resource {
-    /// The hooks that it has.
+    /// Its single hooks.
     pub fn hooks(&self) -> impl Iterator<Item = &Hook> {
-        [&self.start, &self.stop, &self.status].into_iter().filter_map(Option::as_deref)
+        let hooks = [&self.start, &self.stop, &self.status].into_iter().filter_map(Option::as_deref);
+        hooks.flat_map(Hook::parts).filter(|hook| !hook.is_announcement()).chain(&self.announcements)
     }
 
-    /// The drivers of its hooks, then those of its levels.
+    /// One of several steps that the plan would not stop. A reload can add a step while the longer plan that stops it has to wait.
+    #[must_use]
+    pub fn unfenced_step(&self) -> Option<&Driver> {
+        let steps = self.start.as_deref().map(Hook::parts).filter(|steps| steps.len() > 1)?;
+        steps.iter().map(|step| &step.driver).find(|driver| !self.plan.stops(driver))
+    }
+
+    /// The drivers of its single hooks, then those of its single levels.
     pub fn drivers(&self) -> impl Iterator<Item = &Driver> {
         self.hooks().map(|hook| &hook.driver).chain(self.plan.drivers())
     }

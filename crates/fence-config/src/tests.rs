@@ -15,6 +15,7 @@ use crate::config::DEFAULT_STATE_DIR;
 use crate::{Config, ContainmentChoice, Level, Plan};
 
 mod pacemaker;
+mod steps;
 mod systemd;
 
 fn load(text: &str) -> Result<Config, ConfigError> {
@@ -64,7 +65,8 @@ fn reads_the_example_of_the_design() {
     let db = &config.resources[&db()];
     assert_eq!(db.stop.as_ref().unwrap().within, Duration::from_secs(300));
     let command = ["/etc/sitegate/db-kill", "-9"].map(str::to_owned).to_vec();
-    assert_eq!(levels(&db.plan.levels[..1]), [(Command { command, check: None }, Duration::from_secs(8))]);
+    let level = Command { command, check: None, user: None, adopt: None };
+    assert_eq!(levels(&db.plan.levels[..1]), [(level, Duration::from_secs(8))]);
     assert_eq!(
         levels(&db.plan.levels[1..]),
         [(Reboot { method: RebootMethod::Auto }, Duration::from_secs(5))]

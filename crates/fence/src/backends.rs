@@ -3,6 +3,8 @@
 use sitegate_backend::Registry;
 
 pub mod agent;
+pub mod dns;
+mod secret_file;
 pub mod systemd;
 mod watchdog;
 
@@ -12,6 +14,7 @@ mod watchdog;
 pub fn registry() -> Registry {
     sitegate_drivers::registry()
         .with(agent::AgentBackend)
+        .with(dns::DnsBackend)
         .with(systemd::SystemdBackend)
         .with(sitegate_pacemaker::PacemakerBackend::default())
         .with(watchdog::WatchdogBackend)

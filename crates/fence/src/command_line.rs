@@ -17,7 +17,7 @@ use sitegate_host::{errln, outln};
 use sitegate_pacemaker::commands::prove;
 use sitegate_pacemaker::while_armed;
 
-use crate::backends::{self, systemd};
+use crate::backends::{self, dns, systemd};
 use crate::{accepted, daemon, guard, keeper};
 
 const AFTER_HELP: &str = "\
@@ -62,6 +62,7 @@ pub fn main(version: &'static str) -> ExitCode {
     let mut words = std::env::args_os().skip(1);
     match words.next().as_deref().and_then(OsStr::to_str) {
         Some(keeper::SUBCOMMAND) => return keeper::run(words),
+        Some(dns::SUBCOMMAND) => return dns::run(words),
         Some(systemd::SUBCOMMAND) => return systemd::run(words),
         Some(while_armed::SUBCOMMAND) => return while_armed::run(words),
         _ => {}

@@ -11,7 +11,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
-use sitegate_backend::program::{LEVEL_PREFIX, MONITOR, OWN_PROGRAM, Role};
+use rustix::io::Errno;
+use sitegate_backend::program::{ANNOUNCE, LEVEL_PREFIX, MONITOR, OWN_PROGRAM, Role};
 use sitegate_deadman::Changes;
 use sitegate_fence_client::wire::Name;
 use sitegate_fence_config::ContainmentChoice;
@@ -30,8 +31,8 @@ mod joined;
 mod starter;
 
 use id::{own_id, publish};
-pub use joined::JoinError;
 use joined::Joined;
+pub use joined::{JoinError, ensure_killable};
 
 pub use starter::{Contained, StartError};
 use starter::{Job, Starter};
@@ -49,9 +50,10 @@ const STARTING: &str = "a program is still being started, and the kernel has not
 const STRIKING: &str = "the kill at the deadline has not returned from the kernel";
 /// The role that joined processes play, beside `start` and the others.
 const JOIN_ROLE: &str = "join";
-/// Holds the monitor's checks, outside their resources: a check that is stuck in the kernel must not fail a fence. No resource has
-/// this file name.
-const MONITORS: &str = "%monitor";
+/// The role that adopted processes play.
+const ADOPTED_ROLE: &str = "adopted";
+/// How often an adopted tree is searched for processes that were forked while others were moved. Two searches are usual.
+const ADOPTION_ROUNDS_MAX: usize = 100;
 
 /// Runs programs under keepers and kills them.
 #[derive(Clone, Debug)]
@@ -62,6 +64,7 @@ pub struct Containment {
     /// All places where groups may be, `parent` and those of earlier daemons.
     parents: Vec<Cgroup>,
     joined: Joined,
+    adopted: Joined,
     sweeper: Sweeper,
     of_plans: Arc<Starter>,
     of_others: Arc<Starter>,
@@ -126,9 +129,9 @@ impl Containment {
         let starter = |name| Starter::start(name).map(Arc::new).map_err(ContainmentError::Thread);
         let (of_plans, of_others) = (starter("starter-plans")?, starter("starter")?);
         let striker = Arc::new(Striker::start().map_err(ContainmentError::Thread)?);
-        let joined = Joined::load(runtime_dir);
+        let (joined, adopted) = (Joined::load(runtime_dir), Joined::load_adopted(runtime_dir));
         let keeper = OWN_PROGRAM.into();
-        Ok(Self { id, parent, parents, joined, sweeper, of_plans, of_others, striker, keeper })
+        Ok(Self { id, parent, parents, joined, adopted, sweeper, of_plans, of_others, striker, keeper })
     }
 
     /// Runs keepers from this program, where this process's own is none.
@@ -219,9 +222,10 @@ impl Containment {
         within: Duration,
     ) -> Result<Swept, NotSwept> {
         let cgroups = self.parents.iter().map(|parent| group(parent, resource, role)).collect();
-        // Joined processes belong to no role that is killed alone.
-        let processes = if role.is_none() { self.joined.of(resource) } else { BTreeSet::new() };
-        let target = Target { mark: self.mark(resource, role), cgroups, processes: processes.clone() };
+        // Joined and adopted processes belong to no role that is killed alone.
+        let [joined, adopted] = [&self.joined, &self.adopted]
+            .map(|known| if role.is_none() { known.of(resource) } else { BTreeSet::new() });
+        let target = Target { mark: self.mark(resource, role), cgroups, processes: &joined | &adopted };
         if role.is_some() {
             return self.sweeper.kill(target, within).await;
         }
@@ -232,7 +236,8 @@ impl Containment {
         let struck = wait_until(left, || self.is_struck(resource)).await;
         let swept =
             swept.and_then(|swept| struck.map(|()| swept).map_err(|()| NotSwept(STRIKING.to_owned())))?;
-        self.joined.forget(resource, &processes);
+        self.joined.forget(resource, &joined);
+        self.adopted.forget(resource, &adopted);
         Ok(swept)
     }
 
@@ -322,6 +327,51 @@ impl Containment {
         moved.map_err(|source| JoinError::Cgroup { group: group.path().to_path_buf(), source })
     }
 
+    /// Takes `root` and all its descendants into `resource`, and returns their number: 0 if `root` has ended. Every kill that begins
+    /// afterwards ends them. May take as long as their memory and the runtime directory do.
+    ///
+    /// # Errors
+    /// [`JoinError`]; some of them may belong to the resource then.
+    pub fn adopt(&self, resource: &Name, root: Process) -> Result<usize, JoinError> {
+        ensure_killable(root)?;
+        let look = || process::all().map(|all| process::tree(root, &all)).map_err(JoinError::Unlisted);
+        let mut tree = look()?;
+        let registered =
+            [&self.joined, &self.adopted].iter().find_map(|known| known.other_owner(resource, &tree));
+        let marked = || tree.iter().find_map(|process| self.of_another(resource, *process));
+        if let Some(other) = registered.map(|name| name.to_string()).or_else(marked) {
+            return Err(JoinError::Elsewhere(other));
+        }
+        self.adopted.add_tree(resource, &tree)?;
+        self.adopted.save().map_err(JoinError::File)?;
+        let Some(parent) = &self.parent else { return Ok(tree.len()) };
+        let group = group(parent, resource, Some(ADOPTED_ROLE));
+        let failed = |source| JoinError::Cgroup { group: group.path().to_path_buf(), source };
+        group.create().map_err(failed)?;
+        for _ in 0..ADOPTION_ROUNDS_MAX {
+            // Read after the look, so that a process that was born in the group counts as inside.
+            let inside: BTreeSet<i32> = group.pids().into_iter().collect();
+            let is_outside = |process: &&Process| {
+                !inside.contains(&process.pid)
+                    && process::stat(process.pid).is_some_and(|now| now.process == **process && now.alive())
+            };
+            let outside: Vec<&Process> = tree.iter().filter(is_outside).collect();
+            if outside.is_empty() {
+                return Ok(tree.len());
+            }
+            for process in outside {
+                match group.take_in(process.pid) {
+                    Err(error) if Errno::from_io_error(&error) != Some(Errno::SRCH) => {
+                        return Err(failed(error));
+                    }
+                    _ => {}
+                }
+            }
+            tree = look()?;
+        }
+        Err(JoinError::Restless)
+    }
+
     /// Those that have joined and may still run.
     #[must_use]
     pub fn joined(&self, resource: &Name) -> BTreeSet<Process> {
@@ -338,7 +388,8 @@ impl Containment {
 /// The components that name the group and the mark of a resource, or of one of its roles.
 fn path(resource: &Name, role: Option<&str>) -> impl Iterator<Item = String> {
     let (first, second) = match role {
-        Some(MONITOR) => (MONITORS.to_owned(), Some(resource.file_name())),
+        // Outside their resources: a routine run that is stuck in the kernel must not fail a fence. No resource has such a file name.
+        Some(role @ (MONITOR | ANNOUNCE)) => (format!("%{role}"), Some(resource.file_name())),
         role => (resource.file_name(), role.map(str::to_owned)),
     };
     std::iter::once(first).chain(second)

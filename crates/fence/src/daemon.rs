@@ -21,6 +21,7 @@ use tracing::{error, info};
 
 mod access;
 mod admission;
+mod announcer;
 mod bound;
 mod clients;
 mod clusters;
@@ -51,6 +52,7 @@ mod removed;
 mod requester;
 mod restart;
 mod runs;
+mod schedule;
 mod setup;
 mod signals;
 mod site_name;
@@ -138,6 +140,7 @@ pub async fn run(config: Config, path: &Path, filter: LogFilter) -> Result<(), D
             _ = status_checks.tick() => core.check_statuses(),
             _ = heartbeat.tick() => core.heartbeat(),
             () = until(core.monitor.due()) => core.check_service(),
+            () = until(core.announcer.due()) => core.announce(),
             read = reloader.reread.done() => reloader.reload(&mut core, read),
             command = signals.next() => match command {
                 ServiceCommand::Reload => reloader.begin(),

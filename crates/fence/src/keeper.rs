@@ -27,7 +27,8 @@ use sitegate_backend::leases::may_exec;
 use sitegate_backend::with_causes;
 use sitegate_host::cgroup::Cgroup;
 use sitegate_host::process;
-use sitegate_host::spawn::why_not_started;
+use sitegate_host::spawn::{start_as, why_not_started};
+use sitegate_host::user::User;
 
 mod invocation;
 mod report;
@@ -78,18 +79,22 @@ fn begin(invocation: &Invocation) -> Result<(Child, PipeReader), Report> {
         joined
             .map_err(|e| not_started(&format!("cannot join the control group {}", cgroup.display()), &e))?;
     }
+    let user = invocation.user.as_deref().map(User::find_usable).transpose();
+    let user = user.map_err(|error| Report::NotStarted(error.to_string()))?;
     if let Some(Lease { leases, resource, token }) = &invocation.lease {
         // From here to the program's death, a fence finds us.
         may_exec(leases, resource, *token).map_err(|why| Report::Refused(why.to_string()))?;
     }
     let (output, stdout) = io::pipe().map_err(|e| not_started("cannot create a pipe", &e))?;
     let stderr = stdout.try_clone().map_err(|e| not_started("cannot create a pipe", &e))?;
+    user.iter().for_each(|user| user.share(&stdout));
     let program = PathBuf::from(&invocation.argv[0]);
     let mut command = Command::new(&program);
     command.args(&invocation.argv[1..]).process_group(0);
     let stdin = if invocation.input { Stdio::inherit() } else { Stdio::null() };
     command.stdin(stdin).stdout(stdout).stderr(stderr);
-    let spawned = if invocation.stay { as_usual_priority(|| command.spawn()) } else { command.spawn() };
+    let mut spawn = || start_as(user.as_ref(), &mut command);
+    let spawned = if invocation.stay { as_usual_priority(spawn) } else { spawn() };
     let child = spawned.map_err(|e| Report::NotStarted(with_causes(&why_not_started(&program, e))))?;
     Ok((child, output))
 }

@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use std::pin::pin;
 use std::time::Duration;
 
-use sitegate_backend::program::{BoxFuture, Environment, Exited, ProgramError, Role, Run, Runner};
+use sitegate_backend::program::{
+    AdoptError, BoxFuture, Environment, Exited, ProgramError, Role, Run, Runner,
+};
 use sitegate_fence_client::wire::{self, Deadline, Name, Span, Token};
 use sitegate_host::clock::{duration_ns, uptime_seconds};
 use sitegate_host::spawn::{Running, base_environment};
@@ -18,11 +20,13 @@ use tokio::time::{Instant, timeout};
 use crate::containment::{Contained, Containment, StartError};
 use crate::keeper::{Invocation, Lease, Report};
 
+mod adoption;
 mod ending;
 mod inherited;
 mod output;
 mod places;
 
+use adoption::Adoption;
 use ending::Ending;
 use output::Output;
 
@@ -52,6 +56,11 @@ impl Runner for Programs {
         let programs = self.clone();
         Box::pin(async move { programs.exit(&run, cancel).await })
     }
+
+    fn adopt(&self, resource: Name, token: Token, pid_file: PathBuf) -> BoxFuture<Result<usize, AdoptError>> {
+        let lease = Lease { leases: self.leases.clone(), resource, token };
+        Box::pin(Adoption { containment: self.containment.clone(), lease, pid_file }.run())
+    }
 }
 
 impl Programs {
@@ -72,7 +81,8 @@ impl Programs {
             resource: run.resource.clone(),
             lease: self.lease(run),
             cgroup: None,
-            stay: run.role == Role::Start,
+            stay: run.role.stays(),
+            user: run.user.clone(),
             input: run.input.has_bytes(),
             argv: run.command.iter().map(Into::into).collect(),
         };
@@ -103,7 +113,7 @@ impl Programs {
     fn lease(&self, run: &Run) -> Option<Lease> {
         let lease =
             || Lease { leases: self.leases.clone(), resource: run.resource.clone(), token: run.token };
-        run.role.of_tenure().then(lease)
+        (run.role.of_tenure() || run.role == Role::Announce).then(lease)
     }
 
     /// Kills what is left of the runs in one role.
@@ -133,13 +143,13 @@ impl Programs {
                 }
             }
         };
-        if run.role == Role::Start && ending.succeeded() {
+        if run.role.stays() && ending.succeeded() {
             tokio::spawn(keep_reading(keeper, collector, output));
             return (Ok(Exited { code: 0, tail: String::new() }), false);
         }
         // A keeper that has nothing to stay for ends by itself, and when it has, nothing is left. One that stays for what a
         // failed `start` left has at least the last output to deliver.
-        let wait = if run.role == Role::Start { LAST_OUTPUT } else { self.kill_within / 2 };
+        let wait = if run.role.stays() { LAST_OUTPUT } else { self.kill_within / 2 };
         let ended = matches!(ending, Ending::Reported(_)) && {
             let ended = async {
                 collector.drain(&mut output).await;

@@ -23,3 +23,4 @@ pub mod service;
 pub mod spawn;
 pub mod sweep;
 pub mod text;
+pub mod user;

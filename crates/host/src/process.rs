@@ -1,5 +1,6 @@
 //! Other processes, as `/proc` shows them, and killing them without hitting an unrelated process.
 
+use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs;
 use std::io;
@@ -208,6 +209,22 @@ pub fn may_signal(pid: i32) -> bool {
 pub fn user(pid: i32) -> Option<u32> {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     status.lines().find_map(|line| line.strip_prefix("Uid:"))?.split_ascii_whitespace().nth(1)?.parse().ok()
+}
+
+/// The living processes of `all` that are `root` or descend from it, parents first.
+#[must_use]
+pub fn tree(root: Process, all: &[Stat]) -> Vec<Process> {
+    let mut children: BTreeMap<i32, Vec<&Stat>> = BTreeMap::new();
+    for stat in all {
+        children.entry(stat.parent).or_default().push(stat);
+    }
+    let mut found: Vec<&Stat> = all.iter().filter(|stat| stat.process == root).collect();
+    let mut next = 0;
+    while let Some(&parent) = found.get(next) {
+        found.extend(children.remove(&parent.process.pid).unwrap_or_default());
+        next += 1;
+    }
+    found.into_iter().filter(|stat| stat.alive()).map(|stat| stat.process).collect()
 }
 
 /// Whether `pid` is this process or one that it descends from.

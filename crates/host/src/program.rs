@@ -12,11 +12,13 @@ use std::time::{Duration, Instant};
 
 use tokio::net::unix::pipe;
 use tokio::runtime::Handle;
+use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::output::Collector;
 use crate::spawn::{Running, SpawnError};
 use crate::sweep::{MARK_VARIABLE, NotSwept, Sweeper, Target};
+use crate::user::User;
 
 /// What to run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,6 +31,8 @@ pub struct Program {
     pub arguments: Vec<OsString>,
     /// The whole environment; [`base_environment`](crate::spawn::base_environment) is a good start.
     pub env: BTreeMap<String, String>,
+    /// The name or id of the user that it runs as; `None` for the daemon's own.
+    pub user: Option<String>,
     /// How long it may take, output included.
     pub within: Duration,
 }
@@ -151,15 +155,25 @@ impl Runner {
     async fn run_collecting(&self, program: &Program, output: &mut Collector) -> Result<Ended, SpawnError> {
         let mark = format!("{}/{}", self.mark, self.runs.fetch_add(1, Ordering::Relaxed));
         let machine = |source| SpawnError::Machine { program: program.path.clone(), source };
+        let began = Instant::now();
+        let mut user = None;
+        if let Some(name) = program.user.clone() {
+            let Ok(found) = timeout(program.within, spawn_blocking(move || User::find_usable(&name))).await
+            else {
+                return Ok(Ended::TimedOut(program.within));
+            };
+            user = Some(found.map_err(|error| machine(error.into()))??);
+        }
         let (reader, stdout) = io::pipe().map_err(machine)?;
+        user.iter().for_each(|user| user.share(&stdout));
         let stderr = stdout.try_clone().map_err(machine)?;
         let mut reader = pipe::Receiver::from_owned_fd(reader.into()).map_err(machine)?;
         let mut env = program.env.clone();
         env.insert(MARK_VARIABLE.to_owned(), mark.clone());
         let mut argv = vec![program.path.clone().into_os_string()];
         argv.extend_from_slice(&program.arguments);
-        let (stdout, stderr) = (Stdio::from(stdout), Stdio::from(stderr));
-        let running = Running::spawn(&program.path, &argv, env, Stdio::null(), stdout, stderr)?;
+        let streams = [Stdio::null(), stdout.into(), stderr.into()];
+        let running = Running::spawn_as(user.as_ref(), &program.path, &argv, env, streams)?;
         let running = Guarded { running: Some(running), sweeper: self.sweeper.clone(), mark: mark.clone() };
 
         let until_end = async {
@@ -168,7 +182,7 @@ impl Runner {
                 ended = async { output.drain(&mut reader).await; running.ended().await } => ended,
             }
         };
-        match timeout(program.within, until_end).await {
+        match timeout(program.within.saturating_sub(began.elapsed()), until_end).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
                 return Ok(Ended::Lost(error));

@@ -13,6 +13,7 @@ use rustix::process::{Pid, PidfdFlags, Signal, getpid, kill_process_group, pidfd
 use tokio::io::unix::AsyncFd;
 
 use crate::readiness::watch;
+use crate::user::{User, UserError};
 
 /// Why a program could not be started. Mostly the configuration's fault.
 #[derive(Debug, thiserror::Error)]
@@ -26,6 +27,9 @@ pub enum SpawnError {
     /// It names an interpreter that cannot be used.
     #[error("{} has no usable interpreter: check its first line (#!), or that it is built for this machine", .0.display())]
     NoInterpreter(PathBuf),
+    /// It cannot run as its user.
+    #[error(transparent)]
+    User(#[from] UserError),
     /// The machine refused: too many processes or files, for instance.
     #[error("cannot start {}", program.display())]
     Machine {
@@ -126,13 +130,27 @@ impl Running {
         stdout: Stdio,
         stderr: Stdio,
     ) -> Result<Self, SpawnError> {
+        Self::spawn_as(None, program, argv, env, [stdin, stdout, stderr])
+    }
+
+    /// Like [`spawn`](Self::spawn), as `user` if there is one.
+    ///
+    /// # Errors
+    /// [`SpawnError`] with the cause.
+    pub fn spawn_as(
+        user: Option<&User>,
+        program: &Path,
+        argv: &[OsString],
+        env: impl IntoIterator<Item = (String, String)>,
+        [stdin, stdout, stderr]: [Stdio; 3],
+    ) -> Result<Self, SpawnError> {
         let mut command = Command::new(program);
         if let Some((name, arguments)) = argv.split_first() {
             command.arg0(name).args(arguments);
         }
         command.env_clear().envs(env).process_group(0);
         command.stdin(stdin).stdout(stdout).stderr(stderr);
-        let child = command.spawn().map_err(|e| why_not_started(program, e))?;
+        let child = start_as(user, &mut command).map_err(|e| why_not_started(program, e))?;
         // The descriptor is only polled, so it needs no PIDFD_NONBLOCK, which Linux has only since 5.10.
         let exit = pid(&child)
             .and_then(|pid| Ok(pidfd_open(pid, PidfdFlags::empty())?))
@@ -174,6 +192,17 @@ impl Running {
         if self.ended().await.is_ok() {
             let _ = self.reap();
         }
+    }
+}
+
+/// Starts `command` as `user`, or as this process's own user.
+///
+/// # Errors
+/// Those of [`User::spawn`].
+pub fn start_as(user: Option<&User>, command: &mut Command) -> io::Result<Child> {
+    match user {
+        Some(user) => user.spawn(command),
+        None => command.spawn(),
     }
 }
 

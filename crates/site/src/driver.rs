@@ -28,6 +28,7 @@ use super::attributes::{SiteAttributes, forward};
 use super::checks::{Checking, Unhealthy};
 use super::convert::reports;
 use super::findings::FenceFindings;
+use super::health_check::Started;
 use super::hooks::{Run, complaint};
 use super::link::{Linked, connect};
 use super::nodes::Nodes;
@@ -55,6 +56,7 @@ pub(super) struct SiteDriver {
     /// To the loop.
     events: mpsc::Sender<Event>,
     runner: Runner,
+    started: Started,
     link: Option<Link>,
     /// What the loop is to be told, as soon as it takes it; [`SitePump`] says why there is never much of it.
     outbox: VecDeque<Event>,
@@ -91,7 +93,7 @@ struct Link {
 }
 
 impl SiteDriver {
-    pub(super) fn new(port: SitePort, nodes: Arc<Nodes>, runner: Runner) -> Self {
+    pub(super) fn new(port: SitePort, nodes: Arc<Nodes>, runner: Runner, started: Started) -> Self {
         let (ask, trials) = mpsc::channel(WAITING_MAX);
         port.shared.trial_checks.set(ask).expect("a process attaches one site");
         Self {
@@ -101,6 +103,7 @@ impl SiteDriver {
             events: port.events.clone(),
             port,
             runner,
+            started,
             link: None,
             outbox: VecDeque::new(),
             checking: BTreeMap::new(),
@@ -195,10 +198,14 @@ impl SiteDriver {
             SiteAction::Renew(line, renewals) => self.renew(line, renewals),
             SiteAction::Check(ticket, check) => self.check(ticket, check),
             SiteAction::Watch(ticket, token) => {
+                self.started.set(&ticket, Some(token));
                 self.begin_checking(&ticket, token);
                 self.fail_over_if_due(&ticket);
             }
-            SiteAction::Unwatch(ticket) => drop(self.checking.remove(&ticket)),
+            SiteAction::Unwatch(ticket) => {
+                self.started.set(&ticket, None);
+                self.checking.remove(&ticket);
+            }
             SiteAction::Complain(order, why) => requests::complain(&order, &why),
         }
     }
@@ -490,6 +497,7 @@ impl SiteDriver {
             return false;
         }
         self.checking.remove(ticket);
+        self.started.set(ticket, None);
         let text = format!("{ticket} failed its health check: {why}");
         self.note(Some(ticket), text, Content::CheckFailedTooOften(Nothing {}));
         true

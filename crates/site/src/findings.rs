@@ -179,6 +179,10 @@ fn problem(kind: Kind, ticket: Option<&TicketName>, site: &str, why: &str) -> Op
         Kind::LogBlocked => {
             (ProblemId::LogBlocked, format!("the fence daemon at {site} cannot write its log: {why}"))
         }
+        Kind::AnnouncementFails => (
+            ProblemId::DnsUpdateFails,
+            format!("{site} holds {name}, but clients may not find it there: {why}"),
+        ),
         _ => return None,
     };
     Some(Finding { id, ticket: ticket.cloned(), text })

@@ -61,6 +61,7 @@ impl Run {
             path,
             arguments: self.hook.command.iter().skip(1).map(OsString::from).collect(),
             env,
+            user: self.hook.user.clone(),
             within,
         }
     }

@@ -20,6 +20,7 @@ pub mod departure;
 pub mod deputy;
 mod driver;
 mod findings;
+mod health_check;
 mod hooks;
 mod link;
 mod nodes;
@@ -45,9 +46,11 @@ pub fn attach(port: SitePort) -> Router {
     let identity =
         SiteIdentity { identity: format!("{:032x}", port.identity.0), incarnation: port.incarnation.0 };
     departure::resume(&configuration.local.runtime_dir, &port.handle);
+    let started = health_check::Started::default();
+    health_check::start(&configuration.local.health_listen, &port.handle, &started);
     let routes = reload::router(&port).merge(departure::router(port.handle.clone()));
     match Runner::new(&mark(&configuration.local.state_dir)) {
-        Ok(runner) => drop(tokio::spawn(SiteDriver::new(port, Arc::clone(&nodes), runner).serve())),
+        Ok(runner) => drop(tokio::spawn(SiteDriver::new(port, Arc::clone(&nodes), runner, started).serve())),
         // Without a thread that kills, no hook may run; nor will anything be acquired.
         Err(error) => tracing::error!(%error, "cannot run hooks: this site will not acquire tickets"),
     }

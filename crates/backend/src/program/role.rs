@@ -6,11 +6,16 @@ pub const LEVEL_PREFIX: &str = "fence-";
 /// The name of [`Role::Monitor`].
 pub const MONITOR: &str = "monitor";
 
+/// The name of [`Role::Announce`].
+pub const ANNOUNCE: &str = "announce";
+
 /// What a program is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// It starts the resource. What it leaves running stays.
-    Start,
+    /// It starts this step of the resource, counted from 0. What it leaves running stays.
+    Start(u8),
+    /// It tells clients that the resource runs here. It runs outside the resource's containment, and its output is not logged.
+    Announce,
     /// It stops the resource gracefully.
     Stop,
     /// It checks a started resource. It runs outside the resource's containment, and its output is not logged.
@@ -48,7 +53,9 @@ impl Role {
     /// The name of its control group.
     pub fn name(self) -> String {
         match self {
-            Self::Start => "start".to_owned(),
+            Self::Start(0) => "start".to_owned(),
+            Self::Start(step) => format!("start-{step}"),
+            Self::Announce => ANNOUNCE.to_owned(),
             Self::Stop => "stop".to_owned(),
             Self::Monitor => MONITOR.to_owned(),
             Self::Level(run) => format!("{LEVEL_PREFIX}{run}"),
@@ -60,7 +67,17 @@ impl Role {
     /// Whether it belongs to a tenure: then it needs the lease, and there is one place for all its runs. Levels need none: they
     /// are what comes when there is no lease any more.
     pub fn of_tenure(self) -> bool {
-        matches!(self, Self::Start | Self::Stop)
+        matches!(self, Self::Start(_) | Self::Stop)
+    }
+
+    /// Whether what it leaves running stays.
+    pub fn stays(self) -> bool {
+        matches!(self, Self::Start(_))
+    }
+
+    /// Whether it runs again and again beside a started resource, where no fence waits for it.
+    pub fn is_routine(self) -> bool {
+        matches!(self, Self::Monitor | Self::Announce)
     }
 
     /// Whether it belongs to a plan that is being carried out.

@@ -98,7 +98,10 @@ fn succeed(
     settings: &Systemd,
     attempt: Attempt,
 ) -> impl Future<Output = Result<Exited, BackendError>> + use<> {
-    let call = Call::new(verb, &attempt.resource, settings, attempt.within);
+    let call = Call {
+        is_partial: attempt.more_follow,
+        ..Call::new(verb, &attempt.resource, settings, attempt.within)
+    };
     attempt.succeed(call.command(), call.shown())
 }
 

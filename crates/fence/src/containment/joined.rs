@@ -18,6 +18,8 @@ use tracing::{error, warn};
 
 /// The file in the runtime directory: a line `resource pid started` for each; the first line bears the boot id.
 const FILE_NAME: &str = "joined";
+/// The same for the processes that `start` has adopted. They have a file of their own, because `stop` sends them no SIGTERM.
+const ADOPTED_FILE_NAME: &str = "adopted";
 const HEADER: &str = "sitegate-joined-1";
 /// How many processes may have joined one resource: each is looked at, and there is a program in each.
 const JOINED_MAX: usize = 1024;
@@ -31,6 +33,18 @@ pub enum JoinError {
     /// It belongs to another resource, whose fence must not miss it.
     #[error("it already belongs to {0}")]
     Elsewhere(String),
+    /// The daemon could not kill it.
+    #[error("sitegate-fenced may not kill it without running as root")]
+    Unkillable,
+    /// The daemon would kill itself.
+    #[error("sitegate-fenced descends from it, and would be killed with it")]
+    Ancestor,
+    /// Its descendants cannot be listed.
+    #[error("cannot read /proc")]
+    Unlisted(#[source] io::Error),
+    /// Each look at its descendants has found more outside the control group.
+    #[error("it starts new processes faster than they can be moved into the control group")]
+    Restless,
     /// It could not be registered.
     #[error("the list of joined processes cannot be saved")]
     File(#[source] DurableError),
@@ -42,6 +56,20 @@ pub enum JoinError {
         /// Why not.
         source: io::Error,
     },
+}
+
+/// Fails unless a fence can kill `process`.
+///
+/// # Errors
+/// [`JoinError::Unkillable`] or [`JoinError::Ancestor`].
+pub fn ensure_killable(process: Process) -> Result<(), JoinError> {
+    if !process::may_signal(process.pid) {
+        return Err(JoinError::Unkillable);
+    }
+    if process::is_above_us(process.pid) {
+        return Err(JoinError::Ancestor);
+    }
+    Ok(())
 }
 
 /// Who has joined what. Clones share it. Looking and changing wait for memory alone; [`Joined::save`] is for threads that may wait
@@ -59,7 +87,15 @@ type Processes = BTreeMap<Name, BTreeSet<Process>>;
 impl Joined {
     /// What earlier daemons of this boot have left.
     pub(super) fn load(runtime_dir: &Path) -> Self {
-        let file = runtime_dir.join(FILE_NAME);
+        Self::from_file(runtime_dir.join(FILE_NAME))
+    }
+
+    /// The adopted processes that earlier daemons of this boot have left.
+    pub(super) fn load_adopted(runtime_dir: &Path) -> Self {
+        Self::from_file(runtime_dir.join(ADOPTED_FILE_NAME))
+    }
+
+    fn from_file(file: PathBuf) -> Self {
         let processes = read(&file).unwrap_or_else(|why| {
             error!("the list of processes that joined a ticket is lost, so only those with SITEGATE_CONTAINMENT in their environment will be fenced: {why}");
             Processes::new()
@@ -88,6 +124,30 @@ impl Joined {
             return Err(JoinError::Full);
         }
         Ok(joined.insert(process))
+    }
+
+    /// Adds the first of `tree`, and as many of the others as fit. They are still found by descent from the first.
+    pub(super) fn add_tree(&self, resource: &Name, tree: &[Process]) -> Result<(), JoinError> {
+        // Not under the lock, which the loop takes for every kill.
+        let mut dead = self.of(resource);
+        dead.retain(|one| process::stat(one.pid).is_none_or(|stat| stat.process != *one));
+        let mut processes = self.lock();
+        let known = processes.entry(resource.clone()).or_default();
+        known.retain(|one| !dead.contains(one));
+        if known.len() >= JOINED_MAX && tree.first().is_some_and(|root| !known.contains(root)) {
+            return Err(JoinError::Full);
+        }
+        // Half of the room is left for the trees of other steps.
+        let room = (JOINED_MAX / 2).saturating_sub(known.len()).max(1);
+        known.extend(tree.iter().take(room));
+        Ok(())
+    }
+
+    /// The resource other than `resource` that has one of `these`.
+    pub(super) fn other_owner(&self, resource: &Name, these: &[Process]) -> Option<Name> {
+        let (these, processes) = (these.iter().copied().collect(), self.lock());
+        let mut others = processes.iter().filter(|(name, _)| *name != resource);
+        others.find(|(_, known)| !known.is_disjoint(&these)).map(|(name, _)| name.clone())
     }
 
     /// These are dead, or have not joined after all.

@@ -205,7 +205,7 @@ impl Shared {
         }
         let waiting = queue.waiting.pop_front()?;
         // A trial fences nothing, starts nothing that stays, and may hang in whatever it looks at.
-        let counts = !matches!(waiting.job.role, Role::Trial { .. } | Role::Monitor);
+        let counts = !matches!(waiting.job.role, Role::Trial { .. } | Role::Monitor | Role::Announce);
         queue.under_way = counts.then(|| (waiting.number, waiting.job.resource.clone()));
         Some(waiting)
     }

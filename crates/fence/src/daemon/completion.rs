@@ -25,6 +25,8 @@ pub(super) enum Completion {
     Status { resource: Name, run: RunId, found: Result<Presence, BackendError> },
     /// The end of a check by the monitor.
     Monitored { resource: Name, run: u64, result: Result<Health, BackendError> },
+    /// The end of a resource's announcements, with the first failure.
+    Announced { resource: Name, run: u64, failure: Option<String> },
     /// Something was observed in a cluster.
     Cluster(ClusterEvent),
     /// The end of moving a process in.

@@ -23,6 +23,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tracing::{error, info, warn};
 
 use super::access::{Peer, Rights};
+use super::announcer::Announcer;
 use super::bound::Allowed;
 use super::clients::{Client, Clients};
 use super::clusters::Clusters;
@@ -64,6 +65,7 @@ pub(super) struct Core {
     pub(super) records: Records,
     pub(super) status_checks: StatusChecks,
     pub(super) monitor: Monitor,
+    pub(super) announcer: Announcer,
     pub(super) failed_tests: FailedTests,
     pub(super) findings: Findings,
     /// One permit, for the test of plans that runs.
@@ -125,6 +127,9 @@ impl Core {
                     &self.pump,
                     &mut self.findings,
                 );
+            }
+            Completion::Announced { resource, run, failure } => {
+                self.announcer.end(&resource, run, failure, &mut self.findings);
             }
             Completion::Cluster(ClusterEvent::Revoked(tenures)) => self.revoked(tenures),
             Completion::Cluster(ClusterEvent::Granted(resource)) => self.machine.started(&resource),
@@ -212,12 +217,21 @@ impl Core {
                 };
                 self.runs.level(job(run, resource, token), level, reason, has_restarted, &mut switches);
             }
-            Order::Start { run, resource, token, deadline } => match &config.resources[&resource].start {
-                Some(hook) => self.runs.start(job(run, resource, token), hook, deadline),
-                None => self.pump.ended(leases::now(), &resource, run, End::Start(Ok(()))),
-            },
+            Order::Start { run, resource, token, deadline } => {
+                let configured = &config.resources[&resource];
+                let result = match (&configured.start, configured.unfenced_step()) {
+                    (Some(hook), None) => return self.runs.start(job(run, resource, token), hook, deadline),
+                    (None, None) => Ok(()),
+                    (_, Some(step)) => Err(format!(
+                        "the fence plan that stops {} is not in force yet: run `sitegate reload`",
+                        step.subject()
+                    )),
+                };
+                self.pump.ended(leases::now(), &resource, run, End::Start(result));
+            }
             Order::Stop { run, resource, token, deadline } => {
                 self.monitor.stopping(&resource, &mut self.findings);
+                self.announcer.remove(&resource, &mut self.findings);
                 let joined = self.joined_processes(&resource);
                 self.runs.stop(job(run, resource, token), deadline, joined);
             }
@@ -301,6 +315,9 @@ impl Core {
         }
         if self.machine.role.is_seat {
             self.monitor.notice(notice, &self.plans.config, &self.pump, &mut self.findings);
+            if matches!(notice, Notice::Armed { .. } | Notice::Started { .. } | Notice::Fencing { .. }) {
+                self.announcer.follow(notice.resource(), &self.plans.config, &self.pump, &mut self.findings);
+            }
         }
         let news = is_news(notice);
         if news {
@@ -360,18 +377,24 @@ impl Core {
     }
 }
 
-/// The monitor and the findings.
+/// The monitor, the announcer and the findings.
 impl Core {
     /// Begins the monitor's next check.
     pub(super) fn check_service(&mut self) {
         self.monitor.begin(&self.plans.config, &self.runs, self.site.get());
     }
 
-    /// Brings the monitor and the findings in line with the configuration. In a cluster, only the active node monitors.
+    /// Begins the next announcement.
+    pub(super) fn announce(&mut self) {
+        self.announcer.begin(&self.runs.launcher(self.site.get()), &self.runs.done);
+    }
+
+    /// Brings the monitor, the announcer and the findings in line with the configuration. In a cluster, only the active node monitors.
     pub(super) fn reconcile_findings(&mut self) {
         self.failed_tests.reconcile(&self.plans.config, &mut self.findings);
         if self.machine.role.is_seat {
             self.monitor.reconcile(&self.plans.config, &self.pump, &mut self.findings);
+            self.announcer.reconcile(&self.plans.config, &self.pump, &mut self.findings);
         }
     }
 

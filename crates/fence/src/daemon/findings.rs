@@ -28,14 +28,22 @@ impl Findings {
         token: Option<Token>,
         why: &str,
     ) -> bool {
+        !self.current.contains_key(&(resource.cloned(), kind)) && self.restate(kind, resource, token, why)
+    }
+
+    /// Begins a finding or replaces its cause, and returns whether that is a change. For causes that are worded alike each time.
+    pub(super) fn restate(
+        &mut self,
+        kind: Kind,
+        resource: Option<&Name>,
+        token: Option<Token>,
+        why: &str,
+    ) -> bool {
         let key = (resource.cloned(), kind);
-        let is_new = !self.current.contains_key(&key);
-        if is_new {
-            let why = shortened(&one_line(why), WHY_CHARS_MAX).into_owned();
-            self.current.insert(key.clone(), Finding::new(why, token));
-            self.changed.insert(key);
-        }
-        is_new
+        let finding = Finding::new(shortened(&one_line(why), WHY_CHARS_MAX).into_owned(), token);
+        let has_changed = self.current.insert(key.clone(), finding.clone()) != Some(finding);
+        self.changed.extend(has_changed.then_some(key));
+        has_changed
     }
 
     /// Ends the findings of these kinds, and returns whether there was one.

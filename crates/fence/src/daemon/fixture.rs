@@ -15,6 +15,7 @@ use sitegate_sans_io::fence::ClientId;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::access::{Peer, Rights};
+use super::announcer::Announcer;
 use super::clients::Clients;
 use super::clusters::Clusters;
 use super::completion::{COMPLETIONS_MAX, Completion};
@@ -68,6 +69,7 @@ pub(super) fn core(dir: &Path, text: &str, restarter: Restarter) -> (Core, mpsc:
         records: Records::new(),
         status_checks: StatusChecks::new(),
         monitor: Monitor::default(),
+        announcer: Announcer::default(),
         failed_tests: FailedTests::load(dir, &mut findings),
         findings,
         testing: Arc::new(Semaphore::new(1)),

@@ -10,7 +10,7 @@ use sitegate_fence_client::wire::Refusal;
 use sitegate_host::process::{self, Process};
 use tracing::warn;
 
-use crate::containment::JoinError;
+use crate::containment::{JoinError, ensure_killable};
 
 /// Why a process does not join.
 #[derive(Debug, thiserror::Error)]
@@ -25,10 +25,6 @@ pub(super) enum NotJoined {
     Ended,
     #[error("it does not run as the user that connected")]
     OtherUser,
-    #[error("sitegate-fenced may not kill it without running as root")]
-    Unkillable,
-    #[error("sitegate-fenced descends from it, and would be killed with it")]
-    Ancestor,
     #[error("{0}")]
     Hold(io::Error),
     #[error("cannot start a thread: {0}")]
@@ -59,12 +55,7 @@ pub(super) fn killable(process: Process, uid: u32) -> Result<Process, NotJoined>
     if process::user(process.pid) != Some(uid) {
         return Err(NotJoined::OtherUser);
     }
-    if !process::may_signal(process.pid) {
-        return Err(NotJoined::Unkillable);
-    }
-    if process::is_above_us(process.pid) {
-        return Err(NotJoined::Ancestor);
-    }
+    ensure_killable(process).map_err(NotJoined::Containment)?;
     Ok(process)
 }
 

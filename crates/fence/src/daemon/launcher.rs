@@ -38,6 +38,8 @@ impl Launcher {
             token: Token(0),
             run,
             role,
+            user: None,
+            more_follow: false,
             within,
             environment,
             is_armed: false,
@@ -57,7 +59,7 @@ impl Launcher {
         within_max: Duration,
     ) -> Option<impl Future<Output = Result<Presence, BackendError>> + Send + use<>> {
         let hook = resource.status.as_ref()?;
-        let driver = hook.driver.with_levels(&mut resource.plan.drivers());
+        let driver = hook.with_levels(resource.plan.drivers());
         let (attempt, cancel) =
             self.attempt(Verb::Status, name.clone(), run, role, hook.within.min(within_max));
         Some(async move {

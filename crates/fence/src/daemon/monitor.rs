@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use sitegate_backend::program::{Abort, ProgramError, Role};
 use sitegate_backend::{BackendError, Health, Verb};
-use sitegate_deadman::State;
 use sitegate_fence_client::findings::Kind;
 use sitegate_fence_client::wire::{Activity, Name, Notice, Token};
 use sitegate_fence_config::{Config, Resource};
@@ -18,14 +17,13 @@ use tokio::time::Instant;
 use tracing::{error, info, warn};
 
 mod record;
-mod schedule;
 
 use super::completion::{Completion, tell};
 use super::findings::Findings;
-use super::pump::Pump;
+use super::pump::{Pump, activity};
 use super::runs::Runs;
+use super::schedule::{Schedule, Turn};
 use record::{Record, Verdict};
-use schedule::{Schedule, Turn};
 
 /// The longest wait before a first failure is checked again.
 const CONFIRM_AFTER: Duration = Duration::from_secs(2);
@@ -142,7 +140,7 @@ impl Monitor {
             self.services.remove(&name);
             return self.schedule.ended();
         };
-        let (run, driver) = (boot_ns(), hook.driver.with_levels(&mut resource.plan.drivers()));
+        let (run, driver) = (boot_ns(), hook.with_levels(resource.plan.drivers()));
         let (mut attempt, cancel) =
             runs.launcher(site).attempt(Verb::Status, name.clone(), run, Role::Monitor, hook.within);
         attempt.token = service.token;
@@ -175,7 +173,7 @@ impl Monitor {
         let Some(resource) = config.resources.get(name).filter(|_| is_started) else {
             return self.remove(name);
         };
-        let failure = if let Err(BackendError::Program(failure)) = &result { Some(failure) } else { None };
+        let failure = result.as_ref().err().and_then(BackendError::program);
         service.has_survivors =
             matches!(failure, Some(ProgramError::Survivors { .. } | ProgramError::EarlierRun(_)));
         let timed_out = matches!(failure, Some(ProgramError::Aborted { how: Abort::Overrun(_), .. }));
@@ -211,12 +209,6 @@ impl Monitor {
             self.schedule.remove(turn, name.clone());
         }
     }
-}
-
-/// The token and the activity of an armed resource.
-fn activity(pump: &Pump, name: &Name) -> Option<(Token, Activity)> {
-    let State::Armed { token, activity, .. } = pump.view(name)?.state else { return None };
-    Some((token, activity))
 }
 
 /// Updates the findings, and logs only what has changed.

@@ -4,7 +4,7 @@ use rustix::process::{Resource as Limit, Rlimit, getrlimit, setrlimit};
 use sitegate_fence_config::Config;
 use tracing::warn;
 
-/// Descriptors that a started resource costs: two pipes and the process.
+/// Descriptors that each started step of a resource costs: two pipes and the process.
 const FILES_PER_RESOURCE: u64 = 3;
 /// Descriptors that a program of a plan costs while it runs: the same, and what it reads.
 const FILES_PER_PROGRAM: u64 = 4;
@@ -15,8 +15,9 @@ const FILES_BESIDE: u64 = 512;
 pub(super) fn raise_open_files(config: &Config) {
     let plans = config.concurrency.get().min(config.resources.len());
     let programs = config.resources.values().map(|r| r.plan.programs_at_once()).max().unwrap_or_default();
+    let steps = config.resources.values().map(|r| r.start.as_ref().map_or(1, |start| start.parts().len()));
     let needed = FILES_BESIDE
-        + FILES_PER_RESOURCE * config.resources.len() as u64
+        + FILES_PER_RESOURCE * steps.sum::<usize>() as u64
         + FILES_PER_PROGRAM * (plans * programs) as u64;
     let Rlimit { current, maximum } = getrlimit(Limit::Nofile);
     if current.is_some_and(|current| current < needed) {

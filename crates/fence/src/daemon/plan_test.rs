@@ -78,25 +78,17 @@ struct LevelTest {
 
 impl LevelTest {
     async fn run(self) -> TestedLevel {
-        let Self {
-            launcher,
-            room,
-            resource,
-            number,
-            level: Level { driver, within },
-            is_armed,
-            host_is_armed,
-        } = self;
+        let Self { launcher, room, resource, number, level, is_armed, host_is_armed } = self;
         // The semaphore is never closed.
         let _place = room.acquire().await;
         let (began, run) = (Instant::now(), boot_ns());
         let (mut attempt, _never_cancelled) =
-            launcher.attempt(Verb::Test, resource, run, Role::trial(run, number), within);
+            launcher.attempt(Verb::Test, resource, run, Role::trial(run, number), level.within);
         (attempt.is_armed, attempt.host_is_armed) = (is_armed, host_is_armed);
-        let found = driver.test(attempt).await;
+        let found = level.driver.test(attempt).await;
         TestedLevel {
-            driver: driver.descriptor().name.to_owned(),
-            within_ms: milliseconds(within),
+            driver: level.name(),
+            within_ms: milliseconds(level.within),
             took_ms: milliseconds(began.elapsed()),
             found,
         }

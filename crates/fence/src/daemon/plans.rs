@@ -112,12 +112,15 @@ impl Plans {
             let hook = |hook: &Option<Box<Hook>>| list(hook.as_deref().map(show_hook));
             let join = |join: &Join| format!("uid {} within {}", list(&join.uid), period(&join.within));
             changes.compare(key("start"), &current.start, &resource.start, hook);
+            let hooks = |hooks: &Vec<Hook>| list(hooks.iter().map(show_hook));
+            changes.compare(key("announce"), &current.announcements, &resource.announcements, hooks);
             changes.compare(key("stop"), &current.stop, &resource.stop, hook);
             changes.compare(key("status"), &current.status, &resource.status, hook);
             changes.compare(key("join"), &current.join, &resource.join, |found| list(found.iter().map(join)));
             let after = |after: &Option<Duration>| list(after.iter().map(period));
             changes.compare(key("failover-after"), &current.failover_after, &resource.failover_after, after);
-            current.failover_after = resource.failover_after;
+            (current.failover_after, current.announcements) =
+                (resource.failover_after, resource.announcements);
             (current.start, current.stop) = (resource.start, resource.stop);
             (current.status, current.join) = (resource.status, resource.join);
             if current.plan != resource.plan {
@@ -288,10 +291,7 @@ pub(super) enum Pending {
 
 /// Arguments and options may hold passwords, and are left out.
 fn show_plan(plan: &Plan, kill_within: Duration) -> String {
-    let levels = plan
-        .levels
-        .iter()
-        .map(|level| format!("{} {}", level.driver.descriptor().name, period(&level.within)));
+    let levels = plan.levels.iter().map(|level| format!("{} {}", level.name(), period(&level.within)));
     format!("{} (worst case {})", list(levels), period(&plan.within(kill_within)))
 }
 

@@ -18,6 +18,7 @@ pub(super) fn resource() -> Resource {
     let level = Level { driver: Driver::new(Arc::new(Removed), Removed), within: WITHIN };
     Resource {
         start: None,
+        announcements: Vec::new(),
         stop: None,
         status: None,
         failover_after: None,

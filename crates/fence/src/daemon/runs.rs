@@ -82,10 +82,10 @@ impl Runs {
     fn hook(&mut self, job: Job<'_>, hook: &Hook, deadline: Deadline, joined: Option<JoinedProcesses>) {
         let Job { run, name, resource, token, site } = job;
         let (verb, role, end): (_, _, fn(_) -> _) = match joined {
-            None => (Verb::Start, Role::Start, End::Start),
+            None => (Verb::Start, Role::Start(0), End::Start),
             Some(_) => (Verb::Stop, Role::Stop, End::Stop),
         };
-        let driver = hook.driver.with_levels(&mut resource.plan.drivers());
+        let driver = hook.with_levels(resource.plan.drivers());
         let (mut attempt, cancel) = self.launcher(site).attempt(verb, name.clone(), run.0, role, hook.within);
         (attempt.token, attempt.environment.deadline) = (token, deadline);
         self.cancels.insert(run, cancel);

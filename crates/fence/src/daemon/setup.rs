@@ -18,6 +18,7 @@ use sitegate_sans_io::FencePump;
 use tokio::sync::{Semaphore, mpsc};
 use tracing::{error, info, warn};
 
+use super::announcer::Announcer;
 use super::clients::Clients;
 use super::clusters::Clusters;
 use super::completion::{COMPLETIONS_MAX, Completion};
@@ -124,6 +125,7 @@ pub(super) fn set_up(
         records: Records::new(),
         status_checks: StatusChecks::new(),
         monitor: Monitor::default(),
+        announcer: Announcer::default(),
         failed_tests: FailedTests::load(&config.state_dir, &mut findings),
         findings,
         testing: Arc::new(Semaphore::new(1)),

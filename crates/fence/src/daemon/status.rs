@@ -10,7 +10,7 @@ use sitegate_deadman::{State, View};
 use sitegate_fence_client::request::PROTOCOL_VERSION;
 use sitegate_fence_client::status::{Deadlines, PlanStatus, ResourceStatus, Status, Watched};
 use sitegate_fence_client::wire::{Boot, Deadline, Name, Raw};
-use sitegate_fence_config::Config;
+use sitegate_fence_config::{Config, Level};
 
 use super::machine::Machine;
 use super::pump::Pump;
@@ -91,7 +91,7 @@ impl StatusSource<'_> {
 fn plan(config: &Config, name: &Name, all: Duration) -> PlanStatus {
     let resource = &config.resources[name];
     PlanStatus {
-        levels: resource.plan.levels.iter().map(|level| level.driver.descriptor().name.to_owned()).collect(),
+        levels: resource.plan.levels.iter().map(Level::name).collect(),
         within_ms: milliseconds(config.plan_within(&resource.plan)),
         within_all_ms: milliseconds(all),
         certain: resource.plan.certain(),

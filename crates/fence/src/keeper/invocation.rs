@@ -18,6 +18,8 @@ pub struct Invocation {
     pub stay: bool,
     /// Whether the program reads what the keeper was given on stdin; else it finds nothing there.
     pub input: bool,
+    /// The user that the program runs as, unless that is the keeper's own.
+    pub user: Option<String>,
     /// The program and its arguments; never empty.
     pub argv: Vec<OsString>,
 }
@@ -51,6 +53,9 @@ impl Invocation {
         if self.input {
             arguments.push("--input".into());
         }
+        if let Some(user) = &self.user {
+            arguments.extend(["--user".into(), user.into()]);
+        }
         arguments.push("--".into());
         arguments.extend(self.argv.iter().cloned());
         arguments
@@ -61,12 +66,14 @@ impl Invocation {
     pub fn from_arguments(mut arguments: impl Iterator<Item = OsString>) -> Option<Self> {
         let resource = Name::new(arguments.next()?.to_str()?).ok()?;
         let (mut token, mut leases, mut cgroup, mut stay, mut input) = (None, None, None, false, false);
+        let mut user = None;
         loop {
             let argument = arguments.next()?;
             match argument.to_str()? {
                 "--token" => token = Some(arguments.next()?.to_str()?.parse().ok()?),
                 "--leases" => leases = Some(PathBuf::from(arguments.next()?)),
                 "--cgroup" => cgroup = Some(PathBuf::from(arguments.next()?)),
+                "--user" => user = Some(arguments.next()?.into_string().ok()?),
                 "--stay" => stay = true,
                 "--input" => input = true,
                 "--" => break,
@@ -81,7 +88,7 @@ impl Invocation {
         };
         let argv: Vec<OsString> = arguments.collect();
         let begins = argv.first().is_some_and(|program| program.as_os_str() != OsStr::new(""));
-        begins.then_some(Self { resource, lease, cgroup, stay, input, argv })
+        begins.then_some(Self { resource, lease, cgroup, stay, input, user, argv })
     }
 }
 
@@ -101,7 +108,9 @@ mod tests {
             [(Some(lease), Some("/cg".into()), true, false), (None, None, false, true)]
         {
             let argv = ["/bin/x", "--", "--stay"].map(OsString::from).to_vec();
-            let invocation = Invocation { resource: resource.clone(), lease, cgroup, stay, input, argv };
+            let user = stay.then(|| "--".to_owned());
+            let invocation =
+                Invocation { resource: resource.clone(), lease, cgroup, stay, input, user, argv };
             assert_eq!(Invocation::from_arguments(invocation.arguments().into_iter()), Some(invocation));
         }
     }

@@ -75,6 +75,8 @@ fn start_invocation(Process { pid, .. }: Process, containment: &Containment) -> 
     let arguments = command_line.split(|byte| *byte == 0).skip(2);
     let invocation =
         Invocation::from_arguments(arguments.map(|argument| OsStr::from_bytes(argument).to_owned()))?;
-    let mark = containment.mark(&invocation.resource, Some(&Role::Start.name()));
-    (process::environment(pid, MARK_VARIABLE) == Environment::Has(mark.into_bytes())).then_some(invocation)
+    // The marks of later steps begin like that of the first.
+    let start = containment.mark(&invocation.resource, Some(&Role::Start(0).name()));
+    let Environment::Has(mark) = process::environment(pid, MARK_VARIABLE) else { return None };
+    mark.starts_with(start.as_bytes()).then_some(invocation)
 }

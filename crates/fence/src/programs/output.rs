@@ -1,6 +1,6 @@
 //! Where the output of a run goes.
 
-use sitegate_backend::program::{Role, Run};
+use sitegate_backend::program::Run;
 use sitegate_host::output::{Collector, TAIL_BYTES_MAX};
 use sitegate_host::text::printable;
 use tokio::io::AsyncReadExt;
@@ -9,13 +9,13 @@ use tokio::net::unix::pipe;
 #[derive(Debug)]
 pub(super) enum Output {
     Logged(Collector),
-    /// Only the end is kept, for an error message. The monitor's checks would flood the log.
+    /// Only the end is kept, for an error message. Routine runs would flood the log.
     Tail(Vec<u8>),
 }
 
 impl Output {
     pub(super) fn of(run: &Run) -> Self {
-        if run.role == Role::Monitor {
+        if run.role.is_routine() {
             Self::Tail(Vec::new())
         } else {
             Self::Logged(Collector::new(run.resource.as_str(), &run.shown))

@@ -10,6 +10,7 @@ fn shell(script: &str, within_ms: u64) -> Program {
         path: "/bin/sh".into(),
         arguments: ["-c", script].map(OsString::from).to_vec(),
         env: base_environment(),
+        user: None,
         within: Duration::from_millis(within_ms),
     }
 }

@@ -59,6 +59,8 @@ pub struct Local {
     pub fence_socket: PathBuf,
     /// Where to listen for members and for API clients with a certificate.
     pub listen: Listen,
+    /// Where a site answers the health checks of load balancers, in plain HTTP; nowhere by default.
+    pub health_listen: Vec<SocketAddr>,
     /// The host's certificate and what belongs to it.
     pub tls: TlsFiles,
     /// What is logged, and how.
@@ -128,6 +130,7 @@ struct LocalFile {
     socket_group: Option<Spanned<SocketGroup>>,
     fence_socket: Option<Spanned<PathBuf>>,
     listen: Option<List<String>>,
+    health_listen: Option<List<String>>,
     tls: TlsSection,
     #[serde(default)]
     log: LogSection,
@@ -194,6 +197,7 @@ impl LocalFile {
             source,
             &mut problems,
         );
+        let listen = resolve_listen(self.listen, me, source, &mut problems);
         let local = Local {
             name: self.name.into_inner(),
             state_dir: path(self.state_dir.unwrap_or_else(|| default_path(STATE_DIR_DEFAULT, base))),
@@ -202,7 +206,8 @@ impl LocalFile {
             socket_group: self.socket_group.map(Spanned::into_inner),
             attribute_writers: resolve_writers(self.attribute_writer, formation, source, &mut problems),
             fence_socket,
-            listen: resolve_listen(self.listen, me, source, &mut problems),
+            health_listen: resolve_health_listen(self.health_listen, &listen, source, &mut problems),
+            listen,
             tls: TlsFiles {
                 ca: path(self.tls.ca),
                 cert: path(self.tls.cert),
@@ -248,6 +253,10 @@ impl LocalFile {
             let cause = format!("`{name}` is an arbitrator and cannot change the group of its socket");
             let hint = "remove socket-group, and set Group= in a drop-in for sitegate-arbitrator.service";
             problems.add(Diagnostic::at(source, written.span(), cause).hint(hint));
+        }
+        if let Some(written) = &self.health_listen {
+            let cause = format!("`{name}` is an arbitrator and holds no tickets");
+            problems.add(Diagnostic::at(source, written.span(), cause).hint("remove health-listen"));
         }
         if let Some(ticket) = self.ticket.keys().next() {
             let cause = format!("`{name}` is an arbitrator and runs no hooks");
@@ -307,6 +316,41 @@ fn resolve_listen(
         }
     }
     Listen::On(addresses)
+}
+
+fn resolve_health_listen(
+    written: Option<List<String>>,
+    members: &Listen,
+    source: &Source,
+    problems: &mut Problems,
+) -> Vec<SocketAddr> {
+    let mut taken = match members {
+        Listen::Everywhere(port) => vec![SocketAddr::from(([0, 0, 0, 0], *port))],
+        Listen::On(addresses) => addresses.clone(),
+    };
+    let before = taken.len();
+    for text in written.iter().flat_map(|list| list.get_ref()) {
+        let overlap = |a: &SocketAddr, b: &SocketAddr| {
+            a.port() == b.port() && (a.ip() == b.ip() || a.ip().is_unspecified() || b.ip().is_unspecified())
+        };
+        let (cause, hint) =
+            match text.get_ref().parse::<SocketAddr>().ok().filter(|address| address.port() != 0) {
+                Some(address) if taken.iter().any(|other| overlap(&address, other)) => (
+                    format!("the daemon already listens on {address}"),
+                    "choose another port; \"[::]:9930\" covers IPv4 and IPv6",
+                ),
+                Some(address) => {
+                    taken.push(address);
+                    continue;
+                }
+                None => (
+                    format!("{:?} is not an IP address and port to listen on", text.get_ref()),
+                    "write \"192.0.2.10:9930\" or, for all addresses, \"[::]:9930\"",
+                ),
+            };
+        problems.add(Diagnostic::at(source, text.span(), cause).hint(hint));
+    }
+    taken.split_off(before)
 }
 
 fn resolve_log(section: LogSection, source: &Source, problems: &mut Problems) -> Log {

@@ -217,6 +217,7 @@ fn needs_restart(old: &Configuration, new: &Configuration) -> Result<(), String>
         ("socket-group", o.socket_group != n.socket_group),
         ("fence-socket", o.fence_socket != n.fence_socket),
         ("listen", o.listen != n.listen),
+        ("health-listen", o.health_listen != n.health_listen),
         ("log format", o.log.format != n.log.format),
         ("formation", old.formation.name != new.formation.name),
     ];

@@ -211,6 +211,7 @@ impl AgentRuns {
             token,
             role: (self.role)(run, part),
             command: vec![program],
+            user: None,
             input: Input::new(
                 action::input(&self.agent, &self.secrets, action, plug),
                 self.variables.to_map(),

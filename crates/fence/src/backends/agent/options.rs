@@ -2,19 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::fs::File;
-use std::io::{self, Read};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{CWD, Mode, OFlags, openat};
-use rustix::process::geteuid;
 use sitegate_drivers::agent::{usable_name, usable_value};
 
-/// The largest options file, in bytes: some dozens of options, one of them a key or a certificate perhaps.
-const FILE_BYTES_MAX: u64 = 64 * 1024;
-/// Those of the mode's bits that let others than the owner at a file.
-const OTHERS: u32 = 0o077;
+use crate::backends::secret_file::{self, SecretFileError};
 
 /// Options out of a file. They may be secret: nothing shows their values.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -23,38 +15,9 @@ pub(super) struct Options(BTreeMap<String, String>);
 /// Why an options file is not used. Never quotes what is in it.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum OptionsError {
-    /// It cannot be read.
-    #[error("cannot read {}", path.display())]
-    Read {
-        /// The file.
-        path: PathBuf,
-        /// Why.
-        source: io::Error,
-    },
-    /// It is none.
-    #[error("{} is not a regular file", .0.display())]
-    NoFile(PathBuf),
-    /// Somebody else may read or write it.
-    #[error("{} is accessible to other users (mode {mode:04o}): run chmod 600 on it, and change the secrets in it", path.display())]
-    Open {
-        /// The file.
-        path: PathBuf,
-        /// Its mode.
-        mode: u32,
-    },
-    /// It belongs to somebody else.
-    #[error("{} belongs to user {uid}: it must belong to root or to the user that sitegate-fenced runs as, {own}", path.display())]
-    Owner {
-        /// The file.
-        path: PathBuf,
-        /// Whose it is.
-        uid: u32,
-        /// Who this is.
-        own: u32,
-    },
-    /// It is too large.
-    #[error("{} is larger than {FILE_BYTES_MAX} bytes: check that this is the right file", .0.display())]
-    TooLarge(PathBuf),
+    /// It cannot be read, or others can read it.
+    #[error(transparent)]
+    File(#[from] SecretFileError),
     /// A line is wrong.
     #[error("{}:{line}: {why}", path.display())]
     Line {
@@ -73,28 +36,7 @@ impl Options {
     /// # Errors
     /// [`OptionsError`].
     pub(super) fn read(path: &Path) -> Result<Self, OptionsError> {
-        let cannot = |source: io::Error| OptionsError::Read { path: path.to_owned(), source };
-        // A named pipe is not waited for.
-        let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NONBLOCK | OFlags::NOCTTY;
-        let file = File::from(openat(CWD, path, flags, Mode::empty()).map_err(|e| cannot(e.into()))?);
-        let metadata = file.metadata().map_err(cannot)?;
-        // What was opened is looked at, not what now bears the name.
-        if !metadata.is_file() {
-            return Err(OptionsError::NoFile(path.to_owned()));
-        }
-        let (uid, own) = (metadata.uid(), geteuid().as_raw());
-        if uid != 0 && uid != own {
-            return Err(OptionsError::Owner { path: path.to_owned(), uid, own });
-        }
-        let mode = metadata.mode() & 0o7777;
-        if mode & OTHERS != 0 {
-            return Err(OptionsError::Open { path: path.to_owned(), mode });
-        }
-        let mut text = String::new();
-        file.take(FILE_BYTES_MAX + 1).read_to_string(&mut text).map_err(cannot)?;
-        if text.len() as u64 > FILE_BYTES_MAX {
-            return Err(OptionsError::TooLarge(path.to_owned()));
-        }
+        let text = secret_file::read(path)?;
         Self::parse(&text).map_err(|(line, why)| OptionsError::Line { path: path.to_owned(), line, why })
     }
 
@@ -139,6 +81,8 @@ mod tests {
     use std::fs::{self, Permissions};
     use std::os::unix::fs::PermissionsExt;
 
+    use rustix::fs::{CWD, Mode};
+
     use super::*;
 
     #[test]
@@ -149,7 +93,7 @@ mod tests {
         for mode in [0o640, 0o604, 0o620, 0o601] {
             fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
             let error = Options::read(&path).unwrap_err();
-            assert!(matches!(error, OptionsError::Open { .. }), "{mode:o}: {error}");
+            assert!(matches!(error, OptionsError::File(SecretFileError::Open { .. })), "{mode:o}: {error}");
             assert!(error.to_string().contains("chmod 600"), "{error}");
         }
         fs::set_permissions(&path, Permissions::from_mode(0o600)).unwrap();
@@ -165,15 +109,18 @@ mod tests {
     #[test]
     fn what_is_no_such_file_is_refused_without_hanging() {
         let dir = tempfile::tempdir().unwrap();
-        assert!(matches!(Options::read(&dir.path().join("absent")), Err(OptionsError::Read { .. })));
-        assert!(matches!(Options::read(dir.path()), Err(OptionsError::NoFile(_))));
+        assert!(matches!(
+            Options::read(&dir.path().join("absent")),
+            Err(OptionsError::File(SecretFileError::Read { .. }))
+        ));
+        assert!(matches!(Options::read(dir.path()), Err(OptionsError::File(SecretFileError::NoFile(_)))));
         let pipe = dir.path().join("pipe");
         rustix::fs::mknodat(CWD, &pipe, rustix::fs::FileType::Fifo, Mode::RUSR | Mode::WUSR, 0).unwrap();
-        assert!(matches!(Options::read(&pipe), Err(OptionsError::NoFile(_))));
+        assert!(matches!(Options::read(&pipe), Err(OptionsError::File(SecretFileError::NoFile(_)))));
         let large = dir.path().join("large");
         fs::write(&large, "#".repeat(70_000)).unwrap();
         fs::set_permissions(&large, Permissions::from_mode(0o600)).unwrap();
-        assert!(matches!(Options::read(&large), Err(OptionsError::TooLarge(_))));
+        assert!(matches!(Options::read(&large), Err(OptionsError::File(SecretFileError::TooLarge(_)))));
     }
 
     #[test]

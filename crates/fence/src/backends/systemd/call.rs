@@ -10,6 +10,8 @@ use sitegate_fence_client::wire::Name;
 
 /// The hidden subcommand.
 pub const SUBCOMMAND: &str = "systemd";
+/// No unit has this name.
+const PARTIAL: &str = "--partial";
 /// How long to wait before looking again at what is on its way.
 pub(super) const POLL: Duration = Duration::from_millis(50);
 
@@ -26,12 +28,14 @@ pub(super) struct Call {
     pub(super) within: Duration,
     /// The units whose stop commands do not matter.
     pub(super) kill_is_enough: Vec<UnitName>,
+    /// Another unit of the ticket is stopped after this one. That call sees to the ticket's file and to all else that it has started.
+    pub(super) is_partial: bool,
 }
 
 impl Call {
     pub(super) fn new(verb: Verb, resource: &Name, settings: &Systemd, within: Duration) -> Self {
         let Systemd { unit, kill_is_enough } = settings.clone();
-        Self { verb, resource: resource.clone(), unit, within, kill_is_enough }
+        Self { verb, resource: resource.clone(), unit, within, kill_is_enough, is_partial: false }
     }
 
     /// Program and arguments.
@@ -40,7 +44,14 @@ impl Call {
         let within_ms = self.within.as_millis().to_string();
         let words = [OWN_PROGRAM, SUBCOMMAND, self.verb.name(), self.resource.as_str(), self.unit.as_str()];
         let listed = self.kill_is_enough.iter().map(UnitName::as_str);
-        words.into_iter().chain([within_ms.as_str()]).chain(listed).map(str::to_owned).collect()
+        let partial = self.is_partial.then_some(PARTIAL);
+        words
+            .into_iter()
+            .chain([within_ms.as_str()])
+            .chain(partial)
+            .chain(listed)
+            .map(str::to_owned)
+            .collect()
     }
 
     /// What the log calls it.
@@ -57,8 +68,17 @@ impl Call {
         let resource = Name::new(&next()?).ok()?;
         let unit = UnitName::new(&next()?).ok()?;
         let within = Duration::from_millis(next()?.parse().ok()?);
+        let mut arguments = arguments.peekable();
+        let is_partial = arguments.next_if(|word| word == PARTIAL).is_some();
         let listed = arguments.map(|name| UnitName::of_member(name.to_str()?).ok());
-        Some(Self { verb, resource, unit, within, kill_is_enough: listed.collect::<Option<_>>()? })
+        Some(Self {
+            verb,
+            resource,
+            unit,
+            within,
+            kill_is_enough: listed.collect::<Option<_>>()?,
+            is_partial,
+        })
     }
 }
 
@@ -79,6 +99,7 @@ mod tests {
                 unit: UnitName::new("sitegate-ticket@a:x.target").unwrap(),
                 within: Duration::from_millis(1500),
                 kill_is_enough: vec![UnitName::new("a.service").unwrap()],
+                is_partial: verb == Verb::Stop,
             };
             let command = call.command();
             assert_eq!(command[..2], [OWN_PROGRAM, SUBCOMMAND]);

@@ -37,7 +37,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// What still runs at the end of the limit, or why that is not known.
 pub(super) async fn stop(call: &Call, tickets: &Path, until: Instant) -> Result<String, SystemdError> {
     let members = Stopping::new(call, tickets).carry_through(until).await?;
-    ticket::release(tickets, &call.resource)?;
+    release(call, tickets)?;
     Ok(format!("stopped {members}"))
 }
 
@@ -56,10 +56,15 @@ pub(super) async fn fence(call: &Call, tickets: &Path, until: Instant) -> Result
         // The level has failed already.
         let _ = ticket::withdraw(tickets, &call.resource);
     })?;
-    ticket::release(tickets, &call.resource)?;
+    release(call, tickets)?;
     Ok(format!(
         "{members}: systemd reports all units down with no job queued and no stop command failed, and their control groups are empty"
     ))
+}
+
+/// Removes the ticket's file, unless the stop commands of another unit may still need it.
+fn release(call: &Call, tickets: &Path) -> Result<(), SystemdError> {
+    if call.is_partial { Ok(()) } else { Ok(ticket::release(tickets, &call.resource)?) }
 }
 
 /// A unit on its way down.
@@ -184,7 +189,8 @@ impl<'a> Stopping<'a> {
 
     /// What is seen now, and what was seen before.
     async fn snapshot(&mut self, manager: &Manager<'_>) -> Result<Snapshot, SystemdError> {
-        let mut snapshot = manager.snapshot(&self.ledger.open()).await?;
+        let started = if self.call.is_partial { Vec::new() } else { self.ledger.open() };
+        let mut snapshot = manager.snapshot(&started).await?;
         for name in &snapshot.found.all {
             if !self.seen.contains(name) {
                 self.seen.push(name.clone());

@@ -2,7 +2,7 @@ use super::*;
 
 fn job(keeper: &str) -> Job {
     let (arguments, group, env, stdin) = (Vec::new(), None, BTreeMap::new(), Stdio::null());
-    let (resource, role, within) = (db(), Role::Start, Duration::from_secs(30));
+    let (resource, role, within) = (db(), Role::Start(0), Duration::from_secs(30));
     Job { resource, role, within, keeper: keeper.into(), arguments, group, env, stdin }
 }
 

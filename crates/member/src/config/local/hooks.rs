@@ -32,6 +32,8 @@ pub struct LocalTicket {
 pub struct Hook {
     /// The absolute path of the program, and its arguments.
     pub command: Vec<String>,
+    /// The name or id of the user that it runs as; `None` for the daemon's own.
+    pub user: Option<String>,
     /// After this it is killed, and has failed. Never zero.
     pub within: Duration,
 }
@@ -60,6 +62,7 @@ pub(super) struct LocalTicketEntry {
 #[serde(deny_unknown_fields)]
 struct CheckEntry {
     command: Spanned<Vec<String>>,
+    user: Option<String>,
     every: Option<Spanned<Period>>,
     within: Option<Spanned<Period>>,
     failures: Option<Spanned<NonZeroU32>>,
@@ -103,7 +106,7 @@ impl CheckEntry {
             problems.add(Diagnostic::at(source, at, cause).hint("make `every` at least as long as `within`"));
         }
         Check {
-            hook: Hook { command: resolve_command(self.command, source, problems), within },
+            hook: Hook { command: resolve_command(self.command, source, problems), user: self.user, within },
             every,
             failures: self.failures.map_or(CHECK_FAILURES_DEFAULT, Spanned::into_inner),
         }

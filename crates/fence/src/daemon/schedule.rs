@@ -15,7 +15,7 @@ const AT_ONCE: usize = 32;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Turn {
     pub(super) at: Instant,
-    /// The check confirms a first failure, and so does not queue behind overdue routine checks.
+    /// The check does not queue behind overdue routine checks: it confirms a first failure, or follows a start.
     pub(super) is_urgent: bool,
 }
 

@@ -1,0 +1,115 @@
+//! Hands a process tree that already runs to the containment (docs/fencing.md, "Adopt a running process").
+//!
+//! The tree is registered and moved between two checks of the lease. If the second check passes, the fence has not begun, and will find
+//! the tree.
+
+use std::error::Error;
+use std::fs::File;
+use std::io::{self, Read};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{Mode, OFlags, open};
+use rustix::io::Errno;
+use rustix::process::geteuid;
+use sitegate_backend::leases::may_exec;
+use sitegate_backend::on_thread;
+use sitegate_backend::program::AdoptError;
+use sitegate_host::process::{self, Process, Stat};
+use tracing::info;
+
+use crate::containment::Containment;
+use crate::keeper::Lease;
+
+/// How much of a PID file is read, in bytes. Only its first line counts.
+const HEAD_BYTES: u64 = 64;
+
+/// One request to adopt a tree.
+pub(super) struct Adoption {
+    pub(super) containment: Containment,
+    pub(super) lease: Lease,
+    pub(super) pid_file: PathBuf,
+}
+
+impl Adoption {
+    /// Works on a thread, because the file and /proc may hang.
+    pub(super) async fn run(self) -> Result<usize, AdoptError> {
+        let adopting = on_thread("adopt", move || self.adopt()).map_err(AdoptError::Unfinished)?;
+        adopting.await.map_err(|error| AdoptError::Unfinished(io::Error::other(error)))?
+    }
+
+    fn adopt(&self) -> Result<usize, AdoptError> {
+        let root = named_process(&self.pid_file)?;
+        let count = self.take_in(root).map_err(|why| AdoptError::Refused { pid: root.pid, why })?;
+        if count == 0 {
+            return Err(AdoptError::NotRunning(self.pid_file.clone()));
+        }
+        let Lease { resource, token, .. } = &self.lease;
+        info!(ticket = %resource, token = token.0, pid = root.pid, processes = count, "adopted a running process tree");
+        Ok(count)
+    }
+
+    fn take_in(&self, root: Process) -> Result<usize, Box<dyn Error + Send + Sync>> {
+        let Lease { leases, resource, token } = &self.lease;
+        may_exec(leases, resource, *token)?;
+        let count = self.containment.adopt(resource, root)?;
+        may_exec(leases, resource, *token)?;
+        Ok(count)
+    }
+}
+
+/// The process that a PID file names, if the file's owner could kill that process too.
+fn named_process(file: &Path) -> Result<Process, AdoptError> {
+    let not_running = || AdoptError::NotRunning(file.to_path_buf());
+    let unreadable = |why| AdoptError::Unreadable { file: file.to_path_buf(), why };
+    // A link would lend its owner the authority of any other file.
+    let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY;
+    let opened = match open(file, flags, Mode::empty()) {
+        Ok(opened) => File::from(opened),
+        Err(Errno::NOENT) => return Err(not_running()),
+        Err(Errno::LOOP) => return Err(unreadable(io::Error::other("it is a symbolic link"))),
+        Err(errno) => return Err(unreadable(errno.into())),
+    };
+    let (owner, mut head) = (opened.metadata().map_err(unreadable)?.uid(), Vec::new());
+    opened.take(HEAD_BYTES).read_to_end(&mut head).map_err(unreadable)?;
+    let pid = String::from_utf8_lossy(&head).lines().next().and_then(|line| line.trim().parse().ok());
+    let process = pid.and_then(process::stat).filter(Stat::alive).ok_or_else(not_running)?.process;
+    let pid = process.pid;
+    // Threads of the kernel have no command line. A stale file may name one, and no fence could kill it.
+    if std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default().is_empty() {
+        return Err(not_running());
+    }
+    if ![Some(0), Some(geteuid().as_raw()), process::user(pid)].contains(&Some(owner)) {
+        return Err(AdoptError::OtherUser { file: file.to_path_buf(), owner, pid });
+    }
+    Ok(process)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn only_a_file_that_may_speak_for_a_running_process_names_one() {
+        let dir = tempfile::tempdir().unwrap();
+        let (file, link, own) = (dir.path().join("pid"), dir.path().join("link"), std::process::id());
+        assert!(matches!(named_process(&file), Err(AdoptError::NotRunning(_))));
+        for text in ["", "0", "-1", "x", "2147483647", "99999999999999999999", &format!("\n{own}")] {
+            fs::write(&file, text).unwrap();
+            assert!(matches!(named_process(&file), Err(AdoptError::NotRunning(_))), "{text:?}");
+        }
+        for text in [format!("{own}"), format!("   {own}\r\n"), format!("{own}\n/var/lib/data\n")] {
+            fs::write(&file, text).unwrap();
+            assert_eq!(named_process(&file).unwrap().pid.cast_unsigned(), own);
+        }
+        std::os::unix::fs::symlink(&file, &link).unwrap();
+        for unreadable in [&link, dir.path()] {
+            assert!(matches!(named_process(unreadable), Err(AdoptError::Unreadable { .. })));
+        }
+        if std::os::unix::fs::chown(&file, Some(4001), None).is_ok() {
+            assert!(matches!(named_process(&file), Err(AdoptError::OtherUser { owner: 4001, .. })));
+        }
+    }
+}

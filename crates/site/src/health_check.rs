@@ -1,0 +1,156 @@
+//! The health check for load balancers, in plain HTTP (docs/load-balancing.md).
+//!
+//! Anybody may connect, so it has a thread of its own, reads only what the member's loop has published, and changes nothing.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::http::header::CACHE_CONTROL;
+use axum::response::IntoResponse;
+use axum::routing::get;
+use hyper::server::conn::http1;
+use hyper_util::rt::TokioIo;
+use hyper_util::service::TowerToHyperService;
+use sitegate_backend::with_causes;
+use sitegate_member::api::ApiThread;
+use sitegate_member::config::Listen;
+use sitegate_member::driver::{Handle, now};
+use sitegate_member::port::listen;
+use sitegate_protocol::{TicketName, Token};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::{JoinHandle, yield_now};
+use tokio::time::{sleep, timeout};
+use tracing::{error, info};
+
+/// The most open connections of one listener. A new one closes the oldest, so that idle clients cannot lock a load balancer out.
+const CONNECTIONS_MAX: usize = 256;
+/// How long a connection may last. Each carries one request.
+const CONNECTION_WITHIN: Duration = Duration::from_secs(5);
+/// The longest head of a request, in bytes; the least that hyper allows.
+const HEAD_BYTES_MAX: usize = 8 * 1024;
+/// The pause after a failure to listen or to accept.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+/// The tickets whose start has succeeded here, until their stop or fence begins. The protocol does not know that of manual tickets.
+/// Clones share it.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Started(Arc<Mutex<BTreeMap<TicketName, Token>>>);
+
+impl Started {
+    /// Records the token under which `ticket` runs, or that it does not run.
+    pub(super) fn set(&self, ticket: &TicketName, token: Option<Token>) {
+        let mut started = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        match token {
+            Some(token) => started.insert(ticket.clone(), token),
+            None => started.remove(ticket),
+        };
+    }
+
+    fn token(&self, ticket: &TicketName) -> Option<Token> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(ticket).copied()
+    }
+}
+
+#[derive(Clone)]
+struct Site {
+    started: Started,
+    handle: Handle,
+}
+
+/// Serves the addresses of `health-listen`, if there are any. A failure is only logged: the site's tickets matter more.
+pub(super) fn start(addresses: &[SocketAddr], handle: &Handle, started: &Started) {
+    if addresses.is_empty() {
+        return;
+    }
+    let thread = match ApiThread::start() {
+        Ok(thread) => thread,
+        Err(error) => return error!(%error, "cannot answer the health checks of load balancers"),
+    };
+    let router = Router::new()
+        .route("/tickets/{*ticket}", get(check).options(check))
+        .fallback(async || (StatusCode::NOT_FOUND, "ask for /tickets/NAME\n"))
+        .with_state(Site { started: started.clone(), handle: handle.clone() });
+    for &address in addresses {
+        thread.spawn(serve(address, router.clone()));
+    }
+}
+
+async fn check(State(site): State<Site>, Path(ticket): Path<String>) -> impl IntoResponse {
+    let (status, text) = match site.serves(&ticket).await {
+        Ok(()) => (StatusCode::OK, "started"),
+        Err(why) => (StatusCode::SERVICE_UNAVAILABLE, why),
+    };
+    (status, [(CACHE_CONTROL, "no-store")], format!("{text}\n"))
+}
+
+impl Site {
+    /// Succeeds if this site holds the ticket and has started it.
+    async fn serves(&self, ticket: &str) -> Result<(), &'static str> {
+        let name = TicketName::new(ticket).map_err(|_| "unknown ticket")?;
+        let snapshot = self.handle.look().await.map_err(|_| "shutting down")?;
+        let local = snapshot.ticket(&name).ok_or("unknown ticket")?.local.as_deref();
+        let local = local.filter(|local| local.state == "held").ok_or("not held here")?;
+        // A loop that hangs publishes nothing, while the fence daemon keeps the deadline.
+        if snapshot.view.deadline(local).is_some_and(|deadline| deadline.has_passed(now())) {
+            return Err("lease expired");
+        }
+        let has_started =
+            !local.starting && self.started.token(&name).is_some_and(|token| Some(token) == local.token);
+        if has_started { Ok(()) } else { Err("not started") }
+    }
+}
+
+async fn serve(address: SocketAddr, router: Router) {
+    let listener = bind(address).await;
+    let mut open: VecDeque<JoinHandle<()>> = VecDeque::new();
+    loop {
+        let Ok((stream, _)) = listener.accept().await else {
+            sleep(RETRY_PAUSE).await;
+            continue;
+        };
+        open.retain(|connection| !connection.is_finished());
+        if open.len() >= CONNECTIONS_MAX
+            && let Some(oldest) = open.pop_front()
+        {
+            oldest.abort();
+        }
+        open.push_back(tokio::spawn(answer(stream, router.clone())));
+        // Connections are answered and closed as fast as they are accepted.
+        yield_now().await;
+    }
+}
+
+/// Keeps trying: the address may come up later, or another program may give the port back.
+async fn bind(address: SocketAddr) -> TcpListener {
+    let mut has_failed = false;
+    loop {
+        match listen(&Listen::On(vec![address])).map(|mut listeners| listeners.remove(0)) {
+            Ok(listener) => {
+                info!(%address, "answering the health checks of load balancers");
+                return listener;
+            }
+            Err(why) if !has_failed => {
+                error!(
+                    "LOAD BALANCERS SEE THIS SITE AS DOWN: check `health-listen` in member.toml; retrying: {}",
+                    with_causes(&why)
+                );
+            }
+            Err(_) => {}
+        }
+        has_failed = true;
+        sleep(RETRY_PAUSE).await;
+    }
+}
+
+async fn answer(stream: TcpStream, router: Router) {
+    let mut builder = http1::Builder::new();
+    builder.keep_alive(false).half_close(true).max_buf_size(HEAD_BYTES_MAX);
+    let connection = builder.serve_connection(TokioIo::new(stream), TowerToHyperService::new(router));
+    // Load balancers reset connections as a matter of course.
+    let _ = timeout(CONNECTION_WITHIN, connection).await;
+}
