@@ -10,7 +10,7 @@ from pathlib import Path
 
 from tools import CARGO, ROOT, Failure, run
 
-PROGRAMS = ("sitegate", "sitegated", "sitegate-arbitrator", "sitegate-deputy", "sitegate-fenced", "sitegate-runnable")
+PROGRAMS = ("sitegate", "sitegated", "sitegate-arbitrator", "sitegate-deputy", "sitegate-fenced", "sitegate-postgres", "sitegate-runnable")
 LICENSE = "MIT OR Apache-2.0"
 # The project has no mail address, and none is made up.
 AUTHORS = "The sitegate developers"

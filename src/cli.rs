@@ -33,6 +33,7 @@ mod look;
 mod member;
 mod notify;
 mod pattern;
+mod postgres;
 mod recover;
 mod reload;
 mod report;
@@ -103,6 +104,7 @@ async fn carry_out(command: &Command) -> Result<(), Failure> {
         Command::Config(command) => config::run(command).await,
         Command::Recover(args) => recover::run(args).await,
         Command::Attr(command) => attr::run(command).await,
+        Command::Postgres(command) => postgres::run(command).await,
         Command::Fence(command) => fence::run(command).await,
         Command::Check(args) => host::check(args),
         Command::Reload(args) => reload::run(args).await,

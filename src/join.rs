@@ -9,7 +9,6 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use sitegate_api::Client;
-use sitegate_check::check_on_host;
 use sitegate_fence::backends::registry;
 use sitegate_fence_config::Config as FenceConfig;
 use sitegate_host::diagnostic::Source;
@@ -92,7 +91,12 @@ impl<'a> Join<'a> {
         let is_running = member.is_listening().await;
         let mut started = Vec::new();
         if last_step >= Step::Start {
-            started = units::to_start(&args.config, me.role, is_running)?;
+            started = units::to_start(
+                &args.config,
+                me.role,
+                &fenced.as_ref().map(workload::agents).unwrap_or_default(),
+                is_running,
+            )?;
             if let Some(fenced) = fenced.as_ref().filter(|_| !is_running) {
                 refuse_unless_ready(fenced, !installation.has_store())?;
             }
@@ -159,7 +163,7 @@ impl<'a> Join<'a> {
         for path in &self.report.written {
             errln!("wrote {}", path.display());
         }
-        let checked = check_on_host(directory, &registry())?;
+        let checked = workload::check_on_host(directory)?;
         checked.warnings.into_iter().for_each(|warning| self.report.warn(warning));
         if !checked.problems.is_empty() {
             let text = format!(

@@ -3,18 +3,22 @@
 //! To add a kind, write a module with a [`Kind`] and list it in [`KINDS`]. The flag, its help, the question on a terminal, the timers
 //! and the checks of `join` all follow from that.
 
+use std::path::Path;
+
+use sitegate_check::Checked;
 use sitegate_fence_config::Config as FenceConfig;
-use sitegate_host::diagnostic::Period;
+use sitegate_host::diagnostic::{ConfigError, Period};
 
 mod command;
 mod kind;
 mod pacemaker;
+mod postgres;
 mod unit;
 
 pub(crate) use kind::{Gate, Kind, quoted};
 
 /// Every kind, in the order of the help.
-pub(crate) const KINDS: [&Kind; 3] = [&unit::KIND, &pacemaker::KIND, &command::KIND];
+pub(crate) const KINDS: [&Kind; 4] = [&unit::KIND, &pacemaker::KIND, &command::KIND, &postgres::KIND];
 
 /// What a ticket gates.
 #[derive(Clone, Debug)]
@@ -34,4 +38,18 @@ impl Workload {
 /// Why this host is not ready to run the resources of `fenced`; see [`Kind::obstacles`].
 pub(crate) fn obstacles(fenced: &FenceConfig, is_new: bool) -> Vec<String> {
     KINDS.iter().flat_map(|kind| (kind.obstacles)(fenced, is_new)).collect()
+}
+
+/// The services that the resources of `fenced` need beside the daemons.
+pub(crate) fn agents(fenced: &FenceConfig) -> Vec<&'static str> {
+    KINDS.iter().filter(|kind| fenced.uses(kind.flag)).filter_map(|kind| kind.agent).collect()
+}
+
+/// Checks the configuration at `path`, and the services that it gates on this host.
+pub(crate) fn check_on_host(path: &Path) -> Result<Checked, ConfigError> {
+    sitegate_check::check_on_host(path, &sitegate_fence::backends::registry(), |fenced, checked| {
+        let found = sitegate_postgres::check::check(fenced, false);
+        checked.problems.extend(found.problems);
+        checked.warnings.extend(found.warnings);
+    })
 }

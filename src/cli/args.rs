@@ -28,6 +28,7 @@ use super::look::{ExplainArgs, MemberListArgs};
 use super::member::{AddArgs, HostArgs, MemberArgs};
 use super::notify::NotifyCommand;
 use super::pattern::parse_pattern;
+use super::postgres::PostgresCommand;
 use super::recover::RecoverArgs;
 use super::reload::ReloadArgs;
 use super::report::ReportArgs;
@@ -91,6 +92,9 @@ pub(crate) enum Command {
     /// Get and set ticket attributes
     #[command(subcommand)]
     Attr(AttrCommand),
+    /// Force a PostgreSQL standby that is not in sync
+    #[command(subcommand)]
+    Postgres(PostgresCommand),
     /// List, add, remove, replace and readmit members
     #[command(subcommand)]
     Member(MemberCommand),

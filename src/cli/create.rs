@@ -24,7 +24,7 @@ mod draft;
 mod interview;
 
 pub(crate) use args::CreateArgs;
-use draft::{Draft, FAILOVER_AFTER};
+use draft::Draft;
 use interview::{Interview, missing};
 
 /// How many tickets the summary describes.
@@ -135,7 +135,7 @@ fn summary(draft: &Draft<'_>, checked: &Checked, directory: &SetupDirectory, bun
     let shown = &draft.gates[..draft.gates.len().min(TICKETS_SHOWN_MAX)];
     let seconds = |ms: u64| ms.div_ceil(1000);
     let mut text = String::new();
-    for (_, gate) in shown {
+    for (kind, gate) in shown {
         let ticket = checked.tickets.iter().find(|ticket| ticket.name == gate.ticket);
         text += &format!("Ticket {} gates {}.\n", gate.ticket, gate.subject);
         text += &match ticket.and_then(|ticket| Some((ticket, ticket.failover_last_ms?))) {
@@ -146,7 +146,7 @@ fn summary(draft: &Draft<'_>, checked: &Checked, directory: &SetupDirectory, bun
                 seconds(failover_ms),
                 seconds(ticket.expire_ms),
                 seconds(ticket.acquire_after_ms),
-                FAILOVER_AFTER.get().as_secs()
+                kind.failover_after.get().as_secs()
             ),
         };
         text += &format!(

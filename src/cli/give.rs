@@ -8,6 +8,7 @@ use sitegate_host::clock::length;
 use sitegate_host::errln;
 use sitegate_host::text::one_line;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
+use wildmatch::WildMatch;
 
 use super::command::{WaitArgs, give_to_site};
 use super::commit;
@@ -38,6 +39,13 @@ pub(crate) struct GiveArgs {
     wait_commit: bool,
 }
 
+impl GiveArgs {
+    /// Waits for the start, if the command waits at all.
+    pub(super) const fn until_started() -> Self {
+        Self { dry_run: false, wait_started: true, wait_commit: false }
+    }
+}
+
 /// Gives tickets to a site, and follows their start as far as `args` ask.
 ///
 /// # Errors
@@ -55,11 +63,13 @@ pub(super) async fn run(request: CommandRequest, args: &GiveArgs, wait: &WaitArg
     let Some(site) = holder else { return Ok(()) };
     let query = StartsQuery { site, ticket: StatusQuery::matching(&tickets).ticket };
     let start = Start { client, query };
-    if !args.wait_started && !args.wait_commit {
+    // A promotion can be refused after the site has the ticket, and scripts must not take that for a move.
+    let is_strict = args.wait_started || (!args.wait_commit && start.is_promotion().await);
+    if !is_strict && !args.wait_commit {
         start.watch(if is_one { WATCH_FOR } else { Duration::ZERO }).await;
         return Ok(());
     }
-    match start.wait(args.wait_started, wait.timeout.get()).await {
+    match start.wait(is_strict, wait.timeout.get()).await {
         Err(failure) if failure.is_not_found => commit::wait(&tickets, &wait.place, wait.timeout.get()).await,
         result => result,
     }
@@ -83,6 +93,14 @@ struct Start {
 }
 
 impl Start {
+    /// Whether one of the tickets gates PostgreSQL.
+    async fn is_promotion(&self) -> bool {
+        let Ok(status) = self.client.status(&StatusQuery::first(1)).await else { return false };
+        let mut patterns =
+            self.query.ticket.iter().flat_map(|patterns| patterns.split(',')).map(WildMatch::new);
+        patterns.any(|pattern| status.databases.iter().any(|database| pattern.matches(&database.ticket)))
+    }
+
     /// Warns of a start that fails within `patience`. The site holds the tickets, so the command has succeeded in any case.
     async fn watch(&self, patience: Duration) {
         let until = Instant::now() + patience;

@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 use serde::Serialize;
+use sitegate_api::postgres::{Database, InSync};
 use sitegate_api::{Problem, Status, StatusQuery};
 use sitegate_host::diagnostic::Period;
 use sitegate_host::text::{one_line, shortened};
@@ -40,6 +41,8 @@ struct Health {
     /// The member that answered.
     member: Option<String>,
     problems: Vec<Problem>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    databases: Vec<Database>,
     #[serde(skip)]
     performance: Option<String>,
 }
@@ -84,19 +87,28 @@ impl Health {
             status.summary.unserved,
             reachable(status),
         );
+        let (databases_text, databases_performance) = databases(&status.databases);
         let member = Some(status.member.clone());
         Self {
             state: verdict.state,
-            text,
+            text: text + &databases_text,
             member,
             problems: verdict.problems,
-            performance: Some(performance),
+            databases: status.databases.clone(),
+            performance: Some(performance + &databases_performance),
         }
     }
 
     fn unknown(error: &str) -> Self {
         let text = error.trim_start_matches("error: ").lines().next().unwrap_or_default().to_owned();
-        Self { state: State::Unknown, text, member: None, problems: Vec::new(), performance: None }
+        Self {
+            state: State::Unknown,
+            text,
+            member: None,
+            problems: Vec::new(),
+            databases: Vec::new(),
+            performance: None,
+        }
     }
 
     fn line(&self) -> String {
@@ -110,6 +122,21 @@ impl Health {
         let printed = if json { print_json_line(self) } else { print(&self.line()) };
         ExitCode::from(printed.map_or(State::Unknown, |()| self.state) as u8)
     }
+}
+
+/// What PostgreSQL adds to the text and to the performance data.
+fn databases(all: &[Database]) -> (String, String) {
+    let is_in_sync = |database: &&Database| {
+        database.servers.iter().filter(|server| server.in_sync == Some(InSync::Yes)).count() > 1
+    };
+    let (count, in_sync) = (all.len(), all.iter().filter(is_in_sync).count());
+    let text = match all {
+        [] => return Default::default(),
+        [only] => format!("; {}: {}", only.ticket, only.text),
+        _ => format!("; {in_sync} of {count} PostgreSQL standbys in sync"),
+    };
+    let lag = all.iter().filter_map(|database| database.lag_bytes).max().unwrap_or_default();
+    (text, format!(" standbys_in_sync={in_sync};;;0;{count} standby_lag={lag}B;;;0"))
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use sitegate_member::config::DIRECTORY_DEFAULT;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{print, print_json};
-use sitegate_check::check_on_host;
+use crate::workload::check_on_host;
 
 /// `sitegate check`.
 #[derive(Debug, Args)]
@@ -26,7 +26,7 @@ pub(crate) struct CheckArgs {
 /// # Errors
 /// It cannot be loaded, or something in it breaks a promise.
 pub(crate) fn check(args: &CheckArgs) -> Result<(), Failure> {
-    let checked = check_on_host(&args.directory, &sitegate_fence::backends::registry())?;
+    let checked = check_on_host(&args.directory)?;
     if args.json {
         print_json(&checked)?;
     } else {

@@ -354,6 +354,8 @@ Examples:
       --arbitrator tiebreak=192.0.2.3 --ticket db --unit mydb.service
   sitegate create acme --site paris=p1,p2 --site lyon=l1,l2 --arbitrator t=t1 \\
       --ticket db --pacemaker mydb --ticket web --pacemaker www
+  sitegate create acme --site paris=p --site lyon=l --arbitrator t=t \\
+      --ticket db --postgres /var/lib/postgresql/15/main
 
 Exit codes: 0 created, 1 the directory holds another configuration, 2 missing or invalid arguments.";
 

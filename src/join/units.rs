@@ -17,7 +17,12 @@ pub(super) fn suffix(directory: &Path) -> Option<String> {
 }
 
 /// The units for `directory` that are not both enabled and running. A member that `is_running` needs no systemd.
-pub(super) fn to_start(directory: &Path, role: Role, is_running: bool) -> Result<Vec<String>, Failure> {
+pub(super) fn to_start(
+    directory: &Path,
+    role: Role,
+    agents: &[&str],
+    is_running: bool,
+) -> Result<Vec<String>, Failure> {
     const BY_HAND: &str = "add --no-start, and start the daemons yourself";
     let suffix = match suffix(directory) {
         Some(suffix) if is_booted() => suffix,
@@ -30,7 +35,7 @@ pub(super) fn to_start(directory: &Path, role: Role, is_running: bool) -> Result
         Role::Arbitrator => &["sitegate-arbitrator"],
     };
     let mut units = Vec::new();
-    for unit in daemons.iter().map(|daemon| format!("{daemon}{suffix}.service")) {
+    for unit in daemons.iter().chain(agents).map(|daemon| format!("{daemon}{suffix}.service")) {
         let state = UnitState::of(&unit).map_err(failed)?;
         if !state.is_loaded {
             let hint = "install the package sitegate (docs/install.md), or unmask the unit";

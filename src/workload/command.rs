@@ -5,7 +5,7 @@
 use sitegate_host::diagnostic::{Period, Rejected};
 use sitegate_host::text::is_control;
 
-use super::kind::{Gate, Kind, quoted};
+use super::kind::{FAILOVER_AFTER, Gate, Kind, quoted};
 
 pub(super) const KIND: Kind = Kind {
     flag: "command",
@@ -13,11 +13,14 @@ pub(super) const KIND: Kind = Kind {
     what: "a shell command that runs in the foreground, as root",
     parse,
     fence_within: Period::from_secs(2),
+    failover_after: FAILOVER_AFTER,
+    terms: String::new,
     hooks,
     level,
     checks: |_| String::new(),
     preparation: |gate| format!("install what `{}` needs", gate.subject),
     obstacles: |_, _| Vec::new(),
+    agent: None,
 };
 
 fn parse(text: &str) -> Result<String, Rejected> {

@@ -3,6 +3,9 @@
 use sitegate_fence_config::Config as FenceConfig;
 use sitegate_host::diagnostic::{Period, Rejected};
 
+/// Time for systemd or Pacemaker to restart a service.
+pub(super) const FAILOVER_AFTER: Period = Period::from_secs(30);
+
 /// A kind of workload: its flag, and the configuration that follows from it.
 #[derive(Debug)]
 pub(crate) struct Kind {
@@ -15,6 +18,10 @@ pub(crate) struct Kind {
     pub(crate) parse: fn(&str) -> Result<String, Rejected>,
     /// The usual time limit of the first fence level.
     pub(crate) fence_within: Period,
+    /// How long the service may be down before its site gives the ticket up.
+    pub(crate) failover_after: Period,
+    /// Further keys of `[ticket.TICKET]` in formation.toml, with comments; may be empty.
+    pub(crate) terms: fn() -> String,
     /// The keys `start`, `stop` and `status` of `[resource.TICKET]` in fenced.toml, with comments.
     pub(crate) hooks: fn(&Gate<'_>) -> String,
     /// The first fence level, with comments and a trailing comma. A `reboot` level follows it.
@@ -25,6 +32,8 @@ pub(crate) struct Kind {
     pub(crate) preparation: fn(&Gate<'_>) -> String,
     /// Why `join` should not start the daemons on this host yet, each with its remedy. The flag is set if the resources are new here, so none may run.
     pub(crate) obstacles: fn(&FenceConfig, bool) -> Vec<String>,
+    /// The service that `join` starts beside the daemons, if fenced.toml uses the back end that is named like the flag.
+    pub(crate) agent: Option<&'static str>,
 }
 
 /// One workload under its ticket.

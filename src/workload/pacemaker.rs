@@ -5,7 +5,7 @@ use std::path::Path;
 use sitegate_fence_config::{Config as FenceConfig, DEFAULT_PATH};
 use sitegate_host::diagnostic::{Period, Rejected};
 
-use super::kind::{Gate, Kind, quoted};
+use super::kind::{FAILOVER_AFTER, Gate, Kind, quoted};
 
 pub(super) const KIND: Kind = Kind {
     flag: "pacemaker",
@@ -14,6 +14,8 @@ pub(super) const KIND: Kind = Kind {
     parse,
     // Three times Pacemaker's default timeout for a stop.
     fence_within: Period::from_secs(60),
+    failover_after: FAILOVER_AFTER,
+    terms: String::new,
     hooks,
     level,
     checks,
@@ -24,6 +26,7 @@ pub(super) const KIND: Kind = Kind {
         )
     },
     obstacles,
+    agent: None,
 };
 
 fn parse(text: &str) -> Result<String, Rejected> {

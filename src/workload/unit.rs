@@ -6,7 +6,7 @@ use sitegate_drivers::systemd::{Systemd, UnitName};
 use sitegate_fence_config::{Config as FenceConfig, Resource};
 use sitegate_host::diagnostic::{Period, Rejected};
 
-use super::kind::{Gate, Kind, quoted};
+use super::kind::{FAILOVER_AFTER, Gate, Kind, quoted};
 use crate::systemctl::UnitState;
 
 pub(super) const KIND: Kind = Kind {
@@ -15,11 +15,14 @@ pub(super) const KIND: Kind = Kind {
     what: "a systemd unit, such as mydb.service",
     parse,
     fence_within: Period::from_secs(15),
+    failover_after: FAILOVER_AFTER,
+    terms: String::new,
     hooks,
     level,
     checks: |_| String::new(),
     preparation: |gate| format!("install {}, but neither enable nor start it", gate.subject),
     obstacles,
+    agent: None,
 };
 
 /// Like systemctl, takes a name without a suffix for a service.

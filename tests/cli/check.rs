@@ -180,7 +180,7 @@ fn asks_systemd_about_the_units_that_a_ticket_gates() {
     let fenced = FENCED.replacen("fence = [", &format!("fence = [\n  {level},"), 1);
     let formation = FORMATION.replace("45s", "60s");
     let host = host(&[("formation.toml", &formation), ("member.toml", MEMBER), ("fenced.toml", &fenced)]);
-    let checked = check_on_host(host.path(), &registry()).unwrap();
+    let checked = check_on_host(host.path(), &registry(), |_, _| {}).unwrap();
     assert!(checked.is_good(), "{checked}");
     let told =
         |warning: &String| warning.contains(UNIT) || warning.contains("systemd units were not checked");
@@ -242,12 +242,12 @@ fn what_a_daemon_refuses_is_a_problem_on_its_host_only() {
     let host = host(&[("formation.toml", FORMATION), ("member.toml", MEMBER), ("fenced.toml", &fenced)]);
     let key = host.path().join("pki/paris/paris.key");
     fs::set_permissions(&key, fs::Permissions::from_mode(0o644)).unwrap();
-    let problems = check_on_host(host.path(), &registry()).unwrap().problems.join("\n");
+    let problems = check_on_host(host.path(), &registry(), |_, _| {}).unwrap().problems.join("\n");
     for part in ["mode 0644", "/nonexistent/stop does not exist", "[watchdog]"] {
         assert!(problems.contains(part), "{part}: {problems}");
     }
     fs::remove_file(key).unwrap();
-    assert!(check_on_host(host.path(), &registry()).unwrap().is_good());
+    assert!(check_on_host(host.path(), &registry(), |_, _| {}).unwrap().is_good());
 }
 
 mod slow {

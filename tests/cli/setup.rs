@@ -161,6 +161,39 @@ fn create_writes_private_bundles_and_says_what_a_failover_costs() {
 }
 
 #[test]
+fn postgres_gets_its_prerequisite_and_needs_two_sites_and_a_quorum() {
+    let (desk, database) = (Desk::new(), "--ticket db --postgres /srv//pg/");
+    desk.refuses(&format!("create acme {MEMBERS} --ticket db --postgres main"), 2, "absolute path");
+    desk.refuses(
+        &format!("create acme {MEMBERS} --site rome=127.0.0.1:4 {database}"),
+        2,
+        "exactly two sites",
+    );
+    desk.refuses(
+        &format!("create acme --site a=127.0.0.1:1 --site b=127.0.0.1:2 {database}"),
+        2,
+        "add an arbitrator",
+    );
+    desk.ok(&format!("create acme {MEMBERS} {database}"));
+    assert!(desk.read("hosts/lyon/member.toml").contains("\"ready\", \"/srv/pg\"]"));
+
+    desk.edit("formation.toml", "auto in-sync", "always in-sync");
+    desk.refuses("bundle", 5, "needs the prerequisite");
+    desk.edit("formation.toml", "always in-sync", "auto in-sync");
+    for (keys, cause) in [
+        ("mode = \"fast\"", "unknown mode"),
+        ("max-lag = \"1MB\"", "needs asynchronous mode"),
+        ("mode = \"async\", max-lag = \"lots\"", "not a positive size"),
+        ("connection = \"password=x\"", "must not hold a password"),
+    ] {
+        let level = format!("data-dir = \"/srv/pg\", {keys}");
+        desk.edit("hosts/lyon/fenced.toml", "data-dir = \"/srv/pg\"", &level);
+        desk.refuses("bundle", 5, cause);
+        desk.edit("hosts/lyon/fenced.toml", &level, "data-dir = \"/srv/pg\"");
+    }
+}
+
+#[test]
 fn each_ticket_gets_timers_that_cover_its_own_plan() {
     let desk = Desk::new();
     let workloads = "--ticket a --pacemaker mydb --ticket b/1 --command work --ticket c --unit c.mount";

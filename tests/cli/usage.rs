@@ -41,7 +41,14 @@ fn every_program_names_the_same_version_and_commit() {
     let commit =
         version.strip_prefix(concat!(env!("CARGO_PKG_VERSION"), " (")).unwrap().trim_end_matches(')');
     assert!(commit == "unknown commit" || u64::from_str_radix(commit, 16).is_ok(), "{line}");
-    for name in ["sitegate", "sitegated", "sitegate-arbitrator", "sitegate-deputy", "sitegate-fenced"] {
+    for name in [
+        "sitegate",
+        "sitegated",
+        "sitegate-arbitrator",
+        "sitegate-deputy",
+        "sitegate-fenced",
+        "sitegate-postgres",
+    ] {
         let program = Path::new(env!("CARGO_BIN_EXE_sitegate")).with_file_name(name);
         let output = Command::new(program).arg("--version").output().unwrap();
         assert_eq!(stdout(&output), format!("{name} {version}\n"));

@@ -12,12 +12,29 @@ const NOT_IN: [(&str, &[&str]); 4] = [
     // Daemons issue no certificates and contain no test code. Only the fence daemon talks to systemd and Pacemaker.
     (
         "sitegate-site",
-        &["rcgen", "roxmltree", "sitegate-simulator", "sitegate-verify", "stateright", "tempfile", "zbus"],
+        &[
+            "postgres",
+            "rcgen",
+            "roxmltree",
+            "sitegate-simulator",
+            "sitegate-verify",
+            "stateright",
+            "tempfile",
+            "zbus",
+        ],
     ),
     // An arbitrator does not fence either.
     (
         "sitegate-arbitrator",
-        &["rcgen", "sitegate-fence", "sitegate-simulator", "sitegate-site", "sitegate-verify", "tempfile"],
+        &[
+            "postgres",
+            "rcgen",
+            "sitegate-fence",
+            "sitegate-simulator",
+            "sitegate-site",
+            "sitegate-verify",
+            "tempfile",
+        ],
     ),
     // A client of the API links neither the daemon nor its store.
     ("sitegate-api", &["redb", "sitegate-member"]),

@@ -11,6 +11,7 @@ mod forecast;
 mod formation;
 mod http;
 mod open_enum;
+pub mod postgres;
 mod problem;
 mod query;
 mod site;

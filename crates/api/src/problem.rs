@@ -131,6 +131,8 @@ open_enum! {
         RegisterLimit = "register-limit",
         /// The members authenticate with booth's shared key.
         SharedKey = "shared-key",
+        /// The agent of a PostgreSQL server needs an operator.
+        PostgresDegraded = "postgres-degraded",
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::open_enum::open_enum;
+use crate::postgres::Database;
 use crate::problem::Problem;
 
 /// `GET /v1/status`.
@@ -61,6 +62,9 @@ pub struct Status {
     pub nodes: Vec<NodeStatus>,
     /// How many tickets stand how, whatever was asked for.
     pub summary: Summary,
+    /// The first 100 PostgreSQL pairs, whatever was asked for.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub databases: Vec<Database>,
     /// The tickets that were asked for, by name.
     pub tickets: Vec<TicketStatus>,
     /// The last of them, if there are more: to be given back as `after`.

@@ -26,6 +26,7 @@ use sitegate_member::tls::{MemberTls, Standing};
 
 mod checked;
 mod files;
+mod postgres;
 mod render;
 
 use checked::millis;
@@ -74,7 +75,13 @@ fn parse_fenced(source: &Source) -> Result<FenceConfig, ConfigError> {
 }
 
 /// [`check`] on the host itself, where `backends` ask the services that they drive. Waits some seconds at most for their answers.
-pub fn check_on_host(path: &Path, backends: &Registry) -> Result<Checked, ConfigError> {
+///
+/// `workloads` adds what it finds about the gated services, but only on the host that the files are installed on.
+pub fn check_on_host(
+    path: &Path,
+    backends: &Registry,
+    workloads: impl FnOnce(&FenceConfig, &mut Checked),
+) -> Result<Checked, ConfigError> {
     let files = Files::load(path, backends)?;
     let mut checked = check_files(&files);
     let Some((fence, source)) = &files.fence else { return Ok(checked) };
@@ -85,6 +92,7 @@ pub fn check_on_host(path: &Path, backends: &Registry) -> Result<Checked, Config
         checked.warnings.retain(|warning| !unusable.contains(warning));
         checked.problems.extend(unusable);
         checked.problems.extend(fence.findings(source.file()).errors.iter().map(render::in_one_line));
+        workloads(fence, &mut checked);
     }
     checked.warnings.extend(fence.warnings(source.file()));
     Ok(checked)
@@ -132,6 +140,9 @@ impl<'a> Host<'a> {
             warnings: self.shape_warnings(),
         };
         self.check_fencing(&mut checked);
+        if let Some(fence) = self.fence {
+            postgres::check(formation, self.local, fence, &mut checked);
+        }
         checked.warnings.extend(self.program_warnings());
         let group = self.local.and_then(|local| local.socket_group.as_ref());
         checked.warnings.extend(group.and_then(|group| group.id().err()).map(|error| error.to_string()));

@@ -8,8 +8,9 @@
  * @typedef {{name: string, role: string, membership: string, reachable: boolean, heard_ago_ms: ?number, quarantined: boolean,
  *   standby: ?string, version: ?string, report: ?Report}} Member
  * @typedef {{tickets: number, held: Record<string, number>, free: number, unserved: number, paused: number}} Summary
+ * @typedef {{ticket: string, text: string}} Database
  * @typedef {{member: string, formation: string, version: string, warnings: string[], problems: ?Problem[], members: Member[],
- *   summary: Summary, config_version: number}} Status
+ *   summary: Summary, databases?: Database[], config_version: number}} Status
  * @typedef {{holder_unreachable_ms: ?number, successor: ?string, within_ms: ?number, obstacle: ?string}} Forecast
  * @typedef {{ticket: string, wanted: string, preferred: ?string, paused: boolean, intent_by: string, intent_reason: string,
  *   intent_version: number,

@@ -2,7 +2,7 @@
 
 import { empty, h, notice, state } from "./dom.js";
 import { history } from "./history.js";
-import { condition } from "./tickets.js";
+import { condition, replication } from "./tickets.js";
 import { duration, seconds } from "./time.js";
 
 /** @import { Explanation, Feed, Status, Story } from "./api.js" */
@@ -18,6 +18,7 @@ export function details({ value, error, isStale, ageMs }, story, status) {
   const facts = [
     ["Holder", ticket.holder ?? "none"],
     ["Token", String(ticket.token)],
+    ["PostgreSQL", replication(ticket, status)],
     ["Desired state", `${DESIRED[ticket.wanted] ?? ticket.wanted}${ticket.paused ? ", paused" : ""}`],
     ["Preferred site", ticket.preferred],
     ["Last changed by", ticket.intent_by],

@@ -36,6 +36,11 @@ export function condition(ticket, status) {
   return ["ok", service === "running" ? "Running" : "Held"];
 }
 
+/** The roles, sync state and lag of a ticket's PostgreSQL pair. @param {Ticket} ticket @param {Status} status */
+export function replication({ ticket }, { databases }) {
+  return databases?.find((database) => database.ticket === ticket)?.text;
+}
+
 /** @param {Ticket} ticket @param {Status} status @param {number} ageMs */
 function outlook(ticket, status, ageMs) {
   const { forecast, holder, paused } = ticket;
@@ -49,6 +54,7 @@ function outlook(ticket, status, ageMs) {
 /** @param {Ticket} ticket @param {Status} status @param {number} ageMs @param {boolean} canOperate */
 function row(ticket, status, ageMs, canOperate) {
   const name = ticket.ticket;
+  const database = replication(ticket, status);
   const holders = ticket.holders?.length ? ticket.holders : ticket.holder ? [ticket.holder] : [];
   const button = (/** @type {string} */ label) =>
     h("button", { "aria-label": `${label} ${name}`, ...action(label.toLowerCase(), name), "data-key": name }, label);
@@ -61,7 +67,7 @@ function row(ticket, status, ageMs, canOperate) {
       { class: "holder" },
       holders.length > 0 ? holders.map((holder) => siteChip(holder, status)) : h("span", { class: "quiet" }, "none"),
     ),
-    h("td", { class: "condition" }, state(...condition(ticket, status))),
+    h("td", { class: "condition" }, state(...condition(ticket, status)), database && h("div", { class: "quiet" }, database)),
     h("td", { class: "outlook" }, outlook(ticket, status, ageMs)),
     canOperate &&
       h(

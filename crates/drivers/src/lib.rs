@@ -9,6 +9,7 @@ pub mod agent;
 pub mod command;
 pub mod dns;
 pub mod pacemaker;
+pub mod postgres;
 pub mod reboot;
 pub mod systemd;
 pub mod watchdog;
@@ -22,6 +23,7 @@ pub fn registry() -> Registry {
         .with_settings::<systemd::Systemd>()
         .with_settings::<pacemaker::Pacemaker>()
         .with_settings::<dns::Dns>()
+        .with(postgres::PostgresBackend)
         .with(reboot::RebootBackend)
         .with_settings::<watchdog::Watchdog>()
 }

@@ -8,6 +8,7 @@
 //! 4. `tracker` turns symptoms that outlast their grace into problems, with a start time and an occurrence.
 //! 5. What only this member can see goes into its report, and the reports of the others are merged into the list.
 
+mod databases;
 mod disk_probe;
 mod forecast;
 mod formation;

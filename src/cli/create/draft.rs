@@ -11,8 +11,6 @@ use super::interview::MEMBERS_FOR_FAILOVER;
 use crate::pki::member_toml;
 use crate::workload::{Gate, Kind, quoted};
 
-/// How long a service may be down before its site gives the ticket up: time for systemd or Pacemaker to restart it.
-pub(super) const FAILOVER_AFTER: Period = Period::from_secs(30);
 /// The longest `acquire-after`. Every plan is measured against it.
 const ACQUIRE_AFTER_MAX: Period = Period::from_secs(24 * 3600);
 /// `acquire-after` is rounded up to a multiple of this.
@@ -95,33 +93,36 @@ formation = "{}"
              expire = \"{}\"\n# The takeover order, preferred site first.\norder = [{order}]\n",
             self.args.expire
         );
-        text + &self.tables("ticket", |_, gate| {
+        text + &self.tables("ticket", |kind, gate| {
             format!(
                 "# How much longer the other sites wait, while the holder fences. It must cover the whole plan in fenced.toml.\n\
                  acquire-after = \"{}\"\n",
                 acquire_after.get(gate.ticket).unwrap_or(&ACQUIRE_AFTER_MAX)
-            )
+            ) + &(kind.terms)()
         })
     }
 
     pub(super) fn fenced_toml(&self) -> String {
         let head = "# /etc/sitegate/fenced.toml: how this site starts, monitors, stops and fences each ticket's resources\n\
                     # (docs/fencing.md). After a change, run `sitegate check` and `sitegate reload`.\n";
-        let failover = if self.is_manual() {
-            String::new()
-        } else {
-            format!(
-                "# Hand the ticket to another site once `status` has found the service down for this long.\n\
-                 failover-after = \"{FAILOVER_AFTER}\"\n"
-            )
+        let failover = |kind: &Kind| {
+            if self.is_manual() {
+                String::new()
+            } else {
+                format!(
+                    "# Hand the ticket to another site once `status` has found the service down for this long.\n\
+                 failover-after = \"{}\"\n",
+                    kind.failover_after
+                )
+            }
         };
         head.to_owned()
             + &self.tables("resource", |kind, gate| {
                 format!(
-                    "{}{failover}# The plan: when the ticket is lost, these levels are tried in order until one succeeds.\n\
+                    "{}{}# The plan: when the ticket is lost, these levels are tried in order until one succeeds.\n\
                      fence = [\n{}  # The last level resets this host, without stopping services or syncing disks.\n  \
                      {{ driver = \"reboot\" }},\n]\n",
-                    (kind.hooks)(gate),
+                    (kind.hooks)(gate), failover(kind),
                     (kind.level)(gate)
                 )
             })

@@ -1,6 +1,7 @@
 //! A status as text.
 
 use jiff::{Timestamp, Zoned};
+use sitegate_api::postgres::{Database, ServerRole, size};
 use sitegate_api::{
     Aim, FenceDaemon, LocalState, MemberStatus, NodeStatus, Problem, ProblemId, Role, ServiceState, Standby,
     Standing, Status, TicketStatus, Vote, Wanted,
@@ -41,6 +42,7 @@ pub(super) fn render(status: &Status, layout: &Layout) -> String {
             text.push_str(&format!("{}\n", nodes(&status.nodes)));
         }
         text.push_str(&tickets(status, layout.is_overview));
+        text.extend(databases(status, layout.is_overview).map(|table| format!("\n{table}")));
     }
     text
 }
@@ -258,6 +260,33 @@ fn tickets(status: &Status, is_overview: bool) -> String {
         ]);
     }
     format!("{text}{}{table}", if text.is_empty() { "" } else { "\n" })
+}
+
+/// The servers of the PostgreSQL pairs. An overview has all pairs, even if it only counts their tickets.
+fn databases(status: &Status, is_overview: bool) -> Option<Table> {
+    let is_shown = |database: &&Database| {
+        is_overview || status.tickets.iter().any(|ticket| ticket.ticket == database.ticket)
+    };
+    let mut shown = status.databases.iter().filter(is_shown).peekable();
+    shown.peek()?;
+    let mut table = Table::new(&["POSTGRESQL", "SITE", "ROLE", "SYNC STATE", "LAG"]);
+    for Database { ticket, mode, lag_bytes, servers, .. } in shown {
+        for server in servers {
+            let (state, lag) = match (&server.role, mode) {
+                (Some(ServerRole::Primary), Some(mode)) => (format!("mode {mode}"), None),
+                _ => (server.sync_state(mode.as_ref()).to_owned(), *lag_bytes),
+            };
+            let role = server.role.as_ref().map_or("UNKNOWN", ServerRole::as_str).to_owned();
+            table.row([
+                ticket.clone(),
+                server.site.clone(),
+                role,
+                state,
+                lag.map_or_else(|| "-".to_owned(), size),
+            ]);
+        }
+    }
+    Some(table)
 }
 
 /// All tickets, counted.

@@ -145,6 +145,7 @@ impl Api {
             members,
             nodes: nodes.unwrap_or_default(),
             summary: summary(&observed.snapshot, names),
+            databases: self.monitor.databases(),
             tickets: Vec::new(),
             more: None,
         }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
+use sitegate_api::postgres::Database;
 use sitegate_api::{Bar, Problem, ProblemId, Severity, Standing};
 use sitegate_protocol::{Date, MemberId, Now, Settings, StandingView, TicketName};
 use tokio::sync::watch;
@@ -131,6 +132,11 @@ impl Monitor {
         let earlier: Vec<Arc<Outlook>> =
             self.memory().outlooks.iter().map(|(_, it)| Arc::clone(it)).collect();
         earlier.into_iter().chain(self.outlook()).find(|outlook| outlook.generation == generation)
+    }
+
+    /// The PostgreSQL pairs of the last survey.
+    pub(crate) fn databases(&self) -> Vec<Database> {
+        self.memory().survey.databases.clone()
     }
 
     /// This member's last report.

@@ -5,9 +5,11 @@ use std::hash::Hasher;
 use std::time::Duration;
 
 use siphasher::sip::SipHasher13;
+use sitegate_api::postgres::Database;
 use sitegate_api::{ProblemId, ServiceState};
 use sitegate_protocol::{Date, MemberId, Now, Occasion, Refusal, Span, Tenancy, TicketName};
 
+use super::databases;
 use super::forecast::{Hindrance, Obstacle, Prediction, Prospects};
 use super::outlook::OwnServices;
 use super::symptom::{Folded, Scope, Symptom, TicketSample};
@@ -31,6 +33,7 @@ pub(super) struct Survey {
     pub(super) here: TicketSample,
     pub(super) services: Runs<ServiceState>,
     pub(super) refusals: Runs<Refusal>,
+    pub(super) databases: Vec<Database>,
     /// Whether there are tickets, and all of them are manual.
     pub(super) is_manual_only: bool,
     /// When the next lease of a silent holder passes a limit.
@@ -67,6 +70,7 @@ struct Found {
     auto_paused: Folded,
     no_target: Folded,
     near_pause: Folded,
+    postgres: Folded,
 }
 
 impl Surveyor<'_> {
@@ -79,9 +83,11 @@ impl Surveyor<'_> {
             self.check_safety(name, ticket, &mut found);
             self.check_running(name, ticket, &mut survey, &mut found);
             self.check_failover(name, ticket, &mut found);
+            databases::survey(name, ticket, self.prospects, &mut survey.databases, &mut found.postgres);
         }
-        let Found { twice, failing, not_running, unconfirmed, auto_paused, no_target, near_pause } = found;
-        let kinds = [twice, failing, not_running, unconfirmed, auto_paused, no_target, near_pause];
+        let Found { twice, failing, not_running, unconfirmed, auto_paused, no_target, near_pause, postgres } =
+            found;
+        let kinds = [twice, failing, not_running, unconfirmed, auto_paused, no_target, near_pause, postgres];
         survey.symptoms = kinds.into_iter().flat_map(Folded::into_symptoms).collect();
         survey
     }

@@ -1,0 +1,175 @@
+//! PostgreSQL under a ticket: the attributes that its agents keep, and the state that follows from them (docs/postgresql.md).
+
+use serde::{Deserialize, Serialize};
+
+use crate::open_enum::open_enum;
+
+/// The attribute with a site's [`InSync`].
+pub const IN_SYNC: &str = "in-sync";
+/// The attribute with a site's [`ServerRole`].
+pub const ROLE: &str = "pg-role";
+/// The attribute with the site's [`Mode`].
+pub const MODE: &str = "pg-mode";
+/// The attribute of the primary with the bytes of WAL that the standby lacks.
+pub const LAG: &str = "pg-lag";
+/// The attribute with what needs an operator at a site.
+pub const PROBLEM: &str = "pg-problem";
+
+/// A pair of PostgreSQL servers.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Database {
+    /// The ticket that gates being primary.
+    pub ticket: String,
+    /// The mode of the last primary; null before the first.
+    pub mode: Option<Mode>,
+    /// How much WAL the standby lacked when the last primary reported it.
+    pub lag_bytes: Option<u64>,
+    /// The sites.
+    pub servers: Vec<Server>,
+    /// The other fields in a line.
+    pub text: String,
+}
+
+/// The server at one site.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Server {
+    /// The site.
+    pub site: String,
+    /// What its agent last reported; null while the site is unreachable, and before the first report.
+    pub role: Option<ServerRole>,
+    /// Whether it may take over; null before the first grant.
+    pub in_sync: Option<InSync>,
+    /// What needs an operator there.
+    pub problem: Option<String>,
+}
+
+impl Server {
+    /// From the attributes of `site`; `None` if no agent has reported there.
+    pub fn of<'a>(
+        site: &str,
+        is_reachable: bool,
+        attribute: impl Fn(&str) -> Option<&'a str>,
+    ) -> Option<Self> {
+        let role = attribute(ROLE)?;
+        Some(Self {
+            site: site.to_owned(),
+            role: is_reachable.then(|| role.into()),
+            in_sync: attribute(IN_SYNC).map(InSync::from),
+            problem: attribute(PROBLEM).map(str::to_owned),
+        })
+    }
+
+    /// The sync state for people.
+    #[must_use]
+    pub fn sync_state(&self, mode: Option<&Mode>) -> &str {
+        match &self.in_sync {
+            None => "never granted",
+            Some(InSync::Yes) if mode == Some(&Mode::Async) && self.role != Some(ServerRole::Primary) => {
+                "within the lag limit"
+            }
+            Some(InSync::Yes) => "in sync",
+            Some(InSync::No) => "NOT IN SYNC",
+            Some(InSync::Diverged) => "DIVERGED",
+            Some(other) => other.as_str(),
+        }
+    }
+}
+
+impl Database {
+    /// Fills in [`text`](Self::text).
+    #[must_use]
+    pub fn new(ticket: String, mode: Option<Mode>, lag_bytes: Option<u64>, servers: Vec<Server>) -> Self {
+        let describe = |server: &Server| match &server.role {
+            Some(ServerRole::Primary) => format!("{} primary", server.site),
+            role => {
+                let role = role.as_ref().map_or("unreachable", ServerRole::as_str);
+                format!("{} {role} ({})", server.site, server.sync_state(mode.as_ref()))
+            }
+        };
+        let parts = (servers.iter().map(describe))
+            .chain(mode.as_ref().map(|mode| format!("mode {mode}")))
+            .chain(lag_bytes.map(|bytes| format!("lag {}", size(bytes))));
+        Self { text: parts.collect::<Vec<_>>().join(", "), ticket, mode, lag_bytes, servers }
+    }
+}
+
+/// A number of bytes in PostgreSQL's units, rounded down.
+#[must_use]
+pub fn size(bytes: u64) -> String {
+    let unit = [(30, "GB"), (20, "MB"), (10, "kB")].into_iter().find(|(shift, _)| bytes >> shift >= 10);
+    unit.map_or_else(|| format!("{bytes} B"), |(shift, unit)| format!("{} {unit}", bytes >> shift))
+}
+
+open_enum! {
+    /// Whether a site may become primary.
+    InSync {
+        /// The site has every acknowledged commit; in asynchronous mode, it is within the lag limit.
+        Yes = "yes",
+        /// The site may lack acknowledged commits.
+        No = "no",
+        /// The site may lack acknowledged commits, and an operator has allowed it to become primary.
+        Forced = "forced",
+        /// The other site was forced, so this site may have acknowledged commits that the primary lacks.
+        Diverged = "diverged",
+    }
+}
+
+open_enum! {
+    /// What a server does.
+    ServerRole {
+        /// It accepts writes.
+        Primary = "primary",
+        /// It is in recovery.
+        Standby = "standby",
+        /// Its agent takes a base backup.
+        Cloning = "cloning",
+        /// Its agent rewinds it.
+        Rewinding = "rewinding",
+        /// It does not run.
+        Stopped = "stopped",
+        /// It has no data yet.
+        Empty = "empty",
+    }
+}
+
+open_enum! {
+    /// How a primary replicates.
+    Mode {
+        /// Commits wait for a standby that is in sync.
+        Sync = "sync",
+        /// Commits do not wait.
+        Async = "async",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_database_is_described_in_a_line() {
+        let server = |site, is_reachable, role, in_sync| {
+            let attribute =
+                |name: &str| [(ROLE, role), (IN_SYNC, in_sync)].iter().find(|it| it.0 == name).map(|it| it.1);
+            Server::of(site, is_reachable, attribute).unwrap()
+        };
+        let text = |mode, lag, lyon| {
+            Database::new(
+                "db".into(),
+                Some(mode),
+                Some(lag),
+                vec![server("paris", true, "primary", "yes"), lyon],
+            )
+            .text
+        };
+        assert_eq!(
+            text(Mode::Async, 0, server("lyon", true, "standby", "yes")),
+            "paris primary, lyon standby (within the lag limit), mode async, lag 0 B"
+        );
+        assert_eq!(
+            text(Mode::Sync, 48 << 20, server("lyon", false, "standby", "no")),
+            "paris primary, lyon unreachable (NOT IN SYNC), mode sync, lag 48 MB"
+        );
+        assert_eq!(Server::of("lyon", true, |_| None), None);
+    }
+}

@@ -1,0 +1,66 @@
+//! The diverged data directories that are kept beside the one in use.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use crate::error::{Error, Result};
+
+/// Of the directory that is kept only while its replacement is cloned.
+pub(super) const STALE_SUFFIX: &str = ".stale";
+const DIVERGED_SUFFIX: &str = ".diverged-";
+/// More would fill the disk unnoticed.
+const KEPT_MAX: usize = 3;
+
+/// The target of a data directory that is a link, even while that target does not exist.
+pub(super) fn resolved(data_dir: &Path) -> PathBuf {
+    let dangling = |_| fs::read_link(data_dir).map(|target| data_dir.with_file_name("").join(target));
+    fs::canonicalize(data_dir).or_else(dangling).unwrap_or_else(|_| data_dir.to_owned())
+}
+
+pub(super) fn sibling(directory: &Path, suffix: &str) -> PathBuf {
+    let mut path = directory.as_os_str().to_owned();
+    path.push(suffix);
+    path.into()
+}
+
+/// Oldest first.
+pub(super) fn list(directory: &Path) -> Vec<PathBuf> {
+    let prefix = sibling(directory, DIVERGED_SUFFIX);
+    let entries =
+        directory.parent().and_then(|parent| fs::read_dir(parent).ok()).into_iter().flatten().flatten();
+    let is_kept = |path: &PathBuf| {
+        path.as_os_str().as_encoded_bytes().starts_with(prefix.as_os_str().as_encoded_bytes())
+    };
+    let mut kept: Vec<PathBuf> = entries.map(|entry| entry.path()).filter(is_kept).collect();
+    kept.sort();
+    kept
+}
+
+/// Where to keep another one.
+pub(super) fn new_path(directory: &Path) -> Result<PathBuf> {
+    if list(directory).len() >= KEPT_MAX {
+        let pattern = sibling(directory, DIVERGED_SUFFIX);
+        return Err(Error::Blocked(format!(
+            "the standby waits until you delete one of {}*",
+            pattern.display()
+        )));
+    }
+    Ok(sibling(directory, &format!("{DIVERGED_SUFFIX}{}", jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ"))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_so_many_directories_are_kept() {
+        let parent = tempfile::tempdir().unwrap();
+        let main = parent.path().join("main");
+        for name in ["main", "main.stale", "main2.diverged-1", "main.diverged-2", "main.diverged-1"] {
+            fs::create_dir(parent.path().join(name)).unwrap();
+        }
+        assert_eq!(list(&main), [".diverged-1", ".diverged-2"].map(|suffix| sibling(&main, suffix)));
+        fs::create_dir(new_path(&main).unwrap()).unwrap();
+        assert!(new_path(&main).unwrap_err().to_string().contains("main.diverged-*"));
+    }
+}

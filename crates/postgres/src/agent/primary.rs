@@ -1,0 +1,236 @@
+//! The agent's work while the gate is open.
+
+use std::time::Duration;
+
+use sitegate_api::RefusalCode;
+use sitegate_api::postgres::{InSync, ServerRole};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+use tracing::{error, info, warn};
+
+use super::policy::{Action, Facts, Phase};
+use super::report::Finding;
+use crate::error::{Error, Result};
+use crate::marks::{Marks, Side};
+use crate::replication::Sending;
+use crate::server::{POLL_EVERY, Server};
+use crate::sql::{NAME, Session};
+use crate::state::{Flag, Gate};
+use crate::wal::Lsn;
+
+/// How often the marks are compared with the local member's copy, to notice what an operator has set.
+const VIEW_EVERY: Duration = Duration::from_secs(1);
+
+pub(super) struct Primary<'a> {
+    server: &'a Server,
+    marks: &'a Marks,
+    pub(super) gate: Gate,
+    /// Until the replication role has it.
+    password: Option<&'a str>,
+    session: Option<Session>,
+    phase: Phase,
+    /// Holds the one task of [`Phase::Switching`], and aborts it when dropped.
+    switching: JoinSet<Result<Lsn>>,
+    /// The standby's mark, and when it was read or written.
+    mark: Option<(Option<InSync>, Instant)>,
+    previous: Option<Sending>,
+    /// How far the standby had flushed when it was last seen. A slot that was created again would understate the lag.
+    standby: Option<Lsn>,
+    /// When the standby was last seen to advance, or to lack nothing.
+    progressed_at: Instant,
+}
+
+impl<'a> Primary<'a> {
+    pub(super) fn new(server: &'a Server, marks: &'a Marks, gate: Gate, password: &'a str) -> Self {
+        Self {
+            server,
+            marks,
+            gate,
+            password: Some(password),
+            session: None,
+            phase: Phase::Unknown,
+            switching: JoinSet::new(),
+            mark: None,
+            previous: None,
+            standby: None,
+            progressed_at: Instant::now(),
+        }
+    }
+
+    pub(super) async fn pass(&mut self) -> Finding {
+        let session = match self.session.take() {
+            Some(session) => session,
+            None => match self.connect().await {
+                Ok(Some(session)) => session,
+                Ok(None) => return Finding::new(ServerRole::Standby).busy(),
+                // The `status` hook reports a primary that is down.
+                Err(Error::NotRunning | Error::NotReady) => return Finding::new(ServerRole::Stopped).busy(),
+                Err(error) => return Finding::new(ServerRole::Primary).failing(&error),
+            },
+        };
+        let result = self.replicate(&session).await;
+        let finding = Finding {
+            lag: self
+                .previous
+                .zip(self.standby)
+                .map(|(sending, standby)| sending.flushed.bytes_since(standby)),
+            ..Finding::new(ServerRole::Primary)
+        };
+        match result {
+            Ok(()) => {
+                self.session = Some(session);
+                Finding {
+                    is_busy: matches!(self.phase, Phase::Unknown | Phase::Switching | Phase::Waiting(_))
+                        && self.server.instance.max_lag.is_none(),
+                    ..finding
+                }
+            }
+            Err(error @ Error::Refused { code: RefusalCode::StaleToken, .. }) => {
+                error!("another lease has begun, and this site has not fenced; killing the primary");
+                finding.failing(&self.gate.directory.kill_all().await.err().unwrap_or(error))
+            }
+            Err(error) => finding.failing(&error),
+        }
+    }
+
+    /// `None` until the promotion.
+    async fn connect(&self) -> Result<Option<Session>> {
+        let session = self.server.connect().await?;
+        Ok((!session.is_in_recovery().await?).then_some(session))
+    }
+
+    async fn replicate(&mut self, session: &Session) -> Result<()> {
+        let viewed = self.refresh_marks().await;
+        // Without the lock, a hook is at work. The session ends with the server, so all that follows concerns this lease.
+        let Ok(_lock) = self.server.state.lock(Duration::ZERO).await else { return Ok(()) };
+        if self.server.state.gate()? != Some(self.gate) {
+            return Ok(());
+        }
+        let sending = Sending::of(session).await?;
+        self.observe(sending);
+        if let Some(switched) = self.switching.try_join_next() {
+            self.phase = Phase::Unknown;
+            self.phase = Phase::Waiting(switched.map_err(|error| Error::Blocked(error.to_string()))??);
+        }
+        let Some((mark, _)) = self.mark.clone() else { return viewed };
+        let facts = Facts {
+            max_lag: self.server.instance.max_lag,
+            phase: self.phase,
+            mark,
+            is_synchronous: sending.is_synchronous,
+            standby: sending.standby,
+            lag: sending.lag(),
+            is_gone: self.progressed_at.elapsed() > self.server.instance.standby_timeout,
+        };
+        if let Some(action) = facts.action() {
+            self.act(action, &facts, session).await?;
+        }
+        if sending.slot.is_none() {
+            warn!("the standby's slot is missing or has exceeded max_slot_wal_keep_size; creating it again");
+            session.ensure_slot().await?;
+        }
+        if let Some(password) = self.password {
+            session.run(&role_statements(password)).await?;
+            self.password = None;
+        }
+        viewed
+    }
+
+    /// Also restores this site's `yes`: a primary has every commit, whatever somebody has set.
+    async fn refresh_marks(&mut self) -> Result<()> {
+        if self.mark.as_ref().is_some_and(|(_, at)| at.elapsed() < VIEW_EVERY) {
+            return Ok(());
+        }
+        // A member that hangs must not keep the lag limit from being enforced.
+        let viewed = tokio::time::timeout(VIEW_EVERY, self.marks.view())
+            .await
+            .unwrap_or(Err(Error::Silent("sitegated")));
+        let view = viewed.inspect_err(|_| self.mark.iter_mut().for_each(|(_, at)| *at = Instant::now()))?;
+        self.mark = Some((view.peer, Instant::now()));
+        if view.own != Some(InSync::Yes) {
+            self.marks.change(Side::Own, Some(self.gate.token), None, |_| Ok(InSync::Yes)).await?;
+        }
+        Ok(())
+    }
+
+    fn observe(&mut self, sending: Sending) {
+        let is_progress = |standby: Lsn| {
+            self.previous.is_none_or(|before| {
+                standby >= before.flushed || Some(standby) > before.standby.or(before.slot)
+            })
+        };
+        if sending.standby.is_some_and(is_progress) {
+            self.progressed_at = Instant::now();
+        }
+        self.standby = sending.standby.or(self.standby).or(sending.slot);
+        self.previous = Some(sending);
+    }
+
+    async fn act(&mut self, action: Action, facts: &Facts, session: &Session) -> Result<()> {
+        let (state, peer, token) = (&self.server.state, &self.server.instance.peer, self.gate.token);
+        match action {
+            Action::Disqualify => {
+                self.switching = JoinSet::new();
+                if self.phase != Phase::Qualified {
+                    self.phase = Phase::Unknown;
+                }
+                // Commits wait for as long as it takes to store the mark.
+                if facts.may_be_qualified() && !facts.is_synchronous {
+                    session.set_synchronous(true).await?;
+                }
+                self.mark = Some((Some(self.marks.disqualify_peer(token, None).await?), Instant::now()));
+                self.phase = Phase::Alone;
+                state.set(Flag::Replicated, false)?;
+                session.set_synchronous(false).await?;
+                if facts.may_be_qualified() {
+                    warn!("{peer} is not in sync; going on alone, without automatic failover");
+                }
+            }
+            Action::Switch => {
+                session.set_synchronous(true).await?;
+                self.switching.spawn(last_unsynchronized(self.server.clone()));
+                self.phase = Phase::Switching;
+            }
+            Action::Qualify => {
+                self.phase = Phase::Qualified;
+                state.set(Flag::Replicated, facts.max_lag.is_none())?;
+                self.mark = Some((Some(self.marks.qualify_peer(token).await?), Instant::now()));
+                info!("{peer} is in sync");
+            }
+            Action::Release => {
+                state.set(Flag::Replicated, false)?;
+                session.set_synchronous(false).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// After the synchronous setting was made: a position beyond which every commit waits for the standby.
+///
+/// Commits wait only once the checkpointer has read the setting, whatever `pg_stat_replication` shows. A new session that has the setting
+/// proves that the postmaster has signalled the checkpointer, which handles signals between two checkpoints.
+async fn last_unsynchronized(server: Server) -> Result<Lsn> {
+    loop {
+        let session = server.connect().await?;
+        if Sending::of(&session).await?.is_synchronous {
+            session.checkpoint().await?;
+            session.checkpoint().await?;
+            let sending = Sending::of(&session).await?;
+            return sending.is_synchronous.then_some(sending.flushed).ok_or(Error::NotReady);
+        }
+        sleep(POLL_EVERY * 10).await;
+    }
+}
+
+/// Creates the role with which the other site streams, clones and rewinds. The functions are those that `pg_rewind` needs.
+fn role_statements(password: &str) -> String {
+    let verifier = postgres_protocol::password::scram_sha_256(password.as_bytes());
+    format!(
+        "DO $$ BEGIN CREATE ROLE {NAME}; EXCEPTION WHEN duplicate_object THEN END $$;
+         ALTER ROLE {NAME} LOGIN REPLICATION PASSWORD '{verifier}';
+         GRANT pg_checkpoint TO {NAME};
+         GRANT EXECUTE ON FUNCTION pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean), pg_read_binary_file(text),
+             pg_read_binary_file(text, bigint, bigint, boolean) TO {NAME}"
+    )
+}

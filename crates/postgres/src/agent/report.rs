@@ -1,0 +1,164 @@
+//! The attributes from which `status`, `health` and the dashboard show a server.
+//!
+//! Each write is a round of the whole formation and an entry in its journals, so only changes that matter are written.
+
+use std::cell::RefCell;
+use std::fmt::Display;
+use std::time::Duration;
+
+use sitegate_api::postgres::{LAG, MODE, Mode, PROBLEM, ROLE, ServerRole};
+use sitegate_host::text::{one_line, shortened};
+use tokio::time::{Instant, sleep};
+use tracing::{debug, info, warn};
+
+use super::kept;
+use crate::error::Result;
+use crate::marks::{Marks, value};
+use crate::server::Server;
+
+const REPORT_EVERY: Duration = Duration::from_millis(500);
+/// How often the attributes are compared although nothing has changed here.
+const COMPARE_EVERY: Duration = Duration::from_secs(5);
+/// How long a problem must last: every move and restart causes some for a moment.
+const PROBLEM_GRACE: Duration = Duration::from_secs(8);
+/// The least change of the lag that is reported, in bytes.
+const LAG_STEP_MIN: u64 = 64 << 10;
+const PROBLEM_BYTES_MAX: usize = 255;
+
+/// The result of one pass.
+#[derive(Clone, Debug)]
+pub(super) struct Finding {
+    pub(super) role: ServerRole,
+    pub(super) lag: Option<u64>,
+    pub(super) problem: Option<String>,
+    /// Whether the next pass should follow soon.
+    pub(super) is_busy: bool,
+}
+
+impl Finding {
+    pub(super) fn new(role: ServerRole) -> Self {
+        Self { role, lag: None, problem: None, is_busy: false }
+    }
+
+    pub(super) fn busy(self) -> Self {
+        Self { is_busy: true, ..self }
+    }
+
+    pub(super) fn failing(self, why: &impl Display) -> Self {
+        Self { problem: Some(why.to_string()), ..self }
+    }
+}
+
+pub(super) struct Reporter<'a> {
+    server: &'a Server,
+    marks: &'a Marks,
+    /// The last finding, and since when there has been a problem.
+    last: RefCell<Option<(Finding, Instant)>>,
+}
+
+impl<'a> Reporter<'a> {
+    pub(super) fn new(server: &'a Server, marks: &'a Marks) -> Self {
+        Self { server, marks, last: RefCell::default() }
+    }
+
+    /// A problem outlasts an attempt to remove it, so that one whose remedy keeps failing is reported.
+    pub(super) fn set(&self, mut finding: Finding) {
+        let before = self.last.take().filter(|(before, _)| before.problem.is_some());
+        let known = before.as_ref().and_then(|(before, _)| before.problem.clone());
+        if matches!(finding.role, ServerRole::Cloning | ServerRole::Rewinding) {
+            finding.problem.clone_from(&known);
+        }
+        if let Some(problem) = finding.problem.as_ref().filter(|problem| known.as_ref() != Some(problem)) {
+            info!("{}", one_line(problem));
+        }
+        self.last.replace(Some((finding, before.map_or_else(Instant::now, |(_, since)| since))));
+    }
+
+    pub(super) async fn run(&self) {
+        let mut reported: Option<(ServerRole, Instant)> = None;
+        loop {
+            sleep(REPORT_EVERY).await;
+            let Some((finding, since)) = self.last.borrow().clone() else { continue };
+            if reported
+                .as_ref()
+                .is_some_and(|(role, at)| *role == finding.role && at.elapsed() < COMPARE_EVERY)
+            {
+                continue;
+            }
+            let problem = finding.problem.clone().filter(|_| since.elapsed() > PROBLEM_GRACE);
+            match self.publish(&finding, problem.or_else(|| self.kept_directory())).await {
+                Ok(()) => reported = Some((finding.role, Instant::now())),
+                Err(error) => debug!("cannot report the server's state: {error}"),
+            }
+        }
+    }
+
+    fn kept_directory(&self) -> Option<String> {
+        let kept = kept::list(&kept::resolved(self.server.data_dir()));
+        Some(format!(
+            "{} may have commits that the primary lacks; save what you need, and delete it",
+            kept.first()?.display()
+        ))
+    }
+
+    async fn publish(&self, finding: &Finding, problem: Option<String>) -> Result<()> {
+        let (view, instance) = (self.marks.view().await?, &self.server.instance);
+        let stored = |name| value(&view.ticket, &instance.site, name);
+        let mode = if instance.max_lag.is_some() { Mode::Async } else { Mode::Sync };
+        let mut wanted = vec![
+            (ROLE, Some(finding.role.to_string())),
+            (MODE, Some(mode.to_string())),
+            (PROBLEM, problem.map(|text| fitted(&text))),
+        ];
+        if let Some(lag) =
+            finding.lag.filter(|lag| is_news(stored(LAG).and_then(|text| text.parse().ok()), *lag))
+        {
+            wanted.push((LAG, Some((lag - lag % LAG_STEP_MIN).to_string())));
+        }
+        for (name, value) in wanted.into_iter().filter(|(name, value)| stored(name) != value.as_deref()) {
+            self.marks.report(name, value.clone()).await?;
+            if let Some(problem) = value.filter(|_| name == PROBLEM) {
+                warn!("{problem}");
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Tells the other members that nobody looks after this server.
+pub(super) async fn goodbye(marks: &Marks) -> Result<()> {
+    marks
+        .report(PROBLEM, Some("the agent is stopped; run `systemctl start sitegate-postgres`".to_owned()))
+        .await
+}
+
+/// Whether `lag` differs from the stored one by a step, and by a quarter.
+fn is_news(stored: Option<u64>, lag: u64) -> bool {
+    stored.is_none_or(|stored| {
+        stored.abs_diff(lag) >= LAG_STEP_MIN.max(stored / 4) || (stored > 0 && lag < LAG_STEP_MIN)
+    })
+}
+
+/// `text` as the value of an attribute.
+fn fitted(text: &str) -> String {
+    let line = one_line(text);
+    let mut candidates = (0..PROBLEM_BYTES_MAX).rev().map(|chars| shortened(&line, chars));
+    candidates.find(|text| text.len() <= PROBLEM_BYTES_MAX).unwrap_or_default().into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_lag_that_has_changed_much_is_written() {
+        assert!(is_news(None, 0) && is_news(Some(0), LAG_STEP_MIN) && is_news(Some(LAG_STEP_MIN), 10));
+        assert!(!is_news(Some(0), 8192) && !is_news(Some(100 << 20), 110 << 20));
+    }
+
+    #[test]
+    fn any_problem_fits_into_an_attribute() {
+        sitegate_member::config::check_value(&fitted(&"é\n\u{1b}".repeat(500))).unwrap();
+        assert_eq!(fitted("the disk is full"), "the disk is full");
+    }
+}

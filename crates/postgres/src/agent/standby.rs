@@ -1,0 +1,251 @@
+//! The agent's work while the gate is closed: keep a standby running, and have it follow the primary.
+//!
+//! A standby starts without an upstream, and gets one only after its history has been compared with the primary's.
+
+use std::time::Duration;
+
+use sitegate_api::postgres::{InSync, ServerRole};
+use tokio::time::Instant;
+use tracing::{info, warn};
+
+use super::rebuild::{Rebuild, Remedy};
+use super::report::{Finding, Reporter};
+use crate::control::Control;
+use crate::error::{Error, Result};
+use crate::lineage::Relation;
+use crate::marks::Marks;
+use crate::peer::{Peer, Primary};
+use crate::processes;
+use crate::replication::Receiving;
+use crate::server::Server;
+use crate::sql::{NAME, Session};
+use crate::state::Flag;
+use crate::wal::Lsn;
+
+/// The pause after a failure doubles from the first of these to the second.
+const RETRY_AFTER: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(5));
+/// How often a streaming standby checks its mark and its settings.
+const REVIEW_EVERY: Duration = Duration::from_secs(5);
+/// How long a standby must stand still before WAL that the primary lacks counts as lost: it may come from an archive.
+const STUCK_AFTER: Duration = Duration::from_secs(5);
+/// How often a rewind may succeed without making the standby stream.
+const REWINDS_MAX: u32 = 2;
+
+pub(super) struct Standby<'a> {
+    server: &'a Server,
+    marks: &'a Marks,
+    reporter: &'a Reporter<'a>,
+    session: Option<Session>,
+    /// Starts since the server last answered.
+    starts: Backoff,
+    /// Comparisons with the primary since the standby last streamed.
+    comparisons: Backoff,
+    /// What the last of them has found.
+    trouble: Option<String>,
+    rewinds: u32,
+    /// The replayed position, and since when.
+    position: Option<(Lsn, Instant)>,
+    reviewed_at: Option<Instant>,
+}
+
+#[derive(Default)]
+struct Backoff {
+    attempts: u32,
+    not_before: Option<Instant>,
+}
+
+impl Backoff {
+    fn is_due(&self) -> bool {
+        self.not_before.is_none_or(|at| Instant::now() >= at)
+    }
+
+    fn count(&mut self) {
+        let pause = RETRY_AFTER.0.saturating_mul(2_u32.saturating_pow(self.attempts / 2));
+        (self.attempts, self.not_before) =
+            (self.attempts.saturating_add(1), Some(Instant::now() + pause.min(RETRY_AFTER.1)));
+    }
+}
+
+impl<'a> Standby<'a> {
+    pub(super) fn new(server: &'a Server, marks: &'a Marks, reporter: &'a Reporter<'a>) -> Self {
+        let (starts, comparisons) = Default::default();
+        Self {
+            server,
+            marks,
+            reporter,
+            session: None,
+            starts,
+            comparisons,
+            trouble: None,
+            rewinds: 0,
+            position: None,
+            reviewed_at: None,
+        }
+    }
+
+    pub(super) async fn pass(&mut self) -> Finding {
+        self.try_pass().await.unwrap_or_else(|error| Finding::new(ServerRole::Stopped).failing(&error))
+    }
+
+    async fn try_pass(&mut self) -> Result<Finding> {
+        if self.server.state.has_stray_primary()? {
+            let _lock = self.server.state.lock(Duration::ZERO).await?;
+            if self.server.state.has_stray_primary()? {
+                warn!("PostgreSQL was started or promoted without the ticket; killing it");
+                self.server.state.fence().await?;
+            }
+        }
+        let is_whole = self.server.has_data()? && !self.server.state.is_rebuilding();
+        let local = if is_whole { self.keep_running().await } else { Err(Error::NotRunning) };
+        if local.as_ref().is_ok_and(|receiving| receiving.is_streaming) && self.review().await? {
+            (self.comparisons, self.trouble, self.rewinds) = Default::default();
+            return Ok(Finding::new(ServerRole::Standby));
+        }
+        if self.comparisons.is_due() {
+            self.trouble = self.follow(is_whole, &local).await.err().map(|error| error.to_string());
+        }
+        let finding = match local {
+            _ if !is_whole => Finding::new(ServerRole::Empty),
+            Ok(_) => Finding::new(ServerRole::Standby),
+            Err(Error::NotReady | Error::NotRunning) if self.starts.attempts <= 2 => {
+                Finding::new(ServerRole::Standby).busy()
+            }
+            Err(Error::NotRunning) => Finding::new(ServerRole::Stopped)
+                .failing(&"the standby does not start; see `journalctl -u sitegate-postgres`"),
+            Err(error) => Finding::new(ServerRole::Stopped).failing(&error),
+        };
+        Ok(Finding { problem: finding.problem.or_else(|| self.trouble.clone()), ..finding })
+    }
+
+    /// Asks the standby, and starts it if it does not run.
+    async fn keep_running(&mut self) -> Result<Receiving> {
+        let session = match self.session.take() {
+            Some(session) => Ok(session),
+            None => self.server.connect().await,
+        };
+        let session = match session {
+            Err(Error::NotRunning) => return self.start().await.and(Err(Error::NotRunning)),
+            session => session?,
+        };
+        let receiving = Receiving::of(&session).await?;
+        // Until the standby streams, the slot keeps the WAL that a rewind reads.
+        if receiving.is_streaming
+            && receiving.has_slot
+            && let Ok(_lock) = self.server.state.lock(Duration::ZERO).await
+            && self.server.state.gate()?.is_none()
+        {
+            session.run(&format!("SELECT pg_drop_replication_slot('{NAME}')")).await?;
+        }
+        if self.position.is_none_or(|(before, _)| before != receiving.replayed) {
+            self.position = Some((receiving.replayed, Instant::now()));
+        }
+        (self.session, self.starts) = (Some(session), Backoff::default());
+        Ok(receiving)
+    }
+
+    async fn start(&mut self) -> Result<()> {
+        let server = self.server;
+        if !self.starts.is_due() || server.postmaster()?.is_some() {
+            return Ok(());
+        }
+        let options = if self.starts.attempts > 0 { server.inherited_limits().await? } else { Vec::new() };
+        let Ok(_lock) = server.state.lock(Duration::ZERO).await else { return Ok(()) };
+        if server.state.gate()?.is_some() {
+            return Ok(());
+        }
+        self.starts.count();
+        // The backends of a postmaster that was killed end by themselves, unless they hang.
+        if !processes::of(server.data_dir())?.is_empty() {
+            return if self.starts.attempts > 2 { server.shut_down(Duration::ZERO).await } else { Ok(()) };
+        }
+        info!("starting the standby");
+        self.comparisons = Backoff::default();
+        server.start_standby("", &options)
+    }
+
+    /// Whether a streaming standby may go on.
+    async fn review(&mut self) -> Result<bool> {
+        if self.reviewed_at.is_some_and(|at| at.elapsed() < REVIEW_EVERY) {
+            return Ok(true);
+        }
+        if self.marks.view().await.is_ok_and(|view| view.own == Some(InSync::Diverged)) {
+            return Ok(false);
+        }
+        self.reviewed_at = Some(Instant::now());
+        self.attach().await.map(|_| true)
+    }
+
+    /// Returns whether the standby had another upstream, or none.
+    async fn attach(&self) -> Result<bool> {
+        let Ok(_lock) = self.server.state.lock(Duration::ZERO).await else { return Ok(false) };
+        Ok(self.server.state.gate()?.is_none() && self.server.attach(&Peer(self.server).for_streaming())?)
+    }
+
+    /// Finds out why the standby does not stream, and removes the cause. Holds no lock while it waits for the other site, which may be lost.
+    async fn follow(&mut self, is_whole: bool, local: &Result<Receiving>) -> Result<()> {
+        let (server, peer) = (self.server, &self.server.instance.peer);
+        let view = self.marks.view().await;
+        // Without a primary there is nothing to follow, and the members report that themselves.
+        if !view.is_ok_and(|view| view.ticket.holder.as_ref() == Some(peer)) {
+            self.comparisons = Backoff::default();
+            return Ok(());
+        }
+        let result = async {
+            let primary = Peer(server)
+                .primary()
+                .await
+                .map_err(|error| Error::Blocked(format!("cannot follow {peer}: {error}")))?;
+            let remedy = if is_whole { self.diagnose(&primary, local).await? } else { Some(Remedy::Clone) };
+            let Some(remedy) = remedy else { return Ok(()) };
+            self.session = None;
+            self.rewinds += u32::from(remedy == Remedy::Rewind);
+            Rebuild { server, marks: self.marks, reporter: self.reporter }.run(remedy).await?;
+            (self.starts, self.position) =
+                (Backoff { attempts: 0, not_before: Some(Instant::now() + RETRY_AFTER.0) }, None);
+            Ok(())
+        };
+        let result = result.await;
+        self.comparisons.count();
+        result
+    }
+
+    /// Attaches a standby that can follow, and otherwise names the remedy.
+    async fn diagnose(&mut self, primary: &Primary, local: &Result<Receiving>) -> Result<Option<Remedy>> {
+        let (server, peer) = (self.server, &self.server.instance.peer);
+        let control = server.control().await?;
+        if control.system()? != primary.system {
+            let directory = server.data_dir().display();
+            return Err(Error::Blocked(format!(
+                "{directory} holds another cluster than {peer}; move it away, and it is cloned"
+            )));
+        }
+        if self.marks.read().await?.0.mark == Some(InSync::Diverged) {
+            return Ok(Some(Remedy::ReplaceDiverged));
+        }
+        // Until crash recovery has read all local WAL, nobody knows where that ends.
+        if local.is_err() && !control.has_state("in archive recovery") && self.starts.attempts <= 2 {
+            return Ok(None);
+        }
+        let lineage = server.lineage(&control, local.as_ref().ok().map(|receiving| receiving.replayed))?;
+        match lineage.relation_to(&primary.lineage) {
+            Relation::Diverged if self.rewinds < REWINDS_MAX => Ok(Some(Remedy::Rewind)),
+            Relation::Diverged | Relation::Conflicts => Ok(Some(Remedy::ReplaceDiverged)),
+            Relation::Follows if self.is_left_behind(primary, &control)? => Ok(Some(Remedy::ReplaceStale)),
+            Relation::Follows if self.attach().await? => {
+                info!("following {peer}");
+                server.state.set(Flag::Replicated, true).map(|()| None)
+            }
+            Relation::Follows => Err(Error::Blocked(format!(
+                "the standby does not stream from {peer}; see `journalctl -u sitegate-postgres`"
+            ))),
+        }
+    }
+
+    fn is_left_behind(&self, primary: &Primary, control: &Control) -> Result<bool> {
+        let segment_bytes = control.segment_bytes()?;
+        let is_lost = |(replayed, since): (Lsn, Instant)| {
+            since.elapsed() > STUCK_AFTER && replayed.segment(segment_bytes) < primary.oldest_segment
+        };
+        Ok(self.session.is_some() && self.position.is_some_and(is_lost))
+    }
+}

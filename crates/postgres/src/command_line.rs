@@ -1,0 +1,150 @@
+//! The command line of `sitegate-postgres`.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use sitegate_backend::{NOT_RUNNING, report_by};
+use sitegate_drivers::postgres::parse_data_dir;
+use sitegate_host::diagnostic::Period;
+use sitegate_host::log::{self, Log, LogFormat};
+use sitegate_host::text::one_line;
+use sitegate_host::{errln, outln};
+use sitegate_member::config::{DIRECTORY_DEFAULT, directory_of};
+use tokio::time::timeout_at;
+
+use crate::agent;
+use crate::error::{Error, Result};
+use crate::hooks::{self, Answer};
+
+const AFTER_HELP: &str = "\
+The fence daemon also runs this program to promote, stop and fence the primary. See docs/postgresql.md.
+
+Exit codes: 0 success, 1 failure, 2 invalid arguments.";
+
+/// Runs a PostgreSQL standby, and keeps it ready to take over with a ticket
+#[derive(Debug, Parser)]
+#[command(name = "sitegate-postgres", bin_name = "sitegate-postgres", version, after_help = AFTER_HELP)]
+#[command(disable_help_subcommand = true)]
+enum Arguments {
+    /// Run the agent for every `postgres` level in fenced.toml (sitegate-postgres.service)
+    Agent {
+        /// The directory with the configuration
+        #[arg(short, long, value_name = "PATH", default_value = DIRECTORY_DEFAULT)]
+        config: PathBuf,
+    },
+    /// Exit with 0 if this site could become primary; the `before-acquire` check
+    Ready {
+        /// The data directory
+        #[arg(value_name = "DIR", value_parser = parse_data_dir)]
+        data_dir: PathBuf,
+    },
+    #[command(flatten)]
+    Hook(Hook),
+}
+
+/// What the back end in `sitegate_drivers::postgres` calls.
+#[derive(Debug, Subcommand)]
+enum Hook {
+    #[command(hide = true)]
+    Claim(Call),
+    #[command(hide = true)]
+    Promote(Call),
+    #[command(hide = true)]
+    Stop(Call),
+    #[command(hide = true)]
+    Status(Call),
+    #[command(hide = true)]
+    Monitor(Call),
+    #[command(hide = true)]
+    Fence(Call),
+    #[command(hide = true)]
+    Test(Call),
+}
+
+#[derive(Debug, Args)]
+struct Call {
+    #[arg(value_parser = parse_data_dir)]
+    data_dir: PathBuf,
+    #[arg(long)]
+    within: Period,
+    #[arg(long, env = "SITEGATE_TOKEN")]
+    token: u64,
+}
+
+/// Does what the command line says. `version` is for `--version`.
+#[must_use]
+pub fn main(version: &'static str) -> ExitCode {
+    let matches = Arguments::command().version(version).get_matches();
+    let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    let answer = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let answer =
+        answer.map_err(|error| Error::Blocked(format!("cannot start: {error}"))).and_then(|runtime| {
+            let answer = runtime.block_on(run(arguments));
+            // A program that has overrun may still be waited for.
+            runtime.shutdown_background();
+            answer
+        });
+    match answer {
+        Ok(Answer::Yes(text)) => {
+            outln!("{}", one_line(&text));
+            ExitCode::SUCCESS
+        }
+        Ok(Answer::NotRunning(text)) => {
+            outln!("{}", one_line(&text));
+            NOT_RUNNING.into()
+        }
+        Err(error) => {
+            errln!("{}", one_line(&error.to_string()));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+async fn run(arguments: Arguments) -> Result<Answer> {
+    if !rustix::process::geteuid().is_root() {
+        return Err(Error::Blocked(
+            "sitegate-postgres must run as root; it starts PostgreSQL as its own user".to_owned(),
+        ));
+    }
+    match arguments {
+        Arguments::Agent { config } => {
+            let log = Log { format: LogFormat::default(), filter: "info".to_owned() };
+            let logging =
+                log::start(&log).map_err(|error| Error::Blocked(format!("cannot start logging: {error}")))?;
+            let ended = agent::run(directory_of(&config)).await;
+            logging.flush();
+            ended.map(|()| Answer::Yes("the agent has stopped; PostgreSQL keeps running".to_owned()))
+        }
+        Arguments::Ready { data_dir } => hooks::ready(&data_dir).await.map(Answer::Yes),
+        Arguments::Hook(hook) => hook.run().await,
+    }
+}
+
+impl Hook {
+    async fn run(&self) -> Result<Answer> {
+        let (Self::Claim(call)
+        | Self::Promote(call)
+        | Self::Stop(call)
+        | Self::Status(call)
+        | Self::Monitor(call)
+        | Self::Fence(call)
+        | Self::Test(call)) = self;
+        let (data_dir, token, within) = (&call.data_dir, call.token, call.within.get());
+        let work = async {
+            Ok(Answer::Yes(match self {
+                Self::Claim(_) => hooks::claim(data_dir, token).await?,
+                Self::Promote(_) => hooks::promote(data_dir, token, within).await?,
+                Self::Stop(_) => hooks::stop(data_dir, within).await?,
+                Self::Status(_) => return hooks::status(data_dir),
+                Self::Monitor(_) => return hooks::monitor(data_dir, within).await,
+                Self::Fence(_) => hooks::fence(data_dir).await?,
+                Self::Test(_) => hooks::test(data_dir)?,
+            }))
+        };
+        let late = |_| {
+            Error::Blocked(format!("PostgreSQL in {} took longer than {}", data_dir.display(), call.within))
+        };
+        timeout_at(report_by(within), work).await.map_err(late)?
+    }
+}

@@ -1,0 +1,60 @@
+//! Why a hook or the agent cannot go on.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use sitegate_api::RefusalCode;
+use sitegate_host::durable::DurableError;
+use sitegate_host::text::one_line;
+
+/// Each text stands alone, because it ends up in one line of a log or a problem.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    #[error("cannot {operation} {}: {cause}", path.display())]
+    File { operation: &'static str, path: PathBuf, cause: io::Error },
+    #[error("{program} failed: {}", last_words(.output))]
+    Program { program: &'static str, output: String },
+    #[error("PostgreSQL is not running")]
+    NotRunning,
+    #[error("PostgreSQL is starting or stopping")]
+    NotReady,
+    #[error("{0} does not answer")]
+    Silent(&'static str),
+    #[error("PostgreSQL: {}", sitegate_backend::with_causes(.0))]
+    Sql(#[from] tokio_postgres::Error),
+    #[error("cannot understand {what}: {text:?}")]
+    Unexpected { what: &'static str, text: String },
+    #[error("cannot reach sitegated: {}", sitegate_backend::with_causes(.0))]
+    Member(#[from] sitegate_api::Error),
+    #[error("the quorum refused to store an attribute: {text}")]
+    Refused { code: RefusalCode, text: String },
+    #[error("no quorum has confirmed an attribute: {0}")]
+    Unconfirmed(String),
+    /// The configuration or the state of the pair forbids it; the text says what to do.
+    #[error("{0}")]
+    Blocked(String),
+}
+
+pub(crate) type Result<T> = std::result::Result<T, Error>;
+
+impl Error {
+    pub(crate) fn file(operation: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
+        move |cause| Self::File { operation, path: path.to_owned(), cause }
+    }
+}
+
+impl From<DurableError> for Error {
+    fn from(DurableError { operation, path, source }: DurableError) -> Self {
+        Self::File { operation, path, cause: source }
+    }
+}
+
+/// The first error of a PostgreSQL program, or else its last line.
+fn last_words(output: &str) -> String {
+    let first_error = output
+        .lines()
+        .find_map(|line| ["error: ", "ERROR: ", "FATAL: "].iter().find_map(|word| line.split_once(word)));
+    let line =
+        first_error.map(|(_, cause)| cause).or_else(|| output.lines().rfind(|line| !line.trim().is_empty()));
+    one_line(line.unwrap_or("no output").trim()).into_owned()
+}

@@ -1,0 +1,92 @@
+//! What the daemons run: the hooks and the level of fenced.toml, and the check before a site acquires the ticket.
+
+use std::path::Path;
+use std::time::Duration;
+
+use sitegate_api::postgres::InSync;
+use tokio::time::timeout;
+
+use crate::error::{Error, Result};
+use crate::marks::{Marks, may_take_over};
+use crate::processes;
+use crate::replication::Receiving;
+use crate::server::Server;
+use crate::state::State;
+
+mod start;
+mod stop;
+
+pub(crate) use start::{claim, promote};
+pub(crate) use stop::stop;
+
+/// How long `ready` waits for a standby that is starting: a ticket may come straight back to the site that has stopped it.
+const READY_WITHIN: Duration = Duration::from_secs(3);
+
+/// The answer of a hook.
+#[derive(Debug)]
+pub(crate) enum Answer {
+    Yes(String),
+    /// No primary runs, and why not.
+    NotRunning(String),
+}
+
+/// Whether there is anything to fence.
+pub(crate) fn status(data_dir: &Path) -> Result<Answer> {
+    let state = State::of(data_dir);
+    Ok(if state.gate()?.is_some() || state.has_stray_primary()? {
+        Answer::Yes("PostgreSQL is primary".to_owned())
+    } else {
+        Answer::NotRunning("PostgreSQL is not primary".to_owned())
+    })
+}
+
+/// Whether the primary works. One that refuses the session, for instance because it has too many, is alive, so its state is unknown.
+pub(crate) async fn monitor(data_dir: &Path, within: Duration) -> Result<Answer> {
+    let server = Server::published(data_dir)?;
+    let asked = timeout(within / 2, async { server.connect().await?.is_in_recovery().await }).await;
+    match asked.unwrap_or(Err(Error::Silent("PostgreSQL"))) {
+        Ok(false) => Ok(Answer::Yes("PostgreSQL is primary".to_owned())),
+        Ok(true) => Ok(Answer::NotRunning("PostgreSQL is in recovery".to_owned())),
+        Err(down @ (Error::NotRunning | Error::NotReady | Error::Silent(_))) => {
+            Ok(Answer::NotRunning(down.to_string()))
+        }
+        Err(error) => Err(error),
+    }
+}
+
+pub(crate) async fn fence(data_dir: &Path) -> Result<String> {
+    let proof =
+        if State::of(data_dir).fence().await? { "killed every process of" } else { "no primary runs in" };
+    Ok(format!("{proof} {}", data_dir.display()))
+}
+
+pub(crate) fn test(data_dir: &Path) -> Result<String> {
+    let count = processes::of(data_dir)?.len();
+    Ok(match status(data_dir)? {
+        Answer::Yes(_) => {
+            format!("would kill the {count} processes of the primary in {}", data_dir.display())
+        }
+        Answer::NotRunning(_) => {
+            format!("no primary runs in {}, so nothing would be killed", data_dir.display())
+        }
+    })
+}
+
+/// Whether this site could be promoted, if need be after a hand-over. Refusing here costs the clients no pause.
+pub(crate) async fn ready(data_dir: &Path) -> Result<String> {
+    let server = Server::published(data_dir)?;
+    if !server.has_data()? || server.state.is_rebuilding() {
+        return Err(Error::Blocked("the standby has no complete copy of the data yet".to_owned()));
+    }
+    let session = timeout(READY_WITHIN, server.connect_when_up(READY_WITHIN))
+        .await
+        .unwrap_or(Err(Error::Silent("the standby")))?;
+    let view = Marks::new(&server.instance).view().await?;
+    if may_take_over(view.own.as_ref()) || (view.own.is_none() && view.peer.is_none()) {
+        return Ok("this site may become primary".to_owned());
+    }
+    if view.own != Some(InSync::Diverged) && Receiving::of(&session).await?.is_streaming {
+        return Ok("the standby is streaming".to_owned());
+    }
+    Err(Error::Blocked("the standby is neither in sync nor streaming".to_owned()))
+}

@@ -1,0 +1,99 @@
+//! The `start` hook. The fence daemon adopts the server between its two halves.
+
+use std::fs::File;
+use std::path::Path;
+use std::time::Duration;
+
+use sitegate_api::postgres::InSync;
+use tokio::time::sleep;
+
+use crate::control::INHERITED_LIMITS;
+use crate::error::{Error, Result};
+use crate::marks::{Marks, Side, may_take_over};
+use crate::server::{POLL_EVERY, Server};
+use crate::state::Flag;
+
+/// How long the agent may take to start a standby, or to finish a step. It holds the lock for longer only while it rebuilds the standby.
+const AGENT_WITHIN: Duration = Duration::from_secs(12);
+
+/// Makes this the only site that is in sync, and opens the gate.
+pub(crate) async fn claim(data_dir: &Path, token: u64) -> Result<String> {
+    let server = Server::published(data_dir)?;
+    if let Some(gate) = server.state.gate()? {
+        if gate.token == token && server.connect().await.is_ok() {
+            return Ok("an earlier run has opened the gate".to_owned());
+        }
+        server.state.fence().await?;
+    }
+    // A standby that hangs must not disqualify the only site that works.
+    let _lock = lock_working_standby(&server).await?;
+    let marks = Marks::new(&server.instance);
+    let (own, peer) = marks.read().await?;
+    let is_first = own.mark.is_none() && peer.mark.is_none();
+    // A move or a grant does not test the prerequisite. And the token makes the quorum refuse a former primary's writes from here on.
+    let confirm = |mark: Option<&InSync>| match mark {
+        None if is_first => Ok(InSync::Yes),
+        Some(mark) if may_take_over(Some(mark)) => Ok(mark.clone()),
+        _ => Err(Error::Blocked(format!(
+            "{} is not in sync, so promoting it could lose acknowledged commits; see `sitegate postgres force --help`",
+            server.instance.site
+        ))),
+    };
+    // This comes before the promotion, so that two sites never begin the same timeline.
+    if marks.change(Side::Own, Some(token), Some(own), confirm).await? == InSync::Forced {
+        marks.change(Side::Peer, Some(token), Some(peer), |_| Ok(InSync::Diverged)).await?;
+        marks.change(Side::Own, Some(token), None, |_| Ok(InSync::Yes)).await?;
+    } else {
+        marks.disqualify_peer(token, Some(peer)).await?;
+    }
+    server.state.set(Flag::Replicated, false)?;
+    server.state.open_gate(token)?;
+    Ok(format!("{} is the only site in sync", server.instance.site))
+}
+
+/// Waits without the lock, because the agent needs it to start the standby.
+async fn lock_working_standby(server: &Server) -> Result<File> {
+    if !server.has_data()? || server.state.is_rebuilding() {
+        return Err(Error::Blocked("this site has no complete copy of the data".to_owned()));
+    }
+    let session = server.connect_when_up(AGENT_WITHIN).await?;
+    let lock = server.state.lock(AGENT_WITHIN).await?;
+    if !session.is_in_recovery().await? {
+        return Err(Error::Blocked("PostgreSQL was started or promoted without the ticket".to_owned()));
+    }
+    Ok(lock)
+}
+
+/// Promotes the standby in place. Its commits do not wait until the agent has found the other site following.
+pub(crate) async fn promote(data_dir: &Path, token: u64, within: Duration) -> Result<String> {
+    let server = Server::published(data_dir)?;
+    let _lock = server.state.lock(AGENT_WITHIN).await?;
+    if server.state.gate()?.is_none_or(|gate| gate.token != token) {
+        return Err(Error::Blocked("the gate was closed before the promotion".to_owned()));
+    }
+    let session = server.connect().await?;
+    if !session.is_in_recovery().await? {
+        return Ok("PostgreSQL is primary already".to_owned());
+    }
+    session.ensure_slot().await?;
+    session.set_synchronous(false).await?;
+    let names = INHERITED_LIMITS.map(|(setting, _)| format!("'{setting}'")).join(", ");
+    let sql = format!(
+        "SELECT pg_promote(false), EXISTS (SELECT FROM pg_settings WHERE source = 'command line' AND name IN ({names}))"
+    );
+    let has_inherited_limits = session.run(&sql).await?.is_true(1);
+    loop {
+        match session.is_in_recovery().await {
+            Ok(false) => break,
+            Ok(true) | Err(Error::Silent(_)) => sleep(POLL_EVERY).await,
+            Err(error) => return Err(error),
+        }
+    }
+    // Only a primary can start with lower limits than before.
+    if has_inherited_limits {
+        server.shut_down(within / 2).await?;
+        server.spawn(&[])?;
+        server.connect_when_up(AGENT_WITHIN).await?;
+    }
+    Ok("promoted".to_owned())
+}

@@ -1,0 +1,116 @@
+//! The `stop` hook: a clean shutdown, and the proof that the other site has all of the WAL.
+
+use std::path::Path;
+use std::time::Duration;
+
+use sitegate_api::postgres::InSync;
+use sitegate_host::outln;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::error::{Error, Result};
+use crate::marks::Marks;
+use crate::peer::Peer;
+use crate::replication::Sending;
+use crate::server::Server;
+use crate::sql::{ANSWER_WITHIN, Session};
+use crate::state::{Flag, State};
+
+/// Longer than systemd takes to kill an agent that hangs.
+const LOCK_WITHIN: Duration = Duration::from_secs(15);
+/// A lag that the standby makes up during the shutdown without a noticeable pause.
+const SMALL_LAG_BYTES: u64 = 1 << 20;
+/// More than a checkpoint record with a page header. A position further on is in other WAL.
+const CHECKPOINT_BYTES_MAX: u64 = 512;
+const ASK_AGAIN_AFTER: Duration = Duration::from_millis(50);
+
+/// Succeeds once the server has stopped. If the other site lacks WAL, it is not marked as in sync, and refuses to start.
+pub(crate) async fn stop(data_dir: &Path, within: Duration) -> Result<String> {
+    let state = State::of(data_dir);
+    let Some(gate) = state.gate()? else {
+        return state.fence().await.map(|_| "no primary was running".to_owned());
+    };
+    let server = Server::published(data_dir)?;
+    let marks = Marks::new(&server.instance);
+    let primary = primary_session(&server).await;
+    // The clients keep working meanwhile, and the agent still notices a standby that fails.
+    if let Ok(session) = &primary {
+        let _ = timeout(within / 3, shorten_shutdown(&server, session)).await;
+    }
+    let _lock = state
+        .lock(LOCK_WITHIN.min(within / 6))
+        .await
+        .inspect_err(|error| outln!("stopping without the lock: {error}"));
+    let sending = match primary {
+        Ok(session) => Sending::of(&session).await,
+        Err(error) => Err(error),
+    };
+    // An asynchronous standby is only nearly in sync: good enough if the primary has failed, but not for a planned move.
+    if sending.as_ref().is_ok_and(|sending| !sending.is_synchronous || server.instance.max_lag.is_some()) {
+        let until = Instant::now() + within / 6;
+        while let Err(error) = marks.disqualify_peer(gate.token, None).await {
+            if Instant::now() >= until || matches!(error, Error::Refused { .. }) {
+                outln!("a move may lose commits: {error}");
+                break;
+            }
+            sleep(ASK_AGAIN_AFTER).await;
+        }
+    }
+    server.shut_down(if sending.is_ok() { within / 4 } else { ANSWER_WITHIN.min(within / 4) }).await?;
+    let handed_over = match sending {
+        Ok(Sending { standby: None, .. }) => Err(Error::Blocked("the standby is not connected".to_owned())),
+        _ => hand_over(&server, &marks, gate.token).await,
+    };
+    state.fence().await?;
+    let peer = &server.instance.peer;
+    Ok(match handed_over {
+        Ok(()) => format!("stopped; {peer} has all WAL"),
+        Err(why) => format!("stopped, but {peer} has not confirmed the last WAL: {why}"),
+    })
+}
+
+async fn primary_session(server: &Server) -> Result<Session> {
+    let session = server.connect().await?;
+    if session.is_in_recovery().await? { Err(Error::NotReady) } else { Ok(session) }
+}
+
+/// Writes the dirty pages, and lets a standby catch up for as long as it gains.
+async fn shorten_shutdown(server: &Server, session: &Session) -> Result<()> {
+    session.checkpoint().await?;
+    let (mut least, mut gained_at) = (u64::MAX, Instant::now());
+    while gained_at.elapsed() < server.instance.standby_timeout {
+        let sending = Sending::of(session).await?;
+        match sending.standby.and(sending.lag()) {
+            None | Some(..=SMALL_LAG_BYTES) => break,
+            Some(lag) if lag < least => (least, gained_at) = (lag, Instant::now()),
+            Some(_) => {}
+        }
+        sleep(ASK_AGAIN_AFTER).await;
+    }
+    Ok(())
+}
+
+/// Marks the other site as in sync once it has the shutdown checkpoint, which is the last record.
+async fn hand_over(server: &Server, marks: &Marks, token: u64) -> Result<()> {
+    let (control, received) = tokio::join!(server.control(), Peer(server).received());
+    let checkpoint = control?
+        .shutdown_checkpoint()
+        .ok_or_else(|| Error::Blocked("the shutdown was not clean".to_owned()))?;
+    let (mut received, until) = (received?, Instant::now() + server.instance.standby_timeout);
+    while received <= checkpoint && Instant::now() < until {
+        sleep(ASK_AGAIN_AFTER).await;
+        received = Peer(server).received().await?;
+    }
+    if !(1..=CHECKPOINT_BYTES_MAX).contains(&received.bytes_since(checkpoint)) {
+        return Err(Error::Blocked(format!(
+            "it is at {received}, and the shutdown checkpoint at {checkpoint}"
+        )));
+    }
+    // A synchronous standby needs no write. If the local view is wrong, the other site refuses to start, which is safe.
+    if server.instance.max_lag.is_some()
+        || marks.view().await?.peer != Some(InSync::Yes)
+        || !server.state.has(Flag::Replicated)
+    {
+        marks.qualify_peer(token).await?;
+    }
+    server.state.set(Flag::Replicated, true)
+}

@@ -1,0 +1,86 @@
+//! Where the programs and the configuration of a data directory are.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use sitegate_drivers::postgres::Options;
+
+use crate::error::{Error, Result};
+use crate::owner::Owner;
+
+/// How long a program may take that only reads a few files.
+pub(crate) const QUICK_PROGRAM_WITHIN: Duration = Duration::from_secs(20);
+/// The major versions that are searched for, newest first.
+const VERSIONS: std::ops::RangeInclusive<u32> = 15..=40;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Layout {
+    pub(crate) data_dir: PathBuf,
+    pub(crate) bin_dir: PathBuf,
+    pub(crate) config_file: PathBuf,
+}
+
+impl Layout {
+    /// Searches where Debian's and the PostgreSQL project's packages put things.
+    pub(crate) fn find(data_dir: &Path, options: &Options, owner: &Owner) -> Result<Self> {
+        let debian = debian_cluster(data_dir);
+        let written = owner.act(|| fs::read_to_string(data_dir.join("PG_VERSION"))).ok();
+        let known = written
+            .as_deref()
+            .or(debian.map(|(version, _)| version))
+            .and_then(|text| text.trim().parse::<u32>().ok());
+        let versions: Vec<u32> = known.map_or_else(|| VERSIONS.rev().collect(), |version| vec![version]);
+        let packaged = versions
+            .iter()
+            .flat_map(|v| [format!("/usr/lib/postgresql/{v}/bin"), format!("/usr/pgsql-{v}/bin")]);
+        let candidates: Vec<PathBuf> = match &options.bin_dir {
+            Some(bin_dir) => vec![bin_dir.clone()],
+            None => packaged
+                .chain(["/usr/local/pgsql/bin", "/usr/bin"].map(str::to_owned))
+                .map(PathBuf::from)
+                .collect(),
+        };
+        let bin_dir = candidates.into_iter().find(|directory| directory.join("postgres").is_file());
+        let bin_dir = bin_dir.ok_or_else(|| {
+            Error::Blocked(
+                "PostgreSQL's programs were not found: install the server, or set `bin-dir` in fenced.toml"
+                    .to_owned(),
+            )
+        })?;
+        let debians = debian.map(|(version, name)| {
+            PathBuf::from(format!("/etc/postgresql/{version}/{name}/postgresql.conf"))
+        });
+        let config_file = options.config_file.clone().or(debians.filter(|file| file.exists()));
+        let config_file = config_file.unwrap_or_else(|| data_dir.join("postgresql.conf"));
+        Ok(Self { data_dir: data_dir.to_owned(), bin_dir, config_file })
+    }
+
+    /// The server's command line, to which options can be added.
+    pub(crate) fn postgres(&self, owner: &Owner) -> Command {
+        let mut command = owner.command(&self.bin_dir.join("postgres"));
+        // `-D` only has to exist: the two settings override it.
+        command.arg("-D").arg(if self.data_dir.exists() { self.data_dir.as_path() } else { Path::new("/") });
+        command.arg(format!("--config-file={}", self.config_file.display()));
+        command.arg(format!("--data-directory={}", self.data_dir.display()));
+        command
+    }
+
+    /// The value that the configuration files give a setting.
+    pub(crate) async fn setting(&self, owner: &Owner, name: &str) -> Result<String> {
+        let mut command = self.postgres(owner);
+        command.args(["-C", name]);
+        Ok(owner.output("postgres", command, QUICK_PROGRAM_WITHIN).await?.trim().to_owned())
+    }
+}
+
+/// The version and the name in `/var/lib/postgresql/VERSION/NAME`.
+pub(crate) fn debian_cluster(data_dir: &Path) -> Option<(&str, &str)> {
+    data_dir
+        .to_str()?
+        .strip_prefix("/var/lib/postgresql/")?
+        .split_once('/')
+        .filter(|(_, name)| !name.contains('/'))
+}

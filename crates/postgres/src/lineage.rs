@@ -1,0 +1,84 @@
+//! Whether a standby can follow a primary, by their timeline histories.
+
+use crate::error::{Error, Result};
+use crate::wal::Lsn;
+
+/// How far a server has come, and by which way.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Lineage {
+    /// Its earlier timelines, oldest first, each with the position at which the next one forked off.
+    forks: Vec<(u32, Lsn)>,
+    timeline: u32,
+    pub(crate) end: Lsn,
+}
+
+/// How a standby relates to a primary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Relation {
+    /// The primary has all of the standby's WAL.
+    Follows,
+    /// The standby has WAL beyond a fork, which `pg_rewind` can undo.
+    Diverged,
+    /// Both have used one timeline number for different WAL, which `pg_rewind` would not notice.
+    Conflicts,
+}
+
+impl Lineage {
+    /// `history` is the text of the timeline's history file; the first timeline has none.
+    pub(crate) fn new(timeline: u32, history: &str, end: Lsn) -> Result<Self> {
+        let fork = |line: &str| {
+            let mut words = line.split_whitespace();
+            let parsed = words
+                .next()
+                .and_then(|word| word.parse().ok())
+                .zip(words.next().and_then(|word| word.parse().ok()));
+            parsed.ok_or_else(|| Error::Unexpected { what: "a timeline history", text: line.to_owned() })
+        };
+        let lines = history.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+        Ok(Self { forks: lines.map(fork).collect::<Result<_>>()?, timeline, end })
+    }
+
+    pub(crate) fn relation_to(&self, primary: &Self) -> Relation {
+        let (ours, theirs) = (self.spans(), primary.spans());
+        let begins_elsewhere = |(timeline, begin, _): &(u32, Lsn, Lsn)| {
+            theirs.iter().any(|other| other.0 == *timeline && other.1 != *begin)
+        };
+        match theirs.iter().find(|(timeline, ..)| *timeline == self.timeline) {
+            _ if ours.iter().any(begins_elsewhere) => Relation::Conflicts,
+            Some((.., end)) if self.end <= *end => Relation::Follows,
+            _ if self.timeline == primary.timeline => Relation::Conflicts,
+            _ => Relation::Diverged,
+        }
+    }
+
+    /// Each timeline with its beginning and its end.
+    fn spans(&self) -> Vec<(u32, Lsn, Lsn)> {
+        let mut begin = Lsn(0);
+        let ends = self.forks.iter().copied().chain([(self.timeline, self.end)]);
+        ends.map(|(timeline, end)| (timeline, std::mem::replace(&mut begin, end), end)).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_wal_beyond_a_fork_diverges() {
+        let first = "1\t0/100\tno recovery target specified\n";
+        let primary =
+            Lineage::new(3, &format!("{first}\n2\t0/200\tno recovery target specified\n"), Lsn(0x300))
+                .unwrap();
+        let relation =
+            |timeline, history, end| Lineage::new(timeline, history, Lsn(end)).unwrap().relation_to(&primary);
+        assert_eq!(relation(1, "", 0x100), Relation::Follows);
+        assert_eq!(relation(1, "", 0x101), Relation::Diverged);
+        assert_eq!(relation(2, first, 0x200), Relation::Follows);
+        assert_eq!(relation(2, first, 0x280), Relation::Diverged);
+        assert_eq!(relation(4, "1 0/100\n2 0/180", 0x190), Relation::Diverged);
+        assert_eq!(relation(3, "1 0/100\n2 0/200", 0x300), Relation::Follows);
+        assert_eq!(relation(3, "1 0/100\n2 0/200", 0x301), Relation::Conflicts);
+        assert_eq!(relation(2, "1 0/F0", 0x110), Relation::Conflicts);
+        assert!(Lineage::new(2, "garbage", Lsn(0)).is_err());
+    }
+}

@@ -1,0 +1,112 @@
+//! The server at the other site.
+//!
+//! It is reached only through PostgreSQL's own programs. Replication, base backups, rewinds and queries therefore all give the
+//! `connection` setting the same meaning, with every option that libpq has for TLS and authentication.
+
+use std::os::unix::fs::chown;
+use std::time::Duration;
+
+use sitegate_host::durable;
+use sitegate_host::modes::PRIVATE_FILE;
+
+use crate::error::{Error, Result};
+use crate::lineage::Lineage;
+use crate::server::Server;
+use crate::sql::NAME;
+use crate::wal::Lsn;
+
+const PASSWORD_FILE: &str = "pgpass";
+/// How long a query may take, beyond the time to connect.
+const QUERY_WITHIN: Duration = Duration::from_secs(5);
+const CONNECT_WITHIN_S: u32 = 3;
+const CHECKPOINT_WITHIN: Duration = Duration::from_secs(3600);
+
+/// Fails on a standby, which has no current WAL position.
+const PRIMARY_QUERY: &str = "
+    SELECT (pg_control_system()).system_identifier, timeline, pg_current_wal_lsn(),
+        (SELECT min(substr(name, 9) COLLATE \"C\") FROM pg_ls_dir('pg_wal', true, false) name WHERE name ~ '^[0-9A-F]{24}$'),
+        encode(pg_read_binary_file('pg_wal/' || timeline || '.history', 0, 16777216, true), 'escape')
+    FROM left(pg_walfile_name(pg_current_wal_lsn()), 8) timeline";
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Peer<'a>(pub(crate) &'a Server);
+
+/// The other site's server while it is primary.
+#[derive(Debug)]
+pub(crate) struct Primary {
+    pub(crate) system: u64,
+    pub(crate) lineage: Lineage,
+    /// The oldest [segment](Lsn::segment) that it still has.
+    pub(crate) oldest_segment: String,
+}
+
+impl Peer<'_> {
+    /// Puts the password where libpq finds it, so that it is on no command line.
+    pub(crate) fn store_password(self, password: &str) -> Result<()> {
+        let path = self.0.state.runtime_file(PASSWORD_FILE);
+        let line = format!("*:*:*:{NAME}:{}\n", password.replace('\\', "\\\\").replace(':', "\\:"));
+        durable::replace_with_mode(&path, line.as_bytes(), PRIVATE_FILE)?;
+        chown(&path, Some(self.0.owner.0.uid), None).map_err(Error::file("change the owner of", &path))
+    }
+
+    /// For the standby. The primary ends a connection that hangs, which would keep the slot busy.
+    pub(crate) fn for_streaming(self) -> String {
+        let timeout_ms =
+            (self.0.instance.standby_timeout * 2).as_millis().min(i32::MAX.unsigned_abs().into());
+        format!(
+            "options='-c wal_sender_timeout={timeout_ms}' {} application_name={NAME}",
+            self.for_programs()
+        )
+    }
+
+    /// For anything else, which must not pass for the synchronous standby.
+    pub(crate) fn for_programs(self) -> String {
+        let instance = &self.0.instance;
+        let passfile = self.0.state.runtime_file(PASSWORD_FILE).display().to_string();
+        format!(
+            "host={} port={} user={NAME} dbname=postgres passfile='{}' connect_timeout={CONNECT_WITHIN_S} keepalives_idle=5 \
+             keepalives_interval=2 keepalives_count=3 tcp_user_timeout=15000 {} application_name={NAME}-agent",
+            instance.peer_hosts.join(","),
+            instance.port,
+            passfile.replace('\\', "\\\\").replace('\'', "\\'"),
+            instance.connection
+        )
+    }
+
+    pub(crate) async fn primary(self) -> Result<Primary> {
+        let text = self.query(PRIMARY_QUERY, QUERY_WITHIN).await?;
+        let unexpected = || Error::Unexpected { what: "the primary's answer", text: text.clone() };
+        let [system, timeline, end, oldest_segment, history] = text.splitn(5, '|').collect::<Vec<_>>()[..]
+        else {
+            return Err(unexpected());
+        };
+        let timeline = u32::from_str_radix(timeline, 16).map_err(|_| unexpected())?;
+        Ok(Primary {
+            system: system.parse::<i64>().map_err(|_| unexpected())?.cast_unsigned(),
+            lineage: Lineage::new(timeline, history, end.parse().map_err(|()| unexpected())?)?,
+            oldest_segment: oldest_segment.to_owned(),
+        })
+    }
+
+    /// How far a standby has the WAL on its disk.
+    pub(crate) async fn received(self) -> Result<Lsn> {
+        let sql =
+            "SELECT greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) WHERE pg_is_in_recovery()";
+        let text = self.query(sql, QUERY_WITHIN).await?;
+        text.trim().parse().map_err(|()| Error::Unexpected { what: "the standby's position", text })
+    }
+
+    /// Until its first checkpoint, a new primary has its old timeline in the control file, which is where `pg_rewind` looks.
+    pub(crate) async fn checkpoint(self) -> Result<()> {
+        self.query("CHECKPOINT", CHECKPOINT_WITHIN).await.map(drop)
+    }
+
+    async fn query(self, sql: &str, within: Duration) -> Result<String> {
+        let mut psql = self.0.command("psql");
+        psql.args(["--no-psqlrc", "--no-password", "--no-align", "--tuples-only", "--quiet"]);
+        psql.args(["--dbname", &self.for_programs(), "--command", sql]);
+        let connecting =
+            Duration::from_secs(u64::from(CONNECT_WITHIN_S) * self.0.instance.peer_hosts.len() as u64);
+        self.0.owner.output("the query at the other site", psql, connecting + within).await
+    }
+}

@@ -1,0 +1,86 @@
+//! The processes of a data directory.
+//!
+//! The pid file names only the postmaster, and a backend outlives a postmaster that is killed. But every process of a server has the
+//! data directory as its working directory.
+
+use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::Duration;
+
+use rustix::io::Errno;
+use rustix::process::Signal;
+use serde::{Deserialize, Serialize};
+use sitegate_host::process::{self, Process};
+
+use crate::error::{Error, Result};
+
+const KILL_AGAIN_AFTER: Duration = Duration::from_millis(2);
+
+/// A directory by its inode, which tells it from the same path in a container.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct DirectoryId {
+    device: u64,
+    inode: u64,
+}
+
+impl DirectoryId {
+    /// `None` if there is no such directory.
+    pub(crate) fn of(path: &Path) -> Result<Option<Self>> {
+        match path.metadata() {
+            Ok(found) => Ok(Some(Self { device: found.dev(), inode: found.ino() })),
+            Err(error)
+                if error.kind() == ErrorKind::NotFound
+                    || Errno::from_io_error(&error) == Some(Errno::SRCH) =>
+            {
+                Ok(None)
+            }
+            Err(error) => Err(Error::file("look at", path)(error)),
+        }
+    }
+
+    pub(crate) fn processes(self) -> Result<Vec<Process>> {
+        let mut found = Vec::new();
+        for stat in process::all().map_err(Error::file("read", "/proc".as_ref()))? {
+            let pid = stat.process.pid;
+            let is_server = stat.alive() && matches!(&*process::name(pid), "postgres" | "postmaster");
+            if is_server && Self::of(format!("/proc/{pid}/cwd").as_ref())? == Some(self) {
+                found.push(stat.process);
+            }
+        }
+        Ok(found)
+    }
+
+    /// Kills until no process is left, which has no time limit. Returns whether there was one.
+    pub(crate) async fn kill_all(self) -> Result<bool> {
+        let (mut was_running, mut empty_scans) = (false, 0);
+        // One scan can miss the child of a process that ends during it.
+        while empty_scans < 2 {
+            let found = self.processes()?;
+            if found.is_empty() {
+                empty_scans += 1;
+                continue;
+            }
+            (was_running, empty_scans) = (true, 0);
+            found.into_iter().try_for_each(|process| signal(process, Signal::KILL))?;
+            tokio::time::sleep(KILL_AGAIN_AFTER).await;
+        }
+        Ok(was_running)
+    }
+}
+
+/// The server processes of `data_dir`.
+pub(crate) fn of(data_dir: &Path) -> Result<Vec<Process>> {
+    DirectoryId::of(data_dir)?.map_or(Ok(Vec::new()), DirectoryId::processes)
+}
+
+pub(crate) fn is_alive(process: Process) -> bool {
+    process::stat(process.pid).is_some_and(|stat| stat.process == process && stat.alive())
+}
+
+/// A process that has ended is no error.
+pub(crate) fn signal(process: Process, signal: Signal) -> Result<()> {
+    let sent =
+        process::hold(process).and_then(|held| held.map_or(Ok(()), |held| process::signal(&held, signal)));
+    sent.map_err(Error::file("signal", format!("/proc/{}", process.pid).as_ref()))
+}

@@ -1,0 +1,63 @@
+//! What the local server knows of replication.
+
+use crate::error::Result;
+use crate::sql::{NAME, Session};
+use crate::wal::Lsn;
+
+/// As a primary sees it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Sending {
+    /// Whether this session's configuration makes commits wait for the standby.
+    pub(crate) is_synchronous: bool,
+    pub(crate) flushed: Lsn,
+    /// How far the standby has flushed, if it is connected.
+    pub(crate) standby: Option<Lsn>,
+    /// How far the standby had flushed when it was last connected; `None` without a usable slot.
+    pub(crate) slot: Option<Lsn>,
+}
+
+impl Sending {
+    /// A diverged standby reports a position in its own WAL, so what it was not sent does not count.
+    pub(crate) async fn of(session: &Session) -> Result<Self> {
+        let sql = format!(
+            "SELECT current_setting('synchronous_standby_names') = '{NAME}', pg_current_wal_flush_lsn(),
+                (SELECT max(least(flush_lsn, sent_lsn)) FROM pg_stat_replication
+                 WHERE application_name = '{NAME}' AND state IN ('catchup', 'streaming') AND flush_lsn IS NOT NULL),
+                (SELECT restart_lsn FROM pg_replication_slots WHERE slot_name = '{NAME}' AND wal_status <> 'lost')"
+        );
+        let row = session.run(&sql).await?;
+        Ok(Self {
+            is_synchronous: row.is_true(0),
+            flushed: row.require(1)?,
+            standby: row.get(2),
+            slot: row.get(3),
+        })
+    }
+
+    /// The bytes of WAL that the standby lacks.
+    pub(crate) fn lag(&self) -> Option<u64> {
+        self.standby.or(self.slot).map(|standby| self.flushed.bytes_since(standby))
+    }
+}
+
+/// As a standby sees it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Receiving {
+    pub(crate) is_streaming: bool,
+    pub(crate) replayed: Lsn,
+    /// Whether the slot from its time as primary is left, which would keep WAL for ever.
+    pub(crate) has_slot: bool,
+}
+
+impl Receiving {
+    /// A standby that has replayed beyond what it receives is on another timeline.
+    pub(crate) async fn of(session: &Session) -> Result<Self> {
+        let sql = format!(
+            "SELECT pg_last_wal_replay_lsn(), (SELECT latest_end_lsn FROM pg_stat_wal_receiver WHERE status = 'streaming'),
+                EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = '{NAME}' AND NOT active)"
+        );
+        let row = session.run(&sql).await?;
+        let replayed: Lsn = row.require(0)?;
+        Ok(Self { is_streaming: row.get(1) >= Some(replayed), replayed, has_slot: row.is_true(2) })
+    }
+}

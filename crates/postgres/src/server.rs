@@ -1,0 +1,277 @@
+//! The local server: its files, its start and stop, and sessions with it.
+
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType, connect, socket_with};
+use rustix::process::Signal;
+use sitegate_host::durable;
+use sitegate_host::modes::PRIVATE_FILE;
+use sitegate_host::process::{self, Process};
+use tokio::time::{Instant, sleep};
+
+use crate::control::{Control, INHERITED_LIMITS};
+use crate::error::{Error, Result};
+use crate::instance::Instance;
+use crate::layout::QUICK_PROGRAM_WITHIN;
+use crate::lineage::Lineage;
+use crate::owner::Owner;
+use crate::processes::{self, DirectoryId};
+use crate::sql::{NAME, Session};
+use crate::state::{STANDBY_SIGNAL, State};
+use crate::wal::{Lsn, split_name};
+
+const AUTO_CONF: &str = "postgresql.auto.conf";
+/// The pause between two looks at a server for which a client is waiting.
+pub(crate) const POLL_EVERY: Duration = Duration::from_millis(4);
+/// How often a shutdown is checked for having written its checkpoint.
+const SHUTDOWN_CHECK_EVERY: Duration = Duration::from_millis(500);
+
+#[derive(Clone, Debug)]
+pub(crate) struct Server {
+    pub(crate) instance: Instance,
+    pub(crate) owner: Owner,
+    pub(crate) state: State,
+}
+
+impl Server {
+    pub(crate) fn new(instance: Instance) -> Result<Self> {
+        Ok(Self {
+            owner: Owner::find(&instance.owner)?,
+            state: State::of(&instance.layout.data_dir),
+            instance,
+        })
+    }
+
+    /// As the agent has described it.
+    pub(crate) fn published(data_dir: &Path) -> Result<Self> {
+        Self::new(Instance::published(&State::of(data_dir))?)
+    }
+
+    pub(crate) fn data_dir(&self) -> &Path {
+        &self.instance.layout.data_dir
+    }
+
+    /// One of PostgreSQL's programs.
+    pub(crate) fn command(&self, program: &str) -> Command {
+        self.owner.command(&self.instance.layout.bin_dir.join(program))
+    }
+
+    /// Does something with a file of the data directory, as its owner.
+    pub(crate) fn with_file<T: Send>(
+        &self,
+        operation: &'static str,
+        name: &str,
+        work: impl FnOnce(&Path) -> io::Result<T> + Send,
+    ) -> Result<T> {
+        let path = self.data_dir().join(name);
+        self.owner.act(|| work(&path)).map_err(Error::file(operation, &path))
+    }
+
+    /// A file that does not exist is empty.
+    pub(crate) fn read(&self, name: &str) -> Result<String> {
+        self.with_file("read", name, |path| match fs::read(path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
+            // Every byte is one character, so that a file in any encoding can be written back.
+            read => Ok(read?.into_iter().map(char::from).collect()),
+        })
+    }
+
+    /// The reverse of [`read`](Self::read).
+    fn write(&self, name: &str, text: &str) -> Result<()> {
+        let bytes: Vec<u8> = text.chars().filter_map(|c| u8::try_from(c).ok()).collect();
+        self.with_file("write", name, |path| {
+            durable::write_with_mode(path, &bytes, PRIVATE_FILE).map_err(|error| error.source)
+        })
+    }
+
+    pub(crate) fn has_data(&self) -> Result<bool> {
+        Ok(!self.read("PG_VERSION")?.is_empty())
+    }
+
+    pub(crate) async fn control(&self) -> Result<Control> {
+        let mut command = self.command("pg_controldata");
+        command.arg(self.data_dir());
+        self.owner.output("pg_controldata", command, QUICK_PROGRAM_WITHIN).await.map(Control)
+    }
+
+    /// The timeline and the segment of each WAL file.
+    pub(crate) fn wal_files(&self) -> Result<Vec<(u32, String)>> {
+        let names = self.with_file("read", "pg_wal", |path| {
+            fs::read_dir(path)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()
+        })?;
+        let split = names.iter().filter_map(|name| split_name(name.to_str()?));
+        Ok(split.map(|(timeline, segment)| (timeline, segment.to_owned())).collect())
+    }
+
+    /// `replayed` is the position of a running standby. Its timeline is in the control file only after a restartpoint, but it is in the
+    /// names of the WAL files at once.
+    pub(crate) fn lineage(&self, control: &Control, replayed: Option<Lsn>) -> Result<Lineage> {
+        let (timeline, reached) = control.reached()?;
+        let end = replayed.unwrap_or(reached);
+        let segment = end.segment(control.segment_bytes()?);
+        let begun = self.wal_files()?.into_iter().filter(|(_, other)| *other <= segment);
+        let timeline = begun.map(|(timeline, _)| timeline).fold(timeline, u32::max);
+        Lineage::new(timeline, &self.read(&format!("pg_wal/{timeline:08X}.history"))?, end)
+    }
+
+    /// The lines of the pid file are listed in PostgreSQL's `pidfile.h`.
+    pub(crate) async fn connect(&self) -> Result<Session> {
+        let pid_file = self.read("postmaster.pid")?;
+        let [_, _, _, port, directory, _, _, _, ..] = pid_file.lines().collect::<Vec<_>>()[..] else {
+            return Err(Error::NotRunning);
+        };
+        let path = PathBuf::from(directory).join(format!(".s.PGSQL.{}", port.trim()));
+        let connected = self.owner.act(|| {
+            // A blocking connect would hang once the backlog of a frozen server is full.
+            let socket = socket_with(
+                AddressFamily::UNIX,
+                SocketType::STREAM,
+                SocketFlags::NONBLOCK | SocketFlags::CLOEXEC,
+                None,
+            )?;
+            connect(&socket, &SocketAddrUnix::new(&path)?)?;
+            Ok(UnixStream::from(socket))
+        });
+        match connected.and_then(tokio::net::UnixStream::from_std) {
+            Ok(socket) => Session::open(socket, &self.owner.0.name).await,
+            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused) => {
+                Err(Error::NotRunning)
+            }
+            Err(error) if error.kind() == ErrorKind::WouldBlock => Err(Error::Silent("PostgreSQL")),
+            Err(error) => Err(Error::file("connect to", &path)(error)),
+        }
+    }
+
+    /// Waits for a server that is starting, and for `absent_for` also for one that has not been started yet.
+    pub(crate) async fn connect_when_up(&self, absent_for: Duration) -> Result<Session> {
+        let (began, mut pause) = (Instant::now(), POLL_EVERY);
+        loop {
+            match self.connect().await {
+                Err(Error::NotReady) => {}
+                Err(Error::NotRunning) if began.elapsed() < absent_for => {}
+                connected => return connected,
+            }
+            sleep(pause).await;
+            // The server logs every attempt.
+            pause = (pause * 3 / 2).min(Duration::from_millis(250));
+        }
+    }
+
+    /// Starts the server as a standby that would be synchronous if it were promoted. It streams from `upstream`, if that is not empty.
+    pub(crate) fn start_standby(&self, upstream: &str, options: &[String]) -> Result<()> {
+        self.write(STANDBY_SIGNAL, "")?;
+        self.configure(upstream)?;
+        self.spawn(options)
+    }
+
+    /// Starts the server in the role that its files give it.
+    pub(crate) fn spawn(&self, options: &[String]) -> Result<()> {
+        let mut command = self.instance.layout.postgres(&self.owner);
+        command.args(options).current_dir(self.data_dir());
+        let mut child = self.owner.spawn(&mut command)?;
+        // A postmaster that is not reaped blocks the next one.
+        let reaper = std::thread::Builder::new().spawn(move || child.wait());
+        reaper.map(drop).map_err(Error::file("wait for the server in", self.data_dir()))
+    }
+
+    /// The options without which a standby refuses to start, because its configuration has lower limits than its last primary had.
+    pub(crate) async fn inherited_limits(&self) -> Result<Vec<String>> {
+        let (control, mut options) = (self.control().await?, Vec::new());
+        for (setting, field) in INHERITED_LIMITS {
+            let (needed, configured) =
+                (control.field::<u32>(field)?, self.instance.layout.setting(&self.owner, setting).await?);
+            options.extend(
+                configured
+                    .parse()
+                    .is_ok_and(|limit: u32| limit < needed)
+                    .then(|| format!("--{setting}={needed}")),
+            );
+        }
+        Ok(options)
+    }
+
+    /// Has a running standby stream from `upstream`. Returns whether that is a change.
+    pub(crate) fn attach(&self, upstream: &str) -> Result<bool> {
+        let is_changed = self.configure(upstream)?;
+        if let Some(postmaster) = self.postmaster()?.filter(|_| is_changed) {
+            processes::signal(postmaster, Signal::HUP)?;
+        }
+        Ok(is_changed)
+    }
+
+    fn configure(&self, upstream: &str) -> Result<bool> {
+        let before = self.read(AUTO_CONF)?;
+        let upstream: String = upstream.bytes().map(char::from).collect();
+        let settings = [
+            ("synchronous_standby_names", NAME),
+            ("primary_conninfo", &upstream),
+            ("primary_slot_name", NAME),
+            ("recovery_target_timeline", "latest"),
+            ("wal_retrieve_retry_interval", "1s"),
+        ];
+        let after = with_settings(&before, &settings);
+        (after != before).then(|| self.write(AUTO_CONF, &after)).transpose().map(|written| written.is_some())
+    }
+
+    pub(crate) fn postmaster(&self) -> Result<Option<Process>> {
+        let pid = self.read("postmaster.pid")?.lines().next().and_then(|line| line.trim().parse().ok());
+        let Some(stat) = pid.and_then(process::stat) else { return Ok(None) };
+        // After a crash, the pid may be another program's.
+        Ok(processes::of(self.data_dir())?.contains(&stat.process).then_some(stat.process))
+    }
+
+    /// A fast shutdown. Kills what is left after `within`, or when only a standby that does not answer delays the end.
+    pub(crate) async fn shut_down(&self, within: Duration) -> Result<()> {
+        if let Some(postmaster) = self.postmaster()? {
+            processes::signal(postmaster, Signal::INT)?;
+            let (mut until, mut check_at) = (Instant::now() + within, Instant::now() + SHUTDOWN_CHECK_EVERY);
+            while processes::is_alive(postmaster) && Instant::now() < until {
+                sleep(POLL_EVERY).await;
+                if Instant::now() >= check_at {
+                    check_at = Instant::now() + SHUTDOWN_CHECK_EVERY;
+                    if self.control().await.is_ok_and(|control| control.shutdown_checkpoint().is_some()) {
+                        until = until.min(Instant::now() + self.instance.standby_timeout);
+                    }
+                }
+            }
+        }
+        match DirectoryId::of(self.data_dir())? {
+            Some(directory) => directory.kill_all().await.map(drop),
+            None => Ok(()),
+        }
+    }
+}
+
+/// The text of a configuration file in which `settings` have these values.
+fn with_settings(text: &str, settings: &[(&str, &str)]) -> String {
+    let is_ours = |line: &str| {
+        let name = line.trim_start().split(['=', ' ', '\t']).next().unwrap_or_default();
+        settings.iter().any(|(ours, _)| ours.eq_ignore_ascii_case(name))
+    };
+    let kept = text.lines().filter(|line| !is_ours(line)).map(|line| format!("{line}\n"));
+    let ours = settings
+        .iter()
+        .map(|(name, value)| format!("{name} = '{}'\n", value.replace('\\', "\\\\").replace('\'', "''")));
+    kept.chain(ours).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn settings_replace_their_earlier_values_and_nothing_else() {
+        let settings = [("primary_conninfo", r"options='-c a\b'")];
+        let text = with_settings("# primary_conninfo\n Primary_Conninfo='x'\nwork_mem = '8MB'", &settings);
+        assert_eq!(
+            text,
+            "# primary_conninfo\nwork_mem = '8MB'\nprimary_conninfo = 'options=''-c a\\\\b'''\n"
+        );
+        assert_eq!(with_settings(&text, &settings), text);
+    }
+}

@@ -1,0 +1,104 @@
+//! A superuser's session with the local server.
+
+use std::str::FromStr;
+use std::time::Duration;
+
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::time::timeout;
+use tokio_postgres::error::SqlState;
+use tokio_postgres::{Client, Config, NoTls, SimpleQueryMessage};
+
+use crate::error::{Error, Result};
+
+/// The name of the replication role, of the slot, and of the standby in `synchronous_standby_names`.
+pub(crate) const NAME: &str = "sitegate";
+/// How long the server may take to accept a session, or for a statement that does little.
+pub(crate) const ANSWER_WITHIN: Duration = Duration::from_secs(4);
+/// These sessions must work while commits wait for the standby, and whatever the defaults of the database are.
+const OPTIONS: &str = "-c synchronous_commit=local -c search_path=pg_catalog -c statement_timeout=0 -c idle_session_timeout=0 \
+                       -c default_transaction_read_only=off -c default_transaction_isolation=read\\ committed -c log_statement=none";
+
+#[derive(Debug)]
+pub(crate) struct Session(Client);
+
+/// The values of a row as text.
+#[derive(Debug, Default)]
+pub(crate) struct Row(Vec<Option<String>>);
+
+impl Session {
+    pub(crate) async fn open(
+        socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+        user: &str,
+    ) -> Result<Self> {
+        let mut config = Config::new();
+        config.user(user).dbname("postgres").application_name("sitegate-postgres").options(OPTIONS);
+        match timeout(ANSWER_WITHIN, config.connect_raw(socket, NoTls)).await {
+            Ok(Ok((client, connection))) => {
+                tokio::spawn(connection);
+                Ok(Self(client))
+            }
+            Ok(Err(error)) if error.code() == Some(&SqlState::CANNOT_CONNECT_NOW) || error.is_closed() => {
+                Err(Error::NotReady)
+            }
+            Ok(Err(error)) => Err(error.into()),
+            Err(_elapsed) => Err(Error::Silent("PostgreSQL")),
+        }
+    }
+
+    /// Runs statements, and returns their first row, or an empty one.
+    pub(crate) async fn run(&self, sql: &str) -> Result<Row> {
+        let messages = timeout(ANSWER_WITHIN, self.0.simple_query(sql))
+            .await
+            .map_err(|_| Error::Silent("PostgreSQL"))??;
+        let first = messages.iter().find_map(|message| match message {
+            SimpleQueryMessage::Row(row) => {
+                Some(Row((0..row.len()).map(|index| row.get(index).map(str::to_owned)).collect()))
+            }
+            _ => None,
+        });
+        Ok(first.unwrap_or_default())
+    }
+
+    /// Has no time limit.
+    pub(crate) async fn checkpoint(&self) -> Result<()> {
+        Ok(self.0.batch_execute("CHECKPOINT").await?)
+    }
+
+    pub(crate) async fn is_in_recovery(&self) -> Result<bool> {
+        Ok(self.run("SELECT pg_is_in_recovery()").await?.is_true(0))
+    }
+
+    /// Sets whether commits wait for the standby. The server's processes follow a moment later.
+    pub(crate) async fn set_synchronous(&self, is_synchronous: bool) -> Result<()> {
+        let names = if is_synchronous { NAME } else { "" };
+        self.run(&format!("ALTER SYSTEM SET synchronous_standby_names = '{names}'")).await?;
+        self.run("SELECT pg_reload_conf()").await.map(drop)
+    }
+
+    /// Replaces a slot that has lost its WAL.
+    pub(crate) async fn ensure_slot(&self) -> Result<()> {
+        let own = format!("FROM pg_replication_slots WHERE slot_name = '{NAME}'");
+        self.run(&format!(
+            "SELECT pg_drop_replication_slot(slot_name) {own} AND NOT active AND (wal_status = 'lost' OR restart_lsn IS NULL);
+             SELECT pg_create_physical_replication_slot('{NAME}', true) WHERE NOT EXISTS (SELECT {own})"
+        ))
+        .await
+        .map(drop)
+    }
+}
+
+impl Row {
+    pub(crate) fn is_true(&self, index: usize) -> bool {
+        self.0.get(index).is_some_and(|value| value.as_deref() == Some("t"))
+    }
+
+    /// `None` for null.
+    pub(crate) fn get<T: FromStr>(&self, index: usize) -> Option<T> {
+        self.0.get(index)?.as_ref()?.parse().ok()
+    }
+
+    pub(crate) fn require<T: FromStr>(&self, index: usize) -> Result<T> {
+        self.get(index)
+            .ok_or_else(|| Error::Unexpected { what: "PostgreSQL's answer", text: format!("{:?}", self.0) })
+    }
+}

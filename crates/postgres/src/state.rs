@@ -1,0 +1,169 @@
+//! What the hooks and the agent keep about a data directory on this host: files in `/run` and `/var/lib`, under the directory's own path.
+
+use std::fs::{self, File, TryLockError};
+use std::io::ErrorKind;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use sitegate_host::durable;
+use sitegate_host::modes::{PRIVATE_FILE, PUBLIC_DIRECTORY, ensure_directory};
+use tokio::time::{Instant, sleep};
+
+use crate::error::{Error, Result};
+use crate::processes::{self, DirectoryId};
+
+const RUNTIME_ROOT: &str = "/run/sitegate-postgres";
+const STATE_ROOT: &str = "/var/lib/sitegate-postgres";
+const GATE: &str = "gate";
+const LOCK_AGAIN_AFTER: Duration = Duration::from_millis(2);
+
+/// Makes a server start in recovery. A promotion deletes it.
+pub(crate) const STANDBY_SIGNAL: &str = "standby.signal";
+
+/// Permits the server to be primary. It exists from before the promotion until no process is left.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Gate {
+    pub(crate) token: u64,
+    /// Saves the fence from touching the data's disk, which may hang.
+    pub(crate) directory: DirectoryId,
+}
+
+/// A fact that survives a reboot.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Flag {
+    /// The other site has every commit that was acknowledged here, so a rewind loses none.
+    Replicated,
+    /// A rewind has begun, and the directory is unusable until it has finished.
+    Rewinding,
+    /// The directory holds nothing but an unfinished base backup.
+    Cloning,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct State {
+    data_dir: PathBuf,
+    runtime: PathBuf,
+    durable: PathBuf,
+}
+
+impl State {
+    pub(crate) fn of(data_dir: &Path) -> Self {
+        let under = |root: &str| Path::new(root).join(data_dir.strip_prefix("/").unwrap_or(data_dir));
+        Self { data_dir: data_dir.to_owned(), runtime: under(RUNTIME_ROOT), durable: under(STATE_ROOT) }
+    }
+
+    pub(crate) fn create(&self) -> Result<()> {
+        [&self.runtime, &self.durable].into_iter().try_for_each(|path| {
+            ensure_directory(path, PUBLIC_DIRECTORY).map_err(Error::file("create", path))
+        })
+    }
+
+    pub(crate) fn runtime_file(&self, name: &str) -> PathBuf {
+        self.runtime.join(name)
+    }
+
+    pub(crate) fn read<T: DeserializeOwned>(&self, name: &'static str) -> Result<Option<T>> {
+        let parse = |bytes: Vec<u8>| {
+            serde_json::from_slice(&bytes)
+                .map_err(|error| Error::Unexpected { what: name, text: error.to_string() })
+        };
+        durable::read(&self.runtime_file(name))?.map(parse).transpose()
+    }
+
+    pub(crate) fn write(&self, name: &str, value: &impl Serialize) -> Result<()> {
+        let path = self.runtime_file(name);
+        let bytes = serde_json::to_vec(value).map_err(|error| Error::file("write", &path)(error.into()))?;
+        Ok(durable::replace_with_mode(&path, &bytes, PRIVATE_FILE)?)
+    }
+
+    pub(crate) fn gate(&self) -> Result<Option<Gate>> {
+        self.read(GATE)
+    }
+
+    pub(crate) fn open_gate(&self, token: u64) -> Result<()> {
+        self.write(
+            GATE,
+            &Gate { token, directory: DirectoryId::of(&self.data_dir)?.ok_or(Error::NotRunning)? },
+        )
+    }
+
+    /// Whether a server runs that is no standby, although the gate is closed: somebody else has started or promoted it.
+    pub(crate) fn has_stray_primary(&self) -> Result<bool> {
+        Ok(!self.data_dir.join(STANDBY_SIGNAL).exists()
+            && !processes::of(&self.data_dir)?.is_empty()
+            && !self.data_dir.join(STANDBY_SIGNAL).exists()
+            // `pg_rewind` runs crash recovery in single-user mode.
+            && !self.has(Flag::Rewinding)
+            && self.gate()?.is_none())
+    }
+
+    /// Kills a server that is or may become primary, and closes the gate. A standby survives. Returns whether anything was killed.
+    pub(crate) async fn fence(&self) -> Result<bool> {
+        if let Some(gate) = self.gate()? {
+            let was_running = gate.directory.kill_all().await?;
+            return remove(&self.runtime_file(GATE)).map(|_| was_running);
+        }
+        let Some(directory) = DirectoryId::of(&self.data_dir)? else { return Ok(false) };
+        if !self.has_stray_primary()? {
+            return Ok(false);
+        }
+        directory.kill_all().await?;
+        // Nobody knows what it has acknowledged. A disk that fails must not fail the fence.
+        let _ = self.set(Flag::Replicated, false);
+        Ok(true)
+    }
+
+    /// Keeps the agent and the hooks from acting at once. The fence never takes it.
+    pub(crate) async fn lock(&self, within: Duration) -> Result<File> {
+        let (path, until) = (self.runtime_file("lock"), Instant::now() + within);
+        let file = File::options().append(true).create(true).mode(PRIVATE_FILE).open(&path);
+        let file = file.map_err(Error::file("open", &path))?;
+        loop {
+            match file.try_lock() {
+                Ok(()) => return Ok(file),
+                Err(TryLockError::Error(error)) => return Err(Error::file("lock", &path)(error)),
+                Err(TryLockError::WouldBlock) if Instant::now() < until => sleep(LOCK_AGAIN_AFTER).await,
+                Err(TryLockError::WouldBlock) => {
+                    return Err(Error::Blocked(format!("another process holds {}", path.display())));
+                }
+            }
+        }
+    }
+
+    pub(crate) fn has(&self, flag: Flag) -> bool {
+        self.flag_file(flag).exists()
+    }
+
+    pub(crate) fn set(&self, flag: Flag, is_set: bool) -> Result<()> {
+        let path = self.flag_file(flag);
+        if is_set && !path.exists() {
+            durable::write(&path, b"")?;
+        } else if !is_set && remove(&path)? {
+            durable::sync_parent(&path)?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn is_rebuilding(&self) -> bool {
+        self.has(Flag::Rewinding) || self.has(Flag::Cloning)
+    }
+
+    fn flag_file(&self, flag: Flag) -> PathBuf {
+        self.durable.join(match flag {
+            Flag::Replicated => "replicated",
+            Flag::Rewinding => "rewinding",
+            Flag::Cloning => "cloning",
+        })
+    }
+}
+
+/// Returns whether there was such a file.
+fn remove(path: &Path) -> Result<bool> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+        removed => removed.map(|()| true).map_err(Error::file("remove", path)),
+    }
+}
