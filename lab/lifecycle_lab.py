@@ -220,6 +220,15 @@ class Lab:
         for site in ("paris", "lyon"):
             until(f"{site} is well", self.nodes(site)[0].is_well, PATIENCE_S)
 
+    def save_logs(self) -> None:
+        """Ends all machines first."""
+        for host in self.hosts.values():
+            host.end()
+            shown = subprocess.run(
+                ["journalctl", "-D", host.disk / "upper/var/log/journal", "-o", "short-precise"], capture_output=True, check=False
+            )
+            (self.options.directory / f"{host.name}.log").write_bytes(shown.stdout)
+
     def play(self, set_up: Callable[[Any], None], scenarios: dict[str, Callable[[Any], None]], tickets: list[str]) -> dict[str, Any]:
         """Runs the scenarios that the options name, and judges the shared file."""
         why = []
@@ -232,12 +241,7 @@ class Lab:
                     self.say(f"run {number}: {name} {time.monotonic() - began:.1f} s")
         except (RuntimeError, TimeoutError, subprocess.SubprocessError, units.Failed) as error:
             why = [str(error)]
-        for host in self.hosts.values():
-            host.end()
-            shown = subprocess.run(
-                ["journalctl", "-D", host.disk / "upper/var/log/journal", "-o", "short-precise"], capture_output=True, check=False
-            )
-            (self.options.directory / f"{host.name}.log").write_bytes(shown.stdout)
+        self.save_logs()
         verdict = checker.judge(read_writes(self.writes), read_events(self.options.directory / "history.jsonl"), tickets, PATIENCE_S)
         return {**verdict, "ok": verdict["ok"] and not why, "why": why + verdict["why"]}
 

@@ -12,9 +12,14 @@ from types import ModuleType
 from typing import Any
 
 import packages
+import workloads_manual
+import workloads_postgres
 from lifecycle_lab import Say, chosen
 
-PARTS: dict[str, ModuleType] = {}
+PARTS: dict[str, ModuleType] = {
+    "manual": workloads_manual,
+    "postgres": workloads_postgres,
+}
 NEEDED = ("systemctl", "dbus-daemon", *packages.NEEDED)
 PACKAGES = f"systemd dbus {packages.PACKAGES}"
 

@@ -1,0 +1,63 @@
+"""The PostgreSQL part of `--suite workloads`. Every scenario is judged from the commits that a client had acknowledged."""
+
+import subprocess
+import time
+from argparse import Namespace
+from pathlib import Path
+from typing import Any
+
+import install
+import postgres_scenarios
+from lifecycle_lab import Say, units
+from postgres_lab import MANUAL, PostgresLab, expect
+from postgres_patroni import beside_patroni
+from postgres_random import random_faults
+
+NEEDED = (*install.NEEDED, "pg_createcluster", "pgrep", "curl")
+PACKAGES = f"{install.PACKAGES} postgresql procps curl"
+SCENARIOS = {each.__name__.replace("_", "-"): each for each in (*postgres_scenarios.SCENARIOS, random_faults, beside_patroni)}
+ON_REQUEST = ("beside-patroni",)
+# `expire` and `acquire-after` in seconds. The first pair leaves a busy machine more time to fence.
+TIMERS, MEASURED_TIMERS = (4, 4), (3, 2)
+FAILURES = (RuntimeError, TimeoutError, subprocess.SubprocessError, units.Failed)
+
+
+def inside(options: Namespace, ground: Path, say: Say) -> dict[str, Any]:
+    lab, names, why = PostgresLab(options, ground, say), options.scenarios.split(","), list[str]()
+    passed: dict[str, list[dict[str, Any]]] = {name: [] for name in names}
+    name = "the set-up"
+    try:
+        lab.prepare()
+        if names != ["manual"]:
+            lab.shorten(*(MEASURED_TIMERS if "beside-patroni" in names else TIMERS))
+        lab.start()
+        for lab.run_number in range(1, options.runs + 1):
+            for name in names:
+                began, (primary, standby) = time.monotonic(), lab.heal()
+                try:
+                    figures = follow_manual(lab) if name == "manual" else SCENARIOS[name](lab, primary, standby)
+                except FAILURES as error:
+                    # The other scenarios still run, if the pair heals.
+                    why.append(f"{name}: {error}")
+                    say(f"run {lab.run_number}: FAILED {why[-1]}")
+                    continue
+                finally:
+                    lab.judge()
+                passed[name].append(figures or {})
+                say(f"run {lab.run_number}: {name} {time.monotonic() - began:.1f} s {figures or ''}")
+    except FAILURES as error:
+        why.append(f"{name}: {error}")
+    lab.end()
+    commits = len(lab.client.commits()) if lab.client else 0
+    return {"ok": not why, "why": why, "postgresql": lab.version, "commits": commits, "passed": passed}
+
+
+def follow_manual(lab: PostgresLab) -> dict[str, Any]:
+    """The rest of docs/postgresql.md, with the timers that `create` has written."""
+    shown = MANUAL.block("console", "grant db").partition("…\n")[2]
+    expect(shown in lab.do("root@paris#", "sitegate status"), f"the status ends as in the manual:\n{shown}")
+    since = time.monotonic()
+    expect("\nwritten at paris\n" in lab.follow(MANUAL, "CREATE TABLE notes"), "lyon has the row")
+    lab.follow(MANUAL, "move db --to paris")
+    lab.sql(lab.sites[0], "DROP TABLE notes")
+    return {"pause_s": lab.writing.pause(since)}
