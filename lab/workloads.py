@@ -12,11 +12,15 @@ from types import ModuleType
 from typing import Any
 
 import packages
+import workloads_clients
+import workloads_dependencies
 import workloads_manual
 import workloads_postgres
 from lifecycle_lab import Say, chosen
 
 PARTS: dict[str, ModuleType] = {
+    "clients": workloads_clients,
+    "dependencies": workloads_dependencies,
     "manual": workloads_manual,
     "postgres": workloads_postgres,
 }

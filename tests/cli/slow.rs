@@ -4,6 +4,7 @@ mod api;
 mod attributes;
 mod config;
 mod dashboard;
+mod dependencies;
 mod formation;
 mod guided;
 mod history;

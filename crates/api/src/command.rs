@@ -288,6 +288,8 @@ open_enum! {
         TooFewMembers = "too-few-members",
         /// The ticket's `never` excludes the site.
         Excluded = "excluded",
+        /// The ticket is held only with another, which another site holds.
+        Follows = "follows",
         /// A prerequisite of the ticket is not met at the site.
         Unmet = "unmet",
         /// The attribute is not set, or does not fit.

@@ -248,6 +248,12 @@ pub struct TicketStatus {
     /// The ticket's attributes at all sites.
     #[serde(default)]
     pub attributes: Vec<AttributeStatus>,
+    /// The ticket that this one is held with.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub with: Option<String>,
+    /// The tickets that must have started before this one starts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub after: Vec<String>,
     /// The state of the gated service at the holder; null if the ticket is free or the state is not known.
     #[serde(default)]
     pub service: Option<ServiceState>,
@@ -358,6 +364,9 @@ pub struct Explanation {
     pub reasons: Vec<String>,
     /// What happens next.
     pub next: Vec<NextStep>,
+    /// The tickets that must start before this one can, or some of those that must stop before it does.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub waits_for: Vec<String>,
     /// The ticket's status, which the sentences are made from.
     pub status: TicketStatus,
 }

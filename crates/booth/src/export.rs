@@ -99,9 +99,13 @@ impl Exported {
             ));
         }
         let by_id = formation.sites().map(|site| &site.name).eq(&terms.order);
-        for (is_lost, what) in
-            [(!by_id, "order"), (!terms.never.is_empty(), "never"), (terms.failback, "failback")]
-        {
+        for (is_lost, what) in [
+            (!by_id, "order"),
+            (!terms.never.is_empty(), "never"),
+            (terms.failback, "failback"),
+            (terms.needs.with.is_some(), "with"),
+            (!terms.needs.after.is_empty(), "after"),
+        ] {
             if is_lost {
                 self.lost.push(format!("{name}: booth has no `{what}`"));
             }

@@ -103,8 +103,8 @@ fn all() -> Vec<Content> {
         Content::Candidate(Acquiring { ballot: ballot(3) }),
         Content::Held(Armed { token: TOKEN, until: Some(UNTIL), remaining_ms: 3000 }),
         Content::Parked(Parked { remaining_ms: 1234 }),
-        Content::Relinquishing(GivingUp { token: TOKEN, until: None, why: None }),
-        Content::Relinquishing(GivingUp { token: TOKEN, until: Some(UNTIL), why: None }),
+        Content::Relinquishing(GivingUp { token: TOKEN, until: None, why: None, follows: false }),
+        Content::Relinquishing(GivingUp { token: TOKEN, until: Some(UNTIL), why: None, follows: false }),
         Content::FenceLevelFailed(FenceLevel { token: TOKEN, level: 2 }),
         Content::Receipt(Receipt { token: TOKEN, level: None, began: reading(1), ended: reading(5) }),
         Content::Receipt(Receipt { token: TOKEN, level: Some(2), began: reading(1), ended: reading(5) }),
@@ -156,7 +156,12 @@ fn all() -> Vec<Content> {
     all.extend(intents());
     all.push(Content::GrantedTwice(Holders { holders: vec!["paris".into(), "lyon".into()] }));
     all.extend(changes());
-    all.push(Content::Relinquishing(GivingUp { token: TOKEN, until: None, why: Some(GiveUp::Standby) }));
+    all.push(Content::Relinquishing(GivingUp {
+        token: TOKEN,
+        until: None,
+        why: Some(GiveUp::Standby),
+        follows: false,
+    }));
     all.extend([Content::ProblemBegan, Content::ProblemEnded].map(|kind| kind(problem())));
     all
 }

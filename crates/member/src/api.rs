@@ -21,6 +21,7 @@ mod commands;
 mod conditions;
 mod configuration;
 mod connections;
+mod dependencies;
 mod error;
 mod explain;
 mod history;

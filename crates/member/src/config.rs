@@ -15,6 +15,7 @@ mod address;
 mod changes;
 mod committed;
 mod conditions;
+mod dependencies;
 mod digest;
 mod drift;
 mod effective;

@@ -99,6 +99,8 @@ pub(crate) fn ticket_status(name: &str) -> TicketStatus {
         local: Some(local),
         round: None,
         attributes: Vec::new(),
+        with: None,
+        after: Vec::new(),
     }
 }
 

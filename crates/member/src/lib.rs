@@ -22,6 +22,7 @@ pub mod metrics;
 pub mod net;
 pub mod notify;
 pub mod older;
+mod outdated;
 pub mod peers;
 pub mod port;
 pub mod problems;

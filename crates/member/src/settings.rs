@@ -154,6 +154,7 @@ pub fn settings(configuration: &Configuration, runnable: Option<&BTreeMap<Ticket
         timing: timing(formation),
         trust_disk: formation.trust_disk,
         tickets: tickets(formation),
+        dependencies: Arc::clone(&formation.dependencies),
         local: local_tickets(configuration, runnable),
     }
 }
@@ -259,7 +260,16 @@ fn local_tickets(
         }
     };
     let known = configuration.formation.tickets.iter().map(|(name, terms)| (name.clone(), of(name, terms)));
-    known.filter(|(name, _)| runnable.is_none_or(|runnable| runnable.contains_key(name))).collect()
+    let mut local: Table<TicketName, LocalTicket> =
+        known.filter(|(name, _)| runnable.is_none_or(|runnable| runnable.contains_key(name))).collect();
+    // A follower is fenced within its leaders' `acquire-after`, so they need as much time as it does.
+    let late = local.unordered().filter(|(_, ticket)| ticket.plans.need > Span::ZERO);
+    for (name, need) in late.map(|(name, ticket)| (name.clone(), ticket.plans.need)).collect::<Vec<_>>() {
+        for leader in configuration.formation.dependencies.leaders(&name) {
+            local.get_mut(leader).into_iter().for_each(|led| led.plans.need = led.plans.need.max(need));
+        }
+    }
+    local
 }
 
 #[cfg(test)]

@@ -246,6 +246,17 @@ mutants! {
         ReceiptsIgnored = "receipts-ignored": "a formation that is set up again begins its tokens below the receipts";
         BornBesideLease = "born-beside-lease": "a formation that is set up again begins while a lease of the old one runs";
         ForgetOnlyRevokes = "forget-only-revokes": "a forgotten ticket keeps its pause and its attributes";
+        FollowerAcquiresAnywhere = "follower-acquires-anywhere": "a site acquires a ticket without the one that it is held with";
+        FollowerOutlivesLeader = "follower-outlives-leader": "a follower's deadline is not cut to its leader's lease";
+        CohortOutlivesLeader = "cohort-outlives-leader": "a follower is renewed with its cohort, whatever becomes of its leader";
+        FollowerStays = "follower-stays": "a follower is kept while its leader is given up";
+        StoppedBeforeFollowers = "stopped-before-followers": "a leader that is given up is stopped while its followers run";
+        RestartedUnderFollowers = "restarted-under-followers": "an ill leader is restarted while its followers run";
+        ReleasedBeforeFollowers = "released-before-followers": "a lost leader is released before its followers are fenced";
+        AfterIgnored = "after-ignored": "a ticket starts without those that it comes after";
+        StartedUnasked = "started-unasked": "only the acquisition waits for dependencies, not the start or a restart";
+        StartedForEver = "started-for-ever": "an answer that a ticket has started never gets too old";
+        HeldCountsAsStarted = "held-counts-as-started": "a holder answers that a ticket has started while it is still starting";
         FullInSilence = "full-in-silence": "a command that needs a register beyond the limit is never answered";
     }
     tested {

@@ -217,4 +217,6 @@ pub enum CommandRefusal {
     VersionMismatch(u64),
     /// The conditional write was proposed, and this member cannot find out whether it took effect. Never sent to another member.
     OutcomeUnknown,
+    /// The ticket is held only with this one, which this other site holds. Never sent to another member.
+    Follows(TicketName, MemberId),
 }

@@ -21,6 +21,7 @@ extern crate alloc;
 mod attributes;
 mod author;
 mod command;
+mod dependencies;
 mod digest;
 mod durable;
 mod event;
@@ -55,6 +56,7 @@ pub use attributes::{
 };
 pub use author::Author;
 pub use command::{Caller, Command, CommandId, CommandRefusal, Done, Errand, Reply};
+pub use dependencies::{Cycle, Dependencies, Needs};
 pub use durable::{Durable, Duty, Own, Record, Slot, Store};
 pub use event::{CheckId, CheckResult, Effects, Event, Fatal};
 pub use frame::{Frame, Header, Misbehaved, ValidFrame};

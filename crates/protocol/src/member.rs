@@ -34,6 +34,7 @@ use self::leases::cohort::Cohorts;
 use self::leases::deadlines;
 use self::leases::fence_link::FenceLink;
 use self::leases::heartbeats::Heartbeats;
+use self::leases::related::{self, Related};
 use self::leases::renewer::Renewer;
 use self::leases::silence::{self, Silences};
 use self::leases::site::Site;
@@ -449,6 +450,12 @@ impl Member {
                 self.on_entrust(now, (from, nonce, id), &ticket, errand, turn);
             }
             Body::Entrusted { id, reply } => self.on_entrusted(now, from, id, reply),
+            Body::StartedAsk { ticket, asked } => {
+                related::on_ask(cx, &mut self.tickets, now, (from, nonce), &ticket, asked);
+            }
+            Body::Started { ticket, asked, token } => {
+                related::on_answer(cx, &mut self.tickets, now, &ticket, asked, token);
+            }
             Body::Epoch { .. }
             | Body::Membership { .. }
             | Body::Survey { .. }
@@ -773,7 +780,7 @@ impl Member {
 
     // Leases: this site's tickets.
 
-    /// This site, and the tickets that it may look at one at a time.
+    /// This site, and the tickets that it may look at one at a time. It knows nothing of related tickets, so it can only take in news.
     fn site(&mut self) -> (Site<'_>, &mut Locals) {
         let site = Site {
             cx: &mut self.cx,
@@ -781,8 +788,16 @@ impl Member {
             proposer: &mut self.proposer,
             heartbeats: &self.heartbeats,
             fence_up: self.fence.is_up(),
+            related: Related::NONE,
         };
         (site, &mut self.tickets)
+    }
+
+    /// This site as it decides about `ticket`, and what it keeps about that.
+    fn site_of(&mut self, now: Now, ticket: &TicketName) -> (Site<'_>, &mut Local) {
+        let related = Related::of(&self.cx, &mut self.tickets, now, ticket);
+        let (site, tickets) = self.site();
+        (Site { related, ..site }, tickets.or_default(ticket))
     }
 
     /// This site as it treats manual tickets, and the tickets that it may look at one at a time.
@@ -841,8 +856,11 @@ impl Member {
             let (mut site, tickets) = self.manual_site();
             site.step(now, ticket, tickets.or_default(ticket))
         } else {
-            let (mut site, tickets) = self.site();
-            site.step(now, ticket, tickets.or_default(ticket))
+            let (mut site, local) = self.site_of(now, ticket);
+            let mut soonest = site.step(now, ticket, local);
+            let related = site.related;
+            related.follow_up(&mut self.cx, &mut self.tickets, now, ticket, &mut soonest);
+            soonest
         };
         self.cx.timers.set(Timer::Ticket(ticket.clone()), soonest.timeouts);
         self.silences.watch(&mut self.cx, &self.acceptor, ticket, soonest.silence);
@@ -892,8 +910,8 @@ impl Member {
         ownership: &Ownership,
         votes: Votes,
     ) {
-        let (mut site, tickets) = self.site();
-        site.on_chosen(now, ticket, tickets.or_default(ticket), ballot, aim, ownership, votes);
+        let (mut site, local) = self.site_of(now, ticket);
+        site.on_chosen(now, ticket, local, ballot, aim, ownership, votes);
         if aim == Aim::Resume {
             self.heartbeats.hasten(&mut self.cx, ownership.held().map(|tenancy| tenancy.expire));
         }

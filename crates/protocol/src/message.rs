@@ -8,14 +8,14 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use crate::command::{Errand, Reply};
-use crate::ids::{Ballot, Identity, Incarnation, Lsn, MemberId, TicketName};
+use crate::ids::{Ballot, Identity, Incarnation, Lsn, MemberId, TicketName, Token};
 use crate::key::Key;
 use crate::membership::{Identities, Membership};
 use crate::ownership::Ownership;
 use crate::refusal::Refusal;
 use crate::register::{Accepted, Register};
 use crate::value::{Intent, Value};
-use sitegate_types::{Boot, Span};
+use sitegate_types::{Boot, Now, Span};
 
 /// Ties a request of this process to its reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -298,6 +298,22 @@ pub enum Body {
         /// The sender's state.
         report: Box<Report>,
     },
+    /// Asks the holder of a ticket to reply as soon as the ticket has started.
+    StartedAsk {
+        /// Which ticket.
+        ticket: TicketName,
+        /// The sender's clocks, which date the reply.
+        asked: Now,
+    },
+    /// Reply: the sender holds the ticket, and has started it.
+    Started {
+        /// Which ticket.
+        ticket: TicketName,
+        /// As in the question.
+        asked: Now,
+        /// Of the sender's tenure.
+        token: Token,
+    },
 }
 
 /// What one member knows that a change of members depends on.
@@ -363,6 +379,7 @@ impl Body {
                 | Self::Entrusted { .. }
                 | Self::Turn { .. }
                 | Self::Surveyed { .. }
+                | Self::Started { .. }
         )
     }
 
@@ -392,6 +409,8 @@ impl Body {
             Self::RecoverPage { registers, .. } => {
                 registers.iter().filter_map(|(_, register)| register.accepted()).any(is_new)
             }
+            Self::StartedAsk { .. } | Self::Started { .. } => true,
+            Self::Willingness { refusal, .. } => *refusal == Some(Refusal::Dependency),
             _ => false,
         }
     }

@@ -109,6 +109,8 @@ pub enum GiveUp {
     GrantedTwice,
     /// What is said about it here forbids it.
     Unmet,
+    /// The ticket that it is held with is being stopped here, or is not held here.
+    Follows,
 }
 
 /// Why a holder's heartbeats stop: it sends pings instead.

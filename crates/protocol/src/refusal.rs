@@ -19,6 +19,8 @@ pub enum Refusal {
     NotVoting,
     /// What is said about the ticket there keeps it from that.
     Unmet,
+    /// A ticket that this one depends on has not started, or is held elsewhere. Since version 5 of the wire.
+    Dependency,
 }
 
 impl Refusal {

@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use sitegate_mutant::planted;
 
 use crate::attributes::{Conditions, Prerequisite};
+use crate::dependencies::Dependencies;
 use crate::durable::Durable;
 use crate::ids::{MemberId, TicketName};
 use crate::membership::{MemberStatus, Membership, Role};
@@ -33,6 +34,8 @@ pub struct Settings {
     pub trust_disk: bool,
     /// The tickets of the formation. Most have the same settings, and share them.
     pub tickets: Table<TicketName, Arc<TicketSettings>>,
+    /// Which tickets depend on which.
+    pub dependencies: Arc<Dependencies>,
     /// What this site can run; nothing on an arbitrator.
     pub local: Table<TicketName, LocalTicket>,
 }
@@ -84,6 +87,13 @@ impl Timing {
         Span::from_nanos(u64::try_from(stretched).unwrap_or(u64::MAX))
             .plus(self.step(tickets).times(rank as u64))
             .plus(self.acquisition())
+    }
+
+    /// How long a holder's answer that a ticket has started counts, from the question on. It is shorter than any lease by more than
+    /// a heartbeat, so no answer of a lost site counts when its tickets are taken over.
+    #[must_use]
+    pub fn answer_lifetime(&self) -> Span {
+        self.heartbeat.times(3).plus(self.retry())
     }
 
     /// How long to wait for an answer before asking again.

@@ -94,6 +94,14 @@ impl Step {
         })
     }
 
+    /// The tickets whose start it orders.
+    pub fn starts(&self) -> impl Iterator<Item = &TicketName> {
+        self.orders.iter().filter_map(|(order, _)| match order {
+            Order::Start(ticket, _) => Some(ticket),
+            _ => None,
+        })
+    }
+
     /// A new epoch begins. Everything said from now on is said in it: what belongs to the rounds of the one before, and has not
     /// left, never does.
     pub(crate) fn begin_epoch(&mut self) {

@@ -9,6 +9,7 @@ pub(crate) mod backing;
 pub(crate) mod ballots;
 mod changes;
 mod claims;
+mod dependencies;
 mod events;
 mod holds;
 mod looks;
@@ -18,6 +19,7 @@ mod renewals;
 mod reports;
 mod shown;
 mod standing;
+mod starts;
 mod voters;
 mod wishes;
 
@@ -33,6 +35,7 @@ use ballots::{Choices, Proposals};
 use places::Places;
 use renewals::Renewals;
 use standing::Standings;
+use starts::Starts;
 use voters::Memberships;
 use wishes::Wishes;
 
@@ -48,6 +51,7 @@ pub(crate) struct Checks {
     choices: Choices,
     renewals: Renewals,
     standings: Standings,
+    starts: Starts,
     pub(crate) wishes: Wishes,
     pub(crate) members: Memberships,
     /// Manual tickets that somebody has granted without asking the other sites: they may run at two.
@@ -131,6 +135,7 @@ impl Checks {
             choices: Choices::default(),
             renewals: Renewals::new(n, plan.tickets.len()),
             standings: Standings::new(n),
+            starts: Starts::default(),
             wishes: Wishes::default(),
             members: Memberships::default(),
             unasked: BTreeSet::new(),

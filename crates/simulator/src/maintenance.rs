@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use sitegate_protocol::{Command, MemberId, Settings, Span};
+use sitegate_protocol::{MemberId, Settings, Span};
 
 use crate::clock::SECOND;
 use crate::node::Node;
@@ -48,7 +48,7 @@ impl World {
             let able: Vec<MemberId> =
                 settings.sites().filter(|site| !settings.excludes(&ticket, *site)).collect();
             let (via, site) = (self.rng.index(self.nodes.len()), *self.rng.pick(&able));
-            self.command(via, Command::Grant(ticket, site));
+            self.grant(via, &ticket, site);
         }
         self.expect_all_held(within);
     }

@@ -1,5 +1,6 @@
 //! What a seed decides before a run begins: the formation, its times, and how much goes wrong.
 
+mod dependencies;
 mod fence;
 mod manual;
 mod terms;
@@ -13,6 +14,7 @@ use sitegate_protocol::{
 
 use crate::clock::{Clock, Clocks, MS, SECOND, Time};
 use crate::rng::Rng;
+use dependencies::draw_dependencies;
 pub(crate) use fence::FencePlan;
 use fence::draw_fence;
 pub(crate) use manual::ManualPlan;
@@ -169,6 +171,7 @@ impl Plan {
                 Arc::make_mut(ticket).acquire_after = long;
             }
         }
+        draw_dependencies(options.seed, &tickets, &mut settings, &mut editions);
         let manual = draw_manual(options.seed, &mut settings, &mut editions);
         Self { options, members, tickets, manual, settings, editions, network, fence, faults }
     }
@@ -272,6 +275,7 @@ fn draw_settings(
         members: members.iter().map(|m| (m.id, m.role)).collect(),
         timing,
         membership: None,
+        dependencies: Arc::default(),
         trust_disk: !disks,
         tickets: draw_terms(tickets, |_| ticket(rng)),
         local: tickets.iter().map(|name| (name.clone(), local(rng))).collect(),

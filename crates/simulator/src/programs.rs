@@ -34,7 +34,7 @@ impl World {
                 (self.fence_time(i, within), Fencing::Level(run, resource, level))
             }
             Order::Start { run, resource, token, .. } => {
-                let hangs = self.rng_percent(5);
+                let hangs = self.rng_percent(5) && !self.prompt_starts;
                 let takes = self.rng_range(MS, if hangs { 10 * SECOND } else { 50 * MS });
                 self.nodes[i].fence.starting.push((run, resource.clone(), token));
                 (takes, Fencing::Start(run, resource, token))

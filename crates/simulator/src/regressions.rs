@@ -6,6 +6,7 @@ mod attributes;
 mod cohorts;
 mod configuration;
 mod departure;
+mod dependencies;
 mod epochs;
 mod fence_link;
 mod guards;
@@ -58,6 +59,13 @@ impl Stage {
         stage.world.noted = Some(Vec::new());
         stage.world.checks.shown = Some(Shown::new());
         stage.run(2 * SECOND);
+        stage
+    }
+
+    /// Like `born_with`, and every start hook ends within 50 ms.
+    fn starting_promptly(plan: Plan) -> Self {
+        let mut stage = Self::born_with(plan);
+        stage.world.prompt_starts = true;
         stage
     }
 

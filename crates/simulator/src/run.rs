@@ -155,7 +155,7 @@ impl World {
             }
             self.wait_for_answers();
             for ticket in tickets {
-                self.command(via[0], Command::Grant(ticket.clone(), self.nodes[sites[0]].id));
+                self.grant(via[0], ticket, self.nodes[sites[0]].id);
             }
         }
     }
@@ -213,7 +213,11 @@ impl World {
         }
         let lost = self.rng.pick(&tenures).1;
         let (mut timed, member) = (Vec::new(), self.nodes[lost].process.as_ref().map(Process::member));
-        for (ticket, _) in tenures.iter().filter(|(ticket, site)| *site == lost && !self.fails_back(ticket)) {
+        // A ticket that depends on others has no bound of its own.
+        let has_bound = |ticket: &TicketName| {
+            !self.fails_back(ticket) && self.plan.settings.dependencies.depth(ticket) == 0
+        };
+        for (ticket, _) in tenures.iter().filter(|(ticket, site)| *site == lost && has_bound(ticket)) {
             let tenancy = member.and_then(|member| member.tenancy(ticket)).cloned();
             timed.extend(tenancy.filter(|t| t.takeover == Takeover::Timed).map(|t| (ticket.clone(), t)));
         }
@@ -311,7 +315,17 @@ impl World {
             let able: Vec<_> =
                 sites.iter().filter(|site| !self.plan.settings.excludes(ticket, **site)).collect();
             let site = *able[k % able.len()];
-            self.command((k + 1) % self.nodes.len(), Command::Grant(ticket.clone(), site));
+            self.grant((k + 1) % self.nodes.len(), ticket, site);
+        }
+    }
+
+    /// Grants `ticket` to `site`, or a follower to whichever site it is not refused for.
+    pub(crate) fn grant(&mut self, via: usize, ticket: &TicketName, site: MemberId) {
+        let settings = &self.plan.settings;
+        let follows = settings.dependencies.leader(ticket).is_some();
+        let others: Vec<MemberId> = settings.sites().filter(|other| follows && *other != site).collect();
+        for site in others.into_iter().chain([site]) {
+            self.command(via, Command::Grant(ticket.clone(), site));
         }
     }
 

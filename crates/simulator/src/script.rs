@@ -282,6 +282,7 @@ pub(crate) fn plan(tickets: Vec<TicketName>, one_way: Time, commit: Time) -> Pla
         members: members.iter().map(|m| (m.id, m.role)).collect(),
         timing,
         membership: None,
+        dependencies: Arc::default(),
         trust_disk: true,
         tickets: tickets.iter().map(|name| (name.clone(), ticket.clone())).collect(),
         local: tickets.iter().map(|name| (name.clone(), local.clone())).collect(),

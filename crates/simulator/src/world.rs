@@ -146,6 +146,8 @@ pub(crate) struct World {
     pub(crate) commits: u64,
     pub(crate) coverage: Coverage,
     pub(crate) calm: bool,
+    /// In scenes that count on it: no start hook hangs.
+    pub(crate) prompt_starts: bool,
     /// A machine without power that nobody switches on again.
     pub(crate) dead: Option<usize>,
     /// An old machine whose disk was cloned, and that goes on under the same name.
@@ -208,6 +210,7 @@ impl World {
             commits: 0,
             coverage: Coverage::default(),
             calm: false,
+            prompt_starts: false,
             dead: None,
             old_machine: None,
             print,

@@ -16,12 +16,12 @@ const SECRET_BYTES_MIN: usize = 6;
 
 /// The keys whose values cannot be secret. Paths of secret files are not secret.
 const PUBLIC_KEYS: &str = "\
-    acquire-after address agent allow-empty allow-http allow-uid attempt-within authfile-is-enough ca cert cgroup-parent check-hold \
+    acquire-after address after agent allow-empty allow-http allow-uid attempt-within authfile-is-enough ca cert cgroup-parent check-hold \
     concurrency containment crl device driver environment-file every expire failback failover-after failures fence-socket filter follow \
     format formation granted-twice headers-file heartbeat id key kill-is-enough kill-within last-level-may-fail listen manual \
     max-clock-drift method monitor-every name never node nodes options-file order pacemaker plug-option plugs prerequisites probe \
     recovery-wait retry-after role rtt-max runtime-dir site socket socket-group state-dir status-every strict-expiry takeover \
-    takeover-limit ticket timeout token-file trust-disk uid unfenced unit user webhook-file within \
+    takeover-limit ticket timeout token-file trust-disk uid unfenced unit user webhook-file with within \
     bin-dir config-file data-dir discard-diverged max-lag mode owner password-file postgres standby-timeout";
 
 /// The secrets that this host's configuration has or refers to.

@@ -40,7 +40,13 @@ fn formation(hooks: &str) -> Formation {
 }
 
 /// Repeats `line` until it exits with `code` and prints all of `parts`.
-fn wait_for_output(formation: &Formation, host: &str, line: &str, code: i32, parts: &[&str]) -> String {
+pub(super) fn wait_for_output(
+    formation: &Formation,
+    host: &str,
+    line: &str,
+    code: i32,
+    parts: &[&str],
+) -> String {
     wait_for(&format!("`{line}` at {host} to print {parts:?}"), || {
         let ended = formation.run(host, line);
         let text = ended.out + &ended.err;

@@ -27,6 +27,7 @@ use super::stream::{Lines, lines};
 use super::who::Who;
 use crate::config::{check_assignment, parse_attribute, parse_ticket};
 use crate::driver::{Handle, Request};
+use crate::outdated;
 use crate::settings::Names;
 use crate::snapshot::Ticket;
 
@@ -77,9 +78,13 @@ pub(super) async fn give(
             Ok((ticket, parse(&asked, names)?))
         };
         let many = api.choose(&asked).await?.into_iter().map(of_each);
-        let many: Vec<(TicketName, Command)> = many.collect::<Result<_, ApiError>>()?;
+        let mut many: Vec<(TicketName, Command)> = many.collect::<Result<_, ApiError>>()?;
+        // Only so many are under way at once, and none of them may wait for one that is not.
+        let settings = api.shared.settings.get();
+        many.sort_by_cached_key(|(ticket, _)| settings.dependencies.depth(ticket));
         (many[0].1.clone(), many)
     };
+    api.may_give(many.iter().map(|(_, command)| command).chain([&command]))?;
     if asked.command == Kind::Forget {
         let one = asked.ticket.as_deref().map(TicketName::new).into_iter().flatten();
         api.may_forget(one.chain(many.iter().map(|(ticket, _)| ticket.clone()))).await?;
@@ -261,6 +266,20 @@ impl Api {
         asked.command == Kind::Revoke
             && asked.tickets.is_empty()
             && terms.is_some_and(|terms| terms.manual.is_none())
+    }
+
+    /// Refuses to grant or move a ticket with dependencies while a member would ignore them.
+    fn may_give<'c>(&self, mut commands: impl Iterator<Item = &'c Command>) -> Result<(), ApiError> {
+        let settings = self.shared.settings.get();
+        let depends = |command: &Command| match command {
+            Command::Grant(ticket, _) | Command::Move(ticket, _) => settings.dependencies.depth(ticket) > 0,
+            _ => false,
+        };
+        if !commands.any(depends) {
+            return Ok(());
+        }
+        outdated::check(&self.peers, &self.shared.names)
+            .map_err(|error| ApiError::unprocessable(error.to_string(), outdated::ADVICE))
     }
 
     /// Whether all of these are in no file any more, as far as this member knows: who holds a ticket that its files do not have gives it

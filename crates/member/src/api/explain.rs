@@ -12,6 +12,7 @@ use sitegate_host::clock::length;
 use sitegate_protocol::{Refusal, StandingView, TicketName};
 
 use super::conditions::kept_away;
+use super::dependencies::{Relations, Wait};
 use super::error::ApiError;
 use super::refusal::unwilling;
 use super::state::{Api, Observed};
@@ -80,6 +81,10 @@ struct Explainer {
     fence_up: bool,
     /// The sites that the ticket's conditions exclude, and why.
     kept_away: Vec<(String, String)>,
+    /// The ticket's dependencies, a sentence each.
+    dependencies: Vec<String>,
+    /// The tickets that it waits for.
+    waits: Vec<Wait>,
     /// The problems that affect the ticket.
     problems: Vec<Problem>,
 }
@@ -90,7 +95,11 @@ impl Explainer {
         let known = observed.snapshot.tickets.get(ticket)?;
         let settings = api.shared.settings.get();
         let votes = observed.snapshot.view.standing == StandingView::Voting;
+        let outlook = api.monitor.outlook();
+        let relations = Relations::of(api, observed, &settings, outlook.as_deref());
         Some(Self {
+            dependencies: relations.rules(ticket),
+            waits: relations.waits(ticket),
             status: api.ticket(ticket, known, observed),
             me: api.shared.names.name(api.shared.names.me()),
             members: api
@@ -123,6 +132,7 @@ impl Explainer {
             headline: if self.is_healthy() { format!("Healthy: {headline}") } else { headline },
             reasons: problems.chain(reasons).collect(),
             next,
+            waits_for: self.waits.iter().map(|wait| wait.ticket.to_string()).collect(),
             status: self.status,
         }
     }
@@ -190,6 +200,7 @@ impl Explainer {
         match self.status.service {
             _ if !self.is_reachable(holder) => ", but is UNREACHABLE",
             Some(ServiceState::Down) => ", but the service is DOWN",
+            Some(ServiceState::Starting) if !self.waits.is_empty() => ", and waits for another ticket",
             Some(ServiceState::Starting) => ", and is starting the service",
             _ => "",
         }
@@ -214,7 +225,9 @@ impl Explainer {
 
     fn reasons(&self) -> Vec<String> {
         let mut reasons = Vec::new();
+        reasons.extend(self.about_waits());
         reasons.extend(self.about_desired_state());
+        reasons.extend(self.dependencies.iter().cloned());
         reasons.extend(self.about_this_member());
         reasons.extend(self.about_members());
         reasons.extend(self.about_holder());
@@ -223,6 +236,10 @@ impl Explainer {
         reasons.extend(self.about_lease());
         reasons.extend(self.about_round());
         reasons
+    }
+
+    fn about_waits(&self) -> Vec<String> {
+        self.waits.iter().map(|wait| wait.text.clone()).collect()
     }
 
     /// Why the preferred site does not take the ticket.
@@ -243,6 +260,7 @@ impl Explainer {
         let active = self.status.local.as_ref().filter(|local| local.state != LocalState::Idle);
         let order = [
             self.about_this_member(),
+            self.about_waits(),
             active.map(|_| self.about_local()).unwrap_or_default(),
             self.about_round(),
             self.about_lease(),
@@ -344,6 +362,7 @@ impl Explainer {
             LocalState::Arming => {
                 Some(format!("{me} has acquired {ticket} (token {token}), and is arming its fence daemon."))
             }
+            LocalState::Stopping if !self.waits.is_empty() => None,
             LocalState::Stopping => Some(format!("{me} is still running the stop hook of {ticket}.")),
             LocalState::Fencing if !self.fence_up => Some(format!(
                 "{me} must fence {ticket}, but its fence daemon does not answer: start sitegate-fenced."
@@ -433,6 +452,12 @@ impl Explainer {
                 format!("Nothing, until you run `sitegate resume {ticket}`.")
             }
             (None, Wanted::Unset) if self.not_voting.is_some() => return Vec::new(),
+            (None, Wanted::Managed) if let Some(leader) = &self.status.with => {
+                format!("The site that holds {leader} acquires {ticket} once {leader} has started.")
+            }
+            (None, Wanted::Managed) if let Some(wait) = self.waits.first() => {
+                format!("A site acquires {ticket} once {} has started.", wait.ticket)
+            }
             (None, Wanted::Managed) => format!("The first site that can run {ticket} acquires it."),
             (None, _) => format!("Nothing, until you run `sitegate grant {ticket} --site SITE`."),
         };

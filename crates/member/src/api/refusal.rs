@@ -41,6 +41,7 @@ const fn code(refusal: &CommandRefusal) -> RefusalCode {
         CommandRefusal::TooFewMembers => RefusalCode::TooFewMembers,
         CommandRefusal::Excluded(_) => RefusalCode::Excluded,
         CommandRefusal::Unmet(..) => RefusalCode::Unmet,
+        CommandRefusal::Follows(..) => RefusalCode::Follows,
         CommandRefusal::NoSuchAttribute => RefusalCode::NoSuchAttribute,
         CommandRefusal::ClaimedBy(_) => RefusalCode::HeldElsewhere,
         CommandRefusal::Unanswered(_) => RefusalCode::Unreachable,
@@ -104,6 +105,9 @@ impl RefusedCommand<'_> {
             }
             CommandRefusal::Members(_) => "a change of the members is in progress".into(),
             CommandRefusal::TooFewMembers => "a formation of two members cannot readmit a member".into(),
+            CommandRefusal::Follows(leader, id) => {
+                format!("{ticket} is held only with {leader}, and {} holds {leader}", name(id))
+            }
             CommandRefusal::Excluded(id) => format!("{} never holds {ticket}", name(id)),
             CommandRefusal::Unmet(id, unmet, said) => {
                 format!("{} may not hold {ticket}: {}", name(id), lack(unmet, said.as_ref()))
@@ -215,6 +219,13 @@ impl RefusedCommand<'_> {
                 "run `init` on its host, start its daemon, and check that it can connect to this member"
                     .into()
             }
+            CommandRefusal::Follows(leader, id) if matches!(self.command, Command::Grant(..)) => format!(
+                "run `sitegate grant {ticket} --site {}`, or first `sitegate move {leader} --to {site}`",
+                self.names.name(*id)
+            ),
+            CommandRefusal::Follows(leader, _) => {
+                format!("run `sitegate move {leader} --to {site}`, and {ticket} follows")
+            }
             CommandRefusal::Excluded(_) => "the ticket's `never` in formation.toml excludes the site".into(),
             CommandRefusal::Unmet(id, unmet, _) => format!(
                 "once the prerequisite is met, set the attribute: `sitegate attr set {ticket} {} VALUE --site {}`",
@@ -273,6 +284,7 @@ pub(super) const fn unwilling(why: Refusal) -> &'static str {
         Refusal::NoFence => "its fence daemon does not answer",
         Refusal::NotVoting => "the site is not voting",
         Refusal::Unmet => "a prerequisite of the ticket is not met there",
+        Refusal::Dependency => "a ticket that it depends on has not started",
     }
 }
 
@@ -283,8 +295,9 @@ fn unwilling_hint(why: Refusal, site: &str, ticket: &str) -> String {
         }
         Refusal::Standby => format!("bring the site online first: `sitegate online {site}`"),
         Refusal::Resting => {
-            format!("wait until `check-hold` has passed; a `sitegate grant` to {site} ends the hold")
+            format!("wait until `check-hold` has passed, or end the hold with `sitegate resume {ticket}`")
         }
+        Refusal::Dependency => format!("`sitegate explain {ticket}` names the tickets that it depends on"),
         Refusal::CheckFailed => format!("the log of sitegated at {site} has the check's output"),
         Refusal::NoFence => format!("start sitegate-fenced at {site}"),
         Refusal::NotVoting => format!("`sitegate status` at {site} shows why"),

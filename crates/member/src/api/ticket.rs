@@ -33,6 +33,7 @@ pub(super) fn ticket_status(name: &TicketName, ticket: &Ticket, context: &Contex
     let intent = view.intent.as_ref().filter(|intent| intent.version > 0);
     let held = view.ownership.held();
     let configured = context.settings.tickets.get(name);
+    let needs = context.settings.dependencies.needs(name);
     let manual = context.settings.is_manual(name);
     let (wanted, preferred) = match intent.map(|intent| intent.wanted.preferred()) {
         _ if manual => (Wanted::Manual, None),
@@ -81,11 +82,13 @@ pub(super) fn ticket_status(name: &TicketName, ticket: &Ticket, context: &Contex
             unfenced: context.unfenced.contains(name),
         }),
         attributes: attributes(view, names),
+        with: needs.with.as_ref().map(ToString::to_string),
+        after: needs.after.iter().map(ToString::to_string).collect(),
         service: context.outlook.as_ref().and_then(|outlook| outlook.service(name, ticket)),
         forecast: context
             .outlook
             .as_ref()
-            .and_then(|outlook| outlook.forecast((name, ticket), (member, observed.now))),
+            .and_then(|outlook| outlook.forecast((name, ticket), &observed.snapshot, observed.now)),
         round: view.round.as_ref().map(|round| RoundStatus {
             aim: round.aim.into(),
             ballot: round.ballot.to_string(),

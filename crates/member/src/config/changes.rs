@@ -51,6 +51,8 @@ fn compare_terms(changes: &mut Changes, name: &str, old: &Terms, new: &Terms) {
     changes.compare(key("takeover-limit"), &old.takeover_limit, &new.takeover_limit, ToString::to_string);
     changes.compare(key("never"), &old.never, &new.never, |sites| list(sites));
     changes.compare(key("conditions"), &old.prerequisites, &new.prerequisites, |all| list(all));
+    changes.compare(key("with"), &old.needs.with, &new.needs.with, |leader| list(leader));
+    changes.compare(key("after"), &old.needs.after, &new.needs.after, |all| list(all));
     changes.compare(key("mode"), &old.manual, &new.manual, |manual| {
         match manual {
             None => "automatic",

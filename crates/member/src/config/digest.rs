@@ -86,6 +86,12 @@ fn describe(text: &mut String, formation: &Formation) -> fmt::Result {
         if let Some(twice) = terms.manual {
             writeln!(text, "manual {name} {twice:?}")?;
         }
+        if let Some(leader) = &terms.needs.with {
+            writeln!(text, "with {name} {leader}")?;
+        }
+        for needed in &terms.needs.after {
+            writeln!(text, "after {name} {needed}")?;
+        }
         for prerequisite in &terms.prerequisites {
             writeln!(text, "prerequisite {name} {prerequisite}")?;
         }

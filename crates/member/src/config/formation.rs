@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use sitegate_host::diagnostic::{ConfigError, Diagnostic, Period, Problems, Source, Spanned};
-use sitegate_protocol::{MemberId, Profile, TicketName};
+use sitegate_protocol::{Dependencies, MemberId, Profile, TicketName};
 
+use super::dependencies;
 use super::drift::ClockDrift;
 use super::member::{Member, MemberEntry, Origin, Role, resolve_members};
 use super::names::{FormationName, MemberName, WrittenTicket};
@@ -45,6 +46,8 @@ pub struct Formation {
     pub members: Vec<Member>,
     /// The tickets. Most have the same terms as the one before, and share them.
     pub tickets: BTreeMap<TicketName, Arc<Terms>>,
+    /// The [`Terms::needs`] of all tickets.
+    pub dependencies: Arc<Dependencies>,
 }
 
 impl Formation {
@@ -118,18 +121,12 @@ impl FormationFile {
             let hint = "use one ticket for resources that always move together";
             problems.add(Diagnostic::of_file(source.file(), cause).hint(hint));
         }
-        let mut tickets = Vec::new();
-        let mut before: Option<Arc<Terms>> = None;
-        for (name, entry) in &self.ticket {
-            let (at, WrittenTicket(name)) = (name.span(), name.get_ref());
-            let terms = entry.resolve(name, at, &self.ticket_defaults, &setting, &mut problems);
-            let Some(terms) = terms else { continue };
-            let terms = before.take().filter(|before| **before == terms).unwrap_or_else(|| Arc::new(terms));
-            tickets.push((name.clone(), Arc::clone(&terms)));
-            before = Some(terms);
-        }
-        // Built at one go its nodes are full.
-        let tickets = BTreeMap::from_iter(tickets);
+        let defaults = &self.ticket_defaults;
+        let needs =
+            self.ticket.iter().map(|(name, entry)| (&name.get_ref().0, entry.needs(defaults))).collect();
+        let dependencies = dependencies::resolve(&needs, defaults.needs(defaults), source, &mut problems);
+        let dependencies = dependencies.unwrap_or_default();
+        let tickets = resolve_tickets(&self.ticket, defaults, &dependencies, &setting, &mut problems);
         let recovery_wait =
             resolve_recovery_wait(self.recovery_wait.as_ref(), &tickets, &setting, &mut problems);
         let Setting { heartbeat, rtt_max, drift, .. } = setting;
@@ -142,8 +139,41 @@ impl FormationFile {
             trust_disk: self.trust_disk.unwrap_or(true),
             members,
             tickets,
+            dependencies: Arc::new(dependencies),
         }))
     }
+}
+
+/// The terms of all tickets but those that have errors, or follow one that has.
+fn resolve_tickets(
+    written: &BTreeMap<Spanned<WrittenTicket>, TermsEntry>,
+    defaults: &TermsEntry,
+    dependencies: &Dependencies,
+    setting: &Setting<'_>,
+    problems: &mut Problems,
+) -> BTreeMap<TicketName, Arc<Terms>> {
+    let mut before: Option<Arc<Terms>> = None;
+    let mut share = |name: &TicketName, terms: Terms| {
+        let terms = Terms { needs: dependencies.needs(name).clone(), ..terms };
+        before.take_if(|before| **before != terms);
+        (name.clone(), Arc::clone(before.get_or_insert_with(|| Arc::new(terms))))
+    };
+    let (followers, others): (Vec<_>, Vec<_>) =
+        written.iter().partition(|(_, entry)| entry.needs(defaults).with.is_some());
+    let others = others.into_iter().filter_map(|(heading, entry)| {
+        let name = &heading.get_ref().0;
+        Some(share(name, entry.resolve(name, heading.span(), defaults, setting, problems)?))
+    });
+    // Built at one go its nodes are full.
+    let mut tickets: BTreeMap<TicketName, Arc<Terms>> = others.collect();
+    let followers = followers.into_iter().filter_map(|(heading, entry)| {
+        let name = &heading.get_ref().0;
+        let (leader, led) = tickets.get_key_value(dependencies.leaders(name).last()?)?;
+        Some(share(name, entry.resolve_follower(name, (leader, &**led), defaults, setting, problems)))
+    });
+    let mut followers = followers.collect();
+    tickets.append(&mut followers);
+    tickets
 }
 
 fn in_range(

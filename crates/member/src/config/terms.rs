@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use sitegate_host::diagnostic::{Diagnostic, List, Period, Problems, Source, Spanned, nearest};
-use sitegate_protocol::{Prerequisite, TicketName};
+use sitegate_protocol::{Needs, Prerequisite, TicketName};
 
 use super::conditions::WrittenPrerequisite;
+use super::dependencies::WrittenNeeds;
 use super::drift::ClockDrift;
 use super::member::{MEMBERS_MAX, Member, Origin, Role};
-use super::names::MemberName;
+use super::names::{MemberName, WrittenTicket};
 use super::timing::{LOST_HEARTBEATS_MIN, RenewalBudget, WAKE_LATENESS_MAX};
 
 /// What `expire` is unless the file says otherwise.
@@ -45,8 +46,10 @@ pub struct Terms {
     pub never: Vec<MemberName>,
     /// What must be said about the ticket at a site that would hold it.
     pub prerequisites: Vec<Prerequisite>,
+    /// The tickets that it depends on.
+    pub needs: Needs,
     /// Whether people alone decide who holds it, and what happens if that is two sites at once. Then it has no lease, and of the above only
-    /// the last counts.
+    /// the prerequisites count.
     pub manual: Option<GrantedTwice>,
 }
 
@@ -95,6 +98,8 @@ pub(super) struct TermsEntry {
     prerequisites: Option<List<WrittenPrerequisite>>,
     manual: Option<Spanned<bool>>,
     granted_twice: Option<Spanned<GrantedTwice>>,
+    with: Option<Spanned<WrittenTicket>>,
+    after: Option<List<WrittenTicket>>,
 }
 
 /// What the terms of all tickets are checked against.
@@ -120,13 +125,7 @@ impl TermsEntry {
         if self.is_manual(defaults) {
             return Some(self.manual_terms(defaults, setting, problems));
         }
-        if let Some(twice) = &self.granted_twice {
-            let cause = "`granted-twice` applies only to manual tickets";
-            problems.add(
-                Diagnostic::at(setting.source, twice.span(), cause)
-                    .hint("remove `granted-twice`, or add `manual = true`"),
-            );
-        }
+        self.refuse_granted_twice(setting.source, problems);
         let expire = self.expire.as_ref().or(defaults.expire.as_ref());
         let expire_at = expire.map_or_else(|| heading.clone(), Spanned::span);
         let expire = expire.map_or(EXPIRE_DEFAULT, |expire| *expire.get_ref());
@@ -139,19 +138,93 @@ impl TermsEntry {
         }
         let order = self.order.as_ref().or(defaults.order.as_ref());
         let order = order.map(|order| setting.order(order, problems)).unwrap_or_default();
-        let never = self.never.as_ref().or(defaults.never.as_ref());
-        let never = never.map(|never| setting.never(never, problems)).unwrap_or_default();
+        let never = self.never(defaults, setting, problems);
         Some(Terms {
             expire: expire.get(),
             acquire_after: acquire_after?.get_ref().get(),
             takeover: self.takeover.or(defaults.takeover).unwrap_or_default(),
             order: setting.with_the_rest(order),
             failback: self.failback.or(defaults.failback).unwrap_or(false),
-            takeover_limit: self.takeover_limit.or(defaults.takeover_limit).unwrap_or(TAKEOVER_LIMIT_DEFAULT),
+            takeover_limit: self.takeover_limit(defaults),
             never,
             prerequisites: self.prerequisites(defaults, setting.source, problems),
+            needs: Needs::default(),
             manual: None,
         })
+    }
+
+    /// The terms of ticket `name`, which follows `leader`. Its fencing must end within the leader's lease, and the leader decides where
+    /// it goes, so it has the leader's lease and order.
+    pub(super) fn resolve_follower(
+        &self,
+        name: &TicketName,
+        (leader, led): (&TicketName, &Terms),
+        defaults: &Self,
+        setting: &Setting<'_>,
+        problems: &mut Problems,
+    ) -> Terms {
+        self.refuse_granted_twice(setting.source, problems);
+        let with = self.with.as_ref().map(Spanned::span).unwrap_or_default();
+        let period = |own: Option<&Spanned<Period>>, led| {
+            own.filter(|it| it.get_ref().get() != led).map(Spanned::span)
+        };
+        let order =
+            self.order.as_ref().filter(|it| setting.with_the_rest(setting.order(it, problems)) != led.order);
+        let differing = [
+            ("expire", period(self.expire.as_ref(), led.expire)),
+            ("acquire-after", period(self.acquire_after.as_ref(), led.acquire_after)),
+            ("takeover", self.takeover.filter(|own| *own != led.takeover).map(|_| with.clone())),
+            ("order", order.map(|order| order.span())),
+            ("failback", self.failback.filter(|own| *own != led.failback).map(|_| with.clone())),
+        ];
+        for (key, at) in differing.into_iter().filter_map(|(key, at)| Some((key, at?))) {
+            let cause = format!("`{key}` of `{name}` differs from that of `{leader}`, which it is held with");
+            let hint = format!(
+                "remove `{key}` from [ticket.{name}]; the value in [ticket.{leader}] applies to both"
+            );
+            problems.add(Diagnostic::at(setting.source, at, cause).hint(hint));
+        }
+        let never = self.never(defaults, setting, problems);
+        let is_excluded = |site: &MemberName| never.contains(site) || led.never.contains(site);
+        if setting.origin != Origin::Stored
+            && !led.never.is_empty()
+            && setting.sites().iter().all(is_excluded)
+        {
+            let cause = format!("by `never`, no site could hold both `{name}` and `{leader}`");
+            problems.add(Diagnostic::at(setting.source, with, cause).hint("remove a site from `never`"));
+        }
+        Terms {
+            takeover_limit: self.takeover_limit(defaults),
+            never,
+            prerequisites: self.prerequisites(defaults, setting.source, problems),
+            ..led.clone()
+        }
+    }
+
+    /// `with` and `after`.
+    pub(super) fn needs(&self, defaults: &Self) -> WrittenNeeds<'_> {
+        WrittenNeeds {
+            with: self.with.as_ref(),
+            after: self.after.as_ref(),
+            is_manual: self.is_manual(defaults),
+        }
+    }
+
+    fn refuse_granted_twice(&self, source: &Source, problems: &mut Problems) {
+        if let Some(twice) = &self.granted_twice {
+            let cause = "`granted-twice` applies only to manual tickets";
+            let hint = "remove `granted-twice`, or add `manual = true`";
+            problems.add(Diagnostic::at(source, twice.span(), cause).hint(hint));
+        }
+    }
+
+    fn takeover_limit(&self, defaults: &Self) -> NonZeroU32 {
+        self.takeover_limit.or(defaults.takeover_limit).unwrap_or(TAKEOVER_LIMIT_DEFAULT)
+    }
+
+    fn never(&self, defaults: &Self, setting: &Setting<'_>, problems: &mut Problems) -> Vec<MemberName> {
+        let never = self.never.as_ref().or(defaults.never.as_ref());
+        never.map(|never| setting.never(never, problems)).unwrap_or_default()
     }
 
     fn prerequisites(&self, defaults: &Self, source: &Source, problems: &mut Problems) -> Vec<Prerequisite> {
@@ -196,6 +269,7 @@ impl TermsEntry {
             takeover_limit: TAKEOVER_LIMIT_DEFAULT,
             never: Vec::new(),
             prerequisites: self.prerequisites(defaults, setting.source, problems),
+            needs: Needs::default(),
             manual: Some(twice.map_or(GrantedTwice::default(), |twice| *twice.get_ref())),
         }
     }

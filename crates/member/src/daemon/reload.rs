@@ -16,6 +16,7 @@ use crate::journal::content;
 use crate::journal::{Content, Draft, Journal, Moment};
 use crate::member_list::{ADVICE, OtherMembers};
 use crate::notify;
+use crate::outdated;
 use crate::peers::Peers;
 use crate::service::Service;
 use crate::shared::Shared;
@@ -92,6 +93,11 @@ impl Reloader {
             ));
         }
         needs_restart(&old, &new)?;
+        let dependencies = &new.formation.dependencies;
+        if !dependencies.is_empty() && *dependencies != old.formation.dependencies {
+            outdated::check(&self.peers, &self.shared.names)
+                .map_err(|error| format!("error: {error}\nhint: {}", outdated::ADVICE))?;
+        }
         let changed = self.changes(&old, &new, &tls);
         let changes = self.values(&old, &new, &tls);
         new.warnings().iter().chain(&warnings).for_each(|warning| warn!("{warning}"));

@@ -123,6 +123,7 @@ pub(super) enum Cause {
     Unconfigured,
     GrantedTwice,
     Prerequisite,
+    Followed,
     StartFailed,
     Unhealthy,
     NoQuorum,

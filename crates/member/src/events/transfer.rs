@@ -153,6 +153,7 @@ fn given_up(lease: &Lease, site: &str) -> Option<(bool, String)> {
                     | Cause::Shutdown
                     | Cause::Removed
                     | Cause::Unconfigured
+                    | Cause::Followed
             );
             let failure = end.failure.as_ref().map(|failure| format!(" ({failure})")).unwrap_or_default();
             Some((!is_planned, describe(cause, site) + &failure))
@@ -170,6 +171,7 @@ fn describe(cause: Cause, site: &str) -> String {
         Cause::Unconfigured => format!("no longer configured at {site}"),
         Cause::GrantedTwice => format!("another site was granted it after {site}"),
         Cause::Prerequisite => format!("{site} no longer met a prerequisite"),
+        Cause::Followed => "it follows the ticket that it is held with".to_owned(),
         Cause::StartFailed => format!("the service failed to start at {site}"),
         Cause::Unhealthy => format!("the service failed its check at {site}"),
         Cause::NoQuorum => format!("{site} lost quorum"),

@@ -96,7 +96,9 @@ fn content(note: &Note, names: &Names, now: Now) -> Content {
         Note::Resumed(_, token) => Content::Resumed(TokenDetail { token: *token }),
         Note::Lost(_, token) => Content::Lost(TokenDetail { token: *token }),
         Note::Relinquishing(_, token, why) => {
-            Content::Relinquishing(GivingUp { token: *token, until: None, why: Some(*why) })
+            let follows = *why == GiveUp::Follows;
+            let why = Some(if follows { GiveUp::Vacate } else { *why });
+            Content::Relinquishing(GivingUp { token: *token, until: None, why, follows })
         }
         Note::Fenced(_, token) => Content::Fenced(TokenDetail { token: *token }),
         Note::FenceFailing(_, token) => Content::FenceFailing(TokenDetail { token: *token }),
@@ -185,6 +187,7 @@ fn of_tenure(note: &Note) -> Option<String> {
                 GiveUp::Unconfigured => "it is no longer configured here",
                 GiveUp::GrantedTwice => "it was also granted to another site",
                 GiveUp::Unmet => "this site no longer meets a prerequisite",
+                GiveUp::Follows => "the ticket that it is held with is stopping, or is not held here",
             };
             format!("releasing {ticket} (token {token}): {why}")
         }

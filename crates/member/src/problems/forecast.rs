@@ -8,7 +8,7 @@ use sitegate_protocol::{
 };
 
 use super::members::Seen;
-use crate::snapshot::Ticket;
+use crate::snapshot::{Snapshot, Ticket};
 use crate::wire::Runs;
 
 /// All that a forecast depends on, apart from the ticket. It changes seldom.
@@ -177,7 +177,11 @@ impl Prospects {
             Refusal::CheckFailed => Some(Hindrance::CheckFailed),
             // A resting site still takes a ticket that no other site takes, or that an operator grants to it.
             Refusal::Resting => None,
-            Refusal::Standby | Refusal::NoFence | Refusal::NotVoting | Refusal::Unmet => None,
+            Refusal::Standby
+            | Refusal::NoFence
+            | Refusal::NotVoting
+            | Refusal::Unmet
+            | Refusal::Dependency => None,
         };
         let unmet = || {
             let attributes = ticket.view.attributes.iter().find(|(of, _)| *of == site);
@@ -267,8 +271,41 @@ impl Prospects {
             .filter(move |voter| *voter != holder && (!works(*voter) || unreached.contains(voter)))
     }
 
-    /// The forecast for people.
+    /// The forecast for people. A follower goes where its first leader goes, if it can.
     pub(super) fn forecast(
+        &self,
+        (name, ticket): (&TicketName, &Ticket),
+        snapshot: &Snapshot,
+        now: Now,
+    ) -> Option<Forecast> {
+        let own = self.own_forecast((name, ticket), (&snapshot.view, now))?;
+        let Some(leader) = self.settings.dependencies.leaders(name).last() else { return Some(own) };
+        let blocked = |why: String| {
+            Some(Forecast { successor: None, within_ms: None, obstacle: Some(why), ..own.clone() })
+        };
+        let led = snapshot.tickets.get(leader).filter(|led| led.is_granted());
+        let Some(led) = led else { return blocked(format!("{leader} is not granted")) };
+        let site = match (led.view.ownership.held(), self.predict(leader, led)) {
+            (Some(there), _) if Some(there.site) != snapshot.holder(ticket) => there.site,
+            (_, Some(Prediction::Successor(site, _))) => site,
+            (Some(there), Some(Prediction::Blocked(obstacle))) => {
+                return blocked(format!(
+                    "{leader} would not fail over: {}",
+                    self.describe(&obstacle, there.site)
+                ));
+            }
+            _ => return blocked(format!("no site holds {leader}")),
+        };
+        match self.hindrance(site, (name, ticket), Occasion::Takeover) {
+            Some(why) => blocked(format!("{leader} would go to {0}, and {0} {why}", self.name(site))),
+            None => Some(Forecast {
+                successor: own.successor.as_ref().map(|_| self.name(site).to_owned()),
+                ..own
+            }),
+        }
+    }
+
+    fn own_forecast(
         &self,
         (name, ticket): (&TicketName, &Ticket),
         (view, now): (&View, Now),

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use sitegate_api::{Forecast, ProblemId, ServiceState};
-use sitegate_protocol::{MemberId, Now, Occasion, TicketName, View};
+use sitegate_protocol::{MemberId, Now, Occasion, TicketName};
 
 use super::forecast::{Obstacle, Prediction, Prospects};
 use crate::site::facts::Finding;
-use crate::snapshot::Ticket;
+use crate::snapshot::{Snapshot, Ticket};
 use crate::wire::Runs;
 
 /// One state of the members. With it, a ticket's service and forecast follow from the ticket alone.
@@ -87,8 +87,13 @@ impl Outlook {
         Some(reasons.get(name).cloned().unwrap_or_else(unlisted))
     }
 
-    pub(crate) fn forecast(&self, ticket: (&TicketName, &Ticket), at: (&View, Now)) -> Option<Forecast> {
-        self.prospects.forecast(ticket, at)
+    pub(crate) fn forecast(
+        &self,
+        ticket: (&TicketName, &Ticket),
+        snapshot: &Snapshot,
+        now: Now,
+    ) -> Option<Forecast> {
+        self.prospects.forecast(ticket, snapshot, now)
     }
 
     /// Why `site` would refuse the ticket if an operator gave it there, as a clause that names the site.
@@ -123,7 +128,7 @@ impl Outlook {
             || (!Arc::ptr_eq(&self.prospects, &earlier.prospects) && failover(self) != failover(earlier))
     }
 
-    fn is_holder_unreachable(&self, ticket: &Ticket) -> bool {
+    pub(crate) fn is_holder_unreachable(&self, ticket: &Ticket) -> bool {
         let holder = ticket.view.ownership.held().and_then(|tenancy| self.prospects.member(tenancy.site));
         holder.is_some_and(|holder| !holder.is_reachable)
     }

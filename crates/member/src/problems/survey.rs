@@ -199,6 +199,12 @@ impl Surveyor<'_> {
         if ticket.is_paused() {
             return format!("it is paused; run `sitegate resume {name}`");
         }
+        let is_free = |needed: &&TicketName| {
+            self.snapshot.ticket(needed).is_none_or(|it| it.ownership.held().is_none())
+        };
+        if let Some(needed) = self.prospects.settings.dependencies.needs(name).all().find(is_free) {
+            return format!("it waits for {needed}, which no site holds");
+        }
         if let Some(tenancy) = expired {
             return format!("the lease of {} has expired", self.prospects.name(tenancy.site));
         }

@@ -228,8 +228,8 @@ impl World {
 
     fn forecast(&self, node: usize) -> Forecast {
         let Node { monitor, snapshot, .. } = &self.nodes[node];
-        let at = (&snapshot.view, example::now(self.second));
-        monitor.outlook().unwrap().forecast((&db(), &snapshot.tickets[&db()]), at).unwrap()
+        let now = example::now(self.second);
+        monitor.outlook().unwrap().forecast((&db(), &snapshot.tickets[&db()]), snapshot, now).unwrap()
     }
 
     fn service(&self, node: usize) -> Option<ServiceState> {

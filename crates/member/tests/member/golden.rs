@@ -466,7 +466,12 @@ fn bodies_of_version_5() -> Vec<(&'static str, Body)> {
     register.accept(ballot, &value).unwrap();
     let accepted = register.accepted().unwrap().clone();
     let promise = |key, accepted, context| Body::Promise { key, ballot, accepted, context };
+    let asked = sitegate_protocol::Now { boot: Boot(5), raw: sitegate_protocol::Raw(6) };
+    let refusal = Some(sitegate_protocol::Refusal::Dependency);
     vec![
+        ("started-ask", Body::StartedAsk { ticket: ticket("db"), asked }),
+        ("started", Body::Started { ticket: ticket("db"), asked, token: Token(514) }),
+        ("willingness-dependency", Body::Willingness { ticket: ticket("db"), id: RequestId(7), refusal }),
         (
             "accept-conditional",
             Body::Accept { key: key.clone(), ballot, value: value.clone(), attempt: 1, wish: None },

@@ -1,11 +1,13 @@
 //! Leases: how a site acquires, renews and gives up its tickets (docs/dev/protocol.md, "Deadlines").
 
+pub(super) mod awaited;
 pub(super) mod cohort;
 pub(super) mod countdown;
 pub(super) mod deadlines;
 pub(super) mod fence_link;
 pub(super) mod heartbeats;
 pub(super) mod readiness;
+pub(super) mod related;
 pub(super) mod renewer;
 pub(super) mod rest;
 pub(super) mod silence;

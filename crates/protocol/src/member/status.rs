@@ -90,7 +90,9 @@ pub(super) fn local(cx: &Context, tickets: &Locals, ticket: &TicketName) -> Loca
         State::Resuming { token, .. } => ("resuming", Some(*token)),
         State::Arming(tenure) => ("arming", Some(tenure.terms.token)),
         State::Held(tenure) => ("held", Some(tenure.terms.token)),
-        State::Leaving(tenure, _, Stage::Stopping) => ("stopping", Some(tenure.terms.token)),
+        State::Leaving(tenure, _, Stage::Draining | Stage::Stopping) => {
+            ("stopping", Some(tenure.terms.token))
+        }
         State::Leaving(tenure, _, Stage::Fencing) => ("fencing", Some(tenure.terms.token)),
         State::Fencing { token, .. } => ("fencing", Some(*token)),
         State::Stopped { token, .. } => ("stopped", Some(*token)),

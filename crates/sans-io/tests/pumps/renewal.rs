@@ -305,6 +305,7 @@ fn settings(me: MemberId, tickets: usize) -> Settings {
             recovery_wait: Span::from_secs(10),
         },
         membership: None,
+        dependencies: Arc::default(),
         trust_disk: true,
         tickets: names(tickets).into_iter().map(|name| (name, ticket.clone())).collect(),
         local: names(tickets).into_iter().map(|name| (name, local.clone())).collect(),

@@ -32,6 +32,7 @@ impl World {
         if self.nodes[i].is_site() {
             self.checks.renewals.handled(i, now);
             self.look_at_tickets(i, step);
+            self.check_starts(i, now, step);
         }
     }
 

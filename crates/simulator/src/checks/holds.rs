@@ -81,6 +81,7 @@ impl World {
 
     /// I12: nothing is armed that is over already, however long the commit took that it waited for.
     pub(crate) fn checks_order(&mut self, i: usize, order: &Order) {
+        self.check_stop(i, order);
         let now = self.nodes[i].now(self.time);
         if let Order::Arm(Arming { resource: ticket, token, deadline }) = order
             && deadline.has_passed(now)
@@ -215,6 +216,7 @@ impl World {
         before: Option<Token>,
     ) {
         self.check_start_allowed(i, ticket, token);
+        self.check_together(i, ticket, token);
         if self.checks.unasked.contains(ticket) {
             return;
         }

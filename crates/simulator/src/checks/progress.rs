@@ -63,7 +63,13 @@ impl World {
         let check = local.clone().filter_map(|l| l.check).max().map_or(0, Span::as_nanos);
         let rest = local.clone().next().map_or(0, |l| l.check_hold.as_nanos());
         let ranks = self.nodes.len() as u64 * (self.plan.settings.step().as_nanos() + check);
-        failover + ranks + 2 * PAUSE_MAX * timing.retry().as_nanos() + 2 * SECOND + rest
+        (failover + ranks + 2 * PAUSE_MAX * timing.retry().as_nanos() + 2 * SECOND + rest) * self.stages()
+    }
+
+    /// How many tickets start or stop one after the other, at most.
+    fn stages(&self) -> u64 {
+        let depths = self.plan.tickets.iter().map(|ticket| self.plan.settings.dependencies.depth(ticket));
+        1 + depths.max().unwrap_or(0) as u64
     }
 
     /// What others add to a failover of such a lease. Where there is nobody to duel with, be it for a command that waits for a
@@ -97,7 +103,7 @@ impl World {
         let tickets = self.plan.editions.iter().flat_map(sitegate_protocol::Table::values);
         let fencing = tickets.map(|t| t.acquire_after.as_nanos()).max().unwrap_or(0);
         let round = 4 * timing.retry().as_nanos();
-        self.plan.faults.stop_max + fencing + 6 * round + LOOK
+        (self.plan.faults.stop_max + fencing + 6 * round) * self.stages() + LOOK
     }
 
     // L1.
@@ -144,13 +150,19 @@ impl World {
     }
 
     fn is_held_by(&self, sites: &[usize], ticket: &TicketName) -> bool {
-        let wanted = self.sees(sites[0], ticket);
+        let holds =
+            |i: usize| self.nodes[i].process.as_ref().is_some_and(|p| p.member().holds(ticket).is_some());
+        sites.iter().any(|&i| holds(i)) || self.cannot_be_held(sites[0], ticket)
+    }
+
+    /// Whether `ticket`, or one that it depends on, is not granted or waits for a confirmation, as `i` sees it.
+    fn cannot_be_held(&self, i: usize, ticket: &TicketName) -> bool {
+        let wanted = self.sees(i, ticket);
         let managed = wanted.as_ref().is_some_and(|w| w.0.is_some_and(|wanted| wanted != Wanted::Revoked));
         // A confirmed tenure of the lame site waits for what that cannot say.
         let waits = wanted.is_some_and(|w| w.1.held().is_some_and(|t| t.takeover == Takeover::Confirmed));
-        let holds =
-            |i: usize| self.nodes[i].process.as_ref().is_some_and(|p| p.member().holds(ticket).is_some());
-        !managed || waits || sites.iter().any(|&i| holds(i))
+        let mut needed = self.plan.settings.dependencies.needs(ticket).all();
+        !managed || waits || needed.any(|needed| self.cannot_be_held(i, needed))
     }
 
     pub(crate) fn expect_all_vote(&mut self, within: Time) {
@@ -275,7 +287,9 @@ impl World {
     fn is_stuck_for_good(&self, ticket: &TicketName) -> bool {
         let confirmed =
             self.plan.settings.tickets.get(ticket).is_some_and(|t| t.takeover == Takeover::Confirmed);
-        confirmed && self.nodes.iter().any(|n| n.disk.suspect)
+        let mut needed = self.plan.settings.dependencies.needs(ticket).all();
+        (confirmed && self.nodes.iter().any(|n| n.disk.suspect))
+            || needed.any(|it| self.is_stuck_for_good(it))
     }
 
     pub(crate) fn sees(&self, i: usize, ticket: &TicketName) -> Option<(Option<Wanted>, Ownership)> {

@@ -229,6 +229,7 @@ impl World {
                 recovery_wait: Span::from_nanos(UNITS),
             },
             membership: None,
+            dependencies: Arc::default(),
             trust_disk: false,
             tickets: Table::from([(db(), ticket)]),
             local,

@@ -62,6 +62,7 @@ impl Setup {
             members: self.members.clone(),
             timing: self.timing,
             membership: None,
+            dependencies: Arc::default(),
             trust_disk: self.trust_disk,
             tickets: self.tickets.clone(),
             local: self.tickets.keys().map(|name| (name.clone(), check.clone())).collect(),

@@ -7,7 +7,8 @@ use super::*;
 /// Paris has handed db to lyon, and its `check-hold` is ten minutes.
 fn handed_over(mut plan: Plan) -> Stage {
     plan.settings.local.values_mut().for_each(|local| local.check_hold = Span::from_secs(600));
-    let mut s = Stage::held_with(plan);
+    let mut s = Stage::starting_promptly(plan);
+    s.grant();
     fall_ill(&mut s, PARIS);
     s.wait_for(3 * SECOND, "lyon takes it", |s| s.runs_at(LYON));
     s.run(SECOND);

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use sitegate_api::Progress;
-use sitegate_protocol::{Caller, Command, CommandRefusal, Done, MemberId, Reply, TicketName};
+use sitegate_protocol::{Caller, Command, CommandRefusal, Done, MemberId, Refusal, Reply, TicketName};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, sleep_until};
@@ -76,15 +76,23 @@ impl Many {
         let (mut coming, mut all_recorded) = (self.commands.clone().into_iter(), false);
         let (at_once, mut wave, mut next_wave) = (self.at_once(), BTreeSet::new(), Instant::now());
         let (mut ended_before, mut ended_at) = (0, Instant::now());
+        let stage_of = self.stages();
+        let mut stage = 0;
         let last = loop {
-            let has_room = tasks.len() < at_once && coming.len() > 0;
+            if tasks.is_empty() {
+                stage = coming.as_slice().first().map_or(0, &stage_of);
+            }
+            let due =
+                coming.as_slice().iter().take(at_once).take_while(|next| stage_of(next) <= stage).count();
+            let has_room = tasks.len() < at_once && due > 0;
             if has_room && (wave.is_empty() || next_wave <= Instant::now()) {
                 wave.clear();
-                for (ticket, command) in coming.by_ref().take(at_once - tasks.len()) {
+                for (ticket, command) in coming.by_ref().take(due.min(at_once - tasks.len())) {
                     wave.insert(ticket.clone());
                     under_way.insert(ticket.clone(), command.clone());
-                    let one =
-                        One { api: Arc::clone(&self.api), command, recorded: Arc::clone(&self.recorded) };
+                    let (api, recorded) = (Arc::clone(&self.api), Arc::clone(&self.recorded));
+                    let awaits_starts = stage > stage_of(&self.commands[0]) && self.refused == 0;
+                    let one = One { api, command, recorded, awaits_starts };
                     let (caller, stopped) = (caller.clone(), stopped.clone());
                     tasks.spawn(async move { (ticket, one.follow(caller, stopped).await) });
                 }
@@ -127,6 +135,15 @@ impl Many {
         drop(stop);
         // The reader may be gone.
         self.lines.write(&last).await;
+    }
+
+    /// The stage of each command, in the order of the commands. A move begins once the moves of earlier stages have ended, because
+    /// the new site declines a ticket that depends on one that has not arrived.
+    fn stages(&self) -> impl Fn(&(TicketName, Command)) -> usize + use<> {
+        let dependencies = Arc::clone(&self.api.shared.settings.get().dependencies);
+        move |(ticket, command)| {
+            if matches!(command, Command::Move(..)) { dependencies.depth(ticket) } else { 0 }
+        }
     }
 
     fn at_once(&self) -> usize {
@@ -206,6 +223,8 @@ struct One {
     api: Arc<Api>,
     command: Command,
     recorded: Arc<AtomicUsize>,
+    /// Whether the tickets that it depends on have just been moved, and may still be starting.
+    awaits_starts: bool,
 }
 
 impl One {
@@ -233,7 +252,8 @@ impl One {
             if is_recorded && matches!(last, Reply::Refused(_)) {
                 self.recorded.fetch_sub(1, Ordering::Relaxed);
             }
-            if last != Reply::Refused(CommandRefusal::Busy) {
+            let is_early = matches!(last, Reply::Refused(CommandRefusal::Unwilling(_, Refusal::Dependency)));
+            if last != Reply::Refused(CommandRefusal::Busy) && !(is_early && self.awaits_starts) {
                 return Some(last);
             }
             sleep(BUSY_PAUSE).await;

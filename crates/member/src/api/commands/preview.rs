@@ -1,14 +1,15 @@
 //! Dry runs of `grant` and `move`: what would happen, by this member's state and the answers of the sites involved. Nothing here
 //! reaches the protocol.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use sitegate_api::{CommandRequest, Progress, RefusalCode, SiteVerdict, at_most};
 use sitegate_host::few::few;
-use sitegate_protocol::{Command, MemberId, TicketName};
+use sitegate_protocol::{Command, CommandRefusal, MemberId, Refusal, TicketName};
 
 use super::messages;
 use super::verdict::verdict;
+use crate::api::dependencies::Relations;
 use crate::api::refusal::refused;
 use crate::api::state::{Api, Observed};
 
@@ -42,6 +43,7 @@ pub(super) async fn preview(
     for (route, tickets) in by_route(&routes) {
         preview.describe(route, &tickets, observed, &asked).await;
     }
+    preview.note_dependencies(&routes, observed);
     preview.lines(&routes, refusals)
 }
 
@@ -54,7 +56,8 @@ fn predict(
     let settings = api.shared.settings.get();
     let members = api.members(observed);
     let absent = members.iter().filter(|member| !member.reachable || member.quarantined);
-    let rules = Rules {
+    let mut rules = Rules {
+        arriving: BTreeSet::new(),
         snapshot: &observed.snapshot,
         settings: &settings,
         unreachable: absent.filter_map(|member| MemberId::new(member.id)).collect(),
@@ -65,14 +68,35 @@ fn predict(
         hint: "`sitegate status` shows which members are unreachable".into(),
     });
     let (mut routes, mut refusals) = (BTreeMap::new(), Vec::new());
+    let outlook = api.monitor.outlook();
+    let relations = Relations::of(api, observed, &settings, outlook.as_deref());
     for (ticket, command) in commands {
-        match (rules.route(command), no_quorum.as_ref().filter(|_| !settings.is_manual(ticket))) {
+        let route = rules.route(command).and_then(|route| match command {
+            // The new site declines a move that would stop the service with no start in sight.
+            Command::Move(_, site) if route != Route::Stays && awaits_start(&relations, &rules, ticket) => {
+                Err(CommandRefusal::Unwilling(*site, Refusal::Dependency))
+            }
+            _ => Ok(route),
+        });
+        if route.is_ok() {
+            rules.arriving.insert(ticket.clone());
+        }
+        match (route, no_quorum.as_ref().filter(|_| !settings.is_manual(ticket))) {
             (Err(why), _) => refusals.push(refused(command, &why, &api.shared.names).of_ticket(ticket)),
             (Ok(_), Some(refusal)) => refusals.push(refusal.clone().of_ticket(ticket)),
             (Ok(route), None) => drop(routes.insert(ticket.clone(), route)),
         }
     }
     (routes, refusals)
+}
+
+/// Whether a ticket of `after` has not started, and is not part of the request.
+fn awaits_start(relations: &Relations<'_>, rules: &Rules<'_>, ticket: &TicketName) -> bool {
+    let after = &rules.settings.dependencies.needs(ticket).after;
+    relations
+        .unstarted(ticket)
+        .iter()
+        .any(|wait| after.contains(&wait.ticket) && !rules.arriving.contains(&wait.ticket))
 }
 
 fn by_route(routes: &BTreeMap<TicketName, Route>) -> BTreeMap<Route, Vec<&TicketName>> {
@@ -118,6 +142,26 @@ impl Preview<'_> {
                 "{site} has not run the before-acquire check of {tickets}, which may still fail."
             ));
         }
+    }
+
+    /// Notes the followers that would move too, and the first ticket that a start would wait for.
+    fn note_dependencies(&mut self, routes: &BTreeMap<TicketName, Route>, observed: &Observed) {
+        let (settings, outlook) = (self.api.shared.settings.get(), self.api.monitor.outlook());
+        let moves = |ticket: &TicketName| routes.get(ticket).is_some_and(|route| *route != Route::Stays);
+        let followers = (&observed.snapshot.tickets).into_iter().filter(|(name, ticket)| {
+            ticket.is_granted()
+                && !routes.contains_key(*name)
+                && settings.dependencies.leaders(name).any(moves)
+        });
+        let followers = few(followers.map(|(name, _)| name));
+        if !followers.is_empty() {
+            let site = self.api.shared.names.name(self.site);
+            self.notes.push(format!("{followers} would follow to {site}: stopped first, and started last."));
+        }
+        let relations = Relations::of(self.api, observed, &settings, outlook.as_deref());
+        let mut waits =
+            routes.keys().filter(|ticket| moves(ticket)).flat_map(|ticket| relations.unstarted(ticket));
+        self.notes.extend(waits.find(|wait| !routes.contains_key(&wait.ticket)).map(|wait| wait.text));
     }
 
     /// Notes what would happen to `tickets`, and how long they would be down.

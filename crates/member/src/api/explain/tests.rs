@@ -25,6 +25,8 @@ fn explainer() -> Explainer {
         bar: None,
         fence_up: true,
         kept_away: Vec::new(),
+        dependencies: Vec::new(),
+        waits: Vec::new(),
         problems: Vec::new(),
     }
 }

@@ -105,7 +105,8 @@ impl Ticket {
                 self.lease(of.token).end.cause = None;
             }
             Content::Relinquishing(of) => {
-                let cause = self.cause_of(of.why.or_else(|| why_in(&entry.text)), cx);
+                let why = if of.follows { Some(GiveUp::Follows) } else { of.why };
+                let cause = self.cause_of(why.or_else(|| why_in(&entry.text)), cx);
                 self.stop(of.token, cause, cx);
             }
             Content::Lost(of) => self.lost(of.token, cx),
@@ -278,6 +279,7 @@ impl Ticket {
             Some(GiveUp::Unconfigured) => Cause::Unconfigured,
             Some(GiveUp::GrantedTwice) => Cause::GrantedTwice,
             Some(GiveUp::Unmet) => Cause::Prerequisite,
+            Some(GiveUp::Follows) => Cause::Followed,
             None => Cause::Lost,
         }
     }

@@ -21,6 +21,8 @@ pub(super) fn next_intent(
     let held = ownership.held();
     let given = |to: MemberId| Wanted::Given { to, after: ownership.token() };
     let attested = held.is_some_and(|t| current.attests(t.token));
+    // A follower goes where its leader goes, without being told to.
+    let follows = |ticket| cx.settings.dependencies.leader(ticket).is_some();
     match &pending.command {
         Command::Grant(ticket, site) => {
             if current.paused {
@@ -37,7 +39,9 @@ pub(super) fn next_intent(
                 {
                     Ok(Intent { vacate: Some(t.token), ..given })
                 }
-                Some(t) if t.site != *site && !attested => Err(CommandRefusal::HeldElsewhere(t.site)),
+                Some(t) if t.site != *site && !attested && !follows(ticket) => {
+                    Err(CommandRefusal::HeldElsewhere(t.site))
+                }
                 _ => Ok(given),
             }
         }
@@ -54,6 +58,9 @@ pub(super) fn next_intent(
                 return Err(CommandRefusal::Revoked);
             }
             check_site(cx, pending, ticket, *site)?;
+            if follows(ticket) {
+                return Ok(Intent { wanted: given(*site), ..current.clone() });
+            }
             let Some(t) = held else {
                 // A move that is repeated between the release and the acquisition waits for the same outcome.
                 let is_under_way = current.wanted.preferred() == Some(Some(*site));

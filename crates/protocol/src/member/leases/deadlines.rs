@@ -99,7 +99,7 @@ pub(crate) fn next_deadline(
 pub(crate) fn leaving_until(cx: &Context, ticket: &TicketName, tenure: &Tenure, stage: Stage) -> Deadline {
     let armed = cx.cohorts.countdown(tenure).deadline();
     match stage {
-        Stage::Stopping => armed,
+        Stage::Draining | Stage::Stopping => armed,
         Stage::Fencing => lease_end(cx, ticket, tenure).unwrap_or(armed),
     }
 }
@@ -119,21 +119,15 @@ pub(crate) fn may_propose(cx: &Context, ticket: &TicketName, tenure: &Tenure, ex
 
 // Cohorts: how tenures come to share a deadline, how that moves, and how they leave.
 
-/// Counts later deadlines for the cohorts whose acks allow it; gives those.
-pub(crate) fn extend_cohorts(cx: &mut Context, now: Now) -> Vec<CohortId> {
+/// The cohorts whose acks allow a later deadline, each with that deadline.
+pub(crate) fn later_ends(cx: &Context, now: Now) -> Vec<(CohortId, Deadline)> {
     let later = |(id, cohort): (CohortId, &Cohort)| {
         let end = end_of(cx, &cohort.supporters, &cohort.listed, cohort.expire)?;
         let countdown = &cohort.countdown;
         let in_time = !end.has_passed(now) && !countdown.deadline().has_passed(now);
         (end.boot > countdown.ordered().boot && in_time).then_some((id, end))
     };
-    let due: Vec<(CohortId, Deadline)> = cx.cohorts.iter().filter_map(later).collect();
-    for (id, end) in &due {
-        if let Some(cohort) = cx.cohorts.get_mut(*id) {
-            cohort.countdown.order(*end);
-        }
-    }
-    due.into_iter().map(|(id, _)| id).collect()
+    cx.cohorts.iter().filter_map(later).collect()
 }
 
 /// Has a tenure share the deadline of those that the same acceptors support, once the fence daemon has taken the same one for

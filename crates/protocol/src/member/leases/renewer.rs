@@ -12,6 +12,7 @@ use super::countdown::Countdown;
 use super::deadlines;
 use super::fence_link::FenceLink;
 use super::heartbeats::{Heartbeats, is_arming, smallest_expire};
+use super::related::within_leaders;
 use super::tenure::Tenure;
 use super::ticket::{Locals, Stage, State};
 use crate::digest::Digest;
@@ -285,15 +286,34 @@ impl Renewer<'_> {
         if !self.fence.is_up() {
             return;
         }
-        let mut due =
-            Extensions { cohorts: deadlines::extend_cohorts(self.cx, now), ..Extensions::default() };
+        let mut due = Extensions::default();
+        for (id, end) in deadlines::later_ends(self.cx, now) {
+            self.hold_followers_back(id, end);
+            if let Some(cohort) = self.cx.cohorts.get_mut(id) {
+                cohort.countdown.order(end);
+                due.cohorts.push(id);
+            }
+        }
         for ticket in self.tickets.loose() {
             self.extend_loose(now, &ticket, &mut due);
         }
         self.order_all(due);
     }
 
-    /// The same for one ticket, where nothing has changed for others.
+    /// Takes the followers out of a cohort whose leaders do not allow them its next deadline.
+    fn hold_followers_back(&mut self, id: CohortId, end: Deadline) {
+        let may_have_some = !self.cx.settings.dependencies.is_empty() && !planted!(CohortOutlivesLeader);
+        let Some(cohort) = self.cx.cohorts.get(id).filter(|_| may_have_some) else { return };
+        let tickets = cohort.tickets().iter().map(|(ticket, _)| ticket);
+        let ahead = tickets.filter(|ticket| within_leaders(self.cx, self.tickets, ticket, end) != Some(end));
+        for ticket in ahead.cloned().collect::<Vec<_>>() {
+            if let Some(tenure) = self.tickets.get_mut(&ticket).and_then(|local| local.state.tenure_mut()) {
+                deadlines::leave_cohort(self.cx, &ticket, tenure);
+            }
+        }
+    }
+
+    /// Extends one ticket, where nothing has changed for others.
     pub(crate) fn extend_ticket(&mut self, now: Now, ticket: &TicketName) {
         if self.fence.is_up() {
             let mut due = Extensions::default();
@@ -309,10 +329,14 @@ impl Renewer<'_> {
             return self.cx.drive_soon(now, ticket); // no deadman to extend: its lease is looked at instead
         }
         let tenure = state.tenure().filter(|tenure| tenure.countdown.is_armed() && tenure.cohort.is_none());
-        let Some(deadline) = tenure.and_then(|tenure| deadlines::next_deadline(self.cx, now, ticket, tenure))
-        else {
-            return;
+        let next = |tenure: &Tenure| {
+            let own = deadlines::next_deadline(self.cx, now, ticket, tenure)?;
+            let (allowed, ordered) =
+                (within_leaders(self.cx, self.tickets, ticket, own)?, tenure.countdown.ordered());
+            let deadline = if allowed == own { own } else { allowed.later(ordered) };
+            (deadline != ordered).then_some(deadline)
         };
+        let Some(deadline) = tenure.and_then(next) else { return };
         let tenure = self.tickets.get_mut(ticket).and_then(|local| local.state.tenure_mut());
         if let Some(tenure) = tenure {
             tenure.countdown.order(deadline);

@@ -7,12 +7,14 @@ use alloc::vec::Vec;
 use sitegate_mutant::planted;
 use sitegate_types::{Arming, Boot, Deadline, Guard, Now, Span};
 
+use super::awaited::Presence;
 use super::deadlines;
 use super::heartbeats::Heartbeats;
 use super::readiness::{self, CHECK_AGAIN};
+use super::related::{self, Related, Started};
 use super::rest;
 use super::tenure::{FORGIVEN_AFTER, Progress, Tenure};
-use super::ticket::{Local, Readiness, Stage, State, Waiter};
+use super::ticket::{Delay, Local, Readiness, Stage, State, Waiter};
 use crate::attributes::{Attributes, Occasion};
 use crate::ids::{Ballot, MemberId, TicketName, Token};
 use crate::key::Key;
@@ -42,6 +44,8 @@ pub(crate) struct Site<'a> {
     pub(crate) heartbeats: &'a Heartbeats,
     /// Whether the fence daemon answers: without it nothing is acquired.
     pub(crate) fence_up: bool,
+    /// How the tickets stand that this one depends on, or that depend on it.
+    pub(crate) related: Related,
 }
 
 impl Site<'_> {
@@ -85,6 +89,9 @@ impl Site<'_> {
                     return self.lose(ticket, tenure, FenceReason::Lost);
                 }
                 soonest.deadline(deadline);
+                if stage == Stage::Draining {
+                    return self.stop_after_followers(ticket, tenure, why);
+                }
                 State::Leaving(tenure, why, stage)
             }
             State::Fencing { .. } => state,
@@ -100,13 +107,17 @@ impl Site<'_> {
         deadline: Deadline,
         soonest: &mut Soonest,
     ) -> State {
-        if deadline.has_passed(now) && !planted!(ResumesLate) {
+        let is_orphaned = matches!(self.related.leader, Some(Presence::Absent | Presence::Lost));
+        if is_orphaned || (deadline.has_passed(now) && !planted!(ResumesLate)) {
             self.end_own_round(ticket);
             self.cx.order(Order::Fence(ticket.clone(), token, FenceReason::Lost), None);
             return State::Fencing { token, reason: FenceReason::Lost };
         }
         soonest.deadline(deadline);
-        self.begin_or_wait(now, ticket, 0, Aim::Resume, soonest);
+        // A follower's deadline is cut to its leader's lease, so the leader resumes first.
+        if self.related.leader != Some(Presence::Resuming) {
+            self.begin_or_wait(now, ticket, 0, Aim::Resume, soonest);
+        }
         State::Resuming { token, deadline }
     }
 
@@ -124,7 +135,10 @@ impl Site<'_> {
             soonest.boot(now.boot);
             return State::Idle;
         }
-        self.begin_or_wait(now, ticket, 0, Aim::Release(token), soonest);
+        // After the release another site starts the ticket at once.
+        if self.related.followers_stopped || planted!(ReleasedBeforeFollowers) {
+            self.begin_or_wait(now, ticket, 0, Aim::Release(token), soonest);
+        }
         State::Stopped { token, lost }
     }
 
@@ -133,7 +147,14 @@ impl Site<'_> {
         let token = tenure.terms.token;
         self.end_own_round(ticket);
         self.cx.note(Note::Relinquishing(ticket.clone(), token, why));
-        self.cx.order(Order::Stop(ticket.clone(), token), None);
+        self.stop_after_followers(ticket, tenure, why)
+    }
+
+    fn stop_after_followers(&mut self, ticket: &TicketName, tenure: Box<Tenure>, why: GiveUp) -> State {
+        if !self.related.followers_stopped && !planted!(StoppedBeforeFollowers) {
+            return State::Leaving(tenure, why, Stage::Draining);
+        }
+        self.cx.order(Order::Stop(ticket.clone(), tenure.terms.token), None);
         State::Leaving(tenure, why, Stage::Stopping)
     }
 
@@ -188,14 +209,14 @@ impl Site<'_> {
             return self.step_stopped(now, ticket, token, true, soonest);
         }
         rest::step(self.cx, now, ticket, local, self.fence_up, soonest);
-        self.answer_askers(now, ticket, local);
+        self.answer_askers(now, ticket, local, soonest);
         if self.step_settle(now, ticket, local, soonest) {
             return State::Idle;
         }
         if let Some(preferred) = self.would_hold(now, ticket, local) {
             self.step_candidate(now, ticket, local, preferred, soonest);
         } else {
-            local.eligible = None;
+            (local.eligible, local.delay) = (None, Delay::None);
             self.withdraw(ticket);
         }
         State::Idle
@@ -243,7 +264,8 @@ impl Site<'_> {
         let paused = intent.is_some_and(|intent| intent.paused);
         // A resting site is a candidate too, behind all others.
         let declines = local.resting.is_some() && planted!(RestingNeverTakes);
-        let willing = !paused && self.cx.refusal(ticket, declines, self.fence_up).is_none();
+        let is_led = self.related.has_leader_started() || planted!(FollowerAcquiresAnywhere);
+        let willing = !paused && is_led && self.cx.refusal(ticket, declines, self.fence_up).is_none();
         // It may run where it was held as a manual ticket.
         let is_free = self.cx.claimants(ticket).next().is_none();
         (willing && is_free && !self.knows_to_be_kept_away(now, ticket, local)).then_some(preferred)
@@ -290,7 +312,9 @@ impl Site<'_> {
         soonest: &mut Soonest,
     ) {
         let rank = self.cx.settings.candidate_rank(ticket, preferred, self.cx.me(), local.resting.is_some());
-        if self.is_hindered(now, ticket, local, rank, soonest) {
+        // A follower has no other candidate than the site of its leader.
+        let rank = if self.related.leader.is_some() { 0 } else { rank };
+        if self.is_hindered(now, ticket, local, rank, soonest) || self.is_delayed(now, local, rank, soonest) {
             return self.withdraw(ticket);
         }
         if readiness::is_ready(self.cx, now, ticket, local, soonest) {
@@ -301,6 +325,23 @@ impl Site<'_> {
         } else {
             self.withdraw(ticket);
         }
+    }
+
+    /// Whether a ticket of `after` keeps this site from trying now. Clients take the arming of a ticket without a start hook for its
+    /// start, so it is not enough to hold the start back.
+    fn is_delayed(&mut self, now: Now, local: &mut Local, rank: u8, soonest: &mut Soonest) -> bool {
+        match (self.related.consult(soonest), local.delay) {
+            (Started::No, _) => local.delay = Delay::Waiting,
+            (Started::Yes, Delay::Waiting) => local.delay = Delay::Ended(now.boot),
+            (Started::Unknown, _) => return true,
+            (Started::Yes, _) => {}
+        }
+        let Delay::Ended(at) = local.delay else { return local.delay == Delay::Waiting };
+        let until = at.plus(self.cx.settings.step().times(u64::from(rank)));
+        if now.boot < until {
+            soonest.boot(until);
+        }
+        now.boot < until
     }
 
     /// Whether something keeps this site from trying now: another's lease, or its rank.
@@ -381,6 +422,9 @@ impl Site<'_> {
     /// How much longer another site has for a ticket that a command or this site has just given it: the network may be slower than
     /// expected.
     fn courtesy(&self, ticket: &TicketName, local: &Local) -> Span {
+        if self.related.leader.is_some() {
+            return Span::ZERO;
+        }
         let (me, last) =
             (self.cx.me(), local.last_tenure(self.cx.ownership(ticket).token()).unwrap_or_default());
         let given = |intent: &Intent| {
@@ -430,20 +474,28 @@ impl Site<'_> {
     }
 
     /// Answers whoever wants to know whether this site would take the ticket, once its check has said.
-    fn answer_askers(&mut self, now: Now, ticket: &TicketName, local: &mut Local) {
+    fn answer_askers(&mut self, now: Now, ticket: &TicketName, local: &mut Local, soonest: &mut Soonest) {
         if local.askers.is_empty() {
             return;
         }
         let unmet =
             conditions::unmet(self.cx, now, ticket, self.cx.me(), Occasion::Held).map(|_| Refusal::Unmet);
         let rests = local.resting.is_some() && !rest::may_end_early(self.cx, ticket);
+        let after = self.related.consult(soonest);
+        let depends = after == Started::No || related::led_elsewhere(self.cx, ticket, self.cx.me()).is_some();
         let refusal = self.cx.refusal(ticket, rests, self.fence_up).or(unmet);
+        let refusal = refusal.or(depends.then_some(Refusal::Dependency));
         let failed = |at: Now| now.since_at_most(at) < CHECK_AGAIN;
         let answer = match (refusal, local.readiness) {
             (Some(refusal), _) => Some(refusal),
             (None, Readiness::Failed(at)) if failed(at) => Some(Refusal::CheckFailed),
-            (None, _) if readiness::is_ready(self.cx, now, ticket, local, &mut Soonest::default()) => None,
-            (None, _) => return,
+            (None, _) => {
+                let is_ready = readiness::is_ready(self.cx, now, ticket, local, &mut Soonest::default());
+                if !is_ready || after == Started::Unknown {
+                    return;
+                }
+                None
+            }
         };
         for (to, nonce, id) in core::mem::take(&mut local.askers) {
             self.cx.reply(to, nonce, Body::Willingness { ticket: ticket.clone(), id, refusal: answer });
@@ -509,7 +561,7 @@ impl Site<'_> {
             }
             Aim::Renew | Aim::Resume => self.continuation(ticket, local, &found),
             Aim::Release(token) => self.release(ticket, local, &found, token, &wish),
-            Aim::Settle => Some(self.settlement(local, found, &wish)),
+            Aim::Settle => Some(self.settlement(ticket, local, found, &wish)),
             _ => None,
         }
     }
@@ -539,6 +591,10 @@ impl Site<'_> {
             local.hearsay = found.held().filter(|t| t.site == me).map(|t| t.token).or(local.hearsay);
             return None;
         };
+        // A follower changes sites only with its leader, whose own count ends any loop.
+        let has_followed =
+            self.cx.settings.dependencies.leader(ticket).is_some() && !Ballot::of(found.token()).is_of(me);
+        let takeovers = if has_followed { Takeovers::NONE.under(intent.version) } else { takeovers };
         let settings = self.cx.settings.tickets.get(ticket)?;
         if takeovers.count > settings.takeover_limit && !planted!(FlapsForEver) {
             self.cx.note(Note::Flapping(ticket.clone()));
@@ -654,7 +710,7 @@ impl Site<'_> {
         local.state = match (state, ownership) {
             (State::Idle, Ownership::Held(terms)) if aim == Aim::Acquire && terms.token == ballot.token() => {
                 local.readiness = Readiness::Unknown;
-                local.eligible = None;
+                (local.eligible, local.delay) = (None, Delay::None);
                 rest::end(self.cx, ticket, local);
                 self.cx.note(Note::Acquired(ticket.clone(), terms.token));
                 self.arm(now, ticket, local, terms.clone(), ballot, votes)
@@ -695,6 +751,14 @@ impl Site<'_> {
             // A majority has just voted; without one there is no lease to speak of.
             return State::Fencing { token, reason: FenceReason::Unknown };
         };
+        // The leader may have gone while the votes were under way. It waits only for followers that it knows to be here.
+        let is_new = ballot.token() == token;
+        let is_left = is_new && self.related.leader == Some(Presence::Stopping);
+        let Some(latest) = self.related.latest.filter(|_| !is_left) else {
+            let reason = if is_new { FenceReason::Release } else { FenceReason::Lost };
+            return self.fence_now(ticket, token, local.receipt, reason);
+        };
+        let deadline = deadline.earlier(latest);
         local.never_armed = None;
         self.cx.arm(Arming { resource: ticket.clone(), token, deadline });
         tenure.countdown.order(deadline);
@@ -708,14 +772,29 @@ impl Site<'_> {
             State::Arming(mut tenure) if tenure.terms.token == token => {
                 tenure.countdown.acknowledge(deadline);
                 self.cx.note(Note::Held(ticket.clone(), token, deadline));
-                if progress == Progress::Starting {
-                    self.cx.order(Order::Start(ticket.clone(), token), Some(deadline));
-                }
                 tenure.progress = progress;
+                if tenure.progress == Progress::Starting {
+                    self.start_or_wait(ticket, &mut tenure);
+                }
                 State::Held(tenure)
             }
             other => other,
         };
+    }
+
+    /// A ticket that depends on others is started by the next look at it that finds them started.
+    fn start_or_wait(&mut self, ticket: &TicketName, tenure: &mut Tenure) {
+        if self.cx.settings.dependencies.needs(ticket).is_empty() || planted!(StartedUnasked) {
+            self.start(ticket, tenure);
+        } else {
+            tenure.progress = Progress::Waiting;
+        }
+    }
+
+    fn start(&mut self, ticket: &TicketName, tenure: &mut Tenure) {
+        tenure.progress = Progress::Starting;
+        let deadline = self.cx.cohorts.countdown(tenure).deadline();
+        self.cx.order(Order::Start(ticket.clone(), tenure.terms.token), Some(deadline));
     }
 
     pub(crate) fn on_started(
@@ -749,16 +828,14 @@ impl Site<'_> {
         well: bool,
     ) {
         local.state = match core::mem::take(&mut local.state) {
-            State::Leaving(tenure, why, _) if tenure.terms.token == token => {
+            State::Leaving(tenure, why, stage) if tenure.terms.token == token && stage != Stage::Draining => {
                 self.fence_leaving(ticket, tenure, why)
             }
             State::Held(mut tenure)
                 if tenure.terms.token == token && tenure.progress == Progress::Restarting =>
             {
                 if well {
-                    tenure.progress = Progress::Starting;
-                    let deadline = self.cx.cohorts.countdown(&tenure).deadline();
-                    self.cx.order(Order::Start(ticket.clone(), token), Some(deadline));
+                    self.start_or_wait(ticket, &mut tenure);
                     State::Held(tenure)
                 } else {
                     self.end_own_round(ticket);
@@ -817,7 +894,8 @@ impl Site<'_> {
         soonest: &mut Soonest,
     ) -> State {
         let deadline = self.cx.cohorts.countdown(&tenure).deadline();
-        if deadline.has_passed(now) && !planted!(ForeverHeld) {
+        if self.related.leader == Some(Presence::Lost) || (deadline.has_passed(now) && !planted!(ForeverHeld))
+        {
             return self.lose(ticket, tenure, FenceReason::Lost);
         }
         if self.cx.intent(ticket).is_some_and(|intent| intent.attests(tenure.terms.token)) {
@@ -833,6 +911,17 @@ impl Site<'_> {
             && self.is_wish_certain(now, wish.as_ref(), &mut tenure, soonest)
         {
             return self.leave(ticket, tenure, why);
+        }
+        if matches!(self.related.leader, Some(Presence::Absent | Presence::Stopping))
+            && !planted!(FollowerStays)
+        {
+            return self.leave(ticket, tenure, GiveUp::Follows);
+        }
+        if tenure.progress == Progress::Waiting
+            && self.related.has_leader_started()
+            && self.related.consult(soonest) == Started::Yes
+        {
+            self.start(ticket, &mut tenure);
         }
         self.step_health(now, ticket, &mut tenure, soonest);
         if let Progress::GivingUp = tenure.progress {
@@ -981,7 +1070,8 @@ impl Site<'_> {
         let wanted = self.cx.intent(ticket).and_then(|intent| intent.wanted.preferred());
         let Some(Some(site)) = wanted else { return };
         let failback = self.cx.settings.tickets.get(ticket).is_some_and(|t| t.failback);
-        let idle = site == self.cx.me() || tenure.progress != Progress::Running;
+        let idle =
+            site == self.cx.me() || tenure.progress != Progress::Running || self.related.leader.is_some();
         if !failback || idle || !conditions::could_take(self.cx, now, ticket, site) {
             return;
         }
@@ -995,15 +1085,19 @@ impl Site<'_> {
 
     /// Ill resources: ask the others, then give up or restart here.
     fn step_health(&mut self, now: Now, ticket: &TicketName, tenure: &mut Tenure, soonest: &mut Soonest) {
-        let Progress::Asking { open, until, .. } = &tenure.progress else { return };
-        if !open.is_empty() && now.boot < *until {
-            soonest.boot(*until);
-            return;
-        }
         let token = tenure.terms.token;
-        self.cx.note(Note::RestartsHere(ticket.clone(), token));
-        self.cx.order(Order::Stop(ticket.clone(), token), None);
-        tenure.progress = Progress::Restarting;
+        if let Progress::Asking { open, until, .. } = &tenure.progress {
+            if !open.is_empty() && now.boot < *until {
+                return soonest.boot(*until);
+            }
+            self.cx.note(Note::RestartsHere(ticket.clone(), token));
+            tenure.progress = Progress::Draining;
+        }
+        let may_stop = self.related.followers_stopped || planted!(RestartedUnderFollowers);
+        if tenure.progress == Progress::Draining && may_stop {
+            self.cx.order(Order::Stop(ticket.clone(), token), None);
+            tenure.progress = Progress::Restarting;
+        }
     }
 
     /// The resources are ill, from the start on or later: other sites are asked whether they would take the ticket.
@@ -1017,7 +1111,9 @@ impl Site<'_> {
     ) {
         let id = self.cx.request_id();
         let me = self.cx.me();
-        let could = |site: &MemberId| *site != me && conditions::could_take(self.cx, now, ticket, *site);
+        let may_move = self.cx.settings.dependencies.leader(ticket).is_none();
+        let could =
+            |site: &MemberId| may_move && *site != me && conditions::could_take(self.cx, now, ticket, *site);
         let others: BTreeSet<MemberId> = self.cx.settings.sites().filter(could).collect();
         let wait = self.cx.settings.timing.retry().times(2).plus(self.cx.check_within(ticket));
         let State::Held(tenure) = &mut local.state else { return };
@@ -1069,13 +1165,15 @@ impl Site<'_> {
             }
             State::Arming(tenure) | State::Held(tenure) => {
                 let deadline = deadline_of(tenure.terms.token);
-                let state = self.still_armed(ticket, tenure, receipt, deadline, State::Held);
-                if let State::Held(tenure) = &state {
+                let mut state = self.still_armed(ticket, tenure, receipt, deadline, State::Held);
+                if let State::Held(tenure) = &mut state {
                     self.run_again(ticket, tenure);
                 }
                 state
             }
-            State::Leaving(tenure, why, _) if report.and_then(|r| r.fencing) >= Some(tenure.terms.token) => {
+            State::Leaving(tenure, why, stage)
+                if stage != Stage::Draining && report.and_then(|r| r.fencing) >= Some(tenure.terms.token) =>
+            {
                 // The plan that was ordered goes on; ordering it again joins it.
                 self.cx.order(Order::Fence(ticket.clone(), tenure.terms.token, FenceReason::Release), None);
                 State::Leaving(tenure, why, Stage::Fencing)
@@ -1084,11 +1182,12 @@ impl Site<'_> {
                 let token = tenure.terms.token;
                 let leaving = |tenure| State::Leaving(tenure, why, stage);
                 let state = self.still_armed(ticket, tenure, receipt, deadline_of(token), leaving);
-                if matches!(state, State::Leaving(..)) {
-                    let again = match stage {
-                        Stage::Stopping => Order::Stop(ticket.clone(), token),
-                        Stage::Fencing => Order::Fence(ticket.clone(), token, FenceReason::Release),
-                    };
+                let again = match stage {
+                    Stage::Draining => None,
+                    Stage::Stopping => Some(Order::Stop(ticket.clone(), token)),
+                    Stage::Fencing => Some(Order::Fence(ticket.clone(), token, FenceReason::Release)),
+                };
+                if let Some(again) = again.filter(|_| matches!(state, State::Leaving(..))) {
                     self.cx.order(again, None);
                 }
                 state
@@ -1123,17 +1222,15 @@ impl Site<'_> {
     }
 
     /// Orders again the program whose end a break of the line may have swallowed.
-    fn run_again(&mut self, ticket: &TicketName, tenure: &Tenure) {
-        let token = tenure.terms.token;
+    fn run_again(&mut self, ticket: &TicketName, tenure: &mut Tenure) {
         match tenure.progress {
-            Progress::Starting => {
-                self.cx.order(
-                    Order::Start(ticket.clone(), token),
-                    Some(self.cx.cohorts.countdown(tenure).deadline()),
-                );
-            }
-            Progress::Restarting => self.cx.order(Order::Stop(ticket.clone(), token), None),
-            Progress::Running | Progress::Asking { .. } | Progress::GivingUp => {}
+            Progress::Starting => self.start_or_wait(ticket, tenure),
+            Progress::Restarting => self.cx.order(Order::Stop(ticket.clone(), tenure.terms.token), None),
+            Progress::Waiting
+            | Progress::Running
+            | Progress::Asking { .. }
+            | Progress::GivingUp
+            | Progress::Draining => {}
         }
     }
 
@@ -1328,7 +1425,7 @@ impl Site<'_> {
     }
 
     /// What a settling round chooses: what it finds, but a revoked ticket whose holder has gone is freed.
-    fn settlement(&self, local: &Local, found: Ownership, intent: &Intent) -> Ownership {
+    fn settlement(&self, ticket: &TicketName, local: &Local, found: Ownership, intent: &Intent) -> Ownership {
         let Some(tenancy) = found.held() else { return found };
         let free = |proof| Ownership::Free {
             last_token: tenancy.token,
@@ -1345,7 +1442,9 @@ impl Site<'_> {
             if local.never_armed == Some(tenancy.token) {
                 return free(FreeReason::Never);
             }
-            let receipt = local.receipt >= Some(tenancy.token);
+            // A leader is freed by its release alone, which waits for its followers.
+            let leads = !self.cx.settings.dependencies.followers(ticket).is_empty();
+            let receipt = local.receipt >= Some(tenancy.token) && !leads;
             return if receipt { free(FreeReason::Receipt) } else { found };
         }
         if intent.attests(tenancy.token) {

@@ -50,6 +50,8 @@ pub(crate) struct Tenure {
 /// How the ticket's resources are.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Progress {
+    /// The start waits for the tickets that this one depends on.
+    Waiting,
     /// The start hook runs.
     Starting,
     /// It has ended well.
@@ -58,7 +60,9 @@ pub(crate) enum Progress {
     Asking { id: RequestId, open: BTreeSet<MemberId>, until: Boot },
     /// Somebody would.
     GivingUp,
-    /// Nobody would: they are stopped, to be started again here.
+    /// Nobody would: the ticket's followers are given up, so that it can be restarted.
+    Draining,
+    /// They are stopped, to be started again here.
     Restarting,
 }
 

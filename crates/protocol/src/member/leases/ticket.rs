@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 
 use sitegate_types::{Boot, Deadline, Now, Table};
 
+use super::awaited::Awaited;
 use super::tenure::Tenure;
 use crate::event::CheckId;
 use crate::ids::{Ballot, MemberId, Nonce, TicketName, Token};
@@ -53,6 +54,10 @@ pub(crate) struct Local {
     pub(crate) waiters: Vec<Waiter>,
     /// Who waits to hear whether this site would take it.
     pub(crate) askers: Vec<(MemberId, Nonce, RequestId)>,
+    /// Whether this site has had to wait for a ticket of `after` as a candidate.
+    pub(crate) delay: Delay,
+    /// What is kept for the tickets that depend on it.
+    pub(crate) awaited: Option<Box<Awaited>>,
     /// What it does about a manual ticket; `state` stays idle then.
     pub(crate) manual: Manual,
 }
@@ -80,10 +85,21 @@ pub(crate) enum State {
 /// How far giving up has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Stage {
+    /// Its followers are given up first.
+    Draining,
     /// The stop hook runs.
     Stopping,
     /// The fence plan runs.
     Fencing,
+}
+
+/// A candidate's wait for a ticket of `after`. It ends for all candidates at once, so they hold back by rank from then on.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) enum Delay {
+    #[default]
+    None,
+    Waiting,
+    Ended(Boot),
 }
 
 /// What the check before acquiring has said lately.

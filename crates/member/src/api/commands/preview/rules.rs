@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use sitegate_protocol::{
-    Command, CommandRefusal, Intent, MemberId, Occasion, Settings, StandbyMode, StandingView, Takeover,
-    TicketName, TicketView, Wanted,
+    Command, CommandRefusal, Dependencies, Intent, MemberId, Occasion, Settings, StandbyMode, StandingView,
+    Takeover, TicketName, TicketView, Wanted,
 };
 
 use crate::api::conditions::unmet;
@@ -31,6 +31,8 @@ pub(super) struct Rules<'a> {
     pub(super) snapshot: &'a Snapshot,
     pub(super) settings: &'a Settings,
     pub(super) unreachable: BTreeSet<MemberId>,
+    /// The tickets that the same request gives to the site before this one.
+    pub(super) arriving: BTreeSet<TicketName>,
 }
 
 impl Rules<'_> {
@@ -53,11 +55,22 @@ impl Rules<'_> {
             return Err(CommandRefusal::NotASite(*site));
         }
         let view = self.snapshot.ticket(ticket).ok_or(CommandRefusal::NoSuchTicket)?;
+        self.check_leader(ticket, *site)?;
         if view.intent.as_ref().is_some_and(|intent| intent.paused) {
             return Err(CommandRefusal::Paused);
         }
         self.check_site(ticket, view, *site)?;
         if is_manual { self.manual(command, view, *site) } else { self.leased(command, view, *site) }
+    }
+
+    fn check_leader(&self, ticket: &TicketName, site: MemberId) -> Result<(), CommandRefusal> {
+        let leader = self.settings.dependencies.leaders(ticket).last();
+        let kept = leader.filter(|leader| !self.arriving.contains(*leader)).and_then(|leader| {
+            let view = self.snapshot.ticket(leader)?;
+            let holder = Dependencies::kept_elsewhere(&view.ownership, view.intent.as_deref(), site)?;
+            Some(CommandRefusal::Follows(leader.clone(), holder))
+        });
+        kept.map_or(Ok(()), Err)
     }
 
     fn check_site(
@@ -90,8 +103,10 @@ impl Rules<'_> {
         if is_move && intent.wanted == Wanted::Revoked {
             return Err(CommandRefusal::Revoked);
         }
+        let follows =
+            command.ticket().is_some_and(|ticket| self.settings.dependencies.leader(ticket).is_some());
         let Some(tenancy) = view.ownership.held() else {
-            let is_under_way = intent.wanted.preferred() == Some(Some(site));
+            let is_under_way = follows || intent.wanted.preferred() == Some(Some(site));
             return if is_move && !is_under_way { Err(CommandRefusal::NotHeld) } else { Ok(Route::Free) };
         };
         let holder = tenancy.site;
@@ -99,7 +114,7 @@ impl Rules<'_> {
         match tenancy.takeover {
             _ if intent.attests(tenancy.token) => Ok(Route::Free),
             _ if holder == site && !is_leaving => Ok(Route::Stays),
-            _ if !is_move && !is_leaving => Err(CommandRefusal::HeldElsewhere(holder)),
+            _ if !is_move && !is_leaving && !follows => Err(CommandRefusal::HeldElsewhere(holder)),
             _ if !self.unreachable.contains(&holder) => Ok(Route::From(holder)),
             Takeover::Timed => Ok(Route::AfterLease(holder)),
             Takeover::Confirmed => Ok(Route::AfterReceipt(holder)),
@@ -143,8 +158,13 @@ mod tests {
             let ownership = Ownership::Held(Tenancy { takeover, ..example::tenancy() });
             let mut snapshot = example::snapshot(&[]);
             snapshot.put(&db, TicketView { intent, ownership, ..example::ticket_view() }, false);
-            Rules { snapshot: &snapshot, settings: &settings, unreachable: [paris].into() }
-                .route(&command(db.clone(), lyon))
+            Rules {
+                snapshot: &snapshot,
+                settings: &settings,
+                unreachable: [paris].into(),
+                arriving: [].into(),
+            }
+            .route(&command(db.clone(), lyon))
         };
         assert_eq!(route(Takeover::Timed, None, Command::Move), Ok(Route::AfterLease(paris)));
         assert_eq!(route(Takeover::Confirmed, None, Command::Move), Ok(Route::AfterReceipt(paris)));

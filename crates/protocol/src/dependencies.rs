@@ -1,0 +1,211 @@
+//! Which tickets depend on which: `with` and `after` of the configuration (docs/dev/protocol.md, "Dependencies").
+
+use alloc::vec::Vec;
+
+use sitegate_types::Table;
+
+use crate::ids::{MemberId, TicketName};
+use crate::ownership::Ownership;
+use crate::value::Intent;
+
+/// The dependencies of a formation's tickets, in both directions. They have no cycle.
+///
+/// A ticket with `with` is a *follower*, and the ticket that it names is its *leader*.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Dependencies {
+    of: Table<TicketName, Links>,
+}
+
+/// What one ticket depends on.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Needs {
+    /// The ticket is held only at the site that holds this one, starts after it, and is stopped before it.
+    pub with: Option<TicketName>,
+    /// The ticket starts only once these have started, at whichever sites.
+    pub after: Vec<TicketName>,
+}
+
+/// Tickets of which each depends on the next, and the last on the first.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Cycle(pub Vec<TicketName>);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+struct Links {
+    needs: Needs,
+    followers: Vec<TicketName>,
+    /// Those that name this ticket with either key.
+    dependents: Vec<TicketName>,
+    depth: usize,
+}
+
+impl Needs {
+    /// The tickets of both keys.
+    pub fn all(&self) -> impl Iterator<Item = &TicketName> {
+        self.with.iter().chain(&self.after)
+    }
+
+    /// Whether the ticket depends on none.
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.with.is_none() && self.after.is_empty()
+    }
+}
+
+impl Dependencies {
+    /// Takes time in proportion to the number of dependencies.
+    ///
+    /// # Errors
+    /// One cycle, if there are any.
+    pub fn new(tickets: impl IntoIterator<Item = (TicketName, Needs)>) -> Result<Self, Cycle> {
+        let mut of: Table<TicketName, Links> = Table::new();
+        for (ticket, needs) in tickets.into_iter().filter(|(_, needs)| !needs.is_empty()) {
+            for needed in needs.all() {
+                of.or_default(needed.clone()).dependents.push(ticket.clone());
+            }
+            if let Some(leader) = &needs.with {
+                of.or_default(leader.clone()).followers.push(ticket.clone());
+            }
+            of.or_default(ticket).needs = needs;
+        }
+        let mut dependencies = Self { of };
+        dependencies.measure_depths()?;
+        Ok(dependencies)
+    }
+
+    /// Kahn's algorithm: a ticket is taken once all that it needs are taken. What remains is in a cycle, or depends on one.
+    fn measure_depths(&mut self) -> Result<(), Cycle> {
+        let mut open: Table<TicketName, usize> =
+            self.of.unordered().map(|(ticket, links)| (ticket.clone(), links.needs.all().count())).collect();
+        let mut ready: Vec<TicketName> =
+            open.unordered().filter(|(_, needs)| **needs == 0).map(|(ticket, _)| ticket.clone()).collect();
+        while let Some(ticket) = ready.pop() {
+            open.remove(&ticket);
+            let depth = self.needs(&ticket).all().map(|needed| self.depth(needed) + 1).max();
+            for dependent in self.dependents(&ticket) {
+                let needs = open.or_default(dependent.clone());
+                *needs -= 1;
+                if *needs == 0 {
+                    ready.push(dependent.clone());
+                }
+            }
+            self.of.or_default(ticket).depth = depth.unwrap_or(0);
+        }
+        let (mut path, mut places) = (Vec::new(), Table::new());
+        let mut next = open.keys().next();
+        while let Some(ticket) = next {
+            if let Some(place) = places.insert(ticket, path.len()) {
+                return Err(Cycle(path.split_off(place)));
+            }
+            path.push(ticket.clone());
+            next = self.needs(ticket).all().find(|needed| open.contains_key(needed));
+        }
+        Ok(())
+    }
+
+    /// Whether no ticket depends on another.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.of.is_empty()
+    }
+
+    /// Whether `ticket` depends on another, or another on it.
+    #[must_use]
+    pub fn involves(&self, ticket: &TicketName) -> bool {
+        self.of.contains_key(ticket)
+    }
+
+    /// What `ticket` depends on.
+    #[must_use]
+    pub fn needs(&self, ticket: &TicketName) -> &Needs {
+        const NONE: &Needs = &Needs { with: None, after: Vec::new() };
+        self.of.get(ticket).map_or(NONE, |links| &links.needs)
+    }
+
+    /// The ticket that `ticket` is held with.
+    #[must_use]
+    pub fn leader(&self, ticket: &TicketName) -> Option<&TicketName> {
+        self.needs(ticket).with.as_ref()
+    }
+
+    /// The leader of `ticket`, that one's leader, and so on. The last one decides where all of them are held.
+    pub fn leaders(&self, ticket: &TicketName) -> impl Iterator<Item = &TicketName> + use<'_> {
+        core::iter::successors(self.leader(ticket), |leader| self.leader(leader))
+    }
+
+    /// The tickets that name `ticket` in `with`.
+    #[must_use]
+    pub fn followers(&self, ticket: &TicketName) -> &[TicketName] {
+        self.of.get(ticket).map_or(&[], |links| &links.followers)
+    }
+
+    /// The tickets that name `ticket` in `with` or `after`.
+    #[must_use]
+    pub fn dependents(&self, ticket: &TicketName) -> &[TicketName] {
+        self.of.get(ticket).map_or(&[], |links| &links.dependents)
+    }
+
+    /// How many tickets start one after the other before `ticket` can, at most.
+    #[must_use]
+    pub fn depth(&self, ticket: &TicketName) -> usize {
+        self.of.get(ticket).map_or(0, |links| links.depth)
+    }
+
+    /// The site that keeps a leader with this `ownership` and `intent`, and so keeps its followers from `site`.
+    #[must_use]
+    pub fn kept_elsewhere(
+        ownership: &Ownership,
+        intent: Option<&Intent>,
+        site: MemberId,
+    ) -> Option<MemberId> {
+        let tenancy = ownership.held().filter(|tenancy| tenancy.site != site)?;
+        let is_under_way = intent.is_some_and(|intent| {
+            let is_ending = intent.vacate >= Some(tenancy.token) || intent.attests(tenancy.token);
+            is_ending && intent.wanted.preferred() == Some(Some(site))
+        });
+        (!is_under_way).then_some(tenancy.site)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::format;
+
+    use super::*;
+
+    fn name(text: &str) -> TicketName {
+        TicketName::new(text).unwrap()
+    }
+
+    fn needs(ticket: &str, with: Option<&str>, after: &[&str]) -> (TicketName, Needs) {
+        (name(ticket), Needs { with: with.map(name), after: after.iter().map(|it| name(it)).collect() })
+    }
+
+    #[test]
+    fn a_ticket_is_deeper_than_all_that_it_needs() {
+        let tickets = [
+            needs("app", Some("db"), &["db"]),
+            needs("vip", Some("app"), &[]),
+            needs("web", None, &["db", "vip"]),
+        ];
+        let all = Dependencies::new(tickets).unwrap();
+        assert_eq!(["db", "app", "vip", "web", "other"].map(|it| all.depth(&name(it))), [0, 1, 2, 3, 0]);
+        assert!(all.leaders(&name("vip")).eq(&[name("app"), name("db")]));
+        assert_eq!(all.followers(&name("db")), [name("app")]);
+    }
+
+    #[test]
+    fn a_cycle_is_named_without_what_only_depends_on_it() {
+        let tickets = [needs("a", None, &["b"]), needs("b", Some("c"), &["ok"]), needs("c", None, &["b"])];
+        assert_eq!(Dependencies::new(tickets), Err(Cycle([name("b"), name("c")].into())));
+        assert_eq!(Dependencies::new([needs("a", Some("a"), &[])]), Err(Cycle([name("a")].into())));
+    }
+
+    #[test]
+    fn a_long_chain_needs_no_deep_stack() {
+        let chain = |last: usize| {
+            (0..10_000).map(move |n| needs(&format!("t{n}"), None, &[&format!("t{}", (n + 1) % last)]))
+        };
+        assert_eq!(Dependencies::new(chain(10_001)).unwrap().depth(&name("t0")), 10_000);
+        assert_eq!(Dependencies::new(chain(10_000)).unwrap_err().0.len(), 10_000);
+    }
+}

@@ -1,0 +1,322 @@
+//! What a site's ticket has to know of the tickets that it depends on, and of those that depend on it (docs/dev/protocol.md,
+//! "Dependencies").
+
+use alloc::collections::BTreeSet;
+use alloc::sync::Arc;
+
+use sitegate_mutant::planted;
+use sitegate_types::{Boot, Deadline, Now, Raw, Span};
+
+use super::awaited::{Awaited, Inquiry, Presence};
+use super::deadlines;
+use super::tenure::Progress;
+use super::ticket::{Local, Locals, Stage, State};
+use crate::dependencies::Dependencies;
+use crate::ids::{MemberId, Nonce, TicketName, Token};
+use crate::member::context::Context;
+use crate::message::Body;
+use crate::timer::Soonest;
+
+/// Later than any deadline.
+const UNBOUNDED: Deadline = Deadline { boot: Boot(u64::MAX), raw: Raw(u64::MAX) };
+
+/// How the related tickets stand while a site looks at one ticket.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Related {
+    /// Its leader at this site, if it has one.
+    pub(crate) leader: Option<Presence>,
+    /// The latest deadline that its leaders allow; `None` if one of them has no lease here.
+    pub(crate) latest: Option<Deadline>,
+    /// Whether it is certain that none of its followers runs here. Only found out while the ticket waits for that.
+    pub(crate) followers_stopped: bool,
+    was_waiting: bool,
+    after: Started,
+    /// When `after` changes by itself.
+    changes_at: Option<Boot>,
+    /// Whether `after` has mattered, so that it has to be kept fresh.
+    is_consulted: bool,
+}
+
+/// Whether the tickets of `after` have started, from best to worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Started {
+    Yes,
+    /// An answer may be on its way.
+    Unknown,
+    No,
+}
+
+impl Related {
+    /// Of a ticket that has nothing to do with others.
+    pub(crate) const NONE: Self = Self {
+        leader: None,
+        latest: Some(UNBOUNDED),
+        followers_stopped: true,
+        was_waiting: false,
+        after: Started::Yes,
+        changes_at: None,
+        is_consulted: false,
+    };
+
+    pub(crate) fn of(cx: &Context, tickets: &mut Locals, now: Now, ticket: &TicketName) -> Self {
+        let dependencies = &cx.settings.dependencies;
+        if !dependencies.involves(ticket) {
+            return Self::NONE;
+        }
+        let needs = dependencies.needs(ticket);
+        let was_waiting = tickets.get(ticket).is_some_and(waits_for_followers);
+        let mut related = Self {
+            was_waiting,
+            leader: needs.with.as_ref().map(|leader| presence(cx, tickets, now, leader)),
+            latest: within_leaders(cx, tickets, ticket, UNBOUNDED),
+            followers_stopped: dependencies.followers(ticket).is_empty()
+                || (was_waiting && have_followers_stopped(cx, tickets, ticket)),
+            ..Self::NONE
+        };
+        for needed in needs.after.iter().filter(|_| !planted!(AfterIgnored)) {
+            let (started, changes_at) = has_started(cx, tickets, now, needed);
+            related.after = related.after.max(started);
+            related.changes_at = related.changes_at.into_iter().chain(changes_at).min();
+        }
+        related
+    }
+
+    /// Whether the ticket has no leader, or one that runs here.
+    pub(crate) fn has_leader_started(&self) -> bool {
+        self.leader.is_none_or(|leader| leader == Presence::Running)
+    }
+
+    /// Whether the tickets of `after` have started. Their holders are asked afterwards, if necessary.
+    pub(crate) fn consult(&mut self, soonest: &mut Soonest) -> Started {
+        self.is_consulted = true;
+        self.changes_at.into_iter().for_each(|at| soonest.boot(at));
+        self.after
+    }
+
+    /// The site has looked at `ticket`. Wakes the tickets that wait for what has changed, and asks and answers other sites.
+    pub(crate) fn follow_up(
+        self,
+        cx: &mut Context,
+        tickets: &mut Locals,
+        now: Now,
+        ticket: &TicketName,
+        soonest: &mut Soonest,
+    ) {
+        let is_asked_about = tickets.get(ticket).is_some_and(|local| local.awaited.is_some());
+        if !is_asked_about && !cx.settings.dependencies.involves(ticket) {
+            return;
+        }
+        let dependencies = Arc::clone(&cx.settings.dependencies);
+        for needed in dependencies.needs(ticket).after.iter().filter(|_| self.is_consulted) {
+            inquire(cx, tickets, now, needed, ticket);
+        }
+        let waits = |ticket: &TicketName| tickets.get(ticket).is_some_and(waits_for_followers);
+        for leader in dependencies.leaders(ticket).filter(|leader| waits(leader)) {
+            if !may_run(cx, tickets, ticket) {
+                cx.drive_soon(now, leader);
+            }
+        }
+        if waits(ticket) && !self.was_waiting {
+            soonest.boot(now.boot); // its followers may have stopped already
+        }
+        if is_asked_about || !dependencies.dependents(ticket).is_empty() {
+            serve_dependents(cx, tickets, now, ticket, soonest);
+        }
+    }
+}
+
+// `with`: a follower's lease lies within its leader's.
+
+/// `deadline` of `ticket`, cut so that its fencing ends before another site can take a leader over; `None` if one of its leaders has no
+/// lease here.
+pub(crate) fn within_leaders(
+    cx: &Context,
+    tickets: &Locals,
+    ticket: &TicketName,
+    deadline: Deadline,
+) -> Option<Deadline> {
+    let tenure_of = |ticket| tickets.get(ticket)?.state.tenure();
+    let mut leaders = cx.settings.dependencies.leaders(ticket).filter(|_| !planted!(FollowerOutlivesLeader));
+    leaders.try_fold(deadline, |deadline, leader| {
+        let tenure = tenure_of(leader)?;
+        let end = deadlines::lease_end(cx, leader, tenure)?;
+        // After a reload, the leader's lease may still have a shorter `acquire-after` than the follower needs.
+        let own = cx.settings.takeover_terms(ticket, tenure_of(ticket).map(|own| &own.terms));
+        let longer = own.map_or(Span::ZERO, |(own, _)| own.minus(tenure.terms.acquire_after));
+        let raw = Raw(end.raw.0.saturating_sub(longer.as_nanos()));
+        Some(deadline.earlier(Deadline { boot: end.boot.minus(longer), raw }))
+    })
+}
+
+/// The ticket that decides where `ticket` is held, and the site that keeps it, if that is another than `site`.
+pub(crate) fn led_elsewhere(
+    cx: &Context,
+    ticket: &TicketName,
+    site: MemberId,
+) -> Option<(TicketName, MemberId)> {
+    let leader = cx.settings.dependencies.leaders(ticket).last()?;
+    let holder = Dependencies::kept_elsewhere(cx.ownership(leader), cx.intent(leader), site)?;
+    Some((leader.clone(), holder))
+}
+
+fn presence(cx: &Context, tickets: &Locals, now: Now, ticket: &TicketName) -> Presence {
+    let Some(local) = tickets.get(ticket) else { return Presence::Absent };
+    match &local.state {
+        State::Idle if local.report.is_some() => Presence::Resuming,
+        State::Idle => Presence::Absent,
+        State::Resuming { .. } => Presence::Resuming,
+        State::Arming(_) => Presence::Starting,
+        State::Held(tenure) if cx.cohorts.countdown(tenure).deadline().has_passed(now) => Presence::Lost,
+        State::Held(tenure) => match tenure.progress {
+            Progress::Running => Presence::Running,
+            Progress::Waiting | Progress::Starting | Progress::Asking { .. } => Presence::Starting,
+            Progress::GivingUp | Progress::Draining | Progress::Restarting => Presence::Stopping,
+        },
+        State::Leaving(..) => Presence::Stopping,
+        State::Fencing { .. } | State::Stopped { .. } => Presence::Lost,
+    }
+}
+
+/// Whether the ticket's next step is one that its followers have to take first.
+fn waits_for_followers(local: &Local) -> bool {
+    match &local.state {
+        State::Held(tenure) => tenure.progress == Progress::Draining,
+        state => matches!(state, State::Leaving(.., Stage::Draining) | State::Stopped { .. }),
+    }
+}
+
+fn have_followers_stopped(cx: &Context, tickets: &mut Locals, ticket: &TicketName) -> bool {
+    let followers = cx.settings.dependencies.followers(ticket);
+    let first = awaited(tickets, ticket).follower.min(followers.len());
+    let mut places = (first..followers.len()).chain(0..first);
+    let running = places.find(|&place| may_run(cx, tickets, &followers[place]));
+    awaited(tickets, ticket).follower = running.unwrap_or(0);
+    running.is_none()
+}
+
+/// Whether anything of `ticket` or of its followers may run here.
+fn may_run(cx: &Context, tickets: &Locals, ticket: &TicketName) -> bool {
+    let itself = tickets.get(ticket).is_some_and(|local| match local.state {
+        State::Idle => local.report.as_ref().is_some_and(|it| it.armed.is_some() || it.fencing.is_some()),
+        State::Stopped { .. } => false,
+        _ => true,
+    });
+    itself || cx.settings.dependencies.followers(ticket).iter().any(|follower| may_run(cx, tickets, follower))
+}
+
+// `after`: the holder of a ticket is asked whether it has started.
+
+/// Whether `ticket` has started at some site, and when that changes without any news.
+fn has_started(cx: &Context, tickets: &Locals, now: Now, ticket: &TicketName) -> (Started, Option<Boot>) {
+    if presence(cx, tickets, now, ticket) == Presence::Running {
+        return (Started::Yes, None);
+    }
+    if holder_elsewhere(cx, ticket).is_none() {
+        return (Started::No, None);
+    }
+    let lifetime = cx.settings.timing.answer_lifetime();
+    if let Some(age) = answer_age(cx, tickets, now, ticket).filter(|age| *age < lifetime) {
+        let next = if age < lifetime.divided(2) { lifetime.divided(2) } else { lifetime };
+        return (Started::Yes, Some(now.boot.plus(next.minus(age))));
+    }
+    let inquiry = tickets.get(ticket).and_then(|local| local.awaited.as_ref()?.inquiry.as_ref());
+    let overdue = inquiry.map_or(now.boot, |inquiry| inquiry.since).plus(cx.asks_again());
+    if now.boot < overdue { (Started::Unknown, Some(overdue)) } else { (Started::No, None) }
+}
+
+fn holder_elsewhere(cx: &Context, ticket: &TicketName) -> Option<(MemberId, Token)> {
+    let tenancy = cx.ownership(ticket).held()?;
+    (tenancy.site != cx.me() && cx.settings.is_site(tenancy.site)).then_some((tenancy.site, tenancy.token))
+}
+
+/// How long ago the question left to which the present holder of `ticket` has answered that it has started.
+fn answer_age(cx: &Context, tickets: &Locals, now: Now, ticket: &TicketName) -> Option<Span> {
+    let (asked, token) = tickets.get(ticket)?.awaited.as_ref()?.answer?;
+    if planted!(StartedForEver) {
+        return Some(Span::ZERO);
+    }
+    (token >= cx.ownership(ticket).token()).then(|| now.since_at_most(asked))
+}
+
+/// Has the holder of `needed` asked, unless its last answer is good for a while yet.
+fn inquire(cx: &mut Context, tickets: &mut Locals, now: Now, needed: &TicketName, waiting: &TicketName) {
+    let renew_after = cx.settings.timing.answer_lifetime().divided(2);
+    let is_fresh = answer_age(cx, tickets, now, needed).is_some_and(|age| age < renew_after);
+    if is_fresh || holder_elsewhere(cx, needed).is_none() {
+        return;
+    }
+    let inquiry = awaited(tickets, needed).inquiry.get_or_insert_with(|| {
+        cx.drive_soon(now, needed);
+        Inquiry { since: now.boot, sent: None, waiting: BTreeSet::new() }
+    });
+    inquiry.waiting.insert(waiting.clone());
+}
+
+fn serve_dependents(
+    cx: &mut Context,
+    tickets: &mut Locals,
+    now: Now,
+    ticket: &TicketName,
+    soonest: &mut Soonest,
+) {
+    let presence = presence(cx, tickets, now, ticket);
+    let own = tickets.get(ticket).and_then(|local| local.state.tenure()).map(|tenure| tenure.terms.token);
+    let awaited = awaited(tickets, ticket);
+    let seen = Some((presence, cx.ownership(ticket).held().map(|tenancy| tenancy.token)));
+    if core::mem::replace(&mut awaited.seen, seen) != seen {
+        for dependent in Arc::clone(&cx.settings.dependencies).dependents(ticket) {
+            cx.drive_soon(now, dependent);
+        }
+    }
+    if let Some(token) = own.filter(|_| presence == Presence::Running || planted!(HeldCountsAsStarted)) {
+        for (site, (nonce, asked)) in core::mem::take(&mut awaited.askers) {
+            cx.reply(site, nonce, Body::Started { ticket: ticket.clone(), asked, token });
+        }
+    }
+    let (Some(inquiry), Some((holder, token))) = (&mut awaited.inquiry, holder_elsewhere(cx, ticket)) else {
+        awaited.inquiry = None;
+        return;
+    };
+    let pause = cx.settings.timing.heartbeat;
+    let recent = inquiry.sent.filter(|(at, about)| *about == token && now.boot < at.plus(pause));
+    if recent.is_none() {
+        cx.send(holder, Body::StartedAsk { ticket: ticket.clone(), asked: now });
+    }
+    let (at, _) = *inquiry.sent.insert(recent.unwrap_or((now.boot, token)));
+    soonest.boot(at.plus(pause));
+}
+
+/// Another site wants to be told once `ticket` has started here.
+pub(crate) fn on_ask(
+    cx: &mut Context,
+    tickets: &mut Locals,
+    now: Now,
+    (from, nonce): (MemberId, Nonce),
+    ticket: &TicketName,
+    asked: Now,
+) {
+    if cx.is_site() && cx.knows_ticket(ticket) {
+        awaited(tickets, ticket).askers.insert(from, (nonce, asked));
+        cx.drive_soon(now, ticket);
+    }
+}
+
+/// The holder of `ticket` has answered the question that left at `asked`: it has started under `token`.
+pub(crate) fn on_answer(
+    cx: &mut Context,
+    tickets: &mut Locals,
+    now: Now,
+    ticket: &TicketName,
+    asked: Now,
+    token: Token,
+) {
+    let Some(awaited) = tickets.get_mut(ticket).and_then(|local| local.awaited.as_mut()) else { return };
+    awaited.answer = awaited.answer.max(Some((asked.min(now), token)));
+    for waiting in awaited.inquiry.take().into_iter().flat_map(|inquiry| inquiry.waiting) {
+        cx.drive_soon(now, &waiting);
+    }
+}
+
+fn awaited<'l>(tickets: &'l mut Locals, ticket: &TicketName) -> &'l mut Awaited {
+    tickets.or_default(ticket).awaited.get_or_insert_default()
+}

@@ -1,0 +1,85 @@
+//! Tickets that depend on each other, as an operator meets them.
+
+use std::fs;
+
+use sitegate_test_support::wait::wait_for;
+
+use super::formation::{Formation, Setup};
+use super::on_call::wait_for_output;
+
+/// The leases outlast the test. `app` sorts before the ticket that it depends on.
+const TICKETS: &str = "
+[ticket-defaults]
+expire = \"10m\"
+acquire-after = \"30s\"
+[ticket.db]
+[ticket.app]
+with = \"db\"
+[ticket.web]
+after = \"db\"
+";
+
+/// Every hook appends a line to the file `hooks`, which all hosts share.
+fn formation() -> Formation {
+    let resource = |ticket: &str| {
+        let hook = |key: &str| {
+            let script = format!("echo {key} {ticket} {{name}} >>{{host}}/../hooks");
+            format!("{key} = {{ command = [\"/bin/sh\", \"-c\", \"{script}\"], within = \"60s\" }}\n")
+        };
+        format!("[resource.{ticket}]\nfence = []\nunfenced = true\n{}{}", hook("start"), hook("stop"))
+    };
+    let resources = ["db", "app", "web"].map(resource).concat();
+    Formation::start_with(Setup { tickets: TICKETS.into(), resources, ..Setup::default() })
+}
+
+/// Waits for the next hooks, which must be exactly these.
+#[track_caller]
+fn expect_hooks(formation: &Formation, expected: &[&str]) {
+    let path = formation.path("hooks");
+    let ran = wait_for("the hooks", || {
+        fs::read_to_string(&path).ok().filter(|ran| ran.matches('\n').count() >= expected.len())
+    });
+    assert_eq!(ran.lines().collect::<Vec<_>>(), expected);
+    fs::remove_file(path).unwrap();
+}
+
+#[test]
+fn tickets_start_and_stop_in_order_and_say_what_they_wait_for() {
+    let formation = formation();
+    expect_hooks(&formation, &["start db paris"]);
+    for line in ["grant app --site lyon", "grant app --site lyon --dry-run"] {
+        formation.fails("paris", line, 1, &["app is held only with db, and paris holds db", "--site paris"]);
+    }
+    formation.ok("paris", "grant app --site paris");
+    expect_hooks(&formation, &["start app paris"]);
+
+    wait_for_output(&formation, "lyon", "move db --to lyon --dry-run", 0, &["app would follow to lyon"]);
+    formation.fails("paris", "move app --to lyon", 1, &["`sitegate move db --to lyon`"]);
+    formation.ok("paris", "move app db --to lyon");
+    expect_hooks(&formation, &["stop app paris", "stop db paris", "start db lyon", "start app lyon"]);
+    wait_for_output(&formation, "tiebreak", "history app", 0, &["follows the ticket that it is held with"]);
+
+    formation.ok("lyon", "revoke db");
+    expect_hooks(&formation, &["stop app lyon", "stop db lyon"]);
+    let _grant = formation.spawn("lyon", "grant web --site lyon");
+    for ticket in ["app", "web"] {
+        let waits = format!("{ticket} waits for db, which is not granted.");
+        wait_for_output(&formation, "tiebreak", &format!("explain {ticket}"), 0, &[&waits]);
+    }
+    wait_for_output(&formation, "paris", "explain web --json", 0, &["\"waits_for\":[\"db\"]"]);
+
+    let text = formation.ok("paris", "config show");
+    formation.write("new.toml", &text.replace("[ticket.db]\n", "[ticket.db]\nafter = \"web\"\n"));
+    formation.fails("paris", "config apply new.toml", 5, &["cycle", "db after web, web after db"]);
+    formation.write("new.toml", &text.replace("with = \"db\"", "after = \"web\""));
+    formation.ok("paris", "config apply new.toml");
+    for host in ["paris", "lyon"] {
+        wait_for_output(&formation, host, "explain app", 0, &["app waits for web, which no site holds."]);
+    }
+    formation.ok("lyon", "grant db --site lyon");
+    let hooks = wait_for("three starts", || {
+        fs::read_to_string(formation.path("hooks")).ok().filter(|ran| ran.matches('\n').count() == 3)
+    });
+    let tickets: Vec<&str> = hooks.lines().filter_map(|line| line.split(' ').nth(1)).collect();
+    assert_eq!(tickets, ["db", "web", "app"]);
+}
