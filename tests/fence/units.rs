@@ -20,7 +20,7 @@ mod slow {
         let command = site.script("next", "touch $D/fenced");
         site.configure(&format!(
             "[resource.\"{TICKET}\"]\nlast-level-may-fail = true\nfence = [\n\
-         {{ driver = \"systemd\", unit = \"{UNIT}\", within = \"2s\" }},\n\
+         {{ driver = \"systemd\", unit = \"{UNIT}\", within = \"60s\" }},\n\
          {{ driver = \"command\", command = [\"{command}\"], within = \"60s\" }}]\n"
         ));
         let (client, mut events) = site.up().await;
