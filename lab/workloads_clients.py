@@ -67,7 +67,7 @@ class ClientsLab(Lab):
             steps = FENCING.block("toml", "resource.db.then") + BALANCING.block("toml", "dns =")
             self.write(site, "/etc/sitegate/fenced.toml", self.addressed(steps.replace("192.0.2.1", address(host.place))))
             self.write(site, "/etc/sitegate/dns.key", key)
-            member = host.out("cat", "/etc/sitegate/member.toml")
+            member = host.run("cat", "/etc/sitegate/member.toml").stdout
             self.write(site, "/etc/sitegate/member.toml", BALANCING.block("toml", "health-listen") + member + AS_DAEMON)
             self.write(site, "/etc/systemd/system/mydb.service", unit("mydb", WRITER))
             self.write(site, "/etc/systemd/system/myapp.service", unit("myapp", f"{SERVICE} serve 5432 /srv/lab/commits"))
