@@ -57,6 +57,8 @@ mutants! {
         GuardForgottenAtStart = "guard-forgotten-at-start": "a restarted acceptor guards no lease";
         GuardNotRenewed = "guard-not-renewed": "heartbeats renew nothing at the acceptor";
         GuardIgnored = "guard-ignored": "a candidate is promised during another's lease";
+        ReleasedLeaseAwaited = "released-lease-awaited": "a candidate that a release has outbid waits for the end of the released lease";
+        WillingByOldCheck = "willing-by-old-check": "a site agrees to a move by a check that passed many seconds ago";
         RestOutlastsCheck = "rest-outlasts-check": "a site rests for all of check-hold, although its check passes again";
         RestBounces = "rest-bounces": "a check that always passes lets a ticket bounce until it is paused";
         RestingNeverTakes = "resting-never-takes": "a resting site leaves a ticket that no other site takes";

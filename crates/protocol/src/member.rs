@@ -685,7 +685,7 @@ impl Member {
             return self.ownership_round_ended(now, ticket);
         }
         // Looks again at what needs the register, once lost rounds allow another.
-        let at = self.proposer.contended_until(key).max(now.boot);
+        let at = self.proposer.contended_until(&self.cx, key).max(now.boot);
         self.commands.look_at(&mut self.cx, at);
         if self.cx.is_site() {
             let tickets = key.ticket().map_or_else(|| self.cx.known_tickets(), |t| alloc::vec![t.clone()]);

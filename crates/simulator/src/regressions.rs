@@ -23,6 +23,7 @@ mod rounds;
 mod seats;
 mod site;
 mod survivors;
+mod waiting;
 mod wishes;
 
 use std::cell::RefCell;

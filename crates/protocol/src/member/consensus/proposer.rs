@@ -48,6 +48,8 @@ struct Contention {
     failures: u32,
     /// No new round before this.
     until: Boot,
+    /// Nor before this while the ticket is held: the end of the lease that the lost round was waiting for.
+    leased_until: Boot,
     /// The highest ballot seen.
     seen: Ballot,
 }
@@ -77,7 +79,7 @@ pub(crate) enum Refused {
 impl Proposer {
     /// Begins a round, unless one runs or a lost one was too recent. True if it began.
     pub(crate) fn begin(&mut self, cx: &mut Context, now: Now, key: &Key, rank: u8, aim: Aim) -> bool {
-        if self.rounds.contains_key(key) || !cx.votes() || now.boot < self.contended_until(key) {
+        if self.rounds.contains_key(key) || !cx.votes() || now.boot < self.contended_until(cx, key) {
             return false;
         }
         let promised = cx.memory.promised(key);
@@ -128,8 +130,14 @@ impl Proposer {
     }
 
     /// Until when lost rounds keep this member from another.
-    pub(crate) fn contended_until(&self, key: &Key) -> Boot {
-        self.contention.get(key).map_or(Boot(0), |contention| contention.until)
+    pub(crate) fn contended_until(&self, cx: &Context, key: &Key) -> Boot {
+        let Some(contention) = self.contention.get(key) else { return Boot(0) };
+        // The release itself outbids whoever waits for the lease's end.
+        let is_released = matches!(key, Key::Ownership(ticket) if cx.ownership(ticket).held().is_none());
+        if is_released && !planted!(ReleasedLeaseAwaited) {
+            return contention.until;
+        }
+        contention.until.max(contention.leased_until)
     }
 
     pub(crate) fn end(&mut self, cx: &mut Context, key: &Key) -> Option<Round> {
@@ -256,7 +264,7 @@ impl Proposer {
     /// Somebody has promised `seen` to another: the next proposal has to be above it.
     pub(crate) fn outbid(&mut self, cx: &Context, now: Now, key: &Key, seen: Ballot) {
         let until = now.boot.plus(cx.settings.timing.retry());
-        self.contention.insert(key.clone(), Contention { failures: 0, until, seen });
+        self.contention.insert(key.clone(), Contention { until, seen, ..Contention::default() });
     }
 
     pub(crate) fn refused(
@@ -308,6 +316,7 @@ impl Proposer {
         contention.failures = (contention.failures + 1).min(BACKOFF_DOUBLINGS_MAX);
         let longest = timing.retry().times(1 << contention.failures).as_nanos();
         contention.until = now.boot.plus(Span::from_nanos(cx.rng.below(longest.max(1))));
+        contention.leased_until = Boot(0);
         let round = self.rounds.get(key).filter(|round| round.aim == Aim::Acquire);
         if round.is_some_and(|round| round.wish().is_some() && contention.seen <= round.ballot) {
             contention.until = now.boot; // its wish was outbid: nobody else is after the ticket by that
@@ -316,7 +325,7 @@ impl Proposer {
             contention.until = contention.until.plus(step.times(u64::from(round.rank.max(1))));
             if let Some((_, until)) = round.leased.values().min_by_key(|(_, until)| *until) {
                 // Somebody renews a lease: trying before it can end would only outbid what its holder has to say.
-                contention.until = contention.until.max(until.minus(step.times(2)));
+                contention.leased_until = until.minus(step.times(2));
             }
         }
         self.end(cx, key);

@@ -1,5 +1,6 @@
 //! The check before acquiring: when it runs, and how long its result counts (docs/dev/protocol.md, "Who acquires").
 
+use sitegate_mutant::planted;
 use sitegate_types::{Now, Span};
 
 use super::ticket::{Local, Readiness};
@@ -40,4 +41,12 @@ pub(crate) fn is_ready(
         }
     }
     false
+}
+
+/// A holder stops on the strength of this site's answer, so only a check that has just passed is good enough for it.
+pub(crate) fn forget_old_pass(now: Now, local: &mut Local) {
+    let is_old = matches!(local.readiness, Readiness::Passed(at) if now.since_at_most(at) >= CHECK_AGAIN);
+    if is_old && !planted!(WillingByOldCheck) {
+        local.readiness = Readiness::Unknown;
+    }
 }

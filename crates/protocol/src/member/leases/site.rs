@@ -171,7 +171,7 @@ impl Site<'_> {
 
     fn begin_or_wait(&mut self, now: Now, ticket: &TicketName, rank: u8, aim: Aim, soonest: &mut Soonest) {
         let key = Key::Ownership(ticket.clone());
-        let until = self.proposer.contended_until(&key);
+        let until = self.proposer.contended_until(self.cx, &key);
         if self.proposer.round(&key).is_none() && now.boot < until {
             soonest.boot(until);
         }
@@ -490,6 +490,7 @@ impl Site<'_> {
             (Some(refusal), _) => Some(refusal),
             (None, Readiness::Failed(at)) if failed(at) => Some(Refusal::CheckFailed),
             (None, _) => {
+                readiness::forget_old_pass(now, local);
                 let is_ready = readiness::is_ready(self.cx, now, ticket, local, &mut Soonest::default());
                 if !is_ready || after == Started::Unknown {
                     return;
@@ -989,7 +990,7 @@ impl Site<'_> {
         let Some(key) = wish.filter(|key| !self.cx.is_chosen(key)) else { return true };
         let since = *tenure.uncertain.get_or_insert(now.boot);
         let patience = self.cx.settings.timing.retry().times(2);
-        let at = since.plus(patience).max(self.proposer.contended_until(key));
+        let at = since.plus(patience).max(self.proposer.contended_until(self.cx, key));
         if now.boot >= at {
             tenure.uncertain = None;
             self.begin_round(now, key, 0, Aim::Complete);
