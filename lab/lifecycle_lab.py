@@ -98,7 +98,7 @@ class Lab:
         self.shared, self.disks = options.directory / "shared", ground / "disks"
         self.shared.mkdir()
         self.disks.mkdir()
-        run(["mount", "-t", "tmpfs", "-o", "mode=755,size=3g", "tmpfs", str(self.disks)])
+        run(["mount", "-t", "tmpfs", "-o", "mode=755,size=12g", "tmpfs", str(self.disks)])
         self.cgroups = units.mount_cgroups(ground)
         self.writes = self.shared / "writes"
         self.writes.touch()

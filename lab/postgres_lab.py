@@ -45,7 +45,7 @@ class PostgresLab(InstallLab):
         )
         self.changes = {f"/{VERSION}/": f"/{self.version}/", f" {VERSION} main": f" {self.version} main"}
         self.client: Client | None = None
-        self.run_number = 0
+        self.run_number, self.scenario_began = 0, time.time()
         # The rows that a scenario was allowed to lose.
         self.forgiven: set[int] = set()
 
@@ -155,10 +155,9 @@ class PostgresLab(InstallLab):
         )
 
     def logged(self, host: Host, words: str) -> int:
-        """How often the agent or its server has logged `words`."""
-        return int(
-            host.out("journalctl", "--quiet", "--output=cat", "--identifier=sitegate-postgres", f"--grep={words}", check=False).count(words)
-        )
+        """How often the agent or its server has logged `words` in this scenario. The journal drops older entries as it grows."""
+        which = ["--identifier=sitegate-postgres", f"--grep={words}", f"--since=@{self.scenario_began:.0f}"]
+        return int(host.out("journalctl", "--quiet", "--output=cat", *which, check=False).count(words))
 
     def kept(self, host: Host) -> list[str]:
         return list(host.out("find", str(Path(self.data).parent), "-maxdepth", "1", "-name", "main.diverged-*").split())

@@ -106,9 +106,12 @@ def start_on_hung(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
 
 
 def shutdown(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
+    takeovers = lab.tiebreak.ticket("db")["takeovers"]
     figures = paused(lab, primary.shut_down, standby)
-    primary.expect_off()
-    expect(lab.tiebreak.ticket("db")["takeovers"] == 0, "the ticket was handed over")
+    # Less than the 90 s for which systemd waits for a server that is left.
+    primary.expect_off(60)
+    expect("no standby runs" in primary.saved_journal(), "the standby was shut down")
+    expect(lab.tiebreak.ticket("db")["takeovers"] <= takeovers, "the ticket was handed over")
     return figures
 
 
@@ -125,6 +128,22 @@ def lower_limit(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
         "sitegate-fenced.service" in standby.out("sh", "-c", f"cat /proc/$(head -1 {lab.data}/postmaster.pid)/cgroup"), "it is contained"
     )
     return figures
+
+
+def raised_limit(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
+    """Only the primary gets more connections. The standby's replay pauses, and the agent restarts it with enough of them."""
+    limit, conf = int(lab.sql(primary, "SHOW max_connections")), f"{lab.etc}/conf.d/raised.conf"
+    primary.run("sh", "-c", f"echo max_connections = {limit + 10} >{conf}")
+    lab.move_to(standby)
+    lab.heal()
+    lab.move_to(primary)
+    lab.judge()
+    expect(lab.sql(standby, "SHOW max_connections") == str(limit + 10), "the standby has the primary's limit")
+    primary.run("rm", conf)
+    lab.move_to(standby)
+    for host in lab.sites:
+        until(f"{host.name} has its own limit", lambda host=host: lab.psql(host, "SHOW max_connections").stdout == f"{limit}\n", PATIENCE_S)
+    return None
 
 
 # The primary fails.
@@ -340,8 +359,10 @@ def other_cluster(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
     """A directory with another cluster is never touched."""
     lab.stop_server(standby)
     lab.expect_mark(standby, "no")
-    standby.run("rm", "-r", lab.data)
-    standby.run("env", "--chdir=/", "runuser", "-u", "postgres", "--", f"{lab.bin}/initdb", "--no-sync", "--locale=C.UTF-8", lab.data)
+    # In place, initdb's server would be fenced as a primary without a ticket.
+    other = f"{lab.data}.other"
+    standby.run("env", "--chdir=/", "runuser", "-u", "postgres", "--", f"{lab.bin}/initdb", "--no-sync", "--locale=C.UTF-8", other)
+    standby.run("sh", "-c", 'rm -r "$1" && mv "$0" "$1"', other, lab.data)
     standby.run("systemctl", "start", "sitegate-postgres")
     lab.expect_problem("postgres-degraded", f"holds another cluster than {primary.name}")
     lab.stop_server(standby)
@@ -494,7 +515,7 @@ def new_password(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
 
 
 SCENARIOS: list[Scenario] = [
-    move, move_async, move_to_lagging, move_to_dead, start_on_hung, shutdown, lower_limit,
+    move, move_async, move_to_lagging, move_to_dead, start_on_hung, shutdown, lower_limit, raised_limit,
     primary_killed, primary_cut_off, daemon_frozen, server_killed, server_frozen, late_fence, both_restart,
     standby_killed, standby_frozen, standby_then_primary, late_yes, stalled_checkpointer, stale_no, lost_slot,
     rewind, interrupted_rewind, promoted_by_hand, started_by_hand, other_cluster, force, async_failover, lag_limit,

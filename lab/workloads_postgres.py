@@ -8,7 +8,8 @@ from typing import Any
 
 import install
 import postgres_scenarios
-from lifecycle_lab import Say, units
+from lifecycle_lab import PATIENCE_S, Say, units
+from machine import until
 from postgres_lab import MANUAL, PostgresLab, expect
 from postgres_patroni import beside_patroni
 from postgres_random import random_faults
@@ -34,6 +35,7 @@ def inside(options: Namespace, ground: Path, say: Say) -> dict[str, Any]:
         for lab.run_number in range(1, options.runs + 1):
             for name in names:
                 began, (primary, standby) = time.monotonic(), lab.heal()
+                lab.scenario_began = time.time()
                 try:
                     figures = follow_manual(lab) if name == "manual" else SCENARIOS[name](lab, primary, standby)
                 except FAILURES as error:
@@ -55,7 +57,7 @@ def inside(options: Namespace, ground: Path, say: Say) -> dict[str, Any]:
 def follow_manual(lab: PostgresLab) -> dict[str, Any]:
     """The rest of docs/postgresql.md, with the timers that `create` has written."""
     shown = MANUAL.block("console", "grant db").partition("…\n")[2]
-    expect(shown in lab.do("root@paris#", "sitegate status"), f"the status ends as in the manual:\n{shown}")
+    until("the status ends as in the manual", lambda: shown in lab.do("root@paris#", "sitegate status"), PATIENCE_S)
     since = time.monotonic()
     expect("\nwritten at paris\n" in lab.follow(MANUAL, "CREATE TABLE notes"), "lyon has the row")
     lab.follow(MANUAL, "move db --to paris")

@@ -3,8 +3,8 @@
 use clap::{Args, Subcommand};
 use sitegate_api::postgres::{IN_SYNC, InSync, LAG, ROLE, ServerRole, size};
 use sitegate_api::{
-    AttributeWrite, AttributesQuery, Command, CommandRequest, ServiceState, SiteAttributes, Status,
-    StatusQuery, Wanted, WriteOutcome,
+    AttributeWrite, AttributesQuery, Client, Command, CommandRequest, RefusalCode, ServiceState,
+    SiteAttributes, Status, StatusQuery, Wanted, WriteOutcome,
 };
 use sitegate_host::clock::length;
 use sitegate_host::errln;
@@ -18,6 +18,9 @@ use crate::api::client::client_of;
 use crate::terminal::ask::{Questions, is_interactive};
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
+
+/// How often the mark is written, if other attributes of the site keep changing.
+const ATTEMPTS_MAX: usize = 5;
 
 const FORCE_ABOUT: &str = "\
 Promote a standby that is not in sync, and lose what it lacks
@@ -73,18 +76,7 @@ pub(crate) async fn run(PostgresCommand::Force(args): &PostgresCommand) -> Resul
     let primary = all.sites.iter().filter(has_server).find(|other| other.site != site);
     confirm(loss(standby, primary), args)?;
 
-    let write = AttributeWrite::set(ticket, site, IN_SYNC, InSync::Forced.as_str());
-    let write =
-        AttributeWrite { if_version: Some(standby.version), reason: args.how.reason.clone(), ..write };
-    match client.write_attribute(&write).await? {
-        WriteOutcome::Written { .. } => {}
-        WriteOutcome::Refused { text, .. } => {
-            return Err(Failure::new(Exit::Refused, text).hint("nothing was changed; repeat the command"));
-        }
-        WriteOutcome::Unknown { text } => {
-            return Err(Failure::timed_out(write.timeout, &text).hint("repeat the command"));
-        }
-    }
+    mark_forced(&client, standby, args).await?;
     let is_granted =
         status.tickets.iter().any(|found| found.wanted == Wanted::Managed && found.holder.is_some());
     let request = CommandRequest {
@@ -94,6 +86,31 @@ pub(crate) async fn run(PostgresCommand::Force(args): &PostgresCommand) -> Resul
         ..CommandRequest::new(if is_granted { Command::Move } else { Command::Grant })
     };
     give::run(request, &GiveArgs::until_started(), &args.how.wait).await
+}
+
+/// Replaces the mark that the operator has been shown, and no later one. The agent's other attributes may change while the question is open.
+async fn mark_forced(client: &Client, shown: &SiteAttributes, args: &ForceArgs) -> Result<(), Failure> {
+    let (ticket, site) = (args.ticket.as_str(), args.to.as_str());
+    let mark = |at: &SiteAttributes| {
+        at.attributes.iter().find(|it| it.name == IN_SYNC).map(|it| (it.value.clone(), it.set_at.clone()))
+    };
+    let refused = |text| Failure::new(Exit::Refused, text).hint("nothing was changed; repeat the command");
+    for _ in 0..ATTEMPTS_MAX {
+        let all = client.attributes(ticket, &AttributesQuery { site: Some(site.to_owned()) }).await?;
+        let Some(current) = all.at(site).filter(|current| mark(current) == mark(shown)) else { break };
+        let write = AttributeWrite::set(ticket, site, IN_SYNC, InSync::Forced.as_str());
+        let write =
+            AttributeWrite { if_version: Some(current.version), reason: args.how.reason.clone(), ..write };
+        match client.write_attribute(&write).await? {
+            WriteOutcome::Written { .. } => return Ok(()),
+            WriteOutcome::Refused { code: RefusalCode::VersionMismatch, .. } => {}
+            WriteOutcome::Refused { text, .. } => return Err(refused(text)),
+            WriteOutcome::Unknown { text } => {
+                return Err(Failure::timed_out(write.timeout, &text).hint("repeat the command"));
+            }
+        }
+    }
+    Err(refused(format!("the state of {site} has changed meanwhile")))
 }
 
 fn refuse_unless_needed(status: &Status, ticket: &str, standby: &SiteAttributes) -> Result<(), Failure> {

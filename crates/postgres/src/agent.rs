@@ -37,6 +37,8 @@ const BUSY_EVERY: Duration = Duration::from_millis(40);
 const WATCH_FILES_EVERY: Duration = Duration::from_secs(1);
 const RETRY_CONFIGURATION_AFTER: Duration = Duration::from_secs(10);
 const GOODBYE_WITHIN: Duration = Duration::from_secs(2);
+/// Less than the unit's `TimeoutStopSec`.
+const STOP_WITHIN: Duration = Duration::from_secs(7);
 
 /// What the agent runs with.
 #[derive(Default)]
@@ -86,6 +88,17 @@ pub(crate) async fn run(directory: &Path) -> Result<()> {
         rebuild::kill_jobs(&instance.layout.data_dir)?;
         if is_stopped {
             let _ = timeout(GOODBYE_WITHIN, report::goodbye(&Marks::new(instance))).await;
+        }
+    }
+    Ok(())
+}
+
+/// The SIGTERM with which systemd ends what is left would have a server wait for its clients, and hold up the host's shutdown.
+pub(crate) async fn stop_standbys(directory: &Path) -> Result<()> {
+    for (instance, _) in load(directory).await.databases {
+        let server = Server::new(instance)?;
+        if server.state.gate()?.is_none() {
+            server.shut_down(STOP_WITHIN).await?;
         }
     }
     Ok(())

@@ -33,6 +33,12 @@ enum Arguments {
         #[arg(short, long, value_name = "PATH", default_value = DIRECTORY_DEFAULT)]
         config: PathBuf,
     },
+    /// Shut the standbys down; sitegate-postgres.service does this when the host shuts down
+    StopStandbys {
+        /// The directory with the configuration
+        #[arg(short, long, value_name = "PATH", default_value = DIRECTORY_DEFAULT)]
+        config: PathBuf,
+    },
     /// Exit with 0 if this site could become primary; the `before-acquire` check
     Ready {
         /// The data directory
@@ -115,6 +121,9 @@ async fn run(arguments: Arguments) -> Result<Answer> {
             let ended = agent::run(directory_of(&config)).await;
             logging.flush();
             ended.map(|()| Answer::Yes("the agent has stopped; PostgreSQL keeps running".to_owned()))
+        }
+        Arguments::StopStandbys { config } => {
+            agent::stop_standbys(directory_of(&config)).await.map(|()| Answer::Yes("no standby runs".to_owned()))
         }
         Arguments::Ready { data_dir } => hooks::ready(&data_dir).await.map(Answer::Yes),
         Arguments::Hook(hook) => hook.run().await,

@@ -14,6 +14,15 @@ pub(crate) const INHERITED_LIMITS: [(&str, &str); 5] = [
     ("max_locks_per_transaction", "max_locks_per_xact setting"),
 ];
 
+/// An SQL expression: the options with which the server was started to raise these limits, sorted and with spaces between them.
+pub(crate) fn raised_limits_sql() -> String {
+    let names = INHERITED_LIMITS.map(|(setting, _)| format!("'{setting}'")).join(", ");
+    format!(
+        "(SELECT string_agg('--' || name || '=' || setting, ' ' ORDER BY name COLLATE \"C\") FROM pg_settings
+          WHERE source = 'command line' AND name IN ({names}))"
+    )
+}
+
 #[derive(Debug)]
 pub(crate) struct Control(pub(crate) String);
 

@@ -51,10 +51,14 @@ impl From<DurableError> for Error {
 
 /// The first error of a PostgreSQL program, or else its last line.
 fn last_words(output: &str) -> String {
-    let first_error = output
-        .lines()
-        .find_map(|line| ["error: ", "ERROR: ", "FATAL: "].iter().find_map(|word| line.split_once(word)));
-    let line =
-        first_error.map(|(_, cause)| cause).or_else(|| output.lines().rfind(|line| !line.trim().is_empty()));
+    let first = |words: &[&str]| {
+        output.lines().find_map(|line| words.iter().find_map(|word| Some(line.split_once(word)?.1)))
+    };
+    let cause = match first(&["error: ", "ERROR: ", "FATAL: "]) {
+        // The server names the mistake in a configuration file in an earlier line.
+        Some(summary) if summary.ends_with("contains errors") => first(&["LOG: "]).or(Some(summary)),
+        cause => cause,
+    };
+    let line = cause.or_else(|| output.lines().rfind(|line| !line.trim().is_empty()));
     one_line(line.unwrap_or("no output").trim()).into_owned()
 }

@@ -19,7 +19,8 @@ pub(crate) enum Relation {
     Follows,
     /// The standby has WAL beyond a fork, which `pg_rewind` can undo.
     Diverged,
-    /// Both have used one timeline number for different WAL, which `pg_rewind` would not notice.
+    /// Both have used one timeline number for different WAL, or the standby was promoted by hand to a timeline that the primary does
+    /// not know. `pg_rewind` can report success for these without undoing anything.
     Conflicts,
 }
 
@@ -46,8 +47,8 @@ impl Lineage {
         match theirs.iter().find(|(timeline, ..)| *timeline == self.timeline) {
             _ if ours.iter().any(begins_elsewhere) => Relation::Conflicts,
             Some((.., end)) if self.end <= *end => Relation::Follows,
-            _ if self.timeline == primary.timeline => Relation::Conflicts,
-            _ => Relation::Diverged,
+            Some(_) if self.timeline != primary.timeline => Relation::Diverged,
+            _ => Relation::Conflicts,
         }
     }
 
@@ -75,7 +76,7 @@ mod tests {
         assert_eq!(relation(1, "", 0x101), Relation::Diverged);
         assert_eq!(relation(2, first, 0x200), Relation::Follows);
         assert_eq!(relation(2, first, 0x280), Relation::Diverged);
-        assert_eq!(relation(4, "1 0/100\n2 0/180", 0x190), Relation::Diverged);
+        assert_eq!(relation(4, "1 0/100\n2 0/180", 0x190), Relation::Conflicts);
         assert_eq!(relation(3, "1 0/100\n2 0/200", 0x300), Relation::Follows);
         assert_eq!(relation(3, "1 0/100\n2 0/200", 0x301), Relation::Conflicts);
         assert_eq!(relation(2, "1 0/F0", 0x110), Relation::Conflicts);

@@ -192,6 +192,7 @@ impl Server {
                     .then(|| format!("--{setting}={needed}")),
             );
         }
+        options.sort();
         Ok(options)
     }
 

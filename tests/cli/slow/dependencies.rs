@@ -66,7 +66,7 @@ fn tickets_start_and_stop_in_order_and_say_what_they_wait_for() {
         let waits = format!("{ticket} waits for db, which is not granted.");
         wait_for_output(&formation, "tiebreak", &format!("explain {ticket}"), 0, &[&waits]);
     }
-    wait_for_output(&formation, "paris", "explain web --json", 0, &["\"waits_for\":[\"db\"]"]);
+    wait_for_output(&formation, "paris", "explain web --json", 0, &["\"waits_for\": [\n    \"db\"\n"]);
 
     let text = formation.ok("paris", "config show");
     formation.write("new.toml", &text.replace("[ticket.db]\n", "[ticket.db]\nafter = \"web\"\n"));

@@ -65,7 +65,10 @@ fn it_passes_from_the_end_of_the_start_to_the_beginning_of_the_stop() {
             let command =
                 json!({ "command": command, "ticket": ticket, "site": "paris", "timeout_ms": 60_000 });
             std::thread::scope(|scope| {
-                scope.spawn(|| assert_eq!(fixture.give("paris", &command)["event"], "done"));
+                scope.spawn(|| {
+                    let ended = fixture.give("paris", &command);
+                    assert_eq!(ended["event"], "done", "{command}: {ended}");
+                });
                 wait_for("the hook", || running.exists().then_some(()));
                 let reply = wait_for("a reply", || ask(port, &get));
                 fs::remove_file(&running).unwrap();

@@ -9,7 +9,7 @@ const KINDS: [&str; 8] = ["service", "target", "socket", "timer", "path", "mount
 
 /// Units that the machine itself rests on (systemd.special(7)), and sitegate's own. No ticket's loss stops them, whatever depends
 /// on what.
-const SPECIAL: [&str; 87] = [
+const SPECIAL: [&str; 88] = [
     "-.mount",
     "-.slice",
     "basic.target",
@@ -72,6 +72,7 @@ const SPECIAL: [&str; 87] = [
     "sitegate-fenced.service",
     "sitegate-guard.service",
     "sitegate-handover.service",
+    "sitegate-postgres.service",
     "sitegated.service",
     "sleep.target",
     "slices.target",

@@ -29,7 +29,7 @@ use crate::wal::split_name;
 const JOB_VARIABLE: &str = "SITEGATE_POSTGRES_JOB";
 /// A job's duration depends on the data. A connection that dies ends it through TCP keepalives.
 const JOB_WITHIN: Duration = Duration::from_secs(30 * 24 * 3600);
-const SHUTDOWN_WITHIN: Duration = Duration::from_secs(60);
+pub(super) const SHUTDOWN_WITHIN: Duration = Duration::from_secs(60);
 /// `pg_rewind --progress` prints this before it changes the first file.
 const REWIND_BEGINS: &str = "need to copy";
 

@@ -8,9 +8,9 @@ use sitegate_api::postgres::{InSync, ServerRole};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use super::rebuild::{Rebuild, Remedy};
+use super::rebuild::{Rebuild, Remedy, SHUTDOWN_WITHIN};
 use super::report::{Finding, Reporter};
-use crate::control::Control;
+use crate::control::{Control, raised_limits_sql};
 use crate::error::{Error, Result};
 use crate::lineage::Relation;
 use crate::marks::Marks;
@@ -55,6 +55,11 @@ struct Backoff {
 }
 
 impl Backoff {
+    /// Leaves a server that has just been started the time to write its pid file.
+    fn after_start() -> Self {
+        Self { attempts: 0, not_before: Some(Instant::now() + RETRY_AFTER.0) }
+    }
+
     fn is_due(&self) -> bool {
         self.not_before.is_none_or(|at| Instant::now() >= at)
     }
@@ -172,7 +177,31 @@ impl<'a> Standby<'a> {
             return Ok(false);
         }
         self.reviewed_at = Some(Instant::now());
+        self.adapt_limits().await?;
         self.attach().await.map(|_| true)
+    }
+
+    /// Restarts a standby that has paused because the primary has raised a limit, or that has higher limits than it still needs. The
+    /// first would shut down instead of being promoted, and the second would pass its limits on.
+    async fn adapt_limits(&mut self) -> Result<()> {
+        let (server, Some(session)) = (self.server, &self.session) else { return Ok(()) };
+        let row = session.run(&format!("SELECT pg_is_wal_replay_paused(), {}", raised_limits_sql())).await?;
+        let raised: String = row.get(1).unwrap_or_default();
+        if !row.is_true(0) && raised.is_empty() {
+            return Ok(());
+        }
+        let needed = server.inherited_limits().await?;
+        if needed.join(" ") != raised
+            && let Ok(_lock) = server.state.lock(Duration::ZERO).await
+            && server.state.gate()?.is_none()
+        {
+            info!("restarting the standby, because the primary's limits have changed");
+            self.session = None;
+            server.shut_down(SHUTDOWN_WITHIN).await?;
+            server.start_standby(&Peer(server).for_streaming(), &needed)?;
+            self.starts = Backoff::after_start();
+        }
+        Ok(())
     }
 
     /// Returns whether the standby had another upstream, or none.
@@ -200,8 +229,7 @@ impl<'a> Standby<'a> {
             self.session = None;
             self.rewinds += u32::from(remedy == Remedy::Rewind);
             Rebuild { server, marks: self.marks, reporter: self.reporter }.run(remedy).await?;
-            (self.starts, self.position) =
-                (Backoff { attempts: 0, not_before: Some(Instant::now() + RETRY_AFTER.0) }, None);
+            (self.starts, self.position) = (Backoff::after_start(), None);
             Ok(())
         };
         let result = result.await;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use sitegate_api::postgres::InSync;
 use tokio::time::sleep;
 
-use crate::control::INHERITED_LIMITS;
+use crate::control::raised_limits_sql;
 use crate::error::{Error, Result};
 use crate::marks::{Marks, Side, may_take_over};
 use crate::server::{POLL_EVERY, Server};
@@ -77,10 +77,7 @@ pub(crate) async fn promote(data_dir: &Path, token: u64, within: Duration) -> Re
     }
     session.ensure_slot().await?;
     session.set_synchronous(false).await?;
-    let names = INHERITED_LIMITS.map(|(setting, _)| format!("'{setting}'")).join(", ");
-    let sql = format!(
-        "SELECT pg_promote(false), EXISTS (SELECT FROM pg_settings WHERE source = 'command line' AND name IN ({names}))"
-    );
+    let sql = format!("SELECT pg_promote(false), {} IS NOT NULL", raised_limits_sql());
     let has_inherited_limits = session.run(&sql).await?.is_true(1);
     loop {
         match session.is_in_recovery().await {
