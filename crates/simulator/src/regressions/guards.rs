@@ -271,3 +271,18 @@ fn a_ticket_that_is_lost_again_and_again_is_paused() {
     assert!(s.intent(TIEBREAK).paused);
     assert_eq!(s.holder(), None);
 }
+
+#[test]
+fn the_fourth_site_in_the_order_takes_over() {
+    let mut plan = without_check(five());
+    for added in &mut plan.members[TIEBREAK + 1..] {
+        added.role = Role::Site;
+        plan.settings.members.insert(added.id, Role::Site);
+    }
+    let mut s = Stage::held_with(plan);
+    for site in [LYON, 3] {
+        s.finish(TIEBREAK, Command::Standby(id_of(site), StandbyMode::Keep));
+    }
+    s.world.power_off(PARIS);
+    s.wait_for(9 * SECOND, "the last site takes over", |s| s.token(4).is_some());
+}

@@ -1,6 +1,6 @@
 //! Conditional writes and quorum reads of attributes, as the agents of a replicated database give them.
 
-use sitegate_protocol::{Change, Command, Date, Key, MemberId, OnlyIf, Token, Value};
+use sitegate_protocol::{Change, Command, Date, Key, MemberId, OnlyIf, Ownership, Token, Value};
 
 use crate::world::World;
 
@@ -17,7 +17,7 @@ impl World {
         let site = *self.rng.pick(&sites);
         for _ in 0..self.rng.range(1, 4) {
             let lease = self.value_on_some_disk(&Key::Ownership(ticket.clone()));
-            let token = lease.as_ref().and_then(Value::ownership).map_or(Token(1), |lease| lease.token());
+            let token = lease.as_ref().and_then(Value::ownership).map_or(Token(1), Ownership::token);
             let read = self.value_on_some_disk(&Key::Attributes(ticket.clone(), site));
             let version = read.as_ref().and_then(Value::attributes).map_or(0, |read| read.version);
             let earlier = read.as_ref().and_then(|read| read.writers()?.token).unwrap_or(token);

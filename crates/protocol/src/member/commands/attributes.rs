@@ -17,6 +17,7 @@ use crate::value::Value;
 ///
 /// Reads and conditional writes always need a vote. `found` may be known to a minority only, and so may an earlier attempt of the
 /// write. Choosing `found` again settles both, so that the answer stays true.
+#[expect(clippy::result_large_err, reason = "a reply is made once for a command, and sent at once")]
 pub(super) fn propose(
     cx: &Context,
     pending: &mut Pending,

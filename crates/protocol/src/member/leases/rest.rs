@@ -59,10 +59,8 @@ pub(crate) fn may_end_early(cx: &Context, ticket: &TicketName) -> bool {
     let fails_back = terms.failback && intent.wanted.preferred() == Some(Some(cx.me()));
     let takeovers = cx.ownership(ticket).takeovers().under(intent.version).count;
     let may_bounce = fails_back || takeovers.saturating_add(1) >= terms.takeover_limit;
-    cx.check(ticket).is_some()
-        && !was_last_holder(cx, ticket)
-        && (!may_bounce || planted!(RestBounces))
-        && !planted!(RestOutlastsCheck)
+    let is_harmless = !was_last_holder(cx, ticket) && (!may_bounce || planted!(RestBounces));
+    is_harmless && cx.check(ticket).is_some() && !planted!(RestOutlastsCheck)
 }
 
 /// Whether the newest token of `ticket` is this site's.

@@ -463,7 +463,9 @@ impl Site<'_> {
             return Some(now.boot.plus(guard.remaining(now)).plus(step));
         }
         let lead = self.lead(ticket);
-        let remaining = guard.remaining(now).plus(step.times(u64::from(rank)));
+        // The rank's steps count from the guard's end, also when that is past.
+        let end = Now { boot: guard.boot, raw: guard.raw };
+        let remaining = Guard::after(end, step.times(u64::from(rank))).remaining(now);
         (remaining > lead).then(|| now.boot.plus(remaining.minus(lead)))
     }
 
