@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Builds sitegate's .deb and .rpm packages, a tarball, and an OCI image of the arbitrator. See docs/packages.md."""
+"""Builds sitegate's .deb and .rpm packages, a tarball, and OCI images of the arbitrator and for Kubernetes. See docs/packages.md."""
 
 import argparse
 import os
@@ -23,6 +23,7 @@ FORMATS: dict[str, tuple[Builder, dict[str, str]]] = {
     "rpm": (rpms.build, {"rpmbuild": "rpm"}),
     "tar": (archives.tarball, {}),
     "oci": (archives.image, {"umoci": "umoci", "ldd": "libc-bin"}),
+    "kubernetes": (archives.kubernetes_image, {"umoci": "umoci", "ldd": "libc-bin"}),
 }
 COMMON_TOOLS = {"strip": "binutils", "lowdown": "lowdown"}
 
@@ -58,7 +59,7 @@ def build(options: argparse.Namespace) -> None:
         )
     Release.validate(options.package_version, options.maintainer)
     options.out.mkdir(parents=True, exist_ok=True)
-    programs = (options.programs or build_programs()).resolve()
+    programs = (options.programs or build_programs("kubernetes" in options.formats)).resolve()
     release = Release.of(programs, options.package_version, options.maintainer, options.quick)
     # dpkg-deb and rpmbuild read this.
     os.environ["SOURCE_DATE_EPOCH"] = str(release.time)

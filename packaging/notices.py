@@ -11,11 +11,12 @@ FILE = "THIRD-PARTY-LICENSES"
 LICENSE_FILE = re.compile(r"(licen[cs]e|copying|notice|unlicense).*", re.IGNORECASE)
 
 
-def text() -> str:
+def text(*more_packages: str) -> str:
     """Lists the libraries, then each distinct licence text with the libraries that have it."""
     host = run("rustc", "--print", "host-tuple", cwd=ROOT).strip()
     metadata = run(CARGO, "metadata", "--locked", "--format-version=1", f"--filter-platform={host}", cwd=ROOT)
-    tree = run(CARGO, "tree", "--locked", "--package=sitegate", "--edges=normal,no-proc-macro", "--prefix=none", cwd=ROOT)
+    packages = [f"--package={name}" for name in ("sitegate", *more_packages)]
+    tree = run(CARGO, "tree", "--locked", *packages, "--edges=normal,no-proc-macro", "--prefix=none", cwd=ROOT)
     linked = {" ".join(line.split()[:2]) for line in tree.splitlines()}
     listing, owners = "", defaultdict(list)
     for package in json.loads(metadata)["packages"]:

@@ -11,6 +11,8 @@ from pathlib import Path
 from tools import CARGO, ROOT, Failure, run
 
 PROGRAMS = ("sitegate", "sitegated", "sitegate-arbitrator", "sitegate-deputy", "sitegate-fenced", "sitegate-postgres", "sitegate-runnable")
+# Only the image for Kubernetes has these.
+KUBERNETES_PROGRAMS = ("sitegate-node", "sitegate-controller")
 LICENSE = "MIT OR Apache-2.0"
 # The project has no mail address, and none is made up.
 AUTHORS = "The sitegate developers"
@@ -25,6 +27,7 @@ class Release:
     time: int
     maintainer: str | None
     is_quick: bool
+    programs: Path
 
     @staticmethod
     def validate(version: str | None, maintainer: str | None) -> None:
@@ -45,7 +48,7 @@ class Release:
         time = time_of(commit)
         # The time comes first, so that package managers see a later commit as an upgrade.
         snapshot = f"{number}+git{datetime.fromtimestamp(time, UTC):%Y%m%d%H%M%S}.{commit[:8]}".rstrip(".")
-        return cls(version or snapshot, commit, time, maintainer, is_quick)
+        return cls(version or snapshot, commit, time, maintainer, is_quick, programs)
 
     @property
     def date(self) -> datetime:
@@ -64,10 +67,12 @@ def time_of(commit: str) -> int:
         return int((ROOT / "Cargo.toml").stat().st_mtime)
 
 
-def build_programs() -> Path:
+def build_programs(for_kubernetes: bool) -> Path:
     """Builds the programs with the profile dist, and returns their directory."""
-    cargo = [CARGO, "build", "--locked", "--profile", "dist", "--package", "sitegate", "--bins"]
-    built = subprocess.run([*cargo, "--message-format", "json-render-diagnostics"], cwd=ROOT, stdout=subprocess.PIPE)
-    if built.returncode != 0:
-        raise Failure("the build failed")
+    # One package at a time, or the daemons would get the features that Kubernetes' libraries ask for.
+    for package in ("sitegate", *(["sitegate-kubernetes"] if for_kubernetes else [])):
+        cargo = [CARGO, "build", "--locked", "--profile", "dist", "--package", package, "--bins"]
+        built = subprocess.run([*cargo, "--message-format", "json-render-diagnostics"], cwd=ROOT, stdout=subprocess.PIPE)
+        if built.returncode != 0:
+            raise Failure("the build failed")
     return next(Path(file).parent for line in built.stdout.splitlines() if (file := json.loads(line).get("executable")))

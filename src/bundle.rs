@@ -139,19 +139,16 @@ impl Bundle {
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
         let manifest =
             format!("format = {FORMAT}\nformation = \"{}\"\nmember = \"{}\"\n", self.formation, self.member);
-        let [cert, key] = certificate_files(&self.member);
-        let files = [
-            (MANIFEST_FILE, Some(&manifest)),
-            (FORMATION_FILE, self.formation_toml.as_ref()),
-            (MEMBER_FILE, self.member_toml.as_ref()),
-            (FENCED_FILE, self.fenced_toml.as_ref()),
-            (CA_FILE, Some(&self.ca)),
-            (CRL_FILE, self.crl.as_ref()),
-            (&cert, Some(&self.cert)),
-            (&key, Some(&self.key)),
+        let [_, key] = certificate_files(&self.member);
+        let texts = [
+            (MANIFEST_FILE, Some(&*manifest)),
+            (FORMATION_FILE, self.formation_toml.as_deref()),
+            (MEMBER_FILE, self.member_toml.as_deref()),
+            (FENCED_FILE, self.fenced_toml.as_deref()),
         ];
+        let files = texts.map(|(name, text)| (name.to_owned(), text)).into_iter().chain(self.pki_files());
         let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
-        for (name, text) in files.into_iter().filter_map(|(name, text)| Some((name, text?))) {
+        for (name, text) in files.filter_map(|(name, text)| Some((name, text?))) {
             let mut header = tar::Header::new_ustar();
             header.set_size(text.len() as u64);
             header.set_mode(if name == key { PRIVATE_FILE } else { PUBLIC_FILE });
@@ -161,6 +158,17 @@ impl Bundle {
             archive.append_data(&mut header, name, text.as_bytes()).expect("names are short and relative");
         }
         archive.into_inner().and_then(GzEncoder::finish).expect("writing to memory succeeds")
+    }
+
+    /// The certificates and the key, by their paths.
+    pub(crate) fn pki_files(&self) -> [(String, Option<&str>); 4] {
+        let [cert, key] = certificate_files(&self.member);
+        [
+            (CA_FILE.to_owned(), Some(&*self.ca)),
+            (CRL_FILE.to_owned(), self.crl.as_deref()),
+            (cert, Some(&*self.cert)),
+            (key, Some(&*self.key)),
+        ]
     }
 
     /// Checks that the key, the certificates and the configuration all belong to this member of this formation.

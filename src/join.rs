@@ -177,7 +177,9 @@ impl<'a> Join<'a> {
             errln!("reloaded the daemons");
         }
         if self.report.initialized {
-            errln!("{}", init(&Configuration::load(directory)?).map_err(failed)?);
+            let configuration = Configuration::load(directory)?;
+            crate::roll::create_for_new_member(directory, &configuration)?;
+            errln!("{}", init(&configuration).map_err(failed)?);
         }
         Ok(())
     }

@@ -10,6 +10,7 @@ mod drafts;
 mod join;
 pub mod pki;
 mod playground;
+mod roll;
 mod simulate;
 mod systemctl;
 mod terminal;

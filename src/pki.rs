@@ -18,6 +18,7 @@ mod pack;
 mod revoke;
 mod setup;
 mod show;
+mod values;
 
 pub use authority::Authority;
 pub use cli::{InitArgs, IssueArgs, PkiCommand, RenewArgs, RevokeArgs, ShowArgs, run};
@@ -25,5 +26,6 @@ pub use days::{CA_DAYS, DAYS_MAX, MEMBER_DAYS, PERSON_DAYS};
 pub use error::PkiError;
 pub use hosts::Hosts;
 pub use pack::{FormationCertificates, Pack};
-pub(crate) use setup::{SetupDirectory, Written, member_toml};
+pub(crate) use setup::{NODES_DIRECTORY, SetupDirectory, Written, member_toml};
 pub use show::{Shown, ShownKey};
+pub(crate) use values::HELM_UPGRADE;

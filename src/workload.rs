@@ -11,6 +11,7 @@ use sitegate_host::diagnostic::{ConfigError, Period};
 
 mod command;
 mod kind;
+pub(crate) mod kubernetes;
 mod pacemaker;
 mod postgres;
 mod unit;
@@ -18,7 +19,8 @@ mod unit;
 pub(crate) use kind::{Gate, Kind, quoted};
 
 /// Every kind, in the order of the help.
-pub(crate) const KINDS: [&Kind; 4] = [&unit::KIND, &pacemaker::KIND, &command::KIND, &postgres::KIND];
+pub(crate) const KINDS: [&Kind; 5] =
+    [&unit::KIND, &pacemaker::KIND, &command::KIND, &postgres::KIND, &kubernetes::KIND];
 
 /// What a ticket gates.
 #[derive(Clone, Debug)]

@@ -158,7 +158,7 @@ class Packages(unittest.TestCase):
 
     @needs_root
     def test_the_image_runs_the_arbitrator_as_its_user(self):
-        image = f"oci-archive:{self.file('*.oci.tar')}"
+        image = f"oci-archive:{self.file('sitegate-arbitrator-*.oci.tar')}"
         run("skopeo", "--insecure-policy", "copy", image, f"oci:{self.scratch}/layout:copy")
         run("umoci", "unpack", "--image", f"{self.scratch}/layout:copy", self.scratch / "bundle")
         process, root = json.loads((self.scratch / "bundle/config.json").read_text())["process"], self.scratch / "bundle/rootfs"

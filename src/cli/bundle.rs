@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use sitegate_host::text::one_line;
 use sitegate_member::config::MemberName;
 
-use crate::pki::{SetupDirectory, Written};
+use crate::pki::{HELM_UPGRADE, SetupDirectory, Written};
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{print, print_json};
 
@@ -31,9 +31,15 @@ pub(super) fn run(args: &BundleArgs) -> Result<(), Failure> {
         let changed = bundles.iter().any(|bundle| bundle.changed);
         return print_json(&json!({ "changed": changed, "bundles": bundles_json(&bundles) }));
     }
+    let helm = bundles
+        .iter()
+        .any(Written::is_for_helm)
+        .then_some(HELM_UPGRADE)
+        .map(|it| format!("In a cluster, {it}.\n"));
     print(&format!(
-        "{}Run `sitegate join NAME.bundle` on each host, with --overwrite if it has joined before.\n",
-        bundles_text(&bundles)
+        "{}Run `sitegate join NAME.bundle` on each host, with --overwrite if it has joined before.\n{}",
+        bundles_text(&bundles),
+        helm.unwrap_or_default()
     ))
 }
 

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use serde_json::json;
 use sitegate_check::Checked;
+use sitegate_drivers::kubernetes::{CANARY, is_label};
 use sitegate_host::diagnostic::{ConfigError, FILE_BYTES_MAX, Source};
 use sitegate_host::errln;
 use sitegate_host::few::few;
@@ -13,7 +14,7 @@ use sitegate_host::text::one_line;
 use sitegate_member::config::{FENCED_FILE, MEMBER_FILE, Role};
 
 use super::bundle::{bundles_json, bundles_text};
-use crate::pki::{SetupDirectory, Written};
+use crate::pki::{NODES_DIRECTORY, SetupDirectory, Written};
 use crate::terminal::ask::is_interactive;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
@@ -48,6 +49,8 @@ pub(super) fn run(args: &CreateArgs) -> Result<(), Failure> {
         let host = directory.host(&member.name)?;
         files.push((host.join(MEMBER_FILE), draft.member_toml(member, role)));
         files.extend((role == Role::Site).then(|| (host.join(FENCED_FILE), draft.fenced_toml())));
+        let on_nodes = draft.node_files(member).into_iter().filter(|_| role == Role::Site);
+        files.extend(on_nodes.map(|(name, text)| (host.join(NODES_DIRECTORY).join(name), text)));
     }
     let files = only_missing(files)?;
     let is_new = directory.create(name, draft.members().map(|(member, _)| &member.name), &files)?;
@@ -97,12 +100,30 @@ fn completed(mut args: CreateArgs) -> Result<CreateArgs, Failure> {
             .hint("repeat --ticket, or gate a systemd target or a Pacemaker group"));
     }
     let tickets = args.tickets.iter().map(|ticket| format!("ticket {ticket}"));
-    let gated =
-        args.workloads.0.iter().map(|workload| format!("--{} {}", workload.kind.flag, workload.subject));
+    check_kubernetes(&args)?;
+    let exclusive = args.workloads.0.iter().filter(|workload| workload.kind.usual_subject.is_none());
+    let gated = exclusive.map(|workload| format!("--{} {}", workload.kind.flag, workload.subject));
     let mut seen = BTreeSet::new();
     match tickets.chain(gated).find(|given| !seen.insert(given.clone())) {
         Some(twice) => Err(Failure::new(Exit::Usage, format!("{twice} is given twice"))),
         None => Ok(args),
+    }
+}
+
+fn check_kubernetes(args: &CreateArgs) -> Result<(), Failure> {
+    let in_pods = args.workloads.0.iter().filter(|workload| workload.kind.on_nodes.is_some()).count();
+    let refuse = |cause: String, hint| Err(Failure::new(Exit::Usage, cause).hint(hint));
+    match args.tickets.iter().find(|ticket| !is_label(ticket.as_str()) || ticket.as_str() == CANARY) {
+        _ if in_pods == 0 => Ok(()),
+        _ if in_pods < args.workloads.0.len() => refuse(
+            "a site that is a Kubernetes cluster can gate nothing but pods".to_owned(),
+            "give every ticket --kubernetes; for sites of different kinds, see docs/kubernetes.md",
+        ),
+        Some(ticket) => refuse(
+            format!("pods cannot name the ticket {ticket} in a label"),
+            "use letters, digits, `-`, `_` and `.`, with a letter or digit at each end",
+        ),
+        None => Ok(()),
     }
 }
 
@@ -137,15 +158,17 @@ fn summary(draft: &Draft<'_>, checked: &Checked, directory: &SetupDirectory, bun
     let mut text = String::new();
     for (kind, gate) in shown {
         let ticket = checked.tickets.iter().find(|ticket| ticket.name == gate.ticket);
-        text += &format!("Ticket {} gates {}.\n", gate.ticket, gate.subject);
+        let pods = if draft.has_nodes() { "its pods in the namespace " } else { "" };
+        text += &format!("Ticket {} gates {pods}{}.\n", gate.ticket, gate.subject);
         text += &match ticket.and_then(|ticket| Some((ticket, ticket.failover_last_ms?))) {
             None => "  Failover  only by an operator\n".to_owned(),
             Some((ticket, failover_ms)) => format!(
                 "  Failover  within {} s of losing a site: a lease of {} s, then {} s for fencing\n  \
-                 Health    the ticket moves when the service has been down for {} s\n",
+                 Health    the ticket moves when {} for {} s\n",
                 seconds(failover_ms),
                 seconds(ticket.expire_ms),
                 seconds(ticket.acquire_after_ms),
+                if draft.has_nodes() { "the site has had no node" } else { "the service has been down" },
                 kind.failover_after.get().as_secs()
             ),
         };
@@ -166,8 +189,11 @@ fn summary(draft: &Draft<'_>, checked: &Checked, directory: &SetupDirectory, bun
         text += &format!("  at each site   {}\n", (kind.preparation)(gate));
     }
     let (site, _) = draft.members().next().expect("a formation has a site");
-    text + &format!(
-        "  on each host   sitegate join NAME.bundle\n  on any host    sitegate grant {} --site {}\n",
-        shown[0].1.ticket, site.name
-    )
+    text += if draft.has_nodes() {
+        "  at each site   helm install sitegate ./charts/sitegate -f NAME.values.yaml\n  \
+         arbitrators    sitegate join NAME.bundle\n"
+    } else {
+        "  on each host   sitegate join NAME.bundle\n"
+    };
+    text + &format!("  on any host    sitegate grant {} --site {}\n", shown[0].1.ticket, site.name)
 }

@@ -7,6 +7,7 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 use sitegate_api::HistoryQuery;
 use sitegate_fence_client::client::{Client as Fenced, ClientError};
+use sitegate_fence_client::roll;
 use sitegate_fence_client::status::{Found, ResourceStatus, TestedLevel};
 use sitegate_fence_client::wire::Name;
 use sitegate_host::errln;
@@ -19,6 +20,7 @@ use crate::terminal::exit::Exit;
 use crate::terminal::failure::{Failure, with_causes};
 use crate::terminal::output::{print, print_json, print_json_line};
 
+mod canary;
 mod render;
 
 use render::{history_line, status_text, tested_text};
@@ -36,6 +38,26 @@ pub(crate) enum FenceCommand {
     /// systemd. Shows how long the plans would take. Changes nothing, and may be run in production.
     #[command(after_long_help = "Exit codes: 0 no level would fail, 1 a level would fail.")]
     Test(FenceTestArgs),
+    /// At a seat: declare silent nodes dead
+    ///
+    /// Only do this after you have made sure that the nodes are off, or run nothing of any ticket. Otherwise two sites may run a
+    /// ticket at once. A node that returns enrols again by itself.
+    #[command(after_long_help = "Exit codes: 0 attested, 1 refused, 3 the fence daemon does not answer.")]
+    AttestNodes(AttestNodesArgs),
+}
+
+/// `sitegate fence attest-nodes`.
+#[derive(Debug, Args)]
+pub(crate) struct AttestNodesArgs {
+    /// The nodes
+    #[arg(value_name = "NODE", required_unless_present = "all")]
+    nodes: Vec<String>,
+    /// Every node that is not in contact with the seat, known or not; this also replaces a lost roll
+    #[arg(long, conflicts_with = "nodes")]
+    all: bool,
+    /// The socket of sitegate-fenced [default: as in /etc/sitegate/member.toml]
+    #[arg(long, value_name = "PATH")]
+    fenced_socket: Option<PathBuf>,
 }
 
 /// `sitegate fence test`.
@@ -50,6 +72,9 @@ pub(crate) struct FenceTestArgs {
     /// The socket of sitegate-fenced [default: as in /etc/sitegate/member.toml]
     #[arg(long, value_name = "PATH")]
     fenced_socket: Option<PathBuf>,
+    /// Test the cluster that kubectl is set up for: on each node, start a pod, kill it, and see it stay dead
+    #[arg(long, conflicts_with_all = ["ticket", "fenced_socket"])]
+    kubernetes: bool,
 }
 
 /// `sitegate fence status`.
@@ -88,8 +113,26 @@ pub(crate) async fn run(command: &FenceCommand) -> Result<(), Failure> {
     match command {
         FenceCommand::Status(args) => status(args).await,
         FenceCommand::History(args) => history(args).await,
+        FenceCommand::Test(args) if args.kubernetes => canary::run(args.json),
         FenceCommand::Test(args) => test(args).await,
+        FenceCommand::AttestNodes(args) => attest_nodes(args).await,
     }
+}
+
+async fn attest_nodes(args: &AttestNodesArgs) -> Result<(), Failure> {
+    let socket = args.fenced_socket.clone().unwrap_or_else(fence_socket);
+    let request = roll::Request::AttestNodes { nodes: (!args.all).then(|| args.nodes.clone()) };
+    let attested = ask(&socket, async |_| match roll::ask(&socket, &request).await {
+        Ok(roll::Reply::Attested { nodes }) => Ok(Ok(nodes)),
+        Err(ClientError::Failed(why)) => Ok(Err(why)),
+        other => other.and(Err(ClientError::Unexpected)),
+    });
+    let nodes =
+        attested.await?.map_err(|why| Failure::new(Exit::Refused, format!("the seat refuses: {why}")))?;
+    if nodes.is_empty() {
+        return print("no silent node was on the roll\n");
+    }
+    print(&format!("struck from the roll: {}\n", nodes.join(", ")))
 }
 
 async fn status(args: &FenceArgs) -> Result<(), Failure> {

@@ -26,6 +26,7 @@ pub(crate) struct InitArgs {
 /// The configuration is invalid, there is a damaged store or another member's, or it cannot be written.
 pub(crate) fn run(args: &InitArgs) -> Result<(), Failure> {
     let configuration = Configuration::load(&args.config)?;
+    crate::roll::create_for_new_member(&args.config, &configuration)?;
     let done = init_once(&configuration).map_err(|error| not_created(&error))?;
     print(&format!("{done}\n"))
 }

@@ -198,7 +198,9 @@ impl Authority {
             Principal::Member(_) => {
                 vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth]
             }
-            Principal::Operator(_) | Principal::Viewer(_) => vec![ExtendedKeyUsagePurpose::ClientAuth],
+            Principal::Operator(_) | Principal::Viewer(_) | Principal::Deputy(_) => {
+                vec![ExtendedKeyUsagePurpose::ClientAuth]
+            }
         };
         params.use_authority_key_identifier_extension = true;
         let certificate = params.signed_by(&key, &self.issuer).map_err(PkiError::making("certificate"))?;

@@ -17,6 +17,7 @@ use super::hosts::Hosts;
 use super::pack::{FormationCertificates, Pack, certificate_in, usual_days};
 use super::setup::SetupDirectory;
 use super::show::{self, rfc3339};
+use super::values::HELM_UPGRADE;
 
 /// The formation file that is used unless --formation names another.
 const FORMATION_DEFAULT: &str = "/etc/sitegate/formation.toml";
@@ -135,7 +136,7 @@ pub struct IssueArgs {
     who: Who,
     #[command(flatten)]
     hosts: HostArgs,
-    /// How long the certificate is valid [default: 1826 for a member, 365 for an operator or viewer]
+    /// How long the certificate is valid [default: 1826 for a member or deputy, 365 for an operator or viewer]
     #[arg(long, value_name = "DAYS", value_parser = days())]
     days: Option<u32>,
 }
@@ -152,6 +153,9 @@ struct Who {
     /// For a user or monitoring system with read-only access
     #[arg(long, value_name = "NAME", conflicts_with_all = ["formation", "host"])]
     viewer: Option<PersonName>,
+    /// For the nodes of this site, which may only ask its seat for deadlines, enrol and hand in receipts
+    #[arg(long, value_name = "SITE", conflicts_with_all = ["formation", "host"])]
+    deputy: Option<MemberName>,
 }
 
 impl Who {
@@ -159,7 +163,12 @@ impl Who {
         let member = self.member.clone().map(Principal::Member);
         let operator = || self.operator.clone().map(Principal::Operator);
         let viewer = || self.viewer.clone().map(Principal::Viewer);
-        member.or_else(operator).or_else(viewer).expect("clap lets exactly one of them through")
+        let deputy = || self.deputy.clone().map(Principal::Deputy);
+        member
+            .or_else(operator)
+            .or_else(viewer)
+            .or_else(deputy)
+            .expect("clap lets exactly one of them through")
     }
 }
 
@@ -194,7 +203,7 @@ pub struct RenewArgs {
     packs: Vec<PathBuf>,
     #[command(flatten)]
     hosts: HostArgs,
-    /// How long the certificates are valid [default: 1826 for a member, 365 for an operator or viewer]
+    /// How long the certificates are valid [default: 1826 for a member or deputy, 365 for an operator or viewer]
     #[arg(long, value_name = "DAYS", value_parser = days())]
     days: Option<u32>,
     /// Keep the private key
@@ -332,10 +341,21 @@ fn renew(args: &RenewArgs, out: &mut dyn Write, talk: &mut dyn Write) -> Result<
 /// Writes a member's bundle, and says how the renewed certificate gets to its owner. The renewal stands even without a bundle.
 fn deliver(authority: &Authority, pack: &Pack, pki: &Path) -> String {
     let directory = pack.directory.display();
+    if let Principal::Deputy(site) = &pack.principal {
+        return format!(
+            "hint: copy the files in {directory} to the nodes of {site}; for a Kubernetes cluster, run `sitegate bundle`"
+        );
+    }
     let Principal::Member(member) = &pack.principal else {
         return format!("hint: give the files in {directory} to their owner");
     };
     match SetupDirectory::around(pki).write_renewal(authority, member, &pack.directory) {
+        Ok(written) if written.is_for_helm() => {
+            format!(
+                "wrote {}, which holds private keys (mode 0600)\nhint: {HELM_UPGRADE}",
+                written.path.display()
+            )
+        }
         Ok(written) => format!(
             "wrote {}, which holds a private key (mode 0600)\n\
              hint: run `sitegate join {member}.bundle` on {member}, or copy the files in {directory} there and run `sitegate reload`",

@@ -73,7 +73,7 @@ impl FormationCertificates {
     pub(super) fn hosts_of(&self, principal: &Principal) -> Hosts {
         match principal {
             Principal::Member(name) => self.hosts.get(name).cloned().unwrap_or_default(),
-            Principal::Operator(_) | Principal::Viewer(_) => Hosts::default(),
+            Principal::Operator(_) | Principal::Viewer(_) | Principal::Deputy(_) => Hosts::default(),
         }
     }
 
@@ -213,7 +213,7 @@ pub(super) fn certificate_in(pack: &Path) -> Result<PathBuf, PkiError> {
 pub(super) fn place_of(pki: &Path, principal: &Principal) -> PathBuf {
     match principal {
         Principal::Member(name) => pki.join(name.as_str()),
-        Principal::Operator(_) | Principal::Viewer(_) => {
+        Principal::Operator(_) | Principal::Viewer(_) | Principal::Deputy(_) => {
             pki.join(format!("{}-{}", principal.kind(), principal.name()))
         }
     }
@@ -252,7 +252,7 @@ fn read_pack_key(file: &Path) -> Result<KeyPair, PkiError> {
 
 pub(super) fn usual_days(principal: &Principal) -> u32 {
     match principal {
-        Principal::Member(_) => MEMBER_DAYS,
+        Principal::Member(_) | Principal::Deputy(_) => MEMBER_DAYS,
         Principal::Operator(_) | Principal::Viewer(_) => PERSON_DAYS,
     }
 }

@@ -3,8 +3,9 @@
 //! ```text
 //! formation.toml
 //! hosts/NAME/member.toml, hosts/NAME/fenced.toml
+//! hosts/NAME/nodes/fenced.toml, hosts/NAME/nodes/deputy.toml   only for a Kubernetes cluster
 //! pki/
-//! NAME.bundle
+//! NAME.bundle, or NAME.values.yaml for a cluster
 //! ```
 
 use std::path::{Path, PathBuf};
@@ -12,7 +13,8 @@ use std::path::{Path, PathBuf};
 use sitegate_host::diagnostic::{Diagnostic, Source};
 use sitegate_host::errln;
 use sitegate_member::config::{
-    FENCED_FILE, FORMATION_FILE, Formation, FormationName, Local, MEMBER_FILE, Member, MemberName, Role,
+    DEPUTY_FILE, FENCED_FILE, FORMATION_FILE, Formation, FormationName, Local, MEMBER_FILE, Member,
+    MemberName, Role,
 };
 use sitegate_member::tls::Principal;
 
@@ -24,6 +26,8 @@ use super::pack::{paths, place_of, usual_days};
 use crate::bundle::Bundle;
 use crate::drafts;
 
+/// In the directory of a site that is a Kubernetes cluster: the files of its nodes.
+pub(crate) const NODES_DIRECTORY: &str = "nodes";
 /// The operator whom a new formation gets a certificate for.
 const OPERATOR: &str = "admin";
 
@@ -40,10 +44,32 @@ pub(crate) struct Written {
     pub(crate) changed: bool,
 }
 
+impl Written {
+    pub(crate) fn is_for_helm(&self) -> bool {
+        self.path.extension().is_some_and(|extension| extension == "yaml")
+    }
+}
+
+/// A bundle that has passed its checks.
+struct Rendered {
+    member: MemberName,
+    path: PathBuf,
+    bytes: Vec<u8>,
+}
+
+impl Rendered {
+    fn write(self) -> Result<Written, PkiError> {
+        let changed = files::write_if_different(&self.path, &self.bytes, Readers::Owner)?;
+        Ok(Written { member: self.member, path: self.path, changed })
+    }
+}
+
 /// The configuration files of one host.
 struct HostFiles {
     member: Source,
     fenced: Option<Source>,
+    /// The nodes' files of a new site that takes after a Kubernetes cluster.
+    nodes: Vec<Source>,
 }
 
 impl SetupDirectory {
@@ -146,12 +172,12 @@ impl SetupDirectory {
             drafts::check(&source, &host.member, host.fenced.as_ref())?;
             hosts.push((member, host));
         }
-        let mut written = Vec::new();
+        let mut rendered = Vec::new();
         for (member, host) in hosts {
             let principal = Principal::Member(member.name.clone());
             let pack = self.issue_if_missing(&formation.name, &principal, Hosts::of(&member.addresses))?;
-            for file in std::iter::once(&host.member).chain(&host.fenced).filter(|file| !file.file().exists())
-            {
+            let files = std::iter::once(&host.member).chain(&host.fenced).chain(&host.nodes);
+            for file in files.filter(|file| !file.file().exists()) {
                 write_with_parents(file.file(), file.text())?;
                 errln!("note: created {}; check that it suits {}", file.file().display(), member.name);
             }
@@ -161,9 +187,9 @@ impl SetupDirectory {
                 fenced_toml: host.fenced.map(|file| file.text().to_owned()),
                 ..certificates(&formation.name, &member.name, &pack, &self.pki())?
             };
-            written.push(self.write(&bundle)?);
+            rendered.push(self.render(&bundle)?);
         }
-        Ok(written)
+        rendered.into_iter().map(Rendered::write).collect()
     }
 
     /// Writes the bundle for the renewed certificate in `pack`. It has the member's configuration too, if that is here and valid.
@@ -183,18 +209,34 @@ impl SetupDirectory {
             fenced_toml: text(host.join(FENCED_FILE)),
             ..renewal.clone()
         };
-        self.write(if complete.member_toml.is_some() && complete.verify().is_ok() {
-            &complete
-        } else {
-            &renewal
-        })
+        let is_complete = complete.member_toml.is_some() && complete.verify().is_ok();
+        self.render(if is_complete { &complete } else { &renewal })?.write()
     }
 
-    fn write(&self, bundle: &Bundle) -> Result<Written, PkiError> {
-        let path = self.0.join(format!("{}.bundle", bundle.member));
+    fn render(&self, bundle: &Bundle) -> Result<Rendered, PkiError> {
+        let (member, nodes) = (&bundle.member, self.host(&bundle.member)?.join(NODES_DIRECTORY));
+        let path = self.0.join(format!("{member}.{}", if nodes.is_dir() { "values.yaml" } else { "bundle" }));
         bundle.verify().map_err(|error| Diagnostic::of_file(&path, error.to_string()))?;
-        let changed = files::write_if_different(&path, &bundle.to_bytes(), Readers::Owner)?;
-        Ok(Written { member: bundle.member.clone(), path, changed })
+        let bytes =
+            if nodes.is_dir() { self.values(bundle, &nodes)?.into_bytes() } else { bundle.to_bytes() };
+        Ok(Rendered { member: member.clone(), path, bytes })
+    }
+
+    fn values(&self, seat: &Bundle, nodes: &Path) -> Result<String, PkiError> {
+        if seat.member_toml.is_none() {
+            let invalid =
+                Diagnostic::of_file(nodes.with_file_name(""), "the site's files are missing or invalid");
+            return Err(invalid.hint("`sitegate bundle` names the mistake").into());
+        }
+        let (fenced, deputy) =
+            (Source::read(&nodes.join(FENCED_FILE))?, Source::read(&nodes.join(DEPUTY_FILE))?);
+        let pack = self.issue_if_missing(
+            &seat.formation,
+            &Principal::Deputy(seat.member.clone()),
+            Hosts::default(),
+        )?;
+        let certificates = certificates(&seat.formation, &seat.member, &pack, &self.pki())?;
+        Ok(super::values::text(seat, &certificates, &fenced, &deputy)?)
     }
 
     /// The directory with the certificate of `principal`.
@@ -228,7 +270,18 @@ impl SetupDirectory {
             None => member_toml(&member.name),
         };
         let fenced = if member.role == Role::Site { find(FENCED_FILE)? } else { None };
+        let mut nodes = Vec::new();
+        let model = fenced.as_ref().map(|file| file.file().with_file_name(NODES_DIRECTORY));
+        if let Some(model) = model.filter(|model| model.is_dir() && !model.starts_with(&own)) {
+            let at = |name| own.join(NODES_DIRECTORY).join(name);
+            let mut deputy = with_certificate_of(&Source::read(&model.join(DEPUTY_FILE))?, &member.name)?;
+            let seat = toml_edit::Array::from_iter(member.addresses.iter().map(ToString::to_string));
+            deputy["seat"] = toml_edit::value(seat);
+            nodes.push(Source::new(at(DEPUTY_FILE), deputy.to_string()));
+            nodes.push(Source::new(at(FENCED_FILE), Source::read(&model.join(FENCED_FILE))?.text()));
+        }
         Ok(HostFiles {
+            nodes,
             member: Source::new(member_file, text),
             fenced: fenced.map(|file| Source::new(own.join(FENCED_FILE), file.text())),
         })
@@ -261,15 +314,23 @@ key = "pki/{name}.key"
 /// Another member's member.toml, without what belongs to that member alone.
 fn renamed(file: &Source, name: &MemberName) -> Result<String, PkiError> {
     Local::parse(file, None)?;
+    let mut document = with_certificate_of(file, name)?;
+    document["name"] = toml_edit::value(name.as_str());
+    document.remove("listen");
+    Ok(document.to_string())
+}
+
+fn with_certificate_of(file: &Source, name: &MemberName) -> Result<toml_edit::DocumentMut, PkiError> {
     let mut document: toml_edit::DocumentMut = file
         .text()
         .parse()
         .map_err(|error: toml_edit::TomlError| Diagnostic::of_file(file.file(), error.message()))?;
-    document["name"] = toml_edit::value(name.as_str());
-    document["tls"]["cert"] = toml_edit::value(format!("pki/{name}.pem"));
-    document["tls"]["key"] = toml_edit::value(format!("pki/{name}.key"));
-    document.remove("listen");
-    Ok(document.to_string())
+    let tls = document.get_mut("tls").and_then(toml_edit::Item::as_table_like_mut);
+    let tls = tls.ok_or_else(|| Diagnostic::of_file(file.file(), "the table [tls] is missing"))?;
+    for (key, suffix) in [("cert", "pem"), ("key", "key")] {
+        *tls.entry(key).or_insert(toml_edit::Item::None) = toml_edit::value(format!("pki/{name}.{suffix}"));
+    }
+    Ok(document)
 }
 
 /// A bundle with the certificates in `pack`, and no configuration.

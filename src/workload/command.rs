@@ -21,6 +21,8 @@ pub(super) const KIND: Kind = Kind {
     preparation: |gate| format!("install what `{}` needs", gate.subject),
     obstacles: |_, _| Vec::new(),
     agent: None,
+    usual_subject: None,
+    on_nodes: None,
 };
 
 fn parse(text: &str) -> Result<String, Rejected> {

@@ -34,6 +34,10 @@ pub(crate) struct Kind {
     pub(crate) obstacles: fn(&FenceConfig, bool) -> Vec<String>,
     /// The service that `join` starts beside the daemons, if fenced.toml uses the back end that is named like the flag.
     pub(crate) agent: Option<&'static str>,
+    /// The flag's value if it is left out; `None` if it is required. Several tickets may then have the same.
+    pub(crate) usual_subject: Option<&'static str>,
+    /// For a site that is a Kubernetes cluster: the keys of `[resource.TICKET]` on its nodes, which have the `reboot` level instead.
+    pub(crate) on_nodes: Option<fn(&Gate<'_>) -> String>,
 }
 
 /// One workload under its ticket.

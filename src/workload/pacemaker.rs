@@ -27,6 +27,8 @@ pub(super) const KIND: Kind = Kind {
     },
     obstacles,
     agent: None,
+    usual_subject: None,
+    on_nodes: None,
 };
 
 fn parse(text: &str) -> Result<String, Rejected> {

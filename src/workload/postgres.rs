@@ -27,6 +27,8 @@ pub(super) const KIND: Kind = Kind {
     },
     obstacles: |fenced, is_new| sitegate_postgres::check::check(fenced, is_new).problems,
     agent: Some(PROGRAM),
+    usual_subject: None,
+    on_nodes: None,
 };
 
 fn hooks(gate: &Gate<'_>) -> String {

@@ -23,6 +23,8 @@ pub(super) const KIND: Kind = Kind {
     preparation: |gate| format!("install {}, but neither enable nor start it", gate.subject),
     obstacles,
     agent: None,
+    usual_subject: None,
+    on_nodes: None,
 };
 
 /// Like systemctl, takes a name without a suffix for a service.

@@ -158,7 +158,10 @@ fn issue_makes_one_more() {
     assert_eq!(viewer.subject().principal, Principal::Viewer("grafana".parse().unwrap()));
     assert_eq!(viewer.reports()[0].validity.days_left(std::time::SystemTime::now()), 89);
     let neither = pki(directory.path(), "issue --pki @/pki").unwrap_err();
-    assert!(neither.contains("<--member <NAME>|--operator <NAME>|--viewer <NAME>>"), "{neither}");
+    assert!(
+        neither.contains("<--member <NAME>|--operator <NAME>|--viewer <NAME>|--deputy <SITE>>"),
+        "{neither}"
+    );
     let long = pki(directory.path(), "issue --pki @/pki --member rome --days 7306").unwrap_err();
     assert!(long.contains("7306 is not in 1..=7305"), "{long}");
     let bad = pki(directory.path(), "issue --pki @/pki --member ro/me").unwrap_err();

@@ -193,6 +193,36 @@ fn postgres_gets_its_prerequisite_and_needs_two_sites_and_a_quorum() {
     }
 }
 
+fn add_rome(desk: &Desk) {
+    let rome = "[[member]]\nid = 4\nname = \"rome\"\nrole = \"site\"\naddress = \"127.0.0.1:4\"\n";
+    desk.edit("formation.toml", "[ticket-defaults]", &format!("{rome}[ticket-defaults]"));
+    desk.ok("bundle rome");
+}
+
+#[test]
+fn a_kubernetes_site_gets_helm_values_whose_nodes_lack_the_sites_key() {
+    let desk = Desk::new();
+    desk.refuses(&format!("create acme {MEMBERS} --ticket shop --kubernetes Shop"), 2, "namespace");
+    desk.ok(&format!("create acme {MEMBERS} --ticket shop --kubernetes web"));
+    let values = desk.read("paris.values.yaml");
+    let values: Value = serde_json::from_str(values.split_once("generated:").unwrap().1).unwrap();
+    assert_eq!((desk.mode("paris.values.yaml"), &values["tickets"]), (0o600, &json!({ "shop": ["web"] })));
+    assert_eq!(values["seatFiles"]["pki/paris.key"], desk.read("pki/paris/paris.key"));
+    assert_eq!(values["nodeFiles"]["pki/paris.key"], desk.read("pki/deputy-paris/paris.key"));
+    assert!(!desk.path("paris.bundle").exists() && desk.path("tiebreak.bundle").exists());
+
+    add_rome(&desk);
+    let deputy = desk.read("hosts/rome/nodes/deputy.toml");
+    assert!(deputy.contains("seat = [\"127.0.0.1:4\"]") && deputy.contains("pki/rome.key"), "{deputy}");
+    assert!(desk.path("rome.values.yaml").exists(), "a new site takes after the others");
+
+    desk.edit("hosts/lyon/nodes/deputy.toml", "seat =", "seats =");
+    desk.refuses("bundle", 5, "seats");
+    fs::remove_dir_all(desk.path("hosts/lyon/nodes")).unwrap();
+    desk.ok("bundle");
+    assert!(desk.path("lyon.bundle").exists(), "a site of hosts in the same formation");
+}
+
 #[test]
 fn each_ticket_gets_timers_that_cover_its_own_plan() {
     let desk = Desk::new();
@@ -263,9 +293,7 @@ fn bundle_checks_edited_files_and_sets_a_new_member_up() {
     desk.edit("hosts/lyon/fenced.toml", "within = \"2s\"", "within = \"2m\"");
     desk.refuses("bundle", 5, "raise acquire-after");
 
-    let rome = "[[member]]\nid = 4\nname = \"rome\"\nrole = \"site\"\naddress = \"127.0.0.1:4\"\n";
-    desk.edit("formation.toml", "[ticket-defaults]", &format!("{rome}[ticket-defaults]"));
-    desk.ok("bundle rome");
+    add_rome(&desk);
     let files = unpacked(&desk.path("rome.bundle"));
     assert_eq!(files["fenced.toml"], desk.read("hosts/paris/fenced.toml"));
     assert_eq!(files["member.toml"], desk.read("hosts/paris/member.toml").replace("paris", "rome"));

@@ -5,6 +5,7 @@ mod deputy;
 mod health_check;
 mod member_list;
 mod modes;
+mod nodes;
 mod output;
 mod reload;
 mod services;

@@ -13,9 +13,13 @@ const NOT_IN: [(&str, &[&str]); 4] = [
     (
         "sitegate-site",
         &[
+            "k8s-openapi",
+            "kube",
             "postgres",
+            "prost",
             "rcgen",
             "roxmltree",
+            "sitegate-pods",
             "sitegate-simulator",
             "sitegate-verify",
             "stateright",
@@ -27,9 +31,13 @@ const NOT_IN: [(&str, &[&str]); 4] = [
     (
         "sitegate-arbitrator",
         &[
+            "k8s-openapi",
+            "kube",
             "postgres",
+            "prost",
             "rcgen",
             "sitegate-fence",
+            "sitegate-pods",
             "sitegate-simulator",
             "sitegate-site",
             "sitegate-verify",

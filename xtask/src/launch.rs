@@ -9,7 +9,7 @@ use crate::cargo::{cargo, succeed, target_directory};
 use crate::error::Error;
 
 pub(crate) fn playground(arguments: Vec<OsString>) -> Result<(), Error> {
-    let mut play = Command::new(build_programs("release")?.join("sitegate"));
+    let mut play = Command::new(build_programs("sitegate", "release")?.join("sitegate"));
     play.arg("playground").args(arguments);
     become_it(play)
 }
@@ -21,7 +21,10 @@ pub(crate) fn lab(arguments: Vec<OsString>) -> Result<(), Error> {
 /// Runs a script of the project with all programs.
 fn python(script: &str, profile: &str, arguments: Vec<OsString>) -> Result<(), Error> {
     let mut python = script_command(script);
-    python.arg("--programs").arg(build_programs(profile)?).args(arguments);
+    if arguments.iter().any(|argument| argument == "kubernetes" || argument == "--suite=kubernetes") {
+        build_programs("sitegate-kubernetes", profile)?;
+    }
+    python.arg("--programs").arg(build_programs("sitegate", profile)?).args(arguments);
     become_it(python)
 }
 
@@ -42,10 +45,10 @@ pub(crate) fn bench(arguments: Vec<OsString>) -> Result<(), Error> {
     python("lab/bench.py", "dist", arguments)
 }
 
-/// The directory with all programs, built in that profile.
-fn build_programs(profile: &str) -> Result<PathBuf, Error> {
+/// The directory with the package's programs, built in that profile.
+fn build_programs(package: &str, profile: &str) -> Result<PathBuf, Error> {
     let mut build = cargo();
-    build.args(["build", "--profile", profile, "--package", "sitegate", "--bins"]);
+    build.args(["build", "--profile", profile, "--package", package, "--bins"]);
     succeed(&mut build, "the build")?;
     Ok(target_directory()?.join(profile))
 }

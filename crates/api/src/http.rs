@@ -17,3 +17,5 @@ pub struct ErrorBody {
     /// What to do about it.
     pub hint: Option<String>,
 }
+/// Where the deputies of a site without a cluster manager report to its seat.
+pub const ROLL_PATH: &str = "/v1/site/roll";

@@ -26,7 +26,7 @@ pub use formation::{
     ApplyRequest, CheckRequest, ConfigHistory, ConfigText, ConfigVersion, MembersChange, MembersRequest,
     Outcome, ReloadAnswer, Reloaded, Verdict,
 };
-pub use http::{ErrorBody, KEEP_ALIVE_HEADER, MEMBER_DNS_NAME, SUDO_HEADER};
+pub use http::{ErrorBody, KEEP_ALIVE_HEADER, MEMBER_DNS_NAME, ROLL_PATH, SUDO_HEADER};
 pub use problem::*;
 pub use query::{
     ConfigQuery, HistoryQuery, MetricsQuery, StatusQuery, TicketFilter, TicketMetricsQuery, WatchQuery,

@@ -133,6 +133,8 @@ open_enum! {
         SharedKey = "shared-key",
         /// The agent of a PostgreSQL server needs an operator.
         PostgresDegraded = "postgres-degraded",
+        /// A node on a site's roll is silent, or the roll is lost: the site can give no receipt.
+        RollIncomplete = "roll-incomplete",
     }
 }
 

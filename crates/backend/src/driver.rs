@@ -169,6 +169,8 @@ pub trait Entry: Send + Sync {
     fn warnings(&self, usages: &[Usage<'_, Driver>], context: CheckContext<'_>) -> Vec<String>;
     fn prepare(&self);
     fn join_cluster(&self, setup: &ClusterSetup) -> Option<Arc<dyn Cluster>>;
+    #[doc(hidden)]
+    fn backend(&self) -> &dyn Any;
 }
 
 pub(crate) struct Registered<B>(pub(crate) Arc<B>);
@@ -205,5 +207,9 @@ impl<B: Backend> Entry for Registered<B> {
 
     fn join_cluster(&self, setup: &ClusterSetup) -> Option<Arc<dyn Cluster>> {
         self.0.join_cluster(setup)
+    }
+
+    fn backend(&self) -> &dyn Any {
+        &*self.0
     }
 }

@@ -64,6 +64,15 @@ impl<'a> Keys<'a> {
         self.get(key)?.ok_or_else(|| self.refuse(format!("`{key}` is required"), format!("add `{key} = …`")))
     }
 
+    /// For a key that only selects the back end.
+    pub fn require_true(&mut self, key: &str) -> Result<(), Reported> {
+        let written = self.require::<bool>(key)?;
+        if *written.get_ref() {
+            return Ok(());
+        }
+        Err(self.problem(written.span(), format!("`{key}` must be true"), "remove the hook if you need none"))
+    }
+
     /// The items of a list. A single value counts as a list of one.
     pub fn list<T: DeserializeOwned>(&mut self, key: &str) -> Result<Option<Items<T>>, Reported> {
         let Some(value) = self.table.get_ref().get(key) else { return Ok(None) };

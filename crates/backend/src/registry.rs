@@ -41,6 +41,12 @@ impl Registry {
         self.0.iter().map(|entry| &**entry)
     }
 
+    /// The back end of this type, if it is registered.
+    #[must_use]
+    pub fn backend<B: Backend>(&self) -> Option<&B> {
+        self.get(B::Settings::DESCRIPTOR.name)?.backend().downcast_ref()
+    }
+
     /// The back end that `driver = name` selects.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&dyn Entry> {

@@ -58,8 +58,10 @@ impl Step {
 
     /// The driver that a hook runs with, given the single levels of the plan in force.
     #[must_use]
-    pub fn with_levels<'a>(&self, levels: impl Iterator<Item = &'a Driver> + Clone) -> Driver {
-        let bound = |part: &Self| Self { driver: part.driver.with_levels(&mut levels.clone()), ..*part };
+    pub fn with_levels<'a>(&self, levels: impl Iterator<Item = &'a Driver>) -> Driver {
+        let levels = Vec::from_iter(levels);
+        let bound =
+            |part: &Self| Self { driver: part.driver.with_levels(&mut levels.iter().copied()), ..*part };
         Self::sequence(self.parts().iter().map(bound).collect()).expect("a step has a part").driver
     }
 

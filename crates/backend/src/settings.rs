@@ -114,6 +114,9 @@ pub enum Reach {
     Host,
     /// On any node of a cluster: the plan must begin with a level that stops it, and a restart of this machine proves nothing.
     Cluster,
+    /// On the nodes that enrol with this host, each of which has a plan of its own: the plan must begin with a level that waits for their
+    /// receipts, and a restart of this machine proves nothing.
+    Nodes,
     /// Nowhere: `start` only tells clients where the resource runs, so there is nothing to stop or fence. The daemon repeats it while
     /// the resource is started, and its failure is a problem, not a failed start.
     Announcement,

@@ -302,6 +302,17 @@ impl Deadman {
         }
     }
 
+    /// Voids the receipt for exactly this token, so that [`arm`](Self::arm) accepts the token once more. For a node whose site has kept
+    /// the ticket, and has enrolled the node again. Does nothing unless the resource is unarmed and the deadline lies ahead.
+    pub fn void_receipt(&mut self, now: Now, arming: &Arming) {
+        if let Some(resource) = self.resources.get_mut(&arming.resource)
+            && resource.tenure == Tenure::Unarmed
+            && !arming.deadline.has_passed(now)
+        {
+            resource.receipt.take_if(|receipt| receipt.token == arming.token);
+        }
+    }
+
     /// What is being armed has no `start`: it counts as started once it is armed.
     pub fn skip_start(&mut self, name: &Name) {
         if let Some(Tenure::Arming { started, .. }) =

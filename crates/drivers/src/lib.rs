@@ -8,6 +8,8 @@ use sitegate_backend::Registry;
 pub mod agent;
 pub mod command;
 pub mod dns;
+pub mod kubernetes;
+pub mod nodes;
 pub mod pacemaker;
 pub mod postgres;
 pub mod reboot;
@@ -24,6 +26,8 @@ pub fn registry() -> Registry {
         .with_settings::<pacemaker::Pacemaker>()
         .with_settings::<dns::Dns>()
         .with(postgres::PostgresBackend)
+        .with_settings::<nodes::Nodes>()
+        .with_settings::<kubernetes::Kubernetes>()
         .with(reboot::RebootBackend)
         .with_settings::<watchdog::Watchdog>()
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tokio::net::UnixStream;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::request::{Event, Reply, Request, request_line};
+use crate::request::{Event, LineError, Reply, Request, request_line};
 use crate::status::{Deadlines, Extended, HistoryEntry, Joined, Status, TestedResource, Watched};
 use crate::wire::{Deadline, Extension, Incarnation, Name, Reason, Receipt, Token};
 
@@ -233,6 +233,14 @@ impl Client {
     /// Sends `request` without waiting: for thousands at once. The task that reads the connection calls `then` with the reply, or never if the
     /// connection ends first. Requests leave in the order in which they were sent.
     pub fn send(&self, request: &Request, then: impl FnOnce(Result<Reply, ClientError>) + Send + 'static) {
+        self.send_line(|id| request_line(id, request), then);
+    }
+
+    pub(crate) fn send_line(
+        &self,
+        line: impl FnOnce(u64) -> Result<String, LineError>,
+        then: impl FnOnce(Result<Reply, ClientError>) + Send + 'static,
+    ) {
         let answered = |reply| {
             then(match reply {
                 Reply::Refused { refusal, .. } => Err(ClientError::Refused(refusal)),
@@ -241,7 +249,7 @@ impl Client {
             });
         };
         let Some(id) = self.waiting.register(Box::new(answered)) else { return };
-        let line = request_line(id, request).expect("requests have no values that JSON cannot hold");
+        let line = line(id).expect("requests have no values that JSON cannot hold");
         if self.lines.send(line).is_err() {
             self.waiting.close(Closed::Ended);
         }

@@ -48,6 +48,10 @@ pub enum Kind {
     LogBlocked,
     /// Clients cannot be told that a started resource runs here: its DNS update fails.
     AnnouncementFails,
+    /// A node that is on the roll has stopped asking, so the site can give no receipt.
+    NodeSilent,
+    /// The roll of the site's nodes is lost or cannot be written, so the site can give no receipt.
+    RollLost,
     /// A kind that this release does not know.
     #[serde(other)]
     Unknown,

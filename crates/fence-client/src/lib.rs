@@ -8,6 +8,7 @@ pub mod client;
 pub mod findings;
 pub mod gate;
 pub mod request;
+pub mod roll;
 pub mod status;
 pub mod wire;
 

@@ -10,7 +10,7 @@ use crate::status::{Deadlines, Extended, HistoryEntry, Joined, Status, TestedRes
 use crate::wire::{Deadline, Extension, Incarnation, Name, Notice, Reason, Receipt, Refusal, Token};
 
 /// The version of this protocol, sent in the answer to `hello`. It grows with every change, and the daemon goes on serving
-/// the clients of earlier versions. Version 2 added `reload`, `allow` and `findings`.
+/// the clients of earlier versions. Version 2 added `reload`, `allow`, `findings`, and the requests of a seat and its deputies.
 pub const PROTOCOL_VERSION: u32 = 2;
 
 /// The longest line the daemon accepts, in bytes: an `extend` of ten thousand resources with the longest names fits.

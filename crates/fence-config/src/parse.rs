@@ -369,7 +369,12 @@ impl Check<'_> {
 
     /// When the last level fails too, the other site still acquires, and both run.
     fn last_level(&mut self, at: Range<usize>, last: &Level, may_fail: Option<&Spanned<bool>>) {
-        if last.driver.descriptor().restarts_machine() || may_fail.is_some_and(|may| *may.get_ref()) {
+        // The nodes' own plans have the last word.
+        let backend = last.driver.descriptor();
+        if backend.restarts_machine()
+            || backend.reach == Reach::Nodes
+            || may_fail.is_some_and(|may| *may.get_ref())
+        {
             return;
         }
         let cause =
@@ -401,9 +406,15 @@ impl Check<'_> {
         let level = driver_keys::level(table.get_ref(), &mut keys, self.backends).ok()?;
         let backend = level.driver.descriptor();
         // A restart ends the other parts too, and the other nodes of a cluster would run them for a host that they are not.
-        if !is_alone && (backend.restarts_machine() || backend.reach == Reach::Cluster) {
+        if !is_alone && (backend.restarts_machine() || matches!(backend.reach, Reach::Cluster | Reach::Nodes))
+        {
             let cause = format!("driver \"{}\" cannot share a level with other drivers", backend.name);
             keys.refuse(cause, "make it a level of its own");
+            return None;
+        }
+        if backend.reach == Reach::Nodes && number > 1 {
+            let cause = format!("driver \"{}\" must be the first level", backend.name);
+            keys.refuse(cause, "an earlier level that succeeds would prove nothing about the nodes");
             return None;
         }
         let keys = keys.spans(backend.level_keys);

@@ -35,7 +35,7 @@ impl Plan {
             }),
             (Reach::Host, None) => !self.levels.is_empty(),
             // The other nodes of the cluster go on.
-            (Reach::Cluster, None) => false,
+            (Reach::Cluster | Reach::Nodes, None) => false,
         }
     }
 
@@ -66,6 +66,12 @@ impl Plan {
     #[must_use]
     pub fn spans_cluster(&self) -> bool {
         self.levels.iter().any(|level| level.driver.descriptor().reach == Reach::Cluster)
+    }
+
+    /// Whether the resource runs on the nodes that enrol with this host.
+    #[must_use]
+    pub fn waits_for_nodes(&self) -> bool {
+        self.levels.first().is_some_and(|level| level.driver.descriptor().reach == Reach::Nodes)
     }
 
     /// Whether the last level is the watchdog's.

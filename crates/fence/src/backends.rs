@@ -4,6 +4,7 @@ use sitegate_backend::Registry;
 
 pub mod agent;
 pub mod dns;
+pub mod nodes;
 mod secret_file;
 pub mod systemd;
 mod watchdog;
@@ -17,5 +18,7 @@ pub fn registry() -> Registry {
         .with(dns::DnsBackend)
         .with(systemd::SystemdBackend)
         .with(sitegate_pacemaker::PacemakerBackend::default())
+        .with(nodes::NodesBackend::default())
+        .with(sitegate_pods::KubernetesBackend)
         .with(watchdog::WatchdogBackend)
 }

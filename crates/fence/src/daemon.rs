@@ -51,6 +51,7 @@ mod reload;
 mod removed;
 mod requester;
 mod restart;
+mod roll;
 mod runs;
 mod schedule;
 mod setup;

@@ -10,9 +10,11 @@ use axum::http::Method;
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use sitegate_api::ReloadAnswer;
+use sitegate_api::{ROLL_PATH, ReloadAnswer};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
+
+use crate::tls::Principal;
 
 mod apply;
 mod attribute_writer;
@@ -106,14 +108,30 @@ async fn admit(State(api): State<Arc<Api>>, request: Request, next: Next) -> Res
             Err(error) => error.into_response(),
         };
     }
+    let reports = request.uri().path() == ROLL_PATH;
+    match who {
+        Some(Who::Deputy(_)) if reports => {}
+        Some(Who::Deputy(_) | Who::Certificate(Principal::Deputy(_))) => {
+            let text = "a deputy's certificate may only report to the seat of its own site";
+            return ApiError::forbidden(text, "check `seat` in deputy.toml").into_response();
+        }
+        _ if reports => {
+            let hint = "issue one with `sitegate pki issue --deputy SITE`";
+            return ApiError::forbidden("only a deputy's certificate may report to the roll", hint)
+                .into_response();
+        }
+        _ => {}
+    }
     let checks = [configuration::CHECK_PATH, commands::CHECK_PATH].contains(&request.uri().path())
         && who.is_some_and(Who::is_member);
     let looks = checks || matches!(*request.method(), Method::GET | Method::HEAD);
-    let Some(who) = who.filter(|who| looks || who.may_command()) else {
+    let Some(who) = who.filter(|who| looks || reports || who.may_command()) else {
         return ApiError::forbidden("this certificate is read-only", "use an operator's certificate")
             .into_response();
     };
-    if looks && let Err(wait) = api.limits.count(who) {
+    if (looks || reports)
+        && let Err(wait) = api.limits.count(who)
+    {
         return ApiError::too_many(wait).into_response();
     }
     match http::read_body(request).await {

@@ -57,6 +57,8 @@ pub const MEMBER_FILE: &str = "member.toml";
 
 /// The name of the fence daemon's file.
 pub const FENCED_FILE: &str = "fenced.toml";
+/// The name of the file of a node that enrols with its seat.
+pub const DEPUTY_FILE: &str = "deputy.toml";
 
 /// The directory of the configuration, given either that directory or one of its three files.
 pub fn directory_of(path: &Path) -> &Path {

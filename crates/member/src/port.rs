@@ -222,6 +222,7 @@ impl Port {
             Principal::Member(name) if name == *own && is_valid && !self.shared.site().nodes.is_empty() => {
                 Who::Node(address.ip().to_canonical())
             }
+            Principal::Deputy(name) if name == *own => Who::Deputy(address.ip().to_canonical()),
             other => Who::Certificate(other),
         }
     }

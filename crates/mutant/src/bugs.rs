@@ -260,6 +260,17 @@ mutants! {
         StartedForEver = "started-for-ever": "an answer that a ticket has started never gets too old";
         HeldCountsAsStarted = "held-counts-as-started": "a holder answers that a ticket has started while it is still starting";
         FullInSilence = "full-in-silence": "a command that needs a register beyond the limit is never answered";
+        // The roll of a site's nodes.
+        LostRollTrusted = "lost-roll-trusted": "a seat without its roll takes it for empty";
+        OlderRollTrusted = "older-roll-trusted": "a seat trusts its roll, although a node has seen a later one";
+        UnprovenRollTrusted = "unproven-roll-trusted": "a seat gives a receipt right after a reboot, before a node can expose an older roll";
+        UnusedRollTrusted = "unused-roll-trusted": "a seat trusts a roll that has seen no tenure, which may be a backup from before the first";
+        EnrolmentReused = "enrolment-reused": "a node that enrols again keeps an enrolment for which its receipt is on its way";
+        LateReceiptCounts = "late-receipt-counts": "a node's receipt ends an enrolment that was made after it";
+        NamesakeReceiptCounts = "namesake-receipt-counts": "a new machine hands in the receipt of the one whose name it has taken";
+        SilentNodeCounts = "silent-node-counts": "a node that is silent counts as fenced";
+        ReceiptWhileFencing = "receipt-while-fencing": "a node hands in its receipt when its fence begins";
+        LongerNodePlanIgnored = "longer-node-plan-ignored": "a node keeps the seat's deadline, although its plan is longer";
     }
     tested {
         // A cluster of Pacemaker.
@@ -272,6 +283,8 @@ mutants! {
         ProvenWhileBusy = "proven-while-busy": "nothing is taken to run while the cluster is still at work";
         LostNodeIsDown = "lost-node-is-down": "a node that has neither left in order nor been fenced is taken to run nothing";
         NodeSpeaksForCluster = "node-speaks-for-cluster": "what a node has proven for itself counts for its whole cluster";
+        // A cluster of Kubernetes.
+        KilledBeforeShut = "killed-before-shut": "pods are killed while kubelet can still start their containers again";
     }
 }
 

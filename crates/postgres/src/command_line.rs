@@ -122,9 +122,9 @@ async fn run(arguments: Arguments) -> Result<Answer> {
             logging.flush();
             ended.map(|()| Answer::Yes("the agent has stopped; PostgreSQL keeps running".to_owned()))
         }
-        Arguments::StopStandbys { config } => {
-            agent::stop_standbys(directory_of(&config)).await.map(|()| Answer::Yes("no standby runs".to_owned()))
-        }
+        Arguments::StopStandbys { config } => agent::stop_standbys(directory_of(&config))
+            .await
+            .map(|()| Answer::Yes("no standby runs".to_owned())),
         Arguments::Ready { data_dir } => hooks::ready(&data_dir).await.map(Answer::Yes),
         Arguments::Hook(hook) => hook.run().await,
     }

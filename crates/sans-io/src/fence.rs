@@ -149,6 +149,14 @@ impl<A: Asker> FencePump<A> {
         self.deadman.tick(now);
     }
 
+    /// Like [`arm`](Self::arm), but also under the token of the last receipt, which is void from then on.
+    pub fn arm_again(&mut self, now: Now, asker: A, arming: Arming, incarnation: Incarnation) {
+        if self.store_failed.is_none() && self.waiting.has_room(asker.client()) {
+            self.deadman.void_receipt(now, &arming);
+        }
+        self.arm(now, asker, arming, incarnation);
+    }
+
     /// A client has gone: it is told nothing more. What it has asked for goes on.
     pub fn gone(&mut self, client: ClientId) {
         self.waiting.forget(client);

@@ -11,6 +11,8 @@ extern crate alloc;
 pub mod deputy;
 pub mod fence;
 pub mod member;
+pub mod node;
+pub mod roll;
 pub mod site;
 
 pub use fence::FencePump;

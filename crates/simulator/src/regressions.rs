@@ -19,6 +19,7 @@ mod memory;
 mod publication;
 mod purge;
 mod rest;
+mod roll;
 mod rounds;
 mod seats;
 mod site;

@@ -17,7 +17,7 @@ use sitegate_fence_client::status::{Deadlines, Status};
 use sitegate_fence_client::wire::{Boot, Extension, Incarnation, Now, Raw, Reason};
 use sitegate_host::clock::{boot_ns, raw_ns};
 use sitegate_host::{durable, errln, log, modes};
-use sitegate_member::config::{Configuration, DIRECTORY_DEFAULT, Local, directory_of};
+use sitegate_member::config::{Configuration, DEPUTY_FILE, DIRECTORY_DEFAULT, Local, directory_of};
 use sitegate_member::net::Resolver;
 use sitegate_member::older::mark_older;
 use sitegate_member::repeats::{Repeats, Tally};
@@ -41,6 +41,7 @@ mod reload;
 mod successor;
 mod vouch;
 
+use crate::seat::ADDRESSES_FILE;
 pub use cluster::{Cluster, Topic};
 use error::DeputyError;
 use line::Line;
@@ -49,18 +50,26 @@ use successor::succeed;
 use vouch::Voucher;
 
 const AFTER_HELP: &str = "\
-Run the deputy on every node; it idles on the active node. Each node needs sitegate-fenced with the same \
+Under Pacemaker, run the deputy on every node; it idles on the active node. Each node needs sitegate-fenced with the same \
 fenced.toml. SIGHUP or `sitegate reload` reloads the configuration.
 
-Exit codes: 1 could not start; 2 invalid arguments; 3 invalid configuration.";
+Without a cluster manager, give each node a deputy.toml (docs/nodes.md). A restart applies changes, and disturbs nothing.
+
+Exit codes: 1 could not start, or could not leave; 2 invalid arguments; 3 invalid configuration.";
 
 /// Enforces a site's ticket deadlines on a cluster node while sitegated runs on another node
 #[derive(Debug, Parser)]
 #[command(name = "sitegate-deputy", bin_name = "sitegate-deputy", version, after_help = AFTER_HELP)]
 struct Arguments {
-    /// The directory with the site's formation.toml and member.toml
+    /// The directory with the site's formation.toml and member.toml, or with deputy.toml
     #[arg(short, long, value_name = "DIRECTORY", default_value = DIRECTORY_DEFAULT, allow_hyphen_values = true)]
     config: PathBuf,
+    /// With deputy.toml: this node's name [default: `node` in the file, or the host name]
+    #[arg(long, value_name = "NAME")]
+    node: Option<String>,
+    /// With deputy.toml: fence everything on this node, hand in the receipts, and exit. Stop the running deputy first
+    #[arg(long)]
+    leave: bool,
 }
 
 /// The shortest and the longest pause between questions; half a heartbeat is between them.
@@ -71,15 +80,15 @@ const ASKS_MIN: u32 = 4;
 /// How long the seat and this node's fence daemon may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(4);
 
-/// The file in the state directory with the last known addresses of the site's nodes.
-const ADDRESSES_FILE: &str = "deputy-addresses.json";
-
 /// Does what the command line says; as a daemon, for ever. `version` is for `--version`.
 #[must_use]
 pub fn main(cluster: &impl Cluster, version: &'static str) -> ExitCode {
     let matches = Arguments::command().version(version).get_matches();
     let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let directory = directory_of(&arguments.config);
+    if arguments.leave || arguments.node.is_some() || directory.join(DEPUTY_FILE).exists() {
+        return crate::node::main(directory, arguments.node, arguments.leave);
+    }
     let configuration = match Configuration::load(directory) {
         Ok(configuration) => configuration,
         Err(error) => {

@@ -183,6 +183,10 @@ fn problem(kind: Kind, ticket: Option<&TicketName>, site: &str, why: &str) -> Op
             ProblemId::DnsUpdateFails,
             format!("{site} holds {name}, but clients may not find it there: {why}"),
         ),
+        Kind::NodeSilent | Kind::RollLost => (
+            ProblemId::RollIncomplete,
+            format!("{site} cannot prove that its nodes have stopped a ticket: {why}"),
+        ),
         _ => return None,
     };
     Some(Finding { id, ticket: ticket.cloned(), text })

@@ -23,14 +23,17 @@ mod findings;
 mod health_check;
 mod hooks;
 mod link;
+mod node;
 mod nodes;
 mod plans;
 mod reload;
 mod requests;
+mod roll;
 mod routes;
 pub mod seat;
 
 pub use budget::check;
+pub use node::config::check_deputy_file;
 
 use driver::SiteDriver;
 use nodes::Nodes;
@@ -48,7 +51,9 @@ pub fn attach(port: SitePort) -> Router {
     departure::resume(&configuration.local.runtime_dir, &port.handle);
     let started = health_check::Started::default();
     health_check::start(&configuration.local.health_listen, &port.handle, &started);
-    let routes = reload::router(&port).merge(departure::router(port.handle.clone()));
+    let routes = reload::router(&port)
+        .merge(departure::router(port.handle.clone()))
+        .merge(roll::router(Arc::clone(&shared)));
     match Runner::new(&mark(&configuration.local.state_dir)) {
         Ok(runner) => drop(tokio::spawn(SiteDriver::new(port, Arc::clone(&nodes), runner, started).serve())),
         // Without a thread that kills, no hook may run; nor will anything be acquired.

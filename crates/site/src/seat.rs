@@ -10,10 +10,12 @@ use sitegate_host::diagnostic::ConfigError;
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
 
-use sitegate_member::config::{Address, Configuration};
+use sitegate_member::config::{Address, Configuration, MemberName};
 use sitegate_member::net::{Resolver, first_success};
 use sitegate_member::tls::{Credentials, Role, Service, call, explain};
 
+/// The file in a deputy's state directory with the last known addresses of the seat.
+pub(crate) const ADDRESSES_FILE: &str = "deputy-addresses.json";
 /// How long a node may take to accept a connection: two round trips around the world, and a packet that is lost.
 const ACCEPT_WITHIN: Duration = Duration::from_millis(1500);
 
@@ -64,13 +66,15 @@ impl WayToSeat {
     /// The certificate cannot be read.
     pub fn of(configuration: &Configuration) -> Result<Self, SeatCallError> {
         let local = &configuration.local;
-        let credentials = Credentials::load(&local.tls)?;
-        let config = credentials.client_to(&local.name, Service::Api);
-        Ok(Self {
-            addresses: configuration.me().addresses.clone(),
-            config,
+        Ok(Self::new(&local.name, configuration.me().addresses.clone(), Credentials::load(&local.tls)?))
+    }
+
+    pub(crate) fn new(site: &MemberName, addresses: Vec<Address>, credentials: Credentials) -> Self {
+        Self {
+            addresses,
+            config: credentials.client_to(site, Service::Api),
             credentials: Arc::new(credentials),
-        })
+        }
     }
 
     /// Whether the certificates that the seat showed on an earlier connection are still trusted.

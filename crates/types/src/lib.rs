@@ -11,6 +11,7 @@ mod attribute;
 mod extension;
 mod name;
 mod resource;
+pub mod roll;
 mod table;
 mod time;
 mod timers;

@@ -15,10 +15,12 @@ mod commit;
 /// Names the commit, for sources that come from neither a clone nor `git archive`.
 const VARIABLE: &str = "SITEGATE_COMMIT";
 
-/// A `&'static str` such as `0.1.0 (3b42b4c0f0fd)`. Call it from the package at the top of the repository.
+/// A `&'static str` such as `0.1.0 (3b42b4c0f0fd)`.
 #[proc_macro]
 pub fn version(_: TokenStream) -> TokenStream {
-    let root = PathBuf::from(env::var_os("CARGO_MANIFEST_DIR").unwrap_or_default());
+    let package = PathBuf::from(env::var_os("CARGO_MANIFEST_DIR").unwrap_or_default());
+    let root =
+        package.ancestors().find(|path| path.join("Cargo.lock").exists()).unwrap_or(&package).to_owned();
     let commit = commit(&root, env::var(VARIABLE).ok());
     let text = format!("{} ({})", env!("CARGO_PKG_VERSION"), commit.as_deref().unwrap_or("unknown commit"));
     // Cargo rebuilds the caller when a file that it includes, or a variable that it reads, has changed.

@@ -70,7 +70,14 @@ impl Args for Workloads {
     fn augment_args(command: Command) -> Command {
         command.args(KINDS.map(|kind| {
             let flag = Arg::new(kind.flag).long(kind.flag).value_name(kind.value_name);
-            flag.action(ArgAction::Append).value_parser(kind.parse).help(format!("Gate {}", kind.what))
+            let flag = flag.action(ArgAction::Append).value_parser(kind.parse);
+            match kind.usual_subject {
+                Some(usual) => {
+                    let help = format!("Gate {} [default: {usual}]", kind.what);
+                    flag.num_args(0..=1).default_missing_value(usual).help(help)
+                }
+                None => flag.help(format!("Gate {}", kind.what)),
+            }
         }))
     }
 

@@ -4,12 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use sitegate_check::{Checked, check_sources};
 use sitegate_host::diagnostic::{ConfigError, Period, Source};
-use sitegate_member::config::{FENCED_FILE, FORMATION_FILE, FormationName, PORT_DEFAULT, Role};
+use sitegate_member::config::{
+    Address, DEPUTY_FILE, FENCED_FILE, FORMATION_FILE, FormationName, PORT_DEFAULT, Role,
+};
 
 use super::args::{CreateArgs, NewMember};
 use super::interview::MEMBERS_FOR_FAILOVER;
 use crate::pki::member_toml;
-use crate::workload::{Gate, Kind, quoted};
+use crate::workload::{Gate, Kind, kubernetes, quoted};
 
 /// The longest `acquire-after`. Every plan is measured against it.
 const ACQUIRE_AFTER_MAX: Period = Period::from_secs(24 * 3600);
@@ -72,10 +74,7 @@ formation = "{}"
             self.name
         );
         for (id, (NewMember { name, addresses }, role)) in (1..).zip(self.members()) {
-            let default_port = format!(":{PORT_DEFAULT}");
-            let addresses =
-                addresses.iter().map(|address| quoted(address.to_string().trim_end_matches(&default_port)));
-            let addresses = addresses.collect::<Vec<_>>().join(", ");
+            let addresses = listed(addresses);
             text += &format!(
                 "[[member]]\nid = {id}\nname = \"{name}\"\nrole = \"{role}\"\naddress = [{addresses}]\n\n"
             );
@@ -102,6 +101,22 @@ formation = "{}"
         })
     }
 
+    /// Whether the sites are Kubernetes clusters.
+    pub(super) fn has_nodes(&self) -> bool {
+        self.gates.iter().any(|(kind, _)| kind.on_nodes.is_some())
+    }
+
+    /// The files of a site's nodes, if it has any.
+    pub(super) fn node_files(&self, site: &NewMember) -> Vec<(&'static str, String)> {
+        let resources =
+            self.tables("resource", |kind, gate| kind.on_nodes.map(|keys| keys(gate)).unwrap_or_default());
+        let files = [
+            (FENCED_FILE, kubernetes::nodes_fenced_toml(&resources)),
+            (DEPUTY_FILE, kubernetes::deputy_toml(&site.name, &listed(&site.addresses))),
+        ];
+        files.into_iter().filter(|_| self.has_nodes()).collect()
+    }
+
     pub(super) fn fenced_toml(&self) -> String {
         let head = "# /etc/sitegate/fenced.toml: how this site starts, monitors, stops and fences each ticket's resources\n\
                     # (docs/fencing.md). After a change, run `sitegate check` and `sitegate reload`.\n";
@@ -116,16 +131,24 @@ formation = "{}"
                 )
             }
         };
-        head.to_owned()
-            + &self.tables("resource", |kind, gate| {
-                format!(
-                    "{}{}# The plan: when the ticket is lost, these levels are tried in order until one succeeds.\n\
-                     fence = [\n{}  # The last level resets this host, without stopping services or syncing disks.\n  \
-                     {{ driver = \"reboot\" }},\n]\n",
-                    (kind.hooks)(gate), failover(kind),
-                    (kind.level)(gate)
-                )
-            })
+        let (containment, last_level) = if self.has_nodes() {
+            ("containment = \"tree\"\n", "")
+        } else {
+            (
+                "",
+                "  # The last level resets this host, without stopping services or syncing disks.\n  { driver = \"reboot\" },\n",
+            )
+        };
+        let resource = |kind: &Kind, gate: &Gate<'_>| {
+            format!(
+                "{}{}# The plan: when the ticket is lost, these levels are tried in order until one succeeds.\n\
+                 fence = [\n{}{last_level}]\n",
+                (kind.hooks)(gate),
+                failover(kind),
+                (kind.level)(gate)
+            )
+        };
+        format!("{head}{containment}{}", self.tables("resource", resource))
     }
 
     pub(super) fn member_toml(&self, member: &NewMember, role: Role) -> String {
@@ -153,4 +176,11 @@ formation = "{}"
         }
         text
     }
+}
+
+/// The items of a TOML list, without the default port.
+fn listed(addresses: &[Address]) -> String {
+    let default_port = format!(":{PORT_DEFAULT}");
+    let items = addresses.iter().map(|address| quoted(address.to_string().trim_end_matches(&default_port)));
+    items.collect::<Vec<_>>().join(", ")
 }

@@ -47,7 +47,7 @@ fn it_passes_from_the_end_of_the_start_to_the_beginning_of_the_stop() {
     fs::write(fixture.of("paris", "fenced.toml"), fenced).unwrap();
 
     let squatter = TcpListener::bind(("127.0.0.1", port)).unwrap();
-    let _fenced = fixture.start_fenced("paris");
+    let _fenced = SITES.map(|site| fixture.start_fenced(site));
     let _sites = SITES.map(|site| fixture.start(site));
     fixture.wait_for_log("paris", &["health-listen", "in use"]);
     drop(squatter);

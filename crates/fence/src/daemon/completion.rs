@@ -3,10 +3,11 @@
 use sitegate_backend::cluster::ClusterEvent;
 use sitegate_backend::{BackendError, Health, Presence};
 use sitegate_deadman::RunId;
+use sitegate_fence_client::roll;
 use sitegate_fence_client::status::TestedResource;
 use sitegate_fence_client::wire::{Name, Token};
 use sitegate_host::process::Process;
-use sitegate_sans_io::fence::End;
+use sitegate_sans_io::fence::{ClientId, End};
 use tokio::sync::mpsc;
 
 use super::joined::NotJoined;
@@ -31,6 +32,8 @@ pub(super) enum Completion {
     Cluster(ClusterEvent),
     /// The end of moving a process in.
     Joined(Joining, Result<(), NotJoined>),
+    /// The roll is durable, so this client can have its reply.
+    Roll(ClientId, roll::Reply),
     /// The end of a test.
     Tested(Requester, Vec<TestedResource>),
     /// Answers to these readers are written down.

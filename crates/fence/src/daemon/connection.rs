@@ -4,10 +4,10 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sitegate_fence_client::findings;
 use sitegate_fence_client::request::{
     LINE_BYTES_MAX, REPLY_BYTES_MAX, Reply, Request, parse_request, reply_line,
 };
+use sitegate_fence_client::{findings, roll};
 use sitegate_host::reload;
 use sitegate_sans_io::fence::ClientId;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, BufWriter, Interest};
@@ -98,6 +98,8 @@ pub(super) enum FromClient {
     },
     /// A request of `sitegate reload`, with its share like any other request.
     Reload { client: ClientId, request: reload::Request, _room: OwnedSemaphorePermit },
+    /// A request at the seat or a node of a site of several nodes.
+    Roll { client: ClientId, request: roll::Request, room: OwnedSemaphorePermit },
     /// A subscription to the findings.
     Findings { client: ClientId, _room: OwnedSemaphorePermit },
     /// It will not ask any more, but may still wait for answers.
@@ -192,6 +194,9 @@ impl Connection {
                 }
                 if serde_json::from_slice::<findings::Request>(line).is_ok() {
                     return self.to.send(FromClient::Findings { client, _room: room }).await.is_ok();
+                }
+                if let Ok(request) = serde_json::from_slice(line) {
+                    return self.to.send(FromClient::Roll { client, request, room }).await.is_ok();
                 }
                 drop(room);
                 debug!(?client, "rejected a request: {error}");

@@ -10,9 +10,10 @@ use sitegate_backend::{leases, on_thread, with_causes};
 use sitegate_deadman::{Leases, Order, State};
 use sitegate_fence_client::findings::{self, Kind};
 use sitegate_fence_client::request::{Reply, Request, event_line, reloaded_line, reply_line};
+use sitegate_fence_client::roll;
 use sitegate_fence_client::status::{Extended, Joined, NotExtended, ResourceState, TestedResource};
 use sitegate_fence_client::wire::{
-    Activity, CohortId, Deadline, Extension, Incarnation, Name, Notice, Reason, Refusal, Token, Whose,
+    Activity, CohortId, Deadline, Extension, Incarnation, Name, Notice, Now, Reason, Refusal, Token, Whose,
 };
 use sitegate_fence_config::Config;
 use sitegate_host::few::few;
@@ -41,6 +42,7 @@ use super::plans::{NeedsRestart, Plans};
 use super::pump::{self, Pump};
 use super::queries::{EACH_MAX, Queries, Question};
 use super::requester::Requester;
+use super::roll::SeatRoll;
 use super::runs::{Job, Runs};
 use super::site_name::SiteName;
 use super::status::StatusSource;
@@ -72,6 +74,7 @@ pub(super) struct Core {
     pub(super) testing: Arc<Semaphore>,
     pub(super) machine: Machine,
     pub(super) clusters: Clusters,
+    pub(super) roll: SeatRoll,
     pub(super) watchdog: WatchdogControl,
     pub(super) site: SiteName,
 }
@@ -134,6 +137,10 @@ impl Core {
             Completion::Cluster(ClusterEvent::Revoked(tenures)) => self.revoked(tenures),
             Completion::Cluster(ClusterEvent::Granted(resource)) => self.machine.started(&resource),
             Completion::Joined(joining, moved) => self.joined(joining, moved),
+            Completion::Roll(client, reply) => {
+                self.send(client, serde_json::to_string(&reply).expect("JSON can hold every reply") + "\n");
+                self.close_if_finished(client);
+            }
             Completion::Tested(requester, resources) => self.tested(requester, resources),
             Completion::Read(requesters, lines) => self.queries_answered(&requesters, lines),
         }
@@ -418,6 +425,7 @@ impl Core {
                 None => self.findings.end(&[kind], None),
             };
         }
+        self.roll.review(&self.plans.config, &mut self.findings);
         self.publish_findings();
     }
 
@@ -433,7 +441,7 @@ impl Core {
 impl Core {
     /// `room` is its share of what all clients of its kind may ask at once, until it is done with.
     pub(super) fn request(&mut self, requester: Requester, request: Request, room: OwnedSemaphorePermit) {
-        if let Request::Arm { resource, .. } | Request::Fence { resource, .. } = &request {
+        if let Request::Fence { resource, .. } = &request {
             self.status_checks.forget(resource);
         }
         match request {
@@ -462,18 +470,7 @@ impl Core {
                 self.read(requester, Question::History { resource, limit }, room);
             }
             Request::Arm { resource, token, deadline, incarnation } => {
-                self.hold_strike(&resource);
-                if let Err(why) = self.watchdog.ensure_running() {
-                    let why = format!("nothing can be armed without the watchdog: {}", with_causes(&why));
-                    return self.reply(requester, &Reply::Error { why });
-                }
-                let requester =
-                    Requester { nothing_to_start: self.has_nothing_to_start(&resource), ..requester };
-                let arming = Arming { resource: resource.clone(), token, deadline };
-                self.pump.arm(leases::now(), requester, arming, incarnation);
-                if requester.nothing_to_start {
-                    self.pump.skip_start(&resource);
-                }
+                self.arm(requester, Arming { resource, token, deadline }, incarnation, Pump::arm);
             }
             Request::Extend { incarnation, set } => self.extend(requester, incarnation, &set),
             Request::Start { resource, token } => self.pump.start(leases::now(), requester, resource, token),
@@ -482,6 +479,55 @@ impl Core {
                 self.pump.fence(leases::now(), requester, resource, token, reason);
             }
         }
+    }
+
+    fn arm(
+        &mut self,
+        requester: Requester,
+        arming: Arming,
+        incarnation: Incarnation,
+        arm: fn(&mut Pump, Now, Requester, Arming, Incarnation),
+    ) {
+        let resource = arming.resource.clone();
+        self.status_checks.forget(&resource);
+        self.hold_strike(&resource);
+        if let Err(why) = self.watchdog.ensure_running() {
+            let why = format!("nothing can be armed without the watchdog: {}", with_causes(&why));
+            return self.reply(requester, &Reply::Error { why });
+        }
+        let requester = Requester { nothing_to_start: self.has_nothing_to_start(&resource), ..requester };
+        arm(&mut self.pump, leases::now(), requester, arming, incarnation);
+        if requester.nothing_to_start {
+            self.pump.skip_start(&resource);
+        }
+    }
+
+    fn roll_request(&mut self, client: ClientId, request: roll::Request, room: OwnedSemaphorePermit) {
+        let Some(Peer { uid, rights, .. }) = self.clients.get(client).map(|connected| connected.peer) else {
+            return;
+        };
+        let reply = match request {
+            roll::Request::Report(report) if rights == Rights::Everything => {
+                self.roll.hear(&report, &self.plans.config, &self.pump)
+            }
+            roll::Request::AttestNodes { nodes } if rights == Rights::Everything => {
+                self.roll.attest(nodes.as_deref())
+            }
+            roll::Request::ArmAgain { id, resource, token, deadline } if rights == Rights::Everything => {
+                let (requester, arming) =
+                    (Requester::new(client, Some(id)), Arming { resource, token, deadline });
+                return self.arm(requester, arming, Incarnation::default(), Pump::arm_again);
+            }
+            _ => {
+                return self
+                    .reply(Requester::new(client, None), &Reply::refused(Refusal::NotAllowed { uid }));
+            }
+        };
+        let done = self.runs.done.clone();
+        tokio::spawn(async move {
+            tell(&done, Completion::Roll(client, reply.await)).await;
+            drop(room);
+        });
     }
 
     /// After a `stop` there is: nobody can join until `start` has been asked for.
@@ -581,6 +627,7 @@ impl Core {
                 }
             }
             FromClient::Reload { client, request, .. } => self.reload_request(client, &request),
+            FromClient::Roll { client, request, room } => self.roll_request(client, request, room),
             FromClient::Findings { client, .. } => self.subscribe_to_findings(client),
             FromClient::Finished { client } => {
                 self.clients.finished(client);

@@ -30,6 +30,7 @@ use super::node_role::NodeRole;
 use super::plans::Plans;
 use super::queries::Queries;
 use super::requester::Requester;
+use super::roll::SeatRoll;
 use super::runs::Runs;
 use super::site_name::SiteName;
 use super::status_checks::StatusChecks;
@@ -80,6 +81,7 @@ pub(super) fn core(dir: &Path, text: &str, restarter: Restarter) -> (Core, mpsc:
             role: NodeRole::read(dir, dir, &config.roster).unwrap(),
         },
         clusters,
+        roll: SeatRoll::open(&config),
         watchdog: WatchdogControl::new(dir, "this boot", config.watchdog.clone()),
         site: SiteName::new(None, dir),
         plans: Plans::new(config),

@@ -8,7 +8,7 @@ use sitegate_backend::program::Role;
 use sitegate_backend::{BackendError, Machine, Presence, Verb, leases};
 use sitegate_deadman::RunId;
 use sitegate_fence_client::wire::{Deadline, Name, Proof, Reason, Token};
-use sitegate_fence_config::{Hook, Level, Resource};
+use sitegate_fence_config::{Hook, Level, Plan, Resource};
 use sitegate_host::clock::{boot_ns, unix_ms};
 use sitegate_host::sweep::Swept;
 use sitegate_sans_io::fence::End;
@@ -122,7 +122,7 @@ impl Runs {
             .map(|run| launcher.status(&name, resource, (run, Role::trial(run, 0)), *within / STATUS_SHARE));
         let fence = if driver.descriptor().restarts_machine() && has_restarted {
             // Another restart would prove no more, and the next start would ask for one again, without end.
-            Box::pin(std::future::ready(restarted(resource.plan.spans_cluster())))
+            Box::pin(std::future::ready(restarted(&resource.plan)))
         } else {
             let (mut attempt, cancel) =
                 launcher.attempt(Verb::Fence, name.clone(), run.0, Role::Level(run.0), *within);
@@ -184,8 +184,12 @@ async fn and_end(
 }
 
 /// A restart of this machine proves nothing of other nodes.
-fn restarted(spans_cluster: bool) -> Result<String, BackendError> {
-    if spans_cluster {
+fn restarted(plan: &Plan) -> Result<String, BackendError> {
+    if plan.waits_for_nodes() {
+        Err(BackendError::other(
+            "this machine has rebooted since the ticket was armed, but the resources run on its nodes",
+        ))
+    } else if plan.spans_cluster() {
         Err(BackendError::other(
             "this machine has rebooted since the ticket was armed, but the resources may run on other nodes: start the cluster manager here",
         ))

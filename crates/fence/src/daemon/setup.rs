@@ -34,6 +34,7 @@ use super::node_role::{NodeRole, restarted};
 use super::open_files::raise_open_files;
 use super::queries::Queries;
 use super::restart::plans_at_start;
+use super::roll::SeatRoll;
 use super::runs::{Runs, for_sweeper};
 use super::site_name::SiteName;
 use super::status_checks::StatusChecks;
@@ -131,6 +132,7 @@ pub(super) fn set_up(
         testing: Arc::new(Semaphore::new(1)),
         machine: Machine { boot_id, restarted, restarter, role },
         clusters,
+        roll: SeatRoll::open(config),
         watchdog,
         site: SiteName::new(config.site.clone(), &config.state_dir),
         plans,

@@ -52,7 +52,8 @@ pub async fn serve_connection(
 /// Reads the whole body of a request.
 pub(super) async fn read_body(request: Request) -> Result<Request, ApiError> {
     let (head, body) = request.into_parts();
-    let has_text = head.method == Method::POST && head.uri.path().starts_with("/v1/config");
+    let has_text = head.method == Method::POST
+        && (head.uri.path().starts_with("/v1/config") || head.uri.path() == sitegate_api::ROLL_PATH);
     let bytes_max = if has_text { TEXT_BODY_BYTES_MAX } else { BODY_BYTES_MAX };
     let cause = match timeout(BODY_WITHIN, to_bytes(body, bytes_max)).await {
         Ok(Ok(bytes)) => return Ok(Request::from_parts(head, Body::from(bytes))),

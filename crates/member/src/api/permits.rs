@@ -85,9 +85,11 @@ impl Class {
         match who {
             Who::Local { uid: 0 } => Self::Root,
             Who::Local { .. } | Who::AttributeWriter { .. } => Self::LocalUser,
-            Who::Node(_) => Self::Node,
+            Who::Node(_) | Who::Deputy(_) => Self::Node,
             Who::Certificate(Principal::Operator(_)) => Self::Operator,
-            Who::Certificate(Principal::Viewer(_) | Principal::Member(_)) => Self::Viewer,
+            Who::Certificate(Principal::Viewer(_) | Principal::Member(_) | Principal::Deputy(_)) => {
+                Self::Viewer
+            }
         }
     }
 }

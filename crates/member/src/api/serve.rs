@@ -86,7 +86,7 @@ impl AttributeSocket {
                 *serving = Some(self.thread.spawn(serve_socket(server)));
             }
             Err(error) => {
-                error!(error = &error as &dyn std::error::Error, "attribute writers cannot connect")
+                error!(error = &error as &dyn std::error::Error, "attribute writers cannot connect");
             }
         }
     }

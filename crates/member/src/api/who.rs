@@ -26,6 +26,8 @@ pub enum Who {
     },
     /// A process on another node of this site, with the site's own certificate: whoever has that can speak for the site as it is.
     Node(IpAddr),
+    /// A node with the certificate for this site's deputies. It may do nothing but report to the roll.
+    Deputy(IpAddr),
     /// Somebody with a certificate.
     Certificate(Principal),
 }
@@ -65,6 +67,7 @@ impl fmt::Display for Who {
                 None => write!(f, "uid {uid}"),
             },
             Self::Node(address) => write!(f, "root at {address}"),
+            Self::Deputy(address) => write!(f, "the deputy at {address}"),
             Self::Certificate(principal) => principal.fmt(f),
         }
     }

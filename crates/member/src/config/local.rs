@@ -206,7 +206,7 @@ impl LocalFile {
             socket_group: self.socket_group.map(Spanned::into_inner),
             attribute_writers: resolve_writers(self.attribute_writer, formation, source, &mut problems),
             fence_socket,
-            health_listen: resolve_health_listen(self.health_listen, &listen, source, &mut problems),
+            health_listen: resolve_health_listen(self.health_listen.as_ref(), &listen, source, &mut problems),
             listen,
             tls: TlsFiles {
                 ca: path(self.tls.ca),
@@ -319,7 +319,7 @@ fn resolve_listen(
 }
 
 fn resolve_health_listen(
-    written: Option<List<String>>,
+    written: Option<&List<String>>,
     members: &Listen,
     source: &Source,
     problems: &mut Problems,

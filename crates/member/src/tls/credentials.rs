@@ -198,7 +198,9 @@ fn check_own(
     let check = |usage| trust.check(&own.cert[0], &own.cert[1..], usage, now).map(|_| ());
     let checked = match subject.principal {
         Principal::Member(_) => check(KeyUsage::server_auth()).and_then(|()| check(KeyUsage::client_auth())),
-        Principal::Operator(_) | Principal::Viewer(_) => check(KeyUsage::client_auth()),
+        Principal::Operator(_) | Principal::Viewer(_) | Principal::Deputy(_) => {
+            check(KeyUsage::client_auth())
+        }
     };
     checked.map_err(|refusal| {
         let (cause, hint) = match &refusal {

@@ -19,22 +19,25 @@ pub enum Principal {
     Operator(PersonName),
     /// A person or program that may look.
     Viewer(PersonName),
+    /// The nodes of this site. They may only ask its seat for deadlines, enrol, and hand in receipts.
+    Deputy(MemberName),
 }
 
 impl Principal {
-    /// The kind as it stands in the URI: `member`, `operator` or `viewer`.
+    /// The kind as it stands in the URI: `member`, `operator`, `viewer` or `deputy`.
     pub const fn kind(&self) -> &'static str {
         match self {
             Self::Member(_) => "member",
             Self::Operator(_) => "operator",
             Self::Viewer(_) => "viewer",
+            Self::Deputy(_) => "deputy",
         }
     }
 
     /// The name without the kind.
     pub fn name(&self) -> &str {
         match self {
-            Self::Member(name) => name.as_str(),
+            Self::Member(name) | Self::Deputy(name) => name.as_str(),
             Self::Operator(name) | Self::Viewer(name) => name.as_str(),
         }
     }
@@ -68,8 +71,9 @@ impl FromStr for Subject {
 
     fn from_str(uri: &str) -> Result<Self, Rejected> {
         let wrong = || {
-            let hint =
-                format!("identities are {SCHEME}FORMATION/member/NAME, …/operator/NAME and …/viewer/NAME");
+            let hint = format!(
+                "identities are {SCHEME}FORMATION/member/NAME, …/operator/NAME, …/viewer/NAME and …/deputy/SITE"
+            );
             Rejected::new(format!("`{}` is not a valid identity", uri.escape_debug()), hint)
         };
         let rest = uri.strip_prefix(SCHEME).ok_or_else(wrong)?;
@@ -79,6 +83,7 @@ impl FromStr for Subject {
             "member" => Principal::Member(name.parse()?),
             "operator" => Principal::Operator(name.parse()?),
             "viewer" => Principal::Viewer(name.parse()?),
+            "deputy" => Principal::Deputy(name.parse()?),
             _ => return Err(wrong()),
         };
         Ok(Self { formation: formation.parse()?, principal })

@@ -28,7 +28,9 @@ impl Service {
         match alpn {
             Some(id) if id == Self::Peer.alpn() => match client {
                 Principal::Member(_) => Ok(Self::Peer),
-                Principal::Operator(_) | Principal::Viewer(_) => Err(Refusal::NotForPeers(client.clone())),
+                Principal::Operator(_) | Principal::Viewer(_) | Principal::Deputy(_) => {
+                    Err(Refusal::NotForPeers(client.clone()))
+                }
             },
             _ => Ok(Self::Api),
         }

@@ -74,7 +74,9 @@ impl ServerVerifier {
                 })
             }
             (Principal::Member(_), _) => Ok(()),
-            (Principal::Operator(_) | Principal::Viewer(_), _) => Err(Refusal::NotAMember(peer.principal)),
+            (Principal::Operator(_) | Principal::Viewer(_) | Principal::Deputy(_), _) => {
+                Err(Refusal::NotAMember(peer.principal))
+            }
         }
     }
 }

@@ -23,6 +23,8 @@ const CONNECT_WITHIN: Duration = Duration::from_secs(1);
 pub(super) type DomainName = Name<Array<255>>;
 /// Room for an update with the most addresses and the longest name.
 type Buffer = Array<8192>;
+/// A record as the library takes it: name, class, TTL and data.
+type Parts<'a> = (&'a DomainName, Class, u32, UnknownRecordData<&'a [u8]>);
 
 /// A record, or a prerequisite or deletion in the form of one (RFC 2136, 2.4 and 2.5).
 #[derive(Clone, Debug)]
@@ -36,7 +38,7 @@ pub(super) struct Record {
 }
 
 impl Record {
-    fn parts(&self) -> Result<(&DomainName, Class, u32, UnknownRecordData<&[u8]>), DnsError> {
+    fn parts(&self) -> Result<Parts<'_>, DnsError> {
         let data = UnknownRecordData::from_octets(self.rtype, self.data.as_slice());
         Ok((&self.name, self.class, self.ttl, data.map_err(|_| DnsError::TooLong)?))
     }

@@ -1,0 +1,45 @@
+{{/* The labels of a component. */}}
+{{- define "sitegate.labels" -}}
+app.kubernetes.io/name: sitegate
+app.kubernetes.io/component: {{ . }}
+{{- end }}
+
+{{/* What every container has. Root without capabilities owns the directories on the node. */}}
+{{- define "sitegate.container" -}}
+image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+terminationMessagePolicy: FallbackToLogsOnError
+{{- end }}
+
+{{- define "sitegate.confined" -}}
+readOnlyRootFilesystem: true
+allowPrivilegeEscalation: false
+seccompProfile: {type: RuntimeDefault}
+capabilities: {drop: [ALL], add: {{ toJson . }}}
+{{- end }}
+
+{{/* A Secret with files for /etc/sitegate. Its keys cannot hold a slash. */}}
+{{- define "sitegate.secret" -}}
+apiVersion: v1
+kind: Secret
+metadata:
+  name: sitegate-{{ .component }}
+  namespace: {{ .namespace }}
+  labels: {{- include "sitegate.labels" .component | nindent 4 }}
+data:
+  {{- range $path, $text := .files }}
+  {{ replace "/" "_" $path | quote }}: {{ b64enc $text | quote }}
+  {{- end }}
+{{- end }}
+
+{{/* The volume for that Secret. The daemons refuse a key that others can read. */}}
+{{- define "sitegate.config" -}}
+name: config
+secret:
+  secretName: sitegate-{{ .component }}
+  defaultMode: 0400
+  items:
+    {{- range $path, $_ := .files }}
+    - {key: {{ replace "/" "_" $path | quote }}, path: {{ quote $path }}}
+    {{- end }}
+{{- end }}

@@ -1,0 +1,104 @@
+//! The keys of the back end `kubernetes`, which the package `sitegate-pods` implements (docs/kubernetes.md).
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use sitegate_backend::{Descriptor, HookSyntax, Keys, Reported, Settings};
+use sitegate_host::diagnostic::{Rejected, Spanned};
+
+/// The domain of sitegate's labels, annotations and objects. `.internal` is reserved for private use.
+pub const DOMAIN: &str = "sitegate.internal";
+/// The pod's label that names its ticket, and its scheduling gate.
+pub const TICKET_KEY: &str = "sitegate.internal/ticket";
+/// The CSI driver of the ticket volume.
+pub const CSI_DRIVER: &str = "ticket.sitegate.internal";
+/// The resource in a node's fenced.toml under which `sitegate fence test` runs its pod. It is no ticket of the formation.
+pub const CANARY: &str = "sitegate-canary";
+/// Where the ticket volumes are. The node pod mounts it under the same path.
+pub const DIRECTORY_DEFAULT: &str = "/run/sitegate-node";
+/// Where the node pod mounts the node's `/sys/fs/cgroup`.
+const CGROUP_DIR_DEFAULT: &str = "/host/cgroup";
+/// Of a label's value and of a namespace.
+const LABEL_BYTES_MAX: usize = 63;
+
+/// The pods on this node that have a ticket's volume.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Kubernetes {
+    /// The namespaces whose pods may have the volume; empty for all.
+    pub namespaces: Vec<String>,
+    /// Where the ticket volumes are.
+    pub directory: PathBuf,
+    /// The node's `/sys/fs/cgroup`.
+    pub cgroup_dir: PathBuf,
+}
+
+impl Default for Kubernetes {
+    fn default() -> Self {
+        Self {
+            namespaces: Vec::new(),
+            directory: DIRECTORY_DEFAULT.into(),
+            cgroup_dir: CGROUP_DIR_DEFAULT.into(),
+        }
+    }
+}
+
+impl Settings for Kubernetes {
+    const DESCRIPTOR: Descriptor = Descriptor {
+        hook: Some(HookSyntax { key: "kubernetes", example: "true" }),
+        ..Descriptor::new("kubernetes", &["namespaces", "directory", "cgroup-dir"])
+    };
+
+    fn level(keys: &mut Keys<'_>, within: Option<Duration>) -> Result<(Self, Duration), Reported> {
+        let Some(within) = within else {
+            let hint = format!("write {{ {} }}", Self::default().level_example());
+            return Err(keys.refuse("driver \"kubernetes\" needs `within`", hint));
+        };
+        let mut level = Self::default();
+        for written in keys.list::<String>("namespaces")?.map(Spanned::into_inner).unwrap_or_default() {
+            level.namespaces.push(parse_namespace(written.get_ref()).map_err(|why| {
+                keys.problem(written.span(), why.cause(), why.advice().unwrap_or_default())
+            })?);
+        }
+        level.directory = keys.path("directory")?.unwrap_or(level.directory);
+        level.cgroup_dir = keys.path("cgroup-dir")?.unwrap_or(level.cgroup_dir);
+        Ok((level, within))
+    }
+
+    fn hook(keys: &mut Keys<'_>) -> Result<Self, Reported> {
+        keys.require_true("kubernetes").map(|()| Self::default())
+    }
+
+    fn subject(&self) -> String {
+        "the ticket volume".to_owned()
+    }
+
+    fn level_example(&self) -> String {
+        "driver = \"kubernetes\", namespaces = [\"default\"], within = \"5s\"".to_owned()
+    }
+
+    fn with_levels(&self, levels: &[&Self]) -> Self {
+        levels.first().copied().unwrap_or(self).clone()
+    }
+}
+
+/// Whether `ticket` can be the value of a label.
+#[must_use]
+pub fn is_label(ticket: &str) -> bool {
+    let is_plain = |c: char| c.is_ascii_alphanumeric();
+    ticket.len() <= LABEL_BYTES_MAX
+        && ticket.starts_with(is_plain)
+        && ticket.ends_with(is_plain)
+        && ticket.chars().all(|c| is_plain(c) || "-_.".contains(c))
+}
+
+/// # Errors
+/// Kubernetes would refuse the name.
+pub fn parse_namespace(text: &str) -> Result<String, Rejected> {
+    if is_label(text) && !text.contains(|c: char| c.is_ascii_uppercase() || "_.".contains(c)) {
+        return Ok(text.to_owned());
+    }
+    Err(Rejected::new(
+        format!("{text:?} is not the name of a namespace"),
+        "use lower-case letters, digits and `-`",
+    ))
+}

@@ -1,0 +1,46 @@
+//! The keys of the back end `nodes`: the resource runs on the nodes that enrol with this host (docs/nodes.md).
+
+use std::time::Duration;
+
+use sitegate_backend::{Descriptor, HookSyntax, Keys, Reach, Reported, Settings};
+use sitegate_host::diagnostic::Spanned;
+
+/// A hook or level at the seat.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Nodes {
+    /// On how many nodes the resource must have started to count as running.
+    pub at_least: usize,
+}
+
+impl Settings for Nodes {
+    const DESCRIPTOR: Descriptor = Descriptor {
+        hook: Some(HookSyntax { key: "nodes", example: "true" }),
+        reach: Reach::Nodes,
+        ..Descriptor::new("nodes", &["at-least"])
+    };
+
+    fn level(keys: &mut Keys<'_>, within: Option<Duration>) -> Result<(Self, Duration), Reported> {
+        let Some(within) = within else {
+            return Err(
+                keys.refuse("driver \"nodes\" needs `within`", "give it the worst case of the nodes' plans")
+            );
+        };
+        Ok((Self { at_least: keys.get("at-least")?.map_or(1, Spanned::into_inner) }, within))
+    }
+
+    fn hook(keys: &mut Keys<'_>) -> Result<Self, Reported> {
+        keys.require_true("nodes").map(|()| Self { at_least: 1 })
+    }
+
+    fn subject(&self) -> String {
+        "the resource on the site's nodes".to_owned()
+    }
+
+    fn level_example(&self) -> String {
+        "driver = \"nodes\", within = \"30s\"".to_owned()
+    }
+
+    fn with_levels(&self, levels: &[&Self]) -> Self {
+        levels.first().copied().unwrap_or(self).clone()
+    }
+}

@@ -1,0 +1,40 @@
+//! The error type.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// The chart sets it to the UID of the node pod.
+pub(crate) const POD_UID_VARIABLE: &str = "SITEGATE_POD_UID";
+
+/// Why pods cannot be started or proven dead.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// A file operation has failed.
+    #[error("cannot {operation} {}: {cause}", path.display())]
+    File {
+        /// What was tried.
+        operation: &'static str,
+        /// With which file.
+        path: PathBuf,
+        /// Why it has failed.
+        cause: io::Error,
+    },
+    /// The daemon does not know its own pod.
+    #[error("{POD_UID_VARIABLE} is not set: the driver works only in the chart's node pod")]
+    NoPod,
+    /// Without it, a group that is not found could be anywhere.
+    #[error("this pod's own control group is not in the cgroup v2 tree under {}, so no pod can be proven dead", .0.display())]
+    OwnGroupMissing(PathBuf),
+    /// The kernel is too old.
+    #[error("control groups have no cgroup.kill here: Linux 5.14 or later is needed")]
+    NoKill,
+    /// These pods, by UID, are not empty.
+    #[error("processes are left in the pods {0}")]
+    Survivors(String),
+}
+
+impl Error {
+    pub(crate) fn file(operation: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
+        move |cause| Self::File { operation, path: path.to_owned(), cause }
+    }
+}

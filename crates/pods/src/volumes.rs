@@ -1,0 +1,98 @@
+//! The ticket volumes, in a directory that a reboot empties.
+//!
+//! ```text
+//! open/TICKET/TOKEN/POD/   a pod's volume while the tenure stands on this node
+//! shut/TICKET/TOKEN/POD/   the same afterwards, until the pod's control group is gone
+//! wanted/TICKET/POD        a pod has asked for the volume
+//! ```
+//!
+//! Kubelet's mount point is a link to the first. The volume is therefore also the note that the pod exists: no container can start
+//! without being noted. One rename shuts all of them, and also stops a container for which the runtime has resolved the link already.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use sitegate_fence_client::wire::{Name, Token};
+use sitegate_host::modes::{PUBLIC_DIRECTORY, ensure_directory};
+
+use crate::error::Error;
+use crate::files::{if_there, names_in};
+
+/// The volumes of all tickets.
+#[derive(Clone, Debug)]
+pub struct Volumes(pub PathBuf);
+
+impl Volumes {
+    /// The directory of the tenure while it is open.
+    #[must_use]
+    pub fn open_path(&self, ticket: &Name, token: Token) -> PathBuf {
+        self.path("open", ticket).join(token.to_string())
+    }
+
+    /// The directory that the deputy watches.
+    #[must_use]
+    pub fn wanted(&self) -> PathBuf {
+        self.0.join("wanted")
+    }
+
+    fn path(&self, state: &str, ticket: &Name) -> PathBuf {
+        self.0.join(state).join(ticket.as_str())
+    }
+
+    /// Lets containers start. The pods of the same token, if the node has had it before, get their volumes back.
+    pub fn open(&self, ticket: &Name, token: Token) -> Result<(), Error> {
+        let (open, shut) = (self.open_path(ticket, token), self.path("shut", ticket).join(token.to_string()));
+        create(&self.path("open", ticket))?;
+        if_there(fs::rename(&shut, &open)).map_err(Error::file("open", &shut))?;
+        create(&open)
+    }
+
+    /// The token of the open tenure.
+    pub fn token(&self, ticket: &Name) -> Result<Option<Token>, Error> {
+        Ok(names_in(&self.path("open", ticket))?.iter().filter_map(|name| name.parse().ok()).max().map(Token))
+    }
+
+    /// Keeps any container of the ticket from being created. Those that run keep their mounts.
+    pub fn shut(&self, ticket: &Name) -> Result<(), Error> {
+        let (open, shut) = (self.path("open", ticket), self.path("shut", ticket));
+        for token in names_in(&open)? {
+            create(&shut)?;
+            if_there(fs::rename(open.join(&token), shut.join(&token))).map_err(Error::file("shut", &open))?;
+        }
+        Ok(())
+    }
+
+    /// The volume of each pod that has one, open or shut. Its name is the pod's UID.
+    pub fn of_pods(&self, ticket: &Name) -> Result<Vec<PathBuf>, Error> {
+        let mut volumes = Vec::new();
+        for state in ["open", "shut"].map(|state| self.path(state, ticket)) {
+            for tenure in names_in(&state)?.into_iter().map(|token| state.join(token)) {
+                volumes.extend(names_in(&tenure)?.into_iter().map(|pod| tenure.join(pod)));
+            }
+        }
+        Ok(volumes)
+    }
+
+    /// Deletes the shut tenures that have no pods left.
+    pub fn tidy(&self, ticket: &Name) -> Result<(), Error> {
+        let shut = self.path("shut", ticket);
+        // It fails on those that are not empty.
+        names_in(&shut)?.into_iter().for_each(|token| drop(fs::remove_dir(shut.join(token))));
+        Ok(())
+    }
+
+    /// The tickets that have had a tenure since the boot.
+    pub fn tickets(&self) -> Result<Vec<Name>, Error> {
+        Ok(names_in(&self.0.join("open"))?.iter().filter_map(|name| Name::new(name).ok()).collect())
+    }
+}
+
+/// The UID of the pod that `volume` belongs to.
+#[must_use]
+pub fn pod_of(volume: &Path) -> String {
+    volume.file_name().unwrap_or_default().to_string_lossy().into_owned()
+}
+
+fn create(path: &Path) -> Result<(), Error> {
+    ensure_directory(path, PUBLIC_DIRECTORY).map_err(Error::file("create", path))
+}

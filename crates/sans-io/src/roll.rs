@@ -1,0 +1,246 @@
+//! The seat's roll: on which nodes something of a ticket may run (docs/dev/protocol.md, "The roll").
+//!
+//! # Contract
+//!
+//! An [`Answer`] may be sent only when [`Roll::stored`] is durable in its version or a later one.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use sitegate_mutant::planted;
+use sitegate_types::roll::{Answer, Enrolment, Node, Report, Standing, StoredRoll, Tenure};
+use sitegate_types::{Guard, Name, Now, Span, Token};
+
+/// A node that has not asked for this long is silent. A deputy asks at least once a second.
+pub const SILENT_AFTER: Span = Span::from_secs(5);
+/// How many nodes may be in contact. Kubernetes supports as many.
+pub const NODES_MAX: usize = 5000;
+/// The leases of manual tickets never end, and there is no waiting for that.
+const HORIZON_MAX: Span = Span::from_secs(600);
+
+/// The enrolments, and what the nodes have said last.
+#[derive(Clone, Debug)]
+pub struct Roll {
+    stored: StoredRoll,
+    contacts: BTreeMap<Node, Contact>,
+    opened: Now,
+    /// Whether the roll is known to be the newest, or to be lost.
+    is_proven: bool,
+}
+
+#[derive(Clone, Debug)]
+struct Contact {
+    at: Now,
+    started: BTreeMap<Name, Token>,
+}
+
+/// Why the site has no receipt.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Unproven {
+    /// The roll was lost, or replaced by an older one.
+    Lost,
+    /// These nodes have not handed in their receipts.
+    Nodes(Vec<Node>),
+    /// The seat has rebooted or moved. For this much longer, a node that the roll lacks could still run something.
+    Doubt(Span),
+}
+
+impl Roll {
+    /// `stored` is what the disk has. `proof` is the last version that was durable during this boot of the machine.
+    #[must_use]
+    pub fn open(now: Now, stored: Option<StoredRoll>, proof: Option<u64>) -> Self {
+        let missing = StoredRoll { is_lost: !planted!(LostRollTrusted), ..StoredRoll::default() };
+        let stored = stored.unwrap_or(missing);
+        let is_proven = proof.is_some() || planted!(UnprovenRollTrusted);
+        let mut roll = Self { stored, contacts: BTreeMap::new(), opened: now, is_proven };
+        roll.compare(proof.unwrap_or(0));
+        roll
+    }
+
+    /// What has to be durable.
+    #[must_use]
+    pub const fn stored(&self) -> &StoredRoll {
+        &self.stored
+    }
+
+    /// Whether a proof may be left for the next start: the roll is known to be the newest, or to be lost.
+    #[must_use]
+    pub fn is_settled(&self, now: Now) -> bool {
+        self.doubt(now).is_none()
+    }
+
+    /// Until this is over, the roll may be an older one that no node has exposed yet. A copy from before the first tenure does not
+    /// know how long leases are, until the next tenure shows it.
+    fn doubt(&self, now: Now) -> Option<Guard> {
+        let is_unknown = self.stored.horizon == Span::ZERO && !planted!(UnusedRollTrusted);
+        let doubt = Guard::after(self.opened, if is_unknown { HORIZON_MAX } else { self.stored.horizon });
+        (!self.is_proven && !doubt.is_over(now)).then_some(doubt)
+    }
+
+    /// Somebody knows of version `seen`. If that is newer than this roll, enrolments may be missing.
+    fn compare(&mut self, seen: u64) {
+        if seen > self.stored.version && !planted!(OlderRollTrusted) {
+            (self.stored.is_lost, self.stored.version) = (true, seen.saturating_add(1));
+        }
+    }
+
+    /// Takes a node's report. `tenures` are those that are armed at the seat, and `is_served` tells the tickets that run on nodes.
+    /// `None` if there are too many nodes.
+    pub fn hear(
+        &mut self,
+        now: Now,
+        report: &Report,
+        tenures: BTreeMap<Name, Tenure>,
+        is_served: impl Fn(&Name) -> bool,
+    ) -> Option<Answer> {
+        let node = &report.node;
+        self.contacts.retain(|_, contact| !now.certainly_past(contact.at, SILENT_AFTER));
+        if self.contacts.len() >= NODES_MAX && !self.contacts.contains_key(node) {
+            return None;
+        }
+        self.compare(report.seen);
+        let mut started = BTreeMap::new();
+        for (ticket, standing) in report.tickets.iter().filter(|(ticket, _)| is_served(ticket)) {
+            let is_open = |token| {
+                let tenure = tenures.get(ticket).filter(|tenure| tenure.token == token);
+                tenure.is_some_and(|tenure| tenure.is_open)
+            };
+            match *standing {
+                // Always a new enrolment, which no receipt that is still on its way can end.
+                Standing::Enrol(token) if is_open(token) => {
+                    if !planted!(EnrolmentReused) || self.enrolment(ticket, node).is_none() {
+                        self.enrol(ticket, node, token);
+                    }
+                }
+                Standing::Enrol(_) => {}
+                Standing::Armed(token) | Standing::Started(token) => {
+                    if self.enrolment(ticket, node).is_none() {
+                        self.enrol(ticket, node, token);
+                    }
+                    started.extend((*standing == Standing::Started(token)).then(|| (ticket.clone(), token)));
+                }
+                Standing::Fenced => self.strike(ticket, |enrolment| {
+                    let is_seen = enrolment.version <= report.seen || planted!(LateReceiptCounts);
+                    let is_own = enrolment.node == *node
+                        || (planted!(NamesakeReceiptCounts) && enrolment.node.name == node.name);
+                    is_own && is_seen
+                }),
+            }
+        }
+        if report.leaves {
+            self.contacts.remove(node);
+        } else {
+            self.contacts.insert(node.clone(), Contact { at: now, started });
+        }
+        self.widen_horizon(&tenures);
+        let enrolled = self.stored.enrolled.keys().filter_map(|ticket| {
+            self.enrolment(ticket, node).map(|enrolment| (ticket.clone(), enrolment.token))
+        });
+        Some(Answer { version: self.stored.version, tenures, enrolled: enrolled.collect() })
+    }
+
+    fn enrolment(&self, ticket: &Name, node: &Node) -> Option<&Enrolment> {
+        self.enrolled(ticket).iter().find(|enrolment| enrolment.node == *node)
+    }
+
+    fn enrolled(&self, ticket: &Name) -> &[Enrolment] {
+        self.stored.enrolled.get(ticket).map_or(&[], Vec::as_slice)
+    }
+
+    fn enrol(&mut self, ticket: &Name, node: &Node, token: Token) {
+        self.stored.version += 1;
+        let enrolled = self.stored.enrolled.entry(ticket.clone()).or_default();
+        enrolled.retain(|enrolment| enrolment.node != *node);
+        enrolled.push(Enrolment { node: node.clone(), token, version: self.stored.version });
+    }
+
+    fn strike(&mut self, ticket: &Name, is_over: impl Fn(&Enrolment) -> bool) {
+        let Some(enrolled) = self.stored.enrolled.get_mut(ticket) else { return };
+        let before = enrolled.len();
+        enrolled.retain(|enrolment| !is_over(enrolment));
+        self.stored.version += u64::from(enrolled.len() < before);
+        if enrolled.is_empty() {
+            self.stored.enrolled.remove(ticket);
+        }
+    }
+
+    /// With a margin, so that the next renewal needs no write.
+    fn widen_horizon(&mut self, tenures: &BTreeMap<Name, Tenure>) {
+        let longest = tenures.values().map(|tenure| tenure.left.plus(tenure.fence_within)).max();
+        let longest = longest.unwrap_or_default().min(HORIZON_MAX);
+        if longest > self.stored.horizon {
+            self.stored.horizon = longest.plus(longest.divided(8));
+            self.stored.version += 1;
+        }
+    }
+
+    /// An operator attests that the silent nodes which `is_dead` selects run nothing. Returns those that were enrolled. With `is_whole`,
+    /// the operator vouches for every node that is not in contact, so a lost roll counts again.
+    pub fn attest(&mut self, now: Now, is_dead: impl Fn(&Node) -> bool, is_whole: bool) -> Vec<Node> {
+        let mut dead = self.silent(now);
+        dead.retain(is_dead);
+        for ticket in self.stored.enrolled.keys().cloned().collect::<Vec<_>>() {
+            self.strike(&ticket, |enrolment| dead.contains(&enrolment.node));
+        }
+        self.is_proven |= is_whole;
+        if is_whole && self.stored.is_lost {
+            self.stored.is_lost = false;
+            self.stored.version += 1;
+        }
+        dead
+    }
+
+    /// Why the site cannot give a receipt for `ticket` now; `None` if it can, provided that no tenure is open.
+    #[must_use]
+    pub fn unproven(&self, now: Now, ticket: &Name) -> Option<Unproven> {
+        let is_waited_for =
+            |enrolment: &&Enrolment| !planted!(SilentNodeCounts) || !self.is_silent(now, &enrolment.node);
+        let nodes: Vec<Node> =
+            self.enrolled(ticket).iter().filter(is_waited_for).map(|it| it.node.clone()).collect();
+        if self.stored.is_lost {
+            Some(Unproven::Lost)
+        } else if !nodes.is_empty() {
+            Some(Unproven::Nodes(nodes))
+        } else {
+            self.doubt(now).map(|doubt| Unproven::Doubt(doubt.remaining(now)))
+        }
+    }
+
+    /// Whether every node has had the time to ask since the roll was opened. A report that was already under way then may come
+    /// from a node that an earlier roll has enrolled since, so it must no longer count as contact.
+    #[must_use]
+    pub fn knows_contacts(&self, now: Now) -> bool {
+        now.certainly_past(self.opened, SILENT_AFTER.times(2))
+    }
+
+    fn is_silent(&self, now: Now, node: &Node) -> bool {
+        now.certainly_past(self.contacts.get(node).map_or(self.opened, |contact| contact.at), SILENT_AFTER)
+    }
+
+    /// The enrolled nodes that are silent.
+    #[must_use]
+    pub fn silent(&self, now: Now) -> Vec<Node> {
+        let enrolled = self.stored.enrolled.values().flatten().map(|enrolment| &enrolment.node);
+        let mut silent: Vec<Node> = enrolled.filter(|node| self.is_silent(now, node)).cloned().collect();
+        silent.sort();
+        silent.dedup();
+        silent
+    }
+
+    /// The nodes that are not silent.
+    pub fn in_contact(&self, now: Now) -> impl Iterator<Item = &Node> {
+        self.contacts.keys().filter(move |node| !self.is_silent(now, node))
+    }
+
+    /// How many nodes in contact have started `ticket` under `token`.
+    #[must_use]
+    pub fn started(&self, now: Now, ticket: &Name, token: Token) -> usize {
+        self.in_contact(now).filter(|node| self.contacts[*node].started.get(ticket) == Some(&token)).count()
+    }
+
+    /// Whether a node that is not silent is enrolled for `ticket`.
+    #[must_use]
+    pub fn is_stopping(&self, now: Now, ticket: &Name) -> bool {
+        self.enrolled(ticket).iter().any(|enrolment| !self.is_silent(now, &enrolment.node))
+    }
+}

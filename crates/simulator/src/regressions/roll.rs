@@ -1,0 +1,46 @@
+//! A seat and its nodes under random faults (docs/dev/protocol.md, "The roll"): the real roll, deputies and deadmen.
+//!
+//! `ROLL_SEEDS=100000` tries more runs than the tests do.
+
+use std::collections::BTreeMap;
+
+use sitegate_sans_io::roll::Roll;
+use sitegate_types::roll::{Node, Report, Standing, StoredRoll, Tenure};
+use sitegate_types::{Name, Now, Span, Token};
+
+mod machine;
+mod world;
+
+use world::World;
+
+#[test]
+fn no_node_runs_after_the_sites_receipt_or_its_time() {
+    let seeds = std::env::var("ROLL_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(1500);
+    let (mut receipts, mut armed_again) = (0, 0);
+    // In the first, a report from before the loss of the roll arrives just before an attestation.
+    for seed in [15_035].into_iter().chain(0..seeds) {
+        let world = World::run(seed);
+        (receipts, armed_again) = (receipts + world.receipts, armed_again + world.armed_again);
+    }
+    assert!(receipts > seeds && armed_again > seeds / 2, "{receipts} receipts, {armed_again} armed again");
+}
+
+#[test]
+fn one_report_enrols_a_node_for_ten_thousand_tickets_and_one_frees_it() {
+    let tenure =
+        Tenure { token: Token(1), is_open: true, left: Span::from_secs(5), fence_within: Span::ZERO };
+    let (now, node) = (Now::default(), Node { name: "a".into(), identity: 1 });
+    for count in [1, 100, 10_000] {
+        let names = (0..count).map(|number| Name::new(&format!("t{number}")).unwrap());
+        let tenures: BTreeMap<Name, Tenure> = names.map(|name| (name, tenure)).collect();
+        let mut roll = Roll::open(now, Some(StoredRoll::default()), Some(0));
+        let mut hear = |standing, seen| {
+            let tickets = tenures.keys().map(|name| (name.clone(), standing)).collect();
+            let report = Report { node: node.clone(), seen, leaves: false, tickets };
+            roll.hear(now, &report, tenures.clone(), |_| true).unwrap()
+        };
+        let answer = hear(Standing::Enrol(Token(1)), 0);
+        assert_eq!(answer.enrolled.len(), count);
+        assert!(hear(Standing::Fenced, answer.version).enrolled.is_empty());
+    }
+}

@@ -1,0 +1,79 @@
+//! A site of a seat and two plain nodes (docs/nodes.md).
+
+use std::fs;
+
+use rustix::process::Signal;
+use serde_json::json;
+use sitegate_test_support::wait::wait_for;
+
+use crate::fixture::{Fixture, Process, SITES, sitegate};
+
+const NODES: [&str; 2] = ["one", "two"];
+const DIRECTORIES: &str =
+    "state-dir = \"fstate\"\nruntime-dir = \"frun\"\ncontainment = \"tree\"\nkill-within = \"200ms\"\n";
+
+/// The exit code, and all that it has printed.
+fn run(fixture: &Fixture, line: &str) -> (Option<i32>, String) {
+    let output = sitegate().args(line.split(' ')).current_dir(fixture.of("paris", "..")).output().unwrap();
+    (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+}
+
+fn seat_address(fixture: &Fixture) -> String {
+    let member = fs::read_to_string(fixture.of("paris", "member.toml")).unwrap();
+    member.split('"').find(|word| word.starts_with("127.")).unwrap().to_owned()
+}
+
+/// The resource is the file `running`.
+fn start_node(fixture: &Fixture, node: &str) -> [Process; 2] {
+    let (running, seat) = (fixture.of(node, "running"), seat_address(fixture));
+    fs::create_dir_all(fixture.of(node, "")).unwrap();
+    let resource = format!(
+        "[resource.db]\nlast-level-may-fail = true\nstart = {{ command = [\"/bin/touch\", {running:?}], within = \"5s\" }}\n\
+         fence = [{{ driver = \"command\", command = [\"/bin/rm\", \"-f\", {running:?}], within = \"1s\" }}]\n"
+    );
+    fs::write(fixture.of(node, "fenced.toml"), format!("{DIRECTORIES}{resource}")).unwrap();
+    let deputy = format!(
+        "seat = \"{seat}\"\nnode = \"{node}\"\nstate-dir = \"state\"\nfence-socket = \"frun/fenced.sock\"\n[tls]\n\
+         ca = \"../pki/deputy-paris/ca.pem\"\ncert = \"../pki/deputy-paris/paris.pem\"\nkey = \"../pki/deputy-paris/paris.key\"\n"
+    );
+    fs::write(fixture.of(node, "deputy.toml"), deputy).unwrap();
+    [fixture.start_fenced(node), fixture.start_deputy(node)]
+}
+
+#[test]
+fn the_site_gives_its_receipt_only_with_those_of_all_nodes() {
+    let fixture = Fixture::new();
+    fixture.write_tickets("[ticket.db]\nexpire = \"5s\"\nacquire-after = \"6s\"\ntakeover = \"confirmed\"\n");
+    let seat = "[resource.db]\nstart = { nodes = true, within = \"30s\" }\n\
+                fence = [{ driver = \"nodes\", at-least = 2, within = \"2s\" }]\n";
+    fs::write(fixture.of("paris", "fenced.toml"), format!("{DIRECTORIES}{seat}")).unwrap();
+    assert_eq!(run(&fixture, "pki issue --deputy paris").0, Some(0));
+    let _fenced = ["paris", "lyon"].map(|site| fixture.start_fenced(site));
+    let _sites = SITES.map(|site| fixture.start(site));
+    let [_first, [_, second_deputy]] = &NODES.map(|node| start_node(&fixture, node));
+    SITES.iter().for_each(|site| fixture.wait_until_voting(site));
+
+    // The store is older than this plan, so no roll was created with it.
+    fixture.wait_for_log("paris", &["roll-incomplete", "missing"]);
+    let attest = "fence attest-nodes --fenced-socket paris/frun/fenced.sock --all";
+    wait_for("a new roll", || (run(&fixture, attest).0 == Some(0)).then_some(()));
+    assert_eq!(fixture.grant("paris")["event"], "done");
+    let runs = |node| fixture.of(node, "running").exists();
+    wait_for("both nodes to start", || NODES.map(runs).iter().all(|runs| *runs).then_some(()));
+
+    let certificate = format!("--member {} --cert pki/deputy-paris/paris.pem", seat_address(&fixture));
+    for command in ["status", "revoke db"] {
+        let (code, said) = run(&fixture, &format!("{command} {certificate}"));
+        assert!(code != Some(0) && said.contains("deputy"), "{command}: {said}");
+    }
+    assert_eq!(fixture.api("paris").post("/v1/site/roll", &json!({})).status, 403);
+
+    // Its fence daemon keeps the deadline, but nobody hands in the receipt.
+    second_deputy.signal(Signal::STOP);
+    fixture.shown("paris", &["move", "db", "--to", "lyon", "--no-wait"]);
+    wait_for("both nodes to fence", || (NODES.map(runs) == [false; 2]).then_some(()));
+    fixture.wait_for_log("paris", &["roll-incomplete", "two"]);
+    assert_ne!(fixture.ticket("lyon")["local"]["state"], "held");
+    second_deputy.signal(Signal::CONT);
+    fixture.wait_until_held("lyon");
+}
