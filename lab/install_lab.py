@@ -25,8 +25,10 @@ DESK = "/srv/lab/desk"
 
 
 class InstallLab(Lab):
-    def __init__(self, options: Namespace, ground: Path, say: Say, more: list[str]) -> None:
-        super().__init__(options, ground, say, [*SITES, *more, "desk"])
+    formats = "deb"
+
+    def __init__(self, options: Namespace, ground: Path, say: Say, more: list[str], sites: tuple[str, ...] = SITES) -> None:
+        super().__init__(options, ground, say, [*sites, *more, "desk"])
         self.desk = self.hosts["desk"]
 
     def boot(self) -> None:
@@ -36,7 +38,7 @@ class InstallLab(Lab):
         if self.options.package:
             shutil.copytree(self.options.package.parent, built)
         else:
-            packages.build(self.options.programs, built)
+            packages.build(self.options.programs, built, formats=self.formats)
         key = self.disks / "id_ed25519"
         subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key], check=True)
         names = "".join(f"{address(host.place)} {name}.example.net {name}\n" for name, host in self.hosts.items())

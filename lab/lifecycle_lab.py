@@ -35,6 +35,8 @@ class Host(units.Machine):
         super().__init__(name, lab.disks, lab.cgroups)
         self.place, self.lab, self.site = place, lab, name.rstrip("123")
         self.cgroup = lab.cgroups / f"{lab.name}-{name}"
+        self.boot_script: str = BOOT
+        self.more_cgroups: list[Path] = []
         for target in ("multi-user", "basic", "sysinit", "timers", "sockets"):
             wants = self.disk / f"upper/etc/systemd/system/{target}.target.wants"
             wants.mkdir(parents=True)
@@ -47,9 +49,10 @@ class Host(units.Machine):
 
     def boot(self) -> None:
         self.cgroup.mkdir(exist_ok=True)
-        into_cgroup = ["sh", "-c", 'echo $$ >"$0/cgroup.procs" && exec "$@"', str(self.cgroup)]
+        into = ["sh", "-c", 'echo $$ >"$0/cgroup.procs" && exec "$@"']
+        into_cgroup = [word for group in (self.cgroup, *self.more_cgroups) for word in (*into, str(group))]
         unshare = ["unshare", "--mount", "--ipc", "--uts", "--pid", "--cgroup", "--fork", "--kill-child"]
-        boot = ["bash", "-c", BOOT, "boot", self.name, str(self.disk), str(self.lab.shared)]
+        boot = ["bash", "-c", self.boot_script, "boot", self.name, str(self.disk), str(self.lab.shared)]
         with open(self.disk / "console", "ab") as log:
             self.outer = subprocess.Popen(
                 [*into_cgroup, *self.lab.network.enter(self.place), *unshare, *boot],
@@ -78,6 +81,11 @@ class Host(units.Machine):
         status = self.status()
         return status.get("standing") == "voting" and status["fence"] == "up" and all(node["in_step"] for node in status["nodes"])
 
+    def saved_journal(self) -> str:
+        """It can be read while the machine is off."""
+        line = ["journalctl", "-D", str(self.disk / "upper/var/log/journal"), "-o", "short-precise"]
+        return subprocess.run(line, capture_output=True, check=False).stdout.decode(errors="replace")
+
     def shut_down(self) -> None:
         self.run("systemctl", "poweroff", check=False)
 
@@ -92,6 +100,8 @@ class Host(units.Machine):
 class Lab:
     """Sites, an arbitrator, and the shared file into which everything that a ticket gates writes."""
 
+    host_type = Host
+
     def __init__(self, options: Namespace, ground: Path, say: Say, names: list[str]) -> None:
         self.options, self.say, self.times = options, say, options.times
         self.name = f"sitegate-lifecycle-{os.urandom(4).hex()}"
@@ -105,7 +115,7 @@ class Lab:
         self.tail, self.log = Tail(self.writes, checker.PAUSE_S), Log(options.directory / "history.jsonl")
         self.network = Network("lab", len(names) + 1)
         self.network.make()
-        self.hosts = {name: Host(name, place, self) for place, name in enumerate([*names, "tiebreak"], 1)}
+        self.hosts = {name: self.host_type(name, place, self) for place, name in enumerate([*names, "tiebreak"], 1)}
         self.tiebreak = self.hosts["tiebreak"]
 
     def nodes(self, site: str) -> list[Host]:
@@ -224,10 +234,7 @@ class Lab:
         """Ends all machines first."""
         for host in self.hosts.values():
             host.end()
-            shown = subprocess.run(
-                ["journalctl", "-D", host.disk / "upper/var/log/journal", "-o", "short-precise"], capture_output=True, check=False
-            )
-            (self.options.directory / f"{host.name}.log").write_bytes(shown.stdout)
+            (self.options.directory / f"{host.name}.log").write_text(host.saved_journal())
 
     def play(self, set_up: Callable[[Any], None], scenarios: dict[str, Callable[[Any], None]], tickets: list[str]) -> dict[str, Any]:
         """Runs the scenarios that the options name, and judges the shared file."""
@@ -257,8 +264,8 @@ def chosen(options: Namespace, known: list[str], say: Say) -> list[str]:
 
 def start(options: Namespace, directory: Path, spawn: Callable[..., Any], wait: Callable[..., Any], names: list[str]) -> int:
     """Runs scenarios in namespaces of their own, prints the verdict, and returns the exit code."""
-    given = {name: path.resolve() for name in ("package", "previous", "release") if (path := getattr(options, name))}
-    ended = wait([spawn(options, directory, 3, scenarios=",".join(names), runs=options.runs, **given)])
+    given = {name: path.resolve() for name in ("package", "previous", "release", "kubernetes") if (path := getattr(options, name))}
+    ended = wait([spawn(options, directory, 3, scenarios=",".join(names), runs=options.runs, faults=options.faults, **given)])
     path = directory / "verdict.json"
     verdict: dict[str, Any] = json.loads(path.read_text()) if path.exists() else {"ok": False, "why": [ended or "no verdict"]}
     summary = f"{'ok' if verdict['ok'] else 'NOT OK'}: {verdict.get('overlaps')} overlaps in {verdict.get('tenures')} tenures"

@@ -87,10 +87,15 @@ def move_to_dead(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
     def is_refused() -> bool:
         return bool(lab.tiebreak.run("sitegate", "move", "db", "--to", standby.name, "--dry-run", check=False).returncode == 1)
 
-    for fault in (lambda: lab.signal(standby, "STOP"), lambda: (lab.signal(standby, "CONT"), lab.stop_server(standby))):
-        fault()
+    def expect_refusal() -> None:
         until("a dry run is refused", is_refused, PATIENCE_S)
         lab.move_to(standby, 1)
+
+    lab.signal(standby, "STOP")
+    expect_refusal()
+    lab.signal(standby, "CONT")
+    lab.stop_server(standby)
+    expect_refusal()
     expect(lab.tiebreak.ticket("db")["token"] == token and lab.mark(primary) == "yes", "the primary was not disturbed")
     return None
 
@@ -204,12 +209,20 @@ def both_restart(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
 # The standby fails.
 
 
+def goes_on_alone(lab: PostgresLab, primary: Host, standby: Host, fault: Callable[[], object]) -> dict[str, Any]:
+    def until_recorded() -> None:
+        fault()
+        lab.expect_mark(standby, "no")
+
+    return paused(lab, until_recorded, primary)
+
+
 def standby_killed(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
-    return paused(lab, lambda: (standby.end(), lab.expect_mark(standby, "no")), primary)
+    return goes_on_alone(lab, primary, standby, standby.end)
 
 
 def standby_frozen(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
-    figures = paused(lab, lambda: (lab.signal(standby, "STOP"), lab.expect_mark(standby, "no")), primary)
+    figures = goes_on_alone(lab, primary, standby, lambda: lab.signal(standby, "STOP"))
     lab.expect_problem("no-failover-target", "in-sync")
     expect("NOT IN SYNC" in primary.out("sitegate", "health", check=False), "health shows the sync state")
     return figures

@@ -30,6 +30,7 @@ import fencing
 import from_booth
 import from_crm
 import install
+import kubernetes_suite
 import lifecycle
 import manual
 import membership
@@ -62,12 +63,13 @@ CLUSTERS["install"] = install
 CLUSTERS["packages"] = package_suite
 CLUSTERS["ansible"] = ansible_suite
 CLUSTERS["workloads"] = workloads
+CLUSTERS["kubernetes"] = kubernetes_suite
 
 
 def arguments():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--programs", default=HERE.parent / "target/release", type=Path, help="where the daemons are")
-    parser.add_argument("--suite", default="chaos", choices=["chaos", "compare", "latency", "fencing", "pacemaker", "manual", "from-booth", "from-crm", "booth", "systemd", "install", "lifecycle", "packages", "membership", "vm", "ansible", "workloads", *MONITORED])
+    parser.add_argument("--suite", default="chaos", choices=["chaos", "compare", "latency", "fencing", "pacemaker", "manual", "from-booth", "from-crm", "booth", "systemd", "install", "lifecycle", "packages", "membership", "vm", "ansible", "workloads", "kubernetes", *MONITORED])
     parser.add_argument("--faults", type=int, default=60, help="how many, over all sizes of formations")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--members", default="3,4,5", help="sizes of the formations, all at work at once")
@@ -88,6 +90,7 @@ def arguments():
                         help="the programs of the last release, for `packages` and `upgraded` of `membership`: see tests/release --build-only")
     parser.add_argument("--postgres", type=Path, metavar="PREFIX", help="`workloads` runs the PostgreSQL in PREFIX/bin instead of Debian's")
     parser.add_argument("--patroni", type=Path, metavar="PROGRAM", help="the Patroni for `beside-patroni` of `workloads`")
+    parser.add_argument("--kubernetes", type=Path, metavar="DIRECTORY", help="the tools for `kubernetes`: see lab/get_kubernetes.sh")
     parser.add_argument("--no-key", action="store_true", help="booth without its authfile")
     parser.add_argument("--scenarios", help="only these of `compare`, `booth`, `fencing`, `pacemaker`, `membership`, `systemd` or `vm`, with commas")
     parser.add_argument("--loss-for", type=float,

@@ -146,7 +146,9 @@ class ClientsLab(Lab):
         """As the arbitrator sees it."""
 
         def problems() -> list[str]:
-            return [problem["id"] for problem in json.loads(self.tiebreak.run("sitegate", "health", "--json", check=False).stdout)["problems"]]
+            return [
+                problem["id"] for problem in json.loads(self.tiebreak.run("sitegate", "health", "--json", check=False).stdout)["problems"]
+            ]
 
         until(f"dns-update-fails {'begins' if is_there else 'ends'}", lambda: ("dns-update-fails" in problems()) == is_there, PATIENCE_S)
 
