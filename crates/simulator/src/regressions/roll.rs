@@ -4,9 +4,11 @@
 
 use std::collections::BTreeMap;
 
-use sitegate_sans_io::roll::Roll;
+use sitegate_sans_io::roll::{Roll, Unproven};
 use sitegate_types::roll::{Node, Report, Standing, StoredRoll, Tenure};
 use sitegate_types::{Name, Now, Span, Token};
+
+use crate::script::db;
 
 mod machine;
 mod world;
@@ -23,6 +25,17 @@ fn no_node_runs_after_the_sites_receipt_or_its_time() {
         (receipts, armed_again) = (receipts + world.receipts, armed_again + world.armed_again);
     }
     assert!(receipts > seeds && armed_again > seeds / 2, "{receipts} receipts, {armed_again} armed again");
+}
+
+/// The random runs cannot show this: their nodes always manage to fence.
+#[test]
+fn time_does_not_replace_a_missing_roll() {
+    let (opened, day) = (Now::default(), Span::from_secs(86_400));
+    let later = Now { boot: opened.boot.plus(day), raw: opened.raw.plus(day) };
+    let mut roll = Roll::open(opened, None, None);
+    assert_eq!(roll.unproven(later, &db()), Some(Unproven::Lost));
+    roll.attest(later, |_| true, true);
+    assert_eq!(roll.unproven(later, &db()), None);
 }
 
 #[test]
