@@ -7,6 +7,9 @@ mod fuzz;
 mod launch;
 mod mutants;
 
+// Only for its features: see Cargo.toml.
+use hashbrown as _;
+
 use std::ffi::OsString;
 use std::process::ExitCode;
 
