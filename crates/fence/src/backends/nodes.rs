@@ -94,7 +94,8 @@ impl Backend for NodesBackend {
                 Unproven::Lost => LOST.to_owned(),
                 Unproven::Nodes(nodes) => format!("no receipt from {}", names(&nodes)),
                 Unproven::Doubt(left) => format!(
-                    "the seat has rebooted or moved, and trusts its roll again in {} s, or after `sitegate fence attest-nodes --all`",
+                    "the seat has rebooted or moved, and trusts its roll again in {} s; if every node is either in contact \
+                     or known to be off, `sitegate fence attest-nodes --all` ends the wait",
                     left.as_millis().div_ceil(1000)
                 ),
             })
