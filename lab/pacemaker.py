@@ -36,6 +36,12 @@ def fences_of(directory):
     return sorted(took)
 
 
+def failed_levels(directory):
+    """What the fence daemons say of levels that failed, which is why a site is reset."""
+    return [f"{log.name}: {line}" for log in sorted(directory.glob("nodes/*.sitegate-fenced.log"))
+            for line in log.read_text().splitlines() if "a level of the fence plan failed" in line]
+
+
 def inside(options, ground, say):
     """One formation, and all scenarios so many times."""
     if not options.pacemaker:
@@ -50,6 +56,8 @@ def inside(options, ground, say):
                 say(f"run {number}: {name} {lab.log('heal', kind=name, id=name) - began:.1f} s")
         return "paris"
     verdict = lab.judged(work)
+    if not verdict["ok"]:
+        verdict["why"] += failed_levels(options.directory)
     moves = [event["voting_s"] for event in read_events(options.directory / "history.jsonl") if event["event"] == "seat moved"]
     verdict.update(fenced_ms=fences_of(options.directory), seat_voting_s=sorted(moves))
     return verdict
@@ -66,6 +74,9 @@ def run(options, directory, spawn, wait, say):
         return 2
     if unfit := [name for name in names if not fits(name, options)]:
         say(f"error: {', '.join(unfit)}: `many-lost` and `slow-beside` need --beside, and `seat-dead-alone` --arbitrators 2")
+        return 2
+    if directory.resolve().parts[1:2] in [(top,) for top in ("etc", "usr", "var", "run", "mnt")]:
+        say(f"error: the nodes cannot write to {directory}, because each has its own /{directory.resolve().parts[1]}; use a directory in /tmp")
         return 2
     say(f"{options.runs} runs of {', '.join(names)}, in {directory}")
     ended = wait([spawn(options, directory / "pacemaker", 3, pacemaker=",".join(names), runs=options.runs)])
