@@ -76,6 +76,9 @@ pub(crate) async fn promote(data_dir: &Path, token: u64, within: Duration) -> Re
         return Ok("PostgreSQL is primary already".to_owned());
     }
     session.ensure_slot().await?;
+    // A standby without a primary sleeps for this long even after a promotion was requested. The next call makes the setting take
+    // effect, and the agent restores it when this site is a standby again.
+    session.run("ALTER SYSTEM SET wal_retrieve_retry_interval = '10ms'").await?;
     session.set_synchronous(false).await?;
     let sql = format!("SELECT pg_promote(false), {} IS NOT NULL", raised_limits_sql());
     let has_inherited_limits = session.run(&sql).await?.is_true(1);
