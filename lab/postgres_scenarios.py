@@ -60,6 +60,14 @@ def move(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
     return {**figures, "back_in_sync_s": round(time.monotonic() - since, 2)}
 
 
+def move_back(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
+    """Each move follows the last one at once, before the former primary streams again."""
+    for host in (standby, primary) * 3:
+        lab.move_to(host)
+    lab.expect_writes(primary)
+    return None
+
+
 def move_async(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
     with lab.configured(ASYNC):
         until("commits do not wait", lambda: lab.sql(primary, "SHOW synchronous_standby_names") == "", PATIENCE_S)
@@ -103,10 +111,21 @@ def move_to_dead(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
 def start_on_hung(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
     """Without `before-acquire`, a standby that hangs gets the ticket. It must not disqualify the site that works."""
     standby.run("sh", "-c", "sed -i.whole /^before-acquire/d /etc/sitegate/member.toml && sitegate reload")
-    lab.signal(standby, "STOP", "bin/postgres")
-    expect("does not answer" in lab.move_to(standby, 7), "the move names the cause")
-    lab.expect_writes(primary)
-    standby.run("sh", "-c", "mv /etc/sitegate/member.toml.whole /etc/sitegate/member.toml && sitegate reload")
+    answers = []
+
+    def is_tried() -> bool:
+        """A check that has failed still counts for two seconds."""
+        answers.append(lab.tiebreak.run("sitegate", "move", "db", "--to", standby.name, check=False))
+        return "before-acquire" not in answers[-1].stderr
+
+    try:
+        lab.signal(standby, "STOP", "bin/postgres")
+        until("the move is tried", is_tried, PATIENCE_S)
+        said = answers[-1].stdout + answers[-1].stderr
+        expect(answers[-1].returncode == 7 and "does not answer" in said, f"the move exits with 7 and names the cause: {said}")
+        lab.expect_writes(primary)
+    finally:
+        standby.run("sh", "-c", "mv /etc/sitegate/member.toml.whole /etc/sitegate/member.toml && sitegate reload")
     return None
 
 
@@ -528,7 +547,7 @@ def new_password(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
 
 
 SCENARIOS: list[Scenario] = [
-    move, move_async, move_to_lagging, move_to_dead, start_on_hung, shutdown, lower_limit, raised_limit,
+    move, move_back, move_async, move_to_lagging, move_to_dead, start_on_hung, shutdown, lower_limit, raised_limit,
     primary_killed, primary_cut_off, daemon_frozen, server_killed, server_frozen, late_fence, both_restart,
     standby_killed, standby_frozen, standby_then_primary, late_yes, stalled_checkpointer, stale_no, lost_slot,
     rewind, interrupted_rewind, promoted_by_hand, started_by_hand, other_cluster, force, async_failover, lag_limit,

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use sitegate_api::postgres::InSync;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::{Error, Result};
 use crate::marks::{Marks, may_take_over};
@@ -19,8 +19,9 @@ mod stop;
 pub(crate) use start::{claim, promote};
 pub(crate) use stop::stop;
 
-/// How long `ready` waits for a standby that is starting: a ticket may come straight back to the site that has stopped it.
+/// How long `ready` waits for a standby to start and to stream: a ticket may come straight back to the site that has stopped it.
 const READY_WITHIN: Duration = Duration::from_secs(3);
+const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(50);
 
 /// The answer of a hook.
 #[derive(Debug)]
@@ -78,6 +79,7 @@ pub(crate) async fn ready(data_dir: &Path) -> Result<String> {
     if !server.has_data()? || server.state.is_rebuilding() {
         return Err(Error::Blocked("the standby has no complete copy of the data yet".to_owned()));
     }
+    let until = Instant::now() + READY_WITHIN;
     let session = timeout(READY_WITHIN, server.connect_when_up(READY_WITHIN))
         .await
         .unwrap_or(Err(Error::Silent("the standby")))?;
@@ -85,8 +87,14 @@ pub(crate) async fn ready(data_dir: &Path) -> Result<String> {
     if may_take_over(view.own.as_ref()) || (view.own.is_none() && view.peer.is_none()) {
         return Ok("this site may become primary".to_owned());
     }
-    if view.own != Some(InSync::Diverged) && Receiving::of(&session).await?.is_streaming {
-        return Ok("the standby is streaming".to_owned());
+    while view.own != Some(InSync::Diverged) {
+        if Receiving::of(&session).await?.is_streaming {
+            return Ok("the standby is streaming".to_owned());
+        }
+        if Instant::now() >= until {
+            break;
+        }
+        sleep(LOOK_AGAIN_AFTER).await;
     }
     Err(Error::Blocked("the standby is neither in sync nor streaming".to_owned()))
 }

@@ -21,6 +21,8 @@ const LOCK_WITHIN: Duration = Duration::from_secs(15);
 const SMALL_LAG_BYTES: u64 = 1 << 20;
 /// More than a checkpoint record with a page header. A position further on is in other WAL.
 const CHECKPOINT_BYTES_MAX: u64 = 512;
+/// How long a standby may take to connect. After a move, the former primary has to start and to switch timelines first.
+const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(50);
 
 /// Succeeds once the server has stopped. If the other site lacks WAL, it is not marked as in sync, and refuses to start.
@@ -41,7 +43,7 @@ pub(crate) async fn stop(data_dir: &Path, within: Duration) -> Result<String> {
         .await
         .inspect_err(|error| outln!("stopping without the lock: {error}"));
     let sending = match primary {
-        Ok(session) => Sending::of(&session).await,
+        Ok(session) => wait_for_standby(&session, CONNECT_WITHIN.min(within / 12)).await,
         Err(error) => Err(error),
     };
     // An asynchronous standby is only nearly in sync: good enough if the primary has failed, but not for a planned move.
@@ -71,6 +73,18 @@ pub(crate) async fn stop(data_dir: &Path, within: Duration) -> Result<String> {
 async fn primary_session(server: &Server) -> Result<Session> {
     let session = server.connect().await?;
     if session.is_in_recovery().await? { Err(Error::NotReady) } else { Ok(session) }
+}
+
+/// Returns the state of replication once the standby is connected, or after `within`.
+async fn wait_for_standby(session: &Session, within: Duration) -> Result<Sending> {
+    let until = Instant::now() + within;
+    loop {
+        let sending = Sending::of(session).await?;
+        if sending.standby.is_some() || Instant::now() >= until {
+            return Ok(sending);
+        }
+        sleep(ASK_AGAIN_AFTER).await;
+    }
 }
 
 /// Writes the dirty pages, and lets a standby catch up for as long as it gains.
