@@ -81,6 +81,8 @@ fn mistakes_are_refused_with_advice() {
         formation.fails("lyon", &line, 1, &[words]);
     }
     formation.ok("lyon", &format!("member add rome --role arbitrator --address {free} --no-wait"));
+    // A majority has recorded it, and paris need not be part of that.
+    formation.wait_until("paris", "the learner", |status| !member(status, "rome").is_null());
     let last = formation.ok("paris", "member remove rome --json");
     let last: serde_json::Value = serde_json::from_str(last.lines().last().unwrap()).unwrap();
     assert_eq!(last["formation"]["voters"], serde_json::json!(["paris", "lyon", "tiebreak"]));
