@@ -3,7 +3,6 @@
 use std::fmt::Write as _;
 use std::fs;
 use std::io::{PipeReader, PipeWriter, Write as _};
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 
@@ -11,6 +10,7 @@ use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use sitegate_test_support::http::{HttpReply, Unix};
+use sitegate_test_support::port::free_port;
 use sitegate_test_support::programs::{self, program};
 use sitegate_test_support::wait::wait_for;
 use tempfile::TempDir;
@@ -294,10 +294,8 @@ impl Fixture {
 
 fn formation() -> String {
     let mut text = "formation = \"acme\"\nheartbeat = \"100ms\"\nrtt-max = \"50ms\"\n".to_owned();
-    // All are held until all are chosen, so that they differ.
-    let ports = SITES.map(|_| TcpListener::bind("127.0.0.1:0").unwrap());
-    for (index, (site, port)) in SITES.iter().zip(&ports).enumerate() {
-        let (id, address) = (index + 1, port.local_addr().unwrap());
+    for (index, site) in SITES.iter().enumerate() {
+        let (id, address) = (index + 1, format!("127.0.0.1:{}", free_port()));
         write!(
             text,
             "[[member]]\nid = {id}\nname = \"{site}\"\nrole = \"site\"\naddress = [\"{address}\"]\n"

@@ -17,9 +17,22 @@ use crate::process;
 /// An exclusive lock, held as long as this value or the process lives.
 #[derive(Debug)]
 pub struct LockFile {
-    _file: File,
+    _file: Locked,
     /// The file that `_file` replaced. A daemon of an earlier release may have opened it a moment before.
-    _replaced: Option<File>,
+    _replaced: Option<Locked>,
+}
+
+/// A locked file that is unlocked when this value is dropped.
+///
+/// Closing the file is not enough: a child that another thread is starting shares the lock until it calls exec.
+#[derive(Debug)]
+pub struct Locked(pub File);
+
+impl Drop for Locked {
+    fn drop(&mut self) {
+        // Closing the file releases the lock a moment later in any case.
+        let _ = self.0.unlock();
+    }
 }
 
 /// Why a lock was not taken.
@@ -74,7 +87,7 @@ impl LockFile {
         let _ = file
             .set_len(0)
             .and_then(|()| file.write_all_at(format!("{}\n", std::process::id()).as_bytes(), 0));
-        Self { _file: file, _replaced: replaced }
+        Self { _file: Locked(file), _replaced: replaced.map(Locked) }
     }
 }
 
@@ -159,6 +172,16 @@ mod tests {
         assert_eq!(fs::metadata(&path).unwrap().mode() & 0o777, PRIVATE_FILE);
         let error = LockFile::acquire(&path).unwrap_err().to_string();
         assert!(error.contains(&format!("locked by process {}", std::process::id())), "{error}");
+    }
+
+    #[test]
+    fn a_dropped_lock_is_free_although_a_child_still_has_its_descriptor() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("lock");
+        let held = LockFile::acquire(&path).unwrap();
+        let _inherited = held._file.0.try_clone().unwrap();
+        drop(held);
+        LockFile::acquire(&path).unwrap();
     }
 
     #[test]

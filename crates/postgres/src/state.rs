@@ -9,6 +9,7 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use sitegate_host::durable;
+use sitegate_host::lock::Locked;
 use sitegate_host::modes::{PRIVATE_FILE, PUBLIC_DIRECTORY, ensure_directory};
 use tokio::time::{Instant, sleep};
 
@@ -117,13 +118,13 @@ impl State {
     }
 
     /// Keeps the agent and the hooks from acting at once. The fence never takes it.
-    pub(crate) async fn lock(&self, within: Duration) -> Result<File> {
+    pub(crate) async fn lock(&self, within: Duration) -> Result<Locked> {
         let (path, until) = (self.runtime_file("lock"), Instant::now() + within);
         let file = File::options().append(true).create(true).mode(PRIVATE_FILE).open(&path);
         let file = file.map_err(Error::file("open", &path))?;
         loop {
             match file.try_lock() {
-                Ok(()) => return Ok(file),
+                Ok(()) => return Ok(Locked(file)),
                 Err(TryLockError::Error(error)) => return Err(Error::file("lock", &path)(error)),
                 Err(TryLockError::WouldBlock) if Instant::now() < until => sleep(LOCK_AGAIN_AFTER).await,
                 Err(TryLockError::WouldBlock) => {

@@ -1,7 +1,9 @@
 //! Ports of loopback, for daemons that are told where to listen before they run.
 
-use std::net::TcpListener;
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU32, Ordering};
+
+use socket2::{Domain, Socket, Type};
 
 /// Where ports are looked for: below those that Linux hands out to outgoing connections, one of which could otherwise sit on the
 /// port of a daemon that is being restarted.
@@ -21,5 +23,13 @@ pub fn free_port() -> u16 {
     let next = || FIRST + (from + GIVEN.fetch_add(1, Ordering::Relaxed)) % COUNT;
     let mut ports =
         std::iter::repeat_with(next).take(COUNT as usize).filter_map(|port| u16::try_from(port).ok());
-    ports.find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok()).expect("a free port on 127.0.0.1")
+    ports.find(|port| is_free(*port)).expect("a free port on 127.0.0.1")
+}
+
+/// Binds without listening. A child that another test is starting keeps the socket open until it calls exec, and a listening one
+/// would keep the daemon from the port meanwhile.
+fn is_free(port: u16) -> bool {
+    let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
+    socket.set_reuse_address(true).expect("SO_REUSEADDR");
+    socket.bind(&SocketAddr::from(([127, 0, 0, 1], port)).into()).is_ok()
 }

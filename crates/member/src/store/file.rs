@@ -45,6 +45,13 @@ impl StoreFile {
     }
 }
 
+impl Drop for StoreFile {
+    /// redb unlocks only the files that it has opened. See [`sitegate_host::lock::Locked`] for why closing is not enough.
+    fn drop(&mut self) {
+        let _ = self.file.close();
+    }
+}
+
 impl StorageBackend for StoreFile {
     fn len(&self) -> io::Result<u64> {
         self.file.len()

@@ -1,10 +1,10 @@
 //! The `start` hook. The fence daemon adopts the server between its two halves.
 
-use std::fs::File;
 use std::path::Path;
 use std::time::Duration;
 
 use sitegate_api::postgres::InSync;
+use sitegate_host::lock::Locked;
 use tokio::time::sleep;
 
 use crate::control::raised_limits_sql;
@@ -52,7 +52,7 @@ pub(crate) async fn claim(data_dir: &Path, token: u64) -> Result<String> {
 }
 
 /// Waits without the lock, because the agent needs it to start the standby.
-async fn lock_working_standby(server: &Server) -> Result<File> {
+async fn lock_working_standby(server: &Server) -> Result<Locked> {
     if !server.has_data()? || server.state.is_rebuilding() {
         return Err(Error::Blocked("this site has no complete copy of the data".to_owned()));
     }

@@ -4,13 +4,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use redb::backends::InMemoryBackend;
-use sitegate_host::lock::LockError;
 use sitegate_member::store::{self, FaultPoint, Loaded, OpenError, Owner, Store};
 use sitegate_protocol::{
     Author, Ballot, Durable, Identity, Intent, Key, Lsn, MemberId, Record, Register, Revision, Store as _,
     TicketName, Value, Wanted,
 };
-use sitegate_test_support::wait::wait_for;
 
 use super::disk::Disk;
 
@@ -81,12 +79,9 @@ pub(super) fn legacy_file(format: u32) -> (Vec<u8>, u64) {
     }
 }
 
-/// Opens the store in `directory` once its lock is free: a child of another test holds all our descriptors until it calls exec.
+/// Opens the store in `directory`.
 pub(super) fn open_directory(directory: &Path, fault_point: FaultPoint) -> Result<Loaded, OpenError> {
-    wait_for("the store's lock", || match store::open_with_faults(directory, &owner(), fault_point) {
-        Err(OpenError::Locked(LockError::Held { .. })) => None,
-        opened => Some(opened),
-    })
+    store::open_with_faults(directory, &owner(), fault_point)
 }
 
 /// The store in `directory`.
