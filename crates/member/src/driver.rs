@@ -14,7 +14,7 @@ use sitegate_protocol::{
 };
 use sitegate_sans_io::MemberPump;
 use sitegate_sans_io::member::{Lane, MemberAction, Next};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::yield_now;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep_until};
 use tracing::{debug, error};
@@ -92,6 +92,8 @@ pub struct Driver {
     /// Those of this turn, to be written down.
     commanded: Vec<Draft>,
     publisher: Publisher,
+    /// Callers that wait until the loop is idle.
+    flushes: Vec<oneshot::Sender<()>>,
     /// What time of day it was when the boot clock began, in ms, as the member was told last.
     boot_began: Option<u64>,
     stopping: bool,
@@ -138,6 +140,7 @@ impl Driver {
             batch: Batch::default(),
             commanded: Vec::new(),
             publisher,
+            flushes: Vec::new(),
             boot_began: None,
             stopping: false,
         };
@@ -165,6 +168,11 @@ impl Driver {
     async fn once(&mut self) -> Result<(), Ended> {
         self.work().await?;
         self.publish_if_settled();
+        let has_input =
+            !self.pump.is_idle() || self.site.as_ref().is_some_and(|site| !site.events.is_empty());
+        if self.pump.is_settled() && !has_input {
+            self.flushes.clear();
+        }
         if self.stopping && self.pump.is_settled() {
             return Err(Ended::Stopped);
         }
@@ -254,6 +262,10 @@ impl Driver {
                 self.offer(Event::Abandon(id));
             }
             Request::Reload => self.offer(Event::Reload(self.shared.settings.get())),
+            Request::Flush(done) => {
+                self.flushes.retain(|earlier| !earlier.is_closed());
+                self.flushes.push(done);
+            }
             Request::Departing(departing) => self.offer(Event::Departing(departing)),
             Request::Stop => self.stopping = true,
         }

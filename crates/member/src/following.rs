@@ -6,6 +6,7 @@ use sitegate_protocol::Note;
 use tokio::sync::watch;
 
 use crate::config::Committed;
+use crate::live::Live;
 
 /// What the protocol has reported in this process.
 #[derive(Clone, Debug, Default)]
@@ -16,19 +17,35 @@ pub(crate) struct Reported {
     pub(crate) committed: Committed,
 }
 
+/// What the configuration and the protocol both reflect.
+#[derive(Clone, Copy, Debug)]
+struct Followed {
+    /// The count of reports.
+    count: u64,
+    version: u64,
+}
+
 /// Connects the loop, the reloader, and whoever waits for a change to take effect.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Following {
     reported: watch::Sender<Reported>,
-    /// The count of reports that the configuration reflects.
-    followed: watch::Sender<u64>,
+    followed: Live<Followed>,
 }
 
 impl Following {
-    /// Returns once the configuration reflects every membership and text that the protocol has reported so far.
-    pub async fn caught_up(&self) {
-        let count = self.reported.borrow().count;
-        drop(self.followed.subscribe().wait_for(|followed| *followed >= count).await);
+    /// For a process that starts with this `version` of the configuration.
+    pub(crate) fn new(version: u64) -> Self {
+        Self { reported: watch::Sender::default(), followed: Live::new(Followed { count: 0, version }) }
+    }
+
+    /// Whether every membership and text that the protocol has reported is in force.
+    pub(crate) fn has_caught_up(&self) -> bool {
+        self.followed.get().count >= self.reported.borrow().count
+    }
+
+    /// The version of the configuration that is in force: commands are judged by it, and the status shows its tickets.
+    pub(crate) fn version(&self) -> u64 {
+        self.followed.get().version
     }
 
     /// Takes note of a new membership or text. Other notes are ignored.
@@ -46,13 +63,13 @@ impl Following {
 
     /// Waits for a report that has not been followed yet. Safe to cancel.
     pub(crate) async fn next(&self) -> Reported {
-        let followed = *self.followed.borrow();
+        let followed = self.followed.get().count;
         drop(self.reported.subscribe().wait_for(|reported| reported.count > followed).await);
         self.reported.borrow().clone()
     }
 
-    /// The configuration reflects `reported` now, as far as it can.
-    pub(crate) fn followed(&self, reported: &Reported) {
-        self.followed.send_replace(reported.count);
+    /// `reported` is in force now, as far as this member can use it, which has led to `version`.
+    pub(crate) fn followed(&self, reported: &Reported, version: u64) {
+        self.followed.swap(Followed { count: reported.count, version });
     }
 }

@@ -1,5 +1,7 @@
 //! `sitegate config`.
 
+use sitegate_test_support::wait::wait_for;
+
 use super::formation::{Formation, free_address, member};
 
 const APPLY: &str = "config apply new.toml";
@@ -155,8 +157,9 @@ fn forgetting_a_ticket_frees_its_registers_and_its_tokens_go_on() {
     assert!(formation.ok("paris", "ticket forget web").contains("while tiebreak does not answer"));
     formation.boot("tiebreak");
     formation.wait_until("tiebreak", "it votes", |status| status["standing"] == "voting");
-    let freed = || !formation.ok("paris", "ticket forget web").contains("not freed");
-    assert!((0..10).any(|_| freed()));
+    wait_for("the purge", || {
+        (!formation.ok("paris", "ticket forget web").contains("not freed")).then_some(())
+    });
     formation.kill("paris");
     formation.boot("paris");
     formation.wait_until("paris", "it votes", |status| status["standing"] == "voting");
@@ -164,4 +167,22 @@ fn forgetting_a_ticket_frees_its_registers_and_its_tokens_go_on() {
 
     apply(&formation, &with_web);
     assert!(grant(&formation) > before);
+}
+
+/// Each command races with what the one before it has only just committed, so this takes several rounds.
+#[test]
+fn a_script_can_rely_on_what_apply_and_forget_report() {
+    let formation = Formation::start();
+    let first = formation.ok("paris", "config show");
+    for host in ["paris", "lyon", "tiebreak"].into_iter().cycle().take(12) {
+        formation.write("new.toml", &format!("{first}[ticket.web]\n"));
+        formation.ok("paris", APPLY);
+        formation.ok(host, "grant web --site lyon");
+        formation.ok(host, "revoke web");
+        formation.write("new.toml", &first);
+        formation.ok("paris", APPLY);
+        if !formation.ok(host, "ticket forget web").contains("not freed") {
+            assert_eq!(formation.ok(host, "ticket forget web").trim(), "nothing is left of web");
+        }
+    }
 }

@@ -73,7 +73,7 @@ pub(super) async fn apply(
         (None, reason) => reason,
     };
     let caller = caller(&who, &headers, reason.as_deref(), asked.request)?;
-    let replaces = asked.replaces.unwrap_or_else(|| api.config_version());
+    let replaces = asked.replaces.unwrap_or_else(|| api.shared.configuration.get().version());
     let candidate = Candidate {
         text,
         formation,
@@ -97,6 +97,7 @@ impl Candidate {
             Plan::new(&api.membership(&observed), &profiles(&self.formation))?
         };
         if plan.changes.is_empty() && self.is_in_force(api) {
+            series.until_applied(|_| true).await?;
             let version = api.config_version();
             let result = format!("version {version} already has this configuration");
             return Ok(done(&result, voters(&api.membership(&observed)), version, self.dry_run));

@@ -158,8 +158,9 @@ impl Series {
     ) -> Result<Observed, Stop> {
         let until = Instant::now() + APPLIED_WITHIN;
         loop {
+            let has_caught_up = self.api.shared.following.has_caught_up();
             let observed = self.api.look().await?;
-            if is_applied(&observed) || Instant::now() >= until {
+            if has_caught_up && is_applied(&observed) || Instant::now() >= until {
                 return Ok(observed);
             }
             sleep(APPLIED_POLL).await;

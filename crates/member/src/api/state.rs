@@ -90,7 +90,7 @@ impl Api {
 
     /// The version of the configuration that this member runs with.
     pub(super) fn config_version(&self) -> u64 {
-        self.shared.configuration.get().version()
+        self.shared.following.version()
     }
 
     pub(super) fn next_command(&self) -> CommandId {

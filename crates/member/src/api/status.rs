@@ -132,7 +132,7 @@ impl Api {
             epoch: view.epoch.0,
             incarnation: view.life.incarnation.0,
             config_digest: digest.short(),
-            config_version: configuration.version(),
+            config_version: self.config_version(),
             config_file_outdated: configuration.outdated().is_some(),
             voters,
             survives: survives(voters),

@@ -126,9 +126,10 @@ impl Reloader {
                 self.shared.site().findings.iter().for_each(|finding| warn!("{}", finding.text));
             }
         }
-        self.shared.following.followed(&reported);
+        self.shared.following.followed(&reported, self.shared.configuration.get().version());
     }
 
+    /// Returns once commands and the status reflect `new`.
     async fn put_in_force(&self, new: Configuration, site: Option<&SiteReload>) -> Result<(), Gone> {
         self.shared.configuration.swap(new);
         self.peers.reloaded();
@@ -140,7 +141,7 @@ impl Reloader {
         if !told && self.shared.renew_settings() {
             self.handle.ask(Request::Reload).await?;
         }
-        Ok(())
+        self.handle.flush().await
     }
 
     fn values(&self, old: &Configuration, new: &Configuration, tls: &MemberTls) -> Vec<Change> {

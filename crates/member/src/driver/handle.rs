@@ -1,9 +1,11 @@
 //! How other tasks send requests to the loop.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use sitegate_protocol::{Caller, Command, CommandId, Reply};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
 
 use crate::snapshot::{Published, Snapshot};
 
@@ -11,6 +13,8 @@ use crate::snapshot::{Published, Snapshot};
 const REQUESTS_WAITING_MAX: usize = 64;
 /// Replies that one command can get: recorded, and its end.
 const REPLIES_MAX: usize = 4;
+/// How long a flush waits for a loop that is never idle, or whose disk hangs.
+const FLUSH_WITHIN: Duration = Duration::from_secs(5);
 
 /// What others ask of the loop.
 #[derive(Debug)]
@@ -21,6 +25,8 @@ pub enum Request {
     Abandon(CommandId),
     /// The settings have changed.
     Reload,
+    /// Drops the sender once all that the loop was sent before is handled and published.
+    Flush(oneshot::Sender<()>),
     /// Whether this site is about to go down in order.
     Departing(bool),
     /// Ends the loop, between two commits.
@@ -52,6 +58,14 @@ impl Handle {
     /// If there is nobody to ask any more.
     pub async fn ask(&self, request: Request) -> Result<(), Gone> {
         self.requests.send(request).await.map_err(|_| Gone)
+    }
+
+    /// Waits until readers see the effect of all that the loop has been sent.
+    pub(crate) async fn flush(&self) -> Result<(), Gone> {
+        let (done, is_done) = oneshot::channel();
+        self.ask(Request::Flush(done)).await?;
+        let _ = timeout(FLUSH_WITHIN, is_done).await;
+        Ok(())
     }
 
     /// Queues a request before the loop runs.

@@ -4,15 +4,19 @@ use std::time::Duration;
 
 use sitegate_api::Progress;
 use sitegate_protocol::{
-    Caller, Command, CommandRefusal, MemberChange, MemberRequest, Obstacle, Reply, TicketName,
+    Caller, Command, CommandRefusal, MemberChange, MemberRequest, Obstacle, Ownership, Reply, TicketName,
+    TicketView,
 };
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
+use crate::api::series::APPLIED_POLL;
 use crate::api::state::Api;
 use crate::config::profiles;
 
 /// How long the purge of all tickets of one command may take.
 const PURGED_WITHIN: Duration = Duration::from_secs(60);
+/// For how long a purge that has left registers behind is repeated.
+const REPEATED_FOR: Duration = Duration::from_secs(5);
 
 /// Why the registers of forgotten tickets are kept.
 #[derive(Debug, thiserror::Error)]
@@ -43,7 +47,29 @@ pub(super) async fn after<'a>(
     last
 }
 
-async fn purge(api: &Api, tickets: Vec<TicketName>) -> Result<(), NotPurged> {
+/// A purge skips a register whose last round has not ended here, such as the round that confirmed the `forget` itself.
+async fn purge(api: &Api, mut tickets: Vec<TicketName>) -> Result<(), NotPurged> {
+    let until = Instant::now() + REPEATED_FOR;
+    loop {
+        purge_once(api, tickets.clone()).await?;
+        api.handle.flush().await.map_err(|_| NotPurged::Unfinished)?;
+        let snapshot = api.look().await.map_err(|_| NotPurged::Unfinished)?.snapshot;
+        tickets.retain(|ticket| snapshot.ticket(ticket).is_some_and(has_values));
+        if tickets.is_empty() {
+            return Ok(());
+        }
+        if Instant::now() >= until {
+            return Err(NotPurged::Unfinished);
+        }
+        sleep(APPLIED_POLL).await;
+    }
+}
+
+fn has_values(view: &TicketView) -> bool {
+    view.intent.is_some() || view.ownership != Ownership::NEVER || !view.attributes.is_empty()
+}
+
+async fn purge_once(api: &Api, tickets: Vec<TicketName>) -> Result<(), NotPurged> {
     let configuration = api.shared.configuration.get();
     // A purge stores the member list, and formation.toml must stay in force for those who manage it by hand.
     if !configuration.committed().is_changed() {
