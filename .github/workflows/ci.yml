@@ -13,9 +13,26 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  ci:
+  steps:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - id: list
+        run: echo "names=$(bash .ci/run list | jq --raw-input . | jq --slurp --compact-output .)" >>"$GITHUB_OUTPUT"
+
+  step:
+    name: ${{ matrix.step }}
+    needs: steps
+    strategy:
+      fail-fast: false
+      matrix:
+        step: ${{ fromJSON(needs.steps.outputs.names) }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
     container:
       # The labs are written for Debian 12, and need namespaces, control groups and loop devices.
       image: rust:1.95-bookworm
@@ -32,5 +49,7 @@ jobs:
           rustup component add clippy rustfmt
           apt-get update
           apt-get install --yes --no-install-recommends npm
-      - name: Run all checks
-        run: bash .ci/run
+      - name: Run the step
+        env:
+          STEP: ${{ matrix.step }}
+        run: bash .ci/run "$STEP"
