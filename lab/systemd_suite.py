@@ -195,7 +195,7 @@ def install_bench(lab: Any, machine: Machine, cases: list[Case]) -> list[Ticket]
     return tickets
 
 
-def play_all(machine: Machine, tickets: list[Ticket]) -> list[bool]:
+def play_all(machine: Machine, tickets: list[Ticket]) -> list[str | None]:
     """One case after the other, because a daemon-reload in one erases what systemd knows of the others."""
     machine.boot()
     if joining := [unit for ticket in tickets for unit in ticket.joining()]:
@@ -248,18 +248,19 @@ def failover(lab: Any, tickets: dict[str, list[Ticket]]) -> None:
     expect(lab.paris.is_running(), "paris was rebooted although its units could be stopped")
 
 
-def judged(name: str, scenario: Callable[[], None]) -> bool:
+def judged(name: str, scenario: Callable[[], None]) -> str | None:
+    """Why the scenario has failed, if it has."""
     began = time.monotonic()
     try:
         scenario()
     except (Failed, OSError, subprocess.SubprocessError) as failure:
         print(f"FAILED {name}: {failure}\n", end="", flush=True)
-        return False
+        return f"{name}: {failure}"
     print(f"ok     {name} ({time.monotonic() - began:.1f} s)\n", end="", flush=True)
-    return True
+    return None
 
 
-def apart(programs: Path, names: list[str]) -> bool:
+def apart(programs: Path, directory: Path, names: list[str]) -> bool:
     """Plays the scenarios, in a network and with mounts that nobody else sees."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     units.loopback_up()
@@ -275,17 +276,19 @@ def apart(programs: Path, names: list[str]) -> bool:
     pool = ThreadPoolExecutor(BENCHES + 1)
     try:
         played = [pool.submit(row) for row in rows]
-        held = [judged(FAILOVER, partial(failover, lab, install_sites(lab)))] if FAILOVER in names else []
-        held += [result for row in played for result in row.result()]
+        results = [judged(FAILOVER, partial(failover, lab, install_sites(lab)))] if FAILOVER in names else []
+        results += [result for row in played for result in row.result()]
     finally:
         lab.end()
         for bench in benches:
             bench.end()
-    print(f"systemd: {sum(held)} of {len(held)} scenarios held")
-    return all(held)
+    why = [result for result in results if result]
+    (directory / "verdict.json").write_text(json.dumps({"ok": not why, "why": why}) + "\n")
+    print(f"systemd: {len(results) - len(why)} of {len(results)} scenarios held")
+    return not why
 
 
-def run(options: argparse.Namespace, *_: object) -> int:
+def run(options: argparse.Namespace, directory: Path, *_: object) -> int:
     """The suite, for run.py."""
     names = options.scenarios.split(",") if options.scenarios else NAMES
     problems = [f"no scenario `{name}`; there are: {', '.join(NAMES)}" for name in names if name not in NAMES]
@@ -293,8 +296,8 @@ def run(options: argparse.Namespace, *_: object) -> int:
     if problems:
         print("\n".join(f"error: {problem}" for problem in problems), file=sys.stderr)
         return 2
-    return subprocess.call(["unshare", "--net", "--mount", sys.executable, "-B", __file__, options.programs.resolve(), *names])
+    return subprocess.call(["unshare", "--net", "--mount", sys.executable, "-B", __file__, options.programs.resolve(), directory, *names])
 
 
 if __name__ == "__main__":
-    sys.exit(0 if apart(Path(sys.argv[1]), sys.argv[2:]) else 1)
+    sys.exit(0 if apart(Path(sys.argv[1]), Path(sys.argv[2]), sys.argv[3:]) else 1)
