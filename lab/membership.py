@@ -82,7 +82,7 @@ def recovered(lab: MembershipLab) -> None:
 
 
 def upgraded(lab: MembershipLab) -> None:
-    """The last release has made the formation. It cannot change until its last member is upgraded, and then it gains one."""
+    """The release 3b42b4c has made the formation. It cannot change until its last member is upgraded, and then it gains one."""
     tokens = lab.tokens()
     lab.formation.programs = lab.options.programs
     for host in ("lyon", "paris"):
@@ -99,7 +99,7 @@ def upgraded(lab: MembershipLab) -> None:
     machine.signal("sitegate-arbitrator", signal.SIGTERM, wanted=False)
     said = machine.run(lab.options.release / "sitegate-arbitrator", "--config", machine.directory).stderr
     if "has format 4" not in said:
-        raise RuntimeError(f"the last release does not refuse the store for its format: {said}")
+        raise RuntimeError(f"3b42b4c does not refuse the store for its format: {said}")
     machine.start("sitegate-arbitrator")
 
 

@@ -1,4 +1,4 @@
-"""`--suite packages`: a formation that runs the last release's package is upgraded, rolled back, removed and purged.
+"""`--suite packages`: a formation that runs the package of 3b42b4c is upgraded, rolled back, removed and purged.
 
 The hosts and tickets are those of `lifecycle`. `upgrade` always comes first, and each scenario ends with this tree's .deb on all hosts.
 """
@@ -33,8 +33,7 @@ def expect(condition: object, otherwise: str) -> None:
 def package_of_release(programs: Path, work: Path) -> Path:
     """Built by that release's own script."""
     work.mkdir()
-    release = (packages.ROOT / "tests/release/last-release").read_text().strip()
-    subprocess.run(["git", "-C", packages.ROOT, "archive", f"--output={work}/source.tar", release], check=True)
+    subprocess.run(["git", "-C", packages.ROOT, "archive", f"--output={work}/source.tar", "3b42b4c"], check=True)
     shutil.unpack_archive(work / "source.tar", work)
     subprocess.run([work / "conf/debian/build.sh", programs, work], check=True, stdout=subprocess.DEVNULL)
     return next(work.glob("sitegate_*.deb"))
@@ -153,7 +152,7 @@ def new_key(lab: Lab) -> None:
 
 
 def roll_back(lab: Lab) -> None:
-    """The arbitrator of the last release runs as root, on the store that the user sitegate has written."""
+    """The arbitrator of 3b42b4c runs as root, on the store that the user sitegate has written."""
     host = lab.tiebreak
     with undisturbed(lab):
         host.run("dpkg", "--install", "/opt/previous.deb")
@@ -225,7 +224,7 @@ def run(options: Namespace, directory: Path, spawn: Callable[..., Any], wait: Ca
     if not (names := chosen(options, list(SCENARIOS), say)):
         return 2
     if not options.release and not options.package:
-        say("error: name the last release's programs with --release (see tests/release --build-only), or its .deb with --package")
+        say("error: name the programs of 3b42b4c with --release (RELEASE=3b42b4c python3 tests/release --build-only), or its .deb with --package")
         return 2
     names, options.runs = list(dict.fromkeys(["upgrade", *names])), 1
     say(f"{', '.join(names)}, in {directory}")

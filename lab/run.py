@@ -87,7 +87,7 @@ def arguments():
     parser.add_argument("--package", type=Path, help="the .deb that `lifecycle` and the stops of `pacemaker` install, if not one built from --programs")
     parser.add_argument("--previous", type=Path, help="the older .deb for `upgraded` and `rolled-back` of `lifecycle`, if not the same")
     parser.add_argument("--release", type=lambda path: Path(path).resolve(), metavar="DIRECTORY",
-                        help="the programs of the last release, for `packages` and `upgraded` of `membership`: see tests/release --build-only")
+                        help="the programs of 3b42b4c, for `packages` and `upgraded` of `membership`: RELEASE=3b42b4c python3 tests/release --build-only")
     parser.add_argument("--postgres", type=Path, metavar="PREFIX", help="`workloads` runs the PostgreSQL in PREFIX/bin instead of Debian's")
     parser.add_argument("--patroni", type=Path, metavar="PROGRAM", help="the Patroni for `beside-patroni` of `workloads`")
     parser.add_argument("--kubernetes", type=Path, metavar="DIRECTORY", help="the tools for `kubernetes`: see lab/get_kubernetes.sh")

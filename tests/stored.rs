@@ -8,6 +8,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 use sitegate_backend::leases;
+use sitegate_fence::backends::{self, nodes::file::RollFiles};
 use sitegate_fence::journal;
 use sitegate_fence_client::status::{ResourceState, Status};
 use sitegate_member::config::Configuration;
@@ -30,8 +31,15 @@ impl Release {
             Self(directory)
         };
         let all: Vec<Self> = stored.map(|entry| copy_of(entry.unwrap().path())).collect();
-        assert!(all.len() >= 2, "a release is missing");
+        assert!(all.len() >= 3, "a release is missing");
         all
+    }
+
+    /// Those that have a file of this name. There must be one.
+    fn with(name: &str) -> Vec<Self> {
+        let with: Vec<Self> = Self::all().into_iter().filter(|release| release.path(name).exists()).collect();
+        assert!(!with.is_empty(), "no release has {name}");
+        with
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -167,5 +175,41 @@ fn configurations_and_certificates_load_and_the_ca_goes_on() {
         release.sitegate(&["pki", "revoke", "pki/operator-admin", "--pki", "pki"]);
         assert!(list().len() > before.len(), "the release's revocation stays on the list");
         MEMBERS.into_iter().for_each(load);
+    }
+}
+
+#[test]
+fn the_committed_configuration_and_its_copy_agree() {
+    for release in Release::with("paris/state/committed.json") {
+        let configuration = Configuration::load(&release.path("paris")).unwrap();
+        assert_eq!(json!(configuration.version()), release.answer::<Value>("status.json")["config_version"]);
+        assert!(configuration.text().ends_with("# applied at paris\n"));
+        let loaded = store::open(&release.path("paris/state"), &Owner::of(&configuration)).unwrap();
+        let stored = value(&loaded.durable, &protocol::Revision::CURRENT).and_then(protocol::Value::revision);
+        assert_eq!(stored, configuration.committed().revision.as_ref());
+    }
+}
+
+#[test]
+fn bundles_install() {
+    for release in Release::with("tiebreak.bundle") {
+        release.sitegate(&["join", "tiebreak.bundle", "--config", "joined", "--files-only", "--any-host"]);
+        let read = |name| fs::read(release.path(name)).unwrap();
+        assert_eq!(read("joined/formation.toml"), read("tiebreak/formation.toml"));
+        assert_eq!(read("joined/pki/tiebreak.key"), read("pki/tiebreak/tiebreak.key"));
+    }
+}
+
+#[test]
+fn rolls_keep_their_nodes() {
+    for release in Release::with("seat/fence-state/roll") {
+        let config = sitegate_fence_config::load(&release.path("seat/fenced.toml"), &backends::registry());
+        let roll = RollFiles::of(&config.unwrap()).read().unwrap().unwrap();
+        let [enrolment] = &roll.enrolled[&TicketName::new("web").unwrap()][..] else { panic!("{roll:?}") };
+        assert_eq!(
+            (enrolment.node.name.as_str(), enrolment.node.identity, enrolment.token.0),
+            ("paris1", 7, 257)
+        );
+        assert!(!roll.is_lost);
     }
 }

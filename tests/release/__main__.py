@@ -61,6 +61,7 @@ def plan(parts: list[str], old: Path, new: Path, libraries: dict[str, builds.Bui
     for name, upgraded in MIXTURES.items():
         cases[f"mixed/{name}"] = in_formation(old, upgrades.mixed, old, new, upgraded, lease_s=FAILOVER_LEASE_S)
     cases["mixed/conditional-writes"] = in_formation(old, upgrades.conditional_writes, old, new)
+    cases["mixed/configurations"] = in_formation(old, upgrades.configurations, old, new)
     for name, order in ORDERS.items():
         cases[f"rolling/{name}"] = in_formation(old, upgrades.rolling, old, new, order)
     for name, ours, other in (("old", old, new), ("new", new, old)):
@@ -128,8 +129,7 @@ def main() -> int:
         print(old)
         return 0
     if options.write_fixture:
-        has_manual_tickets = subprocess.run([old / "sitegate", "attr", "--help"], capture_output=True).returncode == 0
-        with tempfile.TemporaryDirectory(prefix="sitegate-") as home, Formation(Path(home, "acme"), old, manual=has_manual_tickets) as acme:
+        with tempfile.TemporaryDirectory(prefix="sitegate-") as home, Formation(Path(home, "acme"), old) as acme:
             fixture.write(acme, options.write_fixture)
         return 0
     if not options.programs or "sources" in parts:

@@ -11,8 +11,9 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
-LAST_RELEASE = (HERE / "last-release").read_text().strip()
-PROGRAMS = ("sitegate", "sitegated", "sitegate-arbitrator", "sitegate-fenced", "sitegate-deputy", "sitegate-runnable")
+# The lab upgrades from an older release, which it builds with RELEASE=COMMIT and --build-only.
+LAST_RELEASE = os.environ.get("RELEASE") or (HERE / "last-release").read_text().strip()
+PROGRAMS = ("sitegate", "sitegated", "sitegate-arbitrator", "sitegate-fenced", "sitegate-deputy", "sitegate-postgres", "sitegate-runnable")
 CARGO = os.environ.get("CARGO", "cargo")
 # Cargo runs this in place of rustc for the release's own packages. Their artifacts are named after its path, so they can share
 # a build directory with this tree: the dependencies are reused, and no package of one tree can pass for the other's.
@@ -79,7 +80,9 @@ def build_release() -> Build:
         "CARGO_INCREMENTAL": "0",
         "RUSTC_WORKSPACE_WRAPPER": str(home / "rustc-wrapper"),
     }
-    return cargo_build(home / "source", [f"--bin={program}" for program in PROGRAMS], environment)
+    manifests = git("grep", "-h", "^name = ", LAST_RELEASE, "--", "*Cargo.toml")
+    programs = [program for program in PROGRAMS if f'"{program}"' in manifests]
+    return cargo_build(home / "source", [f"--bin={program}" for program in programs], environment)
 
 
 def unpack(home: Path) -> None:

@@ -20,7 +20,7 @@ use sitegate_fence_client::wire::{
     Activity, Boot, CohortId, Deadline, Extension, Incarnation, Name, NameError, Notice, Now, Proof, Raw,
     Reason, Receipt, Refusal, Span, Token, Whose, is_foreign,
 };
-use sitegate_fence_client::{Client, ClientError, Event, Events};
+use sitegate_fence_client::{Client, ClientError, Event, Events, findings, roll};
 
 type Outcome = Result<(), Box<dyn Error + Send + Sync>>;
 
@@ -192,4 +192,52 @@ fn errors(client: ClientError, refusal: Refusal, watch: WatchError, not_held: No
         NotHeld::Elsewhere => {}
         NotHeld::TooShort { left, needed } => {}
     }
+}
+
+async fn problems(socket: &Path, status: &Status) -> Outcome {
+    use findings::{Change, Finding, Kind, Subscription};
+    let _: Vec<Duration> = status.resources.iter().map(|resource| status.worst_case(resource)).collect();
+    let _: (Duration, findings::Request) = (findings::HEARTBEAT, findings::Request::Findings {});
+    let kinds = [
+        Kind::StartFailed,
+        Kind::ServiceDown,
+        Kind::StatusFails,
+        Kind::FailoverDue,
+        Kind::RunsWithoutTicket,
+        Kind::TestFailed,
+        Kind::WatchdogFails,
+        Kind::LogBlocked,
+        Kind::AnnouncementFails,
+        Kind::NodeSilent,
+        Kind::RollLost,
+        Kind::Unknown,
+    ];
+    let finding = Finding::new(String::new(), Some(Token(257)));
+    let _: String = findings::line(vec![Change::new(kinds[0], None, Some(finding))]);
+    // These types are `non_exhaustive`.
+    for Change { kind, resource, finding, .. } in Subscription::open(socket).await?.next().await?.unwrap_or_default() {
+        let _: Option<(String, Option<Token>)> = finding.map(|finding| (finding.why, finding.token));
+    }
+    Ok(())
+}
+
+async fn nodes(socket: &Path, client: &Client, deadline: Deadline) -> Outcome {
+    use roll::{Answer, Node, Report, Standing};
+    let (db, token) = (Name::new("db")?, Token(257));
+    let standing = Standing::Fenced;
+    let (Standing::Enrol(_) | Standing::Armed(_) | Standing::Started(_) | Standing::Fenced) = standing;
+    let node = Node { name: "paris1".to_owned(), identity: 7 };
+    let report = Report { node, seen: 0, leaves: false, tickets: BTreeMap::from([(db.clone(), standing)]) };
+    for request in [roll::Request::Report(report), roll::Request::AttestNodes { nodes: None }] {
+        match roll::ask(socket, &request).await? {
+            roll::Reply::Answer(Answer { version, tenures, enrolled }) => {
+                for roll::Tenure { token, is_open, left, fence_within } in tenures.into_values() {}
+            }
+            roll::Reply::Attested { nodes } => {}
+            // It is `non_exhaustive`.
+            _ => {}
+        }
+    }
+    client.send_arm_again((db, token, deadline.later(deadline)), |reply: Result<Reply, ClientError>| ());
+    Ok(())
 }

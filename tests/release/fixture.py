@@ -1,5 +1,6 @@
 """Keeps the files that a release stores, for tests/stored.rs."""
 
+import functools
 import json
 import shutil
 import signal
@@ -13,8 +14,11 @@ KEPT = (
     "pki",
     *JOURNALS,
     *(f"{member}/{file}" for member in MEMBERS for file in ("formation.toml", "member.toml")),
-    *(f"paris/{file}" for file in ("fenced.toml", "state/store.redb", "state/members", "fence-state/journal")),
+    *(f"paris/{file}" for file in ("fenced.toml", "state/store.redb", "state/members", "state/committed.json", "fence-state/journal")),
     *(f"paris/fence-run/{file}" for file in ("leases", "leases.d")),
+    "tiebreak.bundle",
+    "seat/fenced.toml",
+    "seat/fence-state/roll",
 )
 
 
@@ -30,6 +34,8 @@ def write(formation: Formation, destination: Path) -> None:
     formation.stop("paris", how=signal.SIGKILL)
     fence_status = formation.ask_fence_daemon("paris", op="status")
     formation.stop(*formation.daemons)
+    write_bundle(formation)
+    write_roll(formation)
     for name in KEPT:
         source, kept = formation.directory / name, destination / name
         kept.parent.mkdir(parents=True, exist_ok=True)
@@ -39,6 +45,33 @@ def write(formation: Formation, destination: Path) -> None:
             shutil.copy(source, kept)
     for name, answer in {"status.json": status, "fence-status.json": fence_status}.items():
         (destination / name).write_text(json.dumps(answer) + "\n")
+
+
+def write_bundle(formation: Formation) -> None:
+    home = formation.directory
+    (home / "hosts/tiebreak").mkdir(parents=True)
+    (home / "hosts/tiebreak/member.toml").write_text(
+        'name = "tiebreak"\n[tls]\nca = "pki/ca.pem"\ncert = "pki/tiebreak.pem"\nkey = "pki/tiebreak.key"\n'
+    )
+    shutil.copy(home / "tiebreak/formation.toml", home)
+    formation.sitegate("bundle tiebreak")
+
+
+def write_roll(formation: Formation) -> None:
+    """The roll of a seat at which one node has enrolled for `web`."""
+    (formation.directory / "seat").mkdir()
+    file = formation.directory / "seat/fenced.toml"
+    file.write_text(
+        'state-dir = "fence-state"\nruntime-dir = "fence-run"\ncontainment = "tree"\n'
+        '[resource.web]\nfence = [{ driver = "nodes", within = "5s" }]\n'
+    )
+    formation.spawn("seat-fenced", [formation.programs / "sitegate-fenced", "--config", file])
+    ask = functools.partial(formation.ask_fence_daemon, "seat")
+    formation.wait("the seat has a roll", lambda: ask(op="attest-nodes")["reply"] == "attested")
+    ask(op="arm", resource="web", token=257, deadline={clock: ns + 60 * 10**9 for clock, ns in ask(op="status")["now"].items()})
+    report = {"node": {"name": "paris1", "identity": 7}, "seen": 0, "leaves": False, "tickets": {"web": {"enrol": 257}}}
+    formation.wait("the node is enrolled", lambda: ask(op="report", **report).get("enrolled"))
+    formation.stop("seat-fenced", how=signal.SIGKILL)
 
 
 def last_entry_ns(formation: Formation) -> int:

@@ -50,9 +50,9 @@ def expect(holds: object, otherwise: str) -> None:
 class Formation:
     """Use it in a `with` block, which ends all its processes. `programs` makes its files."""
 
-    def __init__(self, directory: Path, programs: Path, lease_s: int = 60, manual: bool = True) -> None:
+    def __init__(self, directory: Path, programs: Path, lease_s: int = 60) -> None:
         self.directory, self.programs, self.lease_s = directory, programs, lease_s
-        self.tickets = (*LEASED, MANUAL) if manual else LEASED
+        self.tickets = (*LEASED, MANUAL)
         self.daemons: dict[str, subprocess.Popen[bytes]] = {}
         # An address of its own, so that no outgoing connection takes a port while its daemon restarts.
         host = f"127.{1 + os.getpid() % 254}.{os.getpid() // 254 % 256}.{next(HOSTS)}"

@@ -44,6 +44,11 @@ COMMANDS = (
     "online lyon",
     "member readmit lyon",
     "ticket forget db",
+    "attr set db replica current --if-version 0",
+    "move db --to lyon --dry-run",
+    "config apply paris/formation.toml --dry-run",
+    "config rollback",
+    "member remove lyon --dry-run",
     "attest-dead paris --reason test --yes-i-have-seen-it-dead",
     "reload",
 )
@@ -59,7 +64,10 @@ QUESTIONS = (
     "explain nothing",
     "history --limit 1000",
     "attr list db",
+    "attr get db replica --consistent",
     "member list",
+    "config show",
+    "config history",
     "fence status",
     "fence history",
     "fence test",
@@ -95,9 +103,10 @@ def fields(value: object, path: str) -> Iterator[str]:
         for item in value:
             yield from fields(item, f"{path}[]")
     elif isinstance(value, dict):
-        if ("kind" in value and "hash" in value and value["kind"] not in KINDS) or value.get("event", "done") not in EVENTS:
+        tags = {tag: value[tag] for tag in TAGS if isinstance(value.get(tag), str)}
+        if ("kind" in tags and "hash" in value and tags["kind"] not in KINDS) or tags.get("event", "done") not in EVENTS:
             return
-        path += "".join(f"<{value[tag]}>" for tag in TAGS if tag in value)
+        path += "".join(f"<{tag}>" for tag in tags.values())
         for name, inner in value.items():
             yield f"{path}.{name}"
             if name == "code":

@@ -2,12 +2,11 @@
 
 import json
 import signal
-import subprocess
 from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import Any
 
-from formation import DAEMONS, LEASED, MANUAL, MEMBERS, PATIENCE_S, SITES, Formation, expect
+from formation import DAEMONS, LEASED, MANUAL, MEMBERS, SITES, Formation, expect
 
 # What a member reports of a ticket from its store.
 STORED = ("ticket", "holder", "token", "wanted", "preferred", "paused", "intent_version", "intent_by", "intent_reason")
@@ -67,49 +66,40 @@ def mixed(formation: Formation, old: Path, new: Path, upgraded: Collection[str])
 
 
 def conditional_writes(formation: Formation, old: Path, new: Path) -> None:
-    """They are refused until the upgrade is complete. A member that was down and comes back with the old version costs no ticket."""
-
-    def expect_refused(at: str, reason: str) -> None:
-        refusal = formation.sitegate(f"{write} 2", at, check=False)
-        expect(refusal.returncode == 1 and reason in refusal.stderr, f"{at} does not refuse with `{reason}`: {refusal.stderr}")
-
-    def expect_read(at: str, expected: str) -> None:
-        read = formation.sitegate("attr get db in-sync --site lyon --with-version", at).stdout.strip()
-        expect(read == expected, f"{at} reads `{read}`, not `{expected}`")
-
-    formation.start(dict.fromkeys(DAEMONS, old))
+    """Each version makes them, and sees those of the other."""
+    formation.start({daemon: new if daemon.startswith("lyon") else old for daemon in DAEMONS})
     formation.grant_db("paris")
     formation.sitegate("attr set db in-sync no --site lyon")
-    before = formation.ticket("db")["token"], formation.workload("paris")
-    write = f"attr set db in-sync yes --site lyon --token {before[0]} --if-version"
-    formation.programs = new
-    formation.stop("lyon")
-    formation.start({"lyon": new})
-    expect_refused("paris", "lacks conditional writes")
-    expect_refused("lyon", "runs on paris, tiebreak")
-    expect_read("lyon", "1 no")
-
-    # A new process does not know the version of a member that is down.
-    formation.stop("tiebreak", "paris")
-    formation.spawn("paris", [new / "sitegated", "--config", formation.directory / "paris"])
-    formation.wait("paris answers", formation.status)
-    formation.sitegate(f"{write} 1")
-    formation.start({"tiebreak": old})
-    expect_refused("paris", "runs on tiebreak")
-    expect_read("paris", "2 yes")
-    await_renewal(formation, "beside the old arbitrator")
+    write = f"attr set db in-sync yes --site lyon --token {formation.ticket('db')['token']} --if-version"
+    for version, (writer, reader) in enumerate((("paris", "lyon"), ("lyon", "tiebreak")), 1):
+        formation.sitegate(f"{write} {version}", writer)
+        expect(formation.sitegate(f"{write} {version}", reader, check=False).returncode == 1, f"{reader} accepts an outdated version")
+        read = formation.sitegate("attr get db in-sync --site lyon --with-version", reader).stdout.strip()
+        expect(read == f"{version + 1} yes", f"{reader} reads `{read}` after the write at {writer}")
     formation.expect_same_wire()
-
-    formation.stop("tiebreak")
-    formation.start({"tiebreak": new})
-    formation.sitegate(f"{write} 2", "tiebreak")
-    expect_read("lyon", "3 yes")
-    after = formation.ticket("db")["token"], formation.workload("paris")
-    expect(after == before, f"the upgrade changed the token and process of db from {before} to {after}")
     expect_proven(formation, new)
-    command = [str(old / "sitegate-arbitrator"), "--config", str(formation.directory / "tiebreak")]
-    rollback = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S)
-    expect("has format 5" in rollback.stderr, f"the last release does not refuse the store for its format: {rollback.stderr}")
+
+
+def configurations(formation: Formation, old: Path, new: Path) -> None:
+    """Each version checks and commits a configuration, and follows that of the other."""
+    formation.start({daemon: new if daemon.startswith("lyon") else old for daemon in DAEMONS})
+    formation.grant_db("paris")
+    before = formation.ticket("db")["token"], formation.workload("paris")
+    for writer, reader in (("paris", "lyon"), ("lyon", "tiebreak")):
+        text = apply_comment(formation, writer)
+        expect(formation.sitegate("config show", reader).stdout == text, f"{reader} does not have the text that {writer} has applied")
+    formation.expect_same_wire()
+    after = formation.ticket("db")["token"], formation.workload("paris")
+    expect(after == before, f"the applies changed the token and process of db from {before} to {after}")
+    formation.move_db("lyon")
+    expect_proven(formation, new)
+
+
+def apply_comment(formation: Formation, at: str) -> str:
+    text = f"{formation.sitegate('config show', at).stdout}# applied at {at}\n"
+    (formation.directory / "new.toml").write_text(text)
+    formation.sitegate("config apply new.toml", at)
+    return text
 
 
 def fill(formation: Formation) -> None:
@@ -118,8 +108,8 @@ def fill(formation: Formation) -> None:
         formation.sitegate(f"grant {ticket} --site lyon --reason première")
     formation.move_db("paris")
     commands = ["move revoked --to paris", "revoke revoked", f"move {LEASED[-1]} --to paris", "move paused --to paris", "pause paused"]
-    if MANUAL in formation.tickets:
-        commands += [f"grant {MANUAL} --site paris", "attr set db replica current"]
+    commands += [f"grant {MANUAL} --site paris", "attr set db replica current", "attr set db replica current --if-version 1"]
+    apply_comment(formation, "paris")
     commands += ["standby lyon --keep", "pki issue --viewer former --pki pki", "pki revoke pki/viewer-former --pki pki"]
     for command in commands:
         formation.sitegate(command)
@@ -175,7 +165,6 @@ def stored(formation: Formation, writer: Path, reader: Path, new: Path) -> None:
 
 
 def expect_proven(formation: Formation, programs: Path) -> None:
-    """Takes the new `verify`: that of 3b42b4c finds contradictions in the healthy journals of a busy machine."""
     formation.stop(*formation.daemons)
     report = json.loads(formation.sitegate(f"verify --json {' '.join(JOURNALS)}", programs=programs).stdout)
     chains = {journal["chain"] for journal in report["journals"]}

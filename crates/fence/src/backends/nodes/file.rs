@@ -42,7 +42,10 @@ impl RollFiles {
     }
 
     /// `None` if there is no roll.
-    pub(crate) fn read(&self) -> Result<Option<StoredRoll>, DurableError> {
+    ///
+    /// # Errors
+    /// The file cannot be read, is corrupt, or has a later format.
+    pub fn read(&self) -> Result<Option<StoredRoll>, DurableError> {
         let Some(bytes) = durable::read(&self.roll)? else { return Ok(None) };
         let unreadable = |error: io::Error| DurableError::on("read", &self.roll)(error);
         format::check(&bytes, HEADER, FORMAT).map_err(|later| unreadable(later.into()))?;
