@@ -8,8 +8,14 @@ use std::process::Command;
 use crate::cargo::{cargo, succeed, target_directory};
 use crate::error::Error;
 
+/// The programs that the playground starts.
+const PLAYED: [&str; 4] =
+    ["--bin=sitegate", "--bin=sitegated", "--bin=sitegate-fenced", "--bin=sitegate-arbitrator"];
+
 pub(crate) fn playground(arguments: Vec<OsString>) -> Result<(), Error> {
-    let mut play = Command::new(build_programs("sitegate", "release")?.join("sitegate"));
+    // Figures of unoptimised programs would mislead.
+    let profile = if arguments.iter().any(|argument| argument == "--figures") { "release" } else { "play" };
+    let mut play = Command::new(build("sitegate", profile, &PLAYED)?.join("sitegate"));
     play.arg("playground").args(arguments);
     become_it(play)
 }
@@ -22,9 +28,9 @@ pub(crate) fn lab(arguments: Vec<OsString>) -> Result<(), Error> {
 fn python(script: &str, profile: &str, arguments: Vec<OsString>) -> Result<(), Error> {
     let mut python = script_command(script);
     if arguments.iter().any(|argument| argument == "kubernetes" || argument == "--suite=kubernetes") {
-        build_programs("sitegate-kubernetes", profile)?;
+        build("sitegate-kubernetes", profile, &["--bins"])?;
     }
-    python.arg("--programs").arg(build_programs("sitegate", profile)?).args(arguments);
+    python.arg("--programs").arg(build("sitegate", profile, &["--bins"])?).args(arguments);
     become_it(python)
 }
 
@@ -45,10 +51,10 @@ pub(crate) fn bench(arguments: Vec<OsString>) -> Result<(), Error> {
     python("lab/bench.py", "dist", arguments)
 }
 
-/// The directory with the package's programs, built in that profile.
-fn build_programs(package: &str, profile: &str) -> Result<PathBuf, Error> {
+/// The directory with these programs of the package, built in that profile.
+fn build(package: &str, profile: &str, programs: &[&str]) -> Result<PathBuf, Error> {
     let mut build = cargo();
-    build.args(["build", "--profile", profile, "--package", package, "--bins"]);
+    build.args(["build", "--profile", profile, "--package", package]).args(programs);
     succeed(&mut build, "the build")?;
     Ok(target_directory()?.join(profile))
 }

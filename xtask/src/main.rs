@@ -19,7 +19,7 @@ use clap::{Args, Parser};
 #[derive(Debug, Parser)]
 #[command(name = "xtask", bin_name = "cargo xtask", args_override_self = true)]
 enum Routine {
-    /// Build all programs in release and run `sitegate playground ARGS`
+    /// Build the daemons without optimisation, unless ARGS has --figures, and run `sitegate playground ARGS`
     Playground(Forwarded),
     /// Plant one bug after the other, and report what killed each
     Mutants(mutants::Arguments),
