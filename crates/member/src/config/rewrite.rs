@@ -116,12 +116,17 @@ fn drop_sites(document: &mut DocumentMut, former: &BTreeSet<String>, membership:
                 continue;
             }
             let mut kept: Array = texts(written).filter(|site| !former.contains(*site)).collect();
+            is_edited = true;
             if kept.is_empty() && key == "order" {
                 // An empty order is refused, and without the key the ticket would get the order of the defaults.
                 kept.extend(sites(membership));
+                if kept.is_empty() {
+                    // No site is left, as after a recovery on an arbitrator, so the defaults have no order either.
+                    terms.remove(key);
+                    continue;
+                }
             }
             set(terms, key, kept.into());
-            is_edited = true;
         }
     };
     document.get_mut("ticket-defaults").and_then(Item::as_table_like_mut).into_iter().for_each(&mut edit);
@@ -135,10 +140,12 @@ fn drop_sites(document: &mut DocumentMut, former: &BTreeSet<String>, membership:
 mod tests {
     use std::collections::BTreeMap;
 
+    use sitegate_host::diagnostic::Source;
     use sitegate_protocol::{Epoch, Identities};
 
     use super::*;
-    use crate::config::profiles;
+    use crate::config::member::Origin;
+    use crate::config::{Formation, profiles};
     use crate::example::formation;
 
     const TEXT: &str = r#"formation = "acme" # ours
@@ -195,6 +202,28 @@ never = ["lyon"]
     fn a_successor_with_the_same_name_keeps_its_place_in_the_order() {
         let other = TEXT.replace("id = 2", "id = 4");
         assert_eq!(with_members(TEXT, &membership_of(&other)), other);
+    }
+
+    fn stored(text: &str, membership: &Membership) -> Formation {
+        Formation::parse_from(&Source::new("stored", with_members(text, membership)), Origin::Stored).unwrap()
+    }
+
+    #[test]
+    fn a_formation_without_sites_still_loads() {
+        let mut membership = membership_of(TEXT);
+        membership.members.pop_last();
+        let survivor = &mut membership.members.first_entry().unwrap().into_mut().profile;
+        (survivor.name, survivor.role) = ("tiebreak".into(), Role::Arbitrator);
+        assert!(stored(TEXT, &membership).tickets.values().all(|terms| terms.order.is_empty()));
+    }
+
+    #[test]
+    fn a_followers_order_still_loads_when_a_new_id_changes_that_of_its_leader() {
+        let members = &TEXT[..TEXT.find("order =").unwrap()];
+        let text =
+            format!("{members}[ticket.db]\n[ticket.app]\nwith = \"db\"\norder = [\"paris\", \"lyon\"]\n");
+        let formation = stored(&text, &membership_of(&members.replace("id = 1", "id = 4")));
+        assert!(formation.tickets.values().all(|terms| terms.order[0].as_str() == "lyon"));
     }
 
     #[test]

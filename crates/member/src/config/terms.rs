@@ -168,8 +168,11 @@ impl TermsEntry {
         let period = |own: Option<&Spanned<Period>>, led| {
             own.filter(|it| it.get_ref().get() != led).map(Spanned::span)
         };
-        let order =
-            self.order.as_ref().filter(|it| setting.with_the_rest(setting.order(it, problems)) != led.order);
+        // A change of members can change the leader's order, and must not keep a member from starting.
+        let order = self.order.as_ref().filter(|it| {
+            setting.with_the_rest(setting.order(it, problems)) != led.order
+                && setting.origin != Origin::Stored
+        });
         let differing = [
             ("expire", period(self.expire.as_ref(), led.expire)),
             ("acquire-after", period(self.acquire_after.as_ref(), led.acquire_after)),
