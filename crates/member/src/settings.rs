@@ -252,6 +252,7 @@ fn local_tickets(
         let need = budget.filter(|budget| !budget.holds()).map(|budget| span(budget.acquire_after_min));
         LocalTicket {
             check: check.or(need.map(|_| Span::ZERO)),
+            check_repeats: written.is_some_and(config::LocalTicket::repeats_before_acquire),
             plans: Plans {
                 need: need.unwrap_or_default(),
                 unconfirmed: fencing.is_none_or(|fencing| fencing.unconfirmed),

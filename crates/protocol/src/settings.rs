@@ -138,6 +138,8 @@ pub enum Twice {
 pub struct LocalTicket {
     /// How long the check before acquiring may take; `None` if there is none, and nothing else that keeps this site from it.
     pub check: Option<Span>,
+    /// Whether that check also applies while the site holds the ticket, and so to a restart in place.
+    pub check_repeats: bool,
     /// How long the site rests at most after a failed start or health check.
     pub check_hold: Span,
     /// What the fence plans in force at this site need.

@@ -268,7 +268,13 @@ fn draw_settings(
     };
     let local = |rng: &mut Rng| {
         let check = rng.percent(50).then_some(Span::from_millis(100));
-        LocalTicket { check, check_hold: Span::from_secs(8), plans: sitegate_protocol::Plans::default() }
+        let check_repeats = check.is_some() && rng.percent(30);
+        LocalTicket {
+            check,
+            check_repeats,
+            check_hold: Span::from_secs(8),
+            plans: sitegate_protocol::Plans::default(),
+        }
     };
     Settings {
         me: members[0].id,

@@ -274,6 +274,7 @@ pub(crate) fn plan(tickets: Vec<TicketName>, one_way: Time, commit: Time) -> Pla
     });
     let local = LocalTicket {
         check: Some(Span::from_millis(100)),
+        check_repeats: false,
         check_hold: Span::from_secs(8),
         plans: sitegate_protocol::Plans::default(),
     };

@@ -1,5 +1,6 @@
 //! Whether a site may have a ticket, by configuration and by what is said about the ticket there (docs/dev/protocol.md, "Attributes").
 
+use sitegate_mutant::planted;
 use sitegate_types::{Boot, Now, Span};
 
 use super::context::Context;
@@ -55,7 +56,10 @@ pub(super) fn ages_at(
 
 /// Whether `site` might take `ticket` over, as far as this member knows.
 pub(super) fn could_take(cx: &Context, now: Now, ticket: &TicketName, site: MemberId) -> bool {
-    !cx.settings.excludes(ticket, site) && unmet(cx, now, ticket, site, Occasion::Takeover).is_none()
+    let is_paused = cx.intent(ticket).is_some_and(|intent| intent.paused) && !planted!(PausedHandedOver);
+    !is_paused
+        && !cx.settings.excludes(ticket, site)
+        && unmet(cx, now, ticket, site, Occasion::Takeover).is_none()
 }
 
 pub(super) fn asked<'c>(

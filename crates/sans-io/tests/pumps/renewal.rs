@@ -291,6 +291,7 @@ fn settings(me: MemberId, tickets: usize) -> Settings {
     });
     let local = LocalTicket {
         check: Some(Span::from_millis(100)),
+        check_repeats: false,
         check_hold: Span::from_secs(8),
         plans: sitegate_protocol::Plans::default(),
     };

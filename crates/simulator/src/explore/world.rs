@@ -213,6 +213,7 @@ impl World {
         });
         let local = LocalTicket {
             check: None,
+            check_repeats: false,
             check_hold: Span::from_nanos(EXPIRE),
             plans: sitegate_protocol::Plans::default(),
         };

@@ -54,6 +54,7 @@ impl Setup {
             .collect();
         let check = LocalTicket {
             check: Some(Span::from_nanos(CHECK_MAX)),
+            check_repeats: false,
             check_hold: Span::from_secs(600),
             plans: sitegate_protocol::Plans::default(),
         };

@@ -100,3 +100,43 @@ fn a_check_that_always_passes_neither_fails_back_nor_pauses_the_ticket() {
     s.world.power_off(PARIS);
     s.wait_for(8 * SECOND, "one takeover is left", |s| s.token(LYON).is_some());
 }
+
+#[test]
+fn a_paused_ticket_restarts_where_it_is() {
+    let mut s = Stage::starting_promptly(usual());
+    s.grant();
+    let token = s.token(PARIS);
+    s.finish(TIEBREAK, Command::Pause(db()));
+    fall_ill(&mut s, PARIS);
+    s.run(10 * SECOND);
+    assert!(s.token(PARIS) == token && s.runs_at(PARIS));
+}
+
+/// Paris holds db, and its repeated check has failed. Both sites stay unready for so long.
+fn unfit(paris: Time, lyon: Time) -> Stage {
+    let mut plan = usual();
+    plan.settings.local.values_mut().for_each(|local| local.check_repeats = true);
+    let mut s = Stage::starting_promptly(plan);
+    s.grant();
+    s.world.nodes[PARIS].unready_until = s.world.time + paris;
+    s.world.nodes[LYON].unready_until = s.world.time + lyon;
+    fall_ill(&mut s, PARIS);
+    s.run(19 * SECOND);
+    assert_eq!(s.holder(), Some(PARIS));
+    assert!(s.ticket(PARIS).local.is_some_and(|local| local.starting), "it has restarted");
+    s
+}
+
+#[test]
+fn a_restart_waits_until_the_repeated_check_passes() {
+    let mut s = unfit(20 * SECOND, 100 * SECOND);
+    let token = s.token(PARIS);
+    s.wait_for(4 * SECOND, "paris restarts", |s| s.ticket(PARIS).local.is_some_and(|local| !local.starting));
+    assert_eq!(s.token(PARIS), token);
+}
+
+#[test]
+fn a_site_that_becomes_ready_takes_over_from_an_unfit_holder() {
+    let mut s = unfit(100 * SECOND, 20 * SECOND);
+    s.wait_for(8 * SECOND, "lyon takes it", |s| s.runs_at(LYON));
+}

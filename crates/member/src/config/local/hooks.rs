@@ -27,6 +27,14 @@ pub struct LocalTicket {
     pub check_hold: Duration,
 }
 
+impl LocalTicket {
+    /// Whether `before-acquire` has `every`, and so must also pass while the ticket is held.
+    #[must_use]
+    pub fn repeats_before_acquire(&self) -> bool {
+        self.checks.iter().any(|check| Some(&check.hook) == self.before_acquire.as_ref())
+    }
+}
+
 /// A program with its arguments and the time it has.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Hook {

@@ -170,7 +170,9 @@ fn presence(cx: &Context, tickets: &Locals, now: Now, ticket: &TicketName) -> Pr
         State::Held(tenure) => match tenure.progress {
             Progress::Running => Presence::Running,
             Progress::Waiting | Progress::Starting | Progress::Asking { .. } => Presence::Starting,
-            Progress::GivingUp | Progress::Draining | Progress::Restarting => Presence::Stopping,
+            Progress::GivingUp | Progress::Draining | Progress::Restarting | Progress::Unfit(_) => {
+                Presence::Stopping
+            }
         },
         State::Leaving(..) => Presence::Stopping,
         State::Fencing { .. } | State::Stopped { .. } => Presence::Lost,

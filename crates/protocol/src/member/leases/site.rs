@@ -837,7 +837,12 @@ impl Site<'_> {
             State::Held(mut tenure)
                 if tenure.terms.token == token && tenure.progress == Progress::Restarting =>
             {
-                if well {
+                let rechecks = self.cx.settings.local.get(ticket).is_some_and(|it| it.check_repeats);
+                if well && rechecks && !planted!(RestartedUnchecked) {
+                    local.readiness = Readiness::Unknown;
+                    tenure.progress = Progress::Unfit(self.cx.request_id());
+                    State::Held(tenure)
+                } else if well {
                     self.start_or_wait(ticket, &mut tenure);
                     State::Held(tenure)
                 } else {
@@ -875,15 +880,16 @@ impl Site<'_> {
         willing: bool,
     ) {
         let State::Held(tenure) = &mut local.state else { return };
-        if let Progress::Asking { id, open, .. } = &mut tenure.progress
-            && *id == request
-        {
-            open.remove(&from);
-            if willing {
-                tenure.progress = Progress::GivingUp;
-            }
-            self.cx.drive_soon(now, ticket);
+        match &mut tenure.progress {
+            Progress::Asking { id, open, .. } if *id == request => drop(open.remove(&from)),
+            Progress::Unfit(id) if *id == request => {}
+            _ => return,
         }
+        // The ticket may have been paused since the question left.
+        if willing && conditions::could_take(self.cx, now, ticket, from) {
+            tenure.progress = Progress::GivingUp;
+        }
+        self.cx.drive_soon(now, ticket);
     }
 
     // Held: why the site gives the ticket up or proposes its tenure again, and what becomes of unhealthy resources.
@@ -919,6 +925,9 @@ impl Site<'_> {
             && !planted!(FollowerStays)
         {
             return self.leave(ticket, tenure, GiveUp::Follows);
+        }
+        if let Progress::Unfit(id) = tenure.progress {
+            self.step_unfit(now, ticket, id, &mut tenure, local, soonest);
         }
         if tenure.progress == Progress::Waiting
             && self.related.has_leader_started()
@@ -1103,6 +1112,35 @@ impl Site<'_> {
         }
     }
 
+    /// Restarts the resources once the check passes. With each attempt after a failed one, the other sites are asked again.
+    fn step_unfit(
+        &mut self,
+        now: Now,
+        ticket: &TicketName,
+        id: RequestId,
+        tenure: &mut Tenure,
+        local: &mut Local,
+        soonest: &mut Soonest,
+    ) {
+        let had_failed = matches!(local.readiness, Readiness::Failed(_));
+        if readiness::is_ready(self.cx, now, ticket, local, soonest) {
+            self.start_or_wait(ticket, tenure);
+        } else if had_failed && matches!(local.readiness, Readiness::Checking(_)) {
+            for site in self.successors(now, ticket) {
+                self.cx.send(site, Body::Willing { ticket: ticket.clone(), id });
+            }
+        }
+    }
+
+    /// The other sites that might take the ticket from this one.
+    fn successors(&self, now: Now, ticket: &TicketName) -> BTreeSet<MemberId> {
+        let may_move = self.cx.settings.dependencies.leader(ticket).is_none();
+        let could = |site: &MemberId| {
+            may_move && *site != self.cx.me() && conditions::could_take(self.cx, now, ticket, *site)
+        };
+        self.cx.settings.sites().filter(could).collect()
+    }
+
     /// The resources are ill, from the start on or later: other sites are asked whether they would take the ticket.
     pub(crate) fn on_unhealthy(
         &mut self,
@@ -1113,11 +1151,7 @@ impl Site<'_> {
         at_start: bool,
     ) {
         let id = self.cx.request_id();
-        let me = self.cx.me();
-        let may_move = self.cx.settings.dependencies.leader(ticket).is_none();
-        let could =
-            |site: &MemberId| may_move && *site != me && conditions::could_take(self.cx, now, ticket, *site);
-        let others: BTreeSet<MemberId> = self.cx.settings.sites().filter(could).collect();
+        let others = self.successors(now, ticket);
         let wait = self.cx.settings.timing.retry().times(2).plus(self.cx.check_within(ticket));
         let State::Held(tenure) = &mut local.state else { return };
         let expected = if at_start { Progress::Starting } else { Progress::Running };
@@ -1233,6 +1267,7 @@ impl Site<'_> {
             | Progress::Running
             | Progress::Asking { .. }
             | Progress::GivingUp
+            | Progress::Unfit(_)
             | Progress::Draining => {}
         }
     }

@@ -64,6 +64,8 @@ pub(crate) enum Progress {
     Draining,
     /// They are stopped, to be started again here.
     Restarting,
+    /// They have stopped, and start again once the check before acquiring passes. Other sites are asked meanwhile, under this id.
+    Unfit(RequestId),
 }
 
 impl Tenure {
