@@ -198,6 +198,12 @@ impl Prerequisite {
         }
     }
 
+    /// Whether it keeps a site with these `attributes` from the ticket on that occasion.
+    #[must_use]
+    pub fn is_unmet(&self, occasion: Occasion, attributes: Option<&Attributes>, today: Option<Date>) -> bool {
+        self.applies(occasion) && !self.is_met(attributes.and_then(|all| all.of.get(&self.name)), today)
+    }
+
     /// Whether `attribute` is as it must be, at `today`; without that nothing is young enough.
     #[must_use]
     pub fn is_met(&self, attribute: Option<&Attribute>, today: Option<Date>) -> bool {

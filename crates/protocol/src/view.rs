@@ -141,6 +141,14 @@ pub struct TicketView {
     pub claims: Vec<(MemberId, Claim)>,
 }
 
+impl TicketView {
+    /// The ticket's attributes at `site`.
+    #[must_use]
+    pub fn attributes_at(&self, site: MemberId) -> Option<&Attributes> {
+        self.attributes.iter().find(|(of, _)| *of == site).map(|(_, attributes)| &**attributes)
+    }
+}
+
 /// A guard. [`View::remaining`] says what is left of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GuardView {

@@ -186,3 +186,27 @@ fn a_script_can_rely_on_what_apply_and_forget_report() {
         }
     }
 }
+
+#[test]
+fn a_text_that_leaves_a_held_ticket_no_site_is_refused_and_one_that_moves_it_says_so() {
+    let formation = Formation::start();
+    let (first, held) = (formation.ok("paris", "config show"), formation.db("paris"));
+    for (terms, cause) in [
+        ("with = \"web\"\n[ticket.web]\norder = [\"paris\", \"lyon\"]", "`with`"),
+        ("prerequisites = [\"always state eq ok\"]", "prerequisite"),
+        ("never = \"paris\"\nprerequisites = [\"auto replica eq ok\"]", "`never`"),
+    ] {
+        formation.write("new.toml", &format!("{first}{terms}\n"));
+        for line in [APPLY, &format!("{APPLY} --dry-run")] {
+            formation.fails("lyon", line, 1, &["would stop", "db at paris", cause, "--force"]);
+        }
+    }
+    assert_eq!(formation.db("paris"), held);
+    formation.write("new.toml", &format!("{first}never = \"paris\"\n"));
+    let applied = formation.run("lyon", APPLY);
+    assert!(
+        applied.code == Some(0) && applied.err.contains("moves to another site: db at paris"),
+        "{applied:?}"
+    );
+    formation.wait_until("lyon", "the move", |status| status["tickets"][0]["holder"] == "lyon");
+}

@@ -12,7 +12,6 @@ use axum::response::Response;
 use sitegate_api::{ApplyRequest, Progress, RefusalCode, Status};
 use sitegate_host::clock::unix_ms;
 use sitegate_host::diagnostic::Source;
-use sitegate_host::few::few;
 use sitegate_protocol::{
     Caller, Command, CommandRefusal, Date, Done, Draft, MemberChange, MemberId, Obstacle, Reply, Revision,
 };
@@ -27,6 +26,7 @@ use super::state::{Api, Observed};
 use super::who::Who;
 use crate::config::{FORMATION_FILE, Formation, profiles};
 
+mod held;
 mod others;
 mod plan;
 
@@ -165,30 +165,6 @@ impl Candidate {
             series.api.config_version(),
             true,
         ))
-    }
-
-    /// A site stops a ticket that the configuration drops, or whose `manual` it changes. That must not happen by accident, as in a
-    /// rollback.
-    async fn spares_held_tickets(&self, series: &Series, observed: &Observed) -> Result<(), Stop> {
-        let configuration = series.api.shared.configuration.get();
-        let is_held =
-            |name| observed.snapshot.ticket(name).is_some_and(|view| view.ownership.held().is_some());
-        let stopped = configuration.formation.tickets.iter().filter(|(name, old)| {
-            self.formation.tickets.get(*name).is_none_or(|new| new.manual.is_some() != old.manual.is_some())
-                && is_held(*name)
-        });
-        let stopped = few(stopped.map(|(name, _)| name));
-        if stopped.is_empty() {
-            return Ok(());
-        }
-        let text = format!(
-            "this configuration would stop the resources of held tickets, because it drops them or changes `manual`: {stopped}"
-        );
-        if !self.force {
-            return Err(Stop::refused(RefusalCode::HoldsTickets, text, "revoke them first, or add --force"));
-        }
-        series.note(text).await;
-        Ok(())
     }
 
     fn is_in_force(&self, api: &Api) -> bool {
