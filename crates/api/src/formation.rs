@@ -91,7 +91,7 @@ pub struct ApplyRequest {
 pub struct Outcome {
     /// The members whose votes count.
     pub voters: Vec<String>,
-    /// How many of them may be lost without losing the quorum.
+    /// How many more of them may be lost without losing the quorum. Those that are down count as lost.
     pub survives: usize,
     /// The version of the configuration; 0 if none was ever applied.
     pub config_version: u64,

@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep};
 use super::commands::{LOOK_EVERY, caller};
 use super::configuration::text_of;
 use super::error::ApiError;
-use super::members::steps::{Step, done, voters};
+use super::members::steps::{Step, voters};
 use super::series::{Series, Stop};
 use super::state::{Api, Observed};
 use super::who::Who;
@@ -100,7 +100,7 @@ impl Candidate {
             series.until_applied(|_| true).await?;
             let version = api.config_version();
             let result = format!("version {version} already has this configuration");
-            return Ok(done(&result, voters(&api.membership(&observed)), version, self.dry_run));
+            return series.done(&result, voters(&api.membership(&observed)), self.dry_run).await;
         }
         series.may_change(&plan.leaving()).await?;
         self.base(series)?;
@@ -124,7 +124,7 @@ impl Candidate {
                 .await;
         }
         let voters = voters(&api.membership(&api.look().await?));
-        Ok(done(&format!("version {version} is in force"), voters, version, false))
+        series.done(&format!("version {version} is in force"), voters, false).await
     }
 
     async fn change_members(&self, series: &Series, plan: &Plan) -> Result<(), Stop> {
@@ -159,12 +159,7 @@ impl Candidate {
         } else {
             self.formation.members.iter().map(|member| member.name.to_string()).collect()
         };
-        Ok(done(
-            "every reachable member accepts the configuration",
-            voters,
-            series.api.config_version(),
-            true,
-        ))
+        series.done("every reachable member accepts the configuration", voters, true).await
     }
 
     fn is_in_force(&self, api: &Api) -> bool {

@@ -125,7 +125,7 @@ async fn add(series: &Series, profile: Profile, dry_run: bool) -> Result<Progres
     let name = profile.name.clone();
     let after = series.change(MemberChange::Add(profile, None), Step::only(dry_run)).await?;
     let verb = if dry_run { "would be" } else { "is" };
-    Ok(series.done(&format!("{name} {verb} a voter"), voters(&after), dry_run))
+    series.done(&format!("{name} {verb} a voter"), voters(&after), dry_run).await
 }
 
 async fn remove(series: &Series, member: MemberId, dry_run: bool) -> Result<Progress, Stop> {
@@ -146,7 +146,7 @@ async fn remove(series: &Series, member: MemberId, dry_run: bool) -> Result<Prog
             .await;
     }
     let verb = if dry_run { "would be" } else { "is" };
-    Ok(series.done(&format!("{name} {verb} removed"), voters(&after), dry_run))
+    series.done(&format!("{name} {verb} removed"), voters(&after), dry_run).await
 }
 
 /// Two current members cannot share a name, so the old one leaves first.
@@ -176,8 +176,9 @@ async fn replace(series: &Series, old: MemberId, profile: Profile, dry_run: bool
     if must_leave {
         series.is_not_this_member(old)?;
         let mut between = voters(&*series.change(MemberChange::Remove(old), Step::DryRun).await?);
+        let down = series.down(&between).await?;
         if series.api.members(&observed).iter().any(|member| member.id == old.get() && member.reachable) {
-            let meanwhile = obstacles::tolerance(between.len());
+            let meanwhile = obstacles::tolerance(between.len(), &down);
             let advice = "to avoid that, `member add` the new host under another name, then `member remove` the old one";
             series
                 .note(format!(
@@ -187,13 +188,13 @@ async fn replace(series: &Series, old: MemberId, profile: Profile, dry_run: bool
         }
         if dry_run {
             between.push(name);
-            return Ok(series.done(&result, between, dry_run));
+            return Ok(series.done_with(&result, between, &down, dry_run));
         }
         series.change(MemberChange::Remove(old), Step::Earlier).await?;
         series.note(format!("the old {name} is removed")).await;
     }
     let after = series.change(MemberChange::Add(profile, None), Step::only(dry_run)).await?;
-    Ok(series.done(&result, voters(&after), dry_run))
+    series.done(&result, voters(&after), dry_run).await
 }
 
 async fn recover(series: &Series, dead: BTreeSet<MemberId>, dry_run: bool) -> Result<Progress, Stop> {
@@ -202,17 +203,15 @@ async fn recover(series: &Series, dead: BTreeSet<MemberId>, dry_run: bool) -> Re
     let after = series.change(MemberChange::Recover(dead.clone()), Step::only(dry_run)).await?;
     let dead = dead.iter().map(|member| obstacles::name(*member, &after)).collect::<Vec<_>>().join(", ");
     if dry_run {
-        return Ok(series.done(
-            &format!("the formation would continue without {dead}"),
-            voters(&after),
-            true,
-        ));
+        return series
+            .done(&format!("the formation would continue without {dead}"), voters(&after), true)
+            .await;
     }
     report_tickets(series, &before, &after).await?;
     let advice = "the survivors' state may be stale: check each ticket's data, then run `sitegate resume` and `sitegate grant`. \
                   Restore redundancy with `sitegate member add`";
     series.note(advice).await;
-    Ok(series.done(&format!("the formation continues without {dead}"), voters(&after), false))
+    series.done(&format!("the formation continues without {dead}"), voters(&after), false).await
 }
 
 /// What the survivors know of each ticket. Only the state from `before` the recovery has the lost sites' manual tickets.

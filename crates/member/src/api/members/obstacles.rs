@@ -16,12 +16,15 @@ pub(in crate::api) const fn survives(voters: usize) -> usize {
     voters.saturating_sub(majority(voters))
 }
 
-/// As in "4 voters: survives the loss of 1".
-pub(in crate::api) fn tolerance(voters: usize) -> String {
-    match (voters, survives(voters)) {
-        (1, _) => "1 voter: survives no loss".to_owned(),
-        (_, 0) => format!("{voters} voters: survives no loss"),
-        (_, lost) => format!("{voters} voters: survives the loss of {lost}"),
+/// As in "4 voters: survives the loss of 1". The voters that are `down` are lost already.
+pub(in crate::api) fn tolerance(voters: usize, down: &[String]) -> String {
+    let count = if voters == 1 { "1 voter".to_owned() } else { format!("{voters} voters") };
+    let down_text =
+        if down.is_empty() { String::new() } else { format!(", with {} down", down.join(" and ")) };
+    match survives(voters).checked_sub(down.len()) {
+        None => format!("{count}{down_text}: no quorum"),
+        Some(0) => format!("{count}{down_text}: survives no loss"),
+        Some(lost) => format!("{count}{down_text}: survives the loss of {lost}"),
     }
 }
 
@@ -219,7 +222,7 @@ mod tests {
     #[test]
     fn an_even_voter_adds_no_fault_tolerance() {
         assert_eq!(
-            [1, 2, 3, 4, 5].map(tolerance),
+            [1, 2, 3, 4, 5].map(|voters| tolerance(voters, &[])),
             [
                 "1 voter: survives no loss",
                 "2 voters: survives no loss",

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use sitegate_api::{Outcome, Progress, RefusalCode};
+use sitegate_api::{Outcome, Progress, RefusalCode, Vote};
 use sitegate_host::few::few;
 use sitegate_protocol::{
     Command, CommandRefusal, Done, MemberChange, MemberId, MemberRequest, Membership, Obstacle, Profile,
@@ -239,23 +239,38 @@ impl Series {
             .or_else(|| self.lacks_quorum(observed))
     }
 
-    /// The last line of a change that leaves the configuration as it is.
-    pub(super) fn done(&self, result: &str, voters: Vec<String>, dry_run: bool) -> Progress {
-        done(result, voters, self.api.config_version(), dry_run)
+    /// Those of `voters` that are members now, and are unreachable or in quarantine.
+    pub(super) async fn down(&self, voters: &[String]) -> Result<Vec<String>, Stop> {
+        let members = self.api.members(&self.api.look().await?).into_iter();
+        let down = members.filter(|it| it.membership == Vote::Voter && (!it.reachable || it.quarantined));
+        Ok(down.map(|member| member.name).filter(|name| voters.contains(name)).collect())
     }
-}
 
-/// The last line: `result`, and what a formation of these voters survives.
-pub(in crate::api) fn done(
-    result: &str,
-    voters: Vec<String>,
-    config_version: u64,
-    dry_run: bool,
-) -> Progress {
-    let prefix = if dry_run { "dry run: " } else { "" };
-    let text = format!("{prefix}{result}; {}", tolerance(voters.len()));
-    let outcome = Outcome { survives: survives(voters.len()), voters, config_version };
-    Progress::Done { text, holder: None, token: None, formation: Some(Box::new(outcome)), version: None }
+    /// The last line: `result`, and what a formation of these voters survives.
+    pub(in crate::api) async fn done(
+        &self,
+        result: &str,
+        voters: Vec<String>,
+        dry_run: bool,
+    ) -> Result<Progress, Stop> {
+        let down = self.down(&voters).await?;
+        Ok(self.done_with(result, voters, &down, dry_run))
+    }
+
+    /// Like [`done`](Self::done), for a caller that knows which voters are `down`.
+    pub(super) fn done_with(
+        &self,
+        result: &str,
+        voters: Vec<String>,
+        down: &[String],
+        dry_run: bool,
+    ) -> Progress {
+        let prefix = if dry_run { "dry run: " } else { "" };
+        let text = format!("{prefix}{result}; {}", tolerance(voters.len(), down));
+        let survives = survives(voters.len()).saturating_sub(down.len());
+        let outcome = Outcome { survives, voters, config_version: self.api.config_version() };
+        Progress::Done { text, holder: None, token: None, formation: Some(Box::new(outcome)), version: None }
+    }
 }
 
 /// What the operator has to do on a new host.
