@@ -210,3 +210,16 @@ fn a_text_that_leaves_a_held_ticket_no_site_is_refused_and_one_that_moves_it_say
     );
     formation.wait_until("lyon", "the move", |status| status["tickets"][0]["holder"] == "lyon");
 }
+
+#[test]
+fn an_apply_leaves_the_formation_healthy() {
+    let formation = Formation::start();
+    formation.write("new.toml", &formation.ok("paris", "config show").replace("\"8s\"", "\"9s\""));
+    formation.ok("paris", APPLY);
+    assert_eq!(formation.status("lyon")["config_file_outdated"], true);
+    // A problem of the same age as this one would be shown by then.
+    formation.ok("paris", "standby lyon --keep");
+    formation.wait_for_warning("tiebreak", "lyon is on standby");
+    formation.ok("paris", "online lyon");
+    wait_for("health", || (formation.run("tiebreak", "health").code == Some(0)).then_some(()));
+}

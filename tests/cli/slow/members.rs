@@ -23,7 +23,7 @@ fn a_site_joins_and_another_leaves_while_the_ticket_stays() {
     for _ in 0..2 {
         assert_eq!(formation.ok("paris", &add), "rome is a voter; 4 voters: survives the loss of 1\n");
     }
-    formation.wait_for_warning("paris", "formation.toml is out of date");
+    assert_eq!(formation.status("paris")["config_file_outdated"], true);
 
     formation.fails("rome", "member remove paris", 1, &["paris holds db", "sitegate standby paris"]);
     for host in ["lyon", "lyon", "rome"] {

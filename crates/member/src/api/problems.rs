@@ -88,7 +88,6 @@ impl Api {
             is_commit_stuck: observed.stuck_for().is_some(),
             is_log_blocked: sitegate_host::log::is_blocked(),
             notify_failure: Option::clone(&shared.notify_failure.get()),
-            outdated: configuration.outdated().map(|outdated| outdated.to_string()),
             unused: self.monitor.unused_settings(&configuration),
             authority_expires: authorities.filter(|it| it.is_due(now)).map(|it| it.not_after).min(),
             has_shared_key: certificates.iter().any(|certificate| certificate.by_authfile),

@@ -30,8 +30,6 @@ pub(crate) struct Host {
     pub(crate) is_commit_stuck: bool,
     pub(crate) is_log_blocked: bool,
     pub(crate) notify_failure: Option<String>,
-    /// How formation.toml is out of date.
-    pub(crate) outdated: Option<String>,
     /// The settings in member.toml that have no effect.
     pub(crate) unused: Vec<String>,
     /// When the first of the trusted CAs that are due expires.
@@ -158,11 +156,6 @@ impl Own<'_> {
             unused.add(|| self.symptom(ProblemId::ConfigUnused, format!("{me}: {text}")).with_detail(text));
         }
         let mut symptoms: Vec<Symptom> = unused.into_symptoms().collect();
-        symptoms.extend(
-            host.outdated
-                .as_ref()
-                .map(|how| self.symptom(ProblemId::ConfigFileOutdated, format!("{me}: {how}"))),
-        );
         symptoms.extend(host.authority_expires.map(|not_after| {
             let text = format!("the certificate of the CA {}; replace the CA", expiry(not_after, self.now));
             Symptom::new(ProblemId::CertificateExpiring, text).common(Some(unix_seconds(not_after)))

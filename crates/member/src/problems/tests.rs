@@ -273,7 +273,6 @@ const OF_MEMBERS: &[(&str, Fault)] = &[
     ("member-restarted", |it| it.nodes[LYON].host.fence_losses = 1),
     ("log-blocked", |it| it.nodes[LYON].host.is_log_blocked = true),
     ("dns-fails", |it| it.nodes[LYON].host.dns = vec![("paris.example.net".into(), "timed out".into())]),
-    ("config-file-outdated", |it| it.nodes[LYON].host.outdated = Some("out of date".into())),
     ("config-unused", |it| it.nodes[LYON].host.unused = vec!["hooks for `old`".into()]),
     ("register-limit", |it| it.nodes[LYON].snapshot.view.registers = 80_000),
     ("", |it| it.nodes[LYON].snapshot.view.registers = 79_999),
