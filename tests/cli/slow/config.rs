@@ -223,3 +223,24 @@ fn an_apply_leaves_the_formation_healthy() {
     formation.ok("paris", "online lyon");
     wait_for("health", || (formation.run("tiebreak", "health").code == Some(0)).then_some(()));
 }
+
+#[test]
+fn manual_does_not_change_while_a_site_is_unreachable() {
+    let mut formation = Formation::start();
+    let first = formation.ok("paris", "config show");
+    let write = |formation: &Formation, web: &str| formation.write("new.toml", &format!("{first}{web}"));
+    write(&formation, "[ticket.web]\nmanual = true\n");
+    formation.ok("paris", APPLY);
+    formation.kill("lyon");
+    formation.wait_until_lost("paris", "lyon");
+    for _ in ["at once", "after a version without the ticket"] {
+        write(&formation, "[ticket.web]\n");
+        formation.fails("paris", &format!("{APPLY} --force"), 1, &["`manual` of web", "unreachable: lyon"]);
+        write(&formation, "");
+        formation.ok("paris", APPLY);
+    }
+    formation.boot("lyon");
+    formation.wait_until_voting("paris");
+    write(&formation, "[ticket.web]\n");
+    formation.ok("paris", APPLY);
+}

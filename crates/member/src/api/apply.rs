@@ -27,6 +27,7 @@ use super::who::Who;
 use crate::config::{FORMATION_FILE, Formation, profiles};
 
 mod held;
+mod manual;
 mod others;
 mod plan;
 
@@ -105,6 +106,7 @@ impl Candidate {
         series.may_change(&plan.leaving()).await?;
         self.base(series)?;
         check_plan(series, &plan).await?;
+        self.reaches_all_sites_if_manual_changes(series, &observed)?;
         self.spares_held_tickets(series, &observed).await?;
         for note in others::check(series, &self.text, &self.formation.members).await? {
             series.note(note).await;
