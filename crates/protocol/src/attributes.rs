@@ -31,7 +31,7 @@ pub struct Attributes {
 pub struct Attribute {
     /// Text without meaning to the protocol, but for prerequisites that compare numbers.
     pub value: String,
-    /// When it was set last, by the clock of the member that took the command.
+    /// When it was set last, by the clock of the member that took the command, unless that is ahead of most members' clocks.
     pub at: Date,
 }
 
@@ -188,6 +188,9 @@ pub enum Occasion {
 }
 
 impl Prerequisite {
+    /// A date in the future counts as fresh within this, or within `max-age` if that is longer. Beyond it the age is unknown.
+    const CLOCKS_DIFFER_MAX: Span = Span::from_secs(5);
+
     /// Whether it is asked then.
     #[must_use]
     pub fn applies(&self, occasion: Occasion) -> bool {
@@ -211,8 +214,10 @@ impl Prerequisite {
             return true;
         }
         let young = self.max_age.is_none_or(|age| {
-            let since = attribute.zip(today).map(|(attribute, today)| today.0.saturating_sub(attribute.at.0));
-            since.is_some_and(|since| since <= age.as_millis())
+            attribute.zip(today).is_some_and(|(attribute, today)| {
+                let limit = if attribute.at > today { age.max(Self::CLOCKS_DIFFER_MAX) } else { age };
+                today.0.abs_diff(attribute.at.0) <= limit.as_millis()
+            })
         });
         let text = attribute.map(|attribute| attribute.value.as_str());
         young
@@ -299,6 +304,10 @@ mod tests {
         let met = |today: Option<u64>| young.is_met(Some(&three), today.map(Date));
         assert!(met(Some(160_000)) && !met(Some(160_001)) && !met(None));
         assert!(met(Some(99_000)), "the clocks of two members may differ a little");
+        assert!(
+            met(Some(40_000)) && !met(Some(39_999)),
+            "a date far in the future says nothing about the age"
+        );
         assert_eq!(young.to_string(), "auto lag lt 10 max-age 60s");
     }
 

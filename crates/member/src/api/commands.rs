@@ -20,6 +20,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until, timeout, timeout_at};
 use wildmatch::WildMatch;
 
+use super::conditions;
 use super::error::ApiError;
 use super::refusal::refused;
 use super::state::Api;
@@ -70,12 +71,13 @@ pub(super) async fn give(
         asked.site = None;
     }
     let names = &api.shared.names;
+    let at = if asked.command == Kind::SetAttribute { api.today().await? } else { Date(unix_ms()) };
     let (command, many) = if asked.tickets.is_empty() {
-        (parse(&asked, names)?, Vec::new())
+        (parse(&asked, names, at)?, Vec::new())
     } else {
         let of_each = |ticket: TicketName| {
             let asked = CommandRequest { ticket: Some(ticket.to_string()), ..asked.clone() };
-            Ok((ticket, parse(&asked, names)?))
+            Ok((ticket, parse(&asked, names, at)?))
         };
         let many = api.choose(&asked).await?.into_iter().map(of_each);
         let mut many: Vec<(TicketName, Command)> = many.collect::<Result<_, ApiError>>()?;
@@ -155,7 +157,8 @@ fn random() -> Result<u64, ApiError> {
     })
 }
 
-fn parse(asked: &CommandRequest, names: &Names) -> Result<Command, ApiError> {
+/// `at` is the date of a change of attributes.
+fn parse(asked: &CommandRequest, names: &Names, at: Date) -> Result<Command, ApiError> {
     let ticket = || {
         let name = asked.ticket.as_deref().ok_or_else(|| missing(&asked.command, "ticket"))?;
         parse_ticket(name).map_err(|error| ApiError::bad_request(error.cause(), SEE_MANUAL))
@@ -184,10 +187,10 @@ fn parse(asked: &CommandRequest, names: &Names) -> Result<Command, ApiError> {
             Ok(Command::AttestDead(site()?, ticket))
         }
         Kind::SetAttribute => {
-            Ok(Command::Attribute(ticket()?, site_or_own(asked, names)?, change(asked, true)?))
+            Ok(Command::Attribute(ticket()?, site_or_own(asked, names)?, change(asked, true, at)?))
         }
         Kind::DeleteAttribute => {
-            Ok(Command::Attribute(ticket()?, site_or_own(asked, names)?, change(asked, false)?))
+            Ok(Command::Attribute(ticket()?, site_or_own(asked, names)?, change(asked, false, at)?))
         }
         Kind::Readmit => {
             let member = asked.member.as_deref().ok_or_else(|| missing(&asked.command, "member"))?;
@@ -208,7 +211,7 @@ fn site_or_own(asked: &CommandRequest, names: &Names) -> Result<MemberId, ApiErr
     }
 }
 
-fn change(asked: &CommandRequest, set: bool) -> Result<Change, ApiError> {
+fn change(asked: &CommandRequest, set: bool, at: Date) -> Result<Change, ApiError> {
     let wrong =
         |rejected: Rejected| ApiError::bad_request(rejected.cause(), rejected.advice().unwrap_or(SEE_MANUAL));
     let name = asked.attribute.as_deref().ok_or_else(|| missing(&asked.command, "attribute"))?;
@@ -221,7 +224,7 @@ fn change(asked: &CommandRequest, set: bool) -> Result<Change, ApiError> {
         None
     };
     let only_if = OnlyIf { token: asked.token.map(Token), version: asked.if_version };
-    Ok(Change { name, value, at: Date(unix_ms()), only_if })
+    Ok(Change { name, value, at, only_if })
 }
 
 fn missing(command: &Kind, field: &str) -> ApiError {
@@ -257,6 +260,14 @@ pub(super) fn no_such_member(name: &str, known: &[String]) -> ApiError {
 }
 
 impl Api {
+    /// The time of day for an attribute. By a clock that runs ahead, it would look fresh again when the others have caught up.
+    async fn today(&self) -> Result<Date, ApiError> {
+        let members = self.members(&self.look().await?);
+        let ahead_ms =
+            members.iter().filter(|it| it.reachable).filter_map(|it| it.report.as_ref()?.clock_ahead_ms);
+        Ok(conditions::by_most_clocks(Date(unix_ms()), ahead_ms.collect()))
+    }
+
     /// Whether `asked` revokes a single `ticket` that is not manual. Its `site` is ignored then, as it was before manual tickets
     /// existed. With `tickets` it is not: a pattern that is meant for one site's manual tickets must not revoke every lease.
     fn revokes_one_lease(&self, asked: &CommandRequest) -> bool {

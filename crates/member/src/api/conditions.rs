@@ -30,6 +30,15 @@ pub(super) fn attributes_at(site: &str, attributes: &Attributes) -> Vec<Attribut
     attributes.of.iter().map(status).collect()
 }
 
+/// `own`, unless the median of the members' clocks is clearly behind it. `ahead_ms` is how far each of them is ahead of this member's.
+pub(super) fn by_most_clocks(own: Date, mut ahead_ms: Vec<i64>) -> Date {
+    /// Less than this may be the delay of the measurement.
+    const NOISE_MS: i64 = 2000;
+    ahead_ms.sort_unstable();
+    let median = ahead_ms.get(ahead_ms.len().saturating_sub(1) / 2).filter(|ms| **ms < -NOISE_MS);
+    Date(own.0.saturating_add_signed(median.copied().unwrap_or(0)))
+}
+
 pub(super) fn moment(Date(ms): Date) -> String {
     let moment = i64::try_from(ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
     moment.unwrap_or(jiff::Timestamp::MAX).to_string()
@@ -80,6 +89,9 @@ pub(super) fn lack(unmet: &Prerequisite, said: Option<&Attribute>) -> String {
     let Prerequisite { name, comparison, value, max_age, .. } = unmet;
     let is = match said {
         None => "is not set there".to_owned(),
+        Some(Attribute { value, at }) if at.0 > unix_ms() + 1000 => {
+            format!("is `{value}` there, dated {} in the future", length(at.0.saturating_sub(unix_ms())))
+        }
         Some(Attribute { value, at }) => {
             format!("is `{value}` there, set {} ago", length(unix_ms().saturating_sub(at.0)))
         }
@@ -104,6 +116,15 @@ mod tests {
 
     use super::*;
     use crate::example;
+
+    #[test]
+    fn a_clock_that_is_ahead_of_most_does_not_date_attributes() {
+        let dated = |ahead_ms: &[i64]| by_most_clocks(Date(9_000_000), ahead_ms.to_vec()).0;
+        assert_eq!([dated(&[0, -7_200_000, -7_200_030]), dated(&[0, -7_200_000])], [1_800_000; 2]);
+        for harmless in [&[][..], &[0, -7_200_000, 10], &[0, -900, -800], &[0, 60_000, 60_000]] {
+            assert_eq!(dated(harmless), 9_000_000, "{harmless:?}");
+        }
+    }
 
     #[test]
     fn whom_a_ticket_is_kept_from_and_why() {
