@@ -1,9 +1,7 @@
 //! Health checks: while a tenure's resources run, a program says every so often whether they are well.
 
-use std::num::NonZeroU32;
-use std::time::Duration;
-
 use sitegate_host::program::Runner;
+use sitegate_member::config::Check;
 use sitegate_protocol::{TicketName, Token};
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
@@ -23,18 +21,27 @@ pub(super) struct Unhealthy {
 
 /// A check that runs again and again; it ends when this is dropped, and kills what runs.
 #[derive(Debug)]
-pub(super) struct Checking(AbortHandle);
+pub(super) struct Checking {
+    token: Token,
+    check: Check,
+    task: AbortHandle,
+}
 
 impl Checking {
-    /// Checks `run` every `every`; after `failures` in a row says so, once.
+    /// Whether this runs `check` under `token`.
+    pub(super) fn is(&self, token: Token, check: &Check) -> bool {
+        self.token == token && self.check == *check && !self.task.is_finished()
+    }
+
+    /// Repeats `run`, which is the hook of `check`. Reports once when it has failed too often in a row.
     pub(super) fn begin(
         run: Run,
         token: Token,
-        every: Duration,
-        failures: NonZeroU32,
+        check: Check,
         runner: Runner,
         unhealthy: mpsc::Sender<Unhealthy>,
     ) -> Self {
+        let Check { every, failures, .. } = check;
         let task = tokio::spawn(async move {
             // The resources have only just come up: they get a full period.
             let mut ticks = interval_at(Instant::now() + every, every);
@@ -58,12 +65,12 @@ impl Checking {
                 }
             }
         });
-        Self(task.abort_handle())
+        Self { token, check, task: task.abort_handle() }
     }
 }
 
 impl Drop for Checking {
     fn drop(&mut self) {
-        self.0.abort();
+        self.task.abort();
     }
 }

@@ -476,15 +476,18 @@ impl SiteDriver {
         self.pump.answered(line, order, answer);
     }
 
+    /// A check that a reload has not changed keeps its rhythm and its count of failures.
     fn begin_checking(&mut self, ticket: &TicketName, token: Token) {
         let checks = self.hooks(ticket).map(|hooks| hooks.checks).unwrap_or_default();
-        let begin = |check: Check| {
-            let run = self.run(ticket, Some(token), "check", check.hook);
-            let (runner, unhealthy) = (self.runner.clone(), self.unhealthy.0.clone());
-            Checking::begin(run, token, check.every, check.failures, runner, unhealthy)
+        let mut before = self.checking.remove(ticket).unwrap_or_default();
+        let begin = |check: Check| match before.iter().position(|running| running.is(token, &check)) {
+            Some(index) => before.swap_remove(index),
+            None => {
+                let run = self.run(ticket, Some(token), "check", check.hook.clone());
+                Checking::begin(run, token, check, self.runner.clone(), self.unhealthy.0.clone())
+            }
         };
         let checking: Vec<Checking> = checks.into_iter().map(begin).collect();
-        self.checking.remove(ticket);
         if !checking.is_empty() {
             self.checking.insert(ticket.clone(), checking);
         }

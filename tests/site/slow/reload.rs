@@ -61,3 +61,16 @@ fn a_reload_refuses_what_check_refuses_and_quotes_no_command() {
     std::fs::write(fixture.of("paris", "fenced.toml"), "[resource.db]\nfense = [\"hunter2\"]\n").unwrap();
     refused("unknown key `fense`");
 }
+
+#[test]
+fn reloads_do_not_hide_a_failing_check() {
+    let (fixture, _fence_daemons, _sites) = started(&["paris"]);
+    assert_eq!(fixture.grant("paris")["event"], "done");
+    fixture.wait_until_held("paris");
+    let check = "check = { command = [\"/bin/false\"], within = \"1s\", every = \"1s\" }";
+    fixture.write_member("paris", check);
+    wait_for("the third failure", || {
+        assert_eq!(fixture.reload("paris").status, 200);
+        fixture.log("paris").contains("in_a_row=3").then_some(())
+    });
+}
