@@ -43,7 +43,7 @@ use report::Report;
 pub(crate) async fn run(args: &JoinArgs) -> Result<(), Failure> {
     let bundle = Bundle::read(&args.bundle)?;
     let mut join = Join::prepare(args, &bundle).await?;
-    join.note_files();
+    join.note_files(&bundle);
     if args.dry_run {
         return join.rehearse();
     }
@@ -124,7 +124,7 @@ impl<'a> Join<'a> {
         Ok(Self { args, installation, member, last_step, report })
     }
 
-    fn note_files(&mut self) {
+    fn note_files(&mut self, bundle: &Bundle) {
         let Installation { kept, local, .. } = &self.installation;
         for path in kept {
             let why = if *path == local.tls.cert {
@@ -135,6 +135,13 @@ impl<'a> Join<'a> {
                 "it differs from the bundle's, and only --overwrite replaces it"
             };
             errln!("note: keeping {}: {why}", path.display());
+        }
+        if bundle.crl.is_some() && local.tls.crl.is_none() {
+            self.report.warn(
+                "the bundle has a revocation list, but this member still admits revoked certificates; set \
+                 crl = \"pki/crl.pem\" under [tls] in member.toml, and repeat the command"
+                    .to_owned(),
+            );
         }
         let bundle = &self.args.bundle;
         if bundle.metadata().is_ok_and(|found| found.is_file() && found.mode() & 0o044 != 0) {

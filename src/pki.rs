@@ -26,6 +26,7 @@ pub use days::{CA_DAYS, DAYS_MAX, MEMBER_DAYS, PERSON_DAYS};
 pub use error::PkiError;
 pub use hosts::Hosts;
 pub use pack::{FormationCertificates, Pack};
+pub(crate) use revoke::with_newer_list;
 pub(crate) use setup::{NODES_DIRECTORY, SetupDirectory, Written, member_toml};
 pub use show::{Shown, ShownKey};
 pub(crate) use values::HELM_UPGRADE;

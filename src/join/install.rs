@@ -18,6 +18,7 @@ use sitegate_member::tls::{subject_of, validity_of};
 
 use super::error::{failed, refused};
 use crate::bundle::Bundle;
+use crate::pki::with_newer_list;
 use crate::terminal::failure::Failure;
 
 const START_OVER: &str = "to start over, see \"Uninstall\" in docs/install.md; for a second formation, add --config /etc/sitegate/instances/NAME";
@@ -225,29 +226,29 @@ fn refuse_foreign_state(bundle: &Bundle, local: &Local) -> Result<(), Failure> {
     }
 }
 
-/// An old bundle must not undo a renewal or a revocation, so it replaces neither a later certificate nor any list.
+/// An old bundle must not undo a renewal or a revocation, so it replaces neither a later certificate nor a later list.
 fn certificate_writes(
     bundle: &Bundle,
     tls: &TlsFiles,
     kept: &mut Vec<PathBuf>,
 ) -> Result<Vec<Write>, DurableError> {
     let mut files = Vec::new();
-    let lists = tls.crl.iter().zip(&bundle.crl);
-    files.extend([(&tls.ca, &bundle.ca)].into_iter().chain(lists).filter(|(path, _)| !path.exists()));
+    files.extend((!tls.ca.exists()).then(|| (&tls.ca, bundle.ca.clone())));
+    if let Some((path, offered)) = tls.crl.as_ref().zip(bundle.crl.as_ref()) {
+        let present = durable::read(path)?.unwrap_or_default();
+        files.extend(with_newer_list(&String::from_utf8_lossy(&present), offered).map(|text| (path, text)));
+    }
     let installed = durable::read(&tls.cert)?.and_then(|pem| issued_at(&pem));
     if installed > issued_at(bundle.cert.as_bytes()) && tls.key.exists() {
         kept.push(tls.cert.clone());
     } else {
         for (path, text) in [(&tls.key, &bundle.key), (&tls.cert, &bundle.cert)] {
             if durable::read(path)?.as_deref() != Some(text.as_bytes()) {
-                files.push((path, text));
+                files.push((path, text.clone()));
             }
         }
     }
-    Ok(files
-        .into_iter()
-        .map(|(path, text)| Write { path: path.clone(), text: text.clone(), previous: None })
-        .collect())
+    Ok(files.into_iter().map(|(path, text)| Write { path: path.clone(), text, previous: None }).collect())
 }
 
 fn certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {

@@ -9,6 +9,7 @@ use rustls_pki_types::{CertificateDer, CertificateRevocationListDer};
 use sitegate_host::diagnostic::Diagnostic;
 use sitegate_member::tls::Principal;
 use x509_parser::certificate::X509Certificate;
+use x509_parser::extensions::ParsedExtension;
 use x509_parser::prelude::FromDer;
 use x509_parser::revocation_list::CertificateRevocationList;
 
@@ -91,13 +92,12 @@ impl Authority {
         if !signed {
             return Err(wrong("another CA signed this revocation list").into());
         }
-        let number = list.crl_number().and_then(|number| number.to_u64_digits().first().copied());
         let entries = list.iter_revoked_certificates().map(|entry| Entry {
             serial: entry.raw_serial().to_vec(),
             revoked: SystemTime::UNIX_EPOCH
                 + Duration::from_secs(u64::try_from(entry.revocation_date.timestamp()).unwrap_or(0)),
         });
-        Ok((number.unwrap_or(0), entries.collect()))
+        Ok((number_of(&list), entries.collect()))
     }
 
     fn sign_list(&self, number: u64, entries: &[Entry]) -> Result<String, PkiError> {
@@ -120,4 +120,34 @@ impl Authority {
         let list = list.signed_by(&self.issuer).map_err(PkiError::making("revocation list"))?;
         list.pem().map_err(PkiError::making("revocation list"))
     }
+}
+
+/// The file of revocation lists `present`, with `offered` in place of an earlier list of the same CA. `None` if it has that list
+/// already, or a later one. The lists of other CAs stay.
+pub(crate) fn with_newer_list(present: &str, offered: &str) -> Option<String> {
+    let (issuer, number) = origin_of(offered)?;
+    let mut text = String::new();
+    for list in present.split_inclusive("-----END X509 CRL-----") {
+        match origin_of(list) {
+            Some((same, later)) if same == issuer && later >= number => return None,
+            Some((other, _)) if other != issuer => text.extend([list.trim(), "\n"]),
+            _ => {}
+        }
+    }
+    Some(text + offered)
+}
+
+/// The CA of a list in PEM, by name and key, and the list's number. A formation's CAs all have the same name.
+fn origin_of(pem: &str) -> Option<([Vec<u8>; 2], u64)> {
+    let der = CertificateRevocationListDer::from_pem_slice(pem.as_bytes()).ok()?;
+    let (_, list) = CertificateRevocationList::from_der(&der).ok()?;
+    let key = list.extensions().iter().find_map(|extension| match extension.parsed_extension() {
+        ParsedExtension::AuthorityKeyIdentifier(authority) => Some(authority.key_identifier.as_ref()?.0),
+        _ => None,
+    });
+    Some(([list.issuer().as_raw().to_vec(), key.unwrap_or_default().to_vec()], number_of(&list)))
+}
+
+fn number_of(list: &CertificateRevocationList<'_>) -> u64 {
+    list.crl_number().and_then(|number| number.to_u64_digits().first().copied()).unwrap_or(0)
 }

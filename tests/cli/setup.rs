@@ -394,3 +394,35 @@ fn a_renewal_reaches_a_host_that_was_set_up_by_hand() {
     assert_eq!(desk.json("join tiebreak.bundle --no-start")["written"], json!(written));
     assert_eq!(desk.read("host/pki/tiebreak.key"), desk.read("pki/tiebreak/tiebreak.key"));
 }
+
+#[test]
+fn join_installs_a_newer_revocation_list_and_never_an_older_one() {
+    let desk = Desk::acme().with_formation("acme", "other", MEMBERS);
+    let revoke = |user: &str, pki: &str| {
+        desk.ok(&format!("pki issue --viewer {user} --pki {pki}"));
+        desk.ok(&format!("pki revoke {pki}/viewer-{user} --pki {pki}"));
+        desk.ok("bundle");
+        desk.read(&format!("{pki}/ca/crl.pem"))
+    };
+    let join = |bundle: &str| desk.json(&format!("join {bundle} --files-only --overwrite"));
+    revoke("ann", "pki");
+    assert!(join("tiebreak.bundle")["warnings"].to_string().contains("still admits revoked certificates"));
+    desk.edit("hosts/tiebreak/member.toml", "# crl =", "crl =");
+    let second = revoke("bob", "pki");
+    join("tiebreak.bundle");
+    assert_eq!(desk.read("host/pki/crl.pem"), second);
+    fs::copy(desk.path("tiebreak.bundle"), desk.path("old.bundle")).unwrap();
+
+    // As while the CA is being replaced.
+    let foreign = revoke("eve", "other/pki");
+    fs::write(
+        desk.path("host/pki/ca.pem"),
+        desk.read("host/pki/ca.pem") + &desk.read("other/pki/paris/ca.pem"),
+    )
+    .unwrap();
+    fs::write(desk.path("host/pki/crl.pem"), second + &foreign).unwrap();
+    let third = revoke("cat", "pki");
+    assert_eq!(join("tiebreak.bundle")["changed"], true);
+    assert_eq!(join("old.bundle")["changed"], false);
+    assert_eq!(desk.read("host/pki/crl.pem"), foreign + &third);
+}
