@@ -6,7 +6,6 @@ use sitegate_protocol::Note;
 use tokio::sync::watch;
 
 use crate::config::Committed;
-use crate::live::Live;
 
 /// What the protocol has reported in this process.
 #[derive(Clone, Debug, Default)]
@@ -19,7 +18,7 @@ pub(crate) struct Reported {
 
 /// What the configuration and the protocol both reflect.
 #[derive(Clone, Copy, Debug)]
-struct Followed {
+pub(crate) struct Followed {
     /// The count of reports.
     count: u64,
     version: u64,
@@ -29,23 +28,31 @@ struct Followed {
 #[derive(Debug)]
 pub struct Following {
     reported: watch::Sender<Reported>,
-    followed: Live<Followed>,
+    followed: watch::Sender<Followed>,
 }
 
 impl Following {
     /// For a process that starts with this `version` of the configuration.
     pub(crate) fn new(version: u64) -> Self {
-        Self { reported: watch::Sender::default(), followed: Live::new(Followed { count: 0, version }) }
+        Self {
+            reported: watch::Sender::default(),
+            followed: watch::Sender::new(Followed { count: 0, version }),
+        }
     }
 
     /// Whether every membership and text that the protocol has reported is in force.
     pub(crate) fn has_caught_up(&self) -> bool {
-        self.followed.get().count >= self.reported.borrow().count
+        self.followed.borrow().count >= self.reported.borrow().count
     }
 
     /// The version of the configuration that is in force: commands are judged by it, and the status shows its tickets.
     pub(crate) fn version(&self) -> u64 {
-        self.followed.get().version
+        self.followed.borrow().version
+    }
+
+    /// Changes whenever a membership or text has come into force.
+    pub(crate) fn subscribe(&self) -> watch::Receiver<Followed> {
+        self.followed.subscribe()
     }
 
     /// Takes note of a new membership or text. Other notes are ignored.
@@ -63,13 +70,13 @@ impl Following {
 
     /// Waits for a report that has not been followed yet. Safe to cancel.
     pub(crate) async fn next(&self) -> Reported {
-        let followed = self.followed.get().count;
+        let followed = self.followed.borrow().count;
         drop(self.reported.subscribe().wait_for(|reported| reported.count > followed).await);
         self.reported.borrow().clone()
     }
 
     /// `reported` is in force now, as far as this member can use it, which has led to `version`.
     pub(crate) fn followed(&self, reported: &Reported, version: u64) {
-        self.followed.swap(Followed { count: reported.count, version });
+        self.followed.send_replace(Followed { count: reported.count, version });
     }
 }

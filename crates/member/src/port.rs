@@ -193,7 +193,24 @@ impl Port {
             Service::Api if self.is_outsider(&peer.principal) => {
                 self.turn_away(address, &format!("{} does not belong to the formation", peer.principal));
             }
-            Service::Api => self.serve_api(stream, address, peer).await,
+            Service::Api => {
+                let principal = peer.principal.clone();
+                tokio::select! {
+                    () = self.serve_api(stream, address, peer) => {}
+                    () = self.until_outsider(&principal) => {
+                        warn!(address = %address.ip(), "closed a connection: {principal} was removed from the formation");
+                    }
+                }
+            }
+        }
+    }
+
+    /// Returns once `principal` no longer belongs to the formation.
+    async fn until_outsider(&self, principal: &Principal) {
+        let mut followed = self.shared.following.subscribe();
+        while !self.is_outsider(principal) {
+            // `self` holds the sender.
+            let _ = followed.changed().await;
         }
     }
 

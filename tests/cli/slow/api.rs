@@ -13,17 +13,21 @@ use sitegate_api::{
 
 use super::formation::Formation;
 
-/// A client of paris with nothing but rustls and a viewer's certificate directory.
 fn viewer(formation: &Formation) -> Client {
     formation.ok("", "pki issue --viewer grafana");
-    let file = |name: &str| fs::read(formation.path(&format!("pki/viewer-grafana/{name}"))).unwrap();
-    let certificate = |name| CertificateDer::from_pem_slice(&file(name)).unwrap();
+    client(formation, "viewer-grafana", "grafana")
+}
+
+/// A client of paris with nothing but rustls and the certificate of `name` in `directory`.
+fn client(formation: &Formation, directory: &str, name: &str) -> Client {
+    let file = |name: &str| fs::read(formation.path(&format!("pki/{directory}/{name}"))).unwrap();
+    let certificate = |name: &str| CertificateDer::from_pem_slice(&file(name)).unwrap();
     let mut roots = RootCertStore::empty();
     roots.add(certificate("ca.pem")).unwrap();
-    let key = PrivateKeyDer::from_pem_slice(&file("grafana.key")).unwrap();
+    let key = PrivateKeyDer::from_pem_slice(&file(&format!("{name}.key"))).unwrap();
     let config = ClientConfig::builder()
         .with_root_certificates(roots)
-        .with_client_auth_cert(vec![certificate("grafana.pem")], key);
+        .with_client_auth_cert(vec![certificate(&format!("{name}.pem"))], key);
     let text = formation.ok("paris", "config show");
     Client::tls(text.split('"').find(|part| part.starts_with("127.")).unwrap(), Arc::new(config.unwrap()))
 }
@@ -85,4 +89,14 @@ async fn a_site_answers_every_route_that_reads_and_an_arbitrator_lacks_those_of_
 
     assert!(arbitrator.fence_status().await.unwrap_err().is_not_found());
     assert!(arbitrator.set_departing(true).await.unwrap_err().is_not_found());
+}
+
+#[tokio::test]
+async fn the_open_connections_of_a_removed_member_end() {
+    let formation = Formation::start();
+    let mut watch = client(&formation, "tiebreak", "tiebreak").watch(&WatchQuery::default()).await.unwrap();
+    assert!(watch.next().await.unwrap().unwrap().whole);
+    formation.ok("paris", "member remove tiebreak");
+    let ended = async { while let Ok(Some(_)) = watch.next().await {} };
+    tokio::time::timeout(std::time::Duration::from_secs(30), ended).await.unwrap();
 }
