@@ -48,14 +48,10 @@ const JOURNAL_BYTES_MAX: usize = 64 * 1024 * 1024;
 const EVENTS_MAX: usize = 5000;
 /// The options that choose a member. They are passed on to the commands whose output the report has.
 const PLACE_OPTIONS: [&str; 5] = ["--socket", "--member", "--cert", "--key", "--ca"];
-const JOURNALCTL: [&str; 6] = [
-    "--unit=sitegate*",
-    "--since=-7d",
-    "--lines=50000",
-    "--output=short-iso-precise",
-    "--no-pager",
-    "--quiet",
-];
+/// Selects the PostgreSQL agent's own entries by the name of its process, which the kernel cuts to 15 bytes.
+const POSTGRES_AGENT: &str = "_COMM=sitegate-postgr";
+const JOURNALCTL: [&str; 5] =
+    ["--since=-7d", "--lines=50000", "--output=short-iso-precise", "--no-pager", "--quiet"];
 
 /// `sitegate report`.
 #[derive(Debug, Args)]
@@ -156,12 +152,17 @@ impl Report {
         } else {
             self.notes.push(format!("certificates and fence status: {MEMBER_FILE} is missing or invalid"));
         }
-        let log =
-            output(Command::new("journalctl").args(JOURNALCTL)).await.and_then(|log| match log.trim() {
-                "" => Err("it has no entries of sitegate that this user may read".to_owned()),
-                log => Ok(redact::log(log)),
-            });
-        self.add("log.txt", log.map_err(|why| format!("cannot read the systemd journal: {why}")))
+        let journal =
+            async |selection| output(Command::new("journalctl").args(JOURNALCTL).arg(selection)).await;
+        let log = journal("--unit=sitegate*").await.and_then(|log| match log.trim() {
+            "" => Err("it has no entries of sitegate that this user may read".to_owned()),
+            log => Ok(redact::log(&redact::without_postgres(log))),
+        });
+        self.add("log.txt", log.map_err(|why| format!("cannot read the systemd journal: {why}")))?;
+        match journal(POSTGRES_AGENT).await {
+            Ok(log) if !log.trim().is_empty() => self.add("log-postgres.txt", Ok(redact::log(&log))),
+            _ => Ok(()),
+        }
     }
 
     async fn add_fence(

@@ -23,7 +23,8 @@ const PUBLIC_KEYS: &str = "\
     recovery-wait retry-after role rtt-max runtime-dir site socket socket-group state-dir status-every strict-expiry takeover \
     takeover-limit ticket timeout token-file trust-disk uid unfenced unit user webhook-file with within \
     bin-dir config-file data-dir discard-diverged max-lag mode owner password-file postgres standby-timeout \
-    at-least cgroup-dir directory kubernetes namespaces";
+    at-least cgroup-dir directory kubernetes namespaces \
+    adopt dns health-listen key-file server ttl zone";
 
 /// The secrets that this host's configuration has or refers to.
 #[derive(Debug, Default)]
@@ -89,11 +90,23 @@ impl Secrets {
             words.iter().map(|word| word.as_str().unwrap_or_default().to_owned()).collect();
         let mut before = "";
         for word in texts.iter().flat_map(|text| text.split_whitespace()) {
+            let word = word.trim_matches(['"', '\'']);
+            // As in `-u user:password`, or `Authorization: Bearer token` and other headers.
+            let is_account = ["-u", "-U", "--user", "--proxy-user"].contains(&before);
+            let is_credential = ["bearer", "basic", "token"].iter().any(|it| before.eq_ignore_ascii_case(it));
             match word.split_once('=') {
                 _ if word.contains("://") => self.add_url(word),
-                Some((name, value)) => self.add_named(name, value),
-                None if before.starts_with('-') => self.add_named(before, word),
-                None => {}
+                _ if is_credential => self.add(word),
+                Some(("--user" | "--proxy-user", account)) => self.add_account(account),
+                _ if is_account => self.add_account(word),
+                _ if before.starts_with('-') || before.ends_with(':') => self.add_named(before, word),
+                _ => {}
+            }
+            match (word.split_at_checked(2), word.split_once(['=', ':'])) {
+                (Some(("-p", password)), _) => self.add(password),
+                (Some(("-u", account)), _) => self.add_account(account),
+                (_, Some((name, value))) => self.add_named(name, value),
+                _ => {}
             }
             before = word;
         }
@@ -109,10 +122,16 @@ impl Secrets {
     /// Remembers the secrets in the file that `key` names. A file that cannot be read stays unknown.
     fn add_file(&mut self, key: &str, file: &Path) {
         let Some(source) = key.ends_with("-file").then(|| Source::read(file).ok()).flatten() else { return };
+        if key == "key-file" {
+            // A TSIG key. The first quoted string may be its name, which is mostly a word that the report needs.
+            let after = source.text().split("secret").skip(1);
+            let secrets = after.filter_map(|rest| rest.split(';').next());
+            return secrets.for_each(|secret| self.add(secret));
+        }
         for line in source.text().lines().map(str::trim) {
             match key {
                 "webhook-file" => self.add_url(line),
-                "token-file" => self.add(line),
+                "token-file" | "password-file" => self.add(line),
                 "headers-file" => {
                     let named =
                         line.split_once(':').filter(|(name, _)| !name.eq_ignore_ascii_case("content-type"));
@@ -128,13 +147,23 @@ impl Secrets {
 
     fn add_named(&mut self, name: &str, value: &str) {
         let name = name.trim().to_lowercase();
+        if value.contains("://") {
+            self.add_url(value.trim().trim_matches(['"', '\'']));
+        } else if name.ends_with("proxy") {
+            value.rsplit_once('@').into_iter().for_each(|(account, _)| self.add_account(account));
+        }
         if name == "-p"
-            || ["pass", "secret", "token", "key", "community", "auth", "credential"]
+            || ["pass", "secret", "token", "key", "community", "auth", "credential", "pwd"]
                 .iter()
                 .any(|word| name.contains(word))
         {
             self.add(value);
         }
+    }
+
+    /// `USER:PASSWORD`.
+    fn add_account(&mut self, account: &str) {
+        account.split_once(':').into_iter().for_each(|(_, password)| self.add(password));
     }
 
     fn add_url(&mut self, url: &str) {
@@ -184,4 +213,58 @@ pub(super) fn log(text: &str) -> String {
         line.split(' ').map(word).collect::<Vec<_>>().join(" ") + "\n"
     };
     text.lines().map(line).collect()
+}
+
+/// The journal without the entries of the PostgreSQL agent's unit. The server logs there too, with statements and the values of rows.
+pub(super) fn without_postgres(text: &str) -> String {
+    let mut is_dropped = false;
+    let is_kept = |line: &&str| {
+        // journalctl indents the further lines of an entry. The first has the time, the host, and PROGRAM[PID].
+        if !line.starts_with(char::is_whitespace) {
+            let program = line.split(' ').nth(2).and_then(|word| word.split(['[', ':']).next());
+            is_dropped = matches!(program, Some("sitegate-postgres" | "postgres"));
+        }
+        !is_dropped
+    };
+    text.split_inclusive('\n').filter(is_kept).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn secrets_in_arguments_and_named_files_are_found() {
+        let directory = tempfile::tempdir().unwrap();
+        for (name, text) in [
+            ("password", "s3cret=a\n"),
+            ("key", "key \"sitegate\" {\n algorithm hmac-sha256;\n secret \"s3cret/b==\";\n};\n"),
+            (
+                "env",
+                "https_proxy=http://bob:s3cret-c@proxy:3128\nALL_PROXY=bob:s3cret-d@proxy\nPGPASSWORD=s3cret-e\n",
+            ),
+        ] {
+            std::fs::write(directory.path().join(name), text).unwrap();
+        }
+        let text = r#"
+            password-file = "password"
+            key-file = "key"
+            environment-file = "env"
+            health-listen = "127.0.0.1:8008"
+            command = ["/bin/x", "-u", "bob:s3cret-f", "--user=bob:s3cret-g", "-ubob:s3cret-h", "-ps3cret-i", "--unit", "sitegate"]
+            check = ["/bin/sh", "-c", "curl -H 'Authorization: Bearer s3cret-j==' -H 'X-Api-Key: s3cret-k' --password s3cret=l"]
+        "#;
+        let mut secrets = Secrets::default();
+        assert!(secrets.configuration(text, directory.path()).unwrap().contains("127.0.0.1:8008"));
+        let printed = "sitegate s3cret=a s3cret/b== s3cret-c s3cret-d s3cret-e s3cret-f s3cret-g s3cret-h s3cret-i s3cret-j== s3cret-k s3cret=l";
+        assert_eq!(secrets.remove(printed), format!("sitegate{}", " <redacted>".repeat(12)));
+    }
+
+    #[test]
+    fn the_log_of_a_postgres_server_is_left_out() {
+        let ours = "2030-01-01T00:00:01+0000 paris sitegated[7]: held db\n    more\n";
+        let theirs =
+            "2030-01-01T00:00:00+0000 paris sitegate-postgres[9]: STATEMENT: insert\n     values (1)\n";
+        assert_eq!(without_postgres(&[theirs, ours, theirs].concat()), ours);
+    }
 }
