@@ -2,7 +2,7 @@
 //!
 //! It is a tar.gz laid out like `/etc/sitegate`, so it can be read and unpacked without sitegate. gzip's checksum detects damage.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, Permissions};
 use std::io::{self, Read, Write};
 use std::os::fd::AsRawFd;
@@ -25,6 +25,8 @@ use sitegate_member::tls::Credentials;
 const MANIFEST_FILE: &str = "bundle.toml";
 const CA_FILE: &str = "pki/ca.pem";
 const CRL_FILE: &str = "pki/crl.pem";
+/// The configuration files that are one host's own, and may have secrets.
+pub(crate) const HOST_FILES: [&str; 2] = [MEMBER_FILE, FENCED_FILE];
 const FORMAT: u32 = 1;
 /// The size limit, packed or unpacked: three configuration files, and as much again for the certificates.
 const BYTES_MAX: u64 = 4 * FILE_BYTES_MAX;
@@ -46,6 +48,8 @@ pub(crate) struct Bundle {
     pub(crate) member_toml: Option<String>,
     /// fenced.toml.
     pub(crate) fenced_toml: Option<String>,
+    /// The configuration files that other users of the host must not read.
+    pub(crate) private: BTreeSet<&'static str>,
     /// The CA's certificate, in PEM.
     pub(crate) ca: String,
     /// The member's certificate, in PEM.
@@ -108,7 +112,7 @@ impl Bundle {
             return Err(BundleError::NotABundle);
         }
         let archive = gunzip(bytes).map_err(|error| BundleError::Damaged(error.to_string()))?;
-        let mut files = entries(&archive).map_err(|_| BundleError::NotABundle)?;
+        let (mut files, private) = entries(&archive).map_err(|_| BundleError::NotABundle)?;
         let manifest = files.remove(MANIFEST_FILE).ok_or(BundleError::NotABundle)?;
         let Format { format } = toml::from_str(&manifest).map_err(|_| BundleError::NotABundle)?;
         if format > FORMAT {
@@ -128,6 +132,7 @@ impl Bundle {
             formation_toml: files.remove(FORMATION_FILE),
             member_toml: files.remove(MEMBER_FILE),
             fenced_toml: files.remove(FENCED_FILE),
+            private,
             formation,
             member,
         };
@@ -151,7 +156,11 @@ impl Bundle {
         for (name, text) in files.filter_map(|(name, text)| Some((name, text?))) {
             let mut header = tar::Header::new_ustar();
             header.set_size(text.len() as u64);
-            header.set_mode(if name == key { PRIVATE_FILE } else { PUBLIC_FILE });
+            header.set_mode(if name == key || self.private.contains(&*name) {
+                PRIVATE_FILE
+            } else {
+                PUBLIC_FILE
+            });
             header.set_mtime(MTIME);
             header.set_uid(0);
             header.set_gid(0);
@@ -243,17 +252,25 @@ fn gunzip(mut bytes: &[u8]) -> io::Result<Vec<u8>> {
     Ok(archive)
 }
 
-/// The regular files of a tar archive. Their names are only looked up, and never used as paths.
-fn entries(archive: &[u8]) -> io::Result<BTreeMap<String, String>> {
-    let mut files = BTreeMap::new();
+/// Whether a file of this mode is kept from other users.
+pub(crate) const fn is_private(mode: u32) -> bool {
+    mode & 0o004 == 0
+}
+
+/// The regular files of a tar archive, and which of the host's own are private. Their names are only looked up, and never used as paths.
+fn entries(archive: &[u8]) -> io::Result<(BTreeMap<String, String>, BTreeSet<&'static str>)> {
+    let (mut files, mut private) = (BTreeMap::new(), BTreeSet::new());
     for entry in tar::Archive::new(archive).entries()? {
         let entry = entry?;
         if entry.header().entry_type().is_file() {
             let name = String::from_utf8_lossy(&entry.path_bytes()).trim_start_matches("./").to_owned();
+            if entry.header().mode().is_ok_and(is_private) {
+                private.extend(HOST_FILES.into_iter().filter(|own| *own == name));
+            }
             files.insert(name, io::read_to_string(entry)?.trim_start_matches('\u{feff}').to_owned());
         }
     }
-    Ok(files)
+    Ok((files, private))
 }
 
 /// A private file with `text`, and a path that is valid while the file is open.

@@ -17,7 +17,7 @@ use sitegate_member::config::{Configuration, FENCED_FILE};
 use sitegate_member::init::init;
 
 use crate::api::place::{CONFIG_VARIABLE, SOCKET_VARIABLE};
-use crate::bundle::Bundle;
+use crate::bundle::{Bundle, is_private};
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 use crate::{drafts, workload};
@@ -169,6 +169,15 @@ impl<'a> Join<'a> {
         self.installation.write().map_err(failed)?;
         for path in &self.report.written {
             errln!("wrote {}", path.display());
+        }
+        let member_file = self.installation.member_file.file();
+        if self.installation.local.has_secret()
+            && member_file.metadata().is_ok_and(|found| !is_private(found.mode()))
+        {
+            let file = member_file.display();
+            self.report.warn(format!(
+                "other users can read the webhook's URL in {file}; if it is a secret, run `chmod 600 {file}` or use `webhook-file`"
+            ));
         }
         let checked = workload::check_on_host(directory)?;
         checked.warnings.into_iter().for_each(|warning| self.report.warn(warning));

@@ -90,6 +90,15 @@ class Formation(unittest.TestCase):
         result = converge(self.inventory(), check_mode=False)
         self.assertEqual((result["changed"], result["transition"], result["formation"]), (False, None, None))
 
+    def test_a_webhook_is_neither_shown_nor_readable_by_others(self):
+        settings = {"packages": "", "member": {"notify": {"webhook": "https://hooks.example.net/services/s3cret"}}, "fenced": {}}
+        self.hosts["paris"] = {"sitegate_host_settings": settings}
+        for check_mode in (True, False):
+            shown = str(converge(self.inventory(), check_mode))
+            self.assertIn("hooks.example.net/<hidden ", shown)
+            self.assertNotIn("s3cret", shown)
+        self.assertEqual((self.directory / "hosts/paris/member.toml").stat().st_mode & 0o777, 0o600)
+
     def test_the_examples_of_the_manual_are_valid(self):
         blocks = [yaml.safe_load(block) for block in re.findall(r"```yaml\n(sitegate.*?)```", MANUAL.read_text(), re.DOTALL)]
         self.assertTrue(blocks)

@@ -1,5 +1,6 @@
 //! Which files of a bundle go where on this host, and whether they may.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
@@ -17,7 +18,7 @@ use sitegate_member::store;
 use sitegate_member::tls::{subject_of, validity_of};
 
 use super::error::{failed, refused};
-use crate::bundle::Bundle;
+use crate::bundle::{self, Bundle};
 use crate::pki::with_newer_list;
 use crate::terminal::failure::Failure;
 
@@ -44,11 +45,13 @@ struct Write {
     text: String,
     /// What it replaces, if that is to be kept as `.old`.
     previous: Option<String>,
+    is_private: bool,
 }
 
 /// Chooses between the host's configuration files and the bundle's.
 struct Choice<'a> {
     directory: &'a Path,
+    private: &'a BTreeSet<&'static str>,
     writes: Vec<Write>,
     kept: Vec<PathBuf>,
 }
@@ -60,7 +63,7 @@ impl Installation {
     /// The host belongs to another formation or member, or the resulting configuration is incomplete or invalid.
     pub(super) fn plan(bundle: &Bundle, directory: &Path, overwrite: bool) -> Result<Self, Failure> {
         refuse_foreign_files(bundle, directory)?;
-        let mut choice = Choice { directory, writes: Vec::new(), kept: Vec::new() };
+        let mut choice = Choice { directory, private: &bundle.private, writes: Vec::new(), kept: Vec::new() };
         let missing = |name: &str| {
             refused(
                 format!("neither the bundle nor {} has a {name}", directory.display()),
@@ -119,13 +122,14 @@ impl Installation {
     }
 
     pub(super) fn write(&self) -> Result<(), DurableError> {
-        for Write { path, text, previous } in &self.writes {
+        for Write { path, text, previous, is_private } in &self.writes {
             if let Some(parent) = path.parent() {
                 ensure_directory(parent, PUBLIC_DIRECTORY).map_err(DurableError::on("create", parent))?;
             }
             let before = fs::metadata(path).ok();
-            let usual = if *path == self.local.tls.key { PRIVATE_FILE } else { PUBLIC_FILE };
-            let mode = before.as_ref().map_or(usual, |before| before.mode() & 0o777);
+            // A group that the administrator has chosen keeps its access.
+            let (usual, kept) = if *is_private { (PRIVATE_FILE, 0o770) } else { (PUBLIC_FILE, 0o777) };
+            let mode = before.as_ref().map_or(usual, |before| before.mode() & kept);
             if let Some(previous) = previous {
                 durable::write_with_mode(&path.with_added_extension("old"), previous.as_bytes(), mode)?;
             }
@@ -149,12 +153,20 @@ impl Choice<'_> {
         let path = self.directory.join(name);
         let present = path.symlink_metadata().is_ok().then(|| Source::read(&path)).transpose()?;
         let previous = present.as_ref().map(|file| file.text().to_owned());
-        let Some(text) = offered.filter(|text| previous.as_ref() != Some(text)) else { return Ok(present) };
-        if present.is_some() && !overwrite {
+        let is_private = self.private.contains(name);
+        let is_exposed = is_private && path.metadata().is_ok_and(|found| !bundle::is_private(found.mode()));
+        let differs = previous.as_ref() != offered;
+        let Some(text) = offered.filter(|_| differs || is_exposed) else { return Ok(present) };
+        if present.is_some() && differs && !overwrite {
             self.kept.push(path);
             return Ok(present);
         }
-        self.writes.push(Write { path: path.clone(), text: text.clone(), previous });
+        self.writes.push(Write {
+            path: path.clone(),
+            text: text.clone(),
+            previous: previous.filter(|_| differs),
+            is_private,
+        });
         Ok(Some(Source::new(path, text)))
     }
 }
@@ -248,7 +260,10 @@ fn certificate_writes(
             }
         }
     }
-    Ok(files.into_iter().map(|(path, text)| Write { path: path.clone(), text, previous: None }).collect())
+    Ok(files
+        .into_iter()
+        .map(|(path, text)| Write { path: path.clone(), text, previous: None, is_private: *path == tls.key })
+        .collect())
 }
 
 fn certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {

@@ -8,6 +8,8 @@
 //! NAME.bundle, or NAME.values.yaml for a cluster
 //! ```
 
+use std::collections::BTreeSet;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use sitegate_host::diagnostic::{Diagnostic, Source};
@@ -23,7 +25,7 @@ use super::error::PkiError;
 use super::files::{self, Readers};
 use super::hosts::Hosts;
 use super::pack::{paths, place_of, usual_days};
-use crate::bundle::Bundle;
+use crate::bundle::{Bundle, HOST_FILES, is_private};
 use crate::drafts;
 
 /// In the directory of a site that is a Kubernetes cluster: the files of its nodes.
@@ -179,12 +181,16 @@ impl SetupDirectory {
             let files = std::iter::once(&host.member).chain(&host.fenced).chain(&host.nodes);
             for file in files.filter(|file| !file.file().exists()) {
                 write_with_parents(file.file(), file.text())?;
+                if Local::parse(file, None).is_ok_and(|local| local.has_secret()) {
+                    files::write(file.file(), file.text(), Readers::Owner)?;
+                }
                 errln!("note: created {}; check that it suits {}", file.file().display(), member.name);
             }
             let bundle = Bundle {
                 formation_toml: Some(source.text().to_owned()),
                 member_toml: Some(host.member.text().to_owned()),
                 fenced_toml: host.fenced.map(|file| file.text().to_owned()),
+                private: private_files(&self.host(&member.name)?),
                 ..certificates(&formation.name, &member.name, &pack, &self.pki())?
             };
             rendered.push(self.render(&bundle)?);
@@ -207,6 +213,7 @@ impl SetupDirectory {
             formation_toml: text(self.formation_file()),
             member_toml: text(host.join(MEMBER_FILE)),
             fenced_toml: text(host.join(FENCED_FILE)),
+            private: private_files(&host),
             ..renewal.clone()
         };
         let is_complete = complete.member_toml.is_some() && complete.verify().is_ok();
@@ -288,6 +295,12 @@ impl SetupDirectory {
     }
 }
 
+/// The files in a host's `directory` that other users cannot read.
+fn private_files(directory: &Path) -> BTreeSet<&'static str> {
+    let is_kept = |name: &&str| directory.join(name).metadata().is_ok_and(|found| is_private(found.mode()));
+    HOST_FILES.into_iter().filter(is_kept).collect()
+}
+
 /// The member.toml of a new member.
 pub(crate) fn member_toml(name: &MemberName) -> String {
     format!(
@@ -350,6 +363,7 @@ fn certificates(
         formation_toml: None,
         member_toml: None,
         fenced_toml: None,
+        private: BTreeSet::new(),
         ca: read(&ca)?,
         cert: read(&cert)?,
         key: read(&key)?,

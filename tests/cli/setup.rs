@@ -426,3 +426,20 @@ fn join_installs_a_newer_revocation_list_and_never_an_older_one() {
     assert_eq!(join("old.bundle")["changed"], false);
     assert_eq!(desk.read("host/pki/crl.pem"), foreign + &third);
 }
+
+#[test]
+fn a_private_file_stays_private_on_its_host() {
+    let desk = Desk::acme();
+    let join = || {
+        desk.ok("bundle");
+        desk.json("join paris.bundle --files-only --overwrite")["warnings"].to_string()
+    };
+    desk.edit("hosts/paris/member.toml", "# [notify]\n# webhook", "[notify]\nwebhook");
+    assert!(join().contains("other users can read the webhook's URL"));
+    fs::set_permissions(desk.path("hosts/paris/member.toml"), fs::Permissions::from_mode(0o600)).unwrap();
+    assert!(!join().contains("webhook"));
+    assert_eq!(["host/member.toml", "host/fenced.toml"].map(|name| desk.mode(name)), [0o640, 0o644]);
+    fs::remove_dir_all(desk.path("host")).unwrap();
+    join();
+    assert_eq!(desk.mode("host/member.toml"), 0o600);
+}

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import hashlib
 import os
+import re
 import tempfile
 from pathlib import Path
 
@@ -11,6 +13,7 @@ from ansible.module_utils.basic import AnsibleModule
 from .cli import Json, failure
 
 CONFIG = Path("/etc/sitegate")
+WEBHOOK_PATH = re.compile(r"""(\bwebhook["']?\s*=\s*["']\w+://[^/?"']*[/?])(?!<hidden )([^"']+)""")
 # In the order in which they restart safely: the fence daemon must understand the daemons that connect to it.
 DAEMONS = ("sitegate-fenced", "sitegate-deputy", "sitegated", "sitegate-arbitrator")
 # The clone that runs sitegated at a site with several nodes.
@@ -71,5 +74,10 @@ def replace(path: Path, text: str, mode: int) -> None:
     os.replace(temporary, path)
 
 
+def masked(text: str) -> str:
+    """A file for Ansible's output and logs. A digest stands for the path of a webhook, which is often a secret."""
+    return WEBHOOK_PATH.sub(lambda found: f"{found[1]}<hidden {hashlib.sha256(found[2].encode()).hexdigest()[:8]}>", text)
+
+
 def file_diff(path: Path, before: str, after: str) -> Json:
-    return {"before_header": str(path), "after_header": str(path), "before": before, "after": after}
+    return {"before_header": str(path), "after_header": str(path), "before": masked(before), "after": masked(after)}

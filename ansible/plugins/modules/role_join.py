@@ -15,7 +15,7 @@ options:
     description: The revocation list, if there is one.
     type: str
   expected:
-    description: For check mode, the texts that the bundle would install, by their paths below C(/etc/sitegate).
+    description: For check mode, the texts that the bundle would install, by their paths below C(/etc/sitegate), without secrets.
     type: dict
     default: {}
   until:
@@ -43,7 +43,7 @@ from pathlib import Path
 from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils.cli import Json, Sitegate, failure, run_module
-from ..module_utils.host import CONFIG, file_diff, replace, text_of
+from ..module_utils.host import CONFIG, file_diff, masked, replace, text_of
 
 FLAGS = {"files": ["--files-only"], "started": ["--no-wait"], "voting": []}
 CRL = "pki/crl.pem"
@@ -68,12 +68,12 @@ def join(module: AnsibleModule) -> Json:
 
 
 def work(module: AnsibleModule) -> Json:
-    before = {name: text_of(CONFIG / name) for name in (*SHOWN, *module.params["expected"])}
+    before = {name: masked(text_of(CONFIG / name)) for name in (*SHOWN, *module.params["expected"])}
     if module.check_mode:
         joined, after = {}, {**before, **module.params["expected"]}
     else:
         joined = join(module)
-        after = {name: text_of(CONFIG / name) for name in before}
+        after = {name: masked(text_of(CONFIG / name)) for name in before}
     diff = [file_diff(CONFIG / name, before[name], after[name]) for name in before if before[name] != after[name]]
     return {"changed": bool(diff or joined.get("changed")), "written": joined.get("written", []), "diff": diff}
 

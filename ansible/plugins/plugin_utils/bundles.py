@@ -6,7 +6,7 @@ import tempfile
 from pathlib import Path
 
 from ..module_utils.cli import Failure, Json
-from ..module_utils.host import file_diff, replace, text_of
+from ..module_utils.host import file_diff, masked, replace, text_of
 from . import toml
 from .authority import Authority
 from .documents import Documents, refuse_to_orphan, transition
@@ -33,7 +33,7 @@ def converge(inventory: Inventory, check_mode: bool) -> Json:
     if diff:
         validate(tool, texts, listed)
     first = transition(running, documents.formation, tool) if running and running.text else None
-    if diff and not check_mode:
+    if not check_mode:
         write(directory, texts)
     authority.converge(running, listed)
     repacked = not check_mode and tool.read("bundle", f"--dir={directory}", "--", *listed)["changed"]
@@ -52,8 +52,10 @@ def write(directory: Path, texts: dict[str, str]) -> None:
     for name, text in texts.items():
         path = directory / name
         path.parent.mkdir(parents=True, exist_ok=True)
-        if text_of(path) != text:
-            replace(path, text, 0o644)
+        # `join` gives a host's file the same mode.
+        mode = 0o644 if masked(text) == text else 0o600
+        if text_of(path) != text or path.stat().st_mode & 0o007 & ~mode:
+            replace(path, text, mode)
 
 
 def validate(tool: Tool, texts: dict[str, str], members: list[str]) -> None:
@@ -70,7 +72,7 @@ def validate(tool: Tool, texts: dict[str, str], members: list[str]) -> None:
 
 def expected(texts: dict[str, str], member: str, authority: Authority) -> dict[str, str]:
     """For check mode, what `role_join` would install."""
-    files = {Path(path).name: text for path, text in texts.items() if path.startswith(f"hosts/{member}/")}
+    files = {Path(path).name: masked(text) for path, text in texts.items() if path.startswith(f"hosts/{member}/")}
     certificate = "a new certificate\n" if member in authority.issued else text_of(authority.pki / member / f"{member}.pem")
     is_revoking = any(step.startswith("revoke ") for step in authority.steps)
     crl = "a new revocation list\n" if is_revoking else text_of(authority.pki / "ca/crl.pem")

@@ -96,6 +96,12 @@ pub struct TlsFiles {
 }
 
 impl Local {
+    /// Whether the file itself has the URL of a webhook, which is often all that protects it.
+    #[must_use]
+    pub fn has_secret(&self) -> bool {
+        self.notify.webhook.as_ref().is_some_and(|webhook| !matches!(webhook.target, Target::File(_)))
+    }
+
     /// Reads and checks a member file, also against `formation` if there is one that could be read.
     pub fn parse(source: &Source, formation: Option<&Formation>) -> Result<Self, ConfigError> {
         let (file, mut problems) = (LocalFile::parse(source)?, Problems::new());
