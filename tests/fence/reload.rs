@@ -100,19 +100,71 @@ async fn resources_come_and_programs_change() {
     let mut site = Site::new();
     site.configure_db("echo one >> $D/started", "exit 0", "exit 0");
     let (client, mut events) = site.running(Token(1)).await;
-    let other = site.script("other-start", "echo two >> $D/started");
-    let text = site.text("fenced.toml").replace(&site.path("start").display().to_string(), &other);
+    let other = site.script("other-stop", "echo two >> $D/started");
+    let text = site.text("fenced.toml").replace(&site.path("stop").display().to_string(), &other);
     fs::write(site.path("fenced.toml"), format!("{text}{}", table(&site, "new", "level-2", "1s"))).unwrap();
     let said = site.reload().await;
-    assert!(said.contains("resource.db.start: ") && said.contains("resource.new: added"), "{said}");
+    assert!(said.contains("changed=\"resource.db.stop: ") && said.contains("resource.new: added"), "{said}");
     let status = reloaded(&mut events).await;
     assert_eq!(status.resources.iter().map(|r| &r.name).collect::<Vec<_>>(), [&db(), &name("new")]);
     assert!(matches!(status.resources[0].state, ResourceState::Armed { token: Token(1), .. }));
     client.arm(name("new"), Token(7), ahead(FAR_MS), Incarnation(1)).await.unwrap();
     client.stop(db(), Token(1)).await.unwrap().unwrap();
-    client.start(db(), Token(1)).await.unwrap().unwrap();
     assert_eq!(site.text("started"), "one\ntwo\n");
     assert_eq!(client.fence(name("new"), Token(7), revoked()).await.unwrap().token, Token(7));
+}
+
+/// `db` with a step for each address, and a level that takes them down.
+fn with_addresses(site: &Site, addresses: &[&str], within: &str) -> String {
+    let (up, down) = (site.script("up", "touch $D/$1"), site.script("down", "for a; do rm -f $D/$a; done"));
+    let step = |address| {
+        format!("[[resource.db.then]]\nstart = {{ command = [\"{up}\", \"{address}\"], within = \"60s\" }}\n")
+    };
+    format!(
+        "[resource.db]\nlast-level-may-fail = true\nstart = {{ command = [\"/bin/true\"], within = \"60s\" }}\n\
+         fence = [{{ driver = \"command\", command = {:?}, within = \"{within}\" }}]\n{}",
+        [&[down.as_str()], addresses].concat(),
+        addresses.iter().map(step).collect::<String>()
+    )
+}
+
+#[tokio::test]
+async fn what_was_started_is_fenced_although_its_step_is_gone_or_edited() {
+    for (now, restarts) in [(&[][..], false), (&["b"], false), (&[], true), (&["b"], true)] {
+        let mut site = Site::new();
+        site.configure(&with_addresses(&site, &["a"], "60s"));
+        drop(site.running(Token(1)).await);
+        site.configure(&with_addresses(&site, now, "60s"));
+        if !restarts {
+            let said = site.reload().await;
+            assert!(said.contains("waits until what the old steps have started is fenced"), "{said}");
+        }
+        // After a reload as well: the next daemon must know what was deferred.
+        eventually("it is on record", || restarts || site.text("run/deferred.json").contains("db")).await;
+        assert!(site.terminate().success());
+        let (client, mut events) = site.up().await;
+        assert!(site.path("a").exists());
+        client.fence(db(), Token(1), revoked()).await.unwrap();
+        assert!(!site.path("a").exists(), "{now:?}");
+        reloaded(&mut events).await;
+        client.arm(db(), Token(2), ahead(FAR_MS), Incarnation(1)).await.unwrap();
+        client.start(db(), Token(2)).await.unwrap().unwrap();
+        assert_eq!((site.path("a").exists(), site.path("b").exists()), (false, !now.is_empty()));
+    }
+}
+
+#[tokio::test]
+async fn a_new_step_does_not_start_before_its_plan_is_in_force() {
+    let mut site = Site::new();
+    site.configure(&with_addresses(&site, &["a"], "60s"));
+    let (client, _events) = site.running(Token(1)).await;
+    for (within, starts) in [("61s", false), ("60s", true)] {
+        site.configure(&with_addresses(&site, &["a", "b"], within));
+        site.reload().await;
+        client.stop(db(), Token(1)).await.unwrap().unwrap();
+        client.start(db(), Token(1)).await.unwrap().unwrap();
+        assert_eq!(site.path("b").exists(), starts);
+    }
 }
 
 #[tokio::test]

@@ -184,7 +184,7 @@ class Formation:
         return connection
 
     def http(self, member: str, path: str, body: object = None) -> tuple[int, str]:
-        """The status and text of the response to a GET, or to a POST of `body`. Of a watch, only the first line."""
+        """The status and text of the response to a GET, or to a POST of `body`. Of a watch, only the first line; of events, none."""
         client = http.client.HTTPConnection("localhost")
         with self.connect(f"{member}/run/sitegate.sock") as client.sock:
             if body is None:
@@ -192,7 +192,10 @@ class Formation:
             else:
                 client.request("POST", path, json.dumps(body), {"content-type": "application/json"})
             response = client.getresponse()
-            return response.status, (response.readline() if path.startswith("/v1/watch") else response.read()).decode()
+            if path == "/v1/events":
+                return response.status, ""
+            text = response.readline() if path.startswith("/v1/watch") else response.read()
+            return response.status, text.decode(errors="replace")
 
     def status(self, member: str = "paris") -> Any:
         code, text = self.http(member, "/v1/status")

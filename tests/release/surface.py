@@ -166,6 +166,8 @@ def command_line(formation: Formation, daemons: Path, programs: Path) -> set[str
 def api(formation: Formation) -> set[str]:
     """Needs the state that `command_line` leaves. Asks for every route in the last release's source."""
     routes = re.findall(r'"(.*)"', git("grep", "-ho", r'\.route("[^"]*"', LAST_RELEASE, "--", "crates/*/src/*"))
+    # The others belong to the web page and the Kubernetes driver, which have sockets of their own.
+    routes = [route for route in routes if route.startswith(("/v1/", "/healthz", "/metrics"))]
     expect("/v1/status" in routes, "cannot find the routes in the source of the last release")
     paths = [route.replace("{ticket}", "db") for route in routes] + list(QUERIES)
     requests = [(member, path, None) for member in ("paris", "tiebreak") for path in paths]

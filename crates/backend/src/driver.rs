@@ -33,6 +33,12 @@ impl Driver {
     pub fn settings<S: Settings>(&self) -> Option<&S> {
         self.0.settings().downcast_ref()
     }
+
+    /// Whether both act on the same thing, such as one unit.
+    #[must_use]
+    pub fn has_subject_of(&self, other: &Self) -> bool {
+        self.descriptor() == other.descriptor() && self.subject() == other.subject()
+    }
 }
 
 impl std::ops::Deref for Driver {

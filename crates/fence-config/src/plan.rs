@@ -30,9 +30,7 @@ impl Plan {
     pub fn stops(&self, started: &Driver) -> bool {
         match (started.descriptor().reach, self.first_fallible()) {
             (Reach::Contained | Reach::Announcement, _) => true,
-            (_, Some(level)) => level.parts().iter().any(|Level { driver, .. }| {
-                driver.descriptor() == started.descriptor() && driver.subject() == started.subject()
-            }),
+            (_, Some(level)) => level.parts().iter().any(|part| part.driver.has_subject_of(started)),
             (Reach::Host, None) => !self.levels.is_empty(),
             // The other nodes of the cluster go on.
             (Reach::Cluster | Reach::Nodes, None) => false,

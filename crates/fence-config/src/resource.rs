@@ -1,8 +1,9 @@
 //! A resource: how it is started, stopped, looked at, joined and fenced.
 
+use std::mem;
 use std::time::Duration;
 
-use sitegate_backend::{Driver, Step};
+use sitegate_backend::{Driver, Reach, Step};
 use sitegate_fence_client::wire::Name;
 
 use crate::plan::Plan;
@@ -49,11 +50,39 @@ impl Resource {
         hooks.flat_map(Hook::parts).filter(|hook| !hook.is_announcement()).chain(&self.announcements)
     }
 
-    /// One of several steps that the plan would not stop. A reload can add a step while the longer plan that stops it has to wait.
+    /// Whether it has the same hooks and plan as `other`.
     #[must_use]
-    pub fn unfenced_step(&self) -> Option<&Driver> {
-        let steps = self.start.as_deref().map(Hook::parts).filter(|steps| steps.len() > 1)?;
-        steps.iter().map(|step| &step.driver).find(|driver| !self.plan.stops(driver))
+    pub fn has_steps_of(&self, other: &Self) -> bool {
+        let Self { start, announcements, stop, status, plan, failover_after: _, join: _ } = other;
+        (&self.start, &self.announcements, &self.stop, &self.status, &self.plan)
+            == (start, announcements, stop, status, plan)
+    }
+
+    /// Exchanges hooks and plans. They only ever change together, because a plan is written for what the hooks start.
+    pub fn swap_steps(&mut self, other: &mut Self) {
+        mem::swap(self, other);
+        mem::swap(&mut self.failover_after, &mut other.failover_after);
+        mem::swap(&mut self.join, &mut other.join);
+    }
+
+    /// Something that may run under this definition, and that `new` does not know: a step that is gone or starts something else, or a
+    /// unit or ticket that only a level names. A new way to stop the same thing is not one, so a wrong level can be corrected.
+    #[must_use]
+    pub fn orphaned_by(&self, new: &Self) -> Option<&Driver> {
+        let step = self.steps().find(|step| !new.steps().any(|kept| kept == *step));
+        step.or_else(|| {
+            let names_a_workload = |level: &&Driver| {
+                level.descriptor().hook.is_some() && level.descriptor().reach != Reach::Contained
+            };
+            let is_kept = |level: &Driver| new.plan.drivers().any(|kept| kept.has_subject_of(level));
+            self.plan.drivers().filter(names_a_workload).find(|level| !is_kept(level))
+        })
+    }
+
+    /// The drivers that start something.
+    fn steps(&self) -> impl Iterator<Item = &Driver> {
+        let steps = self.start.iter().flat_map(|start| start.parts());
+        steps.filter(|step| !step.is_announcement()).map(|step| &step.driver)
     }
 
     /// The drivers of its single hooks, then those of its single levels.

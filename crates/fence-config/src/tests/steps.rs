@@ -36,10 +36,6 @@ fn steps_start_in_order_and_stop_in_reverse() {
     let names = resource.drivers().filter_map(|driver| driver.settings::<Dns>());
     let names: Vec<_> = names.map(|dns| (dns.name.as_str(), dns.server.as_str(), dns.ttl)).collect();
     assert_eq!(names, [("db.example.com", "192.0.2.53:53", 5), ("app.example.com", "192.0.2.53:53", 5)]);
-
-    assert_eq!(resource.unfenced_step(), None);
-    resource.plan.levels[0] = resource.plan.levels[0].parts()[1].clone();
-    assert_eq!(resource.unfenced_step().unwrap().subject(), "b.service");
 }
 
 #[test]

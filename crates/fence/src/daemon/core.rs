@@ -224,18 +224,10 @@ impl Core {
                 };
                 self.runs.level(job(run, resource, token), level, reason, has_restarted, &mut switches);
             }
-            Order::Start { run, resource, token, deadline } => {
-                let configured = &config.resources[&resource];
-                let result = match (&configured.start, configured.unfenced_step()) {
-                    (Some(hook), None) => return self.runs.start(job(run, resource, token), hook, deadline),
-                    (None, None) => Ok(()),
-                    (_, Some(step)) => Err(format!(
-                        "the fence plan that stops {} is not in force yet: run `sitegate reload`",
-                        step.subject()
-                    )),
-                };
-                self.pump.ended(leases::now(), &resource, run, End::Start(result));
-            }
+            Order::Start { run, resource, token, deadline } => match &config.resources[&resource].start {
+                Some(hook) => self.runs.start(job(run, resource, token), hook, deadline),
+                None => self.pump.ended(leases::now(), &resource, run, End::Start(Ok(()))),
+            },
             Order::Stop { run, resource, token, deadline } => {
                 self.monitor.stopping(&resource, &mut self.findings);
                 self.announcer.remove(&resource, &mut self.findings);

@@ -1,4 +1,4 @@
-//! Where the configuration in force differs from the accepted file, because a longer fence plan had to wait. It is kept in the runtime
+//! Where the configuration in force differs from the accepted file, because a change had to wait. It is kept in the runtime
 //! directory, so that a restart puts nothing in force that a reload would not.
 
 use std::collections::{BTreeMap, BTreeSet};

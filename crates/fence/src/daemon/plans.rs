@@ -2,7 +2,8 @@
 //!
 //! Other sites take a ticket over after its lease's `acquire-after`, and rely on the fence plan being over by then. This daemon does
 //! not know `acquire-after`. So a change that makes fencing an armed resource take longer is deferred until the lease ends, or until
-//! `sitegated` states that the lease leaves enough time.
+//! `sitegated` states that the lease leaves enough time. A change that would lose track of something that was started is deferred until
+//! that has been fenced.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -109,22 +110,13 @@ impl Plans {
                 continue;
             };
             let key = |field| ["resource", name.as_str(), field];
-            let hook = |hook: &Option<Box<Hook>>| list(hook.as_deref().map(show_hook));
             let join = |join: &Join| format!("uid {} within {}", list(&join.uid), period(&join.within));
-            changes.compare(key("start"), &current.start, &resource.start, hook);
-            let hooks = |hooks: &Vec<Hook>| list(hooks.iter().map(show_hook));
-            changes.compare(key("announce"), &current.announcements, &resource.announcements, hooks);
-            changes.compare(key("stop"), &current.stop, &resource.stop, hook);
-            changes.compare(key("status"), &current.status, &resource.status, hook);
             changes.compare(key("join"), &current.join, &resource.join, |found| list(found.iter().map(join)));
             let after = |after: &Option<Duration>| list(after.iter().map(period));
             changes.compare(key("failover-after"), &current.failover_after, &resource.failover_after, after);
-            (current.failover_after, current.announcements) =
-                (resource.failover_after, resource.announcements);
-            (current.start, current.stop) = (resource.start, resource.stop);
-            (current.status, current.join) = (resource.status, resource.join);
-            if current.plan != resource.plan {
-                self.deferred.insert(name, Pending::Plan(resource.plan));
+            (current.failover_after, current.join) = (resource.failover_after, resource.join.clone());
+            if !current.has_steps_of(&resource) {
+                self.deferred.insert(name, Pending::Steps(Box::new(resource)));
             }
         }
     }
@@ -172,24 +164,25 @@ impl Plans {
                 self.config.resources.remove(name);
                 self.forgotten.extend(receipt.map(|receipt| (name.clone(), receipt)));
             }
-            Pending::Plan(plan) => {
-                let keeps = bound.admits(&self.config, &plan, 0);
+            Pending::Steps(mut resource) => {
+                let keeps = bound.admits(&self.config, &resource.plan, 0);
                 let is_fencing =
                     pump.view(name).is_some_and(|view| matches!(view.state, State::Fencing { .. }));
                 let Some(current) = self.config.resources.get_mut(name) else { return Ok(()) };
-                let (old, new) = (current.plan.within(kill_within), plan.within(kill_within));
+                let (old, new) = (current.plan.within(kill_within), resource.plan.within(kill_within));
                 let is_no_longer = new <= old || is_removed(&current.plan);
                 let armed_too = is_no_longer || allowed.is_some_and(|allowed| new <= *allowed);
                 // Replacing a plan whose levels have all failed matters more than any time limit.
-                if !(keeps || is_no_longer || is_fencing)
-                    || pump.reschedule(name, &plan.schedule(kill_within), armed_too).is_err()
+                if !is_unarmed(pump, name) && current.orphaned_by(&resource).is_some()
+                    || !(keeps || is_no_longer || is_fencing)
+                    || current.plan != resource.plan
+                        && pump.reschedule(name, &resource.plan.schedule(kill_within), armed_too).is_err()
                 {
-                    return Err(Pending::Plan(plan));
+                    return Err(Pending::Steps(resource));
                 }
-                let [old, new] = [&current.plan, &plan].map(|plan| show_plan(plan, kill_within));
-                changes.differs(["resource", name.as_str(), "fence"], old, new, None);
-                bound.add(plan.levels_within(kill_within), 0);
-                current.plan = plan;
+                compare_steps(name, [current, &resource], kill_within, None, changes);
+                bound.add(resource.plan.levels_within(kill_within), 0);
+                current.swap_steps(&mut resource);
             }
         }
         Ok(())
@@ -201,19 +194,28 @@ impl Plans {
             "waits until the running lease ends, or its acquire-after is known to cover the longer plan";
         const OTHER_LEASES: &str =
             "would delay fencing of armed tickets; waits until their acquire-after is known to cover that";
+        const STARTED: &str = "waits until what the old steps have started is fenced: move the ticket, or revoke it and grant it again";
         const RESTART: &str =
             "would slow down fencing; restart sitegate-fenced while no ticket is armed here";
         let (config, mut pending) = (&self.config, Changes::default());
         let show = |plan| show_plan(plan, config.kill_within);
         for (name, deferred) in &self.deferred {
-            let key = |field| ["resource", name.as_str(), field];
             match (deferred, config.resources.get(name)) {
                 (Pending::New(resource), _) => {
-                    pending.add(key(""), None, Some(show(&resource.plan)), Some(OTHER_LEASES));
+                    pending.add(
+                        ["resource", name.as_str(), ""],
+                        None,
+                        Some(show(&resource.plan)),
+                        Some(OTHER_LEASES),
+                    );
                 }
-                (Pending::Plan(plan), Some(old)) => {
-                    let why = if is_unarmed(pump, name) { OTHER_LEASES } else { OWN_LEASE };
-                    pending.differs(key("fence"), show(&old.plan), show(plan), Some(why));
+                (Pending::Steps(new), Some(old)) => {
+                    let why = match old.orphaned_by(new) {
+                        _ if is_unarmed(pump, name) => OTHER_LEASES,
+                        Some(_) => STARTED,
+                        None => OWN_LEASE,
+                    };
+                    compare_steps(name, [old, new], config.kill_within, Some(why), &mut pending);
                 }
                 _ => {}
             }
@@ -246,7 +248,7 @@ impl Plans {
     /// Forgets the earlier files that no plan in force comes from.
     pub(super) fn forget_origins(&mut self) {
         self.earlier.retain_mut(|(_, names)| {
-            names.retain(|name| matches!(self.deferred.get(name), Some(Pending::Plan(_) | Pending::Gone)));
+            names.retain(|name| matches!(self.deferred.get(name), Some(Pending::Steps(_) | Pending::Gone)));
             !names.is_empty()
         });
     }
@@ -285,8 +287,36 @@ impl Plans {
 #[derive(Debug)]
 pub(super) enum Pending {
     New(Box<Resource>),
-    Plan(Plan),
+    /// Its hooks and its plan.
+    Steps(Box<Resource>),
     Gone,
+}
+
+/// Adds the differences between the hooks and plans of two versions of a resource.
+fn compare_steps(
+    name: &Name,
+    [old, new]: [&Resource; 2],
+    kill_within: Duration,
+    note: Option<&str>,
+    changes: &mut Changes,
+) {
+    let key = |field| ["resource", name.as_str(), field];
+    let [old_hooks, new_hooks] = [old, new].map(|Resource { start, announcements, stop, status, .. }| {
+        let [start, stop, status] = [start, stop, status].map(|hook| Vec::from_iter(hook.as_deref()));
+        [start, announcements.iter().collect(), stop, status]
+    });
+    for ((field, old), new) in
+        ["start", "announce", "stop", "status"].into_iter().zip(old_hooks).zip(new_hooks)
+    {
+        if old != new {
+            let [old, new] = [old, new].map(|hooks| list(hooks.into_iter().map(show_hook)));
+            changes.differs(key(field), old, new, note);
+        }
+    }
+    if old.plan != new.plan {
+        let [old, new] = [old, new].map(|resource| show_plan(&resource.plan, kill_within));
+        changes.differs(key("fence"), old, new, note);
+    }
 }
 
 /// Arguments and options may hold passwords, and are left out.

@@ -1,5 +1,5 @@
 //! A start with an edited `fenced.toml` while something is armed. The other sites rely on the plans that were in force, so whatever
-//! would make fencing take longer is deferred, as it is on a reload.
+//! would make fencing take longer, or lose track of what was started, is deferred, as it is on a reload.
 
 use std::collections::BTreeSet;
 use std::mem;
@@ -59,10 +59,12 @@ fn keep_plans(plans: &mut Plans, mut before: Config, open: &BTreeSet<Name>) {
     let kill_within = plans.config.kill_within;
     for (name, mut resource) in mem::take(&mut plans.config.resources) {
         match before.resources.remove(&name) {
-            Some(old) if resource.plan.within(kill_within) > old.plan.within(kill_within) => {
-                plans
-                    .deferred
-                    .insert(name.clone(), Pending::Plan(mem::replace(&mut resource.plan, old.plan)));
+            Some(mut old)
+                if resource.plan.within(kill_within) > old.plan.within(kill_within)
+                    || open.contains(&name) && old.orphaned_by(&resource).is_some() =>
+            {
+                resource.swap_steps(&mut old);
+                plans.deferred.insert(name.clone(), Pending::Steps(Box::new(old)));
             }
             None if !open.contains(&name) => {
                 plans.deferred.insert(name, Pending::New(Box::new(resource)));
