@@ -60,6 +60,7 @@ async fn a_wrong_file_changes_nothing() {
         ("[resource.db]\nfence = [{ driver = \"reboott\" }]\n", "did you mean `reboot`?"),
         (missing.as_str(), "/absent does not exist"),
         (moved.as_str(), "a reload cannot change: state-dir, kill-within"),
+        (moved.as_str(), "move or revoke this site's tickets, then restart"),
     ] {
         // Each with something that would be right by itself.
         fs::write(site.path("fenced.toml"), format!("{text}{}", table(&site, "new", "second", "1s")))
@@ -328,6 +329,29 @@ async fn restarts_put_nothing_in_force_that_slows_down_fencing_of_an_armed_lease
     client.fence(db(), Token(5), revoked()).await.unwrap();
     assert_eq!(site.text("levels"), "first\n");
     assert_eq!(within_ms(&reloaded(&mut events).await), 110_000);
+}
+
+#[tokio::test]
+async fn the_directories_move_only_once_nothing_is_armed() {
+    for moved in [&["state"][..], &["run"], &["state", "run"]] {
+        let mut site = Site::new();
+        site.configure_db("setsid sleep 3600 & echo $! > $D/pid", "exit 0", "exit 0");
+        let mut text = format!("socket = {:?}\n{}", site.socket(), site.text("fenced.toml"));
+        fs::write(site.path("fenced.toml"), &text).unwrap();
+        drop(site.running(Token(1)).await);
+        for directory in moved {
+            text = text.replace(&format!("/{directory}\""), &format!("/{directory}-new\""));
+        }
+        fs::write(site.path("fenced.toml"), text).unwrap();
+        assert!(site.terminate().success());
+        let (client, _events) = site.up().await;
+        assert!(matches!(client.status().await.unwrap().resources[0].state, ResourceState::Armed { .. }));
+        client.fence(db(), Token(1), revoked()).await.unwrap();
+        assert!(!is_alive(site.pid("pid").unwrap()), "{moved:?}");
+        assert!(site.terminate().success());
+        let _connected = site.up().await;
+        assert!(moved.iter().all(|directory| site.path(&format!("{directory}-new/lock")).exists()));
+    }
 }
 
 #[tokio::test]

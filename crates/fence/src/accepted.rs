@@ -1,10 +1,11 @@
 //! The configuration that is in force, kept in the runtime directory: with a wrong `fenced.toml`, a restart must not lose the
 //! deadlines of what is armed.
 
-use std::path::{Path, PathBuf};
+use std::io;
+use std::path::{Path, PathBuf, absolute};
 
-use serde::Deserialize;
-use sitegate_backend::{Registry, leases};
+use serde::{Deserialize, Serialize};
+use sitegate_backend::{Registry, leases, with_causes};
 use sitegate_fence_config::{Config, DEFAULT_RUNTIME_DIR, parse};
 use sitegate_host::clock::boot_id;
 use sitegate_host::diagnostic::{FILE_BYTES_MAX, Source};
@@ -24,7 +25,7 @@ pub(crate) fn keep(runtime_dir: &Path, text: &str) -> Result<(), DurableError> {
     durable::replace_with_mode(&runtime_dir.join(FILE_NAME), text.as_bytes(), PRIVATE_FILE)
 }
 
-/// What was in force before, if the file `path` is wrong and something is armed or being fenced.
+/// What was in force before the file `path` was edited, if something is armed or being fenced.
 #[must_use]
 pub fn in_force(path: &Path, backends: &Registry) -> Option<Config> {
     let text = durable::read(&runtime_dir(path).join(FILE_NAME)).ok()??;
@@ -52,8 +53,51 @@ struct Named {
     runtime_dir: PathBuf,
 }
 
-/// The runtime directory that a wrong file names, as far as it can be told: by the line that names it, if that one is right.
+/// The runtime directory that the daemon of a file has used last. It is kept beside that file, the one place that no edit can move.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct LastUsed {
+    /// A copy of the directory that the file is in belongs to another daemon.
+    file: PathBuf,
+    runtime_dir: PathBuf,
+}
+
+impl LastUsed {
+    fn path(file: &Path) -> PathBuf {
+        file.with_file_name(format!(".{}.last-used", file.file_name().unwrap_or_default().display()))
+    }
+
+    fn read(file: &Path) -> Option<Self> {
+        let last: Self = serde_json::from_slice(&durable::read(&Self::path(file)).ok()??).ok()?;
+        (last.file == absolute(file).ok()?).then_some(last)
+    }
+}
+
+/// Notes that the daemon of the file `path` uses `runtime_dir`.
+pub(crate) fn note_runtime_dir(path: &Path, runtime_dir: &Path) -> io::Result<()> {
+    let now = LastUsed { file: absolute(path)?, runtime_dir: absolute(runtime_dir)? };
+    if LastUsed::read(path).as_ref() == Some(&now) {
+        return Ok(());
+    }
+    durable::replace_with_mode(&LastUsed::path(path), &serde_json::to_vec(&now)?, PRIVATE_FILE)
+        .map_err(|error| io::Error::other(with_causes(&error)))
+}
+
+/// What was in force before, if `config` would leave behind the directories that tell what is armed or being fenced.
+pub(crate) fn left_behind(config: &Config, path: &Path) -> Option<Config> {
+    let places =
+        |config: &Config| [&config.state_dir, &config.runtime_dir].map(|dir| dir.canonicalize().ok());
+    let text = durable::read(&runtime_dir(path).join(FILE_NAME)).ok()??;
+    // Parsing takes a while with many resources.
+    (text != config.text.as_bytes())
+        .then(|| in_force(path, &config.backends))?
+        .filter(|before| places(before) != places(config))
+}
+
+/// The runtime directory that was used last, or else the one that the file names. The file may be wrong, so only that line counts.
 pub(crate) fn runtime_dir(path: &Path) -> PathBuf {
+    if let Some(last) = LastUsed::read(path).filter(|last| last.runtime_dir.join(FILE_NAME).exists()) {
+        return last.runtime_dir;
+    }
     let text = read_at_most(path, FILE_BYTES_MAX).unwrap_or_default();
     let text = String::from_utf8_lossy(&text);
     let named = text.lines().filter(|line| line.trim_start().starts_with("runtime-dir"));

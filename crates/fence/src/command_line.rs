@@ -27,6 +27,9 @@ them, or fences those that were not extended in time. SIGHUP reloads the configu
 Exit codes: 0 stopped by a signal, or the check passed; 1 could not start or continue; 2 \
 invalid arguments; 3 invalid configuration while no ticket is armed.";
 
+const MOVED: &str = "error: state-dir or runtime-dir has changed, and only the old directories tell what runs here\n\
+hint: move or revoke this site's tickets, then restart sitegate-fenced";
+
 /// Could not start, or could not go on.
 const FAILED: u8 = 1;
 /// The configuration is wrong.
@@ -121,9 +124,12 @@ fn serve(path: &Path) -> ExitCode {
     // Errors end up in the log, and commands in the file may contain passwords.
     let load = || load(path, &backends).map_err(ConfigError::without_text);
     let (config, wrong) = match kept.map_or_else(load, Ok) {
-        Ok(config) => (config, None),
+        Ok(config) => match accepted::left_behind(&config, path) {
+            Some(before) => (before, Some(MOVED.to_owned())),
+            None => (config, None),
+        },
         Err(error) => match accepted::in_force(path, &backends) {
-            Some(config) => (config, Some(error)),
+            Some(config) => (config, Some(error.to_string())),
             None => {
                 errln!("{error}");
                 return ExitCode::from(WRONG_CONFIGURATION);

@@ -349,5 +349,15 @@ fn needs_restart(old: &Config, new: &Config, limits_are_deferred: bool) -> Resul
 
 /// The settings that a reload would change and cannot.
 #[derive(Debug, thiserror::Error)]
-#[error("error: a reload cannot change: {}\nhint: restart sitegate-fenced; that fences nothing", .0.join(", "))]
+#[error("error: a reload cannot change: {}\nhint: {}", .0.join(", "), self.hint())]
 pub(super) struct NeedsRestart(Vec<&'static str>);
+
+impl NeedsRestart {
+    fn hint(&self) -> &'static str {
+        if self.0.iter().any(|key| ["state-dir", "runtime-dir", "socket"].contains(key)) {
+            "move or revoke this site's tickets, then restart sitegate-fenced"
+        } else {
+            "restart sitegate-fenced; that fences nothing"
+        }
+    }
+}

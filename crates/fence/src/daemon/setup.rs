@@ -54,6 +54,11 @@ pub(super) fn set_up(
 ) -> Result<(Locks, Core, Writers, mpsc::Receiver<Completion>), DaemonError> {
     crate::guard::relieve_stand_in(&config.runtime_dir);
     let runtime = take(&config.runtime_dir, PUBLIC_DIRECTORY)?;
+    if let Err(error) = crate::accepted::note_runtime_dir(path, &config.runtime_dir) {
+        info!(
+            "a later change of runtime-dir will not be detected, so make it only while nothing is armed: {error}"
+        );
+    }
     correct_modes(&config);
     for backend in config.backends.entries().filter(|backend| config.uses(backend.descriptor().name)) {
         backend.prepare();
