@@ -402,7 +402,9 @@ mod slow {
             async move { client.fence(db(), Token(5), revoked()).await }
         });
         while !matches!(next(&mut events).await, Notice::FenceFailed { .. }) {}
-        site.configure(&table(&site, "db", "better", "70s"));
+        let text = site.text("fenced.toml");
+        let (hooks, _) = text.split_once("fence = ").unwrap();
+        fs::write(site.path("fenced.toml"), format!("{hooks}{}", plan(&site, "better", "70s"))).unwrap();
         site.reload().await;
         assert_eq!(fence.await.unwrap().unwrap().token, Token(5));
         assert_eq!(site.text("levels"), "better\n");

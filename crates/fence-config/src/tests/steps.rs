@@ -24,7 +24,7 @@ fn steps_start_in_order_and_stop_in_reverse() {
         DNS.replace("DB", "app")
     );
     let config = load(&text).unwrap();
-    let mut resource = config.resources[&db()].clone();
+    let resource = &config.resources[&db()];
     assert_eq!(subjects(resource.start.as_deref()), ["a.service", "DNS name db.example.com", "b.service"]);
     assert_eq!(subjects(resource.stop.as_deref()), ["b.service", "a.service"]);
     assert_eq!(resource.start.as_ref().unwrap().within, Duration::from_secs(11));
