@@ -4,7 +4,7 @@ In every text, {name} is the case's name, {target} its ticket's target, {add} an
 take it off again, and {daemon} is a process that ignores SIGTERM. A case is judged by that address, that process, and its own `left`.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 
 @dataclass(frozen=True)
@@ -33,6 +33,13 @@ class Case:
     orderly: bool = False
     # `start` does not succeed, or is not waited for.
     starts: bool = True
+    # Nothing of it ever runs.
+    runs: bool = True
+    # Shell commands right before the start, and after the receipt.
+    first: str = ""
+    last: str = ""
+    # The Debian package whose unit it uses.
+    package: str = ""
     # The first try of the plan runs out of time, and a later one succeeds.
     slow: bool = False
     # Shell commands while the ticket is held, each with how the monitor must then describe the outage; with nothing, it must end.
@@ -47,7 +54,11 @@ SLOWLY = "/bin/sh -c 'sleep 0.4; {delete}'"
 ONESHOT = "Type=oneshot\nRemainAfterExit=yes\nExecStart={add}\n"
 FORKING = "Type=forking\nExecStart=/bin/sh -c '{add}; {daemon} &'\nExecStop=/bin/sh -c 'sleep 0.4; kill -9 $MAINPID; {delete}'\n"
 PLAIN = "[Service]\nExecStart={daemon}\n"
-CRASH = "systemctl kill --kill-who=main -s KILL {name}; until systemctl is-failed {name}; do sleep 0.05; done"
+FAILED = "until systemctl is-failed {name}; do sleep 0.05; done"
+CRASH = "systemctl kill --kill-who=main -s KILL {name}; " + FAILED
+DISK = "[Mount]\nWhat=/run/{name}.img\nOptions=loop\nWhere=/{name}\n"
+MAKE_DISK = "truncate -s 8M /run/{name}.img; mkfs.ext4 -q /run/{name}.img"
+USES_DISK = {"{name}.service": "[Unit]\nRequiresMountsFor=/{name}\n[Service]\nExecStart={daemon}\n"}
 FORGET = "systemctl reset-failed {name}; systemctl daemon-reload"
 MOUNT = "[Mount]\nWhat=tmpfs\nType=tmpfs\nWhere=/{name}\n"
 WRITER = "cd /{name} && (setsid sleep 100000 >/dev/null 2>&1 & echo $! >/run/{name}.pid)"
@@ -111,6 +122,19 @@ PROVEN = [
     Case("stopped-by-hand", {"{name}.service": "[Service]\n" + ONESHOT + "ExecStop={delete}\n"}, unit="{name}.service",
          held="systemctl stop {name}; systemctl daemon-reload"),
     Case("crash-cleaned-up", service("ExecStartPre={add}\nExecStart={daemon}\nExecStopPost={delete}\n"), held=CRASH, orderly=True),
+    Case("crashed", service(FORKING), held=CRASH, warns="resets this host"),
+    Case("crashed-orderly", service(FORKING), held=CRASH, orderly=True, warns="crashes"),
+    Case("crashed-forgotten", service(FORKING), held=f"{CRASH}; systemctl daemon-reload", warns="crashes"),
+    Case("crashed-as-user", warns="crashes", held=CRASH, units=service(
+        "User=nobody\nWorkingDirectory=-/usr\nEnvironment=WHO=nobody\nExecStartPre=+{add}\nExecStart={daemon}\n"
+        "ExecStop=/bin/sh -c 'test $(id -un)$PWD$SITEGATE_TOKEN = $WHO/usr1'\nExecStop=+{delete}\n")),
+    Case("start-failed", service(ONESHOT + "ExecStart=/bin/false\nExecStop={delete}\n"), starts=False, held=FAILED),
+    Case("start-hangs", service(ONESHOT + "ExecStart=-/bin/sleep 100\nExecStop={delete}\n"), starts=False, slow=True),
+    Case("check-failed", service("ExecStartPre=/bin/false\n" + ONESHOT + "ExecStop={delete}\n"), starts=False, runs=False),
+    Case("disk", {"disk.mount": DISK + "[Unit]\nPartOf={name}.service\n", **USES_DISK}, unit="{name}.service", first=MAKE_DISK,
+         left="mountpoint /disk"),
+    Case("local", {"local.mount": DISK, **USES_DISK}, unit="{name}.service", first=MAKE_DISK, last="systemctl stop local.mount",
+         warns="local.mount, which stays mounted"),
     Case("kill-is-enough", service("ExecStart={daemon}\nExecStop=/bin/false\n"), held=CRASH,
          level=', kill-is-enough = ["{name}.service"]'),
 ]
@@ -120,10 +144,10 @@ UNPROVEN = [
     Case("stop-fails-orderly", BROKEN_STOP, fails="exited with code 1", orderly=True),
     Case("stop-failed-by-hand", BROKEN_STOP, fails="exited with code 1", held="systemctl stop {name}; systemctl reset-failed {name}"),
     Case("stop-times-out", service(ONESHOT + "TimeoutStopSec=300ms\nExecStop=-/bin/sleep 100\n"), fails="did not stop cleanly"),
-    Case("crashed", service(FORKING), held=CRASH, fails="is not known to have run", warns="crashes"),
-    Case("start-failed", service(ONESHOT + "ExecStart=/bin/false\nExecStop={delete}\n"), starts=False,
-         held="until systemctl is-failed {name}; do sleep 0.05; done", fails="is not known to have run"),
-    Case("start-hangs", service(ONESHOT + "ExecStart=-/bin/sleep 100\nExecStop={delete}\n"), starts=False, fails="ExecStop="),
+    Case("crashed-stop-fails", service("ExecStartPre={add}\nExecStart={daemon}\nExecStop=/bin/kill $MAINPID\n"), held=CRASH,
+         fails="/bin/kill exited with code 1", warns="crashes"),
+    Case("second-check-failed", service("ExecStartPre={add}\nExecStartPre=/bin/false\nExecStart={daemon}\nExecStop=/bin/false\n"),
+         starts=False, held=FAILED, fails="/bin/false exited with code 1", warns="crashes"),
     Case("collected", {"{name}.service": "[Unit]\nCollectMode=inactive-or-failed\n[Service]\n" + ONESHOT + "ExecStop=/bin/false\n"},
          unit="{name}.service", held="systemctl stop {name}", fails="has forgotten", warns="CollectMode="),
     Case("masked", {**ADDRESS, **OTHER}, held="systemctl mask --runtime --now {name}", fails="lost its stop commands"),
@@ -142,4 +166,24 @@ UNPROVEN = [
          repair="rm /etc/systemd/system/{target}.wants/mispelt.service; systemctl add-wants {target} {name}.service"),
 ]
 
-CASES = PROVEN + UNPROVEN
+
+def packaged(package: str, process: str, configuration: str) -> list[Case]:
+    """A server as Debian ships it: it crashes, starts with a mistake in its configuration, and is stopped with one."""
+    whole = Case(package, {}, package=package, unit=f"{package}.service", left=f"pgrep -x {process}", orderly=True)
+    spoil, mend = f"echo 'no such [thing' >>{configuration}", f"sed -i '$d' {configuration}"
+    return [
+        replace(whole, name=f"{package}-crashed", held=f"systemctl kill --kill-who=main -s KILL {package}"),
+        replace(whole, name=f"{package}-misconfigured", first=spoil, last=mend, starts=False, runs=False),
+        replace(whole, name=f"{package}-edited", held=spoil, last=mend),
+    ]
+
+
+PACKAGED = [
+    *packaged("nginx", "nginx", "/etc/nginx/nginx.conf"),
+    *packaged("apache2", "apache2", "/etc/apache2/apache2.conf"),
+    *packaged("haproxy", "haproxy", "/etc/haproxy/haproxy.cfg"),
+    *packaged("redis-server", "redis-server", "/etc/redis/redis.conf"),
+    *packaged("mariadb", "mariadbd", "/etc/mysql/mariadb.conf.d/50-server.cnf"),
+]
+
+CASES = PROVEN + UNPROVEN + PACKAGED

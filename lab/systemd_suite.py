@@ -69,7 +69,7 @@ class Ticket:
         self.machine.put("/usr/sbin/lab-daemon", DAEMON, 0o755)
         for name, text in self.case.units.items():
             self.machine.put(f"/usr/lib/systemd/system/{self.fill(name)}", self.fill(text))
-        hook = f'{{ unit = "{self.unit}", within = "4s" }}'
+        hook = f'{{ unit = "{self.unit}", within = "{30 if self.case.package else 4}s" }}'
         level = f'{{ driver = "systemd", unit = "{self.unit}", within = "4s"{self.fill(self.case.level)} }}'
         may_fail = "" if last_level else "last-level-may-fail = true\n"
         resource = f"[resource.{self.name}]\nstart = {hook}\nstop = {hook}\nfence = [{level}{last_level}]\n{may_fail}"
@@ -150,13 +150,16 @@ def monitor(ticket: Ticket) -> None:
 def play(ticket: Ticket) -> None:
     """Grants the ticket, does what the case says, and takes the ticket away."""
     case, client = ticket.case, Client(ticket.machine, ticket.name)
+    ticket.shell(case.first)
     warned = ticket.machine.run("sitegate-fenced", "--check", "--config", f"/etc/sitegate/{ticket.name}.toml").stderr
     client.arm(600)
     client.send("start", token=1)
     if case.starts:
         expect(not (why := client.next("started")["failed"]), f"start failed: {why}")
+    if not case.runs:
+        expect(client.next("started")["failed"], "the start has not failed")
     ticket.shell(case.by_hand)
-    until("it runs", ticket.left, 10)
+    until("it runs", lambda: ticket.left() or not case.runs, 10)
     if case.monitored:
         monitor(ticket)
     ticket.shell(case.held)
@@ -184,6 +187,7 @@ def play(ticket: Ticket) -> None:
     else:
         expect(not why, f"the level failed: {why}")
     client.close()
+    ticket.shell(case.last)
     expect(case.warns in warned if case.warns else not warned, f"check said: {warned or 'nothing'}")
 
 
@@ -271,9 +275,11 @@ def apart(programs: Path, directory: Path, names: list[str]) -> bool:
     lab = units.Lab(programs, scratch, cgroups)
     lab.install()
     cases = [case for case in CASES if case.name in names]
-    benches = [Machine(f"bench{number}", scratch, cgroups) for number in range(min(BENCHES, len(cases)))]
-    rows = [partial(play_all, bench, install_bench(lab, bench, cases[number::BENCHES])) for number, bench in enumerate(benches)]
-    pool = ThreadPoolExecutor(BENCHES + 1)
+    # The packaged servers listen on fixed ports, and all machines share one network.
+    shares = [[case for case in cases if case.package]] + [[case for case in cases if not case.package][n::BENCHES] for n in range(BENCHES)]
+    benches = {Machine(f"bench{number}", scratch, cgroups): share for number, share in enumerate(shares) if share}
+    rows = [partial(play_all, bench, install_bench(lab, bench, share)) for bench, share in benches.items()]
+    pool = ThreadPoolExecutor(len(shares))
     try:
         played = [pool.submit(row) for row in rows]
         results = [judged(FAILOVER, partial(failover, lab, install_sites(lab)))] if FAILOVER in names else []
@@ -293,6 +299,8 @@ def run(options: argparse.Namespace, directory: Path, *_: object) -> int:
     names = options.scenarios.split(",") if options.scenarios else NAMES
     problems = [f"no scenario `{name}`; there are: {', '.join(NAMES)}" for name in names if name not in NAMES]
     problems += [f"{path} is missing: apt-get install {package}" for path, package in NEEDED.items() if not Path(path).exists()]
+    packages = sorted({case.package for case in CASES if case.package and case.name in names})
+    problems += [f"{name}.service is missing: install its package" for name in packages if not Path(f"/lib/systemd/system/{name}.service").exists()]
     if problems:
         print("\n".join(f"error: {problem}" for problem in problems), file=sys.stderr)
         return 2

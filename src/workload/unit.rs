@@ -51,8 +51,8 @@ status = {{ unit = {unit}, within = "5s" }}
 fn level(Gate { subject, fence_within, .. }: &Gate<'_>) -> String {
     let unit = quoted(subject);
     format!(
-        r#"  # If the unit's ExecStop= only ends its own processes, add kill-is-enough = [{unit}]. Without that key, a crash of
-  # such a unit ends in a reset (docs/fencing.md, "Stop commands").
+        r#"  # The unit's ExecStop= must succeed, also after a crash, or the host is reset. If that command only ends the unit's own
+  # processes, add kill-is-enough = [{unit}] (docs/fencing.md, "Stop commands").
   {{ driver = "systemd", unit = {unit}, within = "{fence_within}" }},
 "#
     )

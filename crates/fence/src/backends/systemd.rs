@@ -3,7 +3,8 @@
 //! Everything that speaks to systemd does so in a process of its own, `sitegate-fenced systemd …`, run and killed as any other
 //! program of a resource: no bus that hangs, and no library that speaks to it, comes near the loop that fences. `members.rs` says
 //! which units belong, `manager.rs` is the way to systemd, `stop.rs`, `start.rs` and `inspect.rs` are what is done with both.
-//! `teardown.rs`, `ledger.rs` and `defects.rs` decide whether units that are down are proven stopped.
+//! `teardown.rs`, `ledger.rs` and `defects.rs` decide whether units that are down are proven stopped, and `skipped.rs` runs the stop
+//! commands that systemd has left out.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -21,6 +22,7 @@ mod manager;
 mod members;
 mod properties;
 mod shutdown;
+mod skipped;
 mod start;
 mod stop;
 mod teardown;

@@ -1,6 +1,6 @@
 //! What is wrong with the units of a ticket: what makes the level fail, and what deserves a warning.
 
-use sitegate_drivers::systemd::kind;
+use sitegate_drivers::systemd::{is_special, kind};
 
 use super::members::{Snapshot, Unit};
 
@@ -68,7 +68,7 @@ pub(super) fn errors(snapshot @ Snapshot { found, table, .. }: &Snapshot) -> Vec
 }
 
 /// What may let a unit run without its ticket, or make the level fail in some cases.
-pub(super) fn warnings(Snapshot { root, found, table }: &Snapshot) -> Vec<String> {
+pub(super) fn warnings(snapshot @ Snapshot { root, found, table }: &Snapshot) -> Vec<String> {
     let otherwise = found.started_otherwise(table).into_iter().map(|(unit, by)| {
         let by = by.join(", ");
         format!("{unit} is started by {by} too, so it can run without its ticket, for example at boot: run systemctl disable on it")
@@ -76,7 +76,25 @@ pub(super) fn warnings(Snapshot { root, found, table }: &Snapshot) -> Vec<String
     let units = || found.all.iter().map(|name| &table[name]);
     let masked = joined(root, units(), &table[root]).filter(|unit| unit.load == "masked");
     let masked = masked.map(|unit| format!("{} is masked, so the ticket does not start it", unit.id));
-    otherwise.chain(masked).chain(units().flat_map(of_service)).collect()
+    let mounts = own_mounts(snapshot).filter(|mount| !mount.teardown.kill_is_enough).map(|Unit { id, .. }| {
+        format!(
+            "{root} mounts {id}, which stays mounted when the ticket leaves, so a shared disk would be mounted at two sites: \
+             if it is shared, add PartOf={root} to the [Unit] section of {id}; if it is local, list it in the level's `kill-is-enough`"
+        )
+    });
+    otherwise.chain(masked).chain(mounts).chain(units().flat_map(of_service)).collect()
+}
+
+/// The mounts that only the ticket's units ask for, and that do not belong.
+pub(super) fn own_mounts(Snapshot { found, table, .. }: &Snapshot) -> impl Iterator<Item = &Unit> {
+    let is_own = |unit: &&Unit| {
+        unit.pulled_by.iter().any(|by| found.all.contains(by))
+            && unit.pulled_by.iter().all(|by| found.all.contains(by) || kind(by) == "mount")
+    };
+    let others = table.values().filter(|unit| !found.all.contains(&unit.id) && !is_special(&unit.id));
+    others
+        .filter(|unit| kind(&unit.id) == "mount" && unit.id != "tmp.mount" && unit.is_loaded())
+        .filter(is_own)
 }
 
 fn of_service(Unit { id, teardown, .. }: &Unit) -> Vec<String> {
@@ -84,9 +102,10 @@ fn of_service(Unit { id, teardown, .. }: &Unit) -> Vec<String> {
     if kind(id) != "service" {
         return warnings;
     }
-    if teardown.may_be_skipped() && !teardown.remains {
+    if teardown.depends_on_skippable() && !teardown.remains {
         warnings.push(format!(
-            "if {id} crashes, systemd skips its ExecStop= and the level fails: clean up in ExecStopPost= instead; {IF_ENOUGH}"
+            "if {id} crashes and its ExecStop= fails without the main process, the level fails, and a `reboot` level resets this host: \
+             make that command succeed when nothing is left to stop; or, {IF_ENOUGH}"
         ));
     }
     if teardown.remains && teardown.commands.is_empty() {

@@ -33,7 +33,7 @@ pub(super) async fn running(
     let mut unknown = defects::unknown(&snapshot, ledger.has_workload());
     let skipped = found.skipped.iter().map(|name| &table[name]).filter(|unit| !unit.is_down());
     unknown.extend(skipped.map(defects::skipped));
-    unknown.extend(unproven(&snapshot, &mut ledger));
+    unknown.extend(unproven(&snapshot, &mut ledger, false));
     if unknown.is_empty() { Ok(None) } else { Err(SystemdError::Units(unknown)) }
 }
 
@@ -41,10 +41,12 @@ fn runs(unit: &Unit) -> Result<bool, SystemdError> {
     Ok(!unit.is_down() || !unit.cgroup.is_empty() && populated(&unit.cgroup)?)
 }
 
-/// The units that are down without proof.
-fn unproven(Snapshot { found, table, .. }: &Snapshot, ledger: &mut Ledger) -> Vec<String> {
-    let down = found.all.iter().filter(|name| table[*name].is_down());
-    down.filter_map(|name| ledger.settle(name, &table[name]).err()).collect()
+/// The units that are down without proof. `in_a_fence`: without those whose skipped stop commands a fence would run.
+fn unproven(Snapshot { found, table, .. }: &Snapshot, ledger: &mut Ledger, in_a_fence: bool) -> Vec<String> {
+    let counts =
+        |name: &&String| table[*name].is_down() && !(in_a_fence && ledger.is_due(name, &table[*name]));
+    let down: Vec<&String> = found.all.iter().filter(counts).collect();
+    down.into_iter().filter_map(|name| ledger.settle(name, &table[name]).err()).collect()
 }
 
 /// What a fence would do as things stand.
@@ -62,13 +64,14 @@ pub(super) async fn forecast(call: &Call, tickets: &Path, until: Instant) -> Res
     let mut ledger = Ledger::load(tickets, &call.resource)?;
     let snapshot = snapshot(call, &ledger, until).await?;
     let mut errors = defects::errors(&snapshot);
-    errors.extend(unproven(&snapshot, &mut ledger));
+    errors.extend(unproven(&snapshot, &mut ledger, true));
     errors.extend(snapshot.table.values().find_map(|unit| runs(unit).err()).map(|error| error.to_string()));
     let mut warnings = defects::warnings(&snapshot);
     let strangers = call
         .kill_is_enough
         .iter()
-        .filter(|unit| !snapshot.found.all.iter().any(|name| name == unit.as_str()));
+        .filter(|unit| !snapshot.found.all.iter().any(|name| name == unit.as_str()))
+        .filter(|unit| !defects::own_mounts(&snapshot).any(|mount| mount.id == unit.as_str()));
     warnings.extend(
         strangers
             .map(|unit| format!("`kill-is-enough` lists {unit}, which does not belong to {}", call.unit)),

@@ -146,6 +146,20 @@ impl Ledger {
         self.entries.insert(unit.id.clone(), if owes { Entry::OwesTeardown } else { Entry::Started });
     }
 
+    /// Whether a unit that is down is proven stopped once the stop commands that systemd has skipped succeed.
+    pub(super) fn is_due(&self, name: &str, unit: &Unit) -> bool {
+        let entry = self.entries.get(name);
+        kind(name) == "service"
+            && !matches!(entry, Some(Entry::Unproven(_)))
+            && unit.teardown.was_skipped(entry == Some(&Entry::OwesTeardown))
+    }
+
+    /// Notes how the skipped stop commands of a unit went.
+    pub(super) fn conclude(&mut self, name: &str, failure: Option<String>) {
+        let unproven = |how| Entry::Unproven(format!("did not stop cleanly after it had failed: {how}"));
+        self.entries.insert(name.to_owned(), failure.map_or(Entry::Stopped, unproven));
+    }
+
     /// Decides whether a unit that is down and has no processes is proven stopped, and notes the result.
     ///
     /// # Errors

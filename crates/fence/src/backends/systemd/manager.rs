@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use zbus::connection::Builder;
-use zbus::{Connection, Error, Message, OwnedObjectPath, OwnedVariant};
+use zbus::{Connection, Error, Message, OwnedObjectPath, OwnedVariant, Variant};
 
 use super::call::Call;
 use super::error::SystemdError;
@@ -63,8 +63,8 @@ impl<'a> Manager<'a> {
         answer.map_err(|error| SystemdError::call(method, in_words(&error)))
     }
 
-    /// What systemd says of a unit, also of one that does not exist.
-    pub(super) async fn unit(&self, name: &str) -> Result<Unit, SystemdError> {
+    /// The properties of a unit, also of one that does not exist.
+    pub(super) async fn properties(&self, name: &str) -> Result<Properties, SystemdError> {
         let loaded = self.ask("LoadUnit", &(name,)).await?;
         let path: OwnedObjectPath =
             loaded.body().deserialize().map_err(|error| SystemdError::call(name, error))?;
@@ -73,9 +73,14 @@ impl<'a> Manager<'a> {
         let answer =
             self.connection.call_method(Some(DESTINATION), &path, Some(PROPERTIES), "GetAll", &all).await;
         let answer = answer.map_err(|error| SystemdError::call(name, in_words(&error)))?;
-        let properties =
-            Properties(answer.body().deserialize().map_err(|error| SystemdError::call(name, error))?);
-        let mut unit = properties
+        Ok(Properties(answer.body().deserialize().map_err(|error| SystemdError::call(name, error))?))
+    }
+
+    /// What systemd says of a unit, also of one that does not exist.
+    pub(super) async fn unit(&self, name: &str) -> Result<Unit, SystemdError> {
+        let mut unit = self
+            .properties(name)
+            .await?
             .unit()
             .ok_or_else(|| SystemdError::call(name, "systemd does not describe it as a unit"))?;
         if self.call.kill_is_enough.iter().any(|listed| listed.as_str() == unit.id) {
@@ -112,6 +117,16 @@ impl<'a> Manager<'a> {
     /// Queues its start.
     pub(super) async fn start(&self, name: &str) -> Result<(), SystemdError> {
         self.ask("StartUnit", &(name, REPLACE)).await.map(drop)
+    }
+
+    /// Creates a unit that has no file, and queues its start.
+    pub(super) async fn start_transient(
+        &self,
+        name: &str,
+        settings: &[(&str, Variant<'_>)],
+    ) -> Result<(), SystemdError> {
+        let others: &[(&str, &[(&str, Variant<'_>)])] = &[];
+        self.ask("StartTransientUnit", &(name, REPLACE, settings, others)).await.map(drop)
     }
 
     /// Queues its stop, and takes what else is queued for it out of the queue.

@@ -131,7 +131,10 @@ impl Members {
             }
             let is_bound = unit.stops.contains(other) || unit.triggers.contains(other);
             let belongs = if !is_bound && !joins {
-                // Not mounts: whatever uses a path starts those below it.
+                // Not mounts: whatever uses a path starts those below it. They are read for a warning.
+                if kind(other) == "mount" {
+                    self.read(other, table);
+                }
                 matches!(kind(other), "service" | "socket" | "timer" | "path" | "target")
                     && !is_systemds(other)
                     && self.is_its_own(other, table)

@@ -6,7 +6,7 @@ use sitegate_drivers::systemd::kind;
 use zbus::{OwnedVariant, Variant};
 
 use super::members::Unit;
-use super::teardown::{Outcome, StopCommand, Teardown};
+use super::teardown::{Outcome, StopCommand, Teardown, only_ends_processes};
 
 /// Properties that name what a unit starts, what starts it, and what systemd stops with it; see `unit_atoms` in systemd's
 /// `unit-dependency-atom.c`. Older versions lack some, and have nothing in their place.
@@ -17,6 +17,12 @@ const STOPS: [&str; 5] = ["RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf", 
 const START_COMMANDS: [&str; 4] = ["ExecStartPre", "ExecStart", "ExecStartPost", "ExecReload"];
 /// `CLD_EXITED` of waitid(2): the process was not ended by a signal.
 const EXITED: i32 = 1;
+
+/// The flag for the prefix `-`.
+pub(super) const IGNORE_FAILURE: &str = "ignore-failure";
+
+/// A program, its arguments from the zeroth on, and its flags, as in `ExecStartEx`.
+pub(super) type CommandLine = (String, Vec<String>, Vec<String>);
 
 /// The properties of all interfaces of one unit.
 #[derive(Debug)]
@@ -62,11 +68,14 @@ impl Properties {
             "socket" => (&["ExecStopPre", "ExecStopPost"], "TimeoutUSec"),
             _ => (&[], ""),
         };
-        let mut commands = Vec::new();
+        let (mut commands, main) = (Vec::new(), self.commands("ExecStart").unwrap_or_default());
         for &setting in settings {
             let timeout_us = u64::try_from(self.get(timeout)?).ok()?;
             for command in self.commands(setting)? {
-                let outcome = command.outcome(timeout_us, &self.success_codes());
+                let outcome = match &main[..] {
+                    [server] if only_ends_processes(&command.program, &server.program) => Outcome::Irrelevant,
+                    _ => command.outcome(timeout_us, &self.success_codes()),
+                };
                 commands.push(StopCommand { setting, program: command.program, outcome });
             }
         }
@@ -75,6 +84,7 @@ impl Properties {
         Some(Teardown {
             commands,
             has_started: starts.any(|command| command.began_us != 0),
+            failed_at_once: self.has_failed_at_once(),
             failure: self
                 .text("Result")
                 .filter(|result| !matches!(result.as_str(), "success" | "exec-condition")),
@@ -88,11 +98,59 @@ impl Properties {
         })
     }
 
+    /// systemd erases the records of commands at each automatic restart, so they tell nothing about the attempts before.
+    fn has_failed_at_once(&self) -> bool {
+        let [before, main] =
+            ["ExecStartPre", "ExecStart"].map(|setting| self.commands(setting).unwrap_or_default());
+        let has_failed =
+            |first: &Command| matches!(first.outcome(0, &self.success_codes()), Outcome::Failed(_));
+        self.get("NRestarts") == Some(&Variant::U32(0))
+            && before.first().is_some_and(has_failed)
+            && before.iter().skip(1).chain(&main).all(|command| command.began_us == 0)
+    }
+
+    /// The first of its `ExecStart=` commands that has not succeeded, and how it went.
+    pub(super) fn start_failure(&self) -> Option<String> {
+        let Some(commands) = self.commands("ExecStart") else {
+            return Some("a command is unknown".to_owned());
+        };
+        commands.iter().find_map(|command| match command.outcome(0, &self.success_codes()) {
+            Outcome::Succeeded => None,
+            Outcome::Failed(how) => Some(format!("{} {how}", command.program)),
+            Outcome::Unrecorded | Outcome::Irrelevant => {
+                Some(format!("{} is not known to have run", command.program))
+            }
+        })
+    }
+
+    /// The program, the arguments and the flags of each command of `setting`.
+    pub(super) fn command_lines(&self, setting: &str) -> Option<Vec<CommandLine>> {
+        let texts = |value: &Variant<'_>| elements(value)?.map(text).collect::<Option<Vec<_>>>();
+        let read = |value: &Variant<'_>| {
+            let [program, arguments, flags, ..] = fields(value)? else { return None };
+            let flags = match flags {
+                Variant::Bool(may_fail) => Vec::from_iter(may_fail.then(|| IGNORE_FAILURE.to_owned())),
+                flags => texts(flags)?,
+            };
+            Some((text(program)?, texts(arguments)?, flags))
+        };
+        elements(self.get(&format!("{setting}Ex")).or_else(|| self.get(setting))?)?.map(read).collect()
+    }
+
+    /// A property, unless it is missing, empty or false.
+    pub(super) fn if_set(&self, name: &str) -> Option<&Variant<'static>> {
+        self.get(name).filter(|value| match value {
+            Variant::Bool(is_set) => *is_set,
+            Variant::Array(array) => !array.is_empty(),
+            other => text(other).is_none_or(|text| !text.is_empty()),
+        })
+    }
+
     fn get(&self, name: &str) -> Option<&Variant<'static>> {
         self.0.get(name).map(|value| &**value)
     }
 
-    fn text(&self, name: &str) -> Option<String> {
+    pub(super) fn text(&self, name: &str) -> Option<String> {
         text(self.get(name)?)
     }
 

@@ -8,7 +8,8 @@ use super::call::{Call, POLL};
 use super::error::SystemdError;
 use super::ledger::Ledger;
 use super::manager::Manager;
-use super::members::Snapshot;
+use super::members::{Snapshot, Unit};
+use super::skipped::{Progress, Skipped};
 use super::ticket;
 
 /// Says that the ticket is held, has systemd start the unit, and waits until all that was started with it has come up.
@@ -20,9 +21,12 @@ pub(super) async fn start(call: &Call, tickets: &Path, until: Instant) -> Result
     let held = ticket::hold(tickets, &call.resource, &told("SITEGATE_TOKEN"), &told("SITEGATE_SITE"));
     held?;
     let mut ledger = Ledger::load(tickets, &call.resource)?;
+    let mut unclean = ledger.open();
     let begun = async {
         let manager = Manager::connect(call).await?;
         let Snapshot { found, table, .. } = manager.snapshot(&[]).await?;
+        let is_unclean = |name: &&String| !table[*name].is_down() || table[*name].teardown.failure.is_some();
+        unclean.extend(found.all.iter().filter(is_unclean).cloned());
         ledger.begin(found.all.iter().map(|name| &table[name]));
         ledger.save()?;
         // What was tried without the ticket, or has failed here in an earlier tenure, counts for nothing (StartLimitBurst=).
@@ -40,7 +44,14 @@ pub(super) async fn start(call: &Call, tickets: &Path, until: Instant) -> Result
         ledger.save()?;
         match judge(&snapshot) {
             Start::Up(units) => return Ok(format!("started {}", units.join(", "))),
-            Start::Failed(failed) => return Err(SystemdError::Units(vec![failed])),
+            Start::Failed(failed) => {
+                let fresh = snapshot.found.all.iter().filter(|name| !unclean.contains(name));
+                for unit in fresh.map(|name| &snapshot.table[name]) {
+                    // If this fails, the stop commands have to succeed.
+                    let _ = timeout_at(until, excuse(&manager, unit, &mut ledger)).await;
+                }
+                return Err(SystemdError::Units(vec![failed]));
+            }
             Start::Coming(coming) => why = SystemdError::Units(vec![coming]),
         }
         if Instant::now() + POLL >= until {
@@ -49,6 +60,21 @@ pub(super) async fn start(call: &Call, tickets: &Path, until: Instant) -> Result
         sleep(POLL).await;
     }
     Err(why)
+}
+
+/// A unit that failed in its first `ExecStartPre=`, usually a check of its configuration, counts as stopped. Its stop commands run in
+/// case that command has done more, and may fail, because they find nothing to stop.
+async fn excuse(manager: &Manager<'_>, unit: &Unit, ledger: &mut Ledger) -> Result<(), SystemdError> {
+    if !(unit.is_down() && unit.teardown.failed_at_once && ledger.is_due(&unit.id, unit)) {
+        return Ok(());
+    }
+    let mut skipped = Skipped::default();
+    while skipped.run(manager, unit).await? == Progress::Running {
+        sleep(POLL).await;
+    }
+    manager.reset(&unit.id).await?;
+    ledger.conclude(&unit.id, None);
+    ledger.save()
 }
 
 #[derive(Debug, PartialEq, Eq)]

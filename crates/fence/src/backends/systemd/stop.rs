@@ -19,6 +19,7 @@ use super::groups::{self, at, populated};
 use super::ledger::Ledger;
 use super::manager::Manager;
 use super::members::{Snapshot, Table, Unit};
+use super::skipped::{Progress, Skipped};
 use super::{defects, ticket};
 
 mod kill;
@@ -76,6 +77,7 @@ struct Stopping<'a> {
     ledger: Ledger,
     /// Why the ledger could not be read. What systemd knows of is stopped all the same.
     ledger_error: Option<SystemdError>,
+    skipped: Skipped,
     /// All that was found to belong, in any round.
     seen: Vec<String>,
     /// All control groups that any of it had.
@@ -96,7 +98,17 @@ impl<'a> Stopping<'a> {
         let loaded = Ledger::load(tickets, &call.resource);
         let ledger_error = loaded.as_ref().err().cloned();
         let (began, ledger) = (Instant::now(), loaded.unwrap_or_default());
-        Self { call, tickets, began, ledger, ledger_error, seen: Vec::new(), groups: BTreeMap::new() }
+        let skipped = Skipped::default();
+        Self {
+            call,
+            tickets,
+            began,
+            ledger,
+            ledger_error,
+            skipped,
+            seen: Vec::new(),
+            groups: BTreeMap::new(),
+        }
     }
 
     /// Rounds until nothing is left; gives what is stopped then.
@@ -162,7 +174,8 @@ impl<'a> Stopping<'a> {
             (self.call.verb == Verb::Fence, Phase::after(self.began.elapsed(), self.call.within));
         let mut round = Round::default();
         if is_fence {
-            let is_due = up.iter().any(|unit| !unit.teardown.commands.is_empty());
+            let is_due = up.iter().any(|unit| !unit.teardown.commands.is_empty())
+                || self.seen.iter().any(|name| self.ledger.is_due(name, &table[name]));
             let change = if is_due { ticket::restore } else { ticket::withdraw };
             round
                 .left
@@ -239,6 +252,25 @@ impl<'a> Stopping<'a> {
             let unit = &table[name];
             if let Some(left) = left(name, table, &self.groups, populated) {
                 round.left.push(left);
+            } else if self.ledger.is_due(name, unit) {
+                // The next round settles it.
+                round.left.push(match self.skipped.run(manager, unit).await {
+                    Ok(Progress::Running) => {
+                        format!("the ExecStop= of {name}, which systemd skipped, is still running")
+                    }
+                    Ok(Progress::Succeeded) => {
+                        self.ledger.conclude(name, None);
+                        let _ = manager.reset(name).await;
+                        format!("{name} has only just stopped")
+                    }
+                    Ok(Progress::Failed(how)) => {
+                        self.ledger.conclude(name, Some(how.clone()));
+                        format!("{name} did not stop cleanly: {how}")
+                    }
+                    Err(error) => {
+                        format!("cannot run the ExecStop= of {name}, which systemd skipped: {error}")
+                    }
+                });
             } else if let Err(why) = self.ledger.settle(name, unit) {
                 round.unproven.push(why);
             } else if unit.teardown.is_needed() && unit.teardown.failure.is_some() {

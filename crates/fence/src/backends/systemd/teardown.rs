@@ -4,6 +4,29 @@
 //! `inactive` and `failed` do not show that these commands ran: systemd skips `ExecStop=` when the main process fails, when the
 //! start fails, and when the stop arrives during a start or a reload (`service_enter_running` and `service_stop` in its service.c).
 
+/// Servers that hold nothing but their own processes.
+const PLAIN_SERVERS: [&str; 9] = [
+    "apache2",
+    "apache2ctl",
+    "apachectl",
+    "haproxy",
+    "httpd",
+    "memcached",
+    "nginx",
+    "redis-server",
+    "valkey-server",
+];
+/// Programs that only tell such a server to exit. They fail if it has crashed, or if its configuration has a mistake.
+const TELL_TO_EXIT: [&str; 7] =
+    ["apache2", "apache2ctl", "apachectl", "httpd", "kill", "nginx", "start-stop-daemon"];
+
+/// Whether the stop command `program` does nothing but end the processes of `server`. Empty control groups are better proof of that.
+pub(super) fn only_ends_processes(program: &str, server: &str) -> bool {
+    let is_among =
+        |path: &str, names: &[&str]| path.rsplit('/').next().is_some_and(|name| names.contains(&name));
+    is_among(server, &PLAIN_SERVERS) && is_among(program, &TELL_TO_EXIT)
+}
+
 /// The settings of a unit that decide how it stops, and how its stop commands went since it was last started.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Teardown {
@@ -11,6 +34,8 @@ pub(super) struct Teardown {
     pub(super) commands: Vec<StopCommand>,
     /// Whether a start or reload command is on record. `daemon-reload` erases the records of all commands.
     pub(super) has_started: bool,
+    /// Its only attempt to start ended in the first `ExecStartPre=`.
+    pub(super) failed_at_once: bool,
     /// `Result`, unless it is a success.
     pub(super) failure: Option<String>,
     /// `CollectMode=inactive-or-failed`: systemd unloads the failed unit, which then looks cleanly stopped.
@@ -41,6 +66,8 @@ pub(super) enum Outcome {
     Unrecorded,
     /// It exited in time, with a code that the unit accepts.
     Succeeded,
+    /// It does not matter: see [`only_ends_processes`].
+    Irrelevant,
     /// How it failed.
     Failed(String),
 }
@@ -54,6 +81,21 @@ impl Teardown {
     /// Whether it has commands that systemd runs only if the unit is stopped while it is up and healthy.
     pub(super) fn may_be_skipped(&self) -> bool {
         self.commands.iter().any(|command| command.setting != "ExecStopPost")
+    }
+
+    /// Whether it has a stop command that must succeed, and that systemd skips after a crash.
+    pub(super) fn depends_on_skippable(&self) -> bool {
+        self.commands
+            .iter()
+            .any(|command| command.setting == "ExecStop" && command.outcome != Outcome::Irrelevant)
+    }
+
+    /// Whether a service that is down lacks nothing for a proof but that its unrecorded stop commands run.
+    pub(super) fn was_skipped(&self, owed: bool) -> bool {
+        let has = |is: fn(&Outcome) -> bool| self.commands.iter().any(|command| is(&command.outcome));
+        (self.failure.is_some() || owed && self.has_started)
+            && has(|outcome| *outcome == Outcome::Unrecorded)
+            && !has(|outcome| matches!(outcome, Outcome::Failed(_)))
     }
 
     /// Checks the teardown of a unit that is down. `owed`: the unit is known to have been started with a teardown.
@@ -72,8 +114,10 @@ impl Teardown {
         if self.detaches && owed {
             return Err("was unmounted lazily, so its file system may still be in use".to_owned());
         }
-        let Some(StopCommand { setting, program, outcome }) =
-            self.commands.iter().find(|command| command.outcome != Outcome::Succeeded)
+        let Some(StopCommand { setting, program, outcome }) = self
+            .commands
+            .iter()
+            .find(|command| !matches!(command.outcome, Outcome::Succeeded | Outcome::Irrelevant))
         else {
             return Ok(());
         };

@@ -63,3 +63,16 @@ fn services_whose_stop_may_prove_nothing_are_warnings() {
         assert!(warned(teardown).contains(why), "{why}");
     }
 }
+
+#[test]
+fn a_mount_that_only_the_ticket_needs_is_a_warning_until_the_user_decides() {
+    let warned = |more: &str, is_listed| {
+        let lines = format!(
+            "{ONE}\na.service: requires -.mount var.mount srv.mount\nlocal-fs.target: requires var.mount{more}"
+        );
+        warnings(&snapshot(&lines, "srv.mount", |unit| unit.teardown.kill_is_enough = is_listed))
+    };
+    assert!(matches!(&warned("", false)[..], [only] if only.contains("srv.mount, which stays mounted")));
+    assert!(warned("", true).is_empty());
+    assert!(warned("\nsrv.mount: part-of sitegate-ticket@db.target", false).is_empty());
+}

@@ -21,6 +21,26 @@ fn a_unit_is_proven_stopped_if_it_has_no_stop_commands_or_all_succeeded() {
 }
 
 #[test]
+fn only_the_stop_commands_of_known_servers_are_irrelevant() {
+    assert!(only_ends_processes("/usr/sbin/apachectl", "/usr/sbin/apachectl"));
+    assert!(only_ends_processes("/bin/kill", "/usr/bin/redis-server"));
+    assert!(!only_ends_processes("/bin/kill", "/usr/bin/docker"));
+    assert!(!only_ends_processes("/sbin/ip", "/usr/sbin/nginx"));
+    assert_eq!(failed(with("ExecStop", Outcome::Irrelevant)).verify(true), Ok(()));
+}
+
+#[test]
+fn a_stop_command_is_run_again_only_if_systemd_skipped_it() {
+    let unrecorded = || with("ExecStop", Outcome::Unrecorded);
+    assert!(failed(unrecorded()).was_skipped(false));
+    assert!(Teardown { has_started: true, ..unrecorded() }.was_skipped(true));
+    assert!(!unrecorded().was_skipped(true), "it was stopped and unloaded");
+    let mut broken = failed(unrecorded());
+    broken.commands.extend(with("ExecStopPost", Outcome::Failed(String::new())).commands);
+    assert!(!broken.was_skipped(true));
+}
+
+#[test]
 fn a_stop_command_that_failed_or_did_not_run_is_no_proof() {
     let broken = || with("ExecStop", Outcome::Failed("exited with code 1".to_owned()));
     let unrecorded = || with("ExecStop", Outcome::Unrecorded);
