@@ -88,7 +88,8 @@ pub(super) fn warnings(snapshot @ Snapshot { root, found, table }: &Snapshot) ->
 /// The mounts that only the ticket's units ask for, and that do not belong.
 pub(super) fn own_mounts(Snapshot { found, table, .. }: &Snapshot) -> impl Iterator<Item = &Unit> {
     let is_own = |unit: &&Unit| {
-        unit.pulled_by.iter().any(|by| found.all.contains(by))
+        // Not by its `pulled_by`, which lacks the members that systemd has unloaded since.
+        found.all.iter().any(|name| table[name].pulls.contains(&unit.id))
             && unit.pulled_by.iter().all(|by| found.all.contains(by) || kind(by) == "mount")
     };
     let others = table.values().filter(|unit| !found.all.contains(&unit.id) && !is_special(&unit.id));
