@@ -52,6 +52,8 @@ pub enum Kind {
     NodeSilent,
     /// The roll of the site's nodes is lost or cannot be written, so the site can give no receipt.
     RollLost,
+    /// A stop has failed and ended in a reset of the host. The resource cannot be armed until its plan has passed a test.
+    ResetHost,
     /// A kind that this release does not know.
     #[serde(other)]
     Unknown,

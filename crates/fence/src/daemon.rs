@@ -50,6 +50,7 @@ mod queries;
 mod reload;
 mod removed;
 mod requester;
+mod resets;
 mod restart;
 mod roll;
 mod runs;

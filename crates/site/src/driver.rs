@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sitegate_api::ProblemId;
+use sitegate_fence_client::findings::Kind;
 use sitegate_fence_client::status::Status;
 use sitegate_fence_client::wire::{Notice, Receipt};
 use sitegate_fence_client::{Client, Event as FencedEvent, Events};
@@ -65,6 +66,8 @@ pub(super) struct SiteDriver {
     late: BTreeMap<TicketName, String>,
     /// Why the configuration or the fence daemon keeps this site from acquiring tickets.
     obstacles: Vec<Finding>,
+    /// The tickets whose stop has reset this host, as of the last status.
+    barred: Vec<TicketName>,
     findings: FenceFindings,
     /// The fences whose receipt has not been counted. The fence daemon repeats a receipt to whoever asks for it.
     fencing: BTreeSet<TicketName>,
@@ -109,6 +112,7 @@ impl SiteDriver {
             checking: BTreeMap::new(),
             late: BTreeMap::new(),
             obstacles: Vec::new(),
+            barred: Vec::new(),
             findings: FenceFindings::new(),
             fencing: BTreeSet::new(),
             attributes: watch::Sender::default(),
@@ -302,7 +306,7 @@ impl SiteDriver {
     /// What the fence daemon's status says about this site.
     fn learn(&mut self, status: &Status) {
         let configuration = self.port.shared.configuration.get();
-        let runnable = in_force(status, &self.nodes.deputies);
+        let mut runnable = in_force(status, &self.nodes.deputies);
         self.late = late_plans(&configuration.formation, &runnable);
         let unfenced = status.resources.iter().filter(|r| r.plan.levels.is_empty()).map(|r| r.name.clone());
         let site = &configuration.local.name;
@@ -320,6 +324,8 @@ impl SiteDriver {
         });
         let finding = |(ticket, text)| Finding { id: ProblemId::CannotAcquire, ticket, text };
         self.obstacles = disk.chain(per_ticket).map(finding).collect();
+        self.barred = self.findings.tickets_with(Kind::ResetHost);
+        runnable.retain(|name, _| self.barred.binary_search(name).is_err());
         self.port.shared.set_site(SiteFacts {
             unfenced: unfenced.collect(),
             runnable: Some(runnable),
@@ -340,7 +346,12 @@ impl SiteDriver {
         if facts.findings != findings {
             self.port.shared.set_site(SiteFacts { findings, ..(*facts).clone() });
         }
-        for ticket in self.findings.failovers_due() {
+        if let Some(link) =
+            self.link.as_ref().filter(|_| self.barred != self.findings.tickets_with(Kind::ResetHost))
+        {
+            self.compare(link, oneshot::channel().0);
+        }
+        for ticket in self.findings.tickets_with(Kind::FailoverDue) {
             self.fail_over_if_due(&ticket);
         }
     }

@@ -76,12 +76,12 @@ impl FenceFindings {
         });
     }
 
-    /// The fence daemon is gone, and nothing monitors the services. The results of tests remain true.
+    /// The fence daemon is gone, and nothing monitors the services. The results of tests, and past resets, remain true.
     pub(super) fn unfollow(&mut self) {
         self.following = JoinSet::new();
         self.current.send_modify(|current| {
             current.is_silent = false;
-            current.found.retain(|(kind, _), _| *kind == Kind::TestFailed);
+            current.found.retain(|(kind, _), _| matches!(kind, Kind::TestFailed | Kind::ResetHost));
         });
     }
 
@@ -110,13 +110,13 @@ impl FenceFindings {
         silence.into_iter().chain(found).collect()
     }
 
-    /// The tickets whose services have been down for `failover-after`.
-    pub(super) fn failovers_due(&self) -> Vec<TicketName> {
+    /// The tickets that have a finding of this kind.
+    pub(super) fn tickets_with(&self, wanted: Kind) -> Vec<TicketName> {
         let current = self.current.borrow();
         current
             .found
             .keys()
-            .filter(|(kind, _)| *kind == Kind::FailoverDue)
+            .filter(|(kind, _)| *kind == wanted)
             .filter_map(|(_, ticket)| ticket.clone())
             .collect()
     }
@@ -182,6 +182,12 @@ fn problem(kind: Kind, ticket: Option<&TicketName>, site: &str, why: &str) -> Op
         Kind::AnnouncementFails => (
             ProblemId::DnsUpdateFails,
             format!("{site} holds {name}, but clients may not find it there: {why}"),
+        ),
+        Kind::ResetHost => (
+            ProblemId::CannotAcquire,
+            format!(
+                "{site} does not take {name} until `sitegate fence test {name}` passes there: sitegate reset the host, because {why}"
+            ),
         ),
         Kind::NodeSilent | Kind::RollLost => (
             ProblemId::RollIncomplete,

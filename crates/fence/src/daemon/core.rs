@@ -42,8 +42,9 @@ use super::plans::{NeedsRestart, Plans};
 use super::pump::{self, Pump};
 use super::queries::{EACH_MAX, Queries, Question};
 use super::requester::Requester;
+use super::resets::Resets;
 use super::roll::SeatRoll;
-use super::runs::{Job, Runs};
+use super::runs::{Boot, Job, Runs};
 use super::site_name::SiteName;
 use super::status::StatusSource;
 use super::status_checks::StatusChecks;
@@ -69,6 +70,7 @@ pub(super) struct Core {
     pub(super) monitor: Monitor,
     pub(super) announcer: Announcer,
     pub(super) failed_tests: FailedTests,
+    pub(super) resets: Resets,
     pub(super) findings: Findings,
     /// One permit, for the test of plans that runs.
     pub(super) testing: Arc<Semaphore>,
@@ -116,7 +118,14 @@ impl Core {
 
     pub(super) fn done(&mut self, done: Completion) {
         match done {
-            Completion::Run { resource, run, end } => {
+            Completion::Run { resource, run, mut end } => {
+                if let End::Level(Ok(proof)) = &mut end
+                    && let Some(State::Fencing { token, .. }) =
+                        self.pump.view(&resource).map(|view| view.state)
+                    && let Some(remark) = self.resets.remark(&resource, token)
+                {
+                    proof.what = format!("{}; {remark}", proof.what);
+                }
                 self.runs.ended(run);
                 self.pump.ended(leases::now(), &resource, run, end);
             }
@@ -222,7 +231,14 @@ impl Core {
                     restarter: &self.machine.restarter,
                     watchdog: &mut self.watchdog,
                 };
-                self.runs.level(job(run, resource, token), level, reason, has_restarted, &mut switches);
+                let resets =
+                    config.resources[&resource].plan.levels[level].driver.descriptor().restarts_machine();
+                let boot = match (resets, has_restarted) {
+                    (true, false) => Boot::Ends(Box::pin(self.resets.begin(&resource, token, &reason))),
+                    (true, true) => Boot::HasEnded,
+                    (false, _) => Boot::Irrelevant,
+                };
+                self.runs.level(job(run, resource, token), level, reason, boot, &mut switches);
             }
             Order::Start { run, resource, token, deadline } => match &config.resources[&resource].start {
                 Some(hook) => self.runs.start(job(run, resource, token), hook, deadline),
@@ -257,6 +273,7 @@ impl Core {
             connected.testing = true;
         }
         self.failed_tests.begin(&self.plans.config, resource);
+        self.resets.test_begins(resource);
         let tests =
             test_plans(&self.plans.config, &self.pump, &self.runs.launcher(self.site.get()), resource);
         let done = self.runs.done.clone();
@@ -271,6 +288,7 @@ impl Core {
             connected.testing = false;
         }
         self.failed_tests.end(&resources, &mut self.findings);
+        self.resets.test_ends(|name| self.failed_tests.has_failed(name), &mut self.findings);
         self.reply(requester, &Reply::Tested { resources });
     }
 
@@ -298,8 +316,12 @@ impl Core {
     fn notice(&mut self, notice: &Notice) {
         if let Notice::Receipt(receipt) = notice {
             self.watchdog.spare(&receipt.resource);
+            self.resets.receipted(&receipt.resource);
             self.machine.receipted(receipt);
             self.clusters.set_token(&receipt.resource, None);
+        }
+        if let Notice::LevelFailed { resource, level, why, .. } = notice {
+            self.resets.level_failed(resource, *level, why);
         }
         if let Notice::Armed { resource, token, .. } = notice {
             self.machine.started(resource);
@@ -483,6 +505,12 @@ impl Core {
         let resource = arming.resource.clone();
         self.status_checks.forget(&resource);
         self.hold_strike(&resource);
+        if self.resets.bars(&resource) {
+            let why = format!(
+                "its last stop ended in a reset of this host: repair it, then run `sitegate fence test {resource}`"
+            );
+            return self.reply(requester, &Reply::Error { why });
+        }
         if let Err(why) = self.watchdog.ensure_running() {
             let why = format!("nothing can be armed without the watchdog: {}", with_causes(&why));
             return self.reply(requester, &Reply::Error { why });

@@ -76,6 +76,10 @@ impl FailedTests {
         self.testing.remove(resource);
     }
 
+    pub(super) fn has_failed(&self, resource: &Name) -> bool {
+        self.failures.borrow().contains_key(resource)
+    }
+
     /// Records the results of the test.
     pub(super) fn end(&mut self, tested: &[TestedResource], findings: &mut Findings) {
         let plans = take(&mut self.testing);

@@ -30,6 +30,7 @@ use super::node_role::NodeRole;
 use super::plans::Plans;
 use super::queries::Queries;
 use super::requester::Requester;
+use super::resets::Resets;
 use super::roll::SeatRoll;
 use super::runs::Runs;
 use super::site_name::SiteName;
@@ -72,6 +73,7 @@ pub(super) fn core(dir: &Path, text: &str, restarter: Restarter) -> (Core, mpsc:
         monitor: Monitor::default(),
         announcer: Announcer::default(),
         failed_tests: FailedTests::load(dir, &mut findings),
+        resets: Resets::load(dir, "this boot", &mut findings),
         findings,
         testing: Arc::new(Semaphore::new(1)),
         machine: Machine {

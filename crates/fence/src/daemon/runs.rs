@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sitegate_backend::program::Role;
-use sitegate_backend::{BackendError, Machine, Presence, Verb, leases};
+use sitegate_backend::{BackendError, BoxFuture, Machine, Presence, Verb, leases};
 use sitegate_deadman::RunId;
 use sitegate_fence_client::wire::{Deadline, Name, Proof, Reason, Token};
 use sitegate_fence_config::{Hook, Level, Plan, Resource};
@@ -13,6 +13,7 @@ use sitegate_host::clock::{boot_ns, unix_ms};
 use sitegate_host::sweep::Swept;
 use sitegate_sans_io::fence::End;
 use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::time::timeout;
 
 use super::completion::{Completion, tell};
 use super::joined::JoinedProcesses;
@@ -21,6 +22,8 @@ use crate::programs::Programs;
 
 /// Which part of a level's limit `status` may take after it.
 const STATUS_SHARE: u32 = 4;
+/// Which part of its limit a level that resets the host may wait until the cause is on disk.
+const RECORD_SHARE: u32 = 4;
 /// How many `start` and `stop` programs run at once; more would only get in each other's way. Plans have their own bound.
 const PROGRAMS_AT_ONCE: usize = 64;
 
@@ -31,6 +34,16 @@ pub(super) struct Job<'a> {
     pub(super) resource: &'a Resource,
     pub(super) token: Token,
     pub(super) site: Option<Name>,
+}
+
+/// What a level means for the boot in which the token was armed.
+pub(super) enum Boot {
+    /// The level does not reset the host.
+    Irrelevant,
+    /// It resets the host, once the cause is recorded.
+    Ends(BoxFuture<()>),
+    /// It would, but the host has restarted since.
+    HasEnded,
 }
 
 #[derive(Debug)]
@@ -105,13 +118,13 @@ impl Runs {
         });
     }
 
-    /// Runs level `number` of the plan, counted from 0. `has_restarted`: the machine has restarted since the token was armed.
+    /// Runs level `number` of the plan, counted from 0.
     pub(super) fn level(
         &mut self,
         job: Job<'_>,
         number: usize,
         reason: Reason,
-        has_restarted: bool,
+        boot: Boot,
         machine: &mut dyn Machine,
     ) {
         let Job { run, name, resource, token, site } = job;
@@ -120,7 +133,7 @@ impl Runs {
         let status = (reason == Reason::stray())
             .then(boot_ns)
             .map(|run| launcher.status(&name, resource, (run, Role::trial(run, 0)), *within / STATUS_SHARE));
-        let fence = if driver.descriptor().restarts_machine() && has_restarted {
+        let fence = if matches!(boot, Boot::HasEnded) {
             // Another restart would prove no more, and the next start would ask for one again, without end.
             Box::pin(std::future::ready(restarted(&resource.plan)))
         } else {
@@ -130,8 +143,12 @@ impl Runs {
             self.cancels.insert(run, cancel);
             driver.fence(attempt, machine)
         };
-        let done = self.done.clone();
+        let (done, record_within) = (self.done.clone(), *within / RECORD_SHARE);
         tokio::spawn(async move {
+            if let Boot::Ends(recorded) = boot {
+                // The disk may be what has failed.
+                let _ = timeout(record_within, recorded).await;
+            }
             let mut fenced = fence.await.map_err(|error| error.to_string());
             // A status that fails or is late counts for the level.
             if let (Ok(_), Some(Some(status))) = (&fenced, status)

@@ -33,6 +33,7 @@ use super::monitor::Monitor;
 use super::node_role::{NodeRole, restarted};
 use super::open_files::raise_open_files;
 use super::queries::Queries;
+use super::resets::Resets;
 use super::restart::plans_at_start;
 use super::roll::SeatRoll;
 use super::runs::{Runs, for_sweeper};
@@ -133,6 +134,7 @@ pub(super) fn set_up(
         monitor: Monitor::default(),
         announcer: Announcer::default(),
         failed_tests: FailedTests::load(&config.state_dir, &mut findings),
+        resets: Resets::load(&config.state_dir, &boot_id, &mut findings),
         findings,
         testing: Arc::new(Semaphore::new(1)),
         machine: Machine { boot_id, restarted, restarter, role },

@@ -1,0 +1,178 @@
+//! Why this daemon has reset its host. After the boot every level succeeds, so nothing else would tell.
+//!
+//! A stop that has failed while the lease was safe will fail again, so such a reset also bars the ticket here until an operator has
+//! tested its plan. The file is ignored by earlier releases.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use serde::{Deserialize, Serialize};
+use sitegate_backend::{on_thread, with_causes};
+use sitegate_fence_client::findings::Kind;
+use sitegate_fence_client::wire::{Name, Reason, Token};
+use sitegate_host::durable;
+use sitegate_host::modes::PRIVATE_FILE;
+use tracing::warn;
+
+use super::findings::Findings;
+
+/// In the state directory. Private, because failures quote the output of programs.
+const FILE_NAME: &str = "resets.json";
+/// The reasons with which a site gives a ticket up by itself or by command.
+const VOLUNTARY: [&str; 2] = ["release", "unhealthy"];
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Reset {
+    /// The boot that it has ended, or is about to end.
+    boot_id: String,
+    token: Token,
+    why: String,
+    bars: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Resets {
+    path: PathBuf,
+    boot_id: String,
+    resets: BTreeMap<Name, Reset>,
+    /// Why a level has failed last, for the resources that are being fenced.
+    failures: BTreeMap<Name, String>,
+    /// The one resource whose plan is being tested.
+    tested: Option<Name>,
+    /// What the next write takes, and a lock that keeps writes in order.
+    unwritten: Arc<(Mutex<Vec<u8>>, Mutex<()>)>,
+}
+
+impl Resets {
+    pub(super) fn load(state_dir: &Path, boot_id: &str, findings: &mut Findings) -> Self {
+        let path = state_dir.join(FILE_NAME);
+        let bytes = durable::read(&path).map_err(|error| with_causes(&error));
+        let parse = |bytes: Vec<u8>| serde_json::from_slice(&bytes).map_err(|error| error.to_string());
+        let resets = bytes.and_then(|bytes| bytes.map(parse).transpose()).unwrap_or_else(|why| {
+            warn!("the record of earlier resets is lost: {why}");
+            None
+        });
+        let (boot_id, resets) = (boot_id.to_owned(), resets.unwrap_or_default());
+        let loaded = Self {
+            path,
+            boot_id,
+            resets,
+            failures: BTreeMap::new(),
+            tested: None,
+            unwritten: Arc::default(),
+        };
+        for (name, reset) in loaded.resets.iter().filter(|(name, _)| loaded.bars(name)) {
+            findings.begin(Kind::ResetHost, Some(name), Some(reset.token), &reset.why);
+        }
+        loaded
+    }
+
+    /// The reset that has happened for `resource`.
+    fn past(&self, resource: &Name) -> Option<&Reset> {
+        self.resets.get(resource).filter(|reset| reset.boot_id != self.boot_id)
+    }
+
+    pub(super) fn bars(&self, resource: &Name) -> bool {
+        self.past(resource).is_some_and(|reset| reset.bars)
+    }
+
+    /// What a receipt for `token` has to say beside its proof.
+    pub(super) fn remark(&self, resource: &Name, token: Token) -> Option<String> {
+        let reset = self.past(resource).filter(|reset| reset.token == token)?;
+        Some(format!("sitegate reset this host, because {}", reset.why))
+    }
+
+    pub(super) fn level_failed(&mut self, resource: &Name, level: u32, why: &str) {
+        self.failures.insert(resource.clone(), format!("level {level} of the fence plan failed: {why}"));
+    }
+
+    /// A level is about to reset the host. The result is ready once that is on disk, or cannot be.
+    pub(super) fn begin(
+        &mut self,
+        resource: &Name,
+        token: Token,
+        reason: &Reason,
+    ) -> impl Future<Output = ()> + use<> {
+        let failure = self.failures.get(resource).cloned();
+        let bars = failure.is_some() && VOLUNTARY.contains(&reason.to_string().as_str());
+        let why = failure.unwrap_or_else(|| "that is the first level of the fence plan".to_owned());
+        self.resets.insert(resource.clone(), Reset { boot_id: self.boot_id.clone(), token, why, bars });
+        self.write()
+    }
+
+    /// The fence of `resource` is over.
+    pub(super) fn receipted(&mut self, resource: &Name) {
+        self.failures.remove(resource);
+        if !self.bars(resource) && self.resets.remove(resource).is_some() {
+            drop(self.write());
+        }
+    }
+
+    /// A test of plans begins. Only one that names a resource counts as an operator's word: tests of all run from timers.
+    pub(super) fn test_begins(&mut self, resource: Option<&Name>) {
+        self.tested = resource.cloned();
+    }
+
+    /// Lifts the bar of the resource that was tested, unless its plan `has_failed`.
+    pub(super) fn test_ends(&mut self, has_failed: impl Fn(&Name) -> bool, findings: &mut Findings) {
+        if let Some(resource) = self.tested.take().filter(|name| self.bars(name) && !has_failed(name)) {
+            self.resets.remove(&resource);
+            findings.end(&[Kind::ResetHost], Some(&resource));
+            drop(self.write());
+        }
+    }
+
+    /// Writes on a thread, because the disk may hang.
+    fn write(&self) -> impl Future<Output = ()> + use<> {
+        let bytes = serde_json::to_vec(&self.resets).expect("JSON can hold names, numbers and text");
+        *self.unwritten.0.lock().unwrap_or_else(PoisonError::into_inner) = bytes;
+        let (path, unwritten) = (self.path.clone(), Arc::clone(&self.unwritten));
+        let writing = on_thread("resets", move || {
+            let _in_order = unwritten.1.lock().unwrap_or_else(PoisonError::into_inner);
+            let bytes = std::mem::take(&mut *unwritten.0.lock().unwrap_or_else(PoisonError::into_inner));
+            if !bytes.is_empty()
+                && let Err(error) = durable::write_with_mode(&path, &bytes, PRIVATE_FILE)
+            {
+                warn!("cannot record why this host is reset: {}", with_causes(&error));
+            }
+        });
+        async {
+            if let Ok(written) = writing {
+                // Its failure is logged, and must not hold a reset up.
+                let _ = written.await;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_reset_after_a_failed_voluntary_stop_bars_the_ticket() {
+        let db = Name::new("db").unwrap();
+        for (reason, has_failed, bars) in
+            [("release", true, true), ("lost", true, false), ("release", false, false)]
+        {
+            let (dir, mut findings) = (tempfile::tempdir().unwrap(), Findings::default());
+            let mut before = Resets::load(dir.path(), "first", &mut findings);
+            if has_failed {
+                before.level_failed(&db, 1, "no");
+            }
+            before.begin(&db, Token(7), &Reason::new(reason).unwrap()).await;
+            assert!(!Resets::load(dir.path(), "first", &mut findings).bars(&db), "nothing was reset yet");
+            let mut after = Resets::load(dir.path(), "second", &mut findings);
+            assert!(after.remark(&db, Token(7)).is_some() && after.remark(&db, Token(8)).is_none());
+            after.receipted(&db);
+            assert_eq!((after.bars(&db), findings.all().len()), (bars, usize::from(bars)));
+            for (tested, fails) in [(None, false), (Some(&db), true), (Some(&db), false)] {
+                assert_eq!(after.bars(&db), bars);
+                after.test_begins(tested);
+                after.test_ends(|_| fails, &mut findings);
+            }
+            assert!(!after.bars(&db) && findings.all().is_empty());
+        }
+    }
+}
