@@ -12,6 +12,7 @@ use sitegate_fence_client::wire::{Activity, Name, Notice, Token};
 use sitegate_fence_config::{Config, Resource};
 use sitegate_host::clock::boot_ns;
 use sitegate_host::reload::period;
+use sitegate_host::text::shortened;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tracing::{error, info, warn};
@@ -29,6 +30,8 @@ use record::{Record, Verdict};
 const CONFIRM_AFTER: Duration = Duration::from_secs(2);
 /// How long a service without a `start` hook may take to restart.
 const RESTART_WITHIN: Duration = Duration::from_secs(60);
+/// Leaves room for the forecast in a finding.
+const CAUSE_CHARS_MAX: usize = 160;
 /// The findings that checks raise.
 const CHECKED: [Kind; 3] = [Kind::ServiceDown, Kind::StatusFails, Kind::FailoverDue];
 
@@ -211,6 +214,21 @@ impl Monitor {
     }
 }
 
+/// Why a service is down, and what the site will do about it.
+fn with_forecast(why: &str, resource: &Resource) -> String {
+    let Some(after) = resource.failover_after else { return why.to_owned() };
+    let reset = match &resource.plan.levels[..] {
+        _ if !resource.plan.certain() => "",
+        [_] => "; a hand-over resets the host",
+        _ => "; a failed stop resets the host",
+    };
+    let why = shortened(why, CAUSE_CHARS_MAX);
+    format!(
+        "{why}; after {} (failover-after) the site hands the ticket over, or else restarts the service{reset}",
+        period(&after)
+    )
+}
+
 /// Updates the findings, and logs only what has changed.
 fn report(verdict: Verdict, ticket: &Name, token: Token, resource: &Resource, findings: &mut Findings) {
     let (name, token) = (Some(ticket), Some(token));
@@ -222,7 +240,7 @@ fn report(verdict: Verdict, ticket: &Name, token: Token, resource: &Resource, fi
         }
         Verdict::Down(why, lasted) => {
             findings.end(&[Kind::StatusFails], name);
-            if findings.begin(Kind::ServiceDown, name, token, &why) {
+            if findings.begin(Kind::ServiceDown, name, token, &with_forecast(&why, resource)) {
                 error!(%ticket, "the service is down: {why}");
             }
             if let Some(after) = resource.failover_after.filter(|after| lasted >= *after)
@@ -237,5 +255,28 @@ fn report(verdict: Verdict, ticket: &Name, token: Token, resource: &Resource, fi
                 warn!(%ticket, "cannot tell whether the service runs: the status check failed: {why}");
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use sitegate_host::diagnostic::Source;
+
+    use super::*;
+
+    #[test]
+    fn a_dead_service_is_reported_with_the_hand_over_and_the_reset_that_may_follow() {
+        let text = "[resource.db]\nstatus = { command = [\"/bin/true\"], within = \"1s\" }\nfailover-after = \"30s\"\n\
+                    fence = [{ driver = \"command\", command = [\"/bin/true\"], within = \"1s\" }, { driver = \"reboot\" }]\n";
+        let config =
+            sitegate_fence_config::parse(&Source::new("fenced.toml", text), &crate::backends::registry());
+        let ((name, resource), mut findings) =
+            (config.unwrap().resources.pop_first().unwrap(), Findings::default());
+        report(Verdict::Down("x".repeat(1000), Duration::ZERO), &name, Token(1), &resource, &mut findings);
+        let why = findings.all().remove(0).finding.unwrap().why;
+        assert!(
+            why.contains("after 30s (failover-after)") && why.ends_with("a failed stop resets the host"),
+            "{why}"
+        );
     }
 }
