@@ -1,11 +1,12 @@
 //! `sitegate health`: a check for Nagios, Icinga and the like, by the Monitoring Plugins development guidelines.
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use clap::Args;
 use serde::Serialize;
 use sitegate_api::postgres::{Database, InSync};
-use sitegate_api::{Problem, Status, StatusQuery};
+use sitegate_api::{Problem, ProblemId, Status, StatusQuery};
 use sitegate_host::diagnostic::Period;
 use sitegate_host::text::{one_line, shortened};
 use tokio::time::timeout;
@@ -68,6 +69,18 @@ async fn fetch(args: &HealthArgs) -> Result<Status, Failure> {
     Ok(timeout(limit, client.status(&StatusQuery::first(1))).await.map_err(late)??)
 }
 
+/// The granted tickets whose service does not run. Of those that a site holds, only as many count as the problems name.
+fn not_running(status: &Status, problems: &[Problem]) -> usize {
+    let is_outage = |problem: &&Problem| {
+        matches!(
+            problem.id,
+            ProblemId::TicketNotRunning | ProblemId::ServiceDown | ProblemId::TakeoverUnconfirmed
+        )
+    };
+    let named: BTreeSet<_> = problems.iter().filter(is_outage).map(|problem| &problem.ticket).collect();
+    status.summary.unserved.max(named.len())
+}
+
 impl Health {
     fn of(status: &Status) -> Self {
         let verdict = Verdict::of(status);
@@ -84,7 +97,7 @@ impl Health {
             verdict.critical,
             verdict.warnings(),
             held(status),
-            status.summary.unserved,
+            not_running(status, &verdict.problems),
             reachable(status),
         );
         let (databases_text, databases_performance) = databases(&status.databases);

@@ -382,6 +382,7 @@ mod tests {
             state: "arming",
             token: None,
             starting: false,
+            stalled: false,
             deadline: None,
             cohort: None,
             configured: true,

@@ -173,6 +173,8 @@ pub struct LocalView {
     pub token: Option<Token>,
     /// What it gates has not started yet, or is ill.
     pub starting: bool,
+    /// What it gates is stopped, and waits for another ticket or for the check before acquiring.
+    pub stalled: bool,
     /// The deadline that the fence daemon has acknowledged, if it is the ticket's own.
     pub deadline: Option<Deadline>,
     /// The cohort whose deadline it shares.

@@ -163,7 +163,8 @@ fn fence_daemon(member: &MemberStatus, status: &Status) -> String {
 fn services(member: &MemberStatus, status: &Status, verdict: &Verdict) -> String {
     let Some(held) = status.summary.held.get(&member.name) else { return "-".to_owned() };
     let is_down = |problem: &Problem| {
-        problem.id == ProblemId::ServiceDown && problem.member.as_ref() == Some(&member.name)
+        matches!(problem.id, ProblemId::ServiceDown | ProblemId::TicketNotRunning)
+            && problem.member.as_ref() == Some(&member.name)
     };
     match held {
         _ if !member.reachable => format!("{held} UNKNOWN"),

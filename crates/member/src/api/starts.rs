@@ -128,7 +128,17 @@ mod tests {
         let stage = |state, starting, failed: Option<u64>| {
             let token = (state != "idle").then_some(tenancy.token);
             let (deadline, cohort, configured, resting, check) = (None, None, true, false, "none");
-            let local = LocalView { state, token, starting, deadline, cohort, configured, resting, check };
+            let local = LocalView {
+                state,
+                token,
+                starting,
+                stalled: false,
+                deadline,
+                cohort,
+                configured,
+                resting,
+                check,
+            };
             let ownership = token.map_or(Ownership::NEVER, |_| Ownership::Held(example::tenancy()));
             let view = TicketView { ownership, local: Some(Box::new(local)), ..example::ticket_view() };
             Stage::of(&view, tenancy.site, failed.map(|token| (Token(token), "no space".into())))

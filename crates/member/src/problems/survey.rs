@@ -163,6 +163,11 @@ impl Surveyor<'_> {
             });
         }
         match tenancy {
+            Some(tenancy) if let Some(why) = self.why_stopped_here(name, ticket, tenancy) => found.not_running.add(|| {
+                let text = format!("{name} is not running: {} {why}", self.prospects.name(tenancy.site));
+                let symptom = of_lease(ProblemId::TicketNotRunning, text, name, ticket).of_member(tenancy.site);
+                Symptom { scope: Scope::Reported, ..symptom.after(FREE_GRACE) }
+            }),
             _ if !is_stopped => {}
             Some(tenancy) if ticket.needs_confirmation() => found.unconfirmed.add(|| {
                 let holder = self.prospects.name(tenancy.site);
@@ -177,6 +182,22 @@ impl Surveyor<'_> {
                 let grace = if has_expired || ticket.is_paused() { Duration::ZERO } else { FREE_GRACE };
                 of_lease(ProblemId::TicketNotRunning, text, name, ticket).after(grace)
             }),
+        }
+    }
+
+    /// Why the service of a granted ticket does not run, although the register names this site. Only the holder knows.
+    fn why_stopped_here(&self, name: &TicketName, ticket: &Ticket, tenancy: &Tenancy) -> Option<String> {
+        let is_mine = tenancy.site == self.prospects.settings.me && ticket.is_granted();
+        let local = ticket.view.local.as_ref().filter(|_| is_mine)?;
+        match local.state {
+            "stopped" => Some("has fenced it, and reaches no quorum to release it".to_owned()),
+            "held" if local.stalled && local.check == "failed" => {
+                Some("holds it, but its `before-acquire` check fails".to_owned())
+            }
+            "held" if local.stalled => {
+                Some(format!("holds it, but waits to start it; run `sitegate explain {name}`"))
+            }
+            _ => None,
         }
     }
 

@@ -124,6 +124,7 @@ impl Node {
             state: if is_holder { "held" } else { "idle" },
             token: None,
             starting: false,
+            stalled: false,
             deadline: None,
             cohort: None,
             configured: true,
@@ -498,4 +499,21 @@ fn thousands_of_failing_tickets_make_a_short_list_and_a_small_report() {
         "{summary:?}"
     );
     assert!(world.nodes[PARIS].report.as_ref().unwrap().message().len() < 2000);
+}
+
+#[test]
+fn a_lease_whose_service_is_stopped_does_not_count_as_running() {
+    for (state, stalled, why) in [("stopped", false, "has fenced it"), ("held", true, "waits to start it")] {
+        let mut world = World::new();
+        let snapshot = &mut world.nodes[PARIS].snapshot;
+        let mut view = snapshot.ticket(&db()).unwrap().clone();
+        let local = view.local.as_mut().unwrap();
+        (local.state, local.stalled) = (state, stalled);
+        snapshot.position += 1;
+        snapshot.put(&db(), view, false);
+        assert_eq!(world.after(3), [""; 3]);
+        assert_eq!(world.after(5), ["ticket-not-running"; 3]);
+        let problem = world.problem(TIEBREAK, &ProblemId::TicketNotRunning);
+        assert!(problem.text.contains(why) && problem.member.as_deref() == Some("paris"), "{problem:?}");
+    }
 }

@@ -103,6 +103,10 @@ pub(super) fn local(cx: &Context, tickets: &Locals, ticket: &TicketName) -> Loca
         state,
         token,
         starting: local.state.tenure().is_some_and(|tenure| tenure.progress != Progress::Running),
+        stalled: local
+            .state
+            .tenure()
+            .is_some_and(|tenure| matches!(tenure.progress, Progress::Waiting | Progress::Unfit(_))),
         deadline: own.and_then(|tenure| tenure.countdown.acknowledged()),
         cohort,
         configured: cx.is_configured(ticket),
