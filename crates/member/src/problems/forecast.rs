@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use sitegate_api::{Forecast, ProblemId, Standby, Vote};
 use sitegate_protocol::{
-    Date, MemberId, Now, Occasion, Refusal, Settings, Span, Tenancy, TicketName, TicketSettings, View,
+    Date, MemberId, Now, Occasion, Refusal, Settings, Span, Tenancy, TicketName, TicketSettings,
 };
 
 use super::members::Seen;
@@ -95,6 +95,8 @@ pub(super) enum Obstacle {
     /// Each of the other sites is hindered.
     Hindered(Vec<(MemberId, Hindrance)>),
     TakeoverLimit,
+    /// The new site would wait for this ticket of `after`, which no site is going to start.
+    Awaits(TicketName),
     /// This site would take over once the loss is confirmed.
     Unconfirmed(MemberId),
 }
@@ -209,6 +211,29 @@ impl Prospects {
         })
     }
 
+    /// The same, counting the tickets that a new holder would wait for.
+    pub(super) fn predict_in(
+        &self,
+        snapshot: &Snapshot,
+        name: &TicketName,
+        ticket: &Ticket,
+    ) -> Option<Prediction> {
+        let is_out = |needed: &&TicketName| {
+            let is_parked = |it: &Ticket| it.is_paused() && it.view.ownership.held().is_none();
+            let is_leased = !self.settings.is_manual(needed);
+            snapshot.tickets.get(*needed).is_none_or(|it| {
+                if is_leased { !it.is_granted() || is_parked(it) } else { it.view.ownership.held().is_none() }
+            })
+        };
+        let awaited = self.settings.dependencies.needs(name).after.iter().find(is_out);
+        Some(match (self.predict(name, ticket)?, awaited) {
+            (Prediction::Successor(..), Some(needed)) => {
+                Prediction::Blocked(Obstacle::Awaits(needed.clone()))
+            }
+            (prediction, _) => prediction,
+        })
+    }
+
     fn successor(
         &self,
         (name, ticket): (&TicketName, &Ticket),
@@ -278,14 +303,14 @@ impl Prospects {
         snapshot: &Snapshot,
         now: Now,
     ) -> Option<Forecast> {
-        let own = self.own_forecast((name, ticket), (&snapshot.view, now))?;
+        let own = self.own_forecast((name, ticket), (snapshot, now))?;
         let Some(leader) = self.settings.dependencies.leaders(name).last() else { return Some(own) };
         let blocked = |why: String| {
             Some(Forecast { successor: None, within_ms: None, obstacle: Some(why), ..own.clone() })
         };
         let led = snapshot.tickets.get(leader).filter(|led| led.is_granted());
         let Some(led) = led else { return blocked(format!("{leader} is not granted")) };
-        let site = match (led.view.ownership.held(), self.predict(leader, led)) {
+        let site = match (led.view.ownership.held(), self.predict_in(snapshot, leader, led)) {
             (Some(there), _) if Some(there.site) != snapshot.holder(ticket) => there.site,
             (_, Some(Prediction::Successor(site, _))) => site,
             (Some(there), Some(Prediction::Blocked(obstacle))) => {
@@ -308,9 +333,9 @@ impl Prospects {
     fn own_forecast(
         &self,
         (name, ticket): (&TicketName, &Ticket),
-        (view, now): (&View, Now),
+        (snapshot, now): (&Snapshot, Now),
     ) -> Option<Forecast> {
-        let (tenancy, terms) = self.lease(name, ticket)?;
+        let (view, (tenancy, _)) = (&snapshot.view, self.lease(name, ticket)?);
         let holder = self.member(tenancy.site)?;
         let holder_unreachable_ms = (!holder.is_reachable).then(|| {
             // A member that has started since the holder went away has guarded its lease from that start.
@@ -320,9 +345,9 @@ impl Prospects {
         });
         let mut forecast =
             Forecast { holder_unreachable_ms, successor: None, within_ms: None, obstacle: None };
-        match self.successor((name, ticket), tenancy, terms) {
-            Err(obstacle) => forecast.obstacle = Some(self.describe(&obstacle, holder.id)),
-            Ok((site, rank)) => {
+        match self.predict_in(snapshot, name, ticket)? {
+            Prediction::Blocked(obstacle) => forecast.obstacle = Some(self.describe(&obstacle, holder.id)),
+            Prediction::Successor(site, rank) => {
                 let (timing, tickets) = (self.settings.timing, self.settings.tickets.len());
                 let longest = |expire, after| timing.failover_max(expire, after, false, rank.into(), tickets);
                 let within = if holder.is_reachable && !holder.is_silent {
@@ -357,6 +382,7 @@ impl Prospects {
                     lacking.join(" and ")
                 )
             }
+            Obstacle::Awaits(needed) => format!("it starts only after {needed}, which is revoked or paused"),
             Obstacle::NoOtherSite => "no other site may hold the ticket".into(),
             Obstacle::Hindered(sites) => self.describe_hindered(sites),
             Obstacle::TakeoverLimit => {

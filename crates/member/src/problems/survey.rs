@@ -245,8 +245,9 @@ impl Surveyor<'_> {
         // No fact that all members share tells one standby of a site from the next. So the holder raises the problem for all, if it can.
         let is_mine = holder == self.prospects.settings.me;
         if (is_mine || self.prospects.member(holder).is_some_and(|holder| !holder.reports))
-            && let Some(Prediction::Blocked(obstacle @ (Obstacle::Hindered(_) | Obstacle::NoQuorum(..)))) =
-                self.prospects.predict(name, ticket)
+            && let Some(Prediction::Blocked(
+                obstacle @ (Obstacle::Hindered(_) | Obstacle::NoQuorum(..) | Obstacle::Awaits(_)),
+            )) = self.prospects.predict_in(self.snapshot, name, ticket)
         {
             found.no_target.add(|| {
                 let (why, holder) = (self.prospects.describe(&obstacle, holder), self.prospects.name(holder));

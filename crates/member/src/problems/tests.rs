@@ -9,9 +9,9 @@ use sitegate_api::{
     Standby, Standing,
 };
 use sitegate_protocol::{
-    Asked, Attribute, Attributes, Author, Bar, Claim, Comparison, Conditions, Date, GuardView, Intent,
-    LocalView, MemberId, Nonce, Ownership, Prerequisite, Settings, Span, StandingView, Takeover, Takeovers,
-    Tenancy, TicketName, TicketView, Token, Wanted,
+    Asked, Attribute, Attributes, Author, Bar, Claim, Comparison, Conditions, Date, Dependencies, GuardView,
+    Intent, LocalView, MemberId, Needs, Nonce, Ownership, Prerequisite, Settings, Span, StandingView,
+    Takeover, Takeovers, Tenancy, TicketName, TicketView, Token, Wanted,
 };
 
 use super::{Host, Inputs, Monitor, Sighting};
@@ -516,4 +516,17 @@ fn a_lease_whose_service_is_stopped_does_not_count_as_running() {
         let problem = world.problem(TIEBREAK, &ProblemId::TicketNotRunning);
         assert!(problem.text.contains(why) && problem.member.as_deref() == Some("paris"), "{problem:?}");
     }
+}
+
+#[test]
+fn a_ticket_that_starts_after_a_revoked_one_has_no_successor() {
+    let mut world = World::new();
+    let needs = Needs { after: [TicketName::new("disk").unwrap()].into(), ..Needs::default() };
+    for node in &mut world.nodes {
+        let dependencies = Arc::new(Dependencies::new([(db(), needs.clone())]).unwrap());
+        node.settings = Arc::new(Settings { dependencies, ..(*node.settings).clone() });
+    }
+    assert_eq!(world.after(8), ["no-failover-target"; 3]);
+    let Forecast { successor, obstacle, .. } = world.forecast(LYON);
+    assert!(successor.is_none() && obstacle.unwrap().contains("only after disk"));
 }
