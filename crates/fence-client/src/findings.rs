@@ -54,6 +54,8 @@ pub enum Kind {
     RollLost,
     /// A stop has failed and ended in a reset of the host. The resource cannot be armed until its plan has passed a test.
     ResetHost,
+    /// The leases cannot be written to the runtime directory, so nothing can be armed or extended.
+    CannotPublish,
     /// A kind that this release does not know.
     #[serde(other)]
     Unknown,

@@ -53,6 +53,7 @@ mod requester;
 mod resets;
 mod restart;
 mod roll;
+mod room;
 mod runs;
 mod schedule;
 mod setup;

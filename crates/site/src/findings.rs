@@ -183,6 +183,12 @@ fn problem(kind: Kind, ticket: Option<&TicketName>, site: &str, why: &str) -> Op
             ProblemId::DnsUpdateFails,
             format!("{site} holds {name}, but clients may not find it there: {why}"),
         ),
+        Kind::CannotPublish => (
+            ProblemId::CannotAcquire,
+            format!(
+                "{site} can neither acquire nor keep tickets: its fence daemon cannot publish leases: {why}"
+            ),
+        ),
         Kind::ResetHost => (
             ProblemId::CannotAcquire,
             format!(

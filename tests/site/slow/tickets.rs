@@ -292,3 +292,17 @@ fn a_log_that_nobody_reads_costs_no_ticket() {
     assert_eq!(fixture.wait_until_held("paris"), token);
     assert!(paris.stop().success(), "what it could not say does not keep it from ending");
 }
+
+#[test]
+fn a_site_that_cannot_arm_leaves_the_ticket_to_another() {
+    let (fixture, _fence_daemons, _sites) = started(&["paris", "lyon"]);
+    assert_eq!(fixture.grant("paris")["event"], "done");
+    fixture.wait_until_held("paris");
+    // Each publication creates these files and renames them, so they may be there for a moment.
+    for file in ["frun/leases.new", "frun/leases.d/00.new"] {
+        wait_for(file, || fs::create_dir(fixture.of("paris", file)).ok());
+    }
+    fixture.wait_until_held("lyon");
+    let ticket = fixture.ticket("lyon");
+    assert!(ticket["paused"] == false && ticket["takeovers"] == 1, "{ticket}");
+}

@@ -44,6 +44,7 @@ use super::queries::{EACH_MAX, Queries, Question};
 use super::requester::Requester;
 use super::resets::Resets;
 use super::roll::SeatRoll;
+use super::room::Room;
 use super::runs::{Boot, Job, Runs};
 use super::site_name::SiteName;
 use super::status::StatusSource;
@@ -71,6 +72,7 @@ pub(super) struct Core {
     pub(super) announcer: Announcer,
     pub(super) failed_tests: FailedTests,
     pub(super) resets: Resets,
+    pub(super) room: Room,
     pub(super) findings: Findings,
     /// One permit, for the test of plans that runs.
     pub(super) testing: Arc<Semaphore>,
@@ -178,6 +180,7 @@ impl Core {
             publisher::Outcome::Published(result) => {
                 if let Err(why) = &result {
                     error!("cannot publish the leases: nothing can be armed or extended: {why}");
+                    self.room.publication_failed(why, &mut self.findings);
                 }
                 self.pump.published(result);
             }
@@ -440,6 +443,7 @@ impl Core {
             };
         }
         self.roll.review(&self.plans.config, &mut self.findings);
+        self.room.review(&self.plans.config.runtime_dir, &mut self.findings);
         self.publish_findings();
     }
 

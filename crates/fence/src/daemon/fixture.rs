@@ -32,6 +32,7 @@ use super::queries::Queries;
 use super::requester::Requester;
 use super::resets::Resets;
 use super::roll::SeatRoll;
+use super::room::Room;
 use super::runs::Runs;
 use super::site_name::SiteName;
 use super::status_checks::StatusChecks;
@@ -74,6 +75,7 @@ pub(super) fn core(dir: &Path, text: &str, restarter: Restarter) -> (Core, mpsc:
         announcer: Announcer::default(),
         failed_tests: FailedTests::load(dir, &mut findings),
         resets: Resets::load(dir, "this boot", &mut findings),
+        room: Room::default(),
         findings,
         testing: Arc::new(Semaphore::new(1)),
         machine: Machine {

@@ -36,6 +36,7 @@ use super::queries::Queries;
 use super::resets::Resets;
 use super::restart::plans_at_start;
 use super::roll::SeatRoll;
+use super::room::Room;
 use super::runs::{Runs, for_sweeper};
 use super::site_name::SiteName;
 use super::status_checks::StatusChecks;
@@ -135,6 +136,7 @@ pub(super) fn set_up(
         announcer: Announcer::default(),
         failed_tests: FailedTests::load(&config.state_dir, &mut findings),
         resets: Resets::load(&config.state_dir, &boot_id, &mut findings),
+        room: Room::default(),
         findings,
         testing: Arc::new(Semaphore::new(1)),
         machine: Machine { boot_id, restarted, restarter, role },

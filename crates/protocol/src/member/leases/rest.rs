@@ -12,11 +12,18 @@ use crate::timer::Soonest;
 
 /// The longest pause between two checks of a resting site. Each failure is logged, and a repair can take hours.
 const CHECK_PAUSE_MAX: Span = Span::from_secs(30);
+/// How many heartbeats the rest after a refused arming lasts.
+const BRIEF_HEARTBEATS: u64 = 10;
 
 /// Begins a rest. It is durable, so that a restart does not bring the ticket back.
 pub(crate) fn begin(cx: &mut Context, now: Now, ticket: &TicketName, local: &mut Local) {
-    local.resting = Some(now);
+    (local.resting, local.rests_briefly) = (Some(now), false);
     cx.write(Record::Resting(ticket.clone(), Some(intent_version(cx, ticket))));
+}
+
+/// Begins a rest that is just long enough for another site to take a ticket that this one could not arm.
+pub(crate) fn begin_briefly(now: Now, local: &mut Local) {
+    (local.resting, local.rests_briefly) = (Some(now), true);
 }
 
 /// Ends the rest, if there is one.
@@ -37,6 +44,7 @@ pub(crate) fn step(
 ) {
     let Some(since) = local.resting else { return };
     let hold = cx.settings.local.get(ticket).map_or(Span::ZERO, |local| local.check_hold);
+    let hold = if local.rests_briefly { cx.settings.timing.heartbeat.times(BRIEF_HEARTBEATS) } else { hold };
     let began_under = cx.memory.durable().resting.get(ticket);
     let is_commanded = began_under.is_some_and(|&version| version != intent_version(cx, ticket));
     let checks = may_end_early(cx, ticket) && cx.refusal(ticket, false, fence_up).is_none();

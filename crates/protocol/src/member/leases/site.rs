@@ -1288,8 +1288,13 @@ impl Site<'_> {
     }
 
     pub(crate) fn on_arm_refused(&mut self, now: Now, ticket: &TicketName, local: &mut Local, token: Token) {
-        if matches!(&local.state, State::Arming(tenure) if tenure.terms.token == token) {
-            local.state = self.fence_now(ticket, token, local.receipt, FenceReason::Unknown);
+        let State::Arming(tenure) = &local.state else { return };
+        if tenure.terms.token == token {
+            // Nothing has started under a new token, so this is no failover that counts towards `takeover-limit`.
+            let is_new = tenure.ballot.token() == token;
+            let reason = if is_new { FenceReason::Release } else { FenceReason::Unknown };
+            rest::begin_briefly(now, local);
+            local.state = self.fence_now(ticket, token, local.receipt, reason);
             self.cx.drive_soon(now, ticket);
         }
     }

@@ -50,6 +50,8 @@ pub(crate) struct Local {
     pub(crate) unsettled: Option<Now>,
     /// Since when it rests after a failed health check.
     pub(crate) resting: Option<Now>,
+    /// Whether that rest is the short one after a refused arming.
+    pub(crate) rests_briefly: bool,
     /// Who waits for an ownership round.
     pub(crate) waiters: Vec<Waiter>,
     /// Who waits to hear whether this site would take it.
