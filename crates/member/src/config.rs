@@ -103,6 +103,8 @@ pub struct Configuration {
     /// formation.toml as it was read last, if it could be read.
     file: Option<Arc<str>>,
     outdated: Option<Outdated>,
+    /// The members of formation.toml, if that file is out of date.
+    written: Vec<Member>,
 }
 
 impl Configuration {
@@ -151,7 +153,11 @@ impl Configuration {
         let Effective { formation, text, outdated } = effective;
         // Mostly they are the same, and may be large.
         let file = file.map(|file| if file == text { Arc::clone(&text) } else { file });
+        let written = file.as_deref().filter(|_| outdated.is_some()).and_then(|file| {
+            Formation::parse_from(&Source::new(FORMATION_FILE, file), member::Origin::Stored).ok()
+        });
         Self {
+            written: written.map(|written| written.members).unwrap_or_default(),
             digest: FormationDigest::of(&formation),
             formation,
             local,
@@ -184,6 +190,14 @@ impl Configuration {
     /// This host's entry in the formation, or its last one if it is retired.
     pub const fn me(&self) -> &Member {
         &self.me
+    }
+
+    /// Where to call `member`: at its addresses in force, and then at those in this host's file. Changing the former takes a quorum,
+    /// which wrong addresses prevent. A certificate proves who answers.
+    pub fn addresses_of(&self, member: &Member) -> Vec<Address> {
+        let written = self.written.iter().filter(|written| written.name == member.name);
+        let more = written.flat_map(|written| &written.addresses).filter(|it| !member.addresses.contains(it));
+        member.addresses.iter().chain(more).cloned().collect()
     }
 
     /// Whether this member has been removed from the formation.

@@ -108,7 +108,10 @@ impl Candidate {
         check_plan(series, &plan).await?;
         self.reaches_all_sites_if_manual_changes(series, &observed)?;
         self.spares_held_tickets(series, &observed).await?;
-        for note in others::check(series, &self.text, &self.formation.members).await? {
+        let silent = others::try_addresses(series, &self.formation.members).await?;
+        for note in
+            others::check(series, &self.text, &self.formation.members).await?.into_iter().chain(silent)
+        {
             series.note(note).await;
         }
         if self.dry_run {

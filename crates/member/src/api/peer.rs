@@ -24,7 +24,7 @@ impl Api {
     pub(super) fn peer(&self, id: MemberId) -> Option<Client> {
         let configuration = self.shared.configuration.get();
         let member = configuration.formation.members.iter().find(|member| member.id.get() == id.get())?;
-        Some(self.peer_at(member, member.addresses.clone()))
+        Some(self.peer_at(member, configuration.addresses_of(member)))
     }
 
     /// A client of `member`, at `addresses`.

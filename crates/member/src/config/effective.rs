@@ -99,3 +99,24 @@ impl Effective {
         Some(self.formation.member(&last.name).filter(|now| now.id == last.id).cloned().unwrap_or(last))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Configuration;
+    use crate::example;
+
+    #[test]
+    fn a_member_is_also_called_at_the_address_in_the_file() {
+        let stored = example::configuration("paris", "");
+        let lyon = stored.formation.members[1].clone();
+        let file = example::MEMBERS.replace(&lyon.addresses[0].host.to_string(), "moved.example.net");
+        let effective =
+            Effective { formation: stored.formation, text: "".into(), outdated: Some(Outdated::Members) };
+        let moved = Configuration::assemble(effective, stored.local, Committed::default(), Some(file.into()));
+        let addresses = moved.addresses_of(&lyon);
+        assert!(
+            matches!(&addresses[..], [old, new] if *old == lyon.addresses[0] && new.host.to_string() == "moved.example.net")
+        );
+    }
+}

@@ -111,7 +111,11 @@ impl Call {
     pub(super) async fn make(self) -> Result<Called, CallError> {
         let configuration = self.peers.shared.configuration.get();
         let member = configuration.formation.member(&self.link.name).ok_or_else(unknown)?;
-        let attempts = member.addresses.iter().map(|address| self.clone().at_host(address.clone())).collect();
+        let attempts = configuration
+            .addresses_of(member)
+            .into_iter()
+            .map(|address| self.clone().at_host(address))
+            .collect();
         first_success(self.pace.call_again_after, attempts).await.map_err(|errors| {
             let text = errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
             CallError::of_all(errors.iter(), text)

@@ -122,7 +122,8 @@ impl Peers {
     pub fn look_up(&self) {
         let configuration = self.shared.configuration.get();
         let others = configuration.formation.members.iter().filter(|it| it.name != configuration.local.name);
-        self.resolver.track(others.flat_map(|member| &member.addresses));
+        let addresses: Vec<_> = others.flat_map(|member| configuration.addresses_of(member)).collect();
+        self.resolver.track(addresses.iter());
     }
 
     /// Looks up the addresses of members, and remembers the last known ones.

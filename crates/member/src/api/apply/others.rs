@@ -61,6 +61,38 @@ pub(super) async fn check(series: &Series, text: &str, members: &[Member]) -> Re
     Ok(notes)
 }
 
+/// Calls the other members at their new addresses. Refuses if too few for a quorum answer there, and otherwise returns a note for each
+/// that does not: it may be about to move.
+pub(super) async fn try_addresses(series: &Series, members: &[Member]) -> Result<Vec<String>, Stop> {
+    let (api, configuration) = (&series.api, series.api.shared.configuration.get());
+    let has_moved = |listed: &&Member| {
+        let now = configuration.formation.members.iter().find(|member| member.id == listed.id);
+        listed.id != configuration.me().id && now.is_some_and(|now| now.addresses != listed.addresses)
+    };
+    let call = |member: &Member| {
+        let client = api.peer_at(member, member.addresses.clone());
+        (
+            member.name.to_string(),
+            tokio::spawn(timeout(IN_FORCE_WITHIN, async move { client.config_history().await.is_ok() })),
+        )
+    };
+    let (calls, mut silent): (Vec<_>, _) = (members.iter().filter(has_moved).map(call).collect(), Vec::new());
+    for (name, answer) in calls {
+        if !matches!(answer.await, Ok(Ok(true))) {
+            silent.push(name);
+        }
+    }
+    if !silent.is_empty() && 2 * silent.len() >= members.len() {
+        let text = format!(
+            "nothing answers at the new address of {}, so there would be no quorum",
+            few(silent.iter())
+        );
+        let hint = "nothing was changed; correct the addresses, or list each new one beside the old one until the member has moved";
+        return Err(Stop::refused(RefusalCode::Unreachable, text, hint));
+    }
+    Ok(silent.iter().map(|name| format!("{name} does not answer at its new address")).collect())
+}
+
 /// Whether `member` turns out to be down. A member counts as reachable for a while after its last message.
 async fn has_just_failed(series: &Series, member: &str) -> Result<bool, Stop> {
     let api = &series.api;
@@ -145,10 +177,11 @@ impl Other {
                 unreachable.push(member.name.to_string());
                 continue;
             }
-            let new = listed.addresses.iter().filter(|address| !member.addresses.contains(address));
+            let known = configuration.addresses_of(member);
+            let new = listed.addresses.iter().filter(|address| !known.contains(address));
             reachable.push(Self {
                 name: member.name.to_string(),
-                client: api.peer_at(member, member.addresses.iter().chain(new).cloned().collect()),
+                client: api.peer_at(member, known.iter().chain(new).cloned().collect()),
             });
         }
         Ok((reachable, unreachable))
