@@ -5,12 +5,12 @@
 
 use std::fmt::Display;
 use std::io;
-use std::net::{Ipv6Addr, SocketAddr};
+use std::net::{Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use axum::Router;
-use rustix::net::sockopt::set_ipv6_v6only;
+use rustix::net::sockopt::{set_ip_freebind, set_ipv6_v6only};
 use rustls::ServerConfig;
 use rustls::server::Acceptor;
 use sitegate_host::diagnostic::Rejected;
@@ -78,9 +78,11 @@ pub enum HandshakeError {
 /// Listens as the configuration says.
 ///
 /// # Errors
-/// The first address that cannot be had.
+/// The first address that cannot be had. One that this host lacks is no error while it has another: it is served once it comes up.
 pub fn listen(on: &Listen) -> Result<Vec<TcpListener>, ListenError> {
-    let bind = |address| bind(address).map_err(|source| ListenError { address, source });
+    let missing = missing_addresses(on);
+    let bind =
+        |address| bind(address, missing.contains(&address)).map_err(|source| ListenError { address, source });
     match on {
         Listen::On(addresses) => addresses.iter().map(|address| bind(*address)).collect(),
         Listen::Everywhere(port) => {
@@ -91,12 +93,29 @@ pub fn listen(on: &Listen) -> Result<Vec<TcpListener>, ListenError> {
     }
 }
 
-fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+/// The addresses of `on` that no interface has now; none if that is true of all of them.
+pub(crate) fn missing_addresses(on: &Listen) -> Vec<SocketAddr> {
+    let Listen::On(addresses) = on else { return Vec::new() };
+    let is_missing = |address: &SocketAddr| {
+        let mut any_port = *address;
+        any_port.set_port(0);
+        addresses.len() > 1
+            && UdpSocket::bind(any_port).is_err_and(|error| error.kind() == io::ErrorKind::AddrNotAvailable)
+    };
+    let missing: Vec<SocketAddr> = addresses.iter().copied().filter(is_missing).collect();
+    if missing.len() < addresses.len() { missing } else { Vec::new() }
+}
+
+fn bind(address: SocketAddr, is_missing: bool) -> io::Result<TcpListener> {
     let socket = if address.is_ipv6() { TcpSocket::new_v6()? } else { TcpSocket::new_v4()? };
     // A daemon that is restarted takes its port back although connections of the last one are not forgotten yet.
     socket.set_reuseaddr(true)?;
     if address.is_ipv6() {
         set_ipv6_v6only(&socket, !address.ip().is_unspecified())?;
+    }
+    if is_missing {
+        // It applies to IPv6 sockets too.
+        set_ip_freebind(&socket, true)?;
     }
     repeat_soon(&socket);
     socket.bind(address)?;
@@ -280,4 +299,17 @@ pub async fn shake_hands<S: AsyncRead + AsyncWrite + Unpin>(
     let peer = principal_of(chain).map_err(HandshakeError::NoPrincipal)?;
     let service = Service::of(session.alpn_protocol(), &peer.principal)?;
     Ok((stream, peer, service))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_address_that_the_host_lacks_is_an_error_only_if_it_has_no_other() {
+        let [missing, present] = ["203.0.113.77:0", "127.0.0.1:0"].map(|address| address.parse().unwrap());
+        let both = Listen::On(vec![missing, present]);
+        assert_eq!((listen(&both).unwrap().len(), missing_addresses(&both)), (2, vec![missing]));
+        assert!(listen(&Listen::On(vec![missing])).is_err());
+    }
 }

@@ -2,6 +2,7 @@
 //! other members show them too.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
 
 use sitegate_api::{ProblemId, Role};
@@ -32,6 +33,8 @@ pub(crate) struct Host {
     pub(crate) notify_failure: Option<String>,
     /// The settings in member.toml that have no effect.
     pub(crate) unused: Vec<String>,
+    /// The addresses in `listen` that no interface has.
+    pub(crate) missing_addresses: Vec<SocketAddr>,
     /// When the first of the trusted CAs that are due expires.
     pub(crate) authority_expires: Option<SystemTime>,
     pub(crate) has_shared_key: bool,
@@ -156,6 +159,10 @@ impl Own<'_> {
             unused.add(|| self.symptom(ProblemId::ConfigUnused, format!("{me}: {text}")).with_detail(text));
         }
         let mut symptoms: Vec<Symptom> = unused.into_symptoms().collect();
+        symptoms.extend(host.missing_addresses.iter().map(|address| {
+            let text = format!("{me} cannot be reached at {address}, which is in `listen`: no interface there has that address");
+            self.symptom(ProblemId::ConfigUnused, text).with_detail(address.to_string())
+        }));
         symptoms.extend(host.authority_expires.map(|not_after| {
             let text = format!("the certificate of the CA {}; replace the CA", expiry(not_after, self.now));
             Symptom::new(ProblemId::CertificateExpiring, text).common(Some(unix_seconds(not_after)))
