@@ -18,9 +18,10 @@ use sitegate_host::log::{self, Log, LogFormat};
 use sitegate_member::repeats::{Repeats, Tally};
 use sitegate_protocol::Drift;
 use sitegate_sans_io::node::{Deputy, Local, Order};
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 
 pub(crate) mod config;
 mod error;
@@ -93,7 +94,11 @@ impl Task {
     async fn serve(&mut self, node: &Node) -> Result<(), NodeError> {
         info!(node = node.name, "asking the seat for deadlines");
         let mut trouble = Repeats::default();
+        let mut hangups = signal(SignalKind::hangup()).map_err(NodeError::Signals)?;
         loop {
+            if timeout(Duration::ZERO, hangups.recv()).await.is_ok() {
+                self.reload();
+            }
             let wanted = self.wanted();
             let next = match self.turn(wanted.as_ref(), false).await {
                 Ok(next) => {
@@ -116,6 +121,21 @@ impl Task {
                 && Instant::now() < until
                 && self.wanted() == wanted
             {}
+        }
+    }
+
+    /// Takes the new deputy.toml and certificates, unless they are wrong. The node keeps its name and identity.
+    fn reload(&mut self) {
+        match NodeConfig::load(self.line.directory())
+            .and_then(|config| self.line.follow(&config).map(|()| config))
+        {
+            Ok(config) => {
+                self.config.wanted_dir = config.wanted_dir;
+                info!("reloaded; `node`, `state-dir` and `fence-socket` change only with a restart");
+            }
+            Err(error) => {
+                error!("not reloaded; the old configuration stays in force:\n{}", error.without_text())
+            }
         }
     }
 

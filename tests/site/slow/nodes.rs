@@ -40,17 +40,26 @@ fn start_node(fixture: &Fixture, node: &str) -> [Process; 2] {
     [fixture.start_fenced(node), fixture.start_deputy(node)]
 }
 
-#[test]
-fn the_site_gives_its_receipt_only_with_those_of_all_nodes() {
+fn runs(fixture: &Fixture, node: &str) -> bool {
+    fixture.of(node, "running").exists()
+}
+
+fn seat_plan(within: &str) -> String {
+    format!(
+        "{DIRECTORIES}[resource.db]\nstart = {{ nodes = true, within = \"30s\" }}\n\
+         fence = [{{ driver = \"nodes\", at-least = 2, within = \"{within}\" }}]\n"
+    )
+}
+
+/// db runs on both nodes of paris. Gives the daemons of the formation, and those of each node.
+fn running() -> (Fixture, Vec<Process>, [[Process; 2]; 2]) {
     let fixture = Fixture::new();
     fixture.write_tickets("[ticket.db]\nexpire = \"5s\"\nacquire-after = \"6s\"\ntakeover = \"confirmed\"\n");
-    let seat = "[resource.db]\nstart = { nodes = true, within = \"30s\" }\n\
-                fence = [{ driver = \"nodes\", at-least = 2, within = \"2s\" }]\n";
-    fs::write(fixture.of("paris", "fenced.toml"), format!("{DIRECTORIES}{seat}")).unwrap();
+    fs::write(fixture.of("paris", "fenced.toml"), seat_plan("2s")).unwrap();
     assert_eq!(run(&fixture, "pki issue --deputy paris").0, Some(0));
-    let _fenced = ["paris", "lyon"].map(|site| fixture.start_fenced(site));
-    let _sites = SITES.map(|site| fixture.start(site));
-    let [_first, [_, second_deputy]] = &NODES.map(|node| start_node(&fixture, node));
+    let mut daemons = Vec::from(["paris", "lyon"].map(|site| fixture.start_fenced(site)));
+    daemons.extend(SITES.map(|site| fixture.start(site)));
+    let nodes = NODES.map(|node| start_node(&fixture, node));
     SITES.iter().for_each(|site| fixture.wait_until_voting(site));
 
     // The store is older than this plan, so no roll was created with it.
@@ -58,9 +67,26 @@ fn the_site_gives_its_receipt_only_with_those_of_all_nodes() {
     let attest = "fence attest-nodes --fenced-socket paris/frun/fenced.sock --all";
     wait_for("a new roll", || (run(&fixture, attest).0 == Some(0)).then_some(()));
     assert_eq!(fixture.grant("paris")["event"], "done");
-    let runs = |node| fixture.of(node, "running").exists();
-    wait_for("both nodes to start", || NODES.map(runs).iter().all(|runs| *runs).then_some(()));
+    wait_for("both nodes to start", || NODES.iter().all(|node| runs(&fixture, node)).then_some(()));
+    (fixture, daemons, nodes)
+}
 
+#[test]
+fn a_reload_with_a_wrong_file_changes_nothing_on_a_node() {
+    let (fixture, _daemons, [[_fenced, deputy], _other]) = running();
+    let right = fs::read_to_string(fixture.of("one", "deputy.toml")).unwrap();
+    for (text, said) in [("nonsense", "not reloaded"), (&right, "only with a restart")] {
+        fs::write(fixture.of("one", "deputy.toml"), text).unwrap();
+        deputy.hang_up();
+        wait_for(said, || fixture.log("one").contains(said).then_some(()));
+    }
+    assert!(runs(&fixture, "one"));
+}
+
+#[test]
+fn the_site_gives_its_receipt_only_with_those_of_all_nodes() {
+    let (fixture, _daemons, [_first, [_fenced, second_deputy]]) = running();
+    let runs = |node| runs(&fixture, node);
     let certificate = format!("--member {} --cert pki/deputy-paris/paris.pem", seat_address(&fixture));
     for command in ["status", "revoke db"] {
         let (code, said) = run(&fixture, &format!("{command} {certificate}"));

@@ -14,6 +14,8 @@ pub(super) enum NodeError {
     Seat(#[source] Box<dyn Error + Send + Sync>),
     #[error("the seat has answered {code}: {body}")]
     Refused { code: StatusCode, body: String },
+    #[error("cannot handle signals")]
+    Signals(#[source] std::io::Error),
     #[error("the seat's max-clock-drift is out of range")]
     Drift,
     #[error("the seat or this node's fence daemon has not answered within {0:?}")]

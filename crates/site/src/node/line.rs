@@ -45,6 +45,16 @@ impl Line {
         self.site.clone()
     }
 
+    pub(super) fn directory(&self) -> &Path {
+        &self.directory
+    }
+
+    /// Uses the addresses and certificates of `config` from the next question on.
+    pub(super) fn follow(&mut self, config: &NodeConfig) -> Result<(), ConfigError> {
+        (self.way, self.connection) = (way(config)?.1, None);
+        Ok(())
+    }
+
     /// A question that fails or is cancelled takes its connection with it, so no answer is ever taken for that of another.
     pub(super) async fn ask(&mut self, report: &Report) -> Result<SeatAnswer, NodeError> {
         let mut connection = match self.connection.take().filter(|open| !open.is_closed()) {
