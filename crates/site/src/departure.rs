@@ -13,11 +13,12 @@ use tracing::info;
 
 mod mark;
 
+pub(crate) use mark::is_marked;
 pub use mark::mark;
 
 /// A site that had handed its tickets over takes none after a restart of `sitegated` either.
 pub(super) fn resume(runtime_dir: &Path, handle: &Handle) {
-    if mark::is_marked(runtime_dir) {
+    if is_marked(runtime_dir) {
         handle.ask_at_start(Request::Departing(true));
     }
 }

@@ -34,6 +34,7 @@ pub mod seat;
 
 pub use budget::check;
 pub use node::config::check_deputy_file;
+pub use node::leave_roll;
 
 use driver::SiteDriver;
 use nodes::Nodes;

@@ -60,8 +60,7 @@ pub(crate) fn main(directory: &Path, name: Option<String>, leaves: bool) -> Exit
         errln!("error: cannot start the log thread or the async runtime");
         return ExitCode::FAILURE;
     };
-    let mut task =
-        Task { deputy: Deputy::new(node.clone()), config, line, fenced: None, ended: Arc::default() };
+    let mut task = Task::new(node.clone(), config, line);
     let ended = runtime.block_on(async { if leaves { task.leave().await } else { task.serve(&node).await } });
     logging.flush();
     ended.map_or_else(
@@ -71,6 +70,17 @@ pub(crate) fn main(directory: &Path, name: Option<String>, leaves: bool) -> Exit
         },
         |()| ExitCode::SUCCESS,
     )
+}
+
+/// Fences everything on the node that `directory` configures, and takes the node off the roll.
+///
+/// # Errors
+/// Why it may still be on the roll.
+pub async fn leave_roll(directory: &Path) -> Result<(), String> {
+    let loaded = NodeConfig::load(directory)
+        .and_then(|config| Ok((config.node(None)?, Line::new(directory, &config)?, config)));
+    let (node, line, config) = loaded.map_err(|error| error.to_string())?;
+    Task::new(node, config, line).leave().await.map_err(|error| with_causes(&error))
 }
 
 struct Task {
@@ -91,6 +101,10 @@ enum Next {
 }
 
 impl Task {
+    fn new(node: Node, config: NodeConfig, line: Line) -> Self {
+        Self { deputy: Deputy::new(node), config, line, fenced: None, ended: Arc::default() }
+    }
+
     async fn serve(&mut self, node: &Node) -> Result<(), NodeError> {
         info!(node = node.name, "asking the seat for deadlines");
         let mut trouble = Repeats::default();
@@ -167,6 +181,9 @@ impl Task {
 
     /// The tickets that this node has a use for; `None` for all.
     fn wanted(&self) -> Option<BTreeSet<Name>> {
+        if self.config.fence_socket.parent().is_some_and(crate::departure::is_marked) {
+            return Some(BTreeSet::new());
+        }
         let entries = std::fs::read_dir(self.config.wanted_dir.as_ref()?).into_iter().flatten().flatten();
         Some(entries.filter_map(|entry| Name::new(entry.file_name().to_str()?).ok()).collect())
     }

@@ -1,5 +1,6 @@
 //! `sitegate site leave` and `return`: what this host does before it goes down, and when it is back.
 
+use std::path::Path;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
@@ -63,6 +64,9 @@ pub(super) async fn leave(args: &LeaveArgs) -> Result<(), Failure> {
             return print("the cluster is in maintenance mode: the tickets stay at this site\n");
         }
     }
+    if host.is_node {
+        return leave_seat(&host, &args.here.config, until).await;
+    }
     if args.before == Occasion::Removal {
         let manual = host.armed().await?.manual;
         if !manual.is_empty() {
@@ -121,6 +125,17 @@ async fn hand_over(host: &Host, until: Instant) -> Result<(), Failure> {
         }
         sleep(POLL).await;
     }
+}
+
+/// Stops everything on a node, and takes the node off its seat's roll. The site keeps its tickets.
+async fn leave_seat(host: &Host, directory: &Path, until: Instant) -> Result<(), Failure> {
+    host.mark(true)?;
+    host.stop_and_fence(&host.armed().await?, until).await?;
+    sitegate_site::leave_roll(directory).await.map_err(|why| {
+        Failure::new(Exit::Unfinished, why)
+            .hint("once this node is off, run `sitegate fence attest-nodes NODE` at the seat")
+    })?;
+    print("this node runs nothing, and is off the roll until it returns\n")
 }
 
 /// The last node hands the tickets over. Every node is drained, so that it needs no Pacemaker to prove later that nothing runs on it.

@@ -103,3 +103,15 @@ fn the_site_gives_its_receipt_only_with_those_of_all_nodes() {
     second_deputy.signal(Signal::CONT);
     fixture.wait_until_held("lyon");
 }
+
+#[test]
+fn a_node_that_has_left_runs_nothing_and_blocks_no_move() {
+    let (fixture, _daemons, [first, _second]) = running();
+    for (command, is_running) in [("leave", false), ("return", true), ("leave", false)] {
+        let (code, said) = run(&fixture, &format!("site {command} --config one"));
+        assert_eq!(code, Some(0), "{said}");
+        wait_for(command, || (runs(&fixture, "one") == is_running).then_some(()));
+    }
+    drop(first);
+    fixture.shown("paris", &["move", "db", "--to", "lyon"]);
+}

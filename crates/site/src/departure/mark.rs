@@ -8,8 +8,9 @@ use sitegate_host::durable::{self, DurableError};
 
 const FILE: &str = "departing";
 
-/// Whether `sitegated` on this host must start as a site that takes no tickets.
-pub(super) fn is_marked(runtime_dir: &Path) -> bool {
+/// Whether `sitegated` on this host must start as a site that takes no tickets. On a node, the mark is beside the fence daemon's
+/// socket, and keeps the deputy from enrolling.
+pub(crate) fn is_marked(runtime_dir: &Path) -> bool {
     runtime_dir.join(FILE).exists()
 }
 

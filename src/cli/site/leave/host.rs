@@ -13,7 +13,7 @@ use sitegate_fence_config::{Config, load};
 use sitegate_host::diagnostic::Source;
 use sitegate_host::few::few;
 use sitegate_host::instance::default_path;
-use sitegate_member::config::{Local, MEMBER_FILE};
+use sitegate_member::config::{DEPUTY_FILE, Local, MEMBER_FILE};
 use sitegate_site::departure;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -32,6 +32,8 @@ const YEAR_NS: u64 = 365 * 86_400 * 1_000_000_000;
 
 pub(super) struct Host {
     pub(super) fenced: Config,
+    /// Whether it is a node that enrols with a seat.
+    pub(super) is_node: bool,
     fenced_path: PathBuf,
     runtime_dir: PathBuf,
     member: Client,
@@ -58,12 +60,14 @@ impl Host {
         let socket = default_path(SOCKET_DEFAULT, directory);
         let defaults = |_| (socket.clone(), socket.with_file_name(""));
         let (socket, runtime_dir) = local.map_or_else(defaults, |local| (local.socket, local.runtime_dir));
+        let is_node = directory.join(DEPUTY_FILE).exists();
+        let runtime_dir = if is_node { fenced.socket.with_file_name("") } else { runtime_dir };
         let place = if fenced.roster.is_shared() {
             Place::Here(socket, directory.to_path_buf())
         } else {
             Place::Socket(socket)
         };
-        Some(Self { fenced, fenced_path, runtime_dir, member: client_of(place) })
+        Some(Self { fenced, is_node, fenced_path, runtime_dir, member: client_of(place) })
     }
 
     /// Tells the next `sitegated` on this host.
@@ -108,7 +112,7 @@ impl Host {
             match resource.state {
                 ResourceState::Unarmed => {}
                 ResourceState::Armed { deadline, .. }
-                    if deadline.remaining(status.now).as_nanos() > YEAR_NS =>
+                    if deadline.remaining(status.now).as_nanos() > YEAR_NS && !self.is_node =>
                 {
                     armed.manual.push(resource.name);
                 }
