@@ -7,6 +7,7 @@ use serde::Deserialize;
 use sitegate_backend::cluster::host_name;
 use sitegate_backend::with_causes;
 use sitegate_fence_client::roll::Node;
+use sitegate_host::clock::boot_id;
 use sitegate_host::diagnostic::{ConfigError, Diagnostic, List, Source};
 use sitegate_host::durable::{self, DurableError};
 use sitegate_host::modes::{self, PRIVATE_DIRECTORY};
@@ -15,6 +16,7 @@ use sitegate_member::config::{Address, DEPUTY_FILE, FENCE_SOCKET_DEFAULT, TlsFil
 /// The unit of the deputy may write there.
 const STATE_DIR_DEFAULT: &str = "/var/lib/sitegate";
 const IDENTITY_FILE: &str = "node-identity";
+const NAME_FILE: &str = "node-name";
 /// Of a DNS name, and so of a node in Kubernetes.
 const NAME_BYTES_MAX: usize = 253;
 
@@ -81,7 +83,7 @@ impl NodeConfig {
 
     /// This node, with the identity that it gets at its first start.
     pub(super) fn node(&self, name: Option<String>) -> Result<Node, ConfigError> {
-        let name = name.or_else(|| self.name.clone()).unwrap_or_else(host_name);
+        let name = name.or_else(|| self.name.clone()).unwrap_or_else(|| self.host_name_of_this_boot());
         if !is_node_name(&name) {
             let invalid = Diagnostic::of_file(&self.file, format!("{name:?} cannot be the name of a node"));
             return Err(invalid.hint("set `node` to a host name").into());
@@ -90,6 +92,22 @@ impl NodeConfig {
             Diagnostic::of_file(&self.file, with_causes(&error)).hint("`state-dir` must be writable")
         })?;
         Ok(Node { name, identity })
+    }
+
+    /// The name that the host had when a deputy first ran in this boot: the roll knows what runs here under that name. After a boot,
+    /// another name may as well be another host with a copy of the disk, which must not vouch for the first.
+    fn host_name_of_this_boot(&self) -> String {
+        let (path, Ok(boot)) = (self.state_dir.join(NAME_FILE), boot_id()) else { return host_name() };
+        let text = std::fs::read_to_string(&path).unwrap_or_default();
+        if let Some(name) = text.trim_end().strip_prefix(&format!("{boot} ")) {
+            return name.to_owned();
+        }
+        let name = host_name();
+        if is_node_name(&name) && modes::ensure_directory(&self.state_dir, PRIVATE_DIRECTORY).is_ok() {
+            // Without it, only a later rename goes wrong.
+            let _ = durable::write(&path, format!("{boot} {name}\n").as_bytes());
+        }
+        name
     }
 
     fn identity(&self) -> Result<u32, DurableError> {
@@ -120,4 +138,20 @@ pub fn check_deputy_file(source: &Source) -> Result<(), ConfigError> {
 pub(crate) fn is_node_name(name: &str) -> bool {
     (1..=NAME_BYTES_MAX).contains(&name.len())
         && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_host_keeps_its_name_until_it_boots() {
+        let dir = tempfile::tempdir().unwrap();
+        let text = "seat = \"a\"\nstate-dir = \".\"\n[tls]\nca = \"a\"\ncert = \"b\"\nkey = \"c\"\n";
+        let config = NodeConfig::parse(&Source::new(dir.path().join(DEPUTY_FILE), text)).unwrap();
+        for (boot, name) in [(boot_id().unwrap(), "before".to_owned()), ("another".to_owned(), host_name())] {
+            std::fs::write(dir.path().join(NAME_FILE), format!("{boot} before\n")).unwrap();
+            assert_eq!(config.node(None).unwrap().name, name);
+        }
+    }
 }
