@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hyper::StatusCode;
 use sitegate_backend::{leases, with_causes};
 use sitegate_fence_client::request::{Reply, Request};
 use sitegate_fence_client::roll::{Node, Standing};
@@ -121,6 +122,12 @@ impl Task {
                     }
                     next
                 }
+                Err(NodeError::Refused { code: StatusCode::UNPROCESSABLE_ENTITY, .. }) => {
+                    warn!("another host has this node's name and identity; taking a new identity");
+                    let identity = self.config.new_identity().map_err(NodeError::Identity)?;
+                    self.deputy = Deputy::new(Node { name: node.name.clone(), identity });
+                    Next::AtOnce
+                }
                 Err(error) => {
                     let why = with_causes(&error);
                     if let Some(Tally { failures, for_s }) = trouble.failed(&why, Instant::now().into_std()) {
@@ -148,7 +155,7 @@ impl Task {
                 info!("reloaded; `node`, `state-dir` and `fence-socket` change only with a restart");
             }
             Err(error) => {
-                error!("not reloaded; the old configuration stays in force:\n{}", error.without_text())
+                error!("not reloaded; the old configuration stays in force:\n{}", error.without_text());
             }
         }
     }

@@ -1,9 +1,10 @@
 //! The route for the deputies of a site without a cluster manager. The fence daemon keeps the roll; this only passes reports on.
 
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use axum::extract::{DefaultBodyLimit, State};
+use axum::http::HeaderMap;
 use axum::routing::post;
 use axum::{Json, Router};
 use serde::{Deserialize, Serialize};
@@ -14,8 +15,13 @@ use sitegate_member::api::ApiError;
 use sitegate_member::shared::Shared;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
+use tracing::warn;
 
 use crate::node::config::is_node_name;
+
+pub(crate) mod twins;
+
+use twins::{Twins, Verdict};
 
 /// Longer than the fence daemon waits for its disk.
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
@@ -30,20 +36,46 @@ pub(crate) struct SeatAnswer {
     pub(crate) answer: Answer,
 }
 
+type Route = (Arc<Shared>, Arc<Semaphore>, Arc<Mutex<Twins>>);
+
 pub(super) fn router(shared: Arc<Shared>) -> Router {
     // The API has limited the body already.
     let route = post(report).layer(DefaultBodyLimit::disable());
-    Router::new().route(ROLL_PATH, route).with_state((shared, Arc::new(Semaphore::new(AT_ONCE))))
+    Router::new().route(ROLL_PATH, route).with_state((
+        shared,
+        Arc::new(Semaphore::new(AT_ONCE)),
+        Arc::default(),
+    ))
 }
 
 async fn report(
-    State((shared, places)): State<(Arc<Shared>, Arc<Semaphore>)>,
+    State((shared, places, twins)): State<Route>,
+    headers: HeaderMap,
     body: axum::body::Bytes,
 ) -> Result<Json<SeatAnswer>, ApiError> {
     let invalid = |why| ApiError::bad_request(why, "run the same release on the nodes and the seat");
     let report: Report = serde_json::from_slice(&body).map_err(|error| invalid(error.to_string()))?;
     if !is_node_name(&report.node.name) {
         return Err(invalid("the node's name is not a host name".to_owned()));
+    }
+    let instance = headers.get(twins::HEADER).and_then(|value| value.to_str().ok()?.parse().ok());
+    let hear = |instance| {
+        twins.lock().unwrap_or_else(PoisonError::into_inner).hear(Instant::now(), &report.node, instance)
+    };
+    match instance.map_or(Verdict::Accept, hear) {
+        Verdict::Accept => {}
+        Verdict::Wait => {
+            let why = "this node has just reported from another host or boot".to_owned();
+            return Err(ApiError::unavailable(why, "the deputy tries again"));
+        }
+        Verdict::Twin => {
+            let why = format!(
+                "two hosts report as {}, with one identity: one is a copy of the other",
+                report.node.name
+            );
+            warn!("{why}; the copy takes a new identity");
+            return Err(ApiError::unprocessable(why, "give each host its own name"));
+        }
     }
     let configuration = shared.configuration.get();
     let asked = async {

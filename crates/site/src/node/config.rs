@@ -117,6 +117,12 @@ impl NodeConfig {
         if let Some(identity) = stored {
             return Ok(identity);
         }
+        self.new_identity()
+    }
+
+    /// Replaces the stored identity.
+    pub(super) fn new_identity(&self) -> Result<u32, DurableError> {
+        let path = self.state_dir.join(IDENTITY_FILE);
         // The standard library seeds each `RandomState` from the kernel.
         let identity =
             u32::try_from(RandomState::new().hash_one(()) >> 32).expect("half of the bits are left");

@@ -14,6 +14,8 @@ pub(super) enum NodeError {
     Seat(#[source] Box<dyn Error + Send + Sync>),
     #[error("the seat has answered {code}: {body}")]
     Refused { code: StatusCode, body: String },
+    #[error("cannot store a new identity")]
+    Identity(#[source] sitegate_host::durable::DurableError),
     #[error("cannot handle signals")]
     Signals(#[source] std::io::Error),
     #[error("the seat's max-clock-drift is out of range")]

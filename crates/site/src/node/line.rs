@@ -1,5 +1,6 @@
 //! The connection to the seat, with the certificate for the site's deputies.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use sitegate_api::{MEMBER_DNS_NAME, ROLL_PATH};
 use sitegate_fence_client::request::REPLY_BYTES_MAX;
 use sitegate_fence_client::roll::Report;
 use sitegate_fence_client::wire::Name;
+use sitegate_host::clock::boot_id;
 use sitegate_host::diagnostic::{ConfigError, Diagnostic};
 use sitegate_member::net::Resolver;
 use sitegate_member::tls::{Credentials, Principal};
@@ -20,7 +22,7 @@ use tokio::time::timeout;
 
 use super::config::NodeConfig;
 use super::error::NodeError;
-use crate::roll::SeatAnswer;
+use crate::roll::{SeatAnswer, twins};
 use crate::seat::{ADDRESSES_FILE, WayToSeat};
 
 /// An open connection that takes longer is given up for a new one.
@@ -29,6 +31,8 @@ const ANSWER_WITHIN: Duration = Duration::from_millis(2500);
 pub(super) struct Line {
     directory: PathBuf,
     site: Name,
+    /// The same for all deputies of this boot and fence daemon.
+    instance: u64,
     way: WayToSeat,
     resolver: Resolver,
     connection: Option<SendRequest<Full<Bytes>>>,
@@ -38,7 +42,16 @@ impl Line {
     pub(super) fn new(directory: &Path, config: &NodeConfig) -> Result<Self, ConfigError> {
         let (site, way) = way(config)?;
         let resolver = Resolver::for_daemon(config.state_dir.join(ADDRESSES_FILE));
-        Ok(Self { directory: directory.to_owned(), site, way, resolver, connection: None })
+        let mut hasher = DefaultHasher::new();
+        (boot_id().ok(), std::path::absolute(&config.fence_socket).ok()).hash(&mut hasher);
+        Ok(Self {
+            directory: directory.to_owned(),
+            site,
+            instance: hasher.finish(),
+            way,
+            resolver,
+            connection: None,
+        })
     }
 
     pub(super) fn site(&self) -> Name {
@@ -64,6 +77,7 @@ impl Line {
         let body = serde_json::to_vec(report).map_err(NodeError::seat)?;
         let request =
             Request::post(ROLL_PATH).header(HOST, MEMBER_DNS_NAME).header(CONTENT_TYPE, "application/json");
+        let request = request.header(twins::HEADER, self.instance);
         let exchange = async {
             connection.ready().await?;
             let response = connection.send_request(request.body(Full::new(body.into()))?).await?;
