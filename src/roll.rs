@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use sitegate_fence::backends::nodes::file::RollFiles;
+use sitegate_host::errln;
 use sitegate_member::config::{Configuration, FENCED_FILE, directory_of};
 use sitegate_member::store::FILE;
 
@@ -14,8 +15,18 @@ pub(crate) fn create_for_new_member(path: &Path, member: &Configuration) -> Resu
     let file = directory_of(path).join(FENCED_FILE);
     // `check` and the daemons report what is wrong with the file.
     let Ok(fenced) = sitegate_fence_config::load(&file, &sitegate_drivers::registry()) else { return Ok(()) };
-    let has_nodes = fenced.resources.values().any(|resource| resource.plan.waits_for_nodes());
-    if !has_nodes || member.local.state_dir.join(FILE).exists() {
+    let on_nodes: Vec<_> =
+        fenced.resources.iter().filter(|(_, resource)| resource.plan.waits_for_nodes()).collect();
+    if on_nodes.is_empty() || member.local.state_dir.join(FILE).exists() {
+        return Ok(());
+    }
+    let is_manual = |name| member.formation.tickets.get(name).is_some_and(|terms| terms.manual.is_some());
+    // This may be a reinstalled seat. Leases on its nodes expire while it doubts its new roll, but a manual ticket does not.
+    if let Some((name, _)) = on_nodes.into_iter().find(|(name, _)| is_manual(*name)) {
+        errln!(
+            "warning: a node may still run the manual ticket {name} from an earlier installation, so this site gives no receipts yet\n\
+             hint: once every node is in contact or off, run `sitegate fence attest-nodes --all`"
+        );
         return Ok(());
     }
     RollFiles::of(&fenced).create().map_err(|error| Failure::new(Exit::Failed, with_causes(&error)))

@@ -115,3 +115,16 @@ fn a_node_that_has_left_runs_nothing_and_blocks_no_move() {
     drop(first);
     fixture.shown("paris", &["move", "db", "--to", "lyon"]);
 }
+
+#[test]
+fn a_seat_of_a_manual_ticket_begins_without_a_roll() {
+    for (terms, has_roll) in [("manual = true", false), ("acquire-after = \"6s\"", true)] {
+        let fixture = Fixture::new();
+        fixture.write_tickets(&format!("[ticket.db]\n{terms}\n"));
+        fs::write(fixture.of("paris", "fenced.toml"), seat_plan("2s")).unwrap();
+        fs::remove_dir_all(fixture.of("paris", "state")).unwrap();
+        let (code, said) = run(&fixture, "init --config paris");
+        assert_eq!((code, said.contains("attest-nodes --all")), (Some(0), !has_roll), "{said}");
+        assert_eq!(fixture.of("paris", "fstate/roll").exists(), has_roll);
+    }
+}
