@@ -67,8 +67,7 @@ impl Resource {
 
     /// Something that may run under this definition, and that `new` does not know: a step that is gone or starts something else, or a
     /// unit or ticket that only a level names. A new way to stop the same thing is not one, so a wrong level can be corrected.
-    #[must_use]
-    pub fn orphaned_by(&self, new: &Self) -> Option<&Driver> {
+    fn orphaned_by(&self, new: &Self) -> Option<&Driver> {
         let step = self.steps().find(|step| !new.steps().any(|kept| kept == *step));
         step.or_else(|| {
             let names_a_workload = |level: &&Driver| {
@@ -77,6 +76,14 @@ impl Resource {
             let is_kept = |level: &Driver| new.plan.drivers().any(|kept| kept.has_subject_of(level));
             self.plan.drivers().filter(names_a_workload).find(|level| !is_kept(level))
         })
+    }
+
+    /// Whether `new` must wait until what runs under this definition has been fenced. A node that misses a shorter plan of its seat keeps
+    /// a deadline that counts with the longer one.
+    #[must_use]
+    pub fn must_outlast(&self, new: &Self) -> bool {
+        let within = |resource: &Self| resource.plan.levels_within(Duration::ZERO);
+        self.orphaned_by(new).is_some() || self.plan.waits_for_nodes() && within(new) < within(self)
     }
 
     /// The drivers that start something.

@@ -128,3 +128,11 @@ fn a_seat_of_a_manual_ticket_begins_without_a_roll() {
         assert_eq!(fixture.of("paris", "fstate/roll").exists(), has_roll);
     }
 }
+
+#[test]
+fn a_shorter_plan_of_the_seat_waits_for_the_fence() {
+    let (fixture, _daemons, _nodes) = running();
+    fs::write(fixture.of("paris", "fenced.toml"), seat_plan("1s")).unwrap();
+    let (_, said) = fixture.reload_host("paris");
+    assert!(said.contains("pending: resource.db.fence"), "{said}");
+}

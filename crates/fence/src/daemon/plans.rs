@@ -173,7 +173,7 @@ impl Plans {
                 let is_no_longer = new <= old || is_removed(&current.plan);
                 let armed_too = is_no_longer || allowed.is_some_and(|allowed| new <= *allowed);
                 // Replacing a plan whose levels have all failed matters more than any time limit.
-                if !is_unarmed(pump, name) && current.orphaned_by(&resource).is_some()
+                if !is_unarmed(pump, name) && current.must_outlast(&resource)
                     || !(keeps || is_no_longer || is_fencing)
                     || current.plan != resource.plan
                         && pump.reschedule(name, &resource.plan.schedule(kill_within), armed_too).is_err()
@@ -210,10 +210,10 @@ impl Plans {
                     );
                 }
                 (Pending::Steps(new), Some(old)) => {
-                    let why = match old.orphaned_by(new) {
-                        _ if is_unarmed(pump, name) => OTHER_LEASES,
-                        Some(_) => STARTED,
-                        None => OWN_LEASE,
+                    let why = match (is_unarmed(pump, name), old.must_outlast(new)) {
+                        (true, _) => OTHER_LEASES,
+                        (false, true) => STARTED,
+                        (false, false) => OWN_LEASE,
                     };
                     compare_steps(name, [old, new], config.kill_within, Some(why), &mut pending);
                 }

@@ -61,7 +61,7 @@ fn keep_plans(plans: &mut Plans, mut before: Config, open: &BTreeSet<Name>) {
         match before.resources.remove(&name) {
             Some(mut old)
                 if resource.plan.within(kill_within) > old.plan.within(kill_within)
-                    || open.contains(&name) && old.orphaned_by(&resource).is_some() =>
+                    || open.contains(&name) && old.must_outlast(&resource) =>
             {
                 resource.swap_steps(&mut old);
                 plans.deferred.insert(name.clone(), Pending::Steps(Box::new(old)));
