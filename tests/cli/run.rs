@@ -69,6 +69,21 @@ async fn waits_for_the_ticket_and_exits_as_the_command_does() {
 }
 
 #[tokio::test]
+async fn under_nohup_a_hangup_is_ignored() {
+    let (site, _client) = held().await;
+    let script = format!("D={}\n{GRACEFUL}", site.dir().display());
+    let mut nohup = Command::new("nohup");
+    nohup
+        .args([env!("CARGO_BIN_EXE_sitegate"), "run", "--ticket", "db", "--fenced-socket"])
+        .arg(site.socket());
+    let run = Run(nohup.args(["--", "/bin/sh", "-c", &script]).stdout(Stdio::null()).spawn().unwrap());
+    eventually("it runs", || site.path("pid").exists()).await;
+    run.signal(Signal::HUP);
+    run.signal(Signal::TERM);
+    assert_eq!(run.code().await, Some(0));
+}
+
+#[tokio::test]
 async fn what_ends_a_command_is_passed_on() {
     let site = FenceSite::new("10s");
     let client = site.connect().await;

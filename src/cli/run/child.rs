@@ -1,9 +1,11 @@
 //! The command while it runs: signals for it, SIGTERM ahead of a deadline that nobody extends, and how it has ended.
 
+use std::future::poll_fn;
 use std::io;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::Path;
 use std::process::{self, ExitCode, ExitStatus};
+use std::task::Poll;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -155,27 +157,31 @@ pub(super) fn code_of_signal(signal: i32) -> ExitCode {
     ExitCode::from(u8::try_from(128 + signal).unwrap_or(u8::MAX))
 }
 
-/// Signals that we get and pass on.
+/// Signals that we get and pass on. If `nohup` has made us ignore SIGHUP, that stays so, also for the command.
 #[derive(Debug)]
-pub(super) struct Signals([(unix::Signal, Signal); 3]);
+pub(super) struct Signals(Vec<(unix::Signal, Signal)>);
 
 impl Signals {
     pub(super) fn new() -> io::Result<Self> {
-        let of = |kind, signal| Ok::<_, io::Error>((unix::signal(kind)?, signal));
-        Ok(Self([
-            of(SignalKind::terminate(), Signal::TERM)?,
-            of(SignalKind::interrupt(), Signal::INT)?,
-            of(SignalKind::hangup(), Signal::HUP)?,
-        ]))
+        let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+        let mask = status
+            .lines()
+            .find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
+        let is_ignored = mask.unwrap_or(0) >> (Signal::HUP.as_raw() - 1) & 1 == 1;
+        let handled = [Signal::TERM, Signal::INT].into_iter().chain((!is_ignored).then_some(Signal::HUP));
+        let handle = |signal: Signal| Ok((unix::signal(SignalKind::from_raw(signal.as_raw()))?, signal));
+        handled.map(handle).collect::<io::Result<_>>().map(Self)
     }
 
     /// Safe to cancel.
     pub(super) async fn next(&mut self) -> Signal {
-        let [(term, is_term), (int, is_int), (hup, is_hup)] = &mut self.0;
-        tokio::select! {
-            _ = term.recv() => *is_term,
-            _ = int.recv() => *is_int,
-            _ = hup.recv() => *is_hup,
-        }
+        poll_fn(|context| {
+            let got = self
+                .0
+                .iter_mut()
+                .find_map(|(stream, signal)| stream.poll_recv(context).is_ready().then_some(*signal));
+            got.map_or(Poll::Pending, Poll::Ready)
+        })
+        .await
     }
 }
