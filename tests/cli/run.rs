@@ -70,7 +70,8 @@ async fn waits_for_the_ticket_and_exits_as_the_command_does() {
 
 #[tokio::test]
 async fn under_nohup_a_hangup_is_ignored() {
-    let (site, _client) = held().await;
+    let site = FenceSite::new("10s");
+    site.connect().await.arm(db(), Token(5), ahead(FAR_MS), Incarnation(1)).await.unwrap();
     let script = format!("D={}\n{GRACEFUL}", site.dir().display());
     let mut nohup = Command::new("nohup");
     nohup
@@ -81,6 +82,21 @@ async fn under_nohup_a_hangup_is_ignored() {
     run.signal(Signal::HUP);
     run.signal(Signal::TERM);
     assert_eq!(run.code().await, Some(0));
+}
+
+#[tokio::test]
+async fn the_command_has_its_own_session_and_ends_although_it_is_stopped() {
+    let site = FenceSite::new("10s");
+    site.connect().await.arm(db(), Token(5), ahead(FAR_MS), Incarnation(1)).await.unwrap();
+    let run = Run::start(&site, &[], "cut -d' ' -f1,6,7 /proc/$$/stat > $D/ids; kill -STOP $$");
+    let read = |path| fs::read_to_string(path).unwrap_or_default();
+    eventually("it runs", || read(site.path("ids")).ends_with('\n')).await;
+    let ids = read(site.path("ids"));
+    let pid = ids.split(' ').next().unwrap();
+    assert_eq!(ids, format!("{pid} {pid} 0\n"), "process, session and terminal");
+    eventually("it is stopped", || read(format!("/proc/{pid}/stat").into()).contains(") T ")).await;
+    run.signal(Signal::TERM);
+    assert_eq!(run.code().await, Some(143));
 }
 
 #[tokio::test]

@@ -8,7 +8,7 @@ use std::process::{self, ExitCode, ExitStatus};
 use std::task::Poll;
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use sitegate_client::{Deadline, Token, Watch, now};
 use sitegate_fence_client::status::ResourceState;
 use sitegate_fence_client::wire::Activity;
@@ -23,7 +23,7 @@ use crate::terminal::failure::Failure;
 /// This program, also when its file has been replaced by an upgrade.
 const OWN_PROGRAM: &str = "/proc/self/exe";
 
-/// The command, in a process group of its own.
+/// The command, in a session and process group of its own.
 #[derive(Debug)]
 pub(super) struct Child {
     child: tokio::process::Child,
@@ -52,7 +52,7 @@ impl Child {
             command: args.command.clone(),
         };
         let mut command = process::Command::new(OWN_PROGRAM);
-        command.arg0("sitegate").args(joined.to_arguments()).process_group(0);
+        command.arg0("sitegate").args(joined.to_arguments());
         let child = tokio::process::Command::from(command).spawn().map_err(failed)?;
         let group = child.id().and_then(|pid| Pid::from_raw(i32::try_from(pid).ok()?));
         let group = group.ok_or_else(|| failed(io::Error::other("it has no process id")))?;
@@ -104,7 +104,10 @@ impl Child {
 
     fn signal(&self, signal: Signal) {
         // Not reaped yet, so the group is its own; that all of it has ended is what is wanted.
-        let _ = kill_process_group(self.group, signal);
+        // A child that has only just started has no group yet, and a stopped one would not see the signal.
+        for signal in [signal, Signal::CONT] {
+            let _ = kill_process_group(self.group, signal).or_else(|_| kill_process(self.group, signal));
+        }
     }
 }
 

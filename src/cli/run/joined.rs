@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use clap::Args;
-use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};
+use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal, setsid};
 use sitegate_client::Name;
 use sitegate_fence_client::status::Joined;
 use sitegate_fence_client::{Client, ClientError};
@@ -47,6 +47,8 @@ impl RunJoinedArgs {
 /// # Errors
 /// Why not.
 pub(crate) async fn join(args: &RunJoinedArgs) -> Result<(), Failure> {
+    // In a background group of the terminal's session, reading the terminal would stop the command.
+    setsid().map_err(|error| Failure::machine("start a session", &error.into()))?;
     die_with(args.parent)?;
     let joined = joined(&args.fenced_socket, &args.ticket).await?;
     let (program, arguments) = args.command.split_first().expect("the command line requires it");
