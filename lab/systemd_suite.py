@@ -181,7 +181,7 @@ def play(ticket: Ticket) -> None:
         ticket.shell(case.repair)
         for commands in re.findall(r"then run: (systemctl reset-failed '[^']+'; rm '[^']+')", why):
             ticket.machine.run("sh", "-c", commands)
-    if case.fails or case.slow:
+    if case.fails or (case.slow and why):
         # A try that began before the repair may still fail.
         until("the receipt after the repair", lambda: not outcome(ticket, client), 20)
     else:

@@ -134,8 +134,9 @@ async fn admit(State(api): State<Arc<Api>>, request: Request, next: Next) -> Res
     {
         return ApiError::too_many(wait).into_response();
     }
+    let who = who.clone();
     match http::read_body(request).await {
-        Ok(request) => next.run(request).await,
+        Ok(request) => api.limits.bound(&who, next.run(request).await).await,
         Err(error) => error.into_response(),
     }
 }
