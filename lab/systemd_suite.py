@@ -1,7 +1,7 @@
 """The level `systemd` under a real systemd: cargo xtask lab --suite systemd [--scenarios NAME,…]
 
 A receipt must never come while something of the ticket is left, which is judged from addresses, processes and mounts. The scenario
-`failover` loses a ticket in a formation of three machines. All others (systemd_cases.py) are played on a single machine, whose fence daemon
+`failover` resets a site and loses a ticket in a formation of three machines. All others (systemd_cases.py) are played on a single machine, whose fence daemon
 is driven through its socket. The machines are those of tests/units.py. No container is booted: the units named systemd-nspawn@… run a
 plain process.
 """
@@ -21,7 +21,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from systemd_cases import ADDRESS, CASES, JOIN, PLAIN, Case
+from systemd_cases import ADDRESS, CASES, JOIN, PLAIN, Case, service
 
 sys.path.append(str(Path(__file__).resolve().parent.parent / "tests"))
 import units  # type: ignore[import-not-found]  # noqa: E402
@@ -211,8 +211,9 @@ def play_all(machine: Machine, tickets: list[Ticket]) -> list[str | None]:
 
 
 def install_sites(lab: Any) -> dict[str, list[Ticket]]:
-    """Replaces the tickets of tests/units.py with an address and a container."""
+    """Replaces the tickets of tests/units.py with an address, a container, and a unit that lyon cannot stop."""
     cases = [Case("address", ADDRESS), Case("container", {"systemd-nspawn@{name}.service": PLAIN + JOIN})]
+    cases.append(Case("stuck", service("ExecStart={daemon}\nExecStop=/bin/sh -c 'test %H != lyon && kill -9 $MAINPID'\n")))
     sections = "".join(f"[ticket.{case.name}]\n" for case in cases)
     members = units.FORMATION.partition("[ticket-defaults]")[0]
     for machine in lab.machines.values():
@@ -224,6 +225,24 @@ def install_sites(lab: Any) -> dict[str, list[Ticket]]:
         site.put("/etc/sitegate/fenced.toml", "".join(t.install(', { driver = "reboot", within = "2s" }') for t in tickets[site.name]))
         site.put("/etc/systemd/system/sitegated.service.d/lab.conf", "[Service]\nRestart=no\n")
     return tickets
+
+
+def reset(lab: Any) -> None:
+    """A stop that fails resets lyon, which says so afterwards, and takes that ticket again only after a test of its plan."""
+    lab.lyon.run("sitegate", "grant", "stuck", "--site", "lyon", "--wait-started")
+    lab.paris.run("sitegate", "move", "stuck", "--to", "paris", "--no-wait")
+    until("lyon is reset", lambda: not lab.lyon.is_running())
+    lab.lyon.end()
+    lab.lyon.boot()
+    lab.lyon.run("systemctl", "start", "sitegate-fenced", "sitegated")
+    until("lyon votes, and paris runs the ticket", lambda: lab.votes(lab.lyon) and lab.paris.ticket("stuck").get("service") == "running")
+    until("the problem", lambda: "sitegate reset the host" in lab.paris.out("sitegate", "status", check=False))
+    expect("sitegate reset this host" in lab.lyon.out("sitegate", "fence", "history", "stuck"), "the receipt does not tell of the reset")
+    dry_run = partial(lab.paris.run, "sitegate", "move", "stuck", "--to", "lyon", "--dry-run", check=False)
+    until("lyon refuses the ticket", lambda: dry_run().returncode != 0)
+    lab.lyon.run("sitegate", "fence", "test", "stuck")
+    until("lyon would take the ticket", lambda: dry_run().returncode == 0)
+    lab.paris.run("sitegate", "revoke", "stuck")
 
 
 def failover(lab: Any, tickets: dict[str, list[Ticket]]) -> None:
@@ -238,7 +257,8 @@ def failover(lab: Any, tickets: dict[str, list[Ticket]]) -> None:
     lab.tiebreak.run("sitegate-arbitrator", "init")
     lab.tiebreak.run("systemctl", "start", "sitegate-arbitrator")
     until("everybody votes", lambda: lab.votes(lab.paris) and lab.votes(lab.lyon))
-    (address, container), (next_address, next_container) = tickets["paris"], tickets["lyon"]
+    reset(lab)
+    (address, container, _), (next_address, next_container, _) = tickets["paris"], tickets["lyon"]
     for ticket in (address, container):
         lab.paris.run("sitegate", "grant", ticket.name, "--site", "paris")
         until(f"{ticket.name} runs at paris", ticket.left)
