@@ -121,6 +121,9 @@ impl Core {
     pub(super) fn done(&mut self, done: Completion) {
         match done {
             Completion::Run { resource, run, mut end } => {
+                if let End::Level(Err(why)) = &end {
+                    self.resets.level_failed(&resource, why);
+                }
                 if let End::Level(Ok(proof)) = &mut end
                     && let Some(State::Fencing { token, .. }) =
                         self.pump.view(&resource).map(|view| view.state)
@@ -237,7 +240,9 @@ impl Core {
                 let resets =
                     config.resources[&resource].plan.levels[level].driver.descriptor().restarts_machine();
                 let boot = match (resets, has_restarted) {
-                    (true, false) => Boot::Ends(Box::pin(self.resets.begin(&resource, token, &reason))),
+                    (true, false) => {
+                        Boot::Ends(Box::pin(self.resets.begin(&resource, token, &reason, level)))
+                    }
                     (true, true) => Boot::HasEnded,
                     (false, _) => Boot::Irrelevant,
                 };
@@ -322,9 +327,6 @@ impl Core {
             self.resets.receipted(&receipt.resource);
             self.machine.receipted(receipt);
             self.clusters.set_token(&receipt.resource, None);
-        }
-        if let Notice::LevelFailed { resource, level, why, .. } = notice {
-            self.resets.level_failed(resource, *level, why);
         }
         if let Notice::Armed { resource, token, .. } = notice {
             self.machine.started(resource);

@@ -83,20 +83,26 @@ impl Resets {
         Some(format!("sitegate reset this host, because {}", reset.why))
     }
 
-    pub(super) fn level_failed(&mut self, resource: &Name, level: u32, why: &str) {
-        self.failures.insert(resource.clone(), format!("level {level} of the fence plan failed: {why}"));
+    pub(super) fn level_failed(&mut self, resource: &Name, why: &str) {
+        self.failures.insert(resource.clone(), why.to_owned());
     }
 
-    /// A level is about to reset the host. The result is ready once that is on disk, or cannot be.
+    /// A level is about to reset the host, after `failed` others. The result is ready once that is on disk, or cannot be.
     pub(super) fn begin(
         &mut self,
         resource: &Name,
         token: Token,
         reason: &Reason,
+        failed: usize,
     ) -> impl Future<Output = ()> + use<> {
-        let failure = self.failures.get(resource).cloned();
-        let bars = failure.is_some() && VOLUNTARY.contains(&reason.to_string().as_str());
-        let why = failure.unwrap_or_else(|| "that is the first level of the fence plan".to_owned());
+        let bars = failed > 0 && VOLUNTARY.contains(&reason.to_string().as_str());
+        let why = match (failed, self.failures.get(resource)) {
+            (0, _) => "that is the first level of the fence plan".to_owned(),
+            (_, how) => format!(
+                "level {failed} of the fence plan failed: {}",
+                how.map_or("it timed out", String::as_str)
+            ),
+        };
         self.resets.insert(resource.clone(), Reset { boot_id: self.boot_id.clone(), token, why, bars });
         self.write()
     }
@@ -158,10 +164,7 @@ mod tests {
         {
             let (dir, mut findings) = (tempfile::tempdir().unwrap(), Findings::default());
             let mut before = Resets::load(dir.path(), "first", &mut findings);
-            if has_failed {
-                before.level_failed(&db, 1, "no");
-            }
-            before.begin(&db, Token(7), &Reason::new(reason).unwrap()).await;
+            before.begin(&db, Token(7), &Reason::new(reason).unwrap(), usize::from(has_failed)).await;
             assert!(!Resets::load(dir.path(), "first", &mut findings).bars(&db), "nothing was reset yet");
             let mut after = Resets::load(dir.path(), "second", &mut findings);
             assert!(after.remark(&db, Token(7)).is_some() && after.remark(&db, Token(8)).is_none());
