@@ -127,6 +127,14 @@ fn a_site_whose_fence_daemon_does_not_arm_tries_again_at_once() {
     s.wait_for(4 * SECOND, "it holds, in less than E", |s| s.holder() == Some(PARIS));
 }
 
+#[test]
+fn a_site_whose_fence_daemon_keeps_refusing_leaves_the_ticket_to_another() {
+    let mut s = Stage::born_with(frequent(vec![db()]));
+    s.world.nodes[PARIS].fence.unpublished_until = s.world.time + 60 * SECOND;
+    s.ask(LYON, Command::Grant(db(), id_of(PARIS)));
+    s.wait_for(10 * SECOND, "lyon holds", |s| s.holder() == Some(LYON));
+}
+
 /// Nothing could fence what it would run.
 #[test]
 fn a_site_whose_fence_daemon_is_gone_acquires_nothing() {

@@ -12,6 +12,8 @@ use crate::timer::Soonest;
 
 /// The longest pause between two checks of a resting site. Each failure is logged, and a repair can take hours.
 const CHECK_PAUSE_MAX: Span = Span::from_secs(30);
+/// How long a site tries again at once after refused armings: the cause may be momentary.
+const RETRIED_FOR: Span = Span::from_secs(1);
 /// How many heartbeats the rest after a refused arming lasts.
 const BRIEF_HEARTBEATS: u64 = 10;
 
@@ -21,9 +23,11 @@ pub(crate) fn begin(cx: &mut Context, now: Now, ticket: &TicketName, local: &mut
     cx.write(Record::Resting(ticket.clone(), Some(intent_version(cx, ticket))));
 }
 
-/// Begins a rest that is just long enough for another site to take a ticket that this one could not arm.
-pub(crate) fn begin_briefly(now: Now, local: &mut Local) {
-    (local.resting, local.rests_briefly) = (Some(now), true);
+/// The fence daemon has refused an arming. If that lasts, begins a rest that is just long enough for another site to take the ticket.
+pub(crate) fn after_refusal(now: Now, local: &mut Local) {
+    if now.certainly_past(*local.refused_since.get_or_insert(now), RETRIED_FOR) {
+        (local.resting, local.rests_briefly) = (Some(now), true);
+    }
 }
 
 /// Ends the rest, if there is one.

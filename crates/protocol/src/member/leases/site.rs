@@ -774,6 +774,7 @@ impl Site<'_> {
         local.state = match core::mem::take(&mut local.state) {
             State::Arming(mut tenure) if tenure.terms.token == token => {
                 tenure.countdown.acknowledge(deadline);
+                local.refused_since = None;
                 self.cx.note(Note::Held(ticket.clone(), token, deadline));
                 tenure.progress = progress;
                 if tenure.progress == Progress::Starting {
@@ -1293,7 +1294,7 @@ impl Site<'_> {
             // Nothing has started under a new token, so this is no failover that counts towards `takeover-limit`.
             let is_new = tenure.ballot.token() == token;
             let reason = if is_new { FenceReason::Release } else { FenceReason::Unknown };
-            rest::begin_briefly(now, local);
+            rest::after_refusal(now, local);
             local.state = self.fence_now(ticket, token, local.receipt, reason);
             self.cx.drive_soon(now, ticket);
         }

@@ -52,6 +52,8 @@ pub(crate) struct Local {
     pub(crate) resting: Option<Now>,
     /// Whether that rest is the short one after a refused arming.
     pub(crate) rests_briefly: bool,
+    /// Since when the fence daemon has refused every arming.
+    pub(crate) refused_since: Option<Now>,
     /// Who waits for an ownership round.
     pub(crate) waiters: Vec<Waiter>,
     /// Who waits to hear whether this site would take it.
