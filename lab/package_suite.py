@@ -224,7 +224,10 @@ def run(options: Namespace, directory: Path, spawn: Callable[..., Any], wait: Ca
     if not (names := chosen(options, list(SCENARIOS), say)):
         return 2
     if not options.release and not options.package:
-        say("error: name the programs of 3b42b4c with --release (RELEASE=3b42b4c python3 tests/release --build-only), or its .deb with --package")
+        say(
+            "error: name the programs of 3b42b4c with --release (RELEASE=3b42b4c python3 tests/release --build-only), "
+            "or its .deb with --package"
+        )
         return 2
     names, options.runs = list(dict.fromkeys(["upgrade", *names])), 1
     say(f"{', '.join(names)}, in {directory}")

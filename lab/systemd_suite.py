@@ -1,9 +1,9 @@
 """The level `systemd` under a real systemd: cargo xtask lab --suite systemd [--scenarios NAME,…]
 
 A receipt must never come while something of the ticket is left, which is judged from addresses, processes and mounts. The scenario
-`failover` resets a site and loses a ticket in a formation of three machines. All others (systemd_cases.py) are played on a single machine, whose fence daemon
-is driven through its socket. The machines are those of tests/units.py. No container is booted: the units named systemd-nspawn@… run a
-plain process.
+`failover` resets a site and loses a ticket in a formation of three machines. All others (systemd_cases.py) are played on a single machine,
+whose fence daemon is driven through its socket. The machines are those of tests/units.py. No container is booted: the units named
+systemd-nspawn@… run a plain process. The cases of packaged servers need nginx, apache2, haproxy, redis-server and mariadb-server.
 """
 
 import argparse
@@ -319,8 +319,8 @@ def run(options: argparse.Namespace, directory: Path, *_: object) -> int:
     names = options.scenarios.split(",") if options.scenarios else NAMES
     problems = [f"no scenario `{name}`; there are: {', '.join(NAMES)}" for name in names if name not in NAMES]
     problems += [f"{path} is missing: apt-get install {package}" for path, package in NEEDED.items() if not Path(path).exists()]
-    packages = sorted({case.package for case in CASES if case.package and case.name in names})
-    problems += [f"{name}.service is missing: install its package" for name in packages if not Path(f"/lib/systemd/system/{name}.service").exists()]
+    shipped = sorted({f"/lib/systemd/system/{case.unit}" for case in CASES if case.package and case.name in names})
+    problems += [f"{path} is missing: install its package" for path in shipped if not Path(path).exists()]
     if problems:
         print("\n".join(f"error: {problem}" for problem in problems), file=sys.stderr)
         return 2
