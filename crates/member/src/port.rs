@@ -5,7 +5,7 @@
 
 use std::fmt::Display;
 use std::io;
-use std::net::{Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -80,7 +80,7 @@ pub enum HandshakeError {
 /// # Errors
 /// The first address that cannot be had. One that this host lacks is no error while it has another: it is served once it comes up.
 pub fn listen(on: &Listen) -> Result<Vec<TcpListener>, ListenError> {
-    let missing = missing_addresses(on);
+    let missing = on.missing();
     let bind =
         |address| bind(address, missing.contains(&address)).map_err(|source| ListenError { address, source });
     match on {
@@ -91,19 +91,6 @@ pub fn listen(on: &Listen) -> Result<Vec<TcpListener>, ListenError> {
             Ok(vec![both.or_else(|_| bind(SocketAddr::from(([0, 0, 0, 0], *port))))?])
         }
     }
-}
-
-/// The addresses of `on` that no interface has now; none if that is true of all of them.
-pub(crate) fn missing_addresses(on: &Listen) -> Vec<SocketAddr> {
-    let Listen::On(addresses) = on else { return Vec::new() };
-    let is_missing = |address: &SocketAddr| {
-        let mut any_port = *address;
-        any_port.set_port(0);
-        addresses.len() > 1
-            && UdpSocket::bind(any_port).is_err_and(|error| error.kind() == io::ErrorKind::AddrNotAvailable)
-    };
-    let missing: Vec<SocketAddr> = addresses.iter().copied().filter(is_missing).collect();
-    if missing.len() < addresses.len() { missing } else { Vec::new() }
 }
 
 fn bind(address: SocketAddr, is_missing: bool) -> io::Result<TcpListener> {
@@ -309,7 +296,7 @@ mod tests {
     async fn an_address_that_the_host_lacks_is_an_error_only_if_it_has_no_other() {
         let [missing, present] = ["203.0.113.77:0", "127.0.0.1:0"].map(|address| address.parse().unwrap());
         let both = Listen::On(vec![missing, present]);
-        assert_eq!((listen(&both).unwrap().len(), missing_addresses(&both)), (2, vec![missing]));
+        assert_eq!((listen(&both).unwrap().len(), both.missing()), (2, vec![missing]));
         assert!(listen(&Listen::On(vec![missing])).is_err());
     }
 }

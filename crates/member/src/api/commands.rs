@@ -41,7 +41,7 @@ mod repeated;
 mod verdict;
 
 use many::Many;
-pub(super) use messages::LOOK_EVERY;
+pub(super) use messages::{APPLIED_POLL, LOOK_EVERY};
 use repeated::already_holds;
 
 /// Where a site is asked for its part of a dry run. Other members may POST to it.

@@ -10,15 +10,13 @@ use sitegate_protocol::{Caller, Command, CommandId, Reply, StandingView};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::commands::{LOOK_EVERY, deadline};
+use super::commands::{APPLIED_POLL, LOOK_EVERY, deadline};
 use super::error::ApiError;
 use super::state::{Api, Observed};
 use super::stream::{Lines, lines};
 
 /// How long this member may take to act on what it has just committed.
 const APPLIED_WITHIN: Duration = Duration::from_secs(5);
-/// How often to check whether it has.
-pub(super) const APPLIED_POLL: Duration = Duration::from_millis(20);
 
 /// What a series waits for if nothing more is known.
 const WAITING: &str = "waiting for the other members";

@@ -1,7 +1,8 @@
 //! `member.toml`: what is one host's own.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::io::ErrorKind;
+use std::net::{SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
@@ -78,6 +79,21 @@ pub enum Listen {
     Everywhere(u16),
     /// On these, at least one.
     On(Vec<SocketAddr>),
+}
+
+impl Listen {
+    /// The addresses that no interface has now; none if that is true of all of them.
+    pub(crate) fn missing(&self) -> Vec<SocketAddr> {
+        let Self::On(addresses) = self else { return Vec::new() };
+        let is_missing = |address: &SocketAddr| {
+            let mut any_port = *address;
+            any_port.set_port(0);
+            addresses.len() > 1
+                && UdpSocket::bind(any_port).is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
+        };
+        let missing: Vec<SocketAddr> = addresses.iter().copied().filter(is_missing).collect();
+        if missing.len() < addresses.len() { missing } else { Vec::new() }
+    }
 }
 
 /// The PEM files of `[tls]`.

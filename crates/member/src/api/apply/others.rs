@@ -8,9 +8,9 @@ use sitegate_host::few::few;
 use sitegate_host::text::{printable, shortened};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::api::commands::LOOK_EVERY;
+use crate::api::commands::{APPLIED_POLL, LOOK_EVERY};
 use crate::api::configuration::verdict;
-use crate::api::series::{APPLIED_POLL, Series, Stop};
+use crate::api::series::{Series, Stop};
 use crate::config::Member;
 
 /// How long a check may take, the transfer of the text included.

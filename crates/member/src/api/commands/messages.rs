@@ -16,6 +16,8 @@ use crate::snapshot::{Ticket, Tickets};
 
 /// The interval between checks of what a command waits for.
 pub(in crate::api) const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// The interval between checks of whether a change that is chosen is in force.
+pub(in crate::api) const APPLIED_POLL: Duration = Duration::from_millis(20);
 
 /// The hint that follows the refusal of some of several tickets.
 pub(super) const SEE_EACH_REFUSAL: &str = "the lines above give the reason for each ticket";

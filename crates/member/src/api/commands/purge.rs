@@ -9,7 +9,7 @@ use sitegate_protocol::{
 };
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::api::series::APPLIED_POLL;
+use super::messages::APPLIED_POLL;
 use crate::api::state::Api;
 use crate::config::profiles;
 
