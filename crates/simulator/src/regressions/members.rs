@@ -235,6 +235,20 @@ fn a_removed_member_that_returns_learns_it_and_stays_out() {
 }
 
 #[test]
+fn a_rebooted_holder_of_a_manual_ticket_does_not_wait_for_a_removed_site() {
+    let mut s = Stage::born_with(manual());
+    s.finish(PARIS, Command::Grant(db(), id_of(PARIS)));
+    s.world.power_off(PARIS);
+    s.world.power_off(LYON);
+    s.world.boot(PARIS);
+    s.wait_for(60 * SECOND, "paris votes", |s| s.votes(PARIS));
+    s.run(3 * SECOND);
+    assert!(!s.runs_at(PARIS), "lyon may hold it");
+    s.remove(PARIS, LYON);
+    s.wait_for(10 * SECOND, "paris runs it", |s| s.runs_at(PARIS));
+}
+
+#[test]
 fn a_retired_site_fences_a_manual_ticket_that_was_forced_away() {
     let mut s = Stage::born_with(manual());
     s.grant();

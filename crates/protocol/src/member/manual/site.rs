@@ -453,6 +453,8 @@ impl ManualSite<'_> {
     fn step_asking(&mut self, now: Now, ticket: &TicketName, local: &mut Local, soonest: &mut Soonest) {
         let ManualStage::Asking { id, open, since, asked, .. } = &mut local.manual.stage else { return };
         let pause = self.cx.asks_again();
+        // A site that has been removed since never answers, and runs nothing.
+        open.retain(|site| self.cx.settings.is_site(*site));
         let Some(&first) = open.first() else {
             return self.take_if_ready(now, ticket, local, soonest);
         };
