@@ -79,7 +79,7 @@ impl Resource {
     }
 
     /// Whether `new` must wait until what runs under this definition has been fenced. A node that misses a shorter plan of its seat keeps
-    /// a deadline that counts with the longer one.
+    /// a deadline that assumes the longer one.
     #[must_use]
     pub fn must_outlast(&self, new: &Self) -> bool {
         let within = |resource: &Self| resource.plan.levels_within(Duration::ZERO);
