@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use sitegate_host::diagnostic::Period;
+use sitegate_host::errln;
 use sitegate_host::few::few;
 use sitegate_pacemaker::drain::Node;
 use tokio::time::{Instant, sleep};
@@ -131,10 +132,13 @@ async fn hand_over(host: &Host, until: Instant) -> Result<(), Failure> {
 async fn leave_seat(host: &Host, directory: &Path, until: Instant) -> Result<(), Failure> {
     host.mark(true)?;
     host.stop_and_fence(&host.armed().await?, until).await?;
-    sitegate_site::leave_roll(directory).await.map_err(|why| {
-        Failure::new(Exit::Unfinished, why)
-            .hint("once this node is off, run `sitegate fence attest-nodes NODE` at the seat")
-    })?;
+    // Nothing runs here any more, so a seat that cannot be told must not hold up a shutdown or a removal.
+    if let Err(why) = sitegate_site::leave_roll(directory).await {
+        errln!(
+            "warning: {why}\nhint: if the seat reports this node as silent, run `sitegate fence attest-nodes NODE` there"
+        );
+        return print("this node runs nothing, but may still be on the roll\n");
+    }
     print("this node runs nothing, and is off the roll until it returns\n")
 }
 

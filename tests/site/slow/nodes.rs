@@ -136,3 +136,12 @@ fn a_shorter_plan_of_the_seat_waits_for_the_fence() {
     let (_, said) = fixture.reload_host("paris");
     assert!(said.contains("pending: resource.db.fence"), "{said}");
 }
+
+#[test]
+fn a_node_that_runs_nothing_leaves_although_it_cannot_tell_the_seat() {
+    let fixture = Fixture::new();
+    assert_eq!(run(&fixture, "pki issue --deputy paris").0, Some(0));
+    drop(start_node(&fixture, "one"));
+    let (code, said) = run(&fixture, "site leave --before removal --config one");
+    assert!(code == Some(0) && said.contains("may still be on the roll"), "{said}");
+}
