@@ -151,6 +151,7 @@ pub fn settings(configuration: &Configuration, runnable: Option<&BTreeMap<Ticket
         me: configuration.me().member_id(),
         members: roles(formation),
         membership: configuration.committed().membership.clone(),
+        version: configuration.version(),
         timing: timing(formation),
         trust_disk: formation.trust_disk,
         tickets: tickets(formation),

@@ -41,7 +41,7 @@ pub enum Body {
         ballot: Ballot,
         /// What was accepted before.
         accepted: Option<Box<Accepted>>,
-        /// The registers that a proposer for this one has to look at too.
+        /// The registers that a proposer for this one has to look at too. Of the configuration it has only the version's number.
         context: Vec<(Key, Accepted)>,
     },
     /// Reply: a higher ballot was promised.
@@ -390,6 +390,7 @@ impl Body {
         match self {
             Self::Membership { .. } | Self::Survey { .. } | Self::Surveyed { .. } => true,
             Self::Prepare { key, .. } => is_new(key),
+            Self::Promise { context, .. } => context.iter().any(|(key, _)| is_new(key)),
             Self::Accept { key, value, .. } | Self::Chosen { key, value, .. } => {
                 is_new(key) || value.membership().is_some()
             }

@@ -31,6 +31,13 @@ impl Revision {
     /// The register with the version in force.
     pub const CURRENT: Key = Key::Configuration(0);
 
+    /// What a promise reports of this version. The text is too long to go with each of thousands of promises.
+    #[must_use]
+    pub fn number_only(&self) -> Self {
+        let (text, reason) = (String::new(), String::new());
+        Self { version: self.version, text, author: Author::none(), reason, at: Date(0) }
+    }
+
     /// The register that keeps this version once it has been replaced.
     pub(crate) const fn archive(&self) -> Key {
         Key::Configuration(1 + (self.version % Self::KEPT as u64).to_le_bytes()[0])

@@ -28,6 +28,8 @@ pub struct Settings {
     pub members: BTreeMap<MemberId, Role>,
     /// The stored membership that `members` comes from, if there is one. A member always replaces both with what its store has.
     pub membership: Option<Arc<Membership>>,
+    /// The version of the committed configuration that these settings come from; 0 if they come from a file.
+    pub version: u64,
     /// The pace and the bounds on the network.
     pub timing: Timing,
     /// Whether to trust the own disk after an unproven start when too few answer within `Timing::recovery_wait`.

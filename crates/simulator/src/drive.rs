@@ -248,6 +248,7 @@ fn formation(head: [u8; HEAD]) -> Plan {
         tickets: plan.editions[0].clone(),
         timing: sitegate_protocol::Timing { heartbeat, ..timing },
         membership: None,
+        version: 0,
         trust_disk: !disks,
         ..plan.settings
     };

@@ -86,8 +86,8 @@ pub(crate) enum Sequel {
     Reshape,
     /// A ticket is forgotten, or purged through the member that was asked to forget it.
     Purge(Option<usize>),
-    /// This machine's daemon puts this edition of the configuration into force.
-    Apply(usize, usize),
+    /// This machine's daemon puts this edition of the configuration into force, as this committed version.
+    Apply(usize, usize, u64),
 }
 
 /// Something takes unusually long, for a while.

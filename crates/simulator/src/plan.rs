@@ -282,6 +282,7 @@ fn draw_settings(
         timing,
         membership: None,
         dependencies: Arc::default(),
+        version: 0,
         trust_disk: !disks,
         tickets: draw_terms(tickets, |_| ticket(rng)),
         local: tickets.iter().map(|name| (name.clone(), local(rng))).collect(),

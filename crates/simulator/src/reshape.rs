@@ -93,7 +93,7 @@ impl World {
     /// The daemon at `i` puts a committed configuration into force.
     pub(crate) fn apply_revision(&mut self, i: usize, revision: &Revision) {
         if let Some(edition) = revision.text.split(' ').next().and_then(|number| number.parse().ok()) {
-            self.schedule(self.time, Happening::Sequel(Sequel::Apply(i, edition)));
+            self.schedule(self.time, Happening::Sequel(Sequel::Apply(i, edition, revision.version)));
         }
     }
 

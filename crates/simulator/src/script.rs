@@ -284,6 +284,7 @@ pub(crate) fn plan(tickets: Vec<TicketName>, one_way: Time, commit: Time) -> Pla
         timing,
         membership: None,
         dependencies: Arc::default(),
+        version: 0,
         trust_disk: true,
         tickets: tickets.iter().map(|name| (name.clone(), ticket.clone())).collect(),
         local: tickets.iter().map(|name| (name.clone(), local.clone())).collect(),

@@ -125,6 +125,16 @@ impl Context {
         self.value(&Revision::CURRENT).filter(|_| self.is_chosen(&Revision::CURRENT))?.revision()
     }
 
+    /// Whether this member's settings come from an older configuration than `revision`.
+    pub(super) fn is_older_than(&self, revision: &Revision) -> bool {
+        self.settings.version < revision.version && !planted!(StaleConfigurationAcquires)
+    }
+
+    /// Whether this member knows a committed configuration that its settings do not reflect yet.
+    pub(super) fn awaits_settings(&self) -> bool {
+        self.revision().is_some_and(|revision| self.is_older_than(revision))
+    }
+
     /// The value that this member last accepted or learnt.
     fn value(&self, key: &Key) -> Option<&Value> {
         self.memory.accepted(key).map(|accepted| &accepted.value)

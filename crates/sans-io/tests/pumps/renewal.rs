@@ -307,6 +307,7 @@ fn settings(me: MemberId, tickets: usize) -> Settings {
         },
         membership: None,
         dependencies: Arc::default(),
+        version: 0,
         trust_disk: true,
         tickets: names(tickets).into_iter().map(|name| (name, ticket.clone())).collect(),
         local: names(tickets).into_iter().map(|name| (name, local.clone())).collect(),

@@ -76,9 +76,15 @@ fn on_disk<'a>(disk: &'a Durable, key: &Key) -> Option<&'a Accepted> {
 
 /// What was said may be older than the disk: the same turn may have accepted more.
 fn has_accepted(disk: &Durable, key: &Key, said: &Accepted) -> bool {
+    let is_number = |a: &Accepted| {
+        let number = a.value.revision().map(|revision| revision.number_only());
+        number.is_some_and(|number| said.value.revision().is_some_and(|said| **said == number))
+    };
     on_disk(disk, key).is_some_and(|a| {
         a.ballot > said.ballot
-            || (a.ballot == said.ballot && a.value == said.value && (said.adopted || !a.adopted))
+            || (a.ballot == said.ballot
+                && (a.value == said.value || is_number(a))
+                && (said.adopted || !a.adopted))
     })
 }
 

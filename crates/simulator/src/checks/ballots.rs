@@ -51,6 +51,8 @@ pub(super) struct Choices {
     wishes: Table<(TicketName, Ballot), Ballot>,
     /// When each round about who holds a ticket was begun.
     begun: Table<(TicketName, Ballot), Time>,
+    /// The version of the configuration that was chosen by then, if one was.
+    versions: Table<(TicketName, Ballot), u64>,
     /// Conditional writes and quorum reads of attributes, by request.
     accesses: BTreeMap<u64, Access>,
 }
@@ -173,6 +175,7 @@ impl Choices {
 
     /// The majority is gone, and with it whatever none of these disks knows.
     pub(super) fn keep_only(&mut self, disks: &[&Durable]) {
+        self.versions = Table::new();
         for (key, votes) in self.votes.iter_mut() {
             let known = disks.iter().map(|disk| accepted(disk, key)).max();
             votes.retain(|ballot, _| Some(*ballot) <= known);

@@ -231,6 +231,7 @@ impl World {
             },
             membership: None,
             dependencies: Arc::default(),
+            version: 0,
             trust_disk: false,
             tickets: Table::from([(db(), ticket)]),
             local,

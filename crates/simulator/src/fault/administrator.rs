@@ -25,9 +25,12 @@ impl World {
             Sequel::Reverse(id) => self.reverse(id),
             Sequel::Purge(forgotten) => self.forget_and_purge(forgotten),
             Sequel::Reshape => self.reshape(),
-            Sequel::Apply(..) if self.calm => {}
-            Sequel::Apply(i, edition) => {
-                self.reload_with(i, self.plan.settings_of(self.nodes[i].id, edition));
+            Sequel::Apply(i, edition, version) => {
+                let node = &mut self.nodes[i];
+                node.settings.version = node.settings.version.max(version);
+                // Once faults have ended, tickets no longer change from one edition to another.
+                let kept = (self.calm && self.plan.editions.len() > 1).then(|| node.settings.clone());
+                self.reload_with(i, kept.unwrap_or_else(|| self.plan.settings_of(self.nodes[i].id, edition)));
             }
         }
     }
@@ -37,9 +40,10 @@ impl World {
         self.schedule(self.time, Happening::StartMember { node: i });
     }
 
-    /// The member at `i` reloads its files. Its member list, and what it knows of the fence plans, stay.
+    /// The member at `i` reloads its files. Its member list, its committed version, and what it knows of the fence plans stay.
     pub(crate) fn reload_with(&mut self, i: usize, mut settings: Settings) {
         settings.local = self.nodes[i].settings.local.clone();
+        settings.version = self.nodes[i].settings.version;
         settings.members.clone_from(&self.nodes[i].settings.members);
         self.nodes[i].settings = settings;
         self.deliver(i, Event::Reload(self.settings_in_use(i).into()));

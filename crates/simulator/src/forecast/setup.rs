@@ -64,6 +64,7 @@ impl Setup {
             timing: self.timing,
             membership: None,
             dependencies: Arc::default(),
+            version: 0,
             trust_disk: self.trust_disk,
             tickets: self.tickets.clone(),
             local: self.tickets.keys().map(|name| (name.clone(), check.clone())).collect(),

@@ -1,6 +1,6 @@
 //! One configuration, committed by the quorum.
 
-use sitegate_protocol::{CommandRefusal, Done, MemberChange, Note, Revision, StandingView};
+use sitegate_protocol::{CommandRefusal, Conditions, Done, MemberChange, Note, Revision, StandingView};
 
 use super::*;
 
@@ -64,4 +64,33 @@ fn a_member_that_retires_with_an_unfinished_text_comes_to_rest() {
     s.restart_member(PARIS);
     s.run(3 * SECOND);
     assert_eq!(s.standing(PARIS), StandingView::Retired);
+}
+
+/// Lyon is cut off while `conditions` are committed, and returns once the lease of paris, which has died, is over. Only rounds
+/// get through, so that it cannot learn the text by comparing.
+fn returns_after_a_change(conditions: Conditions) -> Stage {
+    let mut s = Stage::held();
+    s.isolate(LYON, 15 * SECOND);
+    let (mut edition, conditions) = (s.world.plan.settings.tickets.clone(), Arc::new(conditions));
+    edition.values_mut().for_each(|ticket| Arc::make_mut(ticket).conditions = Some(Arc::clone(&conditions)));
+    s.world.plan.editions = vec![edition];
+    assert_eq!(apply(&mut s, PARIS), Reply::Done(Done::Configured(1)));
+    s.run(SECOND);
+    s.world.power_off(PARIS);
+    s.lose(|_, to, body| to == LYON && matches!(body, Body::Chosen { key: Key::Configuration(_), .. }));
+    s.run(20 * SECOND);
+    s
+}
+
+#[test]
+fn a_returning_site_obeys_a_never_that_was_committed_meanwhile() {
+    let s = returns_after_a_change(Conditions { never: [id_of(LYON)].into(), ..Conditions::default() });
+    assert!(!s.noted(LYON, |note| matches!(note, Note::Acquired(..))));
+    assert_eq!(versions(&s, LYON), [1]);
+}
+
+#[test]
+fn a_returning_site_takes_over_once_it_has_the_committed_configuration() {
+    let s = returns_after_a_change(Conditions::default());
+    assert_eq!((s.holder(), versions(&s, LYON)), (Some(LYON), vec![1]));
 }

@@ -1,6 +1,7 @@
 //! The acceptor: promises, votes, and the guards of leases (docs/dev/protocol.md, "Messages").
 
 use alloc::boxed::Box;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use litemap::LiteMap;
@@ -16,6 +17,7 @@ use crate::message::Body;
 use crate::note::Note;
 use crate::ownership::Ownership;
 use crate::register::{Accepted, Register, Vote};
+use crate::revision::Revision;
 use crate::support::{Page, Support};
 use crate::timer::{Soonest, Timer};
 use crate::touched::Touched;
@@ -388,7 +390,17 @@ fn reply_promise(cx: &mut Context, to: MemberId, nonce: Nonce, key: Key, ballot:
     });
     let mut context = Vec::with_capacity(1); // mostly there is one, and they are large
     context.extend(known);
+    if matches!(key, Key::Ownership(_)) {
+        context.extend(configuration_number(cx).map(|accepted| (Revision::CURRENT, accepted)));
+    }
     cx.reply(to, nonce, Body::Promise { key, ballot, accepted: accepted.map(Box::new), context });
+}
+
+/// The configuration that this member has accepted, without its text.
+fn configuration_number(cx: &Context) -> Option<Accepted> {
+    let accepted = cx.memory.accepted(&Revision::CURRENT)?;
+    let value = Value::Configuration(Arc::new(accepted.value.revision()?.number_only()));
+    Some(Accepted { value, ..*accepted })
 }
 
 /// Whether `value` begins a tenure against a wish that is known here, or by one that was to be written along with it and is not.

@@ -18,6 +18,7 @@ use crate::message::Body;
 use crate::ownership::Ownership;
 use crate::quorum::readmitters;
 use crate::register::Accepted;
+use crate::revision::Revision;
 use crate::timer::Timer;
 use crate::touched::Touched;
 use crate::value::Value;
@@ -350,7 +351,8 @@ impl Proposer {
         let grant = grant.filter(|grant| newest <= Some(grant.ballot));
         let wish = grant.as_ref().map(|grant| grant.ballot);
         let intent = grant.map_or(intent, |grant| Found { accepted: Some(grant), chosen: false });
-        Knowledge { ownership, intent, wish, standby, attributes }
+        let configuration = promises.found_related(cx, &Revision::CURRENT);
+        Knowledge { ownership, intent, wish, standby, attributes, configuration }
     }
 
     /// How long to wait for an answer before asking again. With many rounds under way it takes longer, and asking again would take

@@ -100,6 +100,8 @@ pub(crate) struct Knowledge {
     pub(crate) standby: Found,
     /// What is said about the ticket there.
     pub(crate) attributes: Found,
+    /// The newest configuration, without its text.
+    pub(crate) configuration: Found,
 }
 
 impl Knowledge {

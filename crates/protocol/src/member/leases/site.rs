@@ -30,6 +30,7 @@ use crate::note::{GiveUp, Note};
 use crate::order::{FenceReason, FenceReport, Order};
 use crate::ownership::{FreeReason, Ownership, Takeover, Takeovers, Tenancy};
 use crate::refusal::Refusal;
+use crate::revision::Revision;
 use crate::timer::Soonest;
 use crate::value::{Intent, Standby, StandbyMode, Wanted};
 
@@ -266,6 +267,7 @@ impl Site<'_> {
         let declines = local.resting.is_some() && planted!(RestingNeverTakes);
         let is_led = self.related.has_leader_started() || planted!(FollowerAcquiresAnywhere);
         let willing = !paused && is_led && self.cx.refusal(ticket, declines, self.fence_up).is_none();
+        let willing = willing && !self.cx.awaits_settings();
         // It may run where it was held as a manual ticket.
         let is_free = self.cx.claimants(ticket).next().is_none();
         (willing && is_free && !self.knows_to_be_kept_away(now, ticket, local)).then_some(preferred)
@@ -477,7 +479,7 @@ impl Site<'_> {
 
     /// Answers whoever wants to know whether this site would take the ticket, once its check has said.
     fn answer_askers(&mut self, now: Now, ticket: &TicketName, local: &mut Local, soonest: &mut Soonest) {
-        if local.askers.is_empty() {
+        if local.askers.is_empty() || self.cx.awaits_settings() {
             return;
         }
         let unmet =
@@ -548,6 +550,7 @@ impl Site<'_> {
         let mode = known.standby.accepted.as_ref().and_then(|a| a.value.standby()).map(|s: &Standby| s.mode);
         let mode = mode.filter(|_| !planted!(StandbyIgnored));
         match round.aim {
+            Aim::Acquire if self.catches_up(now, &known.configuration) => None,
             Aim::Acquire if mode.unwrap_or(StandbyMode::Online) == StandbyMode::Online => {
                 let said = known.attributes.accepted.as_ref().and_then(|a| a.value.attributes());
                 let last = local
@@ -567,6 +570,17 @@ impl Site<'_> {
             Aim::Settle => Some(self.settlement(ticket, local, found, &wish)),
             _ => None,
         }
+    }
+
+    /// Whether the quorum knows a newer configuration, which may keep this site from the ticket. A round then fetches its text.
+    fn catches_up(&mut self, now: Now, configuration: &Found) -> bool {
+        let Some(newest) = &configuration.accepted else { return false };
+        let is_behind = newest.value.revision().is_some_and(|revision| self.cx.is_older_than(revision));
+        if is_behind && !self.cx.awaits_settings() {
+            self.proposer.saw(&Revision::CURRENT, newest.ballot);
+            self.begin_round(now, &Revision::CURRENT, 0, Aim::Complete);
+        }
+        is_behind
     }
 
     fn acquisition(

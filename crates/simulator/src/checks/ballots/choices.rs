@@ -2,7 +2,7 @@
 
 use std::ops::Bound;
 
-use sitegate_protocol::{Ballot, Key, MemberId, Ownership, TicketName, Token, Value};
+use sitegate_protocol::{Ballot, Key, MemberId, Ownership, Revision, TicketName, Token, Value};
 
 use super::{Vote, Votes, follows};
 use crate::checks::voters::Machines;
@@ -78,6 +78,21 @@ impl World {
     pub(crate) fn record_begin(&mut self, key: &Key, ballot: Ballot) {
         if let Key::Ownership(ticket) = key {
             self.checks.choices.begun.or_insert_with((ticket.clone(), ballot), || self.time);
+            let choices = &mut self.checks.choices;
+            let Some(texts) = choices.votes.get(&Revision::CURRENT) else { return };
+            let chosen = texts.values().rev().find(|votes| votes.chosen_by.is_some());
+            let version = chosen.and_then(|votes| votes.value.revision()).map_or(0, |chosen| chosen.version);
+            choices.versions.or_insert_with((ticket.clone(), ballot), || version);
+        }
+    }
+
+    /// I22: `i` proposes a new tenure by an older configuration than the one that was chosen when its round began.
+    pub(super) fn check_version(&mut self, i: usize, ticket: &TicketName, ballot: Ballot) {
+        let chosen = self.checks.choices.versions.get(&(ticket.clone(), ballot)).copied().unwrap_or(0);
+        let (site, used) = (self.nodes[i].id, self.nodes[i].settings.version);
+        if used < chosen {
+            let what = format!("{site:?} acquires {ticket} by version {used}, and {chosen} is in force");
+            self.checks.violate("I22", self.time, what);
         }
     }
 

@@ -23,6 +23,9 @@ impl World {
         let new = self.check_one_value(key, ballot, value);
         if let (Key::Ownership(ticket), Value::Ownership(ownership), true) = (key, value, new) {
             self.check_proposal(i, ticket, ownership);
+            if ownership.held().is_some_and(|tenancy| tenancy.token == ballot.token()) {
+                self.check_version(i, ticket, ballot);
+            }
         }
     }
 
