@@ -200,6 +200,8 @@ fn a_failed_start_is_reported_by_any_member() {
             0,
             &["warning: db failed to start at paris"],
         );
+        let note = ["Note: db failed to start at paris"];
+        wait_for_output(&formation, host, "grant db --site paris --dry-run", 0, &note);
     }
     fs::remove_file(formation.path("paris/broken")).unwrap();
     formation.ok("lyon", "grant db --site paris --wait-commit");

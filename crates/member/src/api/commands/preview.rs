@@ -215,6 +215,9 @@ impl Preview<'_> {
             ),
         };
         self.notes.extend([steps, format!("Expected downtime: {downtime}.")]);
+        // The holder's sentence also says whether stopping the service can reset its host.
+        let down = tickets.iter().find_map(|ticket| self.api.why_service_down(ticket, observed));
+        self.notes.extend(down.map(|why| format!("Note: {why}.")));
     }
 
     fn lines(self, routes: &BTreeMap<TicketName, Route>, refusals: Vec<Progress>) -> Vec<Progress> {
