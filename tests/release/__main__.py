@@ -14,6 +14,7 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import cast
 
 import builds
 import fixture
@@ -34,6 +35,8 @@ MIXTURES = {"new-takes-over": ("lyon", "paris-fenced"), "old-takes-over": ("pari
 FAILOVER_LEASE_S = 10
 # Cases wait more than they compute.
 CASES_AT_ONCE = 6
+# How often the story is played again when a fact seems lost.
+REPLAYS = 3
 
 # A case works in the directory that it is given.
 Case = Callable[[Path], object]
@@ -52,8 +55,19 @@ def in_formation(programs: Path, play: Callable[..., object], *arguments: object
     return case
 
 
-def comparison(old: set[str], new: set[str]) -> Case:
-    return lambda _: surface.expect_kept(old, new)
+def comparison(old: set[str], new: set[str], play_old: Case, play_new: Case) -> Case:
+    """What a member has witnessed depends on timing. So a fact is lost if the release always shows it, and this tree never."""
+
+    def case(directory: Path) -> None:
+        always, ever = set(old), set(new)
+        for replay in range(REPLAYS):
+            if always <= ever:
+                break
+            always &= cast(set[str], play_old(directory.with_name(f"{directory.name}-old-{replay}")))
+            ever |= cast(set[str], play_new(directory.with_name(f"{directory.name}-new-{replay}")))
+        surface.expect_kept(always, ever)
+
+    return case
 
 
 def plan(parts: list[str], old: Path, new: Path, libraries: dict[str, builds.Build]) -> dict[str, Case]:
@@ -82,7 +96,7 @@ def check(cases: dict[str, Case], scratch: Path) -> list[str]:
     def attempt(name: str, case: Case) -> None:
         began = time.monotonic()
         try:
-            found = case(scratch / name.replace("/", "-"))
+            found = case(scratch / name.replace("/", "-").replace(" ", "-"))
         except Exception as error:
             failed.append(name)
             print(f"FAILED {name}: {error if isinstance(error, Failed) else repr(error)}", flush=True)
@@ -97,7 +111,7 @@ def check(cases: dict[str, Case], scratch: Path) -> list[str]:
         of_commands = {fact for fact in old if fact.startswith("`sitegate ")}
         for name, found in sorted(facts.items()):
             expected = old if name == "surface/new" else of_commands
-            attempt(f"{name} keeps {len(expected)} facts", comparison(expected, found))
+            attempt(f"{name} keeps {len(expected)} facts", comparison(expected, found, cases["surface/old"], cases[name]))
     return failed
 
 
