@@ -74,7 +74,8 @@ impl World {
             self.trace(i, || format!("{name} runs under {token}"));
             self.checks_started(i, name, token, before);
         }
-        let fails = allowed && self.hook_fails(i, 3); // and leaves behind what it has started so far
+        // It leaves behind what it has started so far.
+        let fails = allowed && (self.time < self.starts_fail_until || self.hook_fails(i, 3));
         let failed = if fails { Some("failed") } else { (!allowed).then_some("lease withdrawn") };
         let ended = Fencing::Started(run, name.clone(), failed.map(str::to_owned));
         self.on_fencing(i, generation, ended);

@@ -148,6 +148,8 @@ pub(crate) struct World {
     pub(crate) calm: bool,
     /// In scenes that count on it: no start hook hangs.
     pub(crate) prompt_starts: bool,
+    /// Every start hook fails until then.
+    pub(crate) starts_fail_until: Time,
     /// A machine without power that nobody switches on again.
     pub(crate) dead: Option<usize>,
     /// An old machine whose disk was cloned, and that goes on under the same name.
@@ -211,6 +213,7 @@ impl World {
             coverage: Coverage::default(),
             calm: false,
             prompt_starts: false,
+            starts_fail_until: 0,
             dead: None,
             old_machine: None,
             print,

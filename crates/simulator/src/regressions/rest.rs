@@ -140,3 +140,16 @@ fn a_site_that_becomes_ready_takes_over_from_an_unfit_holder() {
     let mut s = unfit(100 * SECOND, 20 * SECOND);
     s.wait_for(8 * SECOND, "lyon takes it", |s| s.runs_at(LYON));
 }
+
+#[test]
+fn a_start_that_keeps_failing_is_tried_every_ten_seconds() {
+    let mut s = Stage::starting_promptly(usual());
+    s.grant();
+    s.finish(TIEBREAK, Command::Pause(db()));
+    s.world.starts_fail_until = s.world.time + 35 * SECOND;
+    fall_ill(&mut s, PARIS);
+    s.run(45 * SECOND);
+    let noted = s.world.noted.iter().flatten();
+    assert_eq!(noted.filter(|(_, _, note)| matches!(note, Note::RestartsHere(..))).count(), 5);
+    assert!(s.runs_at(PARIS) && s.ticket(PARIS).local.is_some_and(|local| !local.starting));
+}

@@ -13,7 +13,7 @@ use super::heartbeats::Heartbeats;
 use super::readiness::{self, CHECK_AGAIN};
 use super::related::{self, Related, Started};
 use super::rest;
-use super::tenure::{FORGIVEN_AFTER, Progress, Tenure};
+use super::tenure::{FORGIVEN_AFTER, Progress, START_AGAIN, Tenure};
 use super::ticket::{Delay, Local, Readiness, Stage, State, Waiter};
 use crate::attributes::{Attributes, Occasion};
 use crate::ids::{Ballot, MemberId, TicketName, Token};
@@ -828,7 +828,7 @@ impl Site<'_> {
             return;
         }
         if well {
-            tenure.progress = Progress::Running;
+            (tenure.progress, tenure.restart_at) = (Progress::Running, Boot(0));
             self.cx.drive_soon(now, ticket);
         } else {
             self.on_unhealthy(now, ticket, local, token, true);
@@ -1117,6 +1117,10 @@ impl Site<'_> {
             if !open.is_empty() && now.boot < *until {
                 return soonest.boot(*until);
             }
+            if now.boot < tenure.restart_at {
+                return soonest.boot(tenure.restart_at);
+            }
+            tenure.restart_at = now.boot.plus(START_AGAIN);
             self.cx.note(Note::RestartsHere(ticket.clone(), token));
             tenure.progress = Progress::Draining;
         }

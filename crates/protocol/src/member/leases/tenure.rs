@@ -13,6 +13,8 @@ use crate::ownership::Tenancy;
 
 /// A ticket held so long has settled: its takeovers are forgiven.
 pub(crate) const FORGIVEN_AFTER: Span = Span::from_secs(3600);
+/// The pause between attempts at a start that keeps failing.
+pub(crate) const START_AGAIN: Span = Span::from_secs(10);
 
 /// One tenure of this site.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -33,6 +35,8 @@ pub(crate) struct Tenure {
     pub(crate) cohort: Option<CohortId>,
     pub(crate) since: Now,
     pub(crate) progress: Progress,
+    /// The earliest time for another restart, while none has succeeded.
+    pub(crate) restart_at: Boot,
     /// Since when a wish to give it up is known that may not be chosen.
     pub(crate) uncertain: Option<Boot>,
     /// When a member that was heard was first seen not to support it.
@@ -89,6 +93,7 @@ impl Tenure {
             cohort: None,
             since: now,
             progress: Progress::Starting,
+            restart_at: Boot(0),
             uncertain: None,
             unsupported: None,
             again: Boot(0),

@@ -13,6 +13,7 @@ use crate::member::conditions;
 use crate::member::consensus::proposer::Proposer;
 use crate::member::context::Context;
 use crate::member::leases::readiness;
+use crate::member::leases::tenure::START_AGAIN;
 use crate::member::leases::ticket::{Local, Readiness, State};
 use crate::message::{Body, RequestId};
 use crate::note::{GiveUp, Note};
@@ -25,9 +26,6 @@ use crate::value::Claim;
 
 /// The fence daemon knows deadlines only: this is none.
 const FOR_GOOD: Span = Span::from_secs(10 * 365 * 86_400);
-
-/// How long after a start that has failed it is tried again.
-const START_AGAIN: Span = Span::from_secs(10);
 
 /// This site while it looks at one manual ticket. What it keeps about that ticket is handed along, and it reaches no other.
 pub(crate) struct ManualSite<'a> {
