@@ -8,6 +8,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 use sitegate_mutant::planted;
 
+use crate::command::CommandRefusal;
 use crate::ids::{MemberId, Token};
 use sitegate_types::Span;
 
@@ -135,6 +136,71 @@ pub struct Conditions {
     pub never: Vec<MemberId>,
     /// What must be said of it at a site.
     pub prerequisites: Vec<Prerequisite>,
+}
+
+/// A site that might have a ticket.
+#[derive(Clone, Copy, Debug)]
+pub struct Applicant<'a> {
+    /// Which one.
+    pub site: MemberId,
+    /// Whether it is on standby, or kept from new tickets by the membership.
+    pub stands_by: bool,
+    /// The ticket's attributes there.
+    pub attributes: Option<&'a Attributes>,
+    /// When their ages are judged. Without it, none is young enough.
+    pub today: Option<Date>,
+}
+
+/// Why a site may not have a ticket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unfit<'a> {
+    /// The ticket's `never` lists it.
+    Excluded,
+    /// It takes no new tickets.
+    OnStandby,
+    /// It does not meet this prerequisite, which tests this attribute.
+    Unmet(&'a Prerequisite, Option<&'a Attribute>),
+}
+
+impl Unfit<'_> {
+    /// The refusal of a command that would give the ticket to `site`.
+    #[must_use]
+    pub fn refusal(self, site: MemberId) -> CommandRefusal {
+        match self {
+            Self::Excluded => CommandRefusal::Excluded(site),
+            Self::OnStandby => CommandRefusal::OnStandby(site),
+            Self::Unmet(prerequisite, attribute) => {
+                CommandRefusal::Unmet(site, prerequisite.clone(), attribute.cloned())
+            }
+        }
+    }
+}
+
+impl Conditions {
+    /// Decides whether a site may have the ticket. Commands, dry runs, forecasts, problems and explanations all ask here.
+    #[must_use]
+    pub fn unfit<'a>(&'a self, applicant: Applicant<'a>, occasion: Occasion) -> Option<Unfit<'a>> {
+        let Applicant { site, stands_by, attributes, today } = applicant;
+        if self.never.contains(&site) {
+            return Some(Unfit::Excluded);
+        }
+        if stands_by {
+            return Some(Unfit::OnStandby);
+        }
+        let (prerequisite, attribute) = self.unmet(occasion, attributes, today)?;
+        Some(Unfit::Unmet(prerequisite, attribute))
+    }
+
+    /// The first prerequisite that these `attributes` do not meet, and the attribute that it tests.
+    pub(crate) fn unmet<'a>(
+        &'a self,
+        occasion: Occasion,
+        attributes: Option<&'a Attributes>,
+        today: Option<Date>,
+    ) -> Option<(&'a Prerequisite, Option<&'a Attribute>)> {
+        let unmet = self.prerequisites.iter().find(|it| it.is_unmet(occasion, attributes, today))?;
+        Some((unmet, attributes.and_then(|all| all.of.get(&unmet.name))))
+    }
 }
 
 /// What an attribute must be for a site to hold the ticket.

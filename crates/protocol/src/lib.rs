@@ -51,8 +51,8 @@ mod value;
 mod view;
 
 pub use attributes::{
-    Asked, Attribute, Attributes, Change, Comparison, Conditions, Date, Occasion, OnlyIf, Prerequisite,
-    Writers,
+    Applicant, Asked, Attribute, Attributes, Change, Comparison, Conditions, Date, Occasion, OnlyIf,
+    Prerequisite, Unfit, Writers,
 };
 pub use author::Author;
 pub use command::{Caller, Command, CommandId, CommandRefusal, Done, Errand, Reply};

@@ -235,13 +235,13 @@ impl Settings {
     /// Whether `site` never holds `ticket`.
     #[must_use]
     pub fn excludes(&self, ticket: &TicketName, site: MemberId) -> bool {
-        self.conditions(ticket).is_some_and(|conditions| conditions.never.contains(&site))
+        self.conditions(ticket).never.contains(&site)
     }
 
     /// What must be said about `ticket` at a site that would hold it.
     #[must_use]
     pub fn prerequisites(&self, ticket: &TicketName) -> &[Prerequisite] {
-        self.conditions(ticket).map_or(&[], |conditions| &conditions.prerequisites)
+        &self.conditions(ticket).prerequisites
     }
 
     /// What happens when two sites hold `ticket` at once, if it is a manual one.
@@ -256,8 +256,11 @@ impl Settings {
         self.granted_twice(ticket).is_some()
     }
 
-    fn conditions(&self, ticket: &TicketName) -> Option<&Conditions> {
-        self.tickets.get(ticket)?.conditions.as_deref()
+    /// What keeps sites from `ticket`.
+    #[must_use]
+    pub fn conditions(&self, ticket: &TicketName) -> &Conditions {
+        static NONE: Conditions = Conditions { never: Vec::new(), prerequisites: Vec::new() };
+        self.tickets.get(ticket).and_then(|terms| terms.conditions.as_deref()).unwrap_or(&NONE)
     }
 
     /// Where `site` stands among those that may acquire `ticket`: 0 is best.

@@ -3,8 +3,8 @@
 use sitegate_api::AttributeStatus;
 use sitegate_host::clock::{length, unix_ms};
 use sitegate_protocol::{
-    Attribute, Attributes, Comparison, Date, MemberId, Occasion, Prerequisite, Settings, TicketName,
-    TicketView,
+    Applicant, Attribute, Attributes, Comparison, Date, MemberId, Occasion, Prerequisite, Settings,
+    TicketName, TicketView, Unfit,
 };
 
 use crate::settings::Names;
@@ -54,34 +54,26 @@ pub(super) fn kept_away(
     let holder = view.ownership.held().map(|tenancy| tenancy.site);
     let why = |site: MemberId| {
         let name = names.name(site);
-        if settings.excludes(ticket, site) {
-            return Some((
-                name.clone(),
-                format!("{name} never holds {ticket}: formation.toml excludes the site."),
-            ));
-        }
-        let occasion = if holder == Some(site) { Occasion::Held } else { Occasion::Takeover };
-        let (prerequisite, attribute) = unmet(ticket, view, settings, site, occasion)?;
-        let verb = if holder == Some(site) { "must give up" } else { "cannot take over" };
-        Some((name.clone(), format!("{name} {verb} {ticket}: {}.", lack(prerequisite, attribute))))
+        let (occasion, verb) = if holder == Some(site) {
+            (Occasion::Held, "must give up")
+        } else {
+            (Occasion::Takeover, "cannot take over")
+        };
+        let why = match settings.conditions(ticket).unfit(applicant(view, site), occasion)? {
+            Unfit::Excluded => format!("{name} never holds {ticket}: formation.toml excludes the site."),
+            Unfit::OnStandby => return None,
+            Unfit::Unmet(prerequisite, attribute) => {
+                format!("{name} {verb} {ticket}: {}.", lack(prerequisite, attribute))
+            }
+        };
+        Some((name, why))
     };
     settings.sites().filter_map(why).collect()
 }
 
-/// The first prerequisite of `ticket` that `site` does not meet, and the attribute that it tests.
-pub(super) fn unmet<'a>(
-    ticket: &TicketName,
-    view: &'a TicketView,
-    settings: &'a Settings,
-    site: MemberId,
-    occasion: Occasion,
-) -> Option<(&'a Prerequisite, Option<&'a Attribute>)> {
-    let attributes = view.attributes.iter().find(|(of, _)| *of == site).map(|(_, attributes)| attributes);
-    let applicable =
-        settings.prerequisites(ticket).iter().filter(|prerequisite| prerequisite.applies(occasion));
-    applicable
-        .map(|prerequisite| (prerequisite, attributes.and_then(|all| all.of.get(&prerequisite.name))))
-        .find(|(prerequisite, attribute)| !prerequisite.is_met(*attribute, Some(Date(unix_ms()))))
+/// `site` with its attributes as of now, whether or not it is on standby.
+pub(super) fn applicant(view: &TicketView, site: MemberId) -> Applicant<'_> {
+    Applicant { site, stands_by: false, attributes: view.attributes_at(site), today: Some(Date(unix_ms())) }
 }
 
 /// What an attribute is, and what it has to be.

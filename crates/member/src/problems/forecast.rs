@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use sitegate_api::{Forecast, ProblemId, Standby, Vote};
 use sitegate_protocol::{
-    Date, MemberId, Now, Occasion, Refusal, Settings, Span, Tenancy, TicketName, TicketSettings,
+    Applicant, Date, MemberId, Now, Occasion, Refusal, Settings, Span, Tenancy, TicketName, TicketSettings,
+    Unfit,
 };
 
 use super::members::Seen;
@@ -170,10 +171,6 @@ impl Prospects {
         let Some(member) = self.member(site).filter(|_| self.settings.is_site(site)) else {
             return Some(Hindrance::NotASite);
         };
-        let conditions = self.settings.tickets.get(name).and_then(|terms| terms.conditions.as_deref());
-        if conditions.is_some_and(|conditions| conditions.never.contains(&site)) {
-            return Some(Hindrance::Excluded);
-        }
         let refused = || match member.refusals.get(name)? {
             Refusal::NotConfigured => Some(Hindrance::NotConfigured),
             Refusal::CheckFailed => Some(Hindrance::CheckFailed),
@@ -185,15 +182,18 @@ impl Prospects {
             | Refusal::Unmet
             | Refusal::Dependency => None,
         };
-        let unmet = || {
-            let attributes = ticket.view.attributes.iter().find(|(of, _)| *of == site);
-            let unmet = conditions?.prerequisites.iter().find(|asked| {
-                let attribute = attributes.and_then(|(_, attributes)| attributes.of.get(&asked.name));
-                asked.applies(occasion) && !asked.is_met(attribute, Some(self.today))
-            })?;
-            Some(Hindrance::Unmet(unmet.name.clone()))
+        let applicant = Applicant {
+            site,
+            stands_by: member.hindrance.is_some(),
+            attributes: ticket.view.attributes_at(site),
+            today: Some(self.today),
         };
-        member.hindrance.clone().or_else(unmet).or_else(refused)
+        match self.settings.conditions(name).unfit(applicant, occasion) {
+            Some(Unfit::Excluded) => Some(Hindrance::Excluded),
+            Some(Unfit::OnStandby) => member.hindrance.clone(),
+            Some(Unfit::Unmet(prerequisite, _)) => Some(Hindrance::Unmet(prerequisite.name.clone())),
+            None => refused(),
+        }
     }
 
     /// The lease of a ticket that a current member holds, and the ticket's settings.
@@ -244,8 +244,7 @@ impl Prospects {
         let preferred =
             intent.map_or(Some(None), |intent| intent.wanted.preferred()).ok_or(Obstacle::Revoked)?;
         let others = || {
-            let never = terms.conditions.as_deref().map_or(&[][..], |conditions| &conditions.never);
-            self.settings.sites().filter(move |site| *site != holder && !never.contains(site))
+            self.settings.sites().filter(move |site| *site != holder && !self.settings.excludes(name, *site))
         };
         let majority = self.settings.majority();
         let obstacles = [

@@ -4,7 +4,7 @@ use sitegate_mutant::planted;
 use sitegate_types::{Boot, Now, Span};
 
 use super::context::Context;
-use crate::attributes::{Attribute, Attributes, Date, Occasion, Prerequisite};
+use crate::attributes::{Applicant, Attribute, Attributes, Date, Occasion, Prerequisite, Unfit};
 use crate::ids::{MemberId, TicketName};
 
 /// A prerequisite, and the attribute that it asks for, if that is set.
@@ -18,10 +18,7 @@ pub(super) fn unmet<'c>(
     site: MemberId,
     occasion: Occasion,
 ) -> Option<Lack<'c>> {
-    let prerequisites = cx.settings.prerequisites(ticket);
-    // Mostly there are none, and this is asked often.
-    let said = if prerequisites.is_empty() { None } else { cx.attributes(ticket, site) };
-    lacking(cx, now, ticket, said.map(|said| &**said), occasion)
+    lacking(cx, now, ticket, attributes(cx, ticket, site), occasion)
 }
 
 /// The same where `said` is what is said there.
@@ -32,9 +29,28 @@ pub(super) fn lacking<'c>(
     said: Option<&'c Attributes>,
     occasion: Occasion,
 ) -> Option<Lack<'c>> {
-    let today = today(cx, now);
-    asked(cx, ticket, said, occasion)
-        .find(|(prerequisite, attribute)| !prerequisite.is_met(*attribute, today))
+    cx.settings.conditions(ticket).unmet(occasion, said, today(cx, now))
+}
+
+/// Why `site` may not have `ticket` on that occasion, as far as this member knows.
+pub(super) fn unfit<'c>(
+    cx: &'c Context,
+    now: Now,
+    ticket: &TicketName,
+    site: MemberId,
+    stands_by: bool,
+    occasion: Occasion,
+) -> Option<Unfit<'c>> {
+    let attributes = attributes(cx, ticket, site);
+    cx.settings
+        .conditions(ticket)
+        .unfit(Applicant { site, stands_by, attributes, today: today(cx, now) }, occasion)
+}
+
+fn attributes<'c>(cx: &'c Context, ticket: &TicketName, site: MemberId) -> Option<&'c Attributes> {
+    // Mostly there are no prerequisites, and this is asked often.
+    cx.settings.prerequisites(ticket).first()?;
+    cx.attributes(ticket, site).map(|said| &**said)
 }
 
 /// When something that is young enough now will have become too old.
@@ -46,20 +62,19 @@ pub(super) fn ages_at(
     occasion: Occasion,
 ) -> Option<Boot> {
     let today = today(cx, now)?;
-    let said = cx.attributes(ticket, site).map(|said| &**said);
-    let left = asked(cx, ticket, said, occasion).filter_map(|(prerequisite, attribute)| {
-        let over = attribute?.at.0.checked_add(prerequisite.max_age?.as_millis())?;
-        over.checked_sub(today.0)
-    });
+    let left =
+        asked(cx, ticket, attributes(cx, ticket, site), occasion).filter_map(|(prerequisite, attribute)| {
+            let over = attribute?.at.0.checked_add(prerequisite.max_age?.as_millis())?;
+            over.checked_sub(today.0)
+        });
     left.min().map(|ms| now.boot.plus(Span::from_millis(ms + 1)))
 }
 
 /// Whether `site` might take `ticket` over, as far as this member knows.
 pub(super) fn could_take(cx: &Context, now: Now, ticket: &TicketName, site: MemberId) -> bool {
     let is_paused = cx.intent(ticket).is_some_and(|intent| intent.paused) && !planted!(PausedHandedOver);
-    !is_paused
-        && !cx.settings.excludes(ticket, site)
-        && unmet(cx, now, ticket, site, Occasion::Takeover).is_none()
+    // A site on standby says so when it is asked.
+    !is_paused && unfit(cx, now, ticket, site, false, Occasion::Takeover).is_none()
 }
 
 pub(super) fn asked<'c>(

@@ -100,14 +100,7 @@ fn check_site(
     ticket: &TicketName,
     site: MemberId,
 ) -> Result<(), CommandRefusal> {
-    if cx.settings.excludes(ticket, site) {
-        return Err(CommandRefusal::Excluded(site));
-    }
-    if cx.standby_mode(site) != StandbyMode::Online || !cx.lets_acquire(site) {
-        return Err(CommandRefusal::OnStandby(site));
-    }
-    match conditions::unmet(cx, pending.given, ticket, site, Occasion::Granted) {
-        None => Ok(()),
-        Some((unmet, said)) => Err(CommandRefusal::Unmet(site, unmet.clone(), said.cloned())),
-    }
+    let stands_by = cx.standby_mode(site) != StandbyMode::Online || !cx.lets_acquire(site);
+    let unfit = conditions::unfit(cx, pending.given, ticket, site, stands_by, Occasion::Granted);
+    unfit.map_or(Ok(()), |why| Err(why.refusal(site)))
 }

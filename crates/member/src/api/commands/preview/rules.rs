@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use sitegate_protocol::{
-    Command, CommandRefusal, Dependencies, Intent, MemberId, Occasion, Settings, StandbyMode, StandingView,
-    Takeover, TicketName, TicketView, Wanted,
+    Applicant, Command, CommandRefusal, Dependencies, Intent, MemberId, Occasion, Settings, StandbyMode,
+    StandingView, Takeover, TicketName, TicketView, Wanted,
 };
 
-use crate::api::conditions::unmet;
+use crate::api::conditions::applicant;
 use crate::snapshot::Snapshot;
 
 /// How a ticket would get to its new site.
@@ -80,16 +80,11 @@ impl Rules<'_> {
         site: MemberId,
     ) -> Result<(), CommandRefusal> {
         let member = &self.snapshot.view;
-        if self.settings.excludes(ticket, site) {
-            return Err(CommandRefusal::Excluded(site));
-        }
-        if member.standby.get(&site).is_some_and(|mode| *mode != StandbyMode::Online)
-            || member.membership.as_ref().is_some_and(|membership| !membership.lets_acquire(site))
-        {
-            return Err(CommandRefusal::OnStandby(site));
-        }
-        if let Some((prerequisite, attribute)) = unmet(ticket, view, self.settings, site, Occasion::Granted) {
-            return Err(CommandRefusal::Unmet(site, prerequisite.clone(), attribute.cloned()));
+        let stands_by = member.standby.get(&site).is_some_and(|mode| *mode != StandbyMode::Online)
+            || member.membership.as_ref().is_some_and(|membership| !membership.lets_acquire(site));
+        let applicant = Applicant { stands_by, ..applicant(view, site) };
+        if let Some(why) = self.settings.conditions(ticket).unfit(applicant, Occasion::Granted) {
+            return Err(why.refusal(site));
         }
         if self.unreachable.contains(&site) {
             return Err(CommandRefusal::Unreachable(site));
