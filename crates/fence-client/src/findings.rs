@@ -56,6 +56,8 @@ pub enum Kind {
     ResetHost,
     /// The leases cannot be written to the runtime directory, so nothing can be armed or extended.
     CannotPublish,
+    /// A fence of the resource would wait for a silent node, or for an operator to replace the roll.
+    NoReceipt,
     /// A kind that this release does not know.
     #[serde(other)]
     Unknown,

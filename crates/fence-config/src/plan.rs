@@ -72,6 +72,13 @@ impl Plan {
         self.levels.first().is_some_and(|level| level.driver.descriptor().reach == Reach::Nodes)
     }
 
+    /// Whether only those nodes can prove that it has stopped.
+    #[must_use]
+    pub fn depends_on_nodes(&self) -> bool {
+        self.waits_for_nodes()
+            && self.levels.iter().all(|level| level.driver.descriptor().reach == Reach::Nodes)
+    }
+
     /// Whether the last level is the watchdog's.
     #[must_use]
     pub fn ends_in_watchdog(&self) -> bool {

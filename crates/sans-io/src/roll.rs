@@ -227,6 +227,13 @@ impl Roll {
         silent
     }
 
+    /// Whether a receipt for `ticket` needs a silent node, or an operator.
+    #[must_use]
+    pub fn is_blocked(&self, now: Now, ticket: &Name) -> bool {
+        self.stored.is_lost
+            || self.enrolled(ticket).iter().any(|enrolment| self.is_silent(now, &enrolment.node))
+    }
+
     /// The nodes that are not silent.
     pub fn in_contact(&self, now: Now) -> impl Iterator<Item = &Node> {
         self.contacts.keys().filter(move |node| !self.is_silent(now, node))

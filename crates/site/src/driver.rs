@@ -331,6 +331,7 @@ impl SiteDriver {
             runnable: Some(runnable),
             nodes: status.nodes.clone(),
             node: status.node.clone().unwrap_or_default(),
+            unprovable: self.findings.tickets_with(Kind::NoReceipt),
             findings: self.all_findings(),
         });
     }
@@ -343,8 +344,9 @@ impl SiteDriver {
 
     fn findings_changed(&mut self) {
         let (facts, findings) = (self.port.shared.site(), self.all_findings());
-        if facts.findings != findings {
-            self.port.shared.set_site(SiteFacts { findings, ..(*facts).clone() });
+        let unprovable = self.findings.tickets_with(Kind::NoReceipt);
+        if facts.findings != findings || facts.unprovable != unprovable {
+            self.port.shared.set_site(SiteFacts { findings, unprovable, ..(*facts).clone() });
         }
         if let Some(link) =
             self.link.as_ref().filter(|_| self.barred != self.findings.tickets_with(Kind::ResetHost))

@@ -96,9 +96,16 @@ fn the_site_gives_its_receipt_only_with_those_of_all_nodes() {
 
     // Its fence daemon keeps the deadline, but nobody hands in the receipt.
     second_deputy.signal(Signal::STOP);
-    fixture.shown("paris", &["move", "db", "--to", "lyon", "--no-wait"]);
+    for member in ["paris", "lyon"] {
+        let dry_run = || run(&fixture, &format!("move db --to lyon --dry-run --config {member}")).1;
+        wait_for("the refusal", || dry_run().contains("start it nowhere").then_some(()));
+        let (code, said) = run(&fixture, &format!("move db --to lyon --config {member}"));
+        assert!(code == Some(1) && said.contains("two may still run a ticket"), "{said}");
+    }
+    assert!(runs("one"), "a refused move stops nothing");
+    fixture.shown("paris", &["revoke", "db", "--no-wait"]);
     wait_for("both nodes to fence", || (NODES.map(runs) == [false; 2]).then_some(()));
-    fixture.wait_for_log("paris", &["roll-incomplete", "two"]);
+    fixture.shown("paris", &["grant", "db", "--site", "lyon", "--no-wait"]);
     assert_ne!(fixture.ticket("lyon")["local"]["state"], "held");
     second_deputy.signal(Signal::CONT);
     fixture.wait_until_held("lyon");

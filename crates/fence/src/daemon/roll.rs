@@ -108,8 +108,18 @@ impl SeatRoll {
         let roll = self.roll.borrow();
         let is_lost = roll.stored().is_lost && config.resources.values().any(|it| it.plan.waits_for_nodes());
         let lost = self.disk.borrow().failure.clone().or_else(|| is_lost.then(|| nodes::LOST.to_owned()));
-        for (kind, why) in [(Kind::RollLost, lost), (Kind::NodeSilent, nodes::silence(&roll, leases::now()))]
-        {
+        let (now, silence) = (leases::now(), nodes::silence(&roll, leases::now()));
+        let is_blocked = |name: &Name| {
+            config.resources.get(name).is_some_and(|it| it.plan.depends_on_nodes())
+                && roll.is_blocked(now, name)
+        };
+        findings.end_where(|kind, name| kind == Kind::NoReceipt && !is_blocked(name));
+        if is_lost || silence.is_some() {
+            for name in config.resources.keys().filter(|name| is_blocked(name)) {
+                findings.begin(Kind::NoReceipt, Some(name), None, "the roll is incomplete");
+            }
+        }
+        for (kind, why) in [(Kind::RollLost, lost), (Kind::NodeSilent, silence)] {
             match why {
                 Some(why) => findings.restate(kind, None, None, &why),
                 None => findings.end(&[kind], None),

@@ -95,7 +95,9 @@ pub(super) async fn give(
     let (request, until) = (caller.request, deadline(asked.timeout_ms));
     let (lines, response) = lines();
     lines.keep_alive_if_asked(&headers);
-    if asked.dry_run {
+    if let Some(refusal) = verdict::stuck_move(&api, &asked).await {
+        tokio::spawn(async move { lines.write(&refusal).await });
+    } else if asked.dry_run {
         let one = command.ticket().map(|ticket| (ticket.clone(), command.clone()));
         let commands = if many.is_empty() { Vec::from_iter(one) } else { many };
         let site = site(asked.site.as_deref().unwrap_or_default(), names)?;

@@ -108,6 +108,11 @@ impl Outlook {
         self.prospects.settings.is_site(site).then(|| self.prospects.describe_hindered(&[(site, why)]))
     }
 
+    /// The reachable sites that may be unable to give a receipt.
+    pub(crate) fn sites_that_miss_nodes(&self) -> impl Iterator<Item = MemberId> {
+        self.prospects.members.iter().filter(|it| it.misses_nodes && it.is_reachable).map(|it| it.id)
+    }
+
     /// Whether the ticket has a problem that its snapshot alone does not show.
     pub(crate) fn needs_attention(&self, name: &TicketName, ticket: &Ticket) -> bool {
         let is_blocked = matches!(

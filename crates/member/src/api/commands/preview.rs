@@ -8,7 +8,7 @@ use sitegate_host::few::few;
 use sitegate_protocol::{Command, CommandRefusal, MemberId, Refusal, TicketName};
 
 use super::messages;
-use super::verdict::verdict;
+use super::verdict::verdict_of;
 use crate::api::dependencies::Relations;
 use crate::api::refusal::refused;
 use crate::api::state::{Api, Observed};
@@ -117,22 +117,9 @@ struct Preview<'a> {
 impl Preview<'_> {
     /// The verdict of `site`. Without one, a note says that the dry run is incomplete.
     async fn ask(&mut self, site: MemberId, asked: &CommandRequest) -> Option<SiteVerdict> {
-        let names = &self.api.shared.names;
-        if site == names.me() {
-            return verdict(self.api, asked).await.ok();
-        }
-        let error = match self.api.peer(site)?.check_command(asked).await {
-            Ok(verdict) => return Some(verdict),
-            Err(error) => error,
-        };
-        // An older member answers every POST of another member with 403.
-        let why = match error {
-            sitegate_api::Error::Refused { status, .. } if status == 403 => "it runs an older release".into(),
-            error => error.to_string(),
-        };
-        self.notes
-            .push(format!("The dry run is incomplete, because {} was not asked: {why}.", names.name(site)));
-        None
+        let name = self.api.shared.names.name(site);
+        let incomplete = |why| format!("The dry run is incomplete, because {name} was not asked: {why}.");
+        verdict_of(self.api, site, asked).await.map_err(|why| self.notes.push(incomplete(why))).ok()
     }
 
     fn note_unchecked(&mut self, unchecked: usize) {

@@ -1,11 +1,12 @@
-//! A site's own part of a dry run: which of the tickets it would decline, and how long it may take to fence those that it holds.
+//! A site's own part of a dry run or a move: which of the tickets it would decline, and how it would fence those that it holds.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use sitegate_api::{Command as Kind, CommandRequest, Progress, SiteVerdict};
-use sitegate_protocol::{Command, CommandRefusal, Refusal, TicketName};
+use sitegate_api::{Command as Kind, CommandRequest, ProblemId, Progress, RefusalCode, SiteVerdict};
+use sitegate_protocol::{Command, CommandRefusal, MemberId, Refusal, TicketName};
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::api::error::ApiError;
 use crate::api::refusal::refused;
@@ -17,6 +18,44 @@ const CHECKS_MAX: usize = 32;
 /// How long a dry run waits for the checks. The member that has asked waits longer.
 const CHECKS_WITHIN: Duration = Duration::from_secs(30);
 
+/// How long a move waits for the word of a holder that may be unable to give a receipt. Without it, the move goes ahead.
+const HOLDER_WITHIN: Duration = Duration::from_secs(2);
+
+/// The verdict of `site`, or why there is none.
+pub(super) async fn verdict_of(
+    api: &Api,
+    site: MemberId,
+    asked: &CommandRequest,
+) -> Result<SiteVerdict, String> {
+    if site == api.shared.names.me() {
+        return verdict(api, asked).await.map_err(|_| "it is shutting down".to_owned());
+    }
+    let peer = api.peer(site).ok_or("its address is not known")?;
+    peer.check_command(asked).await.map_err(|error| match error {
+        // An older member answers every POST of another member with 403.
+        sitegate_api::Error::Refused { status, .. } if status == 403 => "it runs an older release".into(),
+        error => error.to_string(),
+    })
+}
+
+/// The refusal of a move that would stop a service and start it nowhere, because its holder can give no receipt.
+pub(super) async fn stuck_move(api: &Api, asked: &CommandRequest) -> Option<Progress> {
+    let outlook = api.monitor.outlook().filter(|_| asked.command == Kind::Move)?;
+    let new_site = api.shared.names.id(asked.site.as_deref()?);
+    let sites: Vec<MemberId> =
+        outlook.sites_that_miss_nodes().filter(|site| Some(*site) != new_site).collect();
+    for site in sites {
+        if let Ok(Ok(verdict)) = timeout(HOLDER_WITHIN, verdict_of(api, site, asked)).await
+            && let Some(Progress::TicketRefused { code, text, hint, .. }) =
+                verdict.refusals.into_iter().next()
+        {
+            let text = if asked.dry_run { format!("dry run: {text}") } else { text };
+            return Some(Progress::Refused { code, text, hint });
+        }
+    }
+    None
+}
+
 /// What this site knows about `asked`, a grant or a move.
 pub(super) async fn verdict(api: &Api, asked: &CommandRequest) -> Result<SiteVerdict, ApiError> {
     let (names, settings, facts) = (&api.shared.names, api.shared.settings.get(), api.shared.site());
@@ -26,12 +65,22 @@ pub(super) async fn verdict(api: &Api, asked: &CommandRequest) -> Result<SiteVer
     let snapshot = &observed.snapshot;
     let is_new_site = asked.site.as_deref().and_then(|site| names.id(site)) == Some(names.me());
 
+    // A ticket moves only after its followers.
+    let unprovable = facts.unprovable.iter().filter(|name| {
+        snapshot.tickets.get(*name).is_some_and(|ticket| snapshot.holder(ticket) == Some(names.me()))
+    });
+    let stuck: BTreeSet<&TicketName> =
+        unprovable.flat_map(|name| settings.dependencies.leaders(name).chain([name])).collect();
+
     let (mut verdict, mut checks) = (SiteVerdict::default(), Vec::new());
     for (name, ticket) in selection.page(snapshot, None, None).tickets {
         if snapshot.holder(ticket) == Some(names.me()) {
             let plan = facts.runnable.as_ref().and_then(|plans| plans.get(name));
             let within_ms = plan.and_then(|plan| u64::try_from(plan.within.as_millis()).ok());
             verdict.fence_within_ms = verdict.fence_within_ms.max(within_ms);
+            if asked.command == Kind::Move && !is_new_site && stuck.contains(name) {
+                verdict.refusals.push(cannot_finish(api, name));
+            }
             continue;
         }
         let Some(local) = ticket.view.local.as_ref().filter(|_| is_new_site) else { continue };
@@ -76,4 +125,18 @@ fn declined(api: &Api, ticket: &TicketName, why: Refusal, error: Option<&str>) -
         text.push_str(&format!(" ({error})"));
     }
     line
+}
+
+fn cannot_finish(api: &Api, ticket: &TicketName) -> Progress {
+    let facts = api.shared.site();
+    let why = facts.findings.iter().find(|finding| finding.id == ProblemId::RollIncomplete);
+    Progress::Refused {
+        code: RefusalCode::Unwilling,
+        text: format!(
+            "a move would stop {ticket} and start it nowhere: {}",
+            why.map_or("its holder can give no receipt", |finding| &finding.text)
+        ),
+        hint: "bring the node back, or make sure that it is off and run `sitegate fence attest-nodes` at that site".into(),
+    }
+    .of_ticket(ticket)
 }
