@@ -29,6 +29,7 @@ class Case:
     repair: str = "{delete}"
     unit: str = "{target}"
     level: str = ""
+    within_s: int = 4
     # The ticket is given up in order, with `stop` first, and not lost at its deadline.
     orderly: bool = False
     # `start` does not succeed, or is not waited for.

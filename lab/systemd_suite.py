@@ -70,7 +70,7 @@ class Ticket:
         for name, text in self.case.units.items():
             self.machine.put(f"/usr/lib/systemd/system/{self.fill(name)}", self.fill(text))
         hook = f'{{ unit = "{self.unit}", within = "{30 if self.case.package else 4}s" }}'
-        level = f'{{ driver = "systemd", unit = "{self.unit}", within = "4s"{self.fill(self.case.level)} }}'
+        level = f'{{ driver = "systemd", unit = "{self.unit}", within = "{self.case.within_s}s"{self.fill(self.case.level)} }}'
         may_fail = "" if last_level else "last-level-may-fail = true\n"
         resource = f"[resource.{self.name}]\nstart = {hook}\nstop = {hook}\nfence = [{level}{last_level}]\n{may_fail}"
         resource += f"status = {hook}\n" if self.case.monitored else ""
@@ -213,11 +213,12 @@ def play_all(machine: Machine, tickets: list[Ticket]) -> list[str | None]:
 def install_sites(lab: Any) -> dict[str, list[Ticket]]:
     """Replaces the tickets of tests/units.py with an address, a container, and a unit that lyon cannot stop."""
     cases = [Case("address", ADDRESS), Case("container", {"systemd-nspawn@{name}.service": PLAIN + JOIN})]
-    cases.append(Case("stuck", service("ExecStart={daemon}\nExecStop=/bin/sh -c 'test %H != lyon && kill -9 $MAINPID'\n")))
+    cases.append(Case("stuck", service("ExecStart={daemon}\nExecStop=/bin/sh -c 'test %H != lyon && kill -9 $MAINPID'\n"), within_s=10))
     sections = "".join(f"[ticket.{case.name}]\n" for case in cases)
+    terms = f'[ticket-defaults]\nexpire = "6s"\nacquire-after = "10s"\n{sections}acquire-after = "16s"\n'
     members = units.FORMATION.partition("[ticket-defaults]")[0]
     for machine in lab.machines.values():
-        machine.put("/etc/sitegate/formation.toml", f'{members}[ticket-defaults]\nexpire = "6s"\nacquire-after = "10s"\n{sections}')
+        machine.put("/etc/sitegate/formation.toml", members + terms)
     tickets = {}
     for site in (lab.paris, lab.lyon):
         tickets[site.name] = [Ticket(case, number, site, site.name) for number, case in enumerate(cases, 201)]
@@ -228,10 +229,13 @@ def install_sites(lab: Any) -> dict[str, list[Ticket]]:
 
 
 def reset(lab: Any) -> None:
-    """A stop that fails resets lyon, which says so afterwards, and takes that ticket again only after a test of its plan."""
+    """A stop that fails resets lyon. It hands its other ticket over first, says so afterwards, and is barred until a test of the plan."""
     lab.lyon.run("sitegate", "grant", "stuck", "--site", "lyon", "--wait-started")
+    lab.lyon.run("sitegate", "grant", "container", "--site", "lyon", "--wait-started")
     lab.paris.run("sitegate", "move", "stuck", "--to", "paris", "--no-wait")
     until("lyon is reset", lambda: not lab.lyon.is_running())
+    until("paris has the other ticket", lambda: lab.paris.ticket("container").get("holder") == "paris")
+    expect(not lab.paris.ticket("container")["takeovers"], "lyon has not handed its other ticket over before the reset")
     lab.lyon.end()
     lab.lyon.boot()
     lab.lyon.run("systemctl", "start", "sitegate-fenced", "sitegated")
@@ -242,7 +246,7 @@ def reset(lab: Any) -> None:
     until("lyon refuses the ticket", lambda: dry_run().returncode != 0)
     lab.lyon.run("sitegate", "fence", "test", "stuck")
     until("lyon would take the ticket", lambda: dry_run().returncode == 0)
-    lab.paris.run("sitegate", "revoke", "stuck")
+    lab.paris.run("sitegate", "revoke", "stuck", "container")
 
 
 def failover(lab: Any, tickets: dict[str, list[Ticket]]) -> None:

@@ -58,6 +58,8 @@ pub enum Kind {
     CannotPublish,
     /// A fence of the resource would wait for a silent node, or for an operator to replace the roll.
     NoReceipt,
+    /// A stop has failed, and the host is about to be reset: the site should hand its other tickets over.
+    ResetDue,
     /// A kind that this release does not know.
     #[serde(other)]
     Unknown,

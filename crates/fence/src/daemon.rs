@@ -35,6 +35,7 @@ mod files;
 mod findings;
 #[cfg(test)]
 mod fixture;
+mod hand_over;
 mod history;
 mod joined;
 mod launcher;

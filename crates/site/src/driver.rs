@@ -28,6 +28,7 @@ use tracing::{info, warn};
 use super::attributes::{SiteAttributes, forward};
 use super::checks::{Checking, Unhealthy};
 use super::convert::reports;
+use super::departure::is_marked;
 use super::findings::FenceFindings;
 use super::health_check::Started;
 use super::hooks::{Run, complaint};
@@ -68,6 +69,8 @@ pub(super) struct SiteDriver {
     obstacles: Vec<Finding>,
     /// The tickets whose stop has reset this host, as of the last status.
     barred: Vec<TicketName>,
+    /// Whether the site is handing its tickets over because its host is about to be reset.
+    is_reset_due: bool,
     findings: FenceFindings,
     /// The fences whose receipt has not been counted. The fence daemon repeats a receipt to whoever asks for it.
     fencing: BTreeSet<TicketName>,
@@ -113,6 +116,7 @@ impl SiteDriver {
             late: BTreeMap::new(),
             obstacles: Vec::new(),
             barred: Vec::new(),
+            is_reset_due: false,
             findings: FenceFindings::new(),
             fencing: BTreeSet::new(),
             attributes: watch::Sender::default(),
@@ -352,6 +356,11 @@ impl SiteDriver {
             self.link.as_ref().filter(|_| self.barred != self.findings.tickets_with(Kind::ResetHost))
         {
             self.compare(link, oneshot::channel().0);
+        }
+        let is_reset_due = !self.findings.tickets_with(Kind::ResetDue).is_empty();
+        if std::mem::replace(&mut self.is_reset_due, is_reset_due) != is_reset_due {
+            let has_left = is_marked(&self.port.shared.configuration.get().local.runtime_dir);
+            self.outbox.push_back(Event::Departing(is_reset_due || has_left));
         }
         for ticket in self.findings.tickets_with(Kind::FailoverDue) {
             self.fail_over_if_due(&ticket);

@@ -195,6 +195,12 @@ fn problem(kind: Kind, ticket: Option<&TicketName>, site: &str, why: &str) -> Op
                 "{site} does not take {name} until `sitegate fence test {name}` passes there: sitegate reset the host, because {why}"
             ),
         ),
+        Kind::ResetDue => (
+            ProblemId::CannotAcquire,
+            format!(
+                "{site} is handing its other tickets over, and then resets its host, because {name} did not stop: {why}"
+            ),
+        ),
         Kind::NodeSilent | Kind::RollLost => (
             ProblemId::RollIncomplete,
             format!("{site} cannot prove that its nodes have stopped a ticket: {why}"),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use sitegate_backend::cluster::ClusterEvent;
 use sitegate_backend::program::Environment;
 use sitegate_backend::{leases, on_thread, with_causes};
-use sitegate_deadman::{Leases, Order, State};
+use sitegate_deadman::{Leases, Order, RunId, State};
 use sitegate_fence_client::findings::{self, Kind};
 use sitegate_fence_client::request::{Reply, Request, event_line, reloaded_line, reply_line};
 use sitegate_fence_client::roll;
@@ -15,7 +15,7 @@ use sitegate_fence_client::status::{Extended, Joined, NotExtended, ResourceState
 use sitegate_fence_client::wire::{
     Activity, CohortId, Deadline, Extension, Incarnation, Name, Notice, Now, Reason, Refusal, Token, Whose,
 };
-use sitegate_fence_config::Config;
+use sitegate_fence_config::{Config, Level};
 use sitegate_host::few::few;
 use sitegate_host::reload::{self as reload, Allowance, Changes, Outcome, Report};
 use sitegate_sans_io::fence::{ClientId, End, FenceAction, FenceReply};
@@ -32,6 +32,7 @@ use super::completion::{Completion, Joining, tell};
 use super::connection::FromClient;
 use super::failed_tests::FailedTests;
 use super::findings::Findings;
+use super::hand_over::HandOver;
 use super::history::{History, is_news};
 use super::joined::{JoinedProcesses, NotJoined, killable};
 use super::machine::{Machine, Switches};
@@ -42,7 +43,7 @@ use super::plans::{NeedsRestart, Plans};
 use super::pump::{self, Pump};
 use super::queries::{EACH_MAX, Queries, Question};
 use super::requester::Requester;
-use super::resets::Resets;
+use super::resets::{Resets, is_voluntary};
 use super::roll::SeatRoll;
 use super::room::Room;
 use super::runs::{Boot, Job, Runs};
@@ -72,6 +73,7 @@ pub(super) struct Core {
     pub(super) announcer: Announcer,
     pub(super) failed_tests: FailedTests,
     pub(super) resets: Resets,
+    pub(super) hand_over: HandOver,
     pub(super) room: Room,
     pub(super) findings: Findings,
     /// One permit, for the test of plans that runs.
@@ -120,20 +122,7 @@ impl Core {
 
     pub(super) fn done(&mut self, done: Completion) {
         match done {
-            Completion::Run { resource, run, mut end } => {
-                if let End::Level(Err(why)) = &end {
-                    self.resets.level_failed(&resource, why);
-                }
-                if let End::Level(Ok(proof)) = &mut end
-                    && let Some(State::Fencing { token, .. }) =
-                        self.pump.view(&resource).map(|view| view.state)
-                    && let Some(remark) = self.resets.remark(&resource, token)
-                {
-                    proof.what = format!("{}; {remark}", proof.what);
-                }
-                self.runs.ended(run);
-                self.pump.ended(leases::now(), &resource, run, end);
-            }
+            Completion::Run { resource, run, end } => self.run_ended(resource, run, end),
             Completion::Status { resource, run, found } => {
                 self.status_checks.end(&mut self.pump, &mut self.findings, &resource, run, found);
             }
@@ -158,6 +147,34 @@ impl Core {
             Completion::Tested(requester, resources) => self.tested(requester, resources),
             Completion::Read(requesters, lines) => self.queries_answered(&requesters, lines),
         }
+    }
+
+    fn run_ended(&mut self, resource: Name, run: RunId, mut end: End) {
+        let failure = if let End::Level(Err(why)) = &end { Some(why.as_str()) } else { None };
+        if let Some(why) = failure {
+            self.resets.level_failed(&resource, why);
+        }
+        let in_use = self.pump.deadman().views().filter(|(_, view)| view.state != State::Unarmed);
+        let in_use = in_use.map(|(name, _)| name);
+        if let Some(handed_over) =
+            self.hand_over.run_ends((&resource, run), failure, in_use, &mut self.findings)
+        {
+            warn!(ticket = %resource, "the stop has failed; the host is reset once the other tickets are handed over");
+            let done = self.runs.done.clone();
+            tokio::spawn(async move {
+                handed_over.await;
+                tell(&done, Completion::Run { resource, run, end }).await;
+            });
+            return;
+        }
+        if let End::Level(Ok(proof)) = &mut end
+            && let Some(State::Fencing { token, .. }) = self.pump.view(&resource).map(|view| view.state)
+            && let Some(remark) = self.resets.remark(&resource, token)
+        {
+            proof.what = format!("{}; {remark}", proof.what);
+        }
+        self.runs.ended(run);
+        self.pump.ended(leases::now(), &resource, run, end);
     }
 
     pub(super) fn written(&mut self, outcome: store::Outcome) {
@@ -237,9 +254,20 @@ impl Core {
                     restarter: &self.machine.restarter,
                     watchdog: &mut self.watchdog,
                 };
-                let resets =
-                    config.resources[&resource].plan.levels[level].driver.descriptor().restarts_machine();
-                let boot = match (resets, has_restarted) {
+                let levels = &config.resources[&resource].plan.levels;
+                let resets = |level| {
+                    levels.get(level).is_some_and(|it: &Level| it.driver.descriptor().restarts_machine())
+                };
+                let is_first_round = matches!(
+                    self.pump.view(&resource).map(|view| view.state),
+                    Some(State::Fencing { rounds: 0, .. })
+                );
+                // In a cluster, the site outlives this host.
+                let ends_site = resets(level + 1) && !has_restarted && !config.roster.is_shared();
+                if ends_site && is_first_round && is_voluntary(&reason) {
+                    self.hand_over.level_begins(run, levels[level].within);
+                }
+                let boot = match (resets(level), has_restarted) {
                     (true, false) => {
                         Boot::Ends(Box::pin(self.resets.begin(&resource, token, &reason, level)))
                     }
@@ -322,6 +350,7 @@ impl Core {
     }
 
     fn notice(&mut self, notice: &Notice) {
+        self.hand_over.notice(notice, &mut self.findings);
         if let Notice::Receipt(receipt) = notice {
             self.watchdog.spare(&receipt.resource);
             self.resets.receipted(&receipt.resource);

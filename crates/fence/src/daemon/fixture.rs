@@ -23,6 +23,7 @@ use super::connection::{Line, OUT_BYTES_MAX, Outbox};
 use super::core::{Core, Writers};
 use super::failed_tests::FailedTests;
 use super::findings::Findings;
+use super::hand_over::HandOver;
 use super::history::History;
 use super::machine::Machine;
 use super::monitor::Monitor;
@@ -74,6 +75,7 @@ pub(super) fn core(dir: &Path, text: &str, restarter: Restarter) -> (Core, mpsc:
         monitor: Monitor::default(),
         announcer: Announcer::default(),
         failed_tests: FailedTests::load(dir, &mut findings),
+        hand_over: HandOver::default(),
         resets: Resets::load(dir, "this boot", &mut findings),
         room: Room::default(),
         findings,

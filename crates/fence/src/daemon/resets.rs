@@ -19,8 +19,11 @@ use super::findings::Findings;
 
 /// In the state directory. Private, because failures quote the output of programs.
 const FILE_NAME: &str = "resets.json";
-/// The reasons with which a site gives a ticket up by itself or by command.
-const VOLUNTARY: [&str; 2] = ["release", "unhealthy"];
+
+/// Whether the site gives the ticket up by itself or by command, so that its lease is safe.
+pub(super) fn is_voluntary(reason: &Reason) -> bool {
+    ["release", "unhealthy"].contains(&reason.as_str())
+}
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Reset {
@@ -95,7 +98,7 @@ impl Resets {
         reason: &Reason,
         failed: usize,
     ) -> impl Future<Output = ()> + use<> {
-        let bars = failed > 0 && VOLUNTARY.contains(&reason.to_string().as_str());
+        let bars = failed > 0 && is_voluntary(reason);
         let why = match (failed, self.failures.get(resource)) {
             (0, _) => "that is the first level of the fence plan".to_owned(),
             (_, how) => format!(

@@ -27,6 +27,7 @@ use super::error::DaemonError;
 use super::failed_tests::FailedTests;
 use super::files::correct_modes;
 use super::findings::Findings;
+use super::hand_over::HandOver;
 use super::history::History;
 use super::machine::Machine;
 use super::monitor::Monitor;
@@ -135,6 +136,7 @@ pub(super) fn set_up(
         monitor: Monitor::default(),
         announcer: Announcer::default(),
         failed_tests: FailedTests::load(&config.state_dir, &mut findings),
+        hand_over: HandOver::default(),
         resets: Resets::load(&config.state_dir, &boot_id, &mut findings),
         room: Room::default(),
         findings,
