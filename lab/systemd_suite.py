@@ -242,6 +242,8 @@ def reset(lab: Any) -> None:
     until("lyon votes, and paris runs the ticket", lambda: lab.votes(lab.lyon) and lab.paris.ticket("stuck").get("service") == "running")
     until("the problem", lambda: "sitegate reset the host" in lab.paris.out("sitegate", "status", check=False))
     expect("sitegate reset this host" in lab.lyon.out("sitegate", "fence", "history", "stuck"), "the receipt does not tell of the reset")
+    told = "stuck was fenced at lyon: sitegate reset the host, because level 1 of the fence plan failed"
+    until("the history tells of the reset", lambda: told in lab.paris.out("sitegate", "history", check=False))
     dry_run = partial(lab.paris.run, "sitegate", "move", "stuck", "--to", "lyon", "--dry-run", check=False)
     until("lyon refuses the ticket", lambda: dry_run().returncode != 0)
     lab.lyon.run("sitegate", "fence", "test", "stuck")

@@ -60,6 +60,8 @@ pub enum Kind {
     NoReceipt,
     /// A stop has failed, and the host is about to be reset: the site should hand its other tickets over.
     ResetDue,
+    /// A fence of the resource under this token has reset the host. It is history, and no problem.
+    WasReset,
     /// A kind that this release does not know.
     #[serde(other)]
     Unknown,

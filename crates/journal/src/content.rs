@@ -147,6 +147,8 @@ contents! {
     "fence-up" FenceUp(Nothing),
     /// It works with another fenced.toml.
     "fence-reloaded" FenceReloaded(Nothing),
+    /// It has reset the host to fence a ticket. Each start of the member may repeat this.
+    "host-reset" HostReset(TokenDetail),
     /// It does not answer any more.
     "fence-down" FenceDown(Nothing),
     /// It has begun to fence.

@@ -163,6 +163,7 @@ fn all() -> Vec<Content> {
         follows: false,
     }));
     all.extend([Content::ProblemBegan, Content::ProblemEnded].map(|kind| kind(problem())));
+    all.push(Content::HostReset(TokenDetail { token: TOKEN }));
     all
 }
 

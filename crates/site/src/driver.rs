@@ -357,6 +357,9 @@ impl SiteDriver {
         {
             self.compare(link, oneshot::channel().0);
         }
+        for ticket in self.findings.tickets_with(Kind::WasReset) {
+            self.note_reset(&ticket);
+        }
         let is_reset_due = !self.findings.tickets_with(Kind::ResetDue).is_empty();
         if std::mem::replace(&mut self.is_reset_due, is_reset_due) != is_reset_due {
             let has_left = is_marked(&self.port.shared.configuration.get().local.runtime_dir);
@@ -367,12 +370,21 @@ impl SiteDriver {
         }
     }
 
+    fn note_reset(&self, ticket: &TicketName) {
+        if let Some((token, why)) = self.findings.about(Kind::WasReset, ticket) {
+            let text = format!("sitegate reset the host, because {why}");
+            self.note(Some(ticket), text, Content::HostReset(TokenDetail { token }));
+        }
+        self.findings.dismiss(Kind::WasReset, ticket);
+    }
+
     /// Treats a service that has been down for `failover-after` like one that fails its health check.
     fn fail_over_if_due(&mut self, ticket: &TicketName) {
-        if let Some((token, why)) = self.findings.failover_due(ticket)
+        if let Some((token, why)) = self.findings.about(Kind::FailoverDue, ticket)
             && self.found_unhealthy(&Unhealthy { ticket: ticket.clone(), token, why })
         {
-            self.findings.failover_requested(ticket);
+            // If the service is restarted here, the fence daemon has to report a new failure.
+            self.findings.dismiss(Kind::FailoverDue, ticket);
         }
     }
 

@@ -121,17 +121,16 @@ impl FenceFindings {
             .collect()
     }
 
-    /// The token under which a failover of `ticket` is due, and the cause.
-    pub(super) fn failover_due(&self, ticket: &TicketName) -> Option<(Token, String)> {
+    /// The token and the cause of a finding about `ticket`.
+    pub(super) fn about(&self, kind: Kind, ticket: &TicketName) -> Option<(Token, String)> {
         let current = self.current.borrow();
-        let found = current.found.get(&(Kind::FailoverDue, Some(ticket.clone())))?;
+        let found = current.found.get(&(kind, Some(ticket.clone())))?;
         Some((found.token?, found.why.clone()))
     }
 
-    /// The protocol has been told. If it restarts the service here, the fence daemon has to report a new failure.
-    pub(super) fn failover_requested(&self, ticket: &TicketName) {
-        self.current
-            .send_modify(|current| drop(current.found.remove(&(Kind::FailoverDue, Some(ticket.clone())))));
+    /// Forgets a finding that has been acted on, until the fence daemon reports it again.
+    pub(super) fn dismiss(&self, kind: Kind, ticket: &TicketName) {
+        self.current.send_modify(|current| drop(current.found.remove(&(kind, Some(ticket.clone())))));
     }
 }
 

@@ -277,6 +277,7 @@ impl Read {
             | Content::CheckFailedTooOften(_)
             | Content::RestartsHere(_)
             | Content::FenceReloaded(_)
+            | Content::HostReset(_)
             | Content::FenceDown(_)
             | Content::Fencing(_)
             | Content::FenceLevelFailed(_)

@@ -65,8 +65,10 @@ impl Resets {
             tested: None,
             unwritten: Arc::default(),
         };
-        for (name, reset) in loaded.resets.iter().filter(|(name, _)| loaded.bars(name)) {
-            findings.begin(Kind::ResetHost, Some(name), Some(reset.token), &reset.why);
+        for (name, reset) in loaded.resets.keys().filter_map(|name| Some((name, loaded.past(name)?))) {
+            for kind in [Kind::WasReset].into_iter().chain(reset.bars.then_some(Kind::ResetHost)) {
+                findings.begin(kind, Some(name), Some(reset.token), &reset.why);
+            }
         }
         loaded
     }
@@ -172,13 +174,13 @@ mod tests {
             let mut after = Resets::load(dir.path(), "second", &mut findings);
             assert!(after.remark(&db, Token(7)).is_some() && after.remark(&db, Token(8)).is_none());
             after.receipted(&db);
-            assert_eq!((after.bars(&db), findings.all().len()), (bars, usize::from(bars)));
+            assert_eq!((after.bars(&db), findings.all().len()), (bars, 1 + usize::from(bars)));
             for (tested, fails) in [(None, false), (Some(&db), true), (Some(&db), false)] {
                 assert_eq!(after.bars(&db), bars);
                 after.test_begins(tested);
                 after.test_ends(|_| fails, &mut findings);
             }
-            assert!(!after.bars(&db) && findings.all().is_empty());
+            assert!(!after.bars(&db) && findings.all().iter().map(|it| it.kind).eq([Kind::WasReset]));
         }
     }
 }

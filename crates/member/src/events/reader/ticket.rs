@@ -128,6 +128,15 @@ impl Ticket {
             Content::RestartsHere(of) => {
                 self.note_once(entry, of.token, EventKind::ServiceFailed, "restarted after a failure", cx);
             }
+            Content::HostReset(of) => {
+                let id = format!("{}:{}:{}", entry.kind, self.name, of.token);
+                if self.notes.iter().all(|note| note.event.id != id) {
+                    let what = format!("was fenced at {}: {}", cx.name, one_line(&entry.text));
+                    let event = self.event(entry, id, EventKind::MemberFault, &what);
+                    let event = Event { member: Some(cx.name.clone()), ..event }.into();
+                    self.notes.push(Note { event, has_author: false });
+                }
+            }
             Content::FenceFailing(of) => {
                 self.note_once(entry, of.token, EventKind::FencingFailed, "could not be fenced", cx);
             }
