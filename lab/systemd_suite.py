@@ -232,6 +232,8 @@ def reset(lab: Any) -> None:
     """A stop that fails resets lyon. It hands its other ticket over first, says so afterwards, and is barred until a test of the plan."""
     lab.lyon.run("sitegate", "grant", "stuck", "--site", "lyon", "--wait-started")
     lab.lyon.run("sitegate", "grant", "container", "--site", "lyon", "--wait-started")
+    forecast = lab.paris.run("sitegate", "move", "stuck", "--to", "paris", "--dry-run")
+    expect("At lyon, a failed stop resets the host" in forecast.stdout + forecast.stderr, "the dry run does not forecast the reset")
     lab.paris.run("sitegate", "move", "stuck", "--to", "paris", "--no-wait")
     until("lyon is reset", lambda: not lab.lyon.is_running())
     until("paris has the other ticket", lambda: lab.paris.ticket("container").get("holder") == "paris")

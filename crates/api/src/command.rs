@@ -1,5 +1,7 @@
 //! Commands: the request of `POST /v1/commands`, and its answer.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use crate::formation::Outcome;
@@ -222,6 +224,9 @@ pub struct SiteVerdict {
     pub unchecked: usize,
     /// The longest fence plan of the tickets that the site holds; null if it holds none of them.
     pub fence_within_ms: Option<u64>,
+    /// When giving those tickets up would reset the site's host, as clauses.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub resets: BTreeSet<String>,
 }
 
 /// The query of `GET /v1/starts`.

@@ -144,6 +144,30 @@ pub struct PlanStatus {
     pub stops: bool,
 }
 
+/// When giving a ticket up resets the host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+#[non_exhaustive]
+pub enum Resetting {
+    /// If the earlier levels fail.
+    #[error("a failed stop resets the host")]
+    AfterFailure,
+    /// The plan has no other level.
+    #[error("a hand-over resets the host")]
+    Always,
+}
+
+impl Resetting {
+    /// For a plan of so many `levels`, and with its [`certain`](PlanStatus::certain); `None` if it never resets the host.
+    #[must_use]
+    pub const fn of(levels: usize, certain: bool) -> Option<Self> {
+        match (levels, certain) {
+            (0, _) | (_, false) => None,
+            (1, true) => Some(Self::Always),
+            (_, true) => Some(Self::AfterFailure),
+        }
+    }
+}
+
 /// What a test of a resource's plan has found. Nothing was fenced for it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TestedResource {

@@ -34,7 +34,7 @@ use super::health_check::Started;
 use super::hooks::{Run, complaint};
 use super::link::{Linked, connect};
 use super::nodes::Nodes;
-use super::plans::in_force;
+use super::plans::{in_force, resetting};
 use super::requests;
 
 /// Orders or answers that are dealt with before the member's loop, which shares this thread, has its turn.
@@ -332,6 +332,7 @@ impl SiteDriver {
         runnable.retain(|name, _| self.barred.binary_search(name).is_err());
         self.port.shared.set_site(SiteFacts {
             unfenced: unfenced.collect(),
+            resetting: resetting(status),
             runnable: Some(runnable),
             nodes: status.nodes.clone(),
             node: status.node.clone().unwrap_or_default(),

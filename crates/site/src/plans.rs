@@ -3,11 +3,12 @@
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
 use std::sync::LazyLock;
 use std::time::Duration;
 
 use sitegate_backend::{Entry, Reach};
-use sitegate_fence_client::status::{ResourceStatus, Status};
+use sitegate_fence_client::status::{PlanStatus, Resetting, ResourceStatus, Status};
 use sitegate_fence_client::wire::Name;
 use sitegate_member::settings::Fencing;
 
@@ -76,6 +77,16 @@ pub(crate) fn in_force(status: &Status, deputies: &Deputies) -> BTreeMap<Name, F
         .iter()
         .filter(|resource| resource.plan.levels.iter().all(|level| level != "removed"));
     known.map(|resource| (resource.name.clone(), fencing(resource))).collect()
+}
+
+/// The tickets whose plan can reset this host, each with a clause that says when.
+pub(crate) fn resetting(status: &Status) -> BTreeMap<Name, Arc<str>> {
+    let when = |plan: &PlanStatus| Resetting::of(plan.levels.len(), plan.certain);
+    status
+        .resources
+        .iter()
+        .filter_map(|it| Some((it.name.clone(), when(&it.plan)?.to_string().into())))
+        .collect()
 }
 
 #[cfg(test)]

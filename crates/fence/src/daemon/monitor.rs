@@ -8,8 +8,9 @@ use std::time::Duration;
 use sitegate_backend::program::{Abort, ProgramError, Role};
 use sitegate_backend::{BackendError, Health, Verb};
 use sitegate_fence_client::findings::Kind;
+use sitegate_fence_client::status::Resetting;
 use sitegate_fence_client::wire::{Activity, Name, Notice, Token};
-use sitegate_fence_config::{Config, Resource};
+use sitegate_fence_config::{Config, Plan, Resource};
 use sitegate_host::clock::boot_ns;
 use sitegate_host::reload::period;
 use sitegate_host::text::shortened;
@@ -95,7 +96,9 @@ impl Monitor {
                 if activity(pump, name) == Some((*token, Activity::Failed(why.clone()))) =>
             {
                 findings.end(&CHECKED, Some(name));
-                findings.begin(Kind::StartFailed, Some(name), Some(*token), why);
+                let resource = config.resources.get(name);
+                let why = resource.map_or_else(|| why.clone(), |it| with_forecast(why, None, &it.plan));
+                findings.begin(Kind::StartFailed, Some(name), Some(*token), &why);
             }
             Notice::Armed { .. } | Notice::Started { failed: None, .. } => {
                 let ends = if matches!(notice, Notice::Armed { .. }) {
@@ -214,19 +217,20 @@ impl Monitor {
     }
 }
 
-/// Why a service is down, and what the site will do about it.
-fn with_forecast(why: &str, resource: &Resource) -> String {
-    let Some(after) = resource.failover_after else { return why.to_owned() };
-    let reset = match &resource.plan.levels[..] {
-        _ if !resource.plan.certain() => "",
-        [_] => "; a hand-over resets the host",
-        _ => "; a failed stop resets the host",
-    };
-    let why = shortened(why, CAUSE_CHARS_MAX);
-    format!(
-        "{why}; after {} (failover-after) the site hands the ticket over, or else restarts the service{reset}",
-        period(&after)
-    )
+/// Why a service is down, and what may follow. The site acts on a failed start at once, and on a dead service `after` a time.
+fn with_forecast(why: &str, after: Option<&Duration>, plan: &Plan) -> String {
+    let next = after.map(|after| {
+        format!(
+            "; after {} (failover-after) the site hands the ticket over, or else restarts the service",
+            period(after)
+        )
+    });
+    let reset = Resetting::of(plan.levels.len(), plan.certain()).map(|when| format!("; {when}"));
+    let (next, reset) = (next.unwrap_or_default(), reset.unwrap_or_default());
+    if next.is_empty() && reset.is_empty() {
+        return why.to_owned();
+    }
+    format!("{}{next}{reset}", shortened(why, CAUSE_CHARS_MAX))
 }
 
 /// Updates the findings, and logs only what has changed.
@@ -240,7 +244,12 @@ fn report(verdict: Verdict, ticket: &Name, token: Token, resource: &Resource, fi
         }
         Verdict::Down(why, lasted) => {
             findings.end(&[Kind::StatusFails], name);
-            if findings.begin(Kind::ServiceDown, name, token, &with_forecast(&why, resource)) {
+            if findings.begin(
+                Kind::ServiceDown,
+                name,
+                token,
+                &with_forecast(&why, resource.failover_after.as_ref(), &resource.plan),
+            ) {
                 error!(%ticket, "the service is down: {why}");
             }
             if let Some(after) = resource.failover_after.filter(|after| lasted >= *after)

@@ -18,6 +18,8 @@ pub struct SiteFacts {
     pub runnable: Option<BTreeMap<TicketName, Fencing>>,
     /// Those of them with nothing to fence but their processes.
     pub unfenced: BTreeSet<TicketName>,
+    /// Those whose plan can reset the host, with a clause that says when.
+    pub resetting: BTreeMap<TicketName, Arc<str>>,
     /// All nodes of its cluster that keep deadlines, by their names there; empty if there is but this one.
     pub nodes: Vec<String>,
     /// This one.

@@ -175,11 +175,19 @@ impl Preview<'_> {
                 "none".into(),
             ),
             Route::From(from) => {
-                let fence_ms = self.ask(from, asked).await.and_then(|verdict| verdict.fence_within_ms);
-                let bound = fence_ms.map(|ms| format!(" (at most {})", at_most(ms))).unwrap_or_default();
+                let verdict = self.ask(from, asked).await.unwrap_or_default();
+                let bound = verdict
+                    .fence_within_ms
+                    .map(|ms| format!(" (at most {})", at_most(ms)))
+                    .unwrap_or_default();
                 let from = names.name(from);
+                let resets: Vec<String> =
+                    verdict.resets.iter().map(|when| format!(" At {from}, {when}.")).collect();
                 (
-                    format!("{from} would stop and fence {what}, then {site} would take over."),
+                    format!(
+                        "{from} would stop and fence {what}, then {site} would take over.{}",
+                        resets.concat()
+                    ),
                     format!("the time to stop at {from}, to fence{bound}, and to start at {site}"),
                 )
             }
@@ -202,7 +210,6 @@ impl Preview<'_> {
             ),
         };
         self.notes.extend([steps, format!("Expected downtime: {downtime}.")]);
-        // The holder's sentence also says whether stopping the service can reset its host.
         let down = tickets.iter().find_map(|ticket| self.api.why_service_down(ticket, observed));
         self.notes.extend(down.map(|why| format!("Note: {why}.")));
     }

@@ -78,6 +78,7 @@ pub(super) async fn verdict(api: &Api, asked: &CommandRequest) -> Result<SiteVer
             let plan = facts.runnable.as_ref().and_then(|plans| plans.get(name));
             let within_ms = plan.and_then(|plan| u64::try_from(plan.within.as_millis()).ok());
             verdict.fence_within_ms = verdict.fence_within_ms.max(within_ms);
+            verdict.resets.extend(facts.resetting.get(name).map(ToString::to_string));
             if asked.command == Kind::Move && !is_new_site && stuck.contains(name) {
                 verdict.refusals.push(cannot_finish(api, name));
             }
