@@ -88,6 +88,10 @@ def obstacles(lab: InstallLab) -> None:
     wanting = "printf '[Unit]\\nWants=mydb.service\\n[Install]\\nWantedBy=multi-user.target\\n' >/etc/systemd/system/app.target"
     lab.do(PARIS, f"{wanting} && systemctl enable app.target && {join}", says="mydb.service is started by app.target too")
     lab.do(PARIS, "systemctl disable app.target && rm /etc/systemd/system/app.target && systemctl daemon-reload")
+    stop = "printf '[Service]\\nExecStop=/bin/kill $MAINPID\\n'"
+    lab.do(PARIS, f"mkdir {unit}.d && {stop} >{unit}.d/stop.conf && systemctl daemon-reload && {join}", says="with --kill-is-enough UNIT")
+    if "resets this host" in lab.do(PARIS, f"{join} --kill-is-enough mydb", says="reloaded"):
+        raise RuntimeError("join warns of a reset although the choice was made")
     lab.follow(INSTALL, GRANT)
     lab.expect_at("paris")
 

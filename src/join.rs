@@ -26,6 +26,7 @@ mod args;
 mod error;
 mod host;
 mod install;
+mod kill_is_enough;
 mod report;
 mod units;
 mod wait;
@@ -69,7 +70,10 @@ impl<'a> Join<'a> {
             let text = format!("only root can set up {}", args.config.display());
             return Err(Failure::new(Exit::Forbidden, text).hint("run the command as root"));
         }
-        let installation = Installation::plan(bundle, &args.config, args.overwrite)?;
+        let mut installation = Installation::plan(bundle, &args.config, args.overwrite)?;
+        for unit in &args.kill_is_enough {
+            installation.edit_fenced(|text| kill_is_enough::list(text, unit))?;
+        }
         let Installation { formation_file, member_file, fenced_file, formation, local, me, .. } =
             &installation;
         if !installation.is_installed && !args.any_host {
@@ -180,7 +184,11 @@ impl<'a> Join<'a> {
             ));
         }
         let checked = workload::check_on_host(directory)?;
+        let has_choice = checked.warnings.iter().any(|warning| kill_is_enough::answers(warning));
         checked.warnings.into_iter().for_each(|warning| self.report.warn(warning));
+        if has_choice {
+            errln!("hint: {}", kill_is_enough::OFFER);
+        }
         if !checked.problems.is_empty() {
             let text = format!(
                 "the files are installed, but `sitegate check` fails:\n  {}",

@@ -28,6 +28,10 @@ pub(crate) struct JoinArgs {
     /// Replace configuration files that differ from the bundle's; the previous ones are kept as .old
     #[arg(long)]
     pub(super) overwrite: bool,
+    /// Declare in fenced.toml that killing this unit's processes stops it, or that this mount is local; never for a unit that
+    /// holds an address, a device or a container
+    #[arg(long, value_name = "UNIT")]
+    pub(super) kill_is_enough: Vec<String>,
     /// Do not reload daemons that are running
     #[arg(long)]
     pub(super) no_reload: bool,

@@ -108,6 +108,41 @@ impl Installation {
         })
     }
 
+    /// Changes the fenced.toml that the host will have.
+    ///
+    /// # Errors
+    /// The member is an arbitrator, or `edit` fails.
+    pub(super) fn edit_fenced(
+        &mut self,
+        edit: impl Fn(&str) -> Result<String, String>,
+    ) -> Result<(), Failure> {
+        let Some(file) = &mut self.fenced_file else {
+            return Err(refused(
+                "an arbitrator has no fenced.toml".to_owned(),
+                "use the option at the sites",
+            ));
+        };
+        let text =
+            edit(file.text()).map_err(|why| refused(why, "edit fenced.toml instead (docs/fencing.md)"))?;
+        let path = file.file().to_path_buf();
+        match self.writes.iter_mut().find(|write| write.path == path) {
+            Some(write) => write.text.clone_from(&text),
+            None if text == file.text() => return Ok(()),
+            None => {
+                self.kept.retain(|kept| *kept != path);
+                let previous = Some(file.text().to_owned());
+                self.writes.push(Write {
+                    path: path.clone(),
+                    text: text.clone(),
+                    previous,
+                    is_private: false,
+                });
+            }
+        }
+        *file = Source::new(path, text);
+        Ok(())
+    }
+
     /// The files that [`write`](Self::write) creates or replaces.
     pub(super) fn written(&self) -> Vec<PathBuf> {
         self.writes.iter().map(|write| write.path.clone()).collect()

@@ -327,6 +327,19 @@ fn join_can_be_repeated_and_keeps_edits() {
 }
 
 #[test]
+fn join_records_that_a_kill_is_enough() {
+    let desk = Desk::acme();
+    let level = "{ driver = \"systemd\", unit = \"mydb.service\", within = \"1s\" }";
+    desk.ok("join paris.bundle --files-only");
+    let plan = format!("[resource.db]\nlast-level-may-fail = true\nfence = [{level}]\n");
+    fs::write(desk.path("host/fenced.toml"), plan).unwrap();
+    let planned = desk.json("join paris.bundle --files-only --dry-run --kill-is-enough mydb");
+    assert_eq!(planned["written"], json!([desk.path("host/fenced.toml")]));
+    desk.refuses("join paris.bundle --files-only --kill-is-enough a/b", 5, "a/b");
+    assert!(!desk.read("host/fenced.toml").contains("kill-is-enough"));
+}
+
+#[test]
 fn a_damaged_bundle_writes_nothing() {
     let desk = Desk::acme();
     let whole = fs::read(desk.path("paris.bundle")).unwrap();
