@@ -97,10 +97,11 @@ fn the_site_gives_its_receipt_only_with_those_of_all_nodes() {
     // Its fence daemon keeps the deadline, but nobody hands in the receipt.
     second_deputy.signal(Signal::STOP);
     for member in ["paris", "lyon"] {
-        let dry_run = || run(&fixture, &format!("move db --to lyon --dry-run --config {member}")).1;
-        wait_for("the refusal", || dry_run().contains("start it nowhere").then_some(()));
-        let (code, said) = run(&fixture, &format!("move db --to lyon --config {member}"));
-        assert!(code == Some(1) && said.contains("two may still run a ticket"), "{said}");
+        let dry_run =
+            || run(&fixture, &format!("move db --to lyon --dry-run --socket {member}/run/sitegate.sock")).1;
+        wait_for("the refusal", || dry_run().contains("two may still run a ticket").then_some(()));
+        let (code, said) = run(&fixture, &format!("move db --to lyon --socket {member}/run/sitegate.sock"));
+        assert!(code == Some(1) && said.contains("start it nowhere"), "{said}");
     }
     assert!(runs("one"), "a refused move stops nothing");
     fixture.shown("paris", &["revoke", "db", "--no-wait"]);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use sitegate_api::{Command as Kind, CommandRequest, ProblemId, Progress, RefusalCode, SiteVerdict};
 use sitegate_protocol::{Command, CommandRefusal, MemberId, Refusal, TicketName};
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::api::error::ApiError;
 use crate::api::refusal::refused;
@@ -20,6 +20,8 @@ const CHECKS_WITHIN: Duration = Duration::from_secs(30);
 
 /// How long a move waits for the word of a holder that may be unable to give a receipt. Without it, the move goes ahead.
 const HOLDER_WITHIN: Duration = Duration::from_secs(2);
+/// How far a site's findings may be behind its fence daemon's roll.
+const FINDINGS_TRAIL: Duration = Duration::from_secs(2);
 
 /// The verdict of `site`, or why there is none.
 pub(super) async fn verdict_of(
@@ -45,10 +47,17 @@ pub(super) async fn stuck_move(api: &Api, asked: &CommandRequest) -> Option<Prog
     let sites: Vec<MemberId> =
         outlook.sites_that_miss_nodes().filter(|site| Some(*site) != new_site).collect();
     for site in sites {
-        if let Ok(Ok(verdict)) = timeout(HOLDER_WITHIN, verdict_of(api, site, asked)).await
-            && let Some(Progress::TicketRefused { code, text, hint, .. }) =
-                verdict.refusals.into_iter().next()
-        {
+        let refusal = || async {
+            timeout(HOLDER_WITHIN, verdict_of(api, site, asked)).await.ok()?.ok()?.refusals.into_iter().next()
+        };
+        // The holder's findings trail an attestation, after which the move is usually the next command.
+        let until = Instant::now() + FINDINGS_TRAIL;
+        let mut last = refusal().await;
+        while last.is_some() && Instant::now() < until {
+            sleep(FINDINGS_TRAIL / 10).await;
+            last = refusal().await;
+        }
+        if let Some(Progress::TicketRefused { code, text, hint, .. }) = last {
             let text = if asked.dry_run { format!("dry run: {text}") } else { text };
             return Some(Progress::Refused { code, text, hint });
         }
