@@ -8,7 +8,6 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 use sitegate_mutant::planted;
 
-use crate::command::CommandRefusal;
 use crate::ids::{MemberId, Token};
 use sitegate_types::Span;
 
@@ -160,20 +159,6 @@ pub enum Unfit<'a> {
     OnStandby,
     /// It does not meet this prerequisite, which tests this attribute.
     Unmet(&'a Prerequisite, Option<&'a Attribute>),
-}
-
-impl Unfit<'_> {
-    /// The refusal of a command that would give the ticket to `site`.
-    #[must_use]
-    pub fn refusal(self, site: MemberId) -> CommandRefusal {
-        match self {
-            Self::Excluded => CommandRefusal::Excluded(site),
-            Self::OnStandby => CommandRefusal::OnStandby(site),
-            Self::Unmet(prerequisite, attribute) => {
-                CommandRefusal::Unmet(site, prerequisite.clone(), attribute.cloned())
-            }
-        }
-    }
 }
 
 impl Conditions {

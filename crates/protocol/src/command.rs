@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use crate::attributes::{Attribute, Attributes, Change, Prerequisite};
+use crate::attributes::{Attribute, Attributes, Change, Prerequisite, Unfit};
 use crate::ids::{Epoch, MemberId, TicketName, Token};
 use crate::membership::{MemberRequest, Membership, Obstacle};
 use crate::ownership::Ownership;
@@ -219,4 +219,18 @@ pub enum CommandRefusal {
     OutcomeUnknown,
     /// The ticket is held only with this one, which this other site holds. Never sent to another member.
     Follows(TicketName, MemberId),
+}
+
+impl Unfit<'_> {
+    /// The refusal of a command that would give the ticket to `site`.
+    #[must_use]
+    pub fn refusal(self, site: MemberId) -> CommandRefusal {
+        match self {
+            Self::Excluded => CommandRefusal::Excluded(site),
+            Self::OnStandby => CommandRefusal::OnStandby(site),
+            Self::Unmet(prerequisite, attribute) => {
+                CommandRefusal::Unmet(site, prerequisite.clone(), attribute.cloned())
+            }
+        }
+    }
 }

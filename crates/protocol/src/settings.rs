@@ -259,8 +259,8 @@ impl Settings {
     /// What keeps sites from `ticket`.
     #[must_use]
     pub fn conditions(&self, ticket: &TicketName) -> &Conditions {
-        static NONE: Conditions = Conditions { never: Vec::new(), prerequisites: Vec::new() };
-        self.tickets.get(ticket).and_then(|terms| terms.conditions.as_deref()).unwrap_or(&NONE)
+        const NONE: &Conditions = &Conditions { never: Vec::new(), prerequisites: Vec::new() };
+        self.tickets.get(ticket).and_then(|terms| terms.conditions.as_deref()).unwrap_or(NONE)
     }
 
     /// Where `site` stands among those that may acquire `ticket`: 0 is best.
