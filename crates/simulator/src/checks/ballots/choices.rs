@@ -79,8 +79,8 @@ impl World {
         if let Key::Ownership(ticket) = key {
             self.checks.choices.begun.or_insert_with((ticket.clone(), ballot), || self.time);
             let choices = &mut self.checks.choices;
-            let Some(texts) = choices.votes.get(&Revision::CURRENT) else { return };
-            let chosen = texts.values().rev().find(|votes| votes.chosen_by.is_some());
+            let texts = choices.votes.get(&Revision::CURRENT);
+            let chosen = texts.and_then(|texts| texts.values().rev().find(|votes| votes.chosen_by.is_some()));
             let version = chosen.and_then(|votes| votes.value.revision()).map_or(0, |chosen| chosen.version);
             choices.versions.or_insert_with((ticket.clone(), ballot), || version);
         }
