@@ -7,16 +7,19 @@ import json
 import re
 from argparse import Namespace
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import packages
 from install_lab import INSTALL, OPERATIONS, SITES, InstallLab
+from install_servers import Gated
 from lifecycle_lab import PATIENCE_S, Host, Say, chosen, start
 from machine import HERE, until
 from network import Network
 from pacemaker_stops import corosync_conf
 from page import Page
+from systemd_cases import SERVERS, Server
 
 NEEDED = ("systemctl", "dbus-daemon", "sshd", "ssh", "scp", *packages.NEEDED)
 PACKAGES = f"systemd dbus openssh-server {packages.PACKAGES}"
@@ -183,15 +186,26 @@ def by_hand(lab: InstallLab) -> None:
     lab.expect_failover(checked)
 
 
+def packaged(server: Server, lab: InstallLab) -> None:
+    """With the plan and the timers that `create` chooses."""
+    if not Path(server.configuration).exists():
+        raise RuntimeError(f"{server.configuration} is missing: install {server.package}")
+    prepare(lab, {UNIT: f"--unit {server.package}.service"})
+    for site in SITES:
+        lab.do(f"root@{site}#", f"systemctl disable --now {server.package}.service")
+    lab.follow(INSTALL, JOIN)
+    Gated(lab, server).play()
+
+
 SCENARIOS: dict[str, Callable[[InstallLab], None]] = {
     scenario.__name__.replace("_", "-"): scenario for scenario in (verbatim, quick, obstacles, operations, command, pacemaker, by_hand)
-}
+} | {server.package: partial(packaged, server) for server in SERVERS}
 
 
 def inside(options: Namespace, ground: Path, say: Say) -> dict[str, Any]:
     options.runs = 1
     lab = InstallLab(options, ground, say, ["rome"] if options.scenarios == "operations" else [])
-    return lab.play(InstallLab.boot, SCENARIOS, ["db"])
+    return lab.play(InstallLab.boot, SCENARIOS, [] if any(server.package == options.scenarios for server in SERVERS) else ["db"])
 
 
 def run(options: Namespace, directory: Path, spawn: Callable[..., Any], wait: Callable[..., Any], say: Say) -> int:

@@ -168,23 +168,47 @@ UNPROVEN = [
 ]
 
 
-def packaged(package: str, process: str, configuration: str) -> list[Case]:
-    """A server as Debian ships it: it crashes, starts with a mistake in its configuration, and is stopped with one."""
-    whole = Case(package, {}, package=package, unit=f"{package}.service", left=f"pgrep -x {process}", orderly=True)
-    spoil, mend = f"echo 'no such [thing' >>{configuration}", f"sed -i '$d' {configuration}"
+@dataclass(frozen=True)
+class Server:
+    """A server as Debian ships it. Its unit is named like its package."""
+
+    package: str
+    process: str
+    configuration: str
+
+    @property
+    def crash(self) -> str:
+        return f"systemctl kill --kill-who=main -s KILL {self.package}"
+
+    @property
+    def spoil(self) -> str:
+        return f"echo 'no such [thing' >>{self.configuration}"
+
+    @property
+    def mend(self) -> str:
+        return f"sed -i '$d' {self.configuration}"
+
+
+SERVERS = [
+    Server("nginx", "nginx", "/etc/nginx/nginx.conf"),
+    Server("apache2", "apache2", "/etc/apache2/apache2.conf"),
+    Server("haproxy", "haproxy", "/etc/haproxy/haproxy.cfg"),
+    Server("redis-server", "redis-server", "/etc/redis/redis.conf"),
+    Server("mariadb", "mariadbd", "/etc/mysql/mariadb.conf.d/50-server.cnf"),
+]
+
+
+def packaged(server: Server) -> list[Case]:
+    """It crashes, starts with a mistake in its configuration, and is stopped with one."""
+    package = server.package
+    whole = Case(package, {}, package=package, unit=f"{package}.service", left=f"pgrep -x {server.process}", orderly=True)
     return [
-        replace(whole, name=f"{package}-crashed", held=f"systemctl kill --kill-who=main -s KILL {package}"),
-        replace(whole, name=f"{package}-misconfigured", first=spoil, last=mend, starts=False, runs=False),
-        replace(whole, name=f"{package}-edited", held=spoil, last=mend),
+        replace(whole, name=f"{package}-crashed", held=server.crash),
+        replace(whole, name=f"{package}-misconfigured", first=server.spoil, last=server.mend, starts=False, runs=False),
+        replace(whole, name=f"{package}-edited", held=server.spoil, last=server.mend),
     ]
 
 
-PACKAGED = [
-    *packaged("nginx", "nginx", "/etc/nginx/nginx.conf"),
-    *packaged("apache2", "apache2", "/etc/apache2/apache2.conf"),
-    *packaged("haproxy", "haproxy", "/etc/haproxy/haproxy.cfg"),
-    *packaged("redis-server", "redis-server", "/etc/redis/redis.conf"),
-    *packaged("mariadb", "mariadbd", "/etc/mysql/mariadb.conf.d/50-server.cnf"),
-]
+PACKAGED = [case for server in SERVERS for case in packaged(server)]
 
 CASES = PROVEN + UNPROVEN + PACKAGED
