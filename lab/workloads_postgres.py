@@ -8,6 +8,7 @@ from typing import Any
 
 import install
 import postgres_scenarios
+import postgres_setups
 from lifecycle_lab import PATIENCE_S, Say, units
 from machine import until
 from postgres_lab import MANUAL, PostgresLab, expect
@@ -16,7 +17,10 @@ from postgres_random import random_faults
 
 NEEDED = (*install.NEEDED, "pg_createcluster", "pgrep", "curl")
 PACKAGES = f"{install.PACKAGES} postgresql procps curl"
-SCENARIOS = {each.__name__.replace("_", "-"): each for each in (*postgres_scenarios.SCENARIOS, random_faults, beside_patroni)}
+SCENARIOS = {
+    each.__name__.replace("_", "-"): each
+    for each in (*postgres_scenarios.SCENARIOS, *postgres_setups.SCENARIOS, random_faults, beside_patroni)
+}
 ON_REQUEST = ("beside-patroni",)
 # `expire` and `acquire-after` in seconds. The first pair leaves a busy machine more time to fence.
 TIMERS, MEASURED_TIMERS = (4, 4), (3, 2)

@@ -1,5 +1,7 @@
 //! What the local server knows of replication.
 
+use std::net::IpAddr;
+
 use crate::error::Result;
 use crate::sql::{NAME, Session};
 use crate::wal::Lsn;
@@ -12,6 +14,10 @@ pub(crate) struct Sending {
     pub(crate) flushed: Lsn,
     /// How far the standby has flushed, if it is connected.
     pub(crate) standby: Option<Lsn>,
+    /// From where the standby is connected.
+    pub(crate) address: Option<IpAddr>,
+    /// Whether a sender that lacks the standby's slot has its name, and so confirms commits in its place.
+    pub(crate) has_namesake: bool,
     /// How far the standby had flushed when it was last connected; `None` without a usable slot.
     pub(crate) slot: Option<Lsn>,
 }
@@ -20,10 +26,13 @@ impl Sending {
     /// A diverged standby reports a position in its own WAL, so what it was not sent does not count.
     pub(crate) async fn of(session: &Session) -> Result<Self> {
         let sql = format!(
-            "SELECT current_setting('synchronous_standby_names') = '{NAME}', pg_current_wal_flush_lsn(),
-                (SELECT max(least(flush_lsn, sent_lsn)) FROM pg_stat_replication
-                 WHERE application_name = '{NAME}' AND state IN ('catchup', 'streaming') AND flush_lsn IS NOT NULL),
-                (SELECT restart_lsn FROM pg_replication_slots WHERE slot_name = '{NAME}' AND wal_status <> 'lost')"
+            "WITH slot AS (SELECT * FROM pg_replication_slots WHERE slot_name = '{NAME}'),
+                named AS (SELECT *, pid IN (SELECT active_pid FROM slot) IS TRUE AS has_slot FROM pg_stat_replication
+                          WHERE lower(application_name) = '{NAME}' AND flush_lsn IS NOT NULL)
+             SELECT current_setting('synchronous_standby_names') = '{NAME}', pg_current_wal_flush_lsn(), least(flush_lsn, sent_lsn),
+                (SELECT restart_lsn FROM slot WHERE wal_status <> 'lost'), host(client_addr),
+                EXISTS (SELECT FROM named WHERE NOT has_slot AND state IN ('catchup', 'streaming'))
+             FROM (SELECT) one LEFT JOIN named ON has_slot AND state IN ('catchup', 'streaming')"
         );
         let row = session.run(&sql).await?;
         Ok(Self {
@@ -31,6 +40,8 @@ impl Sending {
             flushed: row.require(1)?,
             standby: row.get(2),
             slot: row.get(3),
+            address: row.get(4),
+            has_namesake: row.is_true(5),
         })
     }
 

@@ -34,6 +34,8 @@ pub(super) struct Facts {
     pub(super) lag: Option<u64>,
     /// Whether the standby has made no progress for `standby-timeout`.
     pub(super) is_gone: bool,
+    /// Whether commits may be acknowledged without the standby, however well it follows.
+    pub(super) is_in_doubt: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +53,7 @@ pub(super) enum Action {
 impl Facts {
     pub(super) fn action(&self) -> Option<Action> {
         let is_too_far = self.max_lag.is_some_and(|limit| self.lag.is_none_or(|lag| lag > limit));
-        if self.is_gone || is_too_far || self.mark == Some(InSync::Diverged) {
+        if self.is_gone || self.is_in_doubt || is_too_far || self.mark == Some(InSync::Diverged) {
             let is_settled = self.phase == Phase::Alone && !self.is_synchronous && !self.may_be_qualified();
             return (!is_settled).then_some(Action::Disqualify);
         }
@@ -105,6 +107,7 @@ mod tests {
         standby: Some(Lsn(100)),
         lag: Some(0),
         is_gone: false,
+        is_in_doubt: false,
     };
     const ALONE: Facts = Facts {
         phase: Phase::Alone,
@@ -114,6 +117,7 @@ mod tests {
         standby: Some(Lsn(100)),
         lag: Some(0),
         is_gone: false,
+        is_in_doubt: false,
     };
 
     #[test]
@@ -132,6 +136,8 @@ mod tests {
     #[test]
     fn a_no_is_written_whenever_a_yes_may_be_on_its_way() {
         assert_eq!(Facts { is_gone: true, ..ALONE }.action(), None);
+        let in_doubt = |facts| Facts { is_in_doubt: true, ..facts }.action();
+        assert_eq!([IN_SYNC, ALONE].map(in_doubt), [Some(Action::Disqualify), None]);
         for phase in [Phase::Unknown, Phase::Qualified] {
             assert_eq!(Facts { is_gone: true, phase, ..ALONE }.action(), Some(Action::Disqualify));
         }

@@ -1,5 +1,6 @@
 //! The agent's work while the gate is open.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use sitegate_api::RefusalCode;
@@ -12,6 +13,7 @@ use super::policy::{Action, Facts, Phase};
 use super::report::Finding;
 use crate::error::{Error, Result};
 use crate::marks::{Marks, Side};
+use crate::peer::Peer;
 use crate::replication::Sending;
 use crate::server::{POLL_EVERY, Server};
 use crate::sql::{NAME, Session};
@@ -20,6 +22,8 @@ use crate::wal::Lsn;
 
 /// How often the marks are compared with the local member's copy, to notice what an operator has set.
 const VIEW_EVERY: Duration = Duration::from_secs(1);
+/// How long the other site may fail to confirm that it is the one that streams, before the switch begins anew.
+const CONFIRM_WITHIN: Duration = Duration::from_secs(20);
 
 pub(super) struct Primary<'a> {
     server: &'a Server,
@@ -38,6 +42,10 @@ pub(super) struct Primary<'a> {
     standby: Option<Lsn>,
     /// When the standby was last seen to advance, or to lack nothing.
     progressed_at: Instant,
+    /// From where the standby has streamed since it was last disqualified.
+    address: Option<IpAddr>,
+    /// Why the last switch has failed.
+    trouble: Option<String>,
 }
 
 impl<'a> Primary<'a> {
@@ -54,6 +62,8 @@ impl<'a> Primary<'a> {
             previous: None,
             standby: None,
             progressed_at: Instant::now(),
+            address: None,
+            trouble: None,
         }
     }
 
@@ -74,6 +84,7 @@ impl<'a> Primary<'a> {
                 .previous
                 .zip(self.standby)
                 .map(|(sending, standby)| sending.flushed.bytes_since(standby)),
+            problem: self.doubt().or_else(|| self.trouble.clone()),
             ..Finding::new(ServerRole::Primary)
         };
         match result {
@@ -110,7 +121,9 @@ impl<'a> Primary<'a> {
         self.observe(sending);
         if let Some(switched) = self.switching.try_join_next() {
             self.phase = Phase::Unknown;
-            self.phase = Phase::Waiting(switched.map_err(|error| Error::Blocked(error.to_string()))??);
+            let switched = switched.map_err(|error| Error::Blocked(error.to_string()))?;
+            self.trouble = switched.as_ref().err().map(ToString::to_string);
+            self.phase = Phase::Waiting(switched?);
         }
         let Some((mark, _)) = self.mark.clone() else { return viewed };
         let facts = Facts {
@@ -121,9 +134,14 @@ impl<'a> Primary<'a> {
             standby: sending.standby,
             lag: sending.lag(),
             is_gone: self.progressed_at.elapsed() > self.server.instance.standby_timeout,
+            // Another replica may have taken the slot while the standby was away.
+            is_in_doubt: self.doubt().is_some() || sending.address.is_some_and(|it| Some(it) != self.address),
         };
         if let Some(action) = facts.action() {
             self.act(action, &facts, session).await?;
+        }
+        if self.phase == Phase::Alone {
+            self.address = sending.address;
         }
         if sending.slot.is_none() {
             warn!("the standby's slot is missing or has exceeded max_slot_wal_keep_size; creating it again");
@@ -163,7 +181,19 @@ impl<'a> Primary<'a> {
             self.progressed_at = Instant::now();
         }
         self.standby = sending.standby.or(self.standby).or(sending.slot);
+        self.address = self.address.or(sending.address);
         self.previous = Some(sending);
+    }
+
+    /// Why commits may be acknowledged without the standby.
+    fn doubt(&self) -> Option<String> {
+        self.previous.filter(|sending| sending.has_namesake).map(|_| {
+            format!(
+                "another replica has application_name={NAME}, and confirms commits in place of {}; find it in pg_stat_replication, \
+                 and rename it",
+                self.server.instance.peer
+            )
+        })
     }
 
     async fn act(&mut self, action: Action, facts: &Facts, session: &Session) -> Result<()> {
@@ -188,7 +218,7 @@ impl<'a> Primary<'a> {
             }
             Action::Switch => {
                 session.set_synchronous(true).await?;
-                self.switching.spawn(last_unsynchronized(self.server.clone()));
+                self.switching.spawn(switch(self.server.clone()));
                 self.phase = Phase::Switching;
             }
             Action::Qualify => {
@@ -206,11 +236,30 @@ impl<'a> Primary<'a> {
     }
 }
 
+/// Returns [`last_unsynchronized`] once the other site itself says that it has come so far: any replica can have its name and its slot.
+async fn switch(server: Server) -> Result<Lsn> {
+    let (position, began) = (last_unsynchronized(&server).await?, Instant::now());
+    loop {
+        let why = match Peer(&server).received().await {
+            Ok(received) if received >= position => return Ok(position),
+            Ok(_) => "it does not catch up".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        if began.elapsed() > CONFIRM_WITHIN {
+            return Err(Error::Blocked(format!(
+                "cannot confirm that {} has the WAL: {why}",
+                server.instance.peer
+            )));
+        }
+        sleep((began.elapsed() / 4).clamp(POLL_EVERY, VIEW_EVERY)).await;
+    }
+}
+
 /// After the synchronous setting was made: a position beyond which every commit waits for the standby.
 ///
 /// Commits wait only once the checkpointer has read the setting, whatever `pg_stat_replication` shows. A new session that has the setting
 /// proves that the postmaster has signalled the checkpointer, which handles signals between two checkpoints.
-async fn last_unsynchronized(server: Server) -> Result<Lsn> {
+async fn last_unsynchronized(server: &Server) -> Result<Lsn> {
     loop {
         let session = server.connect().await?;
         if Sending::of(&session).await?.is_synchronous {

@@ -1,0 +1,43 @@
+"""PostgreSQL as it is really run: with further replicas, archives, tablespaces and restores. Each scenario undoes its set-up."""
+
+import contextlib
+from collections.abc import Iterator
+
+from lifecycle_lab import PATIENCE_S, Host
+from machine import until
+from postgres_lab import PostgresLab, expect
+from postgres_scenarios import Figures, Scenario
+
+
+def as_postgres(lab: PostgresLab, script: str) -> list[str]:
+    return ["env", "--chdir=/", f"PATH={lab.bin}:/usr/sbin:/usr/bin:/bin", "runuser", "-u", "postgres", "--", "sh", "-ec", script]
+
+
+@contextlib.contextmanager
+def service(lab: PostgresLab, host: Host, script: str) -> Iterator[None]:
+    """A program of the administrator's."""
+    host.run("systemd-run", "--unit=lab-client", "--collect", *as_postgres(lab, script))
+    try:
+        yield
+    finally:
+        if host.is_running():
+            host.run("systemctl", "stop", "lab-client", check=False)
+
+
+def namesake(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
+    """Another receiver of WAL changes nothing, unless it has the standby's name."""
+    receive = "mkdir -p /tmp/wal; exec pg_receivewal --synchronous -D /tmp/wal -d application_name="
+    with service(lab, primary, receive + "backup"):
+        until("it streams", lambda: lab.sql(primary, "SELECT count(flush_lsn) FROM pg_stat_replication") == "2", PATIENCE_S)
+        expect(lab.mark(standby) == "yes", "the standby stays in sync")
+    with service(lab, primary, receive + "Sitegate"):
+        lab.expect_mark(standby, "no")
+        lab.expect_problem("postgres-degraded", "another replica")
+        lab.expect_writes(primary)
+    primary.run("rm", "-r", "/tmp/wal")
+    return None
+
+
+SCENARIOS: list[Scenario] = [
+    namesake,
+]  # fmt: skip
