@@ -38,6 +38,25 @@ def namesake(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
     return None
 
 
+def recovery_target(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
+    """A target that a restore has left is removed, or else keeps the standby from being in sync."""
+    target, file = "recovery_target_time = '2020-01-01 00:00:00+00'", f"{lab.etc}/conf.d/target.conf"
+    lab.stop_server(standby)
+    standby.run("sh", "-c", f'echo "$0" | tee {file} >>{lab.data}/postgresql.auto.conf', target)
+    try:
+        lab.expect_mark(standby, "no")
+        standby.run("systemctl", "start", "sitegate-postgres")
+        lab.expect_problem("postgres-degraded", "recovery_target_time is set")
+        expect(lab.mark(standby) == "no", "the standby is no failover target")
+    finally:
+        standby.run("rm", file)
+    lab.heal()
+    primary.end()
+    lab.expect_writes(standby)
+    return None
+
+
 SCENARIOS: list[Scenario] = [
     namesake,
+    recovery_target,
 ]  # fmt: skip

@@ -14,6 +14,15 @@ pub(crate) const INHERITED_LIMITS: [(&str, &str); 5] = [
     ("max_locks_per_transaction", "max_locks_per_xact setting"),
 ];
 
+/// The settings that end replay early. A standby with one of them confirms WAL that it never applies.
+pub(crate) const RECOVERY_TARGETS: [&str; 5] = [
+    "recovery_target",
+    "recovery_target_lsn",
+    "recovery_target_name",
+    "recovery_target_time",
+    "recovery_target_xid",
+];
+
 /// An SQL expression: the options with which the server was started to raise these limits, sorted and with spaces between them.
 pub(crate) fn raised_limits_sql() -> String {
     let names = INHERITED_LIMITS.map(|(setting, _)| format!("'{setting}'")).join(", ");

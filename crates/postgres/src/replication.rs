@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use crate::control::RECOVERY_TARGETS;
 use crate::error::Result;
 use crate::sql::{NAME, Session};
 use crate::wal::Lsn;
@@ -58,17 +59,25 @@ pub(crate) struct Receiving {
     pub(crate) replayed: Lsn,
     /// Whether the slot from its time as primary is left, which would keep WAL for ever.
     pub(crate) has_slot: bool,
+    /// Whether it was started with a recovery target.
+    pub(crate) has_target: bool,
 }
 
 impl Receiving {
     /// A standby that has replayed beyond what it receives is on another timeline.
     pub(crate) async fn of(session: &Session) -> Result<Self> {
+        let targets = RECOVERY_TARGETS.map(|name| format!("current_setting('{name}')")).join(" || ");
         let sql = format!(
             "SELECT pg_last_wal_replay_lsn(), (SELECT latest_end_lsn FROM pg_stat_wal_receiver WHERE status = 'streaming'),
-                EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = '{NAME}' AND NOT active)"
+                EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = '{NAME}' AND NOT active), {targets} <> ''"
         );
         let row = session.run(&sql).await?;
         let replayed: Lsn = row.require(0)?;
-        Ok(Self { is_streaming: row.get(1) >= Some(replayed), replayed, has_slot: row.is_true(2) })
+        Ok(Self {
+            is_streaming: row.get(1) >= Some(replayed),
+            replayed,
+            has_slot: row.is_true(2),
+            has_target: row.is_true(3),
+        })
     }
 }

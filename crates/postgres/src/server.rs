@@ -14,7 +14,7 @@ use sitegate_host::modes::PRIVATE_FILE;
 use sitegate_host::process::{self, Process};
 use tokio::time::{Instant, sleep};
 
-use crate::control::{Control, INHERITED_LIMITS};
+use crate::control::{Control, INHERITED_LIMITS, RECOVERY_TARGETS};
 use crate::error::{Error, Result};
 use crate::instance::Instance;
 use crate::layout::QUICK_PROGRAM_WITHIN;
@@ -22,7 +22,7 @@ use crate::lineage::Lineage;
 use crate::owner::Owner;
 use crate::processes::{self, DirectoryId};
 use crate::sql::{NAME, Session};
-use crate::state::{STANDBY_SIGNAL, State};
+use crate::state::{RECOVERY_SIGNAL, STANDBY_SIGNAL, State};
 use crate::wal::{Lsn, split_name};
 
 const AUTO_CONF: &str = "postgresql.auto.conf";
@@ -87,6 +87,18 @@ impl Server {
         self.with_file("write", name, |path| {
             durable::write_with_mode(path, &bytes, PRIVATE_FILE).map_err(|error| error.source)
         })
+    }
+
+    /// A file that does not exist is no error.
+    pub(crate) fn remove(&self, name: &str) -> Result<()> {
+        self.with_file("remove", name, |path| match fs::remove_file(path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            removed => removed.and_then(|()| durable::sync_parent(path).map_err(|error| error.source)),
+        })
+    }
+
+    pub(crate) fn is_restored(&self) -> bool {
+        self.data_dir().join(RECOVERY_SIGNAL).exists()
     }
 
     pub(crate) fn has_data(&self) -> Result<bool> {
@@ -165,6 +177,12 @@ impl Server {
     /// Starts the server as a standby that would be synchronous if it were promoted. It streams from `upstream`, if that is not empty.
     pub(crate) fn start_standby(&self, upstream: &str, options: &[String]) -> Result<()> {
         self.write(STANDBY_SIGNAL, "")?;
+        if !upstream.is_empty() {
+            self.remove(RECOVERY_SIGNAL)?;
+        }
+        if !self.is_restored() {
+            self.edit(&RECOVERY_TARGETS, &[])?;
+        }
         self.configure(upstream)?;
         self.spawn(options)
     }
@@ -196,6 +214,16 @@ impl Server {
         Ok(options)
     }
 
+    /// The recovery target that the configuration files set.
+    pub(crate) async fn recovery_target(&self) -> Result<Option<&'static str>> {
+        for name in RECOVERY_TARGETS {
+            if !self.instance.layout.setting(&self.owner, name).await?.is_empty() {
+                return Ok(Some(name));
+            }
+        }
+        Ok(None)
+    }
+
     /// Has a running standby stream from `upstream`. Returns whether that is a change.
     pub(crate) fn attach(&self, upstream: &str) -> Result<bool> {
         let is_changed = self.configure(upstream)?;
@@ -206,7 +234,6 @@ impl Server {
     }
 
     fn configure(&self, upstream: &str) -> Result<bool> {
-        let before = self.read(AUTO_CONF)?;
         let upstream: String = upstream.bytes().map(char::from).collect();
         let settings = [
             ("synchronous_standby_names", NAME),
@@ -215,7 +242,13 @@ impl Server {
             ("recovery_target_timeline", "latest"),
             ("wal_retrieve_retry_interval", "1s"),
         ];
-        let after = with_settings(&before, &settings);
+        self.edit(&[], &settings)
+    }
+
+    /// Removes and sets settings in postgresql.auto.conf. Returns whether that is a change.
+    pub(crate) fn edit(&self, removed: &[&str], settings: &[(&str, &str)]) -> Result<bool> {
+        let before = self.read(AUTO_CONF)?;
+        let after = with_settings(&before, removed, settings);
         (after != before).then(|| self.write(AUTO_CONF, &after)).transpose().map(|written| written.is_some())
     }
 
@@ -248,11 +281,14 @@ impl Server {
     }
 }
 
-/// The text of a configuration file in which `settings` have these values.
-fn with_settings(text: &str, settings: &[(&str, &str)]) -> String {
+/// The text of a configuration file without the `removed` settings, and in which `settings` have these values.
+fn with_settings(text: &str, removed: &[&str], settings: &[(&str, &str)]) -> String {
     let is_ours = |line: &str| {
         let name = line.trim_start().split(['=', ' ', '\t']).next().unwrap_or_default();
-        settings.iter().any(|(ours, _)| ours.eq_ignore_ascii_case(name))
+        removed
+            .iter()
+            .chain(settings.iter().map(|(ours, _)| ours))
+            .any(|ours| ours.eq_ignore_ascii_case(name))
     };
     let kept = text.lines().filter(|line| !is_ours(line)).map(|line| format!("{line}\n"));
     let ours = settings
@@ -268,11 +304,15 @@ mod tests {
     #[test]
     fn settings_replace_their_earlier_values_and_nothing_else() {
         let settings = [("primary_conninfo", r"options='-c a\b'")];
-        let text = with_settings("# primary_conninfo\n Primary_Conninfo='x'\nwork_mem = '8MB'", &settings);
+        let text = with_settings(
+            "# primary_conninfo\n Primary_Conninfo='x'\nrecovery_target_xid 7\nwork_mem = '8MB'",
+            &RECOVERY_TARGETS,
+            &settings,
+        );
         assert_eq!(
             text,
             "# primary_conninfo\nwork_mem = '8MB'\nprimary_conninfo = 'options=''-c a\\\\b'''\n"
         );
-        assert_eq!(with_settings(&text, &settings), text);
+        assert_eq!(with_settings(&text, &[], &settings), text);
     }
 }

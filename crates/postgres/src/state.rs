@@ -23,6 +23,8 @@ const LOCK_AGAIN_AFTER: Duration = Duration::from_millis(2);
 
 /// Makes a server start in recovery. A promotion deletes it.
 pub(crate) const STANDBY_SIGNAL: &str = "standby.signal";
+/// An operator has restored a backup. The server keeps its recovery target until it is promoted, or follows a primary.
+pub(crate) const RECOVERY_SIGNAL: &str = "recovery.signal";
 
 /// Permits the server to be primary. It exists from before the promotion until no process is left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -17,7 +17,7 @@ use crate::peer::Peer;
 use crate::replication::Sending;
 use crate::server::{POLL_EVERY, Server};
 use crate::sql::{NAME, Session};
-use crate::state::{Flag, Gate};
+use crate::state::{Flag, Gate, RECOVERY_SIGNAL};
 use crate::wal::Lsn;
 
 /// How often the marks are compared with the local member's copy, to notice what an operator has set.
@@ -149,6 +149,8 @@ impl<'a> Primary<'a> {
         }
         if let Some(password) = self.password {
             session.run(&role_statements(password)).await?;
+            // An earlier release has left it after a restore.
+            self.server.remove(RECOVERY_SIGNAL)?;
             self.password = None;
         }
         viewed

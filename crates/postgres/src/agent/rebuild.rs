@@ -22,7 +22,7 @@ use crate::peer::Peer;
 use crate::processes;
 use crate::server::Server;
 use crate::sql::NAME;
-use crate::state::{Flag, STANDBY_SIGNAL};
+use crate::state::{Flag, RECOVERY_SIGNAL, STANDBY_SIGNAL};
 use crate::wal::split_name;
 
 /// Marks the programs that write into a data directory, so that the next agent can end them.
@@ -95,7 +95,7 @@ impl Rebuild<'_> {
         info!("rewinding to the history of {}", server.instance.peer);
         server.state.set(Flag::Rewinding, true)?;
         // The crash recovery that `pg_rewind` may run refuses a standby.
-        server.with_file("remove", STANDBY_SIGNAL, |path| absent_is_ok(fs::remove_file(path)))?;
+        [STANDBY_SIGNAL, RECOVERY_SIGNAL].into_iter().try_for_each(|name| server.remove(name))?;
         let mut command = server.command("pg_rewind");
         command
             .arg("--target-pgdata")

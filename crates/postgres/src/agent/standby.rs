@@ -10,7 +10,7 @@ use tracing::{info, warn};
 
 use super::rebuild::{Rebuild, Remedy, SHUTDOWN_WITHIN};
 use super::report::{Finding, Reporter};
-use crate::control::{Control, raised_limits_sql};
+use crate::control::{Control, RECOVERY_TARGETS, raised_limits_sql};
 use crate::error::{Error, Result};
 use crate::lineage::Relation;
 use crate::marks::Marks;
@@ -19,7 +19,7 @@ use crate::processes;
 use crate::replication::Receiving;
 use crate::server::Server;
 use crate::sql::{NAME, Session};
-use crate::state::Flag;
+use crate::state::{Flag, RECOVERY_SIGNAL};
 use crate::wal::Lsn;
 
 /// The pause after a failure doubles from the first of these to the second.
@@ -102,7 +102,9 @@ impl<'a> Standby<'a> {
         }
         let is_whole = self.server.has_data()? && !self.server.state.is_rebuilding();
         let local = if is_whole { self.keep_running().await } else { Err(Error::NotRunning) };
-        if local.as_ref().is_ok_and(|receiving| receiving.is_streaming) && self.review().await? {
+        if local.as_ref().is_ok_and(|receiving| receiving.is_streaming && !receiving.has_target)
+            && self.review().await?
+        {
             (self.comparisons, self.trouble, self.rewinds) = Default::default();
             return Ok(Finding::new(ServerRole::Standby));
         }
@@ -191,17 +193,46 @@ impl<'a> Standby<'a> {
             return Ok(());
         }
         let needed = server.inherited_limits().await?;
-        if needed.join(" ") != raised
-            && let Ok(_lock) = server.state.lock(Duration::ZERO).await
-            && server.state.gate()?.is_none()
-        {
-            info!("restarting the standby, because the primary's limits have changed");
-            self.session = None;
-            server.shut_down(SHUTDOWN_WITHIN).await?;
-            server.start_standby(&Peer(server).for_streaming(), &needed)?;
-            self.starts = Backoff::after_start();
+        if needed.join(" ") != raised {
+            self.restart(&Peer(server).for_streaming(), "the primary's limits have changed").await?;
         }
         Ok(())
+    }
+
+    /// Returns false if a hook is at work.
+    async fn restart(&mut self, upstream: &str, why: &str) -> Result<bool> {
+        let server = self.server;
+        let Ok(_lock) = server.state.lock(Duration::ZERO).await else { return Ok(false) };
+        if server.state.gate()?.is_some() {
+            return Ok(false);
+        }
+        info!("restarting the standby, because {why}");
+        self.session = None;
+        server.shut_down(SHUTDOWN_WITHIN).await?;
+        server.start_standby(upstream, &server.inherited_limits().await?)?;
+        self.starts = Backoff::after_start();
+        Ok(true)
+    }
+
+    /// Restarts a standby without its recovery target. One that the agent cannot remove keeps it from streaming, and so from being in sync.
+    async fn drop_target(&mut self) -> Result<()> {
+        let server = self.server;
+        {
+            let _lock = server.state.lock(Duration::ZERO).await?;
+            if server.state.gate()?.is_some() {
+                return Ok(());
+            }
+            server.attach("")?;
+            server.remove(RECOVERY_SIGNAL)?;
+            server.edit(&RECOVERY_TARGETS, &[])?;
+        }
+        if let Some(name) = server.recovery_target().await? {
+            let file = server.instance.layout.config_file.display();
+            return Err(Error::Blocked(format!(
+                "{name} is set, so the standby would not replay all WAL; remove it from {file}"
+            )));
+        }
+        self.restart("", "it has a recovery target").await.map(drop)
     }
 
     /// Returns whether the standby had another upstream, or none.
@@ -253,6 +284,9 @@ impl<'a> Standby<'a> {
         // Until crash recovery has read all local WAL, nobody knows where that ends.
         if local.is_err() && !control.has_state("in archive recovery") && self.starts.attempts <= 2 {
             return Ok(None);
+        }
+        if server.is_restored() || local.as_ref().is_ok_and(|receiving| receiving.has_target) {
+            return self.drop_target().await.map(|()| None);
         }
         let lineage = server.lineage(&control, local.as_ref().ok().map(|receiving| receiving.replayed))?;
         match lineage.relation_to(&primary.lineage) {

@@ -10,11 +10,14 @@ use tokio::time::sleep;
 use crate::control::raised_limits_sql;
 use crate::error::{Error, Result};
 use crate::marks::{Marks, Side, may_take_over};
+use crate::replication::Receiving;
 use crate::server::{POLL_EVERY, Server};
-use crate::state::Flag;
+use crate::state::{Flag, RECOVERY_SIGNAL};
 
 /// How long the agent may take to start a standby, or to finish a step. It holds the lock for longer only while it rebuilds the standby.
 const AGENT_WITHIN: Duration = Duration::from_secs(12);
+const HAS_TARGET: &str = "the standby has a recovery target, and would be promoted without the WAL beyond it; remove the setting, \
+                          and stop the standby so that the agent restarts it";
 
 /// Makes this the only site that is in sync, and opens the gate.
 pub(crate) async fn claim(data_dir: &Path, token: u64) -> Result<String> {
@@ -61,6 +64,9 @@ async fn lock_working_standby(server: &Server) -> Result<Locked> {
     if !session.is_in_recovery().await? {
         return Err(Error::Blocked("PostgreSQL was started or promoted without the ticket".to_owned()));
     }
+    if !server.is_restored() && Receiving::of(&session).await?.has_target {
+        return Err(Error::Blocked(HAS_TARGET.to_owned()));
+    }
     Ok(lock)
 }
 
@@ -89,6 +95,8 @@ pub(crate) async fn promote(data_dir: &Path, token: u64, within: Duration) -> Re
             Err(error) => return Err(error),
         }
     }
+    // Beside standby.signal, PostgreSQL leaves it, and every clone would inherit it.
+    server.remove(RECOVERY_SIGNAL)?;
     // Only a primary can start with lower limits than before.
     if has_inherited_limits {
         server.shut_down(within / 2).await?;
