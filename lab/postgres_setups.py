@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from lifecycle_lab import PATIENCE_S, Host
 from machine import until
 from postgres_lab import PostgresLab, expect
-from postgres_scenarios import Figures, Scenario
+from postgres_scenarios import Figures, Scenario, delete_kept, leave_behind
 
 
 def as_postgres(lab: PostgresLab, script: str) -> list[str]:
@@ -56,7 +56,35 @@ def recovery_target(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
     return None
 
 
+def linked_directories(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
+    """A tablespace and a separate pg_wal are kept with a diverged directory, and cloned again without help."""
+    space, wal = "/var/lib/postgresql/space", "/var/lib/postgresql/wal"
+    for host in lab.sites:
+        host.run(*as_postgres(lab, f"mkdir -p -m 700 {space}"))
+    lab.sql(primary, f"CREATE TABLESPACE space LOCATION '{space}'", "CREATE TABLE spaced TABLESPACE space AS SELECT 1 n", "CHECKPOINT")
+    leave_behind(lab, primary, standby)
+    primary.run("systemctl", "disable", "sitegate-postgres")
+    primary.end()
+    lab.reconnect()
+    lab.expect_no_takeover(standby)
+    standby.run("sitegate", "postgres", "force", "db", "--to", standby.name, "--yes-lose-commits")
+    lab.expect_writes(standby)
+    lab.forgive(standby)
+    primary.boot()
+    primary.run(*as_postgres(lab, f"[ -L {lab.data}/pg_wal ] || {{ mv {lab.data}/pg_wal {wal}; ln -s {wal} {lab.data}/pg_wal; }}"))
+    primary.run("systemctl", "enable", "sitegate-postgres")
+    lab.heal()
+    expect(primary.out("readlink", f"{lab.data}/pg_wal") == wal and lab.sql(primary, "TABLE spaced") == "1", "the layout is as before")
+    kept = lab.kept(primary)[0]
+    targets = primary.out("sh", "-c", f"realpath {kept}/pg_wal {kept}/pg_tblspc/*/PG_*").split()
+    expect(len(targets) == 2 and all(target.startswith(kept) for target in targets), f"the kept directory shares nothing: {targets}")
+    delete_kept(lab, primary)
+    lab.sql(standby, "DROP TABLE spaced", "DROP TABLESPACE space")
+    return None
+
+
 SCENARIOS: list[Scenario] = [
     namesake,
     recovery_target,
+    linked_directories,
 ]  # fmt: skip

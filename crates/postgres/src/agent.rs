@@ -21,6 +21,7 @@ use crate::peer::Peer;
 use crate::server::Server;
 
 mod kept;
+mod outside;
 mod policy;
 mod primary;
 mod rebuild;

@@ -4,6 +4,7 @@
 //! `connection` setting the same meaning, with every option that libpq has for TLS and authentication.
 
 use std::os::unix::fs::chown;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use sitegate_host::durable;
@@ -94,6 +95,12 @@ impl Peer<'_> {
             "SELECT greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) WHERE pg_is_in_recovery()";
         let text = self.query(sql, QUERY_WITHIN).await?;
         text.trim().parse().map_err(|()| Error::Unexpected { what: "the standby's position", text })
+    }
+
+    /// The locations of the tablespaces that lie outside the data directory.
+    pub(crate) async fn tablespaces(self) -> Result<Vec<PathBuf>> {
+        let text = self.query("SELECT pg_tablespace_location(oid) FROM pg_tablespace", QUERY_WITHIN).await?;
+        Ok(text.lines().map(PathBuf::from).filter(|path| path.is_absolute()).collect())
     }
 
     /// Until its first checkpoint, a new primary has its old timeline in the control file, which is where `pg_rewind` looks.

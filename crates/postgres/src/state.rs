@@ -82,6 +82,11 @@ impl State {
         Ok(durable::replace_with_mode(&path, &bytes, PRIVATE_FILE)?)
     }
 
+    /// A file that survives a reboot.
+    pub(crate) fn durable_file(&self, name: &str) -> PathBuf {
+        self.durable.join(name)
+    }
+
     pub(crate) fn gate(&self) -> Result<Option<Gate>> {
         self.read(GATE)
     }

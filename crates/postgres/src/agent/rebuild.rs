@@ -2,19 +2,20 @@
 
 use std::fs;
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::lchown;
+use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
 use rustix::process::Signal;
 use sitegate_api::postgres::{InSync, ServerRole};
-use sitegate_host::durable::sync_parent;
+use sitegate_host::durable::{self, sync_parent};
 use sitegate_host::modes::{PRIVATE_DIRECTORY, create_directory};
 use sitegate_host::process::{self, Environment};
 use tracing::{info, warn};
 
 use super::kept::{self, STALE_SUFFIX};
+use super::outside::{self, LOST_AND_FOUND, Outside};
 use super::report::{Finding, Reporter};
 use crate::error::{Error, Result};
 use crate::marks::{Marks, Side, may_take_over};
@@ -32,6 +33,9 @@ const JOB_WITHIN: Duration = Duration::from_secs(30 * 24 * 3600);
 pub(super) const SHUTDOWN_WITHIN: Duration = Duration::from_secs(60);
 /// `pg_rewind --progress` prints this before it changes the first file.
 const REWIND_BEGINS: &str = "need to copy";
+/// How many paths one `rm` gets.
+const PATHS_AT_ONCE: usize = 1000;
+const OUTSIDE_FILE: &str = "outside.json";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Remedy {
@@ -90,7 +94,13 @@ impl Rebuild<'_> {
         self.reporter.set(Finding::new(ServerRole::Rewinding));
         peer.checkpoint().await?;
         if !server.state.has(Flag::Replicated) && !server.instance.discard_diverged {
-            self.keep_copy().await?;
+            let kept = kept::new_path(&self.directory()?)?;
+            self.copy_to(&kept).await?;
+            warn!(
+                "the data directory may have commits that the primary lacks; kept a copy in {}",
+                kept.display()
+            );
+            server.state.set(Flag::Replicated, true)?;
         }
         info!("rewinding to the history of {}", server.instance.peer);
         server.state.set(Flag::Rewinding, true)?;
@@ -128,58 +138,101 @@ impl Rebuild<'_> {
         Ok(first.is_none_or(|(_, first)| files.iter().any(|(_, segment)| segment == first)))
     }
 
-    /// Saves commits that were acknowledged here and never reached the other site.
-    async fn keep_copy(&self) -> Result<()> {
+    /// Makes a copy that shares nothing with the data directory.
+    async fn copy_to(&self, copy: &Path) -> Result<()> {
         let (server, directory) = (self.server, self.directory()?);
-        let (copy, unfinished) = (kept::new_path(&directory)?, kept::sibling(&directory, ".copying"));
+        let unfinished = kept::sibling(&directory, ".copying");
         remove_tree(&unfinished).await?;
         self.create(&unfinished)?;
+        // The owner can neither read nor copy `lost+found`, so each link is followed by itself.
+        let script = "cd -- \"$0\" && for from in . pg_wal pg_tblspc pg_tblspc/*; do [ -d \"$from\" ] || continue; mkdir -p -m 700 \"$1/$from\" && \
+                      { [ \"$from\" = pg_tblspc ] || find \"$from/\" -mindepth 1 -maxdepth 1 ! -name lost+found ! -name pg_wal ! -name pg_tblspc \
+                      -exec cp --archive --dereference --reflink=auto --target-directory=\"$1/$from\" -- {} +; } || exit; done";
         let mut command = server.owner.command("/bin/sh".as_ref());
-        command.args([
-            "-c",
-            "cp --archive --dereference --reflink=auto -- \"$0/.\" \"$1\" && sync --file-system -- \"$1\"",
-        ]);
-        command.args([&directory, &unfinished]);
-        self.job("the copy of the diverged directory", command).await?;
-        rename(&unfinished, &copy)?;
-        warn!(
-            "the data directory may have commits that the primary lacks; kept a copy in {}",
-            copy.display()
-        );
-        server.state.set(Flag::Replicated, true)
+        command.args(["-c", script]).args([&directory, &unfinished]);
+        self.job("the copy of the data directory", command).await?;
+        let finish = || {
+            outside::relink(&unfinished)?;
+            Ok(rustix::fs::syncfs(fs::File::open(&unfinished)?)?)
+        };
+        server.owner.act(finish).map_err(Error::file("finish", &unfinished))?;
+        rename(&unfinished, copy)
     }
 
     /// Leaves an empty data directory. A stale one stays beside it until the base backup has succeeded, as the only other copy.
     async fn empty(&self, is_stale: bool) -> Result<()> {
         let (server, directory) = (self.server, self.directory()?);
-        let is_empty = fs::read_dir(&directory).is_ok_and(|mut entries| entries.next().is_none());
+        let unreadable = || Error::file("read", &directory);
+        let is_empty = server.owner.act(|| outside::entries(&directory)).map_err(unreadable())?.is_empty();
         // A base backup writes the control file last. With one, the directory may be something that an operator has restored.
         let is_partial = server.state.has(Flag::Cloning) && !directory.join("global/pg_control").exists();
-        if is_empty || !directory.exists() {
-        } else if is_partial || server.instance.discard_diverged {
-            server.state.set(Flag::Cloning, true)?;
-            // The directory itself may be a mount point.
-            let mut command = server.owner.command("/usr/bin/find".as_ref());
-            command.arg(&directory).args(["-mindepth", "1", "-delete"]);
-            self.job("emptying the data directory", command).await?;
-        } else if is_stale {
-            let stale = kept::sibling(&directory, STALE_SUFFIX);
-            remove_tree(&stale).await?;
-            rename(&directory, &stale)?;
-        } else {
-            let kept = kept::new_path(&directory)?;
-            rename(&directory, &kept)?;
-            warn!("the data directory has diverged from the primary; kept it as {}", kept.display());
+        let stored = self.stored_outside()?;
+        let outside = match stored {
+            Some(stored) if is_partial => stored,
+            _ => server.owner.act(|| Outside::of(&directory)).map_err(unreadable())?,
+        };
+        if !is_empty && !is_partial && !server.instance.discard_diverged {
+            let aside =
+                if is_stale { kept::sibling(&directory, STALE_SUFFIX) } else { kept::new_path(&directory)? };
+            remove_tree(&aside).await?;
+            // A mount point cannot be renamed.
+            if outside != Outside::default() || rename(&directory, &aside).is_err() {
+                self.copy_to(&aside).await?;
+            }
+            if !is_stale {
+                warn!("the data directory has diverged from the primary; kept it as {}", aside.display());
+            }
         }
         if !directory.exists() {
             self.create(&directory)?;
         }
+        self.store_outside(&outside)?;
         server.state.set(Flag::Cloning, true)?;
+        server.remove("global/pg_control")?;
+        let doomed = server.owner.act(|| Ok([outside.contents()?, outside::entries(&directory)?].concat()));
+        for paths in doomed.map_err(unreadable())?.chunks(PATHS_AT_ONCE) {
+            let mut command = server.owner.command("/bin/rm".as_ref());
+            command.args(["--recursive", "--force", "--"]).args(paths);
+            self.job("emptying the data directory", command).await?;
+        }
         server.state.set(Flag::Rewinding, false)
+    }
+
+    fn stored_outside(&self) -> Result<Option<Outside>> {
+        let bytes = durable::read(&self.server.state.durable_file(OUTSIDE_FILE))?;
+        Ok(bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
+    }
+
+    fn store_outside(&self, outside: &Outside) -> Result<()> {
+        let path = self.server.state.durable_file(OUTSIDE_FILE);
+        let bytes = serde_json::to_vec(outside).map_err(|error| Error::file("write", &path)(error.into()))?;
+        Ok(durable::write(&path, &bytes)?)
+    }
+
+    /// Refuses before `pg_basebackup` would, which forces a checkpoint at the primary first. Returns the directory for WAL.
+    async fn prepare_outside(&self) -> Result<Option<PathBuf>> {
+        let server = self.server;
+        let wal = self.stored_outside()?.and_then(|stored| stored.wal);
+        let outside = Outside { wal, versions: Vec::new(), filled: Peer(server).tablespaces().await? };
+        for directory in outside.filled.iter().chain(&outside.wal).chain([&self.directory()?]) {
+            // `fsck` creates it again.
+            let _ = server.owner.act(|| fs::remove_dir(directory.join(LOST_AND_FOUND)));
+            let first = server
+                .owner
+                .act(|| Ok(fs::read_dir(directory)?.next().transpose()?.map(|entry| entry.path())));
+            if let Ok(Some(path)) = first {
+                return Err(Error::Blocked(format!(
+                    "a base backup needs an empty directory; move {} away",
+                    path.display()
+                )));
+            }
+        }
+        self.store_outside(&outside).map(|()| outside.wal)
     }
 
     async fn take_base_backup(&self) -> Result<()> {
         let server = self.server;
+        let wal = self.prepare_outside().await?;
         info!("taking a base backup from {}", server.instance.peer);
         let mut command = server.command("pg_basebackup");
         command.arg("--pgdata").arg(server.data_dir()).args(["--dbname", &Peer(server).for_programs()]);
@@ -192,6 +245,9 @@ impl Rebuild<'_> {
             "--no-manifest",
             "--no-clean",
         ]);
+        if let Some(wal) = wal {
+            command.arg("--waldir").arg(wal);
+        }
         self.job("pg_basebackup", command).await?;
         // An empty directory that an operator has made may be open to all, and the server refuses that.
         server.with_file("change the mode of", "", |path| {
@@ -204,6 +260,7 @@ impl Rebuild<'_> {
             }
         })?;
         server.state.set(Flag::Cloning, false)?;
+        self.store_outside(&Outside::default())?;
         remove_tree(&kept::sibling(&self.directory()?, STALE_SUFFIX)).await
     }
 
@@ -214,7 +271,6 @@ impl Rebuild<'_> {
 
     /// The data directory behind any link. It must be the owner's, because root renames it.
     fn directory(&self) -> Result<PathBuf> {
-        use std::os::unix::fs::MetadataExt;
         let directory = kept::resolved(self.server.data_dir());
         if directory.metadata().is_ok_and(|found| found.uid() != self.server.owner.0.uid) {
             return Err(Error::Blocked(format!(
