@@ -83,8 +83,23 @@ def linked_directories(lab: PostgresLab, primary: Host, standby: Host) -> Figure
     return None
 
 
+def savepoints(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
+    """Both sites lose power under a transaction whose snapshot has overflowed, so neither standby ever opens."""
+    statements = "".join(f"SAVEPOINT s; INSERT INTO commits VALUES ({-1000 - number}); " for number in range(100))
+    with service(lab, primary, f"exec psql -c 'BEGIN; {statements} SELECT pg_sleep(600)'"):
+        until("it is open", lambda: lab.sql(primary, "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'"), PATIENCE_S)
+        position = lab.sql(primary, "CHECKPOINT", "SELECT pg_current_wal_flush_lsn()")
+        until("it is replayed", lambda: lab.sql(standby, f"SELECT pg_last_wal_replay_lsn() >= '{position}'") == "t", PATIENCE_S)
+        lab.sql(standby, "CHECKPOINT")
+        lab.on_each(lab.sites, Host.end)
+    lab.undo_faults()
+    lab.expect_writes()
+    return None
+
+
 SCENARIOS: list[Scenario] = [
     namesake,
     recovery_target,
     linked_directories,
+    savepoints,
 ]  # fmt: skip

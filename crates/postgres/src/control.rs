@@ -59,6 +59,12 @@ impl Control {
         self.field::<String>("Database cluster state").is_ok_and(|found| found == state)
     }
 
+    /// Whether it is a standby that has all that a base backup or a rewind needs.
+    pub(crate) fn can_be_promoted(&self) -> bool {
+        self.has_state("in archive recovery")
+            && self.field("Backup start location").is_ok_and(|start: Lsn| start == Lsn(0))
+    }
+
     /// Where the shutdown checkpoint begins, if a primary has written one.
     pub(crate) fn shutdown_checkpoint(&self) -> Option<Lsn> {
         self.field("Latest checkpoint location").ok().filter(|_| self.has_state("shut down"))

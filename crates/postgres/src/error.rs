@@ -18,6 +18,8 @@ pub(crate) enum Error {
     NotRunning,
     #[error("PostgreSQL is starting or stopping")]
     NotReady,
+    #[error("PostgreSQL has no connection left")]
+    Full,
     #[error("{0} does not answer")]
     Silent(&'static str),
     #[error("PostgreSQL: {}", sitegate_backend::with_causes(.0))]

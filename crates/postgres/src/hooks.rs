@@ -41,13 +41,16 @@ pub(crate) fn status(data_dir: &Path) -> Result<Answer> {
     })
 }
 
-/// Whether the primary works. One that refuses the session, for instance because it has too many, is alive, so its state is unknown.
+/// Whether the primary works. One that has no connection left, or is overloaded, is alive, so its state is unknown.
 pub(crate) async fn monitor(data_dir: &Path, within: Duration) -> Result<Answer> {
     let server = Server::published(data_dir)?;
     let asked = timeout(within / 2, async { server.connect().await?.is_in_recovery().await }).await;
     match asked.unwrap_or(Err(Error::Silent("PostgreSQL"))) {
         Ok(false) => Ok(Answer::Yes("PostgreSQL is primary".to_owned())),
         Ok(true) => Ok(Answer::NotRunning("PostgreSQL is in recovery".to_owned())),
+        Err(Error::Silent(_)) if server.is_busy(within)? => {
+            Err(Error::Blocked("PostgreSQL is too busy to answer".to_owned()))
+        }
         Err(down @ (Error::NotRunning | Error::NotReady | Error::Silent(_))) => {
             Ok(Answer::NotRunning(down.to_string()))
         }
@@ -80,7 +83,7 @@ pub(crate) async fn ready(data_dir: &Path) -> Result<String> {
         return Err(Error::Blocked("the standby has no complete copy of the data yet".to_owned()));
     }
     let until = Instant::now() + READY_WITHIN;
-    let session = timeout(READY_WITHIN, server.connect_when_up(READY_WITHIN))
+    timeout(READY_WITHIN, server.connect_when_up(READY_WITHIN))
         .await
         .unwrap_or(Err(Error::Silent("the standby")))?;
     let view = Marks::new(&server.instance).view().await?;
@@ -88,7 +91,9 @@ pub(crate) async fn ready(data_dir: &Path) -> Result<String> {
         return Ok("this site may become primary".to_owned());
     }
     while view.own != Some(InSync::Diverged) {
-        if Receiving::of(&session).await?.is_streaming {
+        // The agent may be restarting it.
+        let receiving = async { Receiving::of(&server.connect().await?).await };
+        if receiving.await.is_ok_and(|receiving| receiving.is_streaming) {
             return Ok("the standby is streaming".to_owned());
         }
         if Instant::now() >= until {

@@ -30,6 +30,8 @@ const AUTO_CONF: &str = "postgresql.auto.conf";
 pub(crate) const POLL_EVERY: Duration = Duration::from_millis(4);
 /// How often a shutdown is checked for having written its checkpoint.
 const SHUTDOWN_CHECK_EVERY: Duration = Duration::from_millis(500);
+/// How long a standby in recovery must refuse sessions before it is promoted without one.
+const CLOSED_AFTER: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Server {
@@ -160,18 +162,68 @@ impl Server {
     }
 
     /// Waits for a server that is starting, and for `absent_for` also for one that has not been started yet.
-    pub(crate) async fn connect_when_up(&self, absent_for: Duration) -> Result<Session> {
+    ///
+    /// `None` for a standby that works but gives no session. It may have no connection left. Or it stays closed until a transaction with
+    /// more than 64 savepoints has ended, which never happens if its primary is gone.
+    pub(crate) async fn connect_when_up(&self, absent_for: Duration) -> Result<Option<Session>> {
         let (began, mut pause) = (Instant::now(), POLL_EVERY);
         loop {
             match self.connect().await {
+                Err(Error::NotReady)
+                    if began.elapsed() > CLOSED_AFTER && self.is_closed_standby().await? =>
+                {
+                    return Ok(None);
+                }
+                Err(Error::Full) if self.is_standby() => return Ok(None),
                 Err(Error::NotReady) => {}
                 Err(Error::NotRunning) if began.elapsed() < absent_for => {}
-                connected => return connected,
+                connected => return connected.map(Some),
             }
             sleep(pause).await;
             // The server logs every attempt.
             pause = (pause * 3 / 2).min(Duration::from_millis(250));
         }
+    }
+
+    async fn is_closed_standby(&self) -> Result<bool> {
+        let is_starting =
+            self.read("postmaster.pid")?.lines().nth(7).is_some_and(|status| status.trim() == "starting");
+        Ok(is_starting && self.is_standby() && self.control().await?.can_be_promoted())
+    }
+
+    /// Whether the next start, or the server that runs, is in recovery.
+    pub(crate) fn is_standby(&self) -> bool {
+        self.data_dir().join(STANDBY_SIGNAL).exists()
+    }
+
+    /// Promotes the standby as `pg_ctl promote` does, with these settings, and waits for the end of its recovery.
+    pub(crate) async fn promote_by_signal(&self, settings: &[(&str, &str)]) -> Result<()> {
+        let postmaster = self.postmaster()?.ok_or(Error::NotRunning)?;
+        self.edit(&[], settings)?;
+        processes::signal(postmaster, Signal::HUP)?;
+        self.write("promote", "")?;
+        processes::signal(postmaster, Signal::USR1)?;
+        while self.is_standby() || !self.control().await?.has_state("in production") {
+            if !processes::is_alive(postmaster) {
+                return Err(Error::NotRunning);
+            }
+            sleep(POLL_EVERY * 10).await;
+        }
+        Ok(())
+    }
+
+    /// Whether a server that does not answer is overloaded rather than stuck: it runs, or has written WAL `within` that time.
+    pub(crate) fn is_busy(&self, within: Duration) -> Result<bool> {
+        let state = |process: Process| process::stat(process.pid).map(|stat| stat.state);
+        if self.postmaster()?.and_then(state).is_none_or(|state| matches!(state, b'T' | b't')) {
+            return Ok(false);
+        }
+        let is_recent =
+            |entry: fs::DirEntry| Some(entry.metadata().ok()?.modified().ok()?.elapsed().ok()? < within);
+        Ok(processes::of(self.data_dir())?.into_iter().any(|process| state(process) == Some(b'R'))
+            || self.with_file("read", "pg_wal", |path| {
+                Ok(fs::read_dir(path)?.flatten().any(|entry| is_recent(entry) == Some(true)))
+            })?)
     }
 
     /// Starts the server as a standby that would be synchronous if it were promoted. It streams from `upstream`, if that is not empty.

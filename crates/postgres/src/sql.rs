@@ -40,6 +40,7 @@ impl Session {
             Ok(Err(error)) if error.code() == Some(&SqlState::CANNOT_CONNECT_NOW) || error.is_closed() => {
                 Err(Error::NotReady)
             }
+            Ok(Err(error)) if error.code() == Some(&SqlState::TOO_MANY_CONNECTIONS) => Err(Error::Full),
             Ok(Err(error)) => Err(error.into()),
             Err(_elapsed) => Err(Error::Silent("PostgreSQL")),
         }

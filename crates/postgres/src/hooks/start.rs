@@ -7,15 +7,19 @@ use sitegate_api::postgres::InSync;
 use sitegate_host::lock::Locked;
 use tokio::time::sleep;
 
-use crate::control::raised_limits_sql;
+use crate::control::{INHERITED_LIMITS, raised_limits_sql};
 use crate::error::{Error, Result};
 use crate::marks::{Marks, Side, may_take_over};
 use crate::replication::Receiving;
 use crate::server::{POLL_EVERY, Server};
+use crate::sql::Session;
 use crate::state::{Flag, RECOVERY_SIGNAL};
 
 /// How long the agent may take to start a standby, or to finish a step. It holds the lock for longer only while it rebuilds the standby.
 const AGENT_WITHIN: Duration = Duration::from_secs(12);
+/// A standby without a primary sleeps for `wal_retrieve_retry_interval` even after a promotion was requested. The agent restores the
+/// setting when this site is a standby again.
+const RETRY_AT_ONCE: &str = "10ms";
 const HAS_TARGET: &str = "the standby has a recovery target, and would be promoted without the WAL beyond it; remove the setting, \
                           and stop the standby so that the agent restarts it";
 
@@ -23,7 +27,7 @@ const HAS_TARGET: &str = "the standby has a recovery target, and would be promot
 pub(crate) async fn claim(data_dir: &Path, token: u64) -> Result<String> {
     let server = Server::published(data_dir)?;
     if let Some(gate) = server.state.gate()? {
-        if gate.token == token && server.connect().await.is_ok() {
+        if gate.token == token && matches!(server.connect().await, Ok(_) | Err(Error::Full)) {
             return Ok("an earlier run has opened the gate".to_owned());
         }
         server.state.fence().await?;
@@ -59,12 +63,17 @@ async fn lock_working_standby(server: &Server) -> Result<Locked> {
     if !server.has_data()? || server.state.is_rebuilding() {
         return Err(Error::Blocked("this site has no complete copy of the data".to_owned()));
     }
-    let session = server.connect_when_up(AGENT_WITHIN).await?;
+    server.connect_when_up(AGENT_WITHIN).await?;
     let lock = server.state.lock(AGENT_WITHIN).await?;
-    if !session.is_in_recovery().await? {
-        return Err(Error::Blocked("PostgreSQL was started or promoted without the ticket".to_owned()));
-    }
-    if !server.is_restored() && Receiving::of(&session).await?.has_target {
+    // The agent may have restarted it meanwhile.
+    let has_target = match server.connect_when_up(AGENT_WITHIN).await? {
+        Some(session) if !session.is_in_recovery().await? => {
+            return Err(Error::Blocked("PostgreSQL was started or promoted without the ticket".to_owned()));
+        }
+        Some(session) => Receiving::of(&session).await?.has_target,
+        None => server.recovery_target().await?.is_some(),
+    };
+    if has_target && !server.is_restored() {
         return Err(Error::Blocked(HAS_TARGET.to_owned()));
     }
     Ok(lock)
@@ -77,24 +86,20 @@ pub(crate) async fn promote(data_dir: &Path, token: u64, within: Duration) -> Re
     if server.state.gate()?.is_none_or(|gate| gate.token != token) {
         return Err(Error::Blocked("the gate was closed before the promotion".to_owned()));
     }
-    let session = server.connect().await?;
-    if !session.is_in_recovery().await? {
-        return Ok("PostgreSQL is primary already".to_owned());
-    }
-    session.ensure_slot().await?;
-    // A standby without a primary sleeps for this long even after a promotion was requested. The next call makes the setting take
-    // effect, and the agent restores it when this site is a standby again.
-    session.run("ALTER SYSTEM SET wal_retrieve_retry_interval = '10ms'").await?;
-    session.set_synchronous(false).await?;
-    let sql = format!("SELECT pg_promote(false), {} IS NOT NULL", raised_limits_sql());
-    let has_inherited_limits = session.run(&sql).await?.is_true(1);
-    loop {
-        match session.is_in_recovery().await {
-            Ok(false) => break,
-            Ok(true) | Err(Error::Silent(_)) => sleep(POLL_EVERY).await,
-            Err(error) => return Err(error),
+    let has_inherited_limits = match server.connect_when_up(Duration::ZERO).await? {
+        Some(session) if !session.is_in_recovery().await? => {
+            return Ok("PostgreSQL is primary already".to_owned());
         }
-    }
+        Some(session) => promote_in(&session).await?,
+        // The agent creates the slot.
+        None => {
+            let settings =
+                [("wal_retrieve_retry_interval", RETRY_AT_ONCE), ("synchronous_standby_names", "")];
+            server.promote_by_signal(&settings).await?;
+            let options = server.read("postmaster.opts")?;
+            INHERITED_LIMITS.iter().any(|(setting, _)| options.contains(&format!("--{setting}=")))
+        }
+    };
     // Beside standby.signal, PostgreSQL leaves it, and every clone would inherit it.
     server.remove(RECOVERY_SIGNAL)?;
     // Only a primary can start with lower limits than before.
@@ -104,4 +109,21 @@ pub(crate) async fn promote(data_dir: &Path, token: u64, within: Duration) -> Re
         server.connect_when_up(AGENT_WITHIN).await?;
     }
     Ok("promoted".to_owned())
+}
+
+/// Returns whether the server runs with the limits of its last primary.
+async fn promote_in(session: &Session) -> Result<bool> {
+    session.ensure_slot().await?;
+    session.run(&format!("ALTER SYSTEM SET wal_retrieve_retry_interval = '{RETRY_AT_ONCE}'")).await?;
+    // This also makes the last setting take effect.
+    session.set_synchronous(false).await?;
+    let sql = format!("SELECT pg_promote(false), {} IS NOT NULL", raised_limits_sql());
+    let has_inherited_limits = session.run(&sql).await?.is_true(1);
+    loop {
+        match session.is_in_recovery().await {
+            Ok(false) => return Ok(has_inherited_limits),
+            Ok(true) | Err(Error::Silent(_)) => sleep(POLL_EVERY).await,
+            Err(error) => return Err(error),
+        }
+    }
 }
