@@ -1,16 +1,46 @@
 """PostgreSQL as it is really run: with further replicas, archives, tablespaces and restores. Each scenario undoes its set-up."""
 
 import contextlib
+import shutil
 from collections.abc import Iterator
+from pathlib import Path
 
 from lifecycle_lab import PATIENCE_S, Host
 from machine import until
 from postgres_lab import PostgresLab, expect
-from postgres_scenarios import Figures, Scenario, delete_kept, leave_behind
+from postgres_scenarios import REWOUND, Figures, Scenario, delete_kept, diverge, leave_behind
 
 
 def as_postgres(lab: PostgresLab, script: str) -> list[str]:
     return ["env", "--chdir=/", f"PATH={lab.bin}:/usr/sbin:/usr/bin:/bin", "runuser", "-u", "postgres", "--", "sh", "-ec", script]
+
+
+@contextlib.contextmanager
+def archiving(lab: PostgresLab, delay_s: float = 0) -> Iterator[Path]:
+    """Both sites share an archive. It takes a restart of both servers, which leaves the roles as they were."""
+    archive, file = lab.shared / "archive", f"{lab.etc}/conf.d/archive.conf"
+    archive.mkdir()
+    archive.chmod(0o777)
+    there = "/srv/lab/archive"
+    settings = f"archive_mode = on\narchive_command = 'sleep {delay_s}; cp %p {there}/%f.new && mv {there}/%f.new {there}/%f'\n"
+
+    def restart_with(script: str) -> None:
+        for host in lab.sites:
+            host.run("sh", "-c", script, f"{settings}restore_command = 'cp {there}/%f %p 2>/dev/null'")
+        for _ in lab.sites:
+            standby = lab.heal()[1]
+            lab.stop_server(standby)
+            lab.heal()
+            lab.move_to(standby)
+        lab.heal()
+
+    restart_with(f'echo "$0" >{file}')
+    try:
+        yield archive
+    finally:
+        lab.heal()
+        restart_with(f"rm {file}")
+        shutil.rmtree(archive)
 
 
 @contextlib.contextmanager
@@ -97,9 +127,23 @@ def savepoints(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
     return None
 
 
+def archived_timelines(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
+    """Neither a foreign timeline in the archive, nor the new primary's, keeps a former primary from being rewound."""
+    with archiving(lab) as archive:
+        timeline = int(lab.sql(primary, "SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)"), 16)
+        (archive / f"{timeline + 1:08X}.history").write_text(f"{timeline}\t0/1000000\ta restore test\n")
+        diverge(lab, primary, standby)
+        segment = lab.sql(standby, "SELECT pg_walfile_name(pg_switch_wal())")
+        until("the new timeline is archived", (archive / segment).exists, PATIENCE_S)
+        lab.judge()
+        expect(lab.logged(primary, REWOUND) == 1, "the former primary is rewound")
+    return None
+
+
 SCENARIOS: list[Scenario] = [
     namesake,
     recovery_target,
     linked_directories,
     savepoints,
+    archived_timelines,
 ]  # fmt: skip

@@ -8,7 +8,9 @@ use crate::wal::Lsn;
 pub(crate) struct Lineage {
     /// Its earlier timelines, oldest first, each with the position at which the next one forked off.
     forks: Vec<(u32, Lsn)>,
-    timeline: u32,
+    pub(crate) timeline: u32,
+    /// The text of its history file.
+    pub(crate) history: String,
     pub(crate) end: Lsn,
 }
 
@@ -36,7 +38,12 @@ impl Lineage {
             parsed.ok_or_else(|| Error::Unexpected { what: "a timeline history", text: line.to_owned() })
         };
         let lines = history.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
-        Ok(Self { forks: lines.map(fork).collect::<Result<_>>()?, timeline, end })
+        Ok(Self {
+            forks: lines.map(fork).collect::<Result<_>>()?,
+            timeline,
+            history: history.to_owned(),
+            end,
+        })
     }
 
     pub(crate) fn relation_to(&self, primary: &Self) -> Relation {

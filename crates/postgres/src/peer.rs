@@ -84,7 +84,11 @@ impl Peer<'_> {
         let timeline = u32::from_str_radix(timeline, 16).map_err(|_| unexpected())?;
         Ok(Primary {
             system: system.parse::<i64>().map_err(|_| unexpected())?.cast_unsigned(),
-            lineage: Lineage::new(timeline, history, end.parse().map_err(|()| unexpected())?)?,
+            lineage: Lineage::new(
+                timeline,
+                history.strip_suffix('\n').unwrap_or(history),
+                end.parse().map_err(|()| unexpected())?,
+            )?,
             oldest_segment: oldest_segment.to_owned(),
         })
     }

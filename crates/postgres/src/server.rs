@@ -1,5 +1,6 @@
 //! The local server: its files, its start and stop, and sessions with it.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::os::unix::net::UnixStream;
@@ -26,6 +27,7 @@ use crate::state::{RECOVERY_SIGNAL, STANDBY_SIGNAL, State};
 use crate::wal::{Lsn, split_name};
 
 const AUTO_CONF: &str = "postgresql.auto.conf";
+const TIMELINE: &str = "recovery_target_timeline";
 /// The pause between two looks at a server for which a client is waiting.
 pub(crate) const POLL_EVERY: Duration = Duration::from_millis(4);
 /// How often a shutdown is checked for having written its checkpoint.
@@ -122,15 +124,44 @@ impl Server {
         Ok(split.map(|(timeline, segment)| (timeline, segment.to_owned())).collect())
     }
 
-    /// `replayed` is the position of a running standby. Its timeline is in the control file only after a restartpoint, but it is in the
-    /// names of the WAL files at once.
+    /// `replayed` is the position of a running standby.
     pub(crate) fn lineage(&self, control: &Control, replayed: Option<Lsn>) -> Result<Lineage> {
         let (timeline, reached) = control.reached()?;
         let end = replayed.unwrap_or(reached);
-        let segment = end.segment(control.segment_bytes()?);
-        let begun = self.wal_files()?.into_iter().filter(|(_, other)| *other <= segment);
-        let timeline = begun.map(|(timeline, _)| timeline).fold(timeline, u32::max);
-        Lineage::new(timeline, &self.read(&format!("pg_wal/{timeline:08X}.history"))?, end)
+        // The timeline of a standby is in the control file only after a restartpoint.
+        let timeline = if let Some(pinned) = self.pinned_timeline()? {
+            timeline.max(pinned)
+        } else {
+            // An earlier release has let it follow the latest timeline. How far a stopped standby has received is not known.
+            let segment =
+                replayed.map(|end| control.segment_bytes().map(|bytes| end.segment(bytes))).transpose()?;
+            let begun = self
+                .wal_files()?
+                .into_iter()
+                .filter(|(_, other)| segment.as_ref().is_none_or(|last| other <= last));
+            begun.map(|(timeline, _)| timeline).fold(timeline, u32::max)
+        };
+        Lineage::new(timeline, &self.read(&history_file(timeline))?, end)
+    }
+
+    /// The only timeline that the standby follows. With `latest`, it would follow whatever somebody has put into the WAL archive.
+    pub(crate) fn pinned_timeline(&self) -> Result<Option<u32>> {
+        let text = self.read(AUTO_CONF)?;
+        let value = text.lines().rev().find_map(|line| line.strip_prefix(TIMELINE));
+        let timeline = value.and_then(|value| value.trim_matches([' ', '=', '\'']).parse().ok());
+        Ok(timeline
+            .filter(|timeline| *timeline == 1 || self.data_dir().join(history_file(*timeline)).exists()))
+    }
+
+    /// Makes the next start follow the timeline of `primary`, which must descend from this server's.
+    pub(crate) fn pin_timeline(&self, primary: &Lineage) -> Result<()> {
+        if primary.timeline > 1 {
+            self.write(
+                &history_file(primary.timeline),
+                &primary.history.bytes().map(char::from).collect::<String>(),
+            )?;
+        }
+        self.edit(&[], &[(TIMELINE, &primary.timeline.to_string())]).map(drop)
     }
 
     /// The lines of the pid file are listed in PostgreSQL's `pidfile.h`.
@@ -227,13 +258,14 @@ impl Server {
     }
 
     /// Starts the server as a standby that would be synchronous if it were promoted. It streams from `upstream`, if that is not empty.
-    pub(crate) fn start_standby(&self, upstream: &str, options: &[String]) -> Result<()> {
+    pub(crate) async fn start_standby(&self, upstream: &str, options: &[String]) -> Result<()> {
         self.write(STANDBY_SIGNAL, "")?;
         if !upstream.is_empty() {
             self.remove(RECOVERY_SIGNAL)?;
         }
         if !self.is_restored() {
-            self.edit(&RECOVERY_TARGETS, &[])?;
+            let timeline = self.lineage(&self.control().await?, None)?.timeline;
+            self.edit(&RECOVERY_TARGETS, &[(TIMELINE, &timeline.to_string())])?;
         }
         self.configure(upstream)?;
         self.spawn(options)
@@ -291,7 +323,6 @@ impl Server {
             ("synchronous_standby_names", NAME),
             ("primary_conninfo", &upstream),
             ("primary_slot_name", NAME),
-            ("recovery_target_timeline", "latest"),
             ("wal_retrieve_retry_interval", "1s"),
         ];
         self.edit(&[], &settings)
@@ -301,7 +332,12 @@ impl Server {
     pub(crate) fn edit(&self, removed: &[&str], settings: &[(&str, &str)]) -> Result<bool> {
         let before = self.read(AUTO_CONF)?;
         let after = with_settings(&before, removed, settings);
-        (after != before).then(|| self.write(AUTO_CONF, &after)).transpose().map(|written| written.is_some())
+        // The order differs after each edit of other settings.
+        let lines = |text: &str| text.lines().map(str::to_owned).collect::<BTreeSet<_>>();
+        (lines(&after) != lines(&before))
+            .then(|| self.write(AUTO_CONF, &after))
+            .transpose()
+            .map(|written| written.is_some())
     }
 
     pub(crate) fn postmaster(&self) -> Result<Option<Process>> {
@@ -331,6 +367,10 @@ impl Server {
             None => Ok(()),
         }
     }
+}
+
+fn history_file(timeline: u32) -> String {
+    format!("pg_wal/{timeline:08X}.history")
 }
 
 /// The text of a configuration file without the `removed` settings, and in which `settings` have these values.

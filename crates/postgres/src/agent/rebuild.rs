@@ -18,6 +18,7 @@ use super::kept::{self, STALE_SUFFIX};
 use super::outside::{self, LOST_AND_FOUND, Outside};
 use super::report::{Finding, Reporter};
 use crate::error::{Error, Result};
+use crate::lineage::Lineage;
 use crate::marks::{Marks, Side, may_take_over};
 use crate::peer::Peer;
 use crate::processes;
@@ -56,7 +57,7 @@ pub(super) struct Rebuild<'a> {
 
 impl Rebuild<'_> {
     /// Applies `remedy`, and starts the standby.
-    pub(super) async fn run(&self, remedy: Remedy) -> Result<()> {
+    pub(super) async fn run(&self, remedy: Remedy, primary: &Lineage) -> Result<()> {
         let server = self.server;
         let _lock = server.state.lock(Duration::from_secs(1)).await?;
         if server.state.gate()?.is_some() {
@@ -73,7 +74,8 @@ impl Rebuild<'_> {
             self.take_base_backup().await?;
         }
         server.state.set(Flag::Replicated, true)?;
-        server.start_standby(&Peer(server).for_streaming(), &server.inherited_limits().await?)
+        server.pin_timeline(primary)?;
+        server.start_standby(&Peer(server).for_streaming(), &server.inherited_limits().await?).await
     }
 
     /// Confirms that the other site has every acknowledged commit, and that no `yes` for this site is on its way. Returns this site's mark.
@@ -102,6 +104,7 @@ impl Rebuild<'_> {
             );
             server.state.set(Flag::Replicated, true)?;
         }
+        let has_archive = !server.instance.layout.setting(&server.owner, "restore_command").await?.is_empty();
         info!("rewinding to the history of {}", server.instance.peer);
         server.state.set(Flag::Rewinding, true)?;
         // The crash recovery that `pg_rewind` may run refuses a standby.
@@ -113,8 +116,11 @@ impl Rebuild<'_> {
             .arg("--config-file")
             .arg(&server.instance.layout.config_file);
         command.args(["--progress", "--source-server", &peer.for_programs()]);
+        command.args(has_archive.then_some("--restore-target-wal"));
         match self.job("pg_rewind", command).await {
-            Ok(()) if self.has_first_wal()? => server.state.set(Flag::Rewinding, false).map(|()| true),
+            Ok(()) if has_archive || self.has_first_wal()? => {
+                server.state.set(Flag::Rewinding, false).map(|()| true)
+            }
             Ok(()) => {
                 warn!("the primary has deleted the WAL that the rewound standby needs");
                 Ok(false)

@@ -12,7 +12,7 @@ use super::rebuild::{Rebuild, Remedy, SHUTDOWN_WITHIN};
 use super::report::{Finding, Reporter};
 use crate::control::{Control, RECOVERY_TARGETS, raised_limits_sql};
 use crate::error::{Error, Result};
-use crate::lineage::Relation;
+use crate::lineage::{Lineage, Relation};
 use crate::marks::Marks;
 use crate::peer::{Peer, Primary};
 use crate::processes;
@@ -167,7 +167,7 @@ impl<'a> Standby<'a> {
         }
         info!("starting the standby");
         self.comparisons = Backoff::default();
-        server.start_standby("", &options)
+        server.start_standby("", &options).await
     }
 
     /// Whether a streaming standby may go on.
@@ -194,13 +194,13 @@ impl<'a> Standby<'a> {
         }
         let needed = server.inherited_limits().await?;
         if needed.join(" ") != raised {
-            self.restart(&Peer(server).for_streaming(), "the primary's limits have changed").await?;
+            self.restart(&Peer(server).for_streaming(), None, "the primary's limits have changed").await?;
         }
         Ok(())
     }
 
     /// Returns false if a hook is at work.
-    async fn restart(&mut self, upstream: &str, why: &str) -> Result<bool> {
+    async fn restart(&mut self, upstream: &str, timeline: Option<&Lineage>, why: &str) -> Result<bool> {
         let server = self.server;
         let Ok(_lock) = server.state.lock(Duration::ZERO).await else { return Ok(false) };
         if server.state.gate()?.is_some() {
@@ -209,7 +209,10 @@ impl<'a> Standby<'a> {
         info!("restarting the standby, because {why}");
         self.session = None;
         server.shut_down(SHUTDOWN_WITHIN).await?;
-        server.start_standby(upstream, &server.inherited_limits().await?)?;
+        if let Some(primary) = timeline {
+            server.pin_timeline(primary)?;
+        }
+        server.start_standby(upstream, &server.inherited_limits().await?).await?;
         self.starts = Backoff::after_start();
         Ok(true)
     }
@@ -232,7 +235,7 @@ impl<'a> Standby<'a> {
                 "{name} is set, so the standby would not replay all WAL; remove it from {file}"
             )));
         }
-        self.restart("", "it has a recovery target").await.map(drop)
+        self.restart("", None, "it has a recovery target").await.map(drop)
     }
 
     /// Returns whether the standby had another upstream, or none.
@@ -259,7 +262,9 @@ impl<'a> Standby<'a> {
             let Some(remedy) = remedy else { return Ok(()) };
             self.session = None;
             self.rewinds += u32::from(remedy == Remedy::Rewind);
-            Rebuild { server, marks: self.marks, reporter: self.reporter }.run(remedy).await?;
+            Rebuild { server, marks: self.marks, reporter: self.reporter }
+                .run(remedy, &primary.lineage)
+                .await?;
             (self.starts, self.position) = (Backoff::after_start(), None);
             Ok(())
         };
@@ -293,6 +298,16 @@ impl<'a> Standby<'a> {
             Relation::Diverged if self.rewinds < REWINDS_MAX => Ok(Some(Remedy::Rewind)),
             Relation::Diverged | Relation::Conflicts => Ok(Some(Remedy::ReplaceDiverged)),
             Relation::Follows if self.is_left_behind(primary, &control)? => Ok(Some(Remedy::ReplaceStale)),
+            Relation::Follows
+                if server.pinned_timeline()?.is_some_and(|pinned| pinned != primary.lineage.timeline) =>
+            {
+                let why = format!("{peer} is on a new timeline");
+                if self.restart(&Peer(server).for_streaming(), Some(&primary.lineage), &why).await? {
+                    info!("following {peer}");
+                    server.state.set(Flag::Replicated, true)?;
+                }
+                Ok(None)
+            }
             Relation::Follows if self.attach().await? => {
                 info!("following {peer}");
                 server.state.set(Flag::Replicated, true).map(|()| None)
