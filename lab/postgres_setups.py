@@ -140,10 +140,21 @@ def archived_timelines(lab: PostgresLab, primary: Host, standby: Host) -> Figure
     return None
 
 
+def move_with_backlog(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
+    """The archiver is behind by more than `standby-timeout` when the move begins."""
+    with archiving(lab, delay_s=1) as archive:
+        switch = ["SELECT FROM pg_logical_emit_message(true, '', '')", "SELECT pg_walfile_name(pg_switch_wal())"]
+        segments = lab.sql(primary, *switch * 10).split()
+        lab.move_to(standby)
+        expect(len(segments) == 10 and all((archive / name).exists() for name in segments), "every segment is archived")
+    return None
+
+
 SCENARIOS: list[Scenario] = [
     namesake,
     recovery_target,
     linked_directories,
     savepoints,
     archived_timelines,
+    move_with_backlog,
 ]  # fmt: skip

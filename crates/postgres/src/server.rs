@@ -32,6 +32,8 @@ const TIMELINE: &str = "recovery_target_timeline";
 pub(crate) const POLL_EVERY: Duration = Duration::from_millis(4);
 /// How often a shutdown is checked for having written its checkpoint.
 const SHUTDOWN_CHECK_EVERY: Duration = Duration::from_millis(500);
+/// How long the archiver may take for a segment before it counts as stuck.
+pub(crate) const ARCHIVE_WITHIN: Duration = Duration::from_secs(30);
 /// How long a standby in recovery must refuse sessions before it is promoted without one.
 const CLOSED_AFTER: Duration = Duration::from_secs(2);
 
@@ -122,6 +124,16 @@ impl Server {
         })?;
         let split = names.iter().filter_map(|name| split_name(name.to_str()?));
         Ok(split.map(|(timeline, segment)| (timeline, segment.to_owned())).collect())
+    }
+
+    /// How many files wait for the archiver.
+    pub(crate) fn unarchived(&self) -> Result<usize> {
+        self.with_file("read", "pg_wal/archive_status", |path| {
+            Ok(fs::read_dir(path)?
+                .flatten()
+                .filter(|entry| entry.path().extension().is_some_and(|it| it == "ready"))
+                .count())
+        })
     }
 
     /// `replayed` is the position of a running standby.
@@ -357,7 +369,10 @@ impl Server {
                 if Instant::now() >= check_at {
                     check_at = Instant::now() + SHUTDOWN_CHECK_EVERY;
                     if self.control().await.is_ok_and(|control| control.shutdown_checkpoint().is_some()) {
-                        until = until.min(Instant::now() + self.instance.standby_timeout);
+                        // No other server would archive what is left. An archiver that fails ends by itself.
+                        let is_archiving = self.unarchived().is_ok_and(|count| count > 0);
+                        let patience = if is_archiving { ARCHIVE_WITHIN } else { Duration::ZERO };
+                        until = until.min(Instant::now() + self.instance.standby_timeout.max(patience));
                     }
                 }
             }

@@ -11,7 +11,7 @@ use crate::error::{Error, Result};
 use crate::marks::Marks;
 use crate::peer::Peer;
 use crate::replication::Sending;
-use crate::server::Server;
+use crate::server::{ARCHIVE_WITHIN, Server};
 use crate::sql::{ANSWER_WITHIN, Session};
 use crate::state::{Flag, State};
 
@@ -63,6 +63,9 @@ pub(crate) async fn stop(data_dir: &Path, within: Duration) -> Result<String> {
         _ => hand_over(&server, &marks, gate.token).await,
     };
     state.fence().await?;
+    if let Ok(count @ 1..) = server.unarchived() {
+        outln!("{count} WAL files were not archived, so the archive has a gap; take a new base backup");
+    }
     let peer = &server.instance.peer;
     Ok(match handed_over {
         Ok(()) => format!("stopped; {peer} has all WAL"),
@@ -87,8 +90,26 @@ async fn wait_for_standby(session: &Session, within: Duration) -> Result<Sending
     }
 }
 
+/// Lets the archiver work its backlog off for as long as it gains. Both sites would recycle the rest.
+async fn drain_archive(server: &Server, session: &Session) -> Result<()> {
+    let works = "SELECT current_setting('archive_mode') <> 'off' AND (last_failed_time > coalesce(last_archived_time, '-infinity')) IS NOT TRUE
+                 FROM pg_stat_archiver";
+    let (mut least, mut gained_at) = (usize::MAX, Instant::now());
+    while gained_at.elapsed() < ARCHIVE_WITHIN {
+        match server.unarchived()? {
+            0 => break,
+            _ if !session.run(works).await?.is_true(0) => break,
+            count if count < least => (least, gained_at) = (count, Instant::now()),
+            _ => {}
+        }
+        sleep(ASK_AGAIN_AFTER).await;
+    }
+    Ok(())
+}
+
 /// Writes the dirty pages, and lets a standby catch up for as long as it gains.
 async fn shorten_shutdown(server: &Server, session: &Session) -> Result<()> {
+    drain_archive(server, session).await?;
     session.checkpoint().await?;
     let (mut least, mut gained_at) = (u64::MAX, Instant::now());
     while gained_at.elapsed() < server.instance.standby_timeout {
