@@ -3,16 +3,19 @@
 use std::path::Path;
 use std::time::Duration;
 
+use rustix::process::Signal;
 use sitegate_api::postgres::InSync;
 use sitegate_host::outln;
+use sitegate_host::process::{self, Process};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::{Error, Result};
 use crate::marks::Marks;
 use crate::peer::Peer;
+use crate::processes;
 use crate::replication::Sending;
 use crate::server::{ARCHIVE_WITHIN, Server};
-use crate::sql::{ANSWER_WITHIN, Session};
+use crate::sql::{ANSWER_WITHIN, NAME, Session};
 use crate::state::{Flag, State};
 
 /// Longer than systemd takes to kill an agent that hangs.
@@ -23,6 +26,8 @@ const SMALL_LAG_BYTES: u64 = 1 << 20;
 const CHECKPOINT_BYTES_MAX: u64 = 512;
 /// How long a standby may take to connect. After a move, the former primary has to start and to switch timelines first.
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
+/// How long a shutdown waits for further replicas and logical consumers.
+const OTHERS_WITHIN: Duration = Duration::from_secs(2);
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(50);
 
 /// Succeeds once the server has stopped. If the other site lacks WAL, it is not marked as in sync, and refuses to start.
@@ -42,9 +47,9 @@ pub(crate) async fn stop(data_dir: &Path, within: Duration) -> Result<String> {
         .lock(LOCK_WITHIN.min(within / 6))
         .await
         .inspect_err(|error| outln!("stopping without the lock: {error}"));
-    let sending = match primary {
-        Ok(session) => wait_for_standby(&session, CONNECT_WITHIN.min(within / 12)).await,
-        Err(error) => Err(error),
+    let (sending, session) = match primary {
+        Ok(session) => (wait_for_standby(&session, CONNECT_WITHIN.min(within / 12)).await, Some(session)),
+        Err(error) => (Err(error), None),
     };
     // An asynchronous standby is only nearly in sync: good enough if the primary has failed, but not for a planned move.
     if sending.as_ref().is_ok_and(|sending| !sending.is_synchronous || server.instance.max_lag.is_some()) {
@@ -57,7 +62,19 @@ pub(crate) async fn stop(data_dir: &Path, within: Duration) -> Result<String> {
             sleep(ASK_AGAIN_AFTER).await;
         }
     }
-    server.shut_down(if sending.is_ok() { within / 4 } else { ANSWER_WITHIN.min(within / 4) }).await?;
+    let others = other_senders(session.as_ref().filter(|_| sending.is_ok())).await;
+    let dismiss_others = async {
+        sleep(OTHERS_WITHIN).await;
+        for sender in others {
+            // The shutdown ends with a kill anyway.
+            let _ = processes::signal(sender, Signal::TERM);
+        }
+        std::future::pending().await
+    };
+    tokio::select! {
+        stopped = server.shut_down(if sending.is_ok() { within / 4 } else { ANSWER_WITHIN.min(within / 4) }) => stopped?,
+        () = dismiss_others => {}
+    }
     let handed_over = match sending {
         Ok(Sending { standby: None, .. }) => Err(Error::Blocked("the standby is not connected".to_owned())),
         _ => hand_over(&server, &marks, gate.token).await,
@@ -71,6 +88,16 @@ pub(crate) async fn stop(data_dir: &Path, within: Duration) -> Result<String> {
         Ok(()) => format!("stopped; {peer} has all WAL"),
         Err(why) => format!("stopped, but {peer} has not confirmed the last WAL: {why}"),
     })
+}
+
+/// The processes that send WAL or changes to anybody but the standby. A shutdown waits until each client has confirmed everything.
+async fn other_senders(session: Option<&Session>) -> Vec<Process> {
+    let sql = format!(
+        "SELECT string_agg(pid::text, ' ') FROM pg_stat_replication WHERE application_name <> '{NAME}'"
+    );
+    let Some(session) = session else { return Vec::new() };
+    let pids: String = session.run(&sql).await.ok().and_then(|row| row.get(0)).unwrap_or_default();
+    pids.split(' ').filter_map(|pid| Some(process::stat(pid.parse().ok()?)?.process)).collect()
 }
 
 async fn primary_session(server: &Server) -> Result<Session> {
