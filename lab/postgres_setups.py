@@ -150,6 +150,20 @@ def move_with_backlog(lab: PostgresLab, primary: Host, standby: Host) -> Figures
     return None
 
 
+def wrong_settings(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
+    file = f"{lab.etc}/conf.d/typo.conf"
+    standby.run("sh", "-c", f"echo 'work_memory = 64MB' >{file}")
+    lab.sql(primary, "ALTER SYSTEM SET synchronous_commit = local", "SELECT pg_reload_conf()")
+    try:
+        lab.expect_mark(standby, "no")
+        for words in (f"{file}:1", "synchronous_commit is local"):
+            lab.expect_problem("postgres-degraded", words)
+    finally:
+        standby.run("rm", file)
+        lab.sql(primary, "ALTER SYSTEM RESET synchronous_commit", "SELECT pg_reload_conf()")
+    return None
+
+
 SCENARIOS: list[Scenario] = [
     namesake,
     recovery_target,
@@ -157,4 +171,5 @@ SCENARIOS: list[Scenario] = [
     savepoints,
     archived_timelines,
     move_with_backlog,
+    wrong_settings,
 ]  # fmt: skip

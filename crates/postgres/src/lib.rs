@@ -24,6 +24,7 @@ mod peer;
 mod processes;
 mod replication;
 mod server;
+mod settings;
 mod sql;
 mod state;
 mod wal;

@@ -16,6 +16,7 @@ use crate::marks::{Marks, Side};
 use crate::peer::Peer;
 use crate::replication::Sending;
 use crate::server::{POLL_EVERY, Server};
+use crate::settings::Settings;
 use crate::sql::{NAME, Session};
 use crate::state::{Flag, Gate, RECOVERY_SIGNAL};
 use crate::wal::Lsn;
@@ -32,6 +33,7 @@ pub(super) struct Primary<'a> {
     /// Until the replication role has it.
     password: Option<&'a str>,
     session: Option<Session>,
+    settings: Settings,
     phase: Phase,
     /// Holds the one task of [`Phase::Switching`], and aborts it when dropped.
     switching: JoinSet<Result<Lsn>>,
@@ -56,6 +58,7 @@ impl<'a> Primary<'a> {
             gate,
             password: Some(password),
             session: None,
+            settings: Settings::default(),
             phase: Phase::Unknown,
             switching: JoinSet::new(),
             mark: None,
@@ -84,7 +87,7 @@ impl<'a> Primary<'a> {
                 .previous
                 .zip(self.standby)
                 .map(|(sending, standby)| sending.flushed.bytes_since(standby)),
-            problem: self.doubt().or_else(|| self.trouble.clone()),
+            problem: self.doubt().or_else(|| self.settings.problem()).or_else(|| self.trouble.clone()),
             ..Finding::new(ServerRole::Primary)
         };
         match result {
@@ -117,6 +120,7 @@ impl<'a> Primary<'a> {
         if self.server.state.gate()? != Some(self.gate) {
             return Ok(());
         }
+        self.settings.refresh(session).await?;
         let sending = Sending::of(session).await?;
         self.observe(sending);
         if let Some(switched) = self.switching.try_join_next() {
@@ -189,13 +193,16 @@ impl<'a> Primary<'a> {
 
     /// Why commits may be acknowledged without the standby.
     fn doubt(&self) -> Option<String> {
-        self.previous.filter(|sending| sending.has_namesake).map(|_| {
+        let unsynchronized =
+            self.settings.unsynchronized.clone().filter(|_| self.server.instance.max_lag.is_none());
+        let namesake = self.previous.filter(|sending| sending.has_namesake).map(|_| {
             format!(
                 "another replica has application_name={NAME}, and confirms commits in place of {}; find it in pg_stat_replication, \
                  and rename it",
                 self.server.instance.peer
             )
-        })
+        });
+        namesake.or(unsynchronized)
     }
 
     async fn act(&mut self, action: Action, facts: &Facts, session: &Session) -> Result<()> {

@@ -18,6 +18,7 @@ use crate::peer::{Peer, Primary};
 use crate::processes;
 use crate::replication::Receiving;
 use crate::server::Server;
+use crate::settings::Settings;
 use crate::sql::{NAME, Session};
 use crate::state::{Flag, RECOVERY_SIGNAL};
 use crate::wal::Lsn;
@@ -36,6 +37,7 @@ pub(super) struct Standby<'a> {
     marks: &'a Marks,
     reporter: &'a Reporter<'a>,
     session: Option<Session>,
+    settings: Settings,
     /// Starts since the server last answered.
     starts: Backoff,
     /// Comparisons with the primary since the standby last streamed.
@@ -79,6 +81,7 @@ impl<'a> Standby<'a> {
             marks,
             reporter,
             session: None,
+            settings: Settings::default(),
             starts,
             comparisons,
             trouble: None,
@@ -106,7 +109,7 @@ impl<'a> Standby<'a> {
             && self.review().await?
         {
             (self.comparisons, self.trouble, self.rewinds) = Default::default();
-            return Ok(Finding::new(ServerRole::Standby));
+            return Ok(Finding { problem: self.settings.problem(), ..Finding::new(ServerRole::Standby) });
         }
         if self.comparisons.is_due() {
             self.trouble = self.follow(is_whole, &local).await.err().map(|error| error.to_string());
@@ -121,7 +124,10 @@ impl<'a> Standby<'a> {
                 .failing(&"the standby does not start; see `journalctl -u sitegate-postgres`"),
             Err(error) => Finding::new(ServerRole::Stopped).failing(&error),
         };
-        Ok(Finding { problem: finding.problem.or_else(|| self.trouble.clone()), ..finding })
+        Ok(Finding {
+            problem: finding.problem.or_else(|| self.settings.problem()).or_else(|| self.trouble.clone()),
+            ..finding
+        })
     }
 
     /// Asks the standby, and starts it if it does not run.
@@ -135,6 +141,7 @@ impl<'a> Standby<'a> {
             session => session?,
         };
         let receiving = Receiving::of(&session).await?;
+        self.settings.refresh(&session).await?;
         // Until the standby streams, the slot keeps the WAL that a rewind reads.
         if receiving.is_streaming
             && receiving.has_slot

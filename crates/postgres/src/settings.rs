@@ -1,0 +1,57 @@
+//! Reads back the settings that the agent relies on, which can change at any reload.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::error::Result;
+use crate::sql::Session;
+
+const READ_EVERY: Duration = Duration::from_secs(2);
+/// A setting that waits for a restart "could not be applied" too. The sessions of the agent have their own `synchronous_commit`.
+const QUERY: &str = "
+    WITH files AS (SELECT * FROM pg_file_settings)
+    SELECT (SELECT coalesce(sourcefile || ':' || sourceline || ': ', '') || error FROM files
+            WHERE error <> 'setting could not be applied' AND error NOT LIKE '%without restarting%' ORDER BY seqno LIMIT 1),
+        (SELECT lower(setting) FROM files WHERE lower(name) = 'synchronous_commit' ORDER BY seqno DESC LIMIT 1),
+        current_setting('fsync') = 'on'";
+
+/// What was wrong at the last reading.
+#[derive(Debug, Default)]
+pub(crate) struct Settings {
+    read_at: Option<Instant>,
+    /// A mistake in a configuration file.
+    mistake: Option<String>,
+    /// Why commits do not wait for the standby's disk.
+    pub(crate) unsynchronized: Option<String>,
+    lacks_fsync: bool,
+}
+
+impl Settings {
+    /// Reads them again if that is due.
+    pub(crate) async fn refresh(&mut self, session: &Session) -> Result<()> {
+        if self.read_at.is_some_and(|at| at.elapsed() < READ_EVERY) {
+            return Ok(());
+        }
+        let row = session.run(QUERY).await?;
+        let waits = |value: &String| matches!(&**value, "on" | "true" | "yes" | "1" | "remote_apply");
+        *self = Self {
+            read_at: Some(Instant::now()),
+            mistake: row.get::<String>(0).map(|error| {
+                format!("PostgreSQL ignores reloads, so commits may wait for a lost standby for ever; correct {error}")
+            }),
+            unsynchronized: (row.get(1).filter(|value| !waits(value)))
+                .map(|value| format!("synchronous_commit is {value}, so a failover would lose commits; set it to on")),
+            lacks_fsync: !row.is_true(2),
+        };
+        Ok(())
+    }
+
+    /// What an operator has to correct at either server.
+    pub(crate) fn problem(&self) -> Option<String> {
+        let fsync = || {
+            self.lacks_fsync.then(|| "fsync is off, so a power cut loses commits; set it to on".to_owned())
+        };
+        self.mistake.clone().or_else(fsync)
+    }
+}
