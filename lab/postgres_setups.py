@@ -164,6 +164,23 @@ def wrong_settings(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
     return None
 
 
+def blocked_replay(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
+    """A report holds replay up. The status shows it, a move is refused, and a failover ends the report."""
+    lab.sql(primary, "CREATE TABLE report AS SELECT 1 n")
+    lab.sql(standby, "ALTER SYSTEM SET max_standby_streaming_delay = -1", "SELECT pg_reload_conf()")
+    until("the table is there", lambda: lab.psql(standby, "TABLE report").returncode == 0, PATIENCE_S)
+    with service(lab, standby, "exec psql -c 'SELECT pg_sleep(600) FROM report'"):
+        until("it runs", lambda: lab.sql(standby, "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'"), PATIENCE_S)
+        lab.sql(primary, "DROP TABLE report")
+        lab.write_wal(primary, 24)
+        until("the lag is shown", lambda: "MB not replayed" in lab.tiebreak.out("sitegate", "status", check=False), PATIENCE_S)
+        lab.move_to(standby, 1)
+        primary.end()
+        lab.expect_writes(standby)
+    lab.sql(standby, "ALTER SYSTEM RESET max_standby_streaming_delay", "SELECT pg_reload_conf()")
+    return None
+
+
 SCENARIOS: list[Scenario] = [
     namesake,
     recovery_target,
@@ -172,4 +189,5 @@ SCENARIOS: list[Scenario] = [
     archived_timelines,
     move_with_backlog,
     wrong_settings,
+    blocked_replay,
 ]  # fmt: skip

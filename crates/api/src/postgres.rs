@@ -12,6 +12,8 @@ pub const ROLE: &str = "pg-role";
 pub const MODE: &str = "pg-mode";
 /// The attribute of the primary with the bytes of WAL that the standby lacks.
 pub const LAG: &str = "pg-lag";
+/// The attribute of the primary with the bytes of WAL that the standby has received and not replayed.
+pub const REPLAY_LAG: &str = "pg-replay-lag";
 /// The attribute with what needs an operator at a site.
 pub const PROBLEM: &str = "pg-problem";
 
@@ -24,6 +26,9 @@ pub struct Database {
     pub mode: Option<Mode>,
     /// How much WAL the standby lacked when the last primary reported it.
     pub lag_bytes: Option<u64>,
+    /// How much of its WAL the standby had not replayed then.
+    #[serde(default)]
+    pub replay_lag_bytes: Option<u64>,
     /// The sites.
     pub servers: Vec<Server>,
     /// The other fields in a line.
@@ -89,8 +94,30 @@ impl Database {
         let parts = (servers.iter().map(describe))
             .chain(mode.as_ref().map(|mode| format!("mode {mode}")))
             .chain(lag_bytes.map(|bytes| format!("lag {}", size(bytes))));
-        Self { text: parts.collect::<Vec<_>>().join(", "), ticket, mode, lag_bytes, servers }
+        Self {
+            text: parts.collect::<Vec<_>>().join(", "),
+            ticket,
+            mode,
+            lag_bytes,
+            replay_lag_bytes: None,
+            servers,
+        }
     }
+
+    /// The same with a replay lag, which the text names unless it is zero.
+    #[must_use]
+    pub fn with_replay_lag(self, replay_lag_bytes: Option<u64>) -> Self {
+        Self { text: format!("{}{}", self.text, unreplayed(replay_lag_bytes)), replay_lag_bytes, ..self }
+    }
+}
+
+/// What follows the lag in a text.
+#[must_use]
+pub fn unreplayed(bytes: Option<u64>) -> String {
+    bytes
+        .filter(|bytes| *bytes > 0)
+        .map(|bytes| format!(", {} not replayed", size(bytes)))
+        .unwrap_or_default()
 }
 
 /// A number of bytes in PostgreSQL's units, rounded down.

@@ -3,14 +3,16 @@
 use std::path::Path;
 use std::time::Duration;
 
-use sitegate_api::postgres::InSync;
+use sitegate_api::postgres::{InSync, size};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::{Error, Result};
 use crate::marks::{Marks, may_take_over};
+use crate::peer::Peer;
 use crate::processes;
 use crate::replication::Receiving;
 use crate::server::Server;
+use crate::sql::Session;
 use crate::state::State;
 
 mod start;
@@ -21,6 +23,12 @@ pub(crate) use stop::stop;
 
 /// How long `ready` waits for a standby to start and to stream: a ticket may come straight back to the site that has stopped it.
 const READY_WITHIN: Duration = Duration::from_secs(3);
+/// The longest replay for which a working primary is stopped.
+const REPLAY_WITHIN: Duration = Duration::from_secs(10);
+/// How long the speed of replay is measured, unless no more than this much WAL is left.
+const MEASURE_FOR: Duration = Duration::from_secs(1);
+const REPLAYED_AT_ONCE_BYTES: u64 = 16 << 20;
+const ASK_PRIMARY_WITHIN: Duration = Duration::from_secs(2);
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(50);
 
 /// The answer of a hook.
@@ -83,9 +91,21 @@ pub(crate) async fn ready(data_dir: &Path) -> Result<String> {
         return Err(Error::Blocked("the standby has no complete copy of the data yet".to_owned()));
     }
     let until = Instant::now() + READY_WITHIN;
-    timeout(READY_WITHIN, server.connect_when_up(READY_WITHIN))
+    let session = timeout(READY_WITHIN, server.connect_when_up(READY_WITHIN))
         .await
         .unwrap_or(Err(Error::Silent("the standby")))?;
+    // A session that fails has no lag to show.
+    if let Some(session) = &session
+        && let Ok(Some(bytes)) = slow_replay(session).await
+        // If the primary is gone, a slow promotion is better than none.
+        && timeout(ASK_PRIMARY_WITHIN, Peer(&server).primary()).await.is_ok_and(|found| found.is_ok())
+    {
+        return Err(Error::Blocked(format!(
+            "the standby has {} of WAL to replay, which would take more than {} s; is replay paused, or held up by a query?",
+            size(bytes),
+            REPLAY_WITHIN.as_secs()
+        )));
+    }
     let view = Marks::new(&server.instance).view().await?;
     if may_take_over(view.own.as_ref()) || (view.own.is_none() && view.peer.is_none()) {
         return Ok("this site may become primary".to_owned());
@@ -102,4 +122,19 @@ pub(crate) async fn ready(data_dir: &Path) -> Result<String> {
         sleep(LOOK_AGAIN_AFTER).await;
     }
     Err(Error::Blocked("the standby is neither in sync nor streaming".to_owned()))
+}
+
+/// The bytes that a streaming standby has to replay, if that would take too long at its present speed.
+async fn slow_replay(session: &Session) -> Result<Option<u64>> {
+    let (first, began) = (Receiving::of(session).await?, Instant::now());
+    let mut last = first;
+    while last.is_streaming && last.unreplayed > REPLAYED_AT_ONCE_BYTES {
+        if began.elapsed() >= MEASURE_FOR {
+            let per_second = last.replayed.bytes_since(first.replayed) / MEASURE_FOR.as_secs();
+            return Ok((last.unreplayed > per_second * REPLAY_WITHIN.as_secs()).then_some(last.unreplayed));
+        }
+        sleep(LOOK_AGAIN_AFTER).await;
+        last = Receiving::of(session).await?;
+    }
+    Ok(None)
 }

@@ -15,6 +15,8 @@ pub(crate) struct Sending {
     pub(crate) flushed: Lsn,
     /// How far the standby has flushed, if it is connected.
     pub(crate) standby: Option<Lsn>,
+    /// The bytes that the standby has received and not replayed, if it is connected.
+    pub(crate) unreplayed: Option<u64>,
     /// From where the standby is connected.
     pub(crate) address: Option<IpAddr>,
     /// Whether a sender that lacks the standby's slot has its name, and so confirms commits in its place.
@@ -32,7 +34,7 @@ impl Sending {
                           WHERE lower(application_name) = '{NAME}' AND flush_lsn IS NOT NULL)
              SELECT current_setting('synchronous_standby_names') = '{NAME}', pg_current_wal_flush_lsn(), least(flush_lsn, sent_lsn),
                 (SELECT restart_lsn FROM slot WHERE wal_status <> 'lost'), host(client_addr),
-                EXISTS (SELECT FROM named WHERE NOT has_slot AND state IN ('catchup', 'streaming'))
+                EXISTS (SELECT FROM named WHERE NOT has_slot AND state IN ('catchup', 'streaming')), flush_lsn - replay_lsn
              FROM (SELECT) one LEFT JOIN named ON has_slot AND state IN ('catchup', 'streaming')"
         );
         let row = session.run(&sql).await?;
@@ -43,6 +45,7 @@ impl Sending {
             slot: row.get(3),
             address: row.get(4),
             has_namesake: row.is_true(5),
+            unreplayed: row.get(6),
         })
     }
 
@@ -57,6 +60,8 @@ impl Sending {
 pub(crate) struct Receiving {
     pub(crate) is_streaming: bool,
     pub(crate) replayed: Lsn,
+    /// The bytes that it has received and not replayed.
+    pub(crate) unreplayed: u64,
     /// Whether the slot from its time as primary is left, which would keep WAL for ever.
     pub(crate) has_slot: bool,
     /// Whether it was started with a recovery target.
@@ -69,13 +74,15 @@ impl Receiving {
         let targets = RECOVERY_TARGETS.map(|name| format!("current_setting('{name}')")).join(" || ");
         let sql = format!(
             "SELECT pg_last_wal_replay_lsn(), (SELECT latest_end_lsn FROM pg_stat_wal_receiver WHERE status = 'streaming'),
-                EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = '{NAME}' AND NOT active), {targets} <> ''"
+                EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = '{NAME}' AND NOT active), {targets} <> '',
+                pg_last_wal_receive_lsn()"
         );
         let row = session.run(&sql).await?;
         let replayed: Lsn = row.require(0)?;
         Ok(Self {
             is_streaming: row.get(1) >= Some(replayed),
             replayed,
+            unreplayed: row.get(4).unwrap_or(replayed).bytes_since(replayed),
             has_slot: row.is_true(2),
             has_target: row.is_true(3),
         })

@@ -1,7 +1,7 @@
 //! A status as text.
 
 use jiff::{Timestamp, Zoned};
-use sitegate_api::postgres::{Database, ServerRole, size};
+use sitegate_api::postgres::{Database, ServerRole, size, unreplayed};
 use sitegate_api::{
     Aim, FenceDaemon, LocalState, MemberStatus, NodeStatus, Problem, ProblemId, Role, ServiceState, Standby,
     Standing, Status, TicketStatus, Vote, Wanted,
@@ -271,7 +271,7 @@ fn databases(status: &Status, is_overview: bool) -> Option<Table> {
     let mut shown = status.databases.iter().filter(is_shown).peekable();
     shown.peek()?;
     let mut table = Table::new(&["POSTGRESQL", "SITE", "ROLE", "SYNC STATE", "LAG"]);
-    for Database { ticket, mode, lag_bytes, servers, .. } in shown {
+    for Database { ticket, mode, lag_bytes, replay_lag_bytes, servers, .. } in shown {
         for server in servers {
             let (state, lag) = match (&server.role, mode) {
                 (Some(ServerRole::Primary), Some(mode)) => (format!("mode {mode}"), None),
@@ -283,7 +283,7 @@ fn databases(status: &Status, is_overview: bool) -> Option<Table> {
                 server.site.clone(),
                 role,
                 state,
-                lag.map_or_else(|| "-".to_owned(), size),
+                lag.map_or_else(|| "-".to_owned(), |lag| size(lag) + &unreplayed(*replay_lag_bytes)),
             ]);
         }
     }

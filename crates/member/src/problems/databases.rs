@@ -1,7 +1,7 @@
 //! The PostgreSQL pairs, from the attributes that their agents keep.
 
 use sitegate_api::ProblemId;
-use sitegate_api::postgres::{Database, IN_SYNC, InSync, LAG, MODE, Mode, PROBLEM, ROLE, Server};
+use sitegate_api::postgres::{Database, IN_SYNC, InSync, LAG, MODE, Mode, PROBLEM, REPLAY_LAG, ROLE, Server};
 use sitegate_protocol::{Attributes, TicketName};
 
 use super::forecast::Prospects;
@@ -49,12 +49,10 @@ pub(super) fn survey(
         });
         let of_primary = |name| value(&last_primary?.1, name);
         let lag_bytes = of_primary(LAG).and_then(|lag| lag.parse().ok());
-        listed.push(Database::new(
-            name.to_string(),
-            of_primary(MODE).map(Mode::from),
-            lag_bytes,
-            servers.collect(),
-        ));
+        listed.push(
+            Database::new(name.to_string(), of_primary(MODE).map(Mode::from), lag_bytes, servers.collect())
+                .with_replay_lag(of_primary(REPLAY_LAG).and_then(|lag| lag.parse().ok())),
+        );
     }
 }
 

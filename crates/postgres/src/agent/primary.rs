@@ -87,6 +87,7 @@ impl<'a> Primary<'a> {
                 .previous
                 .zip(self.standby)
                 .map(|(sending, standby)| sending.flushed.bytes_since(standby)),
+            replay_lag: self.previous.and_then(|sending| sending.unreplayed),
             problem: self.doubt().or_else(|| self.settings.problem()).or_else(|| self.trouble.clone()),
             ..Finding::new(ServerRole::Primary)
         };

@@ -6,7 +6,7 @@ use std::cell::RefCell;
 use std::fmt::Display;
 use std::time::Duration;
 
-use sitegate_api::postgres::{LAG, MODE, Mode, PROBLEM, ROLE, ServerRole};
+use sitegate_api::postgres::{LAG, MODE, Mode, PROBLEM, REPLAY_LAG, ROLE, ServerRole};
 use sitegate_host::text::{one_line, shortened};
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
@@ -30,6 +30,7 @@ const PROBLEM_BYTES_MAX: usize = 255;
 pub(super) struct Finding {
     pub(super) role: ServerRole,
     pub(super) lag: Option<u64>,
+    pub(super) replay_lag: Option<u64>,
     pub(super) problem: Option<String>,
     /// Whether the next pass should follow soon.
     pub(super) is_busy: bool,
@@ -37,7 +38,7 @@ pub(super) struct Finding {
 
 impl Finding {
     pub(super) fn new(role: ServerRole) -> Self {
-        Self { role, lag: None, problem: None, is_busy: false }
+        Self { role, lag: None, replay_lag: None, problem: None, is_busy: false }
     }
 
     pub(super) fn busy(self) -> Self {
@@ -110,10 +111,12 @@ impl<'a> Reporter<'a> {
             (MODE, Some(mode.to_string())),
             (PROBLEM, problem.map(|text| fitted(&text))),
         ];
-        if let Some(lag) =
-            finding.lag.filter(|lag| is_news(stored(LAG).and_then(|text| text.parse().ok()), *lag))
-        {
-            wanted.push((LAG, Some((lag - lag % LAG_STEP_MIN).to_string())));
+        for (name, lag) in [(LAG, finding.lag), (REPLAY_LAG, finding.replay_lag)] {
+            if let Some(lag) =
+                lag.filter(|lag| is_news(stored(name).and_then(|text| text.parse().ok()), *lag))
+            {
+                wanted.push((name, Some((lag - lag % LAG_STEP_MIN).to_string())));
+            }
         }
         for (name, value) in wanted.into_iter().filter(|(name, value)| stored(name) != value.as_deref()) {
             self.marks.report(name, value.clone()).await?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use sitegate_api::postgres::InSync;
 use sitegate_host::lock::Locked;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::control::{INHERITED_LIMITS, raised_limits_sql};
 use crate::error::{Error, Result};
@@ -20,6 +20,13 @@ const AGENT_WITHIN: Duration = Duration::from_secs(12);
 /// A standby without a primary sleeps for `wal_retrieve_retry_interval` even after a promotion was requested. The agent restores the
 /// setting when this site is a standby again.
 const RETRY_AT_ONCE: &str = "10ms";
+/// How long a promotion waits for the queries that hold replay up, whatever `max_standby_streaming_delay` allows.
+const READERS_WITHIN: Duration = Duration::from_secs(1);
+const DISMISS_READERS: &str = "
+    SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity
+    WHERE backend_type = 'client backend' AND xact_start IS NOT NULL AND pid <> pg_backend_pid() AND pg_is_in_recovery()
+        AND EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'startup'
+                    AND (wait_event_type IN ('Lock', 'BufferPin') OR wait_event LIKE 'RecoveryConflict%'))";
 const HAS_TARGET: &str = "the standby has a recovery target, and would be promoted without the WAL beyond it; remove the setting, \
                           and stop the standby so that the agent restarts it";
 
@@ -119,7 +126,13 @@ async fn promote_in(session: &Session) -> Result<bool> {
     session.set_synchronous(false).await?;
     let sql = format!("SELECT pg_promote(false), {} IS NOT NULL", raised_limits_sql());
     let has_inherited_limits = session.run(&sql).await?.is_true(1);
+    let mut dismiss_at = Instant::now() + READERS_WITHIN;
     loop {
+        if Instant::now() >= dismiss_at {
+            dismiss_at = Instant::now() + READERS_WITHIN;
+            // If it fails, the next look finds out why.
+            let _ = session.run(DISMISS_READERS).await;
+        }
         match session.is_in_recovery().await {
             Ok(false) => return Ok(has_inherited_limits),
             Ok(true) | Err(Error::Silent(_)) => sleep(POLL_EVERY).await,
