@@ -181,6 +181,15 @@ def blocked_replay(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
     return None
 
 
+def revoked(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
+    """The last primary is left as `pg_upgrade` needs it."""
+    primary.run("sitegate", "revoke", "db")
+    until("its agent has seen it", lambda: f"{primary.name} stopped" in lab.tiebreak.status()["databases"][0]["text"], PATIENCE_S)
+    primary.run(*as_postgres(lab, f"pg_controldata {lab.data} | grep 'state: *shut down$'"))
+    primary.run("sitegate", "grant", "db", "--site", primary.name)
+    return None
+
+
 SCENARIOS: list[Scenario] = [
     namesake,
     recovery_target,
@@ -190,4 +199,5 @@ SCENARIOS: list[Scenario] = [
     move_with_backlog,
     wrong_settings,
     blocked_replay,
-]  # fmt: skip
+    revoked,
+]

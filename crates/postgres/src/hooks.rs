@@ -90,6 +90,9 @@ pub(crate) async fn ready(data_dir: &Path) -> Result<String> {
     if !server.has_data()? || server.state.is_rebuilding() {
         return Err(Error::Blocked("the standby has no complete copy of the data yet".to_owned()));
     }
+    if server.state.gate()?.is_none() {
+        server.state.ask_for_server()?;
+    }
     let until = Instant::now() + READY_WITHIN;
     let session = timeout(READY_WITHIN, server.connect_when_up(READY_WITHIN))
         .await

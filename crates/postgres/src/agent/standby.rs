@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use sitegate_api::Wanted;
 use sitegate_api::postgres::{InSync, ServerRole};
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -48,6 +49,8 @@ pub(super) struct Standby<'a> {
     /// The replayed position, and since when.
     position: Option<(Lsn, Instant)>,
     reviewed_at: Option<Instant>,
+    /// Whether the server is left stopped on purpose.
+    rests: bool,
 }
 
 #[derive(Default)]
@@ -88,6 +91,7 @@ impl<'a> Standby<'a> {
             rewinds: 0,
             position: None,
             reviewed_at: None,
+            rests: false,
         }
     }
 
@@ -117,6 +121,7 @@ impl<'a> Standby<'a> {
         let finding = match local {
             _ if !is_whole => Finding::new(ServerRole::Empty),
             Ok(_) => Finding::new(ServerRole::Standby),
+            Err(Error::NotRunning) if self.rests => Finding::new(ServerRole::Stopped),
             Err(Error::NotReady | Error::NotRunning) if self.starts.attempts <= 2 => {
                 Finding::new(ServerRole::Standby).busy()
             }
@@ -162,6 +167,10 @@ impl<'a> Standby<'a> {
         if !self.starts.is_due() || server.postmaster()?.is_some() {
             return Ok(());
         }
+        self.rests = self.may_rest().await;
+        if self.rests {
+            return Ok(());
+        }
         let options = if self.starts.attempts > 0 { server.inherited_limits().await? } else { Vec::new() };
         let Ok(_lock) = server.state.lock(Duration::ZERO).await else { return Ok(()) };
         if server.state.gate()?.is_some() {
@@ -175,6 +184,14 @@ impl<'a> Standby<'a> {
         info!("starting the standby");
         self.comparisons = Backoff::default();
         server.start_standby("", &options).await
+    }
+
+    /// A primary that a revoke has shut down stays so until a grant asks for it: `pg_upgrade` refuses a directory that was in recovery.
+    async fn may_rest(&self) -> bool {
+        !self.server.is_standby()
+            && !self.server.state.is_asked_for()
+            && self.marks.view().await.is_ok_and(|view| view.ticket.wanted == Wanted::Revoked)
+            && self.server.control().await.is_ok_and(|control| control.has_state("shut down"))
     }
 
     /// Whether a streaming standby may go on.
