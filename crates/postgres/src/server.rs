@@ -27,7 +27,7 @@ use crate::state::{RECOVERY_SIGNAL, STANDBY_SIGNAL, State};
 use crate::wal::{Lsn, split_name};
 
 const AUTO_CONF: &str = "postgresql.auto.conf";
-const TIMELINE: &str = "recovery_target_timeline";
+const TIMELINE_OPTION: &str = "--recovery_target_timeline=";
 /// The pause between two looks at a server for which a client is waiting.
 pub(crate) const POLL_EVERY: Duration = Duration::from_millis(4);
 /// How often a shutdown is checked for having written its checkpoint.
@@ -156,24 +156,12 @@ impl Server {
         Lineage::new(timeline, &self.read(&history_file(timeline))?, end)
     }
 
-    /// The only timeline that the standby follows. With `latest`, it would follow whatever somebody has put into the WAL archive.
+    /// The only timeline that the server was last started to follow. With `latest`, it would follow whatever is in the WAL archive.
+    ///
+    /// It is an option on the command line, because backups and replicas would inherit a setting in a file.
     pub(crate) fn pinned_timeline(&self) -> Result<Option<u32>> {
-        let text = self.read(AUTO_CONF)?;
-        let value = text.lines().rev().find_map(|line| line.strip_prefix(TIMELINE));
-        let timeline = value.and_then(|value| value.trim_matches([' ', '=', '\'']).parse().ok());
-        Ok(timeline
-            .filter(|timeline| *timeline == 1 || self.data_dir().join(history_file(*timeline)).exists()))
-    }
-
-    /// Makes the next start follow the timeline of `primary`, which must descend from this server's.
-    pub(crate) fn pin_timeline(&self, primary: &Lineage) -> Result<()> {
-        if primary.timeline > 1 {
-            self.write(
-                &history_file(primary.timeline),
-                &primary.history.bytes().map(char::from).collect::<String>(),
-            )?;
-        }
-        self.edit(&[], &[(TIMELINE, &primary.timeline.to_string())]).map(drop)
+        let options = self.read("postmaster.opts")?;
+        Ok(options.split_once(TIMELINE_OPTION).and_then(|(_, rest)| rest.split('"').next()?.parse().ok()))
     }
 
     /// The lines of the pid file are listed in PostgreSQL's `pidfile.h`.
@@ -270,17 +258,35 @@ impl Server {
     }
 
     /// Starts the server as a standby that would be synchronous if it were promoted. It streams from `upstream`, if that is not empty.
-    pub(crate) async fn start_standby(&self, upstream: &str, options: &[String]) -> Result<()> {
+    ///
+    /// It follows the timeline of `primary`, which must descend from its own, or else stays on its own.
+    pub(crate) async fn start_standby(
+        &self,
+        upstream: &str,
+        primary: Option<&Lineage>,
+        limits: &[String],
+    ) -> Result<()> {
         self.write(STANDBY_SIGNAL, "")?;
         if !upstream.is_empty() {
             self.remove(RECOVERY_SIGNAL)?;
         }
+        let mut options = limits.to_vec();
         if !self.is_restored() {
-            let timeline = self.lineage(&self.control().await?, None)?.timeline;
-            self.edit(&RECOVERY_TARGETS, &[(TIMELINE, &timeline.to_string())])?;
+            let lineage = match primary {
+                Some(primary) => primary.clone(),
+                None => self.lineage(&self.control().await?, None)?,
+            };
+            if primary.is_some() && lineage.timeline > 1 {
+                self.write(
+                    &history_file(lineage.timeline),
+                    &lineage.history.bytes().map(char::from).collect::<String>(),
+                )?;
+            }
+            self.edit(&RECOVERY_TARGETS, &[])?;
+            options.push(format!("{TIMELINE_OPTION}{}", lineage.timeline));
         }
         self.configure(upstream)?;
-        self.spawn(options)
+        self.spawn(&options)
     }
 
     /// Starts the server in the role that its files give it.

@@ -74,8 +74,9 @@ impl Rebuild<'_> {
             self.take_base_backup().await?;
         }
         server.state.set(Flag::Replicated, true)?;
-        server.pin_timeline(primary)?;
-        server.start_standby(&Peer(server).for_streaming(), &server.inherited_limits().await?).await
+        server
+            .start_standby(&Peer(server).for_streaming(), Some(primary), &server.inherited_limits().await?)
+            .await
     }
 
     /// Confirms that the other site has every acknowledged commit, and that no `yes` for this site is on its way. Returns this site's mark.

@@ -183,7 +183,7 @@ impl<'a> Standby<'a> {
         }
         info!("starting the standby");
         self.comparisons = Backoff::default();
-        server.start_standby("", &options).await
+        server.start_standby("", None, &options).await
     }
 
     /// A primary that a revoke has shut down stays so until a grant asks for it: `pg_upgrade` refuses a directory that was in recovery.
@@ -233,10 +233,7 @@ impl<'a> Standby<'a> {
         info!("restarting the standby, because {why}");
         self.session = None;
         server.shut_down(SHUTDOWN_WITHIN).await?;
-        if let Some(primary) = timeline {
-            server.pin_timeline(primary)?;
-        }
-        server.start_standby(upstream, &server.inherited_limits().await?).await?;
+        server.start_standby(upstream, timeline, &server.inherited_limits().await?).await?;
         self.starts = Backoff::after_start();
         Ok(true)
     }
