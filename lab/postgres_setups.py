@@ -190,6 +190,17 @@ def revoked(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
     return None
 
 
+def locked_down(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
+    """Only named roles may connect, and the server needs a variable."""
+    lab.sql(primary, "GRANT CONNECT ON DATABASE postgres TO client", "REVOKE CONNECT ON DATABASE postgres FROM PUBLIC")
+    primary.run("sh", "-c", f"echo \"VAULT = 'a b'\" >>{lab.etc}/environment")
+    lab.move_to(standby)
+    lab.heal()
+    environment = primary.out("sh", "-c", f"cat /proc/$(head -1 {lab.data}/postmaster.pid)/environ")
+    expect("VAULT=a b\0" in environment, "the server has the variable")
+    return None
+
+
 SCENARIOS: list[Scenario] = [
     namesake,
     recovery_target,
@@ -200,4 +211,5 @@ SCENARIOS: list[Scenario] = [
     wrong_settings,
     blocked_replay,
     revoked,
+    locked_down,
 ]

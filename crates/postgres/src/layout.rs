@@ -31,6 +31,7 @@ impl Layout {
         let known = written
             .as_deref()
             .or(debian.map(|(version, _)| version))
+            .or_else(|| Some(data_dir.to_str()?.strip_prefix("/var/lib/pgsql/")?.split_once('/')?.0))
             .and_then(|text| text.trim().parse::<u32>().ok());
         let versions: Vec<u32> = known.map_or_else(|| VERSIONS.rev().collect(), |version| vec![version]);
         let packaged = versions
@@ -68,6 +69,12 @@ impl Layout {
         command
     }
 
+    /// The variables that Debian's `pg_ctlcluster` would give the server. Archive commands often get their credentials from them.
+    pub(crate) fn environment(&self, owner: &Owner) -> Vec<(String, String)> {
+        let file = self.config_file.with_file_name("environment");
+        variables(&owner.act(|| fs::read_to_string(file)).unwrap_or_default())
+    }
+
     /// The value that the configuration files give a setting.
     pub(crate) async fn setting(&self, owner: &Owner, name: &str) -> Result<String> {
         let mut command = self.postgres(owner);
@@ -83,4 +90,35 @@ pub(crate) fn debian_cluster(data_dir: &Path) -> Option<(&str, &str)> {
         .strip_prefix("/var/lib/postgresql/")?
         .split_once('/')
         .filter(|(_, name)| !name.contains('/'))
+}
+
+/// The lines `NAME = value` and `NAME = 'value'`.
+fn variables(text: &str) -> Vec<(String, String)> {
+    let variable = |line: &str| {
+        let (name, value) = line.split_once('=').map(|(name, value)| (name.trim(), value.trim()))?;
+        let value = match value.strip_prefix('\'') {
+            Some(quoted) => {
+                let escaped = quoted.replace("\\'", "\0").replace("''", "\0");
+                escaped.split_once('\'')?.0.replace('\0', "'")
+            }
+            None => value.split('#').next()?.trim().to_owned(),
+        };
+        let is_name = !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+        is_name.then(|| (name.to_owned(), value))
+    };
+    text.lines().filter_map(variable).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn debians_environment_has_the_syntax_of_postgresql_conf() {
+        let found = variables("# A = 1\nB = 2 # two\r\n C='it''s #3' # 'three'\nnonsense\nD = 'open\n");
+        assert_eq!(
+            found,
+            [("B", "2"), ("C", "it's #3")].map(|(name, value)| (name.to_owned(), value.to_owned()))
+        );
+    }
 }

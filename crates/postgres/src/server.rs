@@ -292,7 +292,10 @@ impl Server {
     /// Starts the server in the role that its files give it.
     pub(crate) fn spawn(&self, options: &[String]) -> Result<()> {
         let mut command = self.instance.layout.postgres(&self.owner);
-        command.args(options).current_dir(self.data_dir());
+        command
+            .args(options)
+            .current_dir(self.data_dir())
+            .envs(self.instance.layout.environment(&self.owner));
         let mut child = self.owner.spawn(&mut command)?;
         // A postmaster that is not reaped blocks the next one.
         let reaper = std::thread::Builder::new().spawn(move || child.wait());

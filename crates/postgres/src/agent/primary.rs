@@ -289,6 +289,7 @@ fn role_statements(password: &str) -> String {
         "DO $$ BEGIN CREATE ROLE {NAME}; EXCEPTION WHEN duplicate_object THEN END $$;
          ALTER ROLE {NAME} LOGIN REPLICATION PASSWORD '{verifier}';
          GRANT pg_checkpoint TO {NAME};
+         GRANT CONNECT ON DATABASE postgres TO {NAME};
          GRANT EXECUTE ON FUNCTION pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean), pg_read_binary_file(text),
              pg_read_binary_file(text, bigint, bigint, boolean) TO {NAME}"
     )

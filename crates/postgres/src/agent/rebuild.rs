@@ -118,6 +118,7 @@ impl Rebuild<'_> {
             .arg(&server.instance.layout.config_file);
         command.args(["--progress", "--source-server", &peer.for_programs()]);
         command.args(has_archive.then_some("--restore-target-wal"));
+        command.envs(server.instance.layout.environment(&server.owner));
         match self.job("pg_rewind", command).await {
             Ok(()) if has_archive || self.has_first_wal()? => {
                 server.state.set(Flag::Rewinding, false).map(|()| true)
