@@ -14,6 +14,8 @@ pub const MODE: &str = "pg-mode";
 pub const LAG: &str = "pg-lag";
 /// The attribute of the primary with the bytes of WAL that the standby has received and not replayed.
 pub const REPLAY_LAG: &str = "pg-replay-lag";
+/// The attribute with the port on which a site's server last listened.
+pub const PORT: &str = "pg-port";
 /// The attribute with what needs an operator at a site.
 pub const PROBLEM: &str = "pg-problem";
 

@@ -35,7 +35,7 @@ pub(crate) struct Instance {
     pub(crate) socket: PathBuf,
     pub(crate) layout: Layout,
     pub(crate) owner: String,
-    /// This server's port, and by default the other one's.
+    /// This server's port, and the other one's until that has reported its own.
     pub(crate) port: u16,
     pub(crate) password_file: PathBuf,
     // These four are documented in `Options`.

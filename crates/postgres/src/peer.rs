@@ -7,16 +7,19 @@ use std::os::unix::fs::chown;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use sitegate_api::postgres::PORT;
 use sitegate_host::durable;
 use sitegate_host::modes::PRIVATE_FILE;
 
 use crate::error::{Error, Result};
 use crate::lineage::Lineage;
+use crate::marks::{View, value};
 use crate::server::Server;
 use crate::sql::NAME;
 use crate::wal::Lsn;
 
 const PASSWORD_FILE: &str = "pgpass";
+const PORT_FILE: &str = "peer-port";
 /// How long a query may take, beyond the time to connect.
 const QUERY_WITHIN: Duration = Duration::from_secs(5);
 const CONNECT_WITHIN_S: u32 = 3;
@@ -50,6 +53,18 @@ impl Peer<'_> {
         chown(&path, Some(self.0.owner.0.uid), None).map_err(Error::file("change the owner of", &path))
     }
 
+    /// Notes the port that the other site has reported. Before the first base backup, this site may have no configuration to guess from.
+    pub(crate) fn learn_port(self, view: &View) -> Result<()> {
+        match value(&view.ticket, &self.0.instance.peer, PORT).and_then(|port| port.parse::<u16>().ok()) {
+            Some(port) if port != self.port() => self.0.state.write(PORT_FILE, &port),
+            _ => Ok(()),
+        }
+    }
+
+    fn port(self) -> u16 {
+        self.0.state.read(PORT_FILE).ok().flatten().unwrap_or(self.0.instance.port)
+    }
+
     /// For the standby. The primary ends a connection that hangs, which would keep the slot busy.
     pub(crate) fn for_streaming(self) -> String {
         let timeout_ms =
@@ -68,7 +83,7 @@ impl Peer<'_> {
             "host={} port={} user={NAME} dbname=postgres passfile='{}' connect_timeout={CONNECT_WITHIN_S} keepalives_idle=5 \
              keepalives_interval=2 keepalives_count=3 tcp_user_timeout=15000 {} application_name={NAME}-agent",
             instance.peer_hosts.join(","),
-            instance.port,
+            self.port(),
             passfile.replace('\\', "\\\\").replace('\'', "\\'"),
             instance.connection
         )

@@ -6,7 +6,7 @@ use std::cell::RefCell;
 use std::fmt::Display;
 use std::time::Duration;
 
-use sitegate_api::postgres::{LAG, MODE, Mode, PROBLEM, REPLAY_LAG, ROLE, ServerRole};
+use sitegate_api::postgres::{LAG, MODE, Mode, PORT, PROBLEM, REPLAY_LAG, ROLE, ServerRole};
 use sitegate_host::text::{one_line, shortened};
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
@@ -14,6 +14,7 @@ use tracing::{debug, info, warn};
 use super::kept;
 use crate::error::Result;
 use crate::marks::{Marks, value};
+use crate::peer::Peer;
 use crate::server::Server;
 
 const REPORT_EVERY: Duration = Duration::from_millis(500);
@@ -111,6 +112,9 @@ impl<'a> Reporter<'a> {
             (MODE, Some(mode.to_string())),
             (PROBLEM, problem.map(|text| fitted(&text))),
         ];
+        Peer(self.server).learn_port(&view)?;
+        let pid_file = self.server.read("postmaster.pid").unwrap_or_default();
+        wanted.extend(pid_file.lines().nth(3).map(|port| (PORT, Some(port.trim().to_owned()))));
         for (name, lag) in [(LAG, finding.lag), (REPLAY_LAG, finding.replay_lag)] {
             if let Some(lag) =
                 lag.filter(|lag| is_news(stored(name).and_then(|text| text.parse().ok()), *lag))

@@ -270,10 +270,11 @@ impl<'a> Standby<'a> {
         let (server, peer) = (self.server, &self.server.instance.peer);
         let view = self.marks.view().await;
         // Without a primary there is nothing to follow, and the members report that themselves.
-        if !view.is_ok_and(|view| view.ticket.holder.as_ref() == Some(peer)) {
+        let Some(view) = view.ok().filter(|view| view.ticket.holder.as_ref() == Some(peer)) else {
             self.comparisons = Backoff::default();
             return Ok(());
-        }
+        };
+        Peer(server).learn_port(&view)?;
         let result = async {
             let primary = Peer(server)
                 .primary()
