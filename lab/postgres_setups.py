@@ -201,6 +201,26 @@ def locked_down(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
     return None
 
 
+def own_file_system(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
+    """A data directory that is a mount point is cloned, set aside and cloned again. A full disk is a problem."""
+    lab.stop_server(standby)
+    lab.expect_mark(standby, "no")
+    mount = f"mount -t tmpfs -o size=700M,mode=700,uid=postgres,gid=postgres disk {lab.data}"
+    standby.run("sh", "-ec", f"rm -r {lab.data}; mkdir {lab.data}; {mount}; mkdir -m 700 {lab.data}/lost+found")
+    lab.heal()
+    standby.run("sh", "-c", f"fallocate -l $(($(df --output=avail -B1 {lab.data} | tail -1) - 60000000)) {lab.data}/filler")
+    lab.expect_problem("postgres-degraded", "free some space")
+    standby.run("rm", f"{lab.data}/filler")
+    lab.psql(standby, "SELECT pg_promote(false)")
+    until("the agent keeps a copy", lambda: lab.kept(standby), PATIENCE_S)
+    lab.heal()
+    delete_kept(lab, standby)
+    lab.stop_server(standby)
+    lab.expect_mark(standby, "no")
+    standby.run("umount", lab.data)
+    return None
+
+
 SCENARIOS: list[Scenario] = [
     namesake,
     recovery_target,
@@ -212,4 +232,5 @@ SCENARIOS: list[Scenario] = [
     blocked_replay,
     revoked,
     locked_down,
+    own_file_system,
 ]

@@ -6,7 +6,7 @@ use std::cell::RefCell;
 use std::fmt::Display;
 use std::time::Duration;
 
-use sitegate_api::postgres::{LAG, MODE, Mode, PORT, PROBLEM, REPLAY_LAG, ROLE, ServerRole};
+use sitegate_api::postgres::{LAG, MODE, Mode, PORT, PROBLEM, REPLAY_LAG, ROLE, ServerRole, size};
 use sitegate_host::text::{one_line, shortened};
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
@@ -24,6 +24,8 @@ const COMPARE_EVERY: Duration = Duration::from_secs(5);
 const PROBLEM_GRACE: Duration = Duration::from_secs(8);
 /// The least change of the lag that is reported, in bytes.
 const LAG_STEP_MIN: u64 = 64 << 10;
+/// Four WAL segments of the usual size.
+const FREE_BYTES_MIN: u64 = 64 << 20;
 const PROBLEM_BYTES_MAX: usize = 255;
 
 /// The result of one pass.
@@ -88,11 +90,26 @@ impl<'a> Reporter<'a> {
                 continue;
             }
             let problem = finding.problem.clone().filter(|_| since.elapsed() > PROBLEM_GRACE);
-            match self.publish(&finding, problem.or_else(|| self.kept_directory())).await {
+            let problem = self.full_disk().or(problem).or_else(|| self.kept_directory());
+            match self.publish(&finding, problem).await {
                 Ok(()) => reported = Some((finding.role, Instant::now())),
                 Err(error) => debug!("cannot report the server's state: {error}"),
             }
         }
+    }
+
+    /// It comes first, because it causes most other problems.
+    fn full_disk(&self) -> Option<String> {
+        let is_full = |name: &&str| {
+            let found = self.server.with_file("look at", name, |path| Ok(rustix::fs::statvfs(path)?));
+            found.is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) < FREE_BYTES_MIN)
+        };
+        let path = self.server.data_dir().join(["", "pg_wal"].into_iter().find(is_full)?);
+        Some(format!(
+            "the disk of {} has less than {} left; free some space",
+            path.display(),
+            size(FREE_BYTES_MIN)
+        ))
     }
 
     fn kept_directory(&self) -> Option<String> {
