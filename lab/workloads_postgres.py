@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import install
+import postgres_operations
 import postgres_scenarios
 import postgres_setups
 from lifecycle_lab import PATIENCE_S, Say, units
@@ -19,7 +20,7 @@ NEEDED = (*install.NEEDED, "pg_createcluster", "pgrep", "curl")
 PACKAGES = f"{install.PACKAGES} postgresql procps curl"
 SCENARIOS = {
     each.__name__.replace("_", "-"): each
-    for each in (*postgres_scenarios.SCENARIOS, *postgres_setups.SCENARIOS, random_faults, beside_patroni)
+    for each in (*postgres_scenarios.SCENARIOS, *postgres_setups.SCENARIOS, *postgres_operations.SCENARIOS, random_faults, beside_patroni)
 }
 ON_REQUEST = ("beside-patroni",)
 # `expire` and `acquire-after` in seconds. The first pair leaves a busy machine more time to fence.

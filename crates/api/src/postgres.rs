@@ -166,6 +166,8 @@ open_enum! {
     Mode {
         /// Commits wait for a standby that is in sync.
         Sync = "sync",
+        /// Commits always wait for the standby.
+        Strict = "strict",
         /// Commits do not wait.
         Async = "async",
     }

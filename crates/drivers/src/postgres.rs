@@ -40,6 +40,8 @@ pub struct Options {
     pub password_file: PathBuf,
     /// In asynchronous mode, how many bytes of WAL a standby may lack and still take over. `None` in synchronous mode.
     pub max_lag: Option<u64>,
+    /// Whether commits wait for the standby however long it is away.
+    pub is_strict: bool,
     /// How long a standby may make no progress before the primary goes on without it.
     pub standby_timeout: Duration,
     /// Whether a diverged data directory may be overwritten without keeping a copy.
@@ -84,9 +86,11 @@ impl Settings for Postgres {
             );
         };
         let timeout = keys.get::<Period>("standby-timeout")?.map(|timeout| keys.limit(&timeout));
+        let mode = keys.get::<String>("mode")?;
         let options = Options {
             password_file,
-            max_lag: max_lag(keys)?,
+            max_lag: max_lag(keys, mode.as_ref().map_or("sync", |mode| mode.get_ref()))?,
+            is_strict: mode.is_some_and(|mode| mode.get_ref() == "strict"),
             standby_timeout: timeout.unwrap_or(STANDBY_TIMEOUT_DEFAULT),
             discard_diverged: keys.get("discard-diverged")?.is_some_and(Spanned::into_inner),
             owner: keys.get("owner")?.map_or_else(|| OWNER_DEFAULT.to_owned(), Spanned::into_inner),
@@ -145,11 +149,10 @@ fn data_dir(written: &Spanned<String>, keys: &mut Keys<'_>) -> Result<PathBuf, R
         .map_err(|why| keys.problem(written.span(), why.cause(), why.advice().unwrap_or_default()))
 }
 
-fn max_lag(keys: &mut Keys<'_>) -> Result<Option<u64>, Reported> {
-    let (mode, written) = (keys.get::<String>("mode")?, keys.get::<String>("max-lag")?);
-    match (mode.as_ref().map_or("sync", |mode| mode.get_ref()), written) {
-        ("sync", None) => Ok(None),
-        ("sync", Some(lag)) => Err(keys.problem(
+fn max_lag(keys: &mut Keys<'_>, mode: &str) -> Result<Option<u64>, Reported> {
+    match (mode, keys.get::<String>("max-lag")?) {
+        ("sync" | "strict", None) => Ok(None),
+        ("sync" | "strict", Some(lag)) => Err(keys.problem(
             lag.span(),
             "`max-lag` needs asynchronous mode",
             "add mode = \"async\", or remove it",
@@ -162,7 +165,7 @@ fn max_lag(keys: &mut Keys<'_>) -> Result<Option<u64>, Reported> {
                 "write a size in kB, MB or GB, as in \"16MB\"",
             )
         }),
-        _ => Err(keys.problem(keys.span("mode"), "unknown mode", "write \"sync\" or \"async\"")),
+        _ => Err(keys.problem(keys.span("mode"), "unknown mode", "write \"sync\", \"strict\" or \"async\"")),
     }
 }
 

@@ -38,8 +38,10 @@ pub(crate) struct Instance {
     /// This server's port, and the other one's until that has reported its own.
     pub(crate) port: u16,
     pub(crate) password_file: PathBuf,
-    // These four are documented in `Options`.
+    // The rest is documented in `Options`. An agent of an earlier release writes only those without a default.
     pub(crate) max_lag: Option<u64>,
+    #[serde(default)]
+    pub(crate) is_strict: bool,
     pub(crate) standby_timeout: Duration,
     pub(crate) discard_diverged: bool,
     pub(crate) connection: String,
@@ -83,6 +85,7 @@ impl Instance {
             port: port.unwrap_or(5432),
             password_file: options.password_file.clone(),
             max_lag: options.max_lag,
+            is_strict: options.is_strict,
             standby_timeout: options.standby_timeout,
             discard_diverged: options.discard_diverged,
             connection: options.connection.clone(),

@@ -26,6 +26,8 @@ pub(super) enum Phase {
 pub(super) struct Facts {
     /// The lag limit in asynchronous mode.
     pub(super) max_lag: Option<u64>,
+    /// Whether commits wait for the standby whatever its mark is.
+    pub(super) is_strict: bool,
     pub(super) phase: Phase,
     pub(super) mark: Option<InSync>,
     pub(super) is_synchronous: bool,
@@ -40,7 +42,7 @@ pub(super) struct Facts {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {
-    /// Store `no`, and only then stop waiting for the standby.
+    /// Store `no`, and only then stop waiting for the standby. In strict mode, wait for it from then on.
     Disqualify,
     /// Make commits wait for the standby.
     Switch,
@@ -53,8 +55,12 @@ pub(super) enum Action {
 impl Facts {
     pub(super) fn action(&self) -> Option<Action> {
         let is_too_far = self.max_lag.is_some_and(|limit| self.lag.is_none_or(|lag| lag > limit));
-        if self.is_gone || self.is_in_doubt || is_too_far || self.mark == Some(InSync::Diverged) {
-            let is_settled = self.phase == Phase::Alone && !self.is_synchronous && !self.may_be_qualified();
+        // A standby for which commits go on waiting keeps all that were acknowledged.
+        let is_passed = if self.is_strict { !self.is_synchronous } else { self.is_gone };
+        if is_passed || self.is_in_doubt || is_too_far || self.mark == Some(InSync::Diverged) {
+            let is_settled = self.phase == Phase::Alone
+                && self.is_synchronous == self.is_strict
+                && !self.may_be_qualified();
             return (!is_settled).then_some(Action::Disqualify);
         }
         match self.max_lag {
@@ -101,6 +107,7 @@ mod tests {
 
     const IN_SYNC: Facts = Facts {
         max_lag: None,
+        is_strict: false,
         phase: Phase::Qualified,
         mark: Some(InSync::Yes),
         is_synchronous: true,
@@ -109,16 +116,8 @@ mod tests {
         is_gone: false,
         is_in_doubt: false,
     };
-    const ALONE: Facts = Facts {
-        phase: Phase::Alone,
-        mark: Some(InSync::No),
-        is_synchronous: false,
-        max_lag: None,
-        standby: Some(Lsn(100)),
-        lag: Some(0),
-        is_gone: false,
-        is_in_doubt: false,
-    };
+    const ALONE: Facts =
+        Facts { phase: Phase::Alone, mark: Some(InSync::No), is_synchronous: false, ..IN_SYNC };
 
     #[test]
     fn a_standby_qualifies_only_after_it_has_everything_that_did_not_wait() {
@@ -145,6 +144,15 @@ mod tests {
             assert_eq!(Facts { mark: Some(mark), ..ALONE }.action(), Some(Action::Disqualify));
         }
         assert_eq!(Facts { mark: Some(InSync::Diverged), ..ALONE }.action(), None);
+    }
+
+    #[test]
+    fn in_strict_mode_a_lost_standby_stays_in_sync_and_commits_wait() {
+        let lost = |facts| Facts { is_strict: true, is_gone: true, standby: None, ..facts };
+        assert_eq!(lost(IN_SYNC).action(), None);
+        assert_eq!(lost(ALONE).action(), Some(Action::Disqualify));
+        assert_eq!(Facts { is_synchronous: true, is_in_doubt: true, ..lost(ALONE) }.action(), None);
+        assert_eq!(Facts { is_in_doubt: true, ..lost(IN_SYNC) }.action(), Some(Action::Disqualify));
     }
 
     #[test]

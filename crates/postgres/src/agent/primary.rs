@@ -88,7 +88,11 @@ impl<'a> Primary<'a> {
                 .zip(self.standby)
                 .map(|(sending, standby)| sending.flushed.bytes_since(standby)),
             replay_lag: self.previous.and_then(|sending| sending.unreplayed),
-            problem: self.doubt().or_else(|| self.settings.problem()).or_else(|| self.trouble.clone()),
+            problem: self
+                .stall()
+                .or_else(|| self.doubt())
+                .or_else(|| self.settings.problem())
+                .or_else(|| self.trouble.clone()),
             ..Finding::new(ServerRole::Primary)
         };
         match result {
@@ -96,6 +100,7 @@ impl<'a> Primary<'a> {
                 self.session = Some(session);
                 Finding {
                     is_busy: matches!(self.phase, Phase::Unknown | Phase::Switching | Phase::Waiting(_))
+                        && !self.is_gone()
                         && self.server.instance.max_lag.is_none(),
                     ..finding
                 }
@@ -133,12 +138,13 @@ impl<'a> Primary<'a> {
         let Some((mark, _)) = self.mark.clone() else { return viewed };
         let facts = Facts {
             max_lag: self.server.instance.max_lag,
+            is_strict: self.server.instance.is_strict,
             phase: self.phase,
             mark,
             is_synchronous: sending.is_synchronous,
             standby: sending.standby,
             lag: sending.lag(),
-            is_gone: self.progressed_at.elapsed() > self.server.instance.standby_timeout,
+            is_gone: self.is_gone(),
             // Another replica may have taken the slot while the standby was away.
             is_in_doubt: self.doubt().is_some() || sending.address.is_some_and(|it| Some(it) != self.address),
         };
@@ -192,6 +198,17 @@ impl<'a> Primary<'a> {
         self.previous = Some(sending);
     }
 
+    fn is_gone(&self) -> bool {
+        self.progressed_at.elapsed() > self.server.instance.standby_timeout
+    }
+
+    fn stall(&self) -> Option<String> {
+        let peer = &self.server.instance.peer;
+        (self.server.instance.is_strict && self.is_gone()).then(|| {
+            format!("NO COMMIT SUCCEEDS until {peer} streams again; to go on alone, set mode = \"sync\" in fenced.toml, and reload")
+        })
+    }
+
     /// Why commits may be acknowledged without the standby.
     fn doubt(&self) -> Option<String> {
         let unsynchronized =
@@ -221,8 +238,8 @@ impl<'a> Primary<'a> {
                 self.mark = Some((Some(self.marks.disqualify_peer(token, None).await?), Instant::now()));
                 self.phase = Phase::Alone;
                 state.set(Flag::Replicated, false)?;
-                session.set_synchronous(false).await?;
-                if facts.may_be_qualified() {
+                session.set_synchronous(facts.is_strict).await?;
+                if facts.may_be_qualified() && !facts.is_strict {
                     warn!("{peer} is not in sync; going on alone, without automatic failover");
                 }
             }

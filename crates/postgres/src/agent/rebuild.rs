@@ -80,9 +80,12 @@ impl Rebuild<'_> {
     }
 
     /// Confirms that the other site has every acknowledged commit, and that no `yes` for this site is on its way. Returns this site's mark.
+    ///
+    /// A strict primary leaves a lost standby its `yes`, so that one gives it up here.
     async fn confirm_dispensable(&self) -> Result<InSync> {
         let (own, peer) = self.marks.read().await?;
         let dispensable = |mark: Option<&InSync>| {
+            let mark = mark.filter(|mark| !self.server.instance.is_strict || **mark != InSync::Yes);
             if may_take_over(mark) || peer.mark != Some(InSync::Yes) {
                 return Err(Error::Blocked("the standby needs a rewind or a base backup, but may have commits that no other site has".to_owned()));
             }

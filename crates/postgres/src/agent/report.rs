@@ -123,7 +123,11 @@ impl<'a> Reporter<'a> {
     async fn publish(&self, finding: &Finding, problem: Option<String>) -> Result<()> {
         let (view, instance) = (self.marks.view().await?, &self.server.instance);
         let stored = |name| value(&view.ticket, &instance.site, name);
-        let mode = if instance.max_lag.is_some() { Mode::Async } else { Mode::Sync };
+        let mode = match instance.max_lag {
+            Some(_) => Mode::Async,
+            None if instance.is_strict => Mode::Strict,
+            None => Mode::Sync,
+        };
         let mut wanted = vec![
             (ROLE, Some(finding.role.to_string())),
             (MODE, Some(mode.to_string())),

@@ -12,7 +12,7 @@ use crate::error::{Error, Result};
 use crate::marks::{Marks, Side, may_take_over};
 use crate::replication::Receiving;
 use crate::server::{POLL_EVERY, Server};
-use crate::sql::Session;
+use crate::sql::{NAME, Session};
 use crate::state::{Flag, RECOVERY_SIGNAL};
 
 /// How long the agent may take to start a standby, or to finish a step. It holds the lock for longer only while it rebuilds the standby.
@@ -86,7 +86,7 @@ async fn lock_working_standby(server: &Server) -> Result<Locked> {
     Ok(lock)
 }
 
-/// Promotes the standby in place. Its commits do not wait until the agent has found the other site following.
+/// Promotes the standby in place. Except in strict mode, its commits do not wait until the agent has found the other site following.
 pub(crate) async fn promote(data_dir: &Path, token: u64, within: Duration) -> Result<String> {
     let server = Server::published(data_dir)?;
     let _lock = server.state.lock(AGENT_WITHIN).await?;
@@ -97,11 +97,12 @@ pub(crate) async fn promote(data_dir: &Path, token: u64, within: Duration) -> Re
         Some(session) if !session.is_in_recovery().await? => {
             return Ok("PostgreSQL is primary already".to_owned());
         }
-        Some(session) => promote_in(&session).await?,
+        Some(session) => promote_in(&session, server.instance.is_strict).await?,
         // The agent creates the slot.
         None => {
+            let names = if server.instance.is_strict { NAME } else { "" };
             let settings =
-                [("wal_retrieve_retry_interval", RETRY_AT_ONCE), ("synchronous_standby_names", "")];
+                [("wal_retrieve_retry_interval", RETRY_AT_ONCE), ("synchronous_standby_names", names)];
             server.promote_by_signal(&settings).await?;
             let options = server.read("postmaster.opts")?;
             INHERITED_LIMITS.iter().any(|(setting, _)| options.contains(&format!("--{setting}=")))
@@ -119,11 +120,11 @@ pub(crate) async fn promote(data_dir: &Path, token: u64, within: Duration) -> Re
 }
 
 /// Returns whether the server runs with the limits of its last primary.
-async fn promote_in(session: &Session) -> Result<bool> {
+async fn promote_in(session: &Session, is_strict: bool) -> Result<bool> {
     session.ensure_slot().await?;
     session.run(&format!("ALTER SYSTEM SET wal_retrieve_retry_interval = '{RETRY_AT_ONCE}'")).await?;
     // This also makes the last setting take effect.
-    session.set_synchronous(false).await?;
+    session.set_synchronous(is_strict).await?;
     let sql = format!("SELECT pg_promote(false), {} IS NOT NULL", raised_limits_sql());
     let has_inherited_limits = session.run(&sql).await?.is_true(1);
     let mut dismiss_at = Instant::now() + READERS_WITHIN;
