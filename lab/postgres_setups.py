@@ -8,7 +8,7 @@ from pathlib import Path
 from lifecycle_lab import PATIENCE_S, Host
 from machine import until
 from postgres_lab import PostgresLab, expect
-from postgres_scenarios import REWOUND, Figures, Scenario, delete_kept, diverge, leave_behind
+from postgres_scenarios import REWOUND, Figures, Scenario, delete_kept, diverge, leave_behind, paused
 
 
 def as_postgres(lab: PostgresLab, script: str) -> list[str]:
@@ -16,31 +16,56 @@ def as_postgres(lab: PostgresLab, script: str) -> list[str]:
 
 
 @contextlib.contextmanager
-def archiving(lab: PostgresLab, delay_s: float = 0) -> Iterator[Path]:
-    """Both sites share an archive. It takes a restart of both servers, which leaves the roles as they were."""
-    archive, file = lab.shared / "archive", f"{lab.etc}/conf.d/archive.conf"
-    archive.mkdir()
-    archive.chmod(0o777)
-    there = "/srv/lab/archive"
-    settings = f"archive_mode = on\narchive_command = 'sleep {delay_s}; cp %p {there}/%f.new && mv {there}/%f.new {there}/%f'\n"
+def restarted_with(lab: PostgresLab, settings: str) -> Iterator[None]:
+    """Both servers run with these settings, in the roles that they had."""
+    file = f"{lab.etc}/conf.d/scenario.conf"
 
-    def restart_with(script: str) -> None:
+    def restart_after(script: str) -> None:
         for host in lab.sites:
-            host.run("sh", "-c", script, f"{settings}restore_command = 'cp {there}/%f %p 2>/dev/null'")
+            host.run("sh", "-c", script, settings)
         for _ in lab.sites:
-            standby = lab.heal()[1]
-            lab.stop_server(standby)
-            lab.heal()
-            lab.move_to(standby)
+            lab.move_to(lab.heal()[1])
         lab.heal()
 
-    restart_with(f'echo "$0" >{file}')
+    restart_after(f'echo "$0" >{file}')
     try:
-        yield archive
+        yield
     finally:
         lab.heal()
-        restart_with(f"rm {file}")
+        restart_after(f"rm {file}")
+
+
+@contextlib.contextmanager
+def archiving(lab: PostgresLab, delay_s: float = 0) -> Iterator[Path]:
+    """Both sites share a directory as their archive."""
+    archive, there = lab.shared / "archive", "/srv/lab/archive"
+    archive.mkdir()
+    archive.chmod(0o777)
+    store = f"sleep {delay_s}; cp %p {there}/%f.new && mv {there}/%f.new {there}/%f"
+    try:
+        with restarted_with(lab, f"archive_mode = on\narchive_command = '{store}'\nrestore_command = 'cp {there}/%f %p 2>/dev/null'"):
+            yield archive
+    finally:
         shutil.rmtree(archive)
+
+
+@contextlib.contextmanager
+def decoding(lab: PostgresLab) -> Iterator[bool]:
+    """With logical decoding. Yields whether the standby copies slots."""
+    copies = int(lab.version) >= 17
+    with restarted_with(lab, "wal_level = logical" + "\nsync_replication_slots = on\nhot_standby_feedback = on" * copies):
+        try:
+            yield copies
+        finally:
+            lab.heal()
+            # A standby cannot drop a copy, and removes it by itself.
+            logical = "FROM pg_replication_slots WHERE slot_type = 'logical'"
+
+            def is_dropped(host: Host) -> bool:
+                lab.psql(host, f"SELECT pg_drop_replication_slot(slot_name) {logical}")
+                return lab.sql(host, f"SELECT count(*) {logical}") == "0"
+
+            until("the slots are gone", lambda: all([is_dropped(host) for host in lab.sites]), PATIENCE_S)  # noqa: C419
 
 
 @contextlib.contextmanager
@@ -221,6 +246,35 @@ def own_file_system(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
     return None
 
 
+def logical_consumer(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
+    """A consumer that confirms nothing does not hold a move up. Its slot follows the primary, or `check` says that it does not."""
+    with decoding(lab) as copies:
+        expect(("slots are lost" in primary.out("sitegate", "check")) != copies, "check tells whether slots survive")
+        lab.sql(primary, f"SELECT pg_create_logical_replication_slot('feed', 'test_decoding', false, false{', true' * copies})")
+        peek = "SELECT count(*) FROM pg_logical_slot_peek_changes('feed', NULL, NULL) WHERE data LIKE '%: -77'"
+
+        def is_copied(source: Host) -> bool:
+            lab.sql(source, "SELECT pg_log_standby_snapshot()", "SELECT count(*) FROM pg_logical_slot_get_changes('feed', NULL, NULL)")
+            return bool(lab.sql(lab.other(source), "SELECT 1 FROM pg_replication_slots WHERE synced AND NOT temporary"))
+
+        if copies:
+            until("the slot is copied", lambda: is_copied(primary), PATIENCE_S)
+        with service(lab, primary, "exec pg_recvlogical --dbname=postgres --slot=feed --start --file=/dev/null --fsync-interval=0"):
+            until("it streams", lambda: lab.sql(primary, "SELECT count(*) FROM pg_stat_replication") == "2", PATIENCE_S)
+            lab.signal(primary, "STOP", "pg_recvlogical")
+            figures = paused(lab, lambda: lab.move_to(standby), standby)
+            lab.signal(primary, "KILL", "pg_recvlogical")
+        if copies:
+            lab.heal()
+            until("the slot is copied back", lambda: is_copied(standby), PATIENCE_S)
+            lab.sql(standby, "INSERT INTO commits VALUES (-77)")
+            standby.end()
+            lab.expect_writes(primary)
+            expect(lab.sql(primary, peek) == "1", "the consumer gets the last change after a failover")
+            lab.sql(primary, "DELETE FROM commits WHERE id = -77")
+    return figures
+
+
 SCENARIOS: list[Scenario] = [
     namesake,
     recovery_target,
@@ -233,4 +287,5 @@ SCENARIOS: list[Scenario] = [
     revoked,
     locked_down,
     own_file_system,
+    logical_consumer,
 ]

@@ -7,6 +7,7 @@ use std::process::Command;
 use sitegate_drivers::postgres::Options;
 use sitegate_fence_config::Config as FenceConfig;
 
+use crate::control::{Control, RECOVERY_TARGETS};
 use crate::error::{Error, Result};
 use crate::instance::{levels, read_password};
 use crate::layout::{Layout, QUICK_PROGRAM_WITHIN, debian_cluster};
@@ -16,6 +17,8 @@ use crate::state::State;
 
 /// The first version with the role `pg_checkpoint` and `pg_rewind --config-file`.
 const VERSION_MIN: u32 = 15;
+/// The first version whose standby copies logical slots.
+const SLOT_SYNC_VERSION: u32 = 17;
 
 /// A setting, whether a value will do, and the advice otherwise.
 type Rule = (&'static str, fn(&str) -> bool, &'static str);
@@ -124,8 +127,7 @@ async fn check_one(data_dir: &Path, options: &Options, is_new: bool, found: &mut
             return Ok(());
         }
     }
-    let control =
-        program_output(&layout, &owner, "pg_controldata", data_dir).await.map(crate::control::Control);
+    let control = program_output(&layout, &owner, "pg_controldata", data_dir).await.map(Control);
     let has_checksums = control.as_ref().is_ok_and(|control| {
         control.field::<u32>("Data page checksum version").is_ok_and(|version| version > 0)
     });
@@ -143,7 +145,35 @@ async fn check_one(data_dir: &Path, options: &Options, is_new: bool, found: &mut
                 .then(|| format!("{name} is '{value}' in {}: {advice}", layout.config_file.display())),
         );
     }
+    check_recovery(&layout, &owner, major, found).await?;
     check_access(&layout, &owner, found).await
+}
+
+/// What a standby would lose, or never replay.
+async fn check_recovery(layout: &Layout, owner: &Owner, major: u32, found: &mut Findings) -> Result<()> {
+    let setting = async |name| layout.setting(owner, name).await;
+    if setting("wal_level").await? == "logical" {
+        if major < SLOT_SYNC_VERSION {
+            found.warnings.push(format!(
+                "logical replication slots are lost in a move or failover: PostgreSQL copies them from version {SLOT_SYNC_VERSION} on"
+            ));
+        } else if setting("sync_replication_slots").await? != "on"
+            || setting("hot_standby_feedback").await? != "on"
+        {
+            found.warnings.push(
+                "logical replication slots are lost in a move or failover: set sync_replication_slots and hot_standby_feedback to on"
+                    .to_owned(),
+            );
+        }
+    }
+    for name in RECOVERY_TARGETS {
+        if !setting(name).await?.is_empty() {
+            found.warnings.push(format!(
+                "{name} is set, which only a restore needs: a standby with it is no failover target"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// A tunnel or an included file may let the other site in, so these are warnings.

@@ -7,6 +7,15 @@ use crate::error::Result;
 use crate::sql::{NAME, Session};
 use crate::wal::Lsn;
 
+/// The slots that a standby has from its time as primary. They would keep WAL for ever, and PostgreSQL cannot copy a logical slot over one
+/// of its name. The columns for that exist since version 17.
+pub(crate) fn leftover_slots_sql() -> String {
+    format!(
+        "FROM pg_replication_slots slot WHERE NOT active
+            AND (slot_name = '{NAME}' OR to_jsonb(slot) @> '{{\"failover\": true, \"synced\": false}}')"
+    )
+}
+
 /// As a primary sees it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sending {
@@ -62,7 +71,7 @@ pub(crate) struct Receiving {
     pub(crate) replayed: Lsn,
     /// The bytes that it has received and not replayed.
     pub(crate) unreplayed: u64,
-    /// Whether the slot from its time as primary is left, which would keep WAL for ever.
+    /// Whether it has [leftover slots](leftover_slots_sql).
     pub(crate) has_slot: bool,
     /// Whether it was started with a recovery target.
     pub(crate) has_target: bool,
@@ -74,8 +83,8 @@ impl Receiving {
         let targets = RECOVERY_TARGETS.map(|name| format!("current_setting('{name}')")).join(" || ");
         let sql = format!(
             "SELECT pg_last_wal_replay_lsn(), (SELECT latest_end_lsn FROM pg_stat_wal_receiver WHERE status = 'streaming'),
-                EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = '{NAME}' AND NOT active), {targets} <> '',
-                pg_last_wal_receive_lsn()"
+                EXISTS (SELECT {}), {targets} <> '', pg_last_wal_receive_lsn()",
+            leftover_slots_sql()
         );
         let row = session.run(&sql).await?;
         let replayed: Lsn = row.require(0)?;

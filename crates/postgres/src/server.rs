@@ -22,7 +22,7 @@ use crate::layout::QUICK_PROGRAM_WITHIN;
 use crate::lineage::Lineage;
 use crate::owner::Owner;
 use crate::processes::{self, DirectoryId};
-use crate::sql::{NAME, Session};
+use crate::sql::{AWAITED_SLOTS, NAME, Session};
 use crate::state::{RECOVERY_SIGNAL, STANDBY_SIGNAL, State};
 use crate::wal::{Lsn, split_name};
 
@@ -346,7 +346,7 @@ impl Server {
             ("primary_slot_name", NAME),
             ("wal_retrieve_retry_interval", "1s"),
         ];
-        self.edit(&[], &settings)
+        self.edit(&[AWAITED_SLOTS], &settings)
     }
 
     /// Removes and sets settings in postgresql.auto.conf. Returns whether that is a change.

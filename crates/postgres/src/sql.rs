@@ -12,6 +12,8 @@ use crate::error::{Error, Result};
 
 /// The name of the replication role, of the slot, and of the standby in `synchronous_standby_names`.
 pub(crate) const NAME: &str = "sitegate";
+/// The setting that names the slots for which logical consumers wait.
+pub(crate) const AWAITED_SLOTS: &str = "synchronized_standby_slots";
 /// How long the server may take to accept a session, or for a statement that does little.
 pub(crate) const ANSWER_WITHIN: Duration = Duration::from_secs(4);
 /// These sessions must work while commits wait for the standby, and whatever the defaults of the database are.
@@ -70,18 +72,25 @@ impl Session {
     }
 
     /// Sets whether commits wait for the standby. The server's processes follow a moment later.
+    ///
+    /// If the standby copies logical slots, their consumers wait too: they must not get changes that a failover would undo.
     pub(crate) async fn set_synchronous(&self, is_synchronous: bool) -> Result<()> {
         let names = if is_synchronous { NAME } else { "" };
         self.run(&format!("ALTER SYSTEM SET synchronous_standby_names = '{names}'")).await?;
+        if self.run("SELECT current_setting('sync_replication_slots', true) = 'on'").await?.is_true(0) {
+            // Some versions refuse the name of a slot that does not exist.
+            self.ensure_slot(NAME).await?;
+            self.run(&format!("ALTER SYSTEM SET {AWAITED_SLOTS} = '{names}'")).await?;
+        }
         self.run("SELECT pg_reload_conf()").await.map(drop)
     }
 
     /// Replaces a slot that has lost its WAL.
-    pub(crate) async fn ensure_slot(&self) -> Result<()> {
-        let own = format!("FROM pg_replication_slots WHERE slot_name = '{NAME}'");
+    pub(crate) async fn ensure_slot(&self, name: &str) -> Result<()> {
+        let own = format!("FROM pg_replication_slots WHERE slot_name = '{name}'");
         self.run(&format!(
             "SELECT pg_drop_replication_slot(slot_name) {own} AND NOT active AND (wal_status = 'lost' OR restart_lsn IS NULL);
-             SELECT pg_create_physical_replication_slot('{NAME}', true) WHERE NOT EXISTS (SELECT {own})"
+             SELECT pg_create_physical_replication_slot('{name}', true) WHERE NOT EXISTS (SELECT {own})"
         ))
         .await
         .map(drop)

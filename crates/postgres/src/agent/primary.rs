@@ -156,7 +156,7 @@ impl<'a> Primary<'a> {
         }
         if sending.slot.is_none() {
             warn!("the standby's slot is missing or has exceeded max_slot_wal_keep_size; creating it again");
-            session.ensure_slot().await?;
+            session.ensure_slot(NAME).await?;
         }
         if let Some(password) = self.password {
             session.run(&role_statements(password)).await?;

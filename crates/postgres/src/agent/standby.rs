@@ -17,10 +17,10 @@ use crate::lineage::{Lineage, Relation};
 use crate::marks::Marks;
 use crate::peer::{Peer, Primary};
 use crate::processes;
-use crate::replication::Receiving;
+use crate::replication::{Receiving, leftover_slots_sql};
 use crate::server::Server;
 use crate::settings::Settings;
-use crate::sql::{NAME, Session};
+use crate::sql::Session;
 use crate::state::{Flag, RECOVERY_SIGNAL};
 use crate::wal::Lsn;
 
@@ -153,7 +153,9 @@ impl<'a> Standby<'a> {
             && let Ok(_lock) = self.server.state.lock(Duration::ZERO).await
             && self.server.state.gate()?.is_none()
         {
-            session.run(&format!("SELECT pg_drop_replication_slot('{NAME}')")).await?;
+            session
+                .run(&format!("SELECT pg_drop_replication_slot(slot_name) {}", leftover_slots_sql()))
+                .await?;
         }
         if self.position.is_none_or(|(before, _)| before != receiving.replayed) {
             self.position = Some((receiving.replayed, Instant::now()));

@@ -121,7 +121,7 @@ pub(crate) async fn promote(data_dir: &Path, token: u64, within: Duration) -> Re
 
 /// Returns whether the server runs with the limits of its last primary.
 async fn promote_in(session: &Session, is_strict: bool) -> Result<bool> {
-    session.ensure_slot().await?;
+    session.ensure_slot(NAME).await?;
     session.run(&format!("ALTER SYSTEM SET wal_retrieve_retry_interval = '{RETRY_AT_ONCE}'")).await?;
     // This also makes the last setting take effect.
     session.set_synchronous(is_strict).await?;
