@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import install
+import postgres_archives
 import postgres_operations
 import postgres_scenarios
 import postgres_setups
@@ -18,9 +19,10 @@ from postgres_random import random_faults
 
 NEEDED = (*install.NEEDED, "pg_createcluster", "pgrep", "curl")
 PACKAGES = f"{install.PACKAGES} postgresql procps curl"
+MODULES = (postgres_scenarios, postgres_setups, postgres_archives, postgres_operations)
 SCENARIOS = {
     each.__name__.replace("_", "-"): each
-    for each in (*postgres_scenarios.SCENARIOS, *postgres_setups.SCENARIOS, *postgres_operations.SCENARIOS, random_faults, beside_patroni)
+    for each in (*(scenario for module in MODULES for scenario in module.SCENARIOS), random_faults, beside_patroni)
 }
 ON_REQUEST = ("beside-patroni",)
 # `expire` and `acquire-after` in seconds. The first pair leaves a busy machine more time to fence.

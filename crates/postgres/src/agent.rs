@@ -20,6 +20,7 @@ use crate::marks::Marks;
 use crate::peer::Peer;
 use crate::server::Server;
 
+mod archive;
 mod kept;
 mod outside;
 mod policy;

@@ -7,7 +7,7 @@ use crate::wal::Lsn;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Lineage {
     /// Its earlier timelines, oldest first, each with the position at which the next one forked off.
-    forks: Vec<(u32, Lsn)>,
+    pub(crate) forks: Vec<(u32, Lsn)>,
     pub(crate) timeline: u32,
     /// The text of its history file.
     pub(crate) history: String,
@@ -57,6 +57,13 @@ impl Lineage {
             Some(_) if self.timeline != primary.timeline => Relation::Diverged,
             _ => Relation::Conflicts,
         }
+    }
+
+    /// Whether an earlier timeline has filled this [segment](Lsn::segment) before the next one forked off.
+    pub(crate) fn has_finished(&self, timeline: u32, segment: &str, segment_bytes: u64) -> bool {
+        self.forks
+            .iter()
+            .any(|(earlier, fork)| *earlier == timeline && *segment < *fork.segment(segment_bytes))
     }
 
     /// Each timeline with its beginning and its end.

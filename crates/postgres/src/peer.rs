@@ -15,7 +15,7 @@ use crate::error::{Error, Result};
 use crate::lineage::Lineage;
 use crate::marks::{View, value};
 use crate::server::Server;
-use crate::sql::NAME;
+use crate::sql::{ARCHIVE_SLOT, NAME};
 use crate::wal::Lsn;
 
 const PASSWORD_FILE: &str = "pgpass";
@@ -114,6 +114,21 @@ impl Peer<'_> {
             "SELECT greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) WHERE pg_is_in_recovery()";
         let text = self.query(sql, QUERY_WITHIN).await?;
         text.trim().parse().map_err(|()| Error::Unexpected { what: "the standby's position", text })
+    }
+
+    /// A position before which the primary has archived all WAL. A segment is marked for the archiver only some time after its end.
+    pub(crate) async fn first_unarchived(self, segment_bytes: u64) -> Result<Lsn> {
+        let sql = format!(
+            "SELECT least(pg_current_wal_flush_lsn(), (SELECT restart_lsn FROM pg_replication_slots WHERE slot_name = '{ARCHIVE_SLOT}')),
+                (SELECT min(substr(name, 9, 16) COLLATE \"C\") FROM pg_ls_dir('pg_wal/archive_status', true, false) name
+                 WHERE name ~ '^[0-9A-F]{{24}}[.]ready$')"
+        );
+        let text = self.query(&sql, QUERY_WITHIN).await?;
+        let first = text.trim().split_once('|').and_then(|(flushed, waiting)| {
+            let finished = Lsn(flushed.parse::<Lsn>().ok()?.0.saturating_sub(segment_bytes));
+            Some(Lsn::of_segment(waiting, segment_bytes).map_or(finished, |waiting| waiting.min(finished)))
+        });
+        first.ok_or(Error::Unexpected { what: "the archiver's position", text })
     }
 
     /// The locations of the tablespaces that lie outside the data directory.

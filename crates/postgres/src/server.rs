@@ -88,7 +88,7 @@ impl Server {
     }
 
     /// The reverse of [`read`](Self::read).
-    fn write(&self, name: &str, text: &str) -> Result<()> {
+    pub(crate) fn write(&self, name: &str, text: &str) -> Result<()> {
         let bytes: Vec<u8> = text.chars().filter_map(|c| u8::try_from(c).ok()).collect();
         self.with_file("write", name, |path| {
             durable::write_with_mode(path, &bytes, PRIVATE_FILE).map_err(|error| error.source)
@@ -393,7 +393,7 @@ impl Server {
     }
 }
 
-fn history_file(timeline: u32) -> String {
+pub(crate) fn history_file(timeline: u32) -> String {
     format!("pg_wal/{timeline:08X}.history")
 }
 

@@ -14,7 +14,9 @@ const QUERY: &str = "
     SELECT (SELECT coalesce(sourcefile || ':' || sourceline || ': ', '') || error FROM files
             WHERE error <> 'setting could not be applied' AND error NOT LIKE '%without restarting%' ORDER BY seqno LIMIT 1),
         (SELECT lower(setting) FROM files WHERE lower(name) = 'synchronous_commit' ORDER BY seqno DESC LIMIT 1),
-        current_setting('fsync') = 'on'";
+        current_setting('fsync') = 'on', current_setting('archive_mode') = 'on' AND current_setting('restore_command') <> '',
+        (SELECT last_failed_wal FROM pg_stat_archiver WHERE last_failed_time > coalesce(last_archived_time, '-infinity')
+            AND current_setting('archive_mode') <> 'off' AND NOT pg_is_in_recovery())";
 
 /// What was wrong at the last reading.
 #[derive(Debug, Default)]
@@ -25,6 +27,10 @@ pub(crate) struct Settings {
     /// Why commits do not wait for the standby's disk.
     pub(crate) unsynchronized: Option<String>,
     lacks_fsync: bool,
+    /// Whether only the primary archives, and the archive can be read.
+    pub(crate) has_archive: bool,
+    /// The file on which the archiver fails.
+    unarchived: Option<String>,
 }
 
 impl Settings {
@@ -43,6 +49,8 @@ impl Settings {
             unsynchronized: (row.get(1).filter(|value| !waits(value)))
                 .map(|value| format!("synchronous_commit is {value}, so a failover would lose commits; set it to on")),
             lacks_fsync: !row.is_true(2),
+            has_archive: row.is_true(3),
+            unarchived: row.get(4),
         };
         Ok(())
     }
@@ -52,6 +60,12 @@ impl Settings {
         let fsync = || {
             self.lacks_fsync.then(|| "fsync is off, so a power cut loses commits; set it to on".to_owned())
         };
-        self.mistake.clone().or_else(fsync)
+        let archiver = || {
+            Some(format!(
+                "archiving {} fails, so WAL piles up; see the server's log",
+                self.unarchived.as_ref()?
+            ))
+        };
+        self.mistake.clone().or_else(fsync).or_else(archiver)
     }
 }

@@ -12,6 +12,8 @@ use crate::error::{Error, Result};
 
 /// The name of the replication role, of the slot, and of the standby in `synchronous_standby_names`.
 pub(crate) const NAME: &str = "sitegate";
+/// The slot with which a standby keeps the WAL that its primary has not archived.
+pub(crate) const ARCHIVE_SLOT: &str = "sitegate_archive";
 /// The setting that names the slots for which logical consumers wait.
 pub(crate) const AWAITED_SLOTS: &str = "synchronized_standby_slots";
 /// How long the server may take to accept a session, or for a statement that does little.

@@ -9,6 +9,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tracing::{error, info, warn};
 
+use super::archive;
 use super::policy::{Action, Facts, Phase};
 use super::report::Finding;
 use crate::error::{Error, Result};
@@ -25,6 +26,7 @@ use crate::wal::Lsn;
 const VIEW_EVERY: Duration = Duration::from_secs(1);
 /// How long the other site may fail to confirm that it is the one that streams, before the switch begins anew.
 const CONFIRM_WITHIN: Duration = Duration::from_secs(20);
+const COMPLETE_AGAIN_AFTER: Duration = Duration::from_secs(5);
 
 pub(super) struct Primary<'a> {
     server: &'a Server,
@@ -37,6 +39,8 @@ pub(super) struct Primary<'a> {
     phase: Phase,
     /// Holds the one task of [`Phase::Switching`], and aborts it when dropped.
     switching: JoinSet<Result<Lsn>>,
+    /// Likewise for [`archive::complete`], and when to try it, until it has succeeded.
+    archiving: (JoinSet<Result<()>>, Option<Instant>),
     /// The standby's mark, and when it was read or written.
     mark: Option<(Option<InSync>, Instant)>,
     previous: Option<Sending>,
@@ -61,6 +65,7 @@ impl<'a> Primary<'a> {
             settings: Settings::default(),
             phase: Phase::Unknown,
             switching: JoinSet::new(),
+            archiving: (JoinSet::new(), Some(Instant::now())),
             mark: None,
             previous: None,
             standby: None,
@@ -164,7 +169,19 @@ impl<'a> Primary<'a> {
             self.server.remove(RECOVERY_SIGNAL)?;
             self.password = None;
         }
+        self.complete_archive();
         viewed
+    }
+
+    fn complete_archive(&mut self) {
+        let (task, due_at) = &mut self.archiving;
+        if let Some(Ok(Err(error))) = task.try_join_next() {
+            warn!("cannot complete the WAL archive yet: {error}");
+            *due_at = Some(Instant::now() + COMPLETE_AGAIN_AFTER);
+        }
+        if due_at.take_if(|at| *at <= Instant::now()).is_some() {
+            task.spawn(archive::complete(self.server.clone()));
+        }
     }
 
     /// Also restores this site's `yes`: a primary has every commit, whatever somebody has set.

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use sitegate_api::Wanted;
 use sitegate_api::postgres::{InSync, ServerRole};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
 
+use super::archive;
 use super::rebuild::{Rebuild, Remedy, SHUTDOWN_WITHIN};
 use super::report::{Finding, Reporter};
 use crate::control::{Control, RECOVERY_TARGETS, raised_limits_sql};
@@ -28,8 +29,9 @@ use crate::wal::Lsn;
 const RETRY_AFTER: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(5));
 /// How often a streaming standby checks its mark and its settings.
 const REVIEW_EVERY: Duration = Duration::from_secs(5);
-/// How long a standby must stand still before WAL that the primary lacks counts as lost: it may come from an archive.
-const STUCK_AFTER: Duration = Duration::from_secs(5);
+const RELEASE_WITHIN: Duration = Duration::from_secs(2);
+/// How long a standby must stand still before WAL that the primary lacks counts as lost: without an archive, and with one.
+const STUCK_AFTER: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(60)];
 /// How often a rewind may succeed without making the standby stream.
 const REWINDS_MAX: u32 = 2;
 
@@ -205,6 +207,12 @@ impl<'a> Standby<'a> {
             return Ok(false);
         }
         self.reviewed_at = Some(Instant::now());
+        if let Some(session) = &self.session {
+            // Until the next review, the standby only keeps more WAL.
+            let _ =
+                timeout(RELEASE_WITHIN, archive::release(self.server, session, self.settings.has_archive))
+                    .await;
+        }
         self.adapt_limits().await?;
         self.attach().await.map(|_| true)
     }
@@ -345,7 +353,8 @@ impl<'a> Standby<'a> {
     fn is_left_behind(&self, primary: &Primary, control: &Control) -> Result<bool> {
         let segment_bytes = control.segment_bytes()?;
         let is_lost = |(replayed, since): (Lsn, Instant)| {
-            since.elapsed() > STUCK_AFTER && replayed.segment(segment_bytes) < primary.oldest_segment
+            since.elapsed() > STUCK_AFTER[usize::from(self.settings.has_archive)]
+                && replayed.segment(segment_bytes) < primary.oldest_segment
         };
         Ok(self.session.is_some() && self.position.is_some_and(is_lost))
     }

@@ -81,7 +81,9 @@ pub(crate) async fn stop(data_dir: &Path, within: Duration) -> Result<String> {
     };
     state.fence().await?;
     if let Ok(count @ 1..) = server.unarchived() {
-        outln!("{count} WAL files were not archived, so the archive has a gap; take a new base backup");
+        outln!(
+            "{count} WAL files are not archived yet; the next primary archives them, if it has a restore_command"
+        );
     }
     let peer = &server.instance.peer;
     Ok(match handed_over {
