@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from lifecycle_lab import PATIENCE_S, Host
 from machine import until
 from postgres_lab import MANUAL, PostgresLab, expect
-from postgres_scenarios import REWOUND, Figures, Scenario, diverge
+from postgres_scenarios import CLONED, REWOUND, Figures, Scenario, diverge
 from postgres_setups import as_postgres, restarted_with
 
 REPOSITORY = "/srv/lab/repository"
@@ -79,4 +79,25 @@ def archive_without_gap(lab: PostgresLab, primary: Host, standby: Host) -> Figur
     return None
 
 
-SCENARIOS: list[Scenario] = [archive_without_gap]
+def lose_data(lab: PostgresLab, standby: Host) -> None:
+    lab.stop_server(standby)
+    lab.expect_mark(standby, "no")
+    standby.run("sh", "-c", f"rm -r {lab.data}; systemctl start sitegate-postgres")
+
+
+def clone_from_backup(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
+    """The backup is from an earlier timeline. A command that fails half-way gives way to a base backup, which is throttled."""
+    with backed_up(lab), lab.configured(MANUAL.block("toml", "clone-command").strip()):
+        lab.move_to(standby)
+        lab.heal()
+        lose_data(lab, primary)
+        lab.judge()
+        expect(lab.logged(primary, "cloning with") == 1 and not lab.logged(primary, CLONED), "no base backup is taken")
+    with lab.configured('clone-command = ["/bin/sh", "-c", "touch $PGDATA/half; false"], max-rate = "20MB"'):
+        standby = lab.heal()[1]
+        lose_data(lab, standby)
+        until("the base backup is throttled", lambda: lab.pids(standby, "pg_basebackup.*--max-rate=20480k"), PATIENCE_S)
+    return None
+
+
+SCENARIOS: list[Scenario] = [archive_without_gap, clone_from_backup]

@@ -206,12 +206,12 @@ class PostgresLab(InstallLab):
     @contextlib.contextmanager
     def configured(self, keys: str) -> Iterator[None]:
         """With further keys in the level at both sites."""
-        self.reconfigure(f's/standby-timeout = "2s"/&, {keys}/')
+        self.reconfigure(f's|standby-timeout = "2s"|&, {keys}|')
         try:
             yield
         finally:
             self.heal()
-            self.reconfigure(f"s/, {keys}//")
+            self.reconfigure(r's|\(standby-timeout = "2s"\).* }|\1 }|')
 
     def reconfigure(self, script: str) -> None:
         for host in self.sites:

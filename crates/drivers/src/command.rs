@@ -98,7 +98,7 @@ fn user(keys: &mut Keys<'_>) -> Result<Option<String>, Reported> {
 }
 
 /// A command that begins with an absolute path.
-fn checked(command: Spanned<Vec<String>>, keys: &mut Keys<'_>) -> Result<Vec<String>, Reported> {
+pub(crate) fn checked(command: Spanned<Vec<String>>, keys: &mut Keys<'_>) -> Result<Vec<String>, Reported> {
     let (at, command) = (command.span(), command.into_inner());
     let Some(program) = command.first() else {
         return Err(keys.problem(

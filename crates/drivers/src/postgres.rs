@@ -2,6 +2,7 @@
 //!
 //! The work is done by the program `sitegate-postgres`, so that no daemon links a PostgreSQL client.
 
+use std::ops::RangeInclusive;
 use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
 
@@ -14,6 +15,8 @@ use sitegate_host::diagnostic::{Period, Rejected, Spanned};
 use sitegate_host::text::is_control;
 use tokio::sync::oneshot;
 
+use crate::command::checked;
+
 /// The program with the hooks and the agent. It is installed beside the daemons.
 pub const PROGRAM: &str = "sitegate-postgres";
 /// The prerequisite that keeps a stale standby from taking over.
@@ -22,6 +25,8 @@ pub const PREREQUISITE: &str = "auto in-sync eq yes";
 const OWNER_DEFAULT: &str = "postgres";
 /// One WAL segment.
 const MAX_LAG_BYTES_DEFAULT: u64 = 16 << 20;
+/// What `pg_basebackup` accepts, in bytes a second.
+const RATES: RangeInclusive<u64> = (32 << 10)..=(1 << 30);
 const STANDBY_TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 
 /// A hook or level.
@@ -46,6 +51,10 @@ pub struct Options {
     pub standby_timeout: Duration,
     /// Whether a diverged data directory may be overwritten without keeping a copy.
     pub discard_diverged: bool,
+    /// A program that fills the empty data directory in place of a base backup, with its arguments; empty for none.
+    pub clone_command: Vec<String>,
+    /// How many bytes a base backup may copy in a second.
+    pub max_rate: Option<u64>,
     /// The system user of the server, and its superuser.
     pub owner: String,
     /// Where PostgreSQL's programs are, if they are not to be searched for.
@@ -68,6 +77,8 @@ impl Settings for Postgres {
                 "max-lag",
                 "standby-timeout",
                 "discard-diverged",
+                "clone-command",
+                "max-rate",
                 "owner",
                 "bin-dir",
                 "config-file",
@@ -93,6 +104,12 @@ impl Settings for Postgres {
             is_strict: mode.is_some_and(|mode| mode.get_ref() == "strict"),
             standby_timeout: timeout.unwrap_or(STANDBY_TIMEOUT_DEFAULT),
             discard_diverged: keys.get("discard-diverged")?.is_some_and(Spanned::into_inner),
+            clone_command: keys
+                .get("clone-command")?
+                .map(|it| checked(it, keys))
+                .transpose()?
+                .unwrap_or_default(),
+            max_rate: max_rate(keys)?,
             owner: keys.get("owner")?.map_or_else(|| OWNER_DEFAULT.to_owned(), Spanned::into_inner),
             bin_dir: keys.path("bin-dir")?,
             config_file: keys.path("config-file")?,
@@ -167,6 +184,18 @@ fn max_lag(keys: &mut Keys<'_>, mode: &str) -> Result<Option<u64>, Reported> {
         }),
         _ => Err(keys.problem(keys.span("mode"), "unknown mode", "write \"sync\", \"strict\" or \"async\"")),
     }
+}
+
+fn max_rate(keys: &mut Keys<'_>) -> Result<Option<u64>, Reported> {
+    let Some(written) = keys.get::<String>("max-rate")? else { return Ok(None) };
+    let rate = bytes(written.get_ref().trim().trim_end_matches("/s")).filter(|rate| RATES.contains(rate));
+    rate.map(Some).ok_or_else(|| {
+        keys.problem(
+            written.span(),
+            "`max-rate` is not a size from 32kB to 1GB",
+            "write the bytes a second, as in \"50MB\"",
+        )
+    })
 }
 
 /// A size with one of PostgreSQL's units, which are powers of 1024.

@@ -113,7 +113,8 @@ async fn check_one(data_dir: &Path, options: &Options, is_new: bool, found: &mut
     }
     let missing = ["psql", "pg_basebackup", "pg_rewind", "pg_controldata"]
         .into_iter()
-        .map(|name| layout.bin_dir.join(name));
+        .map(|name| layout.bin_dir.join(name))
+        .chain(options.clone_command.first().map(Into::into));
     found.problems.extend(
         missing
             .filter(|path| !path.is_file())

@@ -44,6 +44,10 @@ pub(crate) struct Instance {
     pub(crate) is_strict: bool,
     pub(crate) standby_timeout: Duration,
     pub(crate) discard_diverged: bool,
+    #[serde(default)]
+    pub(crate) clone_command: Vec<String>,
+    #[serde(default)]
+    pub(crate) max_rate: Option<u64>,
     pub(crate) connection: String,
 }
 
@@ -88,6 +92,8 @@ impl Instance {
             is_strict: options.is_strict,
             standby_timeout: options.standby_timeout,
             discard_diverged: options.discard_diverged,
+            clone_command: options.clone_command.clone(),
+            max_rate: options.max_rate,
             connection: options.connection.clone(),
         }))
     }

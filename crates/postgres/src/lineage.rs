@@ -59,6 +59,12 @@ impl Lineage {
         }
     }
 
+    /// Another server, which has come the same way as far as `timeline`, and there to `end`.
+    pub(crate) fn at(&self, timeline: u32, end: Lsn) -> Self {
+        let forks = self.forks.iter().copied().filter(|(earlier, _)| *earlier < timeline).collect();
+        Self { forks, timeline, history: String::new(), end }
+    }
+
     /// Whether an earlier timeline has filled this [segment](Lsn::segment) before the next one forked off.
     pub(crate) fn has_finished(&self, timeline: u32, segment: &str, segment_bytes: u64) -> bool {
         self.forks

@@ -18,9 +18,9 @@ use super::kept::{self, STALE_SUFFIX};
 use super::outside::{self, LOST_AND_FOUND, Outside};
 use super::report::{Finding, Reporter};
 use crate::error::{Error, Result};
-use crate::lineage::Lineage;
+use crate::lineage::Relation;
 use crate::marks::{Marks, Side, may_take_over};
-use crate::peer::Peer;
+use crate::peer::{Peer, Primary};
 use crate::processes;
 use crate::server::Server;
 use crate::sql::NAME;
@@ -53,11 +53,13 @@ pub(super) struct Rebuild<'a> {
     pub(super) server: &'a Server,
     pub(super) marks: &'a Marks,
     pub(super) reporter: &'a Reporter<'a>,
+    /// Whether a clone may come from `clone-command`. Not twice in a row: its backup may lack the WAL to catch up with.
+    pub(super) may_restore: bool,
 }
 
 impl Rebuild<'_> {
     /// Applies `remedy`, and starts the standby.
-    pub(super) async fn run(&self, remedy: Remedy, primary: &Lineage) -> Result<()> {
+    pub(super) async fn run(&self, remedy: Remedy, primary: &Primary) -> Result<()> {
         let server = self.server;
         let _lock = server.state.lock(Duration::from_secs(1)).await?;
         if server.state.gate()?.is_some() {
@@ -71,11 +73,15 @@ impl Rebuild<'_> {
             if mark == InSync::Diverged {
                 self.marks.change(Side::Own, None, None, |_| Ok(InSync::No)).await?;
             }
-            self.take_base_backup().await?;
+            self.fill(primary).await?;
         }
         server.state.set(Flag::Replicated, true)?;
         server
-            .start_standby(&Peer(server).for_streaming(), Some(primary), &server.inherited_limits().await?)
+            .start_standby(
+                &Peer(server).for_streaming(),
+                Some(&primary.lineage),
+                &server.inherited_limits().await?,
+            )
             .await
     }
 
@@ -197,11 +203,16 @@ impl Rebuild<'_> {
         if !directory.exists() {
             self.create(&directory)?;
         }
-        self.store_outside(&outside)?;
+        self.delete(&outside).await
+    }
+
+    async fn delete(&self, outside: &Outside) -> Result<()> {
+        let (server, directory) = (self.server, self.directory()?);
+        self.store_outside(outside)?;
         server.state.set(Flag::Cloning, true)?;
         server.remove("global/pg_control")?;
         let doomed = server.owner.act(|| Ok([outside.contents()?, outside::entries(&directory)?].concat()));
-        for paths in doomed.map_err(unreadable())?.chunks(PATHS_AT_ONCE) {
+        for paths in doomed.map_err(Error::file("read", &directory))?.chunks(PATHS_AT_ONCE) {
             let mut command = server.owner.command("/bin/rm".as_ref());
             command.args(["--recursive", "--force", "--"]).args(paths);
             self.job("emptying the data directory", command).await?;
@@ -220,8 +231,8 @@ impl Rebuild<'_> {
         Ok(durable::write(&path, &bytes)?)
     }
 
-    /// Refuses before `pg_basebackup` would, which forces a checkpoint at the primary first. Returns the directory for WAL.
-    async fn prepare_outside(&self) -> Result<Option<PathBuf>> {
+    /// Refuses before `pg_basebackup` would, which forces a checkpoint at the primary first. Returns what the clone will fill.
+    async fn prepare_outside(&self) -> Result<Outside> {
         let server = self.server;
         let wal = self.stored_outside()?.and_then(|stored| stored.wal);
         let outside = Outside { wal, versions: Vec::new(), filled: Peer(server).tablespaces().await? };
@@ -238,12 +249,34 @@ impl Rebuild<'_> {
                 )));
             }
         }
-        self.store_outside(&outside).map(|()| outside.wal)
+        self.store_outside(&outside).map(|()| outside)
     }
 
-    async fn take_base_backup(&self) -> Result<()> {
+    /// Runs `clone-command`, and tests that the primary descends from its result.
+    async fn restore(&self, program: &str, arguments: &[String], primary: &Primary) -> Result<()> {
         let server = self.server;
-        let wal = self.prepare_outside().await?;
+        info!("cloning with {program}");
+        let mut command = server.owner.command(program.as_ref());
+        command
+            .args(arguments)
+            .envs(server.instance.layout.environment(&server.owner))
+            .env("PGDATA", server.data_dir());
+        self.job("clone-command", command).await?;
+        let control = server.control().await?;
+        // The backup's own history file may be only in the archive.
+        let (timeline, end) = control.reached()?;
+        if control.system()? == primary.system
+            && primary.lineage.at(timeline, end).relation_to(&primary.lineage) == Relation::Follows
+        {
+            return Ok(());
+        }
+        Err(Error::Blocked(
+            "clone-command has restored a backup that is not from the primary's history".to_owned(),
+        ))
+    }
+
+    async fn take_base_backup(&self, wal: Option<&Path>) -> Result<()> {
+        let server = self.server;
         info!("taking a base backup from {}", server.instance.peer);
         let mut command = server.command("pg_basebackup");
         command.arg("--pgdata").arg(server.data_dir()).args(["--dbname", &Peer(server).for_programs()]);
@@ -259,7 +292,26 @@ impl Rebuild<'_> {
         if let Some(wal) = wal {
             command.arg("--waldir").arg(wal);
         }
-        self.job("pg_basebackup", command).await?;
+        command.args(server.instance.max_rate.map(|bytes| format!("--max-rate={}k", bytes >> 10)));
+        self.job("pg_basebackup", command).await
+    }
+
+    /// Clones the primary into the empty data directory.
+    async fn fill(&self, primary: &Primary) -> Result<()> {
+        let (server, outside) = (self.server, self.prepare_outside().await?);
+        let mut is_restored = false;
+        if let Some((program, arguments)) =
+            server.instance.clone_command.split_first().filter(|_| self.may_restore)
+        {
+            let restored = self.restore(program, arguments, primary).await;
+            is_restored = restored.inspect_err(|error| warn!("{error}")).is_ok();
+            if !is_restored {
+                self.delete(&outside).await?;
+            }
+        }
+        if !is_restored {
+            self.take_base_backup(outside.wal.as_deref()).await?;
+        }
         // An empty directory that an operator has made may be open to all, and the server refuses that.
         server.with_file("change the mode of", "", |path| {
             use std::os::unix::fs::PermissionsExt;

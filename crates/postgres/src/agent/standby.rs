@@ -48,6 +48,8 @@ pub(super) struct Standby<'a> {
     /// What the last of them has found.
     trouble: Option<String>,
     rewinds: u32,
+    /// Whether it was cloned, and has not streamed since.
+    is_cloned: bool,
     /// The replayed position, and since when.
     position: Option<(Lsn, Instant)>,
     reviewed_at: Option<Instant>,
@@ -91,6 +93,7 @@ impl<'a> Standby<'a> {
             comparisons,
             trouble: None,
             rewinds: 0,
+            is_cloned: false,
             position: None,
             reviewed_at: None,
             rests: false,
@@ -114,7 +117,7 @@ impl<'a> Standby<'a> {
         if local.as_ref().is_ok_and(|receiving| receiving.is_streaming && !receiving.has_target)
             && self.review().await?
         {
-            (self.comparisons, self.trouble, self.rewinds) = Default::default();
+            (self.comparisons, self.trouble, self.rewinds, self.is_cloned) = Default::default();
             return Ok(Finding { problem: self.settings.problem(), ..Finding::new(ServerRole::Standby) });
         }
         if self.comparisons.is_due() {
@@ -294,9 +297,10 @@ impl<'a> Standby<'a> {
             let Some(remedy) = remedy else { return Ok(()) };
             self.session = None;
             self.rewinds += u32::from(remedy == Remedy::Rewind);
-            Rebuild { server, marks: self.marks, reporter: self.reporter }
-                .run(remedy, &primary.lineage)
+            Rebuild { server, marks: self.marks, reporter: self.reporter, may_restore: !self.is_cloned }
+                .run(remedy, &primary)
                 .await?;
+            self.is_cloned |= remedy != Remedy::Rewind;
             (self.starts, self.position) = (Backoff::after_start(), None);
             Ok(())
         };
