@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use sitegate_api::Wanted;
 use sitegate_api::postgres::{InSync, size};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -90,13 +91,16 @@ pub(crate) async fn ready(data_dir: &Path) -> Result<String> {
     if !server.has_data()? || server.state.is_rebuilding() {
         return Err(Error::Blocked("the standby has no complete copy of the data yet".to_owned()));
     }
-    if server.state.gate()?.is_none() {
-        server.state.ask_for_server()?;
-    }
-    let until = Instant::now() + READY_WITHIN;
-    let session = timeout(READY_WITHIN, server.connect_when_up(READY_WITHIN))
-        .await
-        .unwrap_or(Err(Error::Silent("the standby")))?;
+    let (until, marks) = (Instant::now() + READY_WITHIN, Marks::new(&server.instance));
+    let view = marks.view().await?;
+    // After a revoke, the agent starts it only when the grant is recorded.
+    let session = if view.ticket.wanted == Wanted::Revoked && server.is_stopped_primary().await {
+        None
+    } else {
+        timeout(READY_WITHIN, server.connect_when_up(READY_WITHIN))
+            .await
+            .unwrap_or(Err(Error::Silent("the standby")))?
+    };
     // A session that fails has no lag to show.
     if let Some(session) = &session
         && let Ok(Some(bytes)) = slow_replay(session).await
@@ -109,7 +113,7 @@ pub(crate) async fn ready(data_dir: &Path) -> Result<String> {
             REPLAY_WITHIN.as_secs()
         )));
     }
-    let view = Marks::new(&server.instance).view().await?;
+    let view = marks.view().await?;
     if may_take_over(view.own.as_ref()) || (view.own.is_none() && view.peer.is_none()) {
         return Ok("this site may become primary".to_owned());
     }

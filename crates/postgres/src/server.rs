@@ -104,7 +104,17 @@ impl Server {
     }
 
     pub(crate) fn is_restored(&self) -> bool {
-        self.data_dir().join(RECOVERY_SIGNAL).exists()
+        self.has_file(RECOVERY_SIGNAL)
+    }
+
+    /// Root cannot look into the directory from the sandbox of `sitegated`.
+    fn has_file(&self, name: &str) -> bool {
+        self.with_file("look at", name, Path::try_exists).unwrap_or(false)
+    }
+
+    /// Whether it was last a primary, and has been shut down cleanly.
+    pub(crate) async fn is_stopped_primary(&self) -> bool {
+        !self.is_standby() && self.control().await.is_ok_and(|control| control.has_state("shut down"))
     }
 
     pub(crate) fn has_data(&self) -> Result<bool> {
@@ -224,7 +234,7 @@ impl Server {
 
     /// Whether the next start, or the server that runs, is in recovery.
     pub(crate) fn is_standby(&self) -> bool {
-        self.data_dir().join(STANDBY_SIGNAL).exists()
+        self.has_file(STANDBY_SIGNAL)
     }
 
     /// Promotes the standby as `pg_ctl promote` does, with these settings, and waits for the end of its recovery.

@@ -19,7 +19,6 @@ use crate::processes::{self, DirectoryId};
 const RUNTIME_ROOT: &str = "/run/sitegate-postgres";
 const STATE_ROOT: &str = "/var/lib/sitegate-postgres";
 const GATE: &str = "gate";
-const ASKED_FOR: &str = "asked-for";
 const LOCK_AGAIN_AFTER: Duration = Duration::from_millis(2);
 
 /// Makes a server start in recovery. A promotion deletes it.
@@ -93,20 +92,10 @@ impl State {
     }
 
     pub(crate) fn open_gate(&self, token: u64) -> Result<()> {
-        remove(&self.runtime_file(ASKED_FOR))?;
         self.write(
             GATE,
             &Gate { token, directory: DirectoryId::of(&self.data_dir)?.ok_or(Error::NotRunning)? },
         )
-    }
-
-    /// Has the agent start a server that it has left stopped.
-    pub(crate) fn ask_for_server(&self) -> Result<()> {
-        self.write(ASKED_FOR, &true)
-    }
-
-    pub(crate) fn is_asked_for(&self) -> bool {
-        self.runtime_file(ASKED_FOR).exists()
     }
 
     /// Whether a server runs that is no standby, although the gate is closed: somebody else has started or promoted it.

@@ -193,12 +193,11 @@ impl<'a> Standby<'a> {
         server.start_standby("", None, &options).await
     }
 
-    /// A primary that a revoke has shut down stays so until a grant asks for it: `pg_upgrade` refuses a directory that was in recovery.
+    /// A primary that a revoke has shut down stays so until the next grant: `pg_upgrade` refuses a directory that was in recovery.
     async fn may_rest(&self) -> bool {
         !self.server.is_standby()
-            && !self.server.state.is_asked_for()
             && self.marks.view().await.is_ok_and(|view| view.ticket.wanted == Wanted::Revoked)
-            && self.server.control().await.is_ok_and(|control| control.has_state("shut down"))
+            && self.server.is_stopped_primary().await
     }
 
     /// Whether a streaming standby may go on.
