@@ -178,6 +178,10 @@ impl<'a> Standby<'a> {
         if self.rests {
             return Ok(());
         }
+        // A target before the point of consistency ends every start.
+        if self.starts.attempts > 1 && !server.is_restored() {
+            self.refuse_target().await?;
+        }
         let options = if self.starts.attempts > 0 { server.inherited_limits().await? } else { Vec::new() };
         let Ok(_lock) = server.state.lock(Duration::ZERO).await else { return Ok(()) };
         if server.state.gate()?.is_some() {
@@ -262,13 +266,16 @@ impl<'a> Standby<'a> {
             server.remove(RECOVERY_SIGNAL)?;
             server.edit(&RECOVERY_TARGETS, &[])?;
         }
-        if let Some(name) = server.recovery_target().await? {
-            let file = server.instance.layout.config_file.display();
-            return Err(Error::Blocked(format!(
-                "{name} is set, so the standby would not replay all WAL; remove it from {file}"
-            )));
-        }
+        self.refuse_target().await?;
         self.restart("", None, "it has a recovery target").await.map(drop)
+    }
+
+    async fn refuse_target(&self) -> Result<()> {
+        let Some(name) = self.server.recovery_target().await? else { return Ok(()) };
+        let file = self.server.instance.layout.config_file.display();
+        Err(Error::Blocked(format!(
+            "{name} is set, so the standby would not replay all WAL; remove it from {file}"
+        )))
     }
 
     /// Returns whether the standby had another upstream, or none.
