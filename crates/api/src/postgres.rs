@@ -16,6 +16,8 @@ pub const LAG: &str = "pg-lag";
 pub const REPLAY_LAG: &str = "pg-replay-lag";
 /// The attribute with the port on which a site's server last listened.
 pub const PORT: &str = "pg-port";
+/// The attribute with the settings that take effect when a site's server restarts.
+pub const RESTART: &str = "pg-restart";
 /// The attribute with what needs an operator at a site.
 pub const PROBLEM: &str = "pg-problem";
 
@@ -48,6 +50,9 @@ pub struct Server {
     pub in_sync: Option<InSync>,
     /// What needs an operator there.
     pub problem: Option<String>,
+    /// The settings that wait for a restart, with commas between them.
+    #[serde(default)]
+    pub pending_restart: Option<String>,
 }
 
 impl Server {
@@ -63,7 +68,17 @@ impl Server {
             role: is_reachable.then(|| role.into()),
             in_sync: attribute(IN_SYNC).map(InSync::from),
             problem: attribute(PROBLEM).map(str::to_owned),
+            pending_restart: attribute(RESTART).map(str::to_owned),
         })
+    }
+
+    /// What follows its state in a text.
+    #[must_use]
+    pub fn restart_note(&self) -> String {
+        self.pending_restart
+            .as_ref()
+            .map(|names| format!(" (restart pending for {names})"))
+            .unwrap_or_default()
     }
 
     /// The sync state for people.
@@ -93,7 +108,7 @@ impl Database {
                 format!("{} {role} ({})", server.site, server.sync_state(mode.as_ref()))
             }
         };
-        let parts = (servers.iter().map(describe))
+        let parts = (servers.iter().map(|server| describe(server) + &server.restart_note()))
             .chain(mode.as_ref().map(|mode| format!("mode {mode}")))
             .chain(lag_bytes.map(|bytes| format!("lag {}", size(bytes))));
         Self {

@@ -16,7 +16,8 @@ const QUERY: &str = "
         (SELECT lower(setting) FROM files WHERE lower(name) = 'synchronous_commit' ORDER BY seqno DESC LIMIT 1),
         current_setting('fsync') = 'on', current_setting('archive_mode') = 'on' AND current_setting('restore_command') <> '',
         (SELECT last_failed_wal FROM pg_stat_archiver WHERE last_failed_time > coalesce(last_archived_time, '-infinity')
-            AND current_setting('archive_mode') <> 'off' AND NOT pg_is_in_recovery())";
+            AND current_setting('archive_mode') <> 'off' AND NOT pg_is_in_recovery()),
+        (SELECT string_agg(name, ', ' ORDER BY name) FROM pg_settings WHERE pending_restart)";
 
 /// What was wrong at the last reading.
 #[derive(Debug, Default)]
@@ -31,6 +32,8 @@ pub(crate) struct Settings {
     pub(crate) has_archive: bool,
     /// The file on which the archiver fails.
     unarchived: Option<String>,
+    /// The settings that take effect at the next start.
+    pub(crate) pending_restart: Option<String>,
 }
 
 impl Settings {
@@ -51,6 +54,7 @@ impl Settings {
             lacks_fsync: !row.is_true(2),
             has_archive: row.is_true(3),
             unarchived: row.get(4),
+            pending_restart: row.get(5),
         };
         Ok(())
     }

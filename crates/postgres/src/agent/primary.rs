@@ -98,6 +98,7 @@ impl<'a> Primary<'a> {
                 .or_else(|| self.doubt())
                 .or_else(|| self.settings.problem())
                 .or_else(|| self.trouble.clone()),
+            pending_restart: self.settings.pending_restart.clone(),
             ..Finding::new(ServerRole::Primary)
         };
         match result {

@@ -6,7 +6,7 @@ use std::cell::RefCell;
 use std::fmt::Display;
 use std::time::Duration;
 
-use sitegate_api::postgres::{LAG, MODE, Mode, PORT, PROBLEM, REPLAY_LAG, ROLE, ServerRole, size};
+use sitegate_api::postgres::{LAG, MODE, Mode, PORT, PROBLEM, REPLAY_LAG, RESTART, ROLE, ServerRole, size};
 use sitegate_host::text::{one_line, shortened};
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
@@ -26,7 +26,9 @@ const PROBLEM_GRACE: Duration = Duration::from_secs(8);
 const LAG_STEP_MIN: u64 = 64 << 10;
 /// Four WAL segments of the usual size.
 const FREE_BYTES_MIN: u64 = 64 << 20;
+/// All attributes of a site share 1000 bytes.
 const PROBLEM_BYTES_MAX: usize = 255;
+const RESTART_BYTES_MAX: usize = 100;
 
 /// The result of one pass.
 #[derive(Clone, Debug)]
@@ -35,13 +37,14 @@ pub(super) struct Finding {
     pub(super) lag: Option<u64>,
     pub(super) replay_lag: Option<u64>,
     pub(super) problem: Option<String>,
+    pub(super) pending_restart: Option<String>,
     /// Whether the next pass should follow soon.
     pub(super) is_busy: bool,
 }
 
 impl Finding {
     pub(super) fn new(role: ServerRole) -> Self {
-        Self { role, lag: None, replay_lag: None, problem: None, is_busy: false }
+        Self { role, lag: None, replay_lag: None, problem: None, pending_restart: None, is_busy: false }
     }
 
     pub(super) fn busy(self) -> Self {
@@ -131,7 +134,8 @@ impl<'a> Reporter<'a> {
         let mut wanted = vec![
             (ROLE, Some(finding.role.to_string())),
             (MODE, Some(mode.to_string())),
-            (PROBLEM, problem.map(|text| fitted(&text))),
+            (PROBLEM, problem.map(|text| fitted(&text, PROBLEM_BYTES_MAX))),
+            (RESTART, finding.pending_restart.as_ref().map(|names| fitted(names, RESTART_BYTES_MAX))),
         ];
         Peer(self.server).learn_port(&view)?;
         let pid_file = self.server.read("postmaster.pid").unwrap_or_default();
@@ -168,10 +172,10 @@ fn is_news(stored: Option<u64>, lag: u64) -> bool {
 }
 
 /// `text` as the value of an attribute.
-fn fitted(text: &str) -> String {
+pub(super) fn fitted(text: &str, bytes_max: usize) -> String {
     let line = one_line(text);
-    let mut candidates = (0..PROBLEM_BYTES_MAX).rev().map(|chars| shortened(&line, chars));
-    candidates.find(|text| text.len() <= PROBLEM_BYTES_MAX).unwrap_or_default().into_owned()
+    let mut candidates = (0..bytes_max).rev().map(|chars| shortened(&line, chars));
+    candidates.find(|text| text.len() <= bytes_max).unwrap_or_default().into_owned()
 }
 
 #[cfg(test)]
@@ -186,7 +190,7 @@ mod tests {
 
     #[test]
     fn any_problem_fits_into_an_attribute() {
-        sitegate_member::config::check_value(&fitted(&"é\n\u{1b}".repeat(500))).unwrap();
-        assert_eq!(fitted("the disk is full"), "the disk is full");
+        sitegate_member::config::check_value(&fitted(&"é\n\u{1b}".repeat(500), PROBLEM_BYTES_MAX)).unwrap();
+        assert_eq!(fitted("the disk is full", PROBLEM_BYTES_MAX), "the disk is full");
     }
 }

@@ -118,7 +118,7 @@ impl<'a> Standby<'a> {
             && self.review().await?
         {
             (self.comparisons, self.trouble, self.rewinds, self.is_cloned) = Default::default();
-            return Ok(Finding { problem: self.settings.problem(), ..Finding::new(ServerRole::Standby) });
+            return Ok(self.streaming());
         }
         if self.comparisons.is_due() {
             self.trouble = self.follow(is_whole, &local).await.err().map(|error| error.to_string());
@@ -138,6 +138,11 @@ impl<'a> Standby<'a> {
             problem: finding.problem.or_else(|| self.settings.problem()).or_else(|| self.trouble.clone()),
             ..finding
         })
+    }
+
+    fn streaming(&self) -> Finding {
+        let (problem, pending_restart) = (self.settings.problem(), self.settings.pending_restart.clone());
+        Finding { problem, pending_restart, ..Finding::new(ServerRole::Standby) }
     }
 
     /// Asks the standby, and starts it if it does not run.
