@@ -32,4 +32,23 @@ def strict(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
         return paused(lab, lambda: lab.move_to(primary), primary)
 
 
-SCENARIOS: list[Scenario] = [strict]
+def readable_standby(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
+    def expect_answer(host: Host, answer: str) -> None:
+        ask = ["curl", "--silent", "--write-out", "%{http_code}", "http://127.0.0.1:9930/standbys/db"]
+        until(f"{host.name} answers {answer!r}", lambda: host.out(*ask, check=False).startswith(answer), PATIENCE_S)
+
+    for host in lab.sites:
+        listen = "sed -i -e /^health-listen/d -e '1i health-listen = \"127.0.0.1:9930\"' /etc/sitegate/member.toml"
+        host.run("sh", "-c", f"{listen} && systemctl restart sitegated")
+        primary, standby = lab.heal()
+    expect_answer(standby, "readable\n200")
+    expect_answer(primary, "no readable standby\n503")
+    lab.move_to(standby)
+    expect_answer(primary, "readable\n200")
+    expect_answer(standby, "no readable standby\n503")
+    lab.cut(primary, [standby, lab.tiebreak])
+    expect_answer(primary, "no quorum\n503")
+    return None
+
+
+SCENARIOS: list[Scenario] = [strict, readable_standby]

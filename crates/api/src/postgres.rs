@@ -18,6 +18,8 @@ pub const REPLAY_LAG: &str = "pg-replay-lag";
 pub const PORT: &str = "pg-port";
 /// The attribute with the settings that take effect when a site's server restarts.
 pub const RESTART: &str = "pg-restart";
+/// The attribute that a site has while its standby streams and answers queries.
+pub const READABLE: &str = "pg-readable";
 /// The attribute with what needs an operator at a site.
 pub const PROBLEM: &str = "pg-problem";
 

@@ -16,12 +16,13 @@ use axum::routing::get;
 use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
+use sitegate_api::postgres::{IN_SYNC, InSync, READABLE};
 use sitegate_backend::with_causes;
 use sitegate_member::api::ApiThread;
 use sitegate_member::config::Listen;
 use sitegate_member::driver::{Handle, now};
 use sitegate_member::port::listen;
-use sitegate_protocol::{TicketName, Token};
+use sitegate_protocol::{Bar, TicketName, Token};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, yield_now};
 use tokio::time::{sleep, timeout};
@@ -73,6 +74,7 @@ pub(super) fn start(addresses: &[SocketAddr], handle: &Handle, started: &Started
     };
     let router = Router::new()
         .route("/tickets/{*ticket}", get(check).options(check))
+        .route("/standbys/{*ticket}", get(check_standby).options(check_standby))
         .fallback(async || (StatusCode::NOT_FOUND, "ask for /tickets/NAME\n"))
         .with_state(Site { started: started.clone(), handle: handle.clone() });
     for &address in addresses {
@@ -81,14 +83,39 @@ pub(super) fn start(addresses: &[SocketAddr], handle: &Handle, started: &Started
 }
 
 async fn check(State(site): State<Site>, Path(ticket): Path<String>) -> impl IntoResponse {
-    let (status, text) = match site.serves(&ticket).await {
-        Ok(()) => (StatusCode::OK, "started"),
-        Err(why) => (StatusCode::SERVICE_UNAVAILABLE, why),
-    };
+    verdict(site.serves(&ticket).await.map(|()| "started"))
+}
+
+async fn check_standby(State(site): State<Site>, Path(ticket): Path<String>) -> impl IntoResponse {
+    verdict(site.is_readable(&ticket).await.map(|()| "readable"))
+}
+
+fn verdict(found: Result<&'static str, &'static str>) -> impl IntoResponse {
+    let (status, text) =
+        found.map_or_else(|why| (StatusCode::SERVICE_UNAVAILABLE, why), |text| (StatusCode::OK, text));
     (status, [(CACHE_CONTROL, "no-store")], format!("{text}\n"))
 }
 
 impl Site {
+    /// Succeeds if this site has a PostgreSQL standby that answers queries and is in sync.
+    async fn is_readable(&self, ticket: &str) -> Result<(), &'static str> {
+        let name = TicketName::new(ticket).map_err(|_| "unknown ticket")?;
+        let snapshot = self.handle.look().await.map_err(|_| "shutting down")?;
+        let (ticket, me) = (snapshot.ticket(&name).ok_or("unknown ticket")?, snapshot.view.me);
+        let own = ticket.attributes.iter().find(|(site, _)| *site == me);
+        let value =
+            |name| own.and_then(|(_, attributes)| attributes.of.get(name)).map(|attribute| &*attribute.value);
+        if ticket.ownership.held().is_some_and(|tenancy| tenancy.site == me) || value(READABLE).is_none() {
+            Err("no readable standby")
+        } else if snapshot.view.bar == Some(Bar::Unheard) {
+            Err("no quorum")
+        } else if value(IN_SYNC) == Some(InSync::Yes.as_str()) {
+            Ok(())
+        } else {
+            Err("not in sync")
+        }
+    }
+
     /// Succeeds if this site holds the ticket and has started it.
     async fn serves(&self, ticket: &str) -> Result<(), &'static str> {
         let name = TicketName::new(ticket).map_err(|_| "unknown ticket")?;

@@ -6,7 +6,9 @@ use std::cell::RefCell;
 use std::fmt::Display;
 use std::time::Duration;
 
-use sitegate_api::postgres::{LAG, MODE, Mode, PORT, PROBLEM, REPLAY_LAG, RESTART, ROLE, ServerRole, size};
+use sitegate_api::postgres::{
+    LAG, MODE, Mode, PORT, PROBLEM, READABLE, REPLAY_LAG, RESTART, ROLE, ServerRole, size,
+};
 use sitegate_host::text::{one_line, shortened};
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
@@ -38,13 +40,23 @@ pub(super) struct Finding {
     pub(super) replay_lag: Option<u64>,
     pub(super) problem: Option<String>,
     pub(super) pending_restart: Option<String>,
+    /// Whether it is a standby that streams and answers queries.
+    pub(super) is_readable: bool,
     /// Whether the next pass should follow soon.
     pub(super) is_busy: bool,
 }
 
 impl Finding {
     pub(super) fn new(role: ServerRole) -> Self {
-        Self { role, lag: None, replay_lag: None, problem: None, pending_restart: None, is_busy: false }
+        Self {
+            role,
+            lag: None,
+            replay_lag: None,
+            problem: None,
+            pending_restart: None,
+            is_readable: false,
+            is_busy: false,
+        }
     }
 
     pub(super) fn busy(self) -> Self {
@@ -82,20 +94,21 @@ impl<'a> Reporter<'a> {
     }
 
     pub(super) async fn run(&self) {
-        let mut reported: Option<(ServerRole, Instant)> = None;
+        let mut reported = None;
         loop {
             sleep(REPORT_EVERY).await;
             let Some((finding, since)) = self.last.borrow().clone() else { continue };
+            let urgent = (finding.role.clone(), finding.is_readable);
             if reported
                 .as_ref()
-                .is_some_and(|(role, at)| *role == finding.role && at.elapsed() < COMPARE_EVERY)
+                .is_some_and(|(before, at): &(_, Instant)| *before == urgent && at.elapsed() < COMPARE_EVERY)
             {
                 continue;
             }
             let problem = finding.problem.clone().filter(|_| since.elapsed() > PROBLEM_GRACE);
             let problem = self.full_disk().or(problem).or_else(|| self.kept_directory());
             match self.publish(&finding, problem).await {
-                Ok(()) => reported = Some((finding.role, Instant::now())),
+                Ok(()) => reported = Some((urgent, Instant::now())),
                 Err(error) => debug!("cannot report the server's state: {error}"),
             }
         }
@@ -132,6 +145,7 @@ impl<'a> Reporter<'a> {
             None => Mode::Sync,
         };
         let mut wanted = vec![
+            (READABLE, finding.is_readable.then(|| "yes".to_owned())),
             (ROLE, Some(finding.role.to_string())),
             (MODE, Some(mode.to_string())),
             (PROBLEM, problem.map(|text| fitted(&text, PROBLEM_BYTES_MAX))),
@@ -159,6 +173,7 @@ impl<'a> Reporter<'a> {
 
 /// Tells the other members that nobody looks after this server.
 pub(super) async fn goodbye(marks: &Marks) -> Result<()> {
+    marks.report(READABLE, None).await?;
     marks
         .report(PROBLEM, Some("the agent is stopped; run `systemctl start sitegate-postgres`".to_owned()))
         .await

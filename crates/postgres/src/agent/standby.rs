@@ -142,7 +142,7 @@ impl<'a> Standby<'a> {
 
     fn streaming(&self) -> Finding {
         let (problem, pending_restart) = (self.settings.problem(), self.settings.pending_restart.clone());
-        Finding { problem, pending_restart, ..Finding::new(ServerRole::Standby) }
+        Finding { problem, pending_restart, is_readable: true, ..Finding::new(ServerRole::Standby) }
     }
 
     /// Asks the standby, and starts it if it does not run.
