@@ -92,7 +92,7 @@ pub(crate) enum Command {
     /// Get and set ticket attributes
     #[command(subcommand)]
     Attr(AttrCommand),
-    /// Force a PostgreSQL standby that is not in sync
+    /// Maintain, restart and repair a PostgreSQL pair
     #[command(subcommand)]
     Postgres(PostgresCommand),
     /// List, add, remove, replace and readmit members

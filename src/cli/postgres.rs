@@ -1,181 +1,65 @@
-//! `sitegate postgres`: what only an operator may decide about a PostgreSQL pair.
+//! `sitegate postgres`: what an operator decides about a PostgreSQL pair.
 
-use clap::{Args, Subcommand};
-use sitegate_api::postgres::{IN_SYNC, InSync, LAG, ROLE, ServerRole, size};
-use sitegate_api::{
-    AttributeWrite, AttributesQuery, Client, Command, CommandRequest, RefusalCode, ServiceState,
-    SiteAttributes, Status, StatusQuery, Wanted, WriteOutcome,
-};
-use sitegate_host::clock::length;
-use sitegate_host::errln;
-use sitegate_host::text::one_line;
-use sitegate_member::config::{MemberName, parse_ticket};
-use sitegate_protocol::TicketName;
+use clap::Subcommand;
 
-use super::command::HowArgs;
-use super::give::{self, GiveArgs};
-use crate::api::client::client_of;
-use crate::terminal::ask::{Questions, is_interactive};
-use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 
-/// How often the mark is written, if other attributes of the site keep changing.
-const ATTEMPTS_MAX: usize = 5;
+mod force;
+mod requests;
 
-const FORCE_ABOUT: &str = "\
-Promote a standby that is not in sync, and lose what it lacks
+use force::ForceArgs;
+use requests::{MaintenanceArgs, ReinitArgs, RequestArgs};
 
-Use this when the primary is lost for good, or for longer than you can wait, and its standby does not take over because it is not in \
-sync. The command shows what is lost, and asks before it changes anything. It still waits for the old primary's lease to expire.
+const MAINTENANCE: &str = "\
+The agents then neither start, stop nor rebuild a server. A primary that is down is not failed over, and a site in maintenance is not \
+promoted. A primary still needs its lease, and still goes on alone if it loses its standby.
 
-If the old primary returns, its agent keeps its data directory aside and takes a new base backup.";
+Examples:
+  sitegate postgres maintenance db on
+  sitegate postgres maintenance db off
 
-const FORCE: &str = "\
+Exit codes: 0 done, 1 refused, 3 no member answers, 4 timed out.";
+
+const REINIT: &str = "\
+The primary goes on alone meanwhile. The old data stays beside the data directory until the clone has succeeded.
+
 Example:
-  sitegate postgres force db --to lyon
+  sitegate postgres reinit db --site lyon --timeout 2h
 
-Exit codes: 0 the standby is primary, 1 refused, 2 not confirmed, 3 no member answers, 4 timed out, 7 the promotion failed.";
+Exit codes: 0 cloned, 1 refused or failed, 3 no member answers, 4 timed out.";
+
+const RESTART: &str = "\
+It restarts the standby, and then moves the ticket there, which restarts the other server. The primary stays at its new site.
+
+Example:
+  sitegate postgres restart db
+
+Exit codes: 0 done, 1 refused or failed, 3 no member answers, 4 timed out, 7 the promotion failed.";
 
 /// The commands of `sitegate postgres`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum PostgresCommand {
+    /// Have the agents leave the servers alone, or look after them again
+    #[command(after_long_help = MAINTENANCE)]
+    Maintenance(MaintenanceArgs),
+    /// Restart both servers, with one move
+    #[command(after_long_help = RESTART)]
+    Restart(RequestArgs),
+    /// Clone the standby again
+    #[command(after_long_help = REINIT)]
+    Reinit(ReinitArgs),
     /// Promote a standby that is not in sync, and lose what it lacks
-    #[command(long_about = FORCE_ABOUT, after_long_help = FORCE)]
+    #[command(long_about = force::ABOUT, after_long_help = force::EXAMPLE)]
     Force(ForceArgs),
 }
 
-/// `sitegate postgres force`.
-#[derive(Debug, Args)]
-pub(crate) struct ForceArgs {
-    /// The ticket
-    #[arg(value_parser = parse_ticket)]
-    ticket: TicketName,
-    /// The site of the standby
-    #[arg(long, value_name = "SITE")]
-    to: MemberName,
-    /// Do not ask for confirmation
-    #[arg(long)]
-    yes_lose_commits: bool,
-    #[command(flatten)]
-    how: HowArgs,
-}
-
 /// # Errors
-/// Forcing is not needed or not possible, it is not confirmed, or the promotion fails.
-pub(crate) async fn run(PostgresCommand::Force(args): &PostgresCommand) -> Result<(), Failure> {
-    let (ticket, site) = (args.ticket.as_str(), args.to.as_str());
-    let client = client_of(args.how.wait.place.resolve()?);
-    let all = client.attributes(ticket, &AttributesQuery { site: None }).await?;
-    let status = client.status(&StatusQuery::matching(&[ticket.to_owned()])).await?;
-    let has_server = |found: &&SiteAttributes| found.value(ROLE).is_some();
-    let standby = all.at(site).filter(has_server).ok_or_else(|| {
-        Failure::new(Exit::Refused, format!("{site} has no PostgreSQL under {ticket}"))
-            .hint("`sitegate status` lists the databases")
-    })?;
-    refuse_unless_needed(&status, ticket, standby)?;
-    let primary = all.sites.iter().filter(has_server).find(|other| other.site != site);
-    confirm(loss(standby, primary), args)?;
-
-    mark_forced(&client, standby, args).await?;
-    let is_granted =
-        status.tickets.iter().any(|found| found.wanted == Wanted::Managed && found.holder.is_some());
-    let request = CommandRequest {
-        ticket: Some(ticket.to_owned()),
-        site: Some(site.to_owned()),
-        reason: args.how.reason.clone().or_else(|| Some("forced a standby that was not in sync".to_owned())),
-        ..CommandRequest::new(if is_granted { Command::Move } else { Command::Grant })
-    };
-    give::run(request, &GiveArgs::until_started(), &args.how.wait).await
-}
-
-/// Replaces the mark that the operator has been shown, and no later one. The agent's other attributes may change while the question is open.
-async fn mark_forced(client: &Client, shown: &SiteAttributes, args: &ForceArgs) -> Result<(), Failure> {
-    let (ticket, site) = (args.ticket.as_str(), args.to.as_str());
-    let mark = |at: &SiteAttributes| {
-        at.attributes.iter().find(|it| it.name == IN_SYNC).map(|it| (it.value.clone(), it.set_at.clone()))
-    };
-    let refused = |text| Failure::new(Exit::Refused, text).hint("nothing was changed; repeat the command");
-    for _ in 0..ATTEMPTS_MAX {
-        let all = client.attributes(ticket, &AttributesQuery { site: Some(site.to_owned()) }).await?;
-        let Some(current) = all.at(site).filter(|current| mark(current) == mark(shown)) else { break };
-        let write = AttributeWrite::set(ticket, site, IN_SYNC, InSync::Forced.as_str());
-        let write =
-            AttributeWrite { if_version: Some(current.version), reason: args.how.reason.clone(), ..write };
-        match client.write_attribute(&write).await? {
-            WriteOutcome::Written { .. } => return Ok(()),
-            WriteOutcome::Refused { code: RefusalCode::VersionMismatch, .. } => {}
-            WriteOutcome::Refused { text, .. } => return Err(refused(text)),
-            WriteOutcome::Unknown { text } => {
-                return Err(Failure::timed_out(write.timeout, &text).hint("repeat the command"));
-            }
-        }
+/// The command is refused, fails, or takes too long.
+pub(crate) async fn run(command: &PostgresCommand) -> Result<(), Failure> {
+    match command {
+        PostgresCommand::Maintenance(args) => requests::maintenance(args).await,
+        PostgresCommand::Restart(args) => requests::restart(args).await,
+        PostgresCommand::Reinit(args) => requests::reinit(args).await,
+        PostgresCommand::Force(args) => force::run(args).await,
     }
-    Err(refused(format!("the state of {site} has changed meanwhile")))
-}
-
-fn refuse_unless_needed(status: &Status, ticket: &str, standby: &SiteAttributes) -> Result<(), Failure> {
-    let site = &standby.site;
-    let refuse = |text: String, hint: String| Err(Failure::new(Exit::Refused, text).hint(hint));
-    let ordinary =
-        format!("run `sitegate move {ticket} --to {site}`, or `sitegate grant` if the ticket is free");
-    let is_reachable =
-        |name: &str| status.members.iter().any(|member| member.name == name && member.reachable);
-    let running = status.tickets.iter().filter(|found| found.service != Some(ServiceState::Down));
-    if standby.value(IN_SYNC) == Some(InSync::Yes.as_str()) {
-        return refuse(format!("{site} is in sync, so it needs no force"), ordinary);
-    }
-    if let Some(holder) =
-        running.filter_map(|found| found.holder.as_deref()).find(|holder| is_reachable(holder))
-    {
-        return refuse(
-            format!("{holder} holds {ticket} and is reachable, so nothing has to be lost"),
-            format!("once {site} streams, {ordinary}"),
-        );
-    }
-    if !is_reachable(site) || standby.value(ROLE) != Some(ServerRole::Standby.as_str()) {
-        return refuse(
-            format!("no standby runs at {site}"),
-            format!("see `journalctl -u sitegate-postgres` at {site}"),
-        );
-    }
-    Ok(())
-}
-
-/// What the operator gives up.
-fn loss(standby: &SiteAttributes, primary: Option<&SiteAttributes>) -> String {
-    let (site, other) =
-        (one_line(&standby.site), one_line(primary.map_or("the other site", |primary| &primary.site)));
-    let age = |at: &SiteAttributes, name: &str| {
-        at.attributes.iter().find(|it| it.name == name).map(|it| (it.set_at.clone(), length(it.age_ms)))
-    };
-    let marked = age(standby, IN_SYNC).filter(|_| standby.value(IN_SYNC) == Some(InSync::No.as_str()));
-    let since =
-        marked.map(|(at, ago)| format!(" It was last marked so at {at}, {ago} ago.")).unwrap_or_default();
-    let lag = primary.and_then(|primary| {
-        Some((primary.value(LAG)?.parse::<u64>().ok().filter(|bytes| *bytes > 0)?, age(primary, LAG)?.1))
-    });
-    let amount = match lag {
-        Some((bytes, ago)) => format!(
-            "{other} reported {ago} ago that {site} lacks {} of WAL, and may have written more since.",
-            size(bytes)
-        ),
-        None => format!("How much that is, {other} has not reported."),
-    };
-    format!(
-        "{site} is not in sync.{since}\nPromoting it LOSES every commit that {other} has acknowledged and {site} has not received.\n{amount}\n\
-         If {other} returns, its data directory is set aside and replaced by a base backup.\n"
-    )
-}
-
-fn confirm(statement: String, args: &ForceArgs) -> Result<(), Failure> {
-    if !args.yes_lose_commits && is_interactive() {
-        let questions = vec![("Type the name of the site to promote: ".to_owned(), args.to.to_string())];
-        return Questions { statement, questions }.ask();
-    }
-    errln!("{}", statement.trim_end());
-    let unconfirmed =
-        Failure::new(Exit::Usage, "this needs confirmation, but standard input is not a terminal");
-    args.yes_lose_commits
-        .then_some(())
-        .ok_or_else(|| unconfirmed.hint("to accept the loss, add --yes-lose-commits"))
 }

@@ -20,6 +20,10 @@ pub const PORT: &str = "pg-port";
 pub const RESTART: &str = "pg-restart";
 /// The attribute that a site has while its standby streams and answers queries.
 pub const READABLE: &str = "pg-readable";
+/// The attribute with an operator's last [`Request`] to a site's agent, a space, and a word that tells it from earlier ones.
+pub const REQUEST: &str = "pg-request";
+/// The attribute in which the agent repeats the request that it has dealt with. If it has failed, a colon, a space and the reason follow.
+pub const REPLY: &str = "pg-reply";
 /// The attribute with what needs an operator at a site.
 pub const PROBLEM: &str = "pg-problem";
 
@@ -179,6 +183,37 @@ open_enum! {
 }
 
 open_enum! {
+    /// What an operator asks of an agent.
+    Request {
+        /// Leave the server alone until the next request.
+        Maintenance = "maintenance",
+        /// Only end the maintenance.
+        Resume = "resume",
+        /// Clone the standby again.
+        Reinit = "reinit",
+        /// Restart the standby. A primary only checks that it could restart.
+        Restart = "restart",
+    }
+}
+
+impl Request {
+    /// From the value of the attribute.
+    #[must_use]
+    pub fn of(value: &str) -> Self {
+        value.split(' ').next().unwrap_or_default().into()
+    }
+}
+
+/// What `reply` says about `request`, if it is the reply to that one.
+#[must_use]
+pub fn outcome<'a>(request: &str, reply: Option<&'a str>) -> Option<Result<(), &'a str>> {
+    match reply?.strip_prefix(request)? {
+        "" => Some(Ok(())),
+        rest => rest.strip_prefix(": ").map(Err),
+    }
+}
+
+open_enum! {
     /// How a primary replicates.
     Mode {
         /// Commits wait for a standby that is in sync.
@@ -193,6 +228,13 @@ open_enum! {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_reply_belongs_to_one_request() {
+        let replies =
+            ["restart 1", "restart 1: no", "restart 12"].map(|reply| outcome("restart 1", Some(reply)));
+        assert_eq!(replies, [Some(Ok(())), Some(Err("no")), None]);
+    }
 
     #[test]
     fn a_database_is_described_in_a_line() {

@@ -5,7 +5,7 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use sitegate_api::postgres::ServerRole;
+use sitegate_api::postgres::{Request, ServerRole};
 use sitegate_drivers::registry;
 use sitegate_host::diagnostic::ConfigError;
 use sitegate_host::service::ServiceManager;
@@ -27,10 +27,12 @@ mod policy;
 mod primary;
 mod rebuild;
 mod report;
+mod requests;
 mod standby;
 
 use primary::Primary;
 use report::{Finding, Reporter};
+use requests::Requests;
 use standby::Standby;
 
 /// The pause between two passes while nothing is changing. An asynchronous primary can exceed its lag limit for this long.
@@ -159,10 +161,27 @@ enum Duty<'a> {
     Standby(Standby<'a>),
 }
 
-/// Reports run beside the passes, so that neither waits for the other.
+impl Duty<'_> {
+    /// `None` if it has to wait.
+    async fn deal_with(&mut self, request: Request, server: &Server) -> Option<Result<()>> {
+        let refuse = |why: &str| Some(Err(Error::Blocked(why.to_owned())));
+        match (request, self) {
+            // Each pass from now on sees the flag.
+            (Request::Maintenance | Request::Resume, _) => Some(Ok(())),
+            (Request::Restart, Self::Primary(_)) => Some(server.check_configuration().await),
+            (Request::Restart, Self::Standby(standby)) => standby.restart_on_request().await.transpose(),
+            (Request::Reinit, Self::Primary(_)) => refuse("it is the primary"),
+            (Request::Reinit, Self::Standby(standby)) => standby.reinit().await.transpose(),
+            _ => refuse("its agent is too old for this"),
+        }
+    }
+}
+
+/// Reports and requests run beside the passes, so that neither waits for the other.
 async fn tend(server: &Server, password: &str) {
     let marks = Marks::new(&server.instance);
     let reporter = Reporter::new(server, &marks);
+    let requests = Requests::new(server, &marks);
     let passes = async {
         let mut duty = Duty::Standby(Standby::new(server, &marks, &reporter));
         loop {
@@ -180,8 +199,13 @@ async fn tend(server: &Server, password: &str) {
             };
             let pause = if finding.is_busy { BUSY_EVERY } else { IDLE_EVERY };
             reporter.set(finding);
+            if let Some(request) = requests.open()
+                && let Some(result) = duty.deal_with(Request::of(&request), server).await
+            {
+                requests.reply(&request, result);
+            }
             sleep(pause).await;
         }
     };
-    tokio::join!(passes, reporter.run());
+    tokio::join!(passes, reporter.run(), requests.run());
 }

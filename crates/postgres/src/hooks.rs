@@ -14,7 +14,7 @@ use crate::processes;
 use crate::replication::Receiving;
 use crate::server::Server;
 use crate::sql::Session;
-use crate::state::State;
+use crate::state::{Flag, State};
 
 mod start;
 mod stop;
@@ -60,6 +60,9 @@ pub(crate) async fn monitor(data_dir: &Path, within: Duration) -> Result<Answer>
         Err(Error::Silent(_)) if server.is_busy(within)? => {
             Err(Error::Blocked("PostgreSQL is too busy to answer".to_owned()))
         }
+        Err(down) if server.state.has(Flag::Maintenance) => {
+            Err(Error::Blocked(format!("{down}, and is in maintenance")))
+        }
         Err(down @ (Error::NotRunning | Error::NotReady | Error::Silent(_))) => {
             Ok(Answer::NotRunning(down.to_string()))
         }
@@ -88,9 +91,7 @@ pub(crate) fn test(data_dir: &Path) -> Result<String> {
 /// Whether this site could be promoted, if need be after a hand-over. Refusing here costs the clients no pause.
 pub(crate) async fn ready(data_dir: &Path) -> Result<String> {
     let server = Server::published(data_dir)?;
-    if !server.has_data()? || server.state.is_rebuilding() {
-        return Err(Error::Blocked("the standby has no complete copy of the data yet".to_owned()));
-    }
+    refuse_unusable(&server)?;
     let (until, marks) = (Instant::now() + READY_WITHIN, Marks::new(&server.instance));
     let view = marks.view().await?;
     // After a revoke, the agent starts it only when the grant is recorded.
@@ -129,6 +130,16 @@ pub(crate) async fn ready(data_dir: &Path) -> Result<String> {
         sleep(LOOK_AGAIN_AFTER).await;
     }
     Err(Error::Blocked("the standby is neither in sync nor streaming".to_owned()))
+}
+
+fn refuse_unusable(server: &Server) -> Result<()> {
+    if server.state.has(Flag::Maintenance) {
+        return Err(Error::Blocked(format!("PostgreSQL at {} is in maintenance", server.instance.site)));
+    }
+    if !server.is_whole()? {
+        return Err(Error::Blocked("the standby has no complete copy of the data yet".to_owned()));
+    }
+    Ok(())
 }
 
 /// The bytes that a streaming standby has to replay, if that would take too long at its present speed.

@@ -3,9 +3,11 @@
 //! The pid file names only the postmaster, and a backend outlives a postmaster that is killed. But every process of a server has the
 //! data directory as its working directory.
 
+use std::collections::BTreeSet;
+use std::fs;
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rustix::io::Errno;
@@ -72,6 +74,24 @@ impl DirectoryId {
 /// The server processes of `data_dir`.
 pub(crate) fn of(data_dir: &Path) -> Result<Vec<Process>> {
     DirectoryId::of(data_dir)?.map_or(Ok(Vec::new()), DirectoryId::processes)
+}
+
+/// Whether it has a TCP socket, which listens or has a client. True also if that cannot be found out.
+pub(crate) fn may_listen(process: Process) -> bool {
+    let directory = format!("/proc/{}", process.pid);
+    let tables = ["tcp", "tcp6"].map(|name| fs::read_to_string(format!("{directory}/net/{name}")).ok());
+    let inodes = tables
+        .iter()
+        .flatten()
+        .flat_map(|table| table.lines())
+        .filter_map(|line| line.split_whitespace().nth(9));
+    let sockets: BTreeSet<PathBuf> = inodes.map(|inode| format!("socket:[{inode}]").into()).collect();
+    match (fs::read_dir(format!("{directory}/fd")), &tables[0]) {
+        (Ok(open), Some(_)) => {
+            open.flatten().any(|entry| fs::read_link(entry.path()).is_ok_and(|it| sockets.contains(&it)))
+        }
+        _ => is_alive(process),
+    }
 }
 
 pub(crate) fn is_alive(process: Process) -> bool {

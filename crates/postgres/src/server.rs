@@ -117,8 +117,9 @@ impl Server {
         !self.is_standby() && self.control().await.is_ok_and(|control| control.has_state("shut down"))
     }
 
-    pub(crate) fn has_data(&self) -> Result<bool> {
-        Ok(!self.read("PG_VERSION")?.is_empty())
+    /// Whether it has data, and no rewind or clone is unfinished.
+    pub(crate) fn is_whole(&self) -> Result<bool> {
+        Ok(!self.read("PG_VERSION")?.is_empty() && !self.state.is_rebuilding())
     }
 
     pub(crate) async fn control(&self) -> Result<Control> {
@@ -327,6 +328,11 @@ impl Server {
         }
         options.sort();
         Ok(options)
+    }
+
+    /// Fails if the server would refuse its configuration files.
+    pub(crate) async fn check_configuration(&self) -> Result<()> {
+        self.instance.layout.setting(&self.owner, "port").await.map(drop)
     }
 
     /// The recovery target that the configuration files set.

@@ -43,6 +43,8 @@ pub(crate) enum Flag {
     Rewinding,
     /// The directory holds nothing but an unfinished base backup.
     Cloning,
+    /// An operator has asked to leave the server alone.
+    Maintenance,
 }
 
 #[derive(Clone, Debug)]
@@ -99,9 +101,12 @@ impl State {
     }
 
     /// Whether a server runs that is no standby, although the gate is closed: somebody else has started or promoted it.
+    ///
+    /// During maintenance, one that no other host can reach does not count. `pg_upgrade` starts such servers.
     pub(crate) fn has_stray_primary(&self) -> Result<bool> {
+        let counts = |process| !self.has(Flag::Maintenance) || processes::may_listen(process);
         Ok(!self.data_dir.join(STANDBY_SIGNAL).exists()
-            && !processes::of(&self.data_dir)?.is_empty()
+            && processes::of(&self.data_dir)?.into_iter().any(counts)
             && !self.data_dir.join(STANDBY_SIGNAL).exists()
             // `pg_rewind` runs crash recovery in single-user mode.
             && !self.has(Flag::Rewinding)
@@ -164,6 +169,7 @@ impl State {
             Flag::Replicated => "replicated",
             Flag::Rewinding => "rewinding",
             Flag::Cloning => "cloning",
+            Flag::Maintenance => "maintenance",
         })
     }
 }

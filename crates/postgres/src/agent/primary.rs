@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use sitegate_api::RefusalCode;
-use sitegate_api::postgres::{InSync, ServerRole};
+use sitegate_api::postgres::{InSync, Request, ServerRole};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tracing::{error, info, warn};
@@ -12,6 +12,7 @@ use tracing::{error, info, warn};
 use super::archive;
 use super::policy::{Action, Facts, Phase};
 use super::report::Finding;
+use super::requests::unanswered;
 use crate::error::{Error, Result};
 use crate::marks::{Marks, Side};
 use crate::peer::Peer;
@@ -43,6 +44,8 @@ pub(super) struct Primary<'a> {
     archiving: (JoinSet<Result<()>>, Option<Instant>),
     /// The standby's mark, and when it was read or written.
     mark: Option<(Option<InSync>, Instant)>,
+    /// Whether the standby was asked to clone itself again.
+    is_reinit: bool,
     previous: Option<Sending>,
     /// How far the standby had flushed when it was last seen. A slot that was created again would understate the lag.
     standby: Option<Lsn>,
@@ -67,6 +70,7 @@ impl<'a> Primary<'a> {
             switching: JoinSet::new(),
             archiving: (JoinSet::new(), Some(Instant::now())),
             mark: None,
+            is_reinit: false,
             previous: None,
             standby: None,
             progressed_at: Instant::now(),
@@ -152,7 +156,9 @@ impl<'a> Primary<'a> {
             lag: sending.lag(),
             is_gone: self.is_gone(),
             // Another replica may have taken the slot while the standby was away.
-            is_in_doubt: self.doubt().is_some() || sending.address.is_some_and(|it| Some(it) != self.address),
+            is_in_doubt: self.is_reinit
+                || self.doubt().is_some()
+                || sending.address.is_some_and(|it| Some(it) != self.address),
         };
         if let Some(action) = facts.action() {
             self.act(action, &facts, session).await?;
@@ -195,6 +201,8 @@ impl<'a> Primary<'a> {
             .await
             .unwrap_or(Err(Error::Silent("sitegated")));
         let view = viewed.inspect_err(|_| self.mark.iter_mut().for_each(|(_, at)| *at = Instant::now()))?;
+        self.is_reinit =
+            unanswered(&view, &self.server.instance.peer).map(Request::of) == Some(Request::Reinit);
         self.mark = Some((view.peer, Instant::now()));
         if view.own != Some(InSync::Yes) {
             self.marks.change(Side::Own, Some(self.gate.token), None, |_| Ok(InSync::Yes)).await?;

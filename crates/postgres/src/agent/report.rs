@@ -18,6 +18,7 @@ use crate::error::Result;
 use crate::marks::{Marks, value};
 use crate::peer::Peer;
 use crate::server::Server;
+use crate::state::Flag;
 
 const REPORT_EVERY: Duration = Duration::from_millis(500);
 /// How often the attributes are compared although nothing has changed here.
@@ -98,7 +99,8 @@ impl<'a> Reporter<'a> {
         loop {
             sleep(REPORT_EVERY).await;
             let Some((finding, since)) = self.last.borrow().clone() else { continue };
-            let urgent = (finding.role.clone(), finding.is_readable);
+            let maintenance = self.maintenance();
+            let urgent = (finding.role.clone(), finding.is_readable, maintenance.is_some());
             if reported
                 .as_ref()
                 .is_some_and(|(before, at): &(_, Instant)| *before == urgent && at.elapsed() < COMPARE_EVERY)
@@ -106,12 +108,19 @@ impl<'a> Reporter<'a> {
                 continue;
             }
             let problem = finding.problem.clone().filter(|_| since.elapsed() > PROBLEM_GRACE);
-            let problem = self.full_disk().or(problem).or_else(|| self.kept_directory());
+            let problem = self.full_disk().or(maintenance).or(problem).or_else(|| self.kept_directory());
             match self.publish(&finding, problem).await {
                 Ok(()) => reported = Some((urgent, Instant::now())),
                 Err(error) => debug!("cannot report the server's state: {error}"),
             }
         }
+    }
+
+    fn maintenance(&self) -> Option<String> {
+        let ticket = &self.server.instance.ticket;
+        self.server.state.has(Flag::Maintenance).then(|| {
+            format!("in maintenance, so it is neither restarted nor promoted; end that with `sitegate postgres maintenance {ticket} off`")
+        })
     }
 
     /// It comes first, because it causes most other problems.

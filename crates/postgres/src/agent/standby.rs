@@ -15,7 +15,7 @@ use super::report::{Finding, Reporter};
 use crate::control::{Control, RECOVERY_TARGETS, raised_limits_sql};
 use crate::error::{Error, Result};
 use crate::lineage::{Lineage, Relation};
-use crate::marks::Marks;
+use crate::marks::{Marks, may_take_over};
 use crate::peer::{Peer, Primary};
 use crate::processes;
 use crate::replication::{Receiving, leftover_slots_sql};
@@ -34,6 +34,7 @@ const RELEASE_WITHIN: Duration = Duration::from_secs(2);
 const STUCK_AFTER: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(60)];
 /// How often a rewind may succeed without making the standby stream.
 const REWINDS_MAX: u32 = 2;
+const DOES_NOT_START: &str = "the standby does not start; see `journalctl -u sitegate-postgres`";
 
 pub(super) struct Standby<'a> {
     server: &'a Server,
@@ -112,7 +113,10 @@ impl<'a> Standby<'a> {
                 self.server.state.fence().await?;
             }
         }
-        let is_whole = self.server.has_data()? && !self.server.state.is_rebuilding();
+        if self.server.state.has(Flag::Maintenance) {
+            return self.look_on().await;
+        }
+        let is_whole = self.server.is_whole()?;
         let local = if is_whole { self.keep_running().await } else { Err(Error::NotRunning) };
         if local.as_ref().is_ok_and(|receiving| receiving.is_streaming && !receiving.has_target)
             && self.review().await?
@@ -130,14 +134,82 @@ impl<'a> Standby<'a> {
             Err(Error::NotReady | Error::NotRunning) if self.starts.attempts <= 2 => {
                 Finding::new(ServerRole::Standby).busy()
             }
-            Err(Error::NotRunning) => Finding::new(ServerRole::Stopped)
-                .failing(&"the standby does not start; see `journalctl -u sitegate-postgres`"),
+            Err(Error::NotRunning) => Finding::new(ServerRole::Stopped).failing(&DOES_NOT_START),
             Err(error) => Finding::new(ServerRole::Stopped).failing(&error),
         };
         Ok(Finding {
             problem: finding.problem.or_else(|| self.settings.problem()).or_else(|| self.trouble.clone()),
             ..finding
         })
+    }
+
+    /// All that is done during maintenance.
+    async fn look_on(&mut self) -> Result<Finding> {
+        // Nobody knows what the operator writes.
+        if !self.server.is_standby() {
+            self.server.state.set(Flag::Replicated, false)?;
+        }
+        let session = self.session.take();
+        *self = Self::new(self.server, self.marks, self.reporter);
+        // No session with a server that is no standby: it would keep `pg_upgrade` from replacing the database.
+        let session = match session {
+            Some(session) => Some(session),
+            None if self.server.is_standby() => self.server.connect().await.ok(),
+            None => None,
+        };
+        let Some(session) = session else { return Ok(Finding::new(ServerRole::Stopped)) };
+        let is_readable = Receiving::of(&session).await.map_err(|_| Error::NotRunning)?.is_streaming;
+        self.session = Some(session);
+        Ok(Finding { is_readable, ..Finding::new(ServerRole::Standby) })
+    }
+
+    /// `None` while a hook is at work.
+    pub(super) async fn restart_on_request(&mut self) -> Result<Option<()>> {
+        let server = self.server;
+        server.check_configuration().await?;
+        if !self.restart(&Peer(server).for_streaming(), None, "an operator has asked for it").await? {
+            return Ok(None);
+        }
+        let not_started = |_| Error::Blocked(DOES_NOT_START.to_owned());
+        server.connect_when_up(RETRY_AFTER.1).await.map(|_| Some(())).map_err(not_started)
+    }
+
+    /// Clones the standby again. `None` until the primary, which sees the request too, has stopped waiting for it.
+    pub(super) async fn reinit(&mut self) -> Result<Option<()>> {
+        let server = self.server;
+        if !server.instance.is_strict && may_take_over(self.marks.view().await?.own.as_ref()) {
+            return Ok(None);
+        }
+        let primary = Peer(server).primary().await?;
+        let remedy = match server.control().await {
+            _ if !server.is_whole()? => Remedy::Clone,
+            Ok(control) if server.state.has(Flag::Replicated) => {
+                self.refuse_other_cluster(&control, &primary).map(|()| Remedy::ReplaceStale)?
+            }
+            _ => Remedy::ReplaceDiverged,
+        };
+        self.is_cloned = false;
+        self.rebuild(remedy, &primary).await.map(Some)
+    }
+
+    async fn rebuild(&mut self, remedy: Remedy, primary: &Primary) -> Result<()> {
+        self.session = None;
+        self.rewinds += u32::from(remedy == Remedy::Rewind);
+        let Self { server, marks, reporter, .. } = *self;
+        Rebuild { server, marks, reporter, may_restore: !self.is_cloned }.run(remedy, primary).await?;
+        self.is_cloned |= remedy != Remedy::Rewind;
+        (self.starts, self.position) = (Backoff::after_start(), None);
+        Ok(())
+    }
+
+    fn refuse_other_cluster(&self, control: &Control, primary: &Primary) -> Result<()> {
+        if control.system()? == primary.system {
+            return Ok(());
+        }
+        let (directory, peer) = (self.server.data_dir().display(), &self.server.instance.peer);
+        Err(Error::Blocked(format!(
+            "{directory} holds another cluster than {peer}; move it away, and it is cloned"
+        )))
     }
 
     fn streaming(&self) -> Finding {
@@ -306,14 +378,7 @@ impl<'a> Standby<'a> {
                 .map_err(|error| Error::Blocked(format!("cannot follow {peer}: {error}")))?;
             let remedy = if is_whole { self.diagnose(&primary, local).await? } else { Some(Remedy::Clone) };
             let Some(remedy) = remedy else { return Ok(()) };
-            self.session = None;
-            self.rewinds += u32::from(remedy == Remedy::Rewind);
-            Rebuild { server, marks: self.marks, reporter: self.reporter, may_restore: !self.is_cloned }
-                .run(remedy, &primary)
-                .await?;
-            self.is_cloned |= remedy != Remedy::Rewind;
-            (self.starts, self.position) = (Backoff::after_start(), None);
-            Ok(())
+            self.rebuild(remedy, &primary).await
         };
         let result = result.await;
         self.comparisons.count();
@@ -324,12 +389,7 @@ impl<'a> Standby<'a> {
     async fn diagnose(&mut self, primary: &Primary, local: &Result<Receiving>) -> Result<Option<Remedy>> {
         let (server, peer) = (self.server, &self.server.instance.peer);
         let control = server.control().await?;
-        if control.system()? != primary.system {
-            let directory = server.data_dir().display();
-            return Err(Error::Blocked(format!(
-                "{directory} holds another cluster than {peer}; move it away, and it is cloned"
-            )));
-        }
+        self.refuse_other_cluster(&control, primary)?;
         if self.marks.read().await?.0.mark == Some(InSync::Diverged) {
             return Ok(Some(Remedy::ReplaceDiverged));
         }

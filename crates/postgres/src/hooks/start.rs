@@ -67,9 +67,7 @@ pub(crate) async fn claim(data_dir: &Path, token: u64) -> Result<String> {
 
 /// Waits without the lock, because the agent needs it to start the standby.
 async fn lock_working_standby(server: &Server) -> Result<Locked> {
-    if !server.has_data()? || server.state.is_rebuilding() {
-        return Err(Error::Blocked("this site has no complete copy of the data".to_owned()));
-    }
+    super::refuse_unusable(server)?;
     server.connect_when_up(AGENT_WITHIN).await?;
     let lock = server.state.lock(AGENT_WITHIN).await?;
     // The agent may have restarted it meanwhile.

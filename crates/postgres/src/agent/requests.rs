@@ -1,0 +1,77 @@
+//! What `sitegate postgres` asks of this agent, and the replies. Both are attributes, so the command works from any member.
+
+use std::cell::RefCell;
+use std::time::Duration;
+
+use sitegate_api::postgres::{REPLY, REQUEST, Request, outcome};
+use tokio::time::sleep;
+use tracing::{debug, info};
+
+use super::report::fitted;
+use crate::error::Result;
+use crate::marks::{Marks, View, value};
+use crate::server::Server;
+use crate::state::Flag;
+
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+const REPLY_BYTES_MAX: usize = 200;
+
+pub(super) struct Requests<'a> {
+    server: &'a Server,
+    marks: &'a Marks,
+    /// The request that has no reply yet.
+    open: RefCell<Option<String>>,
+    /// The last reply, which may not be stored yet.
+    reply: RefCell<Option<String>>,
+}
+
+impl<'a> Requests<'a> {
+    pub(super) fn new(server: &'a Server, marks: &'a Marks) -> Self {
+        Self { server, marks, open: RefCell::default(), reply: RefCell::default() }
+    }
+
+    /// The request to deal with.
+    pub(super) fn open(&self) -> Option<String> {
+        self.open
+            .borrow()
+            .clone()
+            .filter(|request| outcome(request, self.reply.borrow().as_deref()).is_none())
+    }
+
+    pub(super) fn reply(&self, request: &str, result: Result<()>) {
+        let reply = result.map_or_else(|error| format!("{request}: {error}"), |()| request.to_owned());
+        info!("dealt with the request {reply}");
+        self.reply.replace(Some(fitted(&reply, REPLY_BYTES_MAX)));
+    }
+
+    pub(super) async fn run(&self) {
+        loop {
+            if let Err(error) = self.exchange().await {
+                debug!("cannot look for requests: {error}");
+            }
+            sleep(LOOK_EVERY).await;
+        }
+    }
+
+    async fn exchange(&self) -> Result<()> {
+        let (view, site) = (self.marks.view().await?, &self.server.instance.site);
+        // The hooks, and the agent after a reboot, must know this without the member.
+        let is_maintained = value(&view.ticket, site, REQUEST).map(Request::of) == Some(Request::Maintenance);
+        self.server.state.set(Flag::Maintenance, is_maintained)?;
+        let open = unanswered(&view, site);
+        self.open.replace(open.map(str::to_owned));
+        let reply = self.reply.borrow().clone();
+        match open {
+            Some(request) if outcome(request, reply.as_deref()).is_some() => {
+                self.marks.report(REPLY, reply).await
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The request to `site` that has no stored reply.
+pub(super) fn unanswered<'a>(view: &'a View, site: &str) -> Option<&'a str> {
+    value(&view.ticket, site, REQUEST)
+        .filter(|request| outcome(request, value(&view.ticket, site, REPLY)).is_none())
+}

@@ -1,0 +1,220 @@
+//! The commands that a PostgreSQL agent carries out: `maintenance`, `reinit` and `restart`.
+
+use std::time::Duration;
+
+use clap::{Args, ValueEnum};
+use sitegate_api::postgres::{Database, InSync, Mode, REPLY, REQUEST, Request, Server, ServerRole, outcome};
+use sitegate_api::{
+    AttributeWrite, AttributesQuery, Client, Command, CommandRequest, StatusQuery, TicketAttributes,
+    WriteOutcome,
+};
+use sitegate_host::diagnostic::Period;
+use sitegate_host::text::one_line;
+use sitegate_member::config::{MemberName, parse_ticket};
+use sitegate_protocol::TicketName;
+use tokio::time::{Instant, sleep};
+
+use crate::api::client::client_of;
+use crate::api::place::PlaceArgs;
+use crate::cli::command::WaitArgs;
+use crate::cli::give::{self, GiveArgs};
+use crate::terminal::exit::Exit;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::print;
+
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+
+/// What all of these commands take.
+#[derive(Debug, Args)]
+pub(crate) struct RequestArgs {
+    /// The ticket
+    #[arg(value_parser = parse_ticket)]
+    ticket: TicketName,
+    /// A reason to record in the history
+    #[arg(long, value_name = "TEXT")]
+    reason: Option<String>,
+    /// How long to wait for each step; an agent still carries its request out afterwards
+    #[arg(long, value_name = "TIME", default_value = "5m")]
+    timeout: Period,
+    #[command(flatten)]
+    place: PlaceArgs,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Switch {
+    On,
+    Off,
+}
+
+/// `sitegate postgres maintenance`.
+#[derive(Debug, Args)]
+pub(crate) struct MaintenanceArgs {
+    #[command(flatten)]
+    request: RequestArgs,
+    /// Whether it begins or ends
+    switch: Switch,
+    /// Only at this site
+    #[arg(long, value_name = "SITE")]
+    site: Option<MemberName>,
+}
+
+/// `sitegate postgres reinit`.
+#[derive(Debug, Args)]
+pub(crate) struct ReinitArgs {
+    #[command(flatten)]
+    request: RequestArgs,
+    /// The site of the standby, whose data is replaced
+    #[arg(long, value_name = "SITE")]
+    site: MemberName,
+}
+
+/// A pair as it was when the command began.
+struct Pair<'a> {
+    args: &'a RequestArgs,
+    client: Client,
+    database: Database,
+    attributes: TicketAttributes,
+}
+
+pub(super) async fn maintenance(args: &MaintenanceArgs) -> Result<(), Failure> {
+    let pair = Pair::find(&args.request).await?;
+    let servers = match &args.site {
+        Some(site) => vec![pair.server(site.as_str())?],
+        None => pair.database.servers.iter().collect(),
+    };
+    let (request, state) = match args.switch {
+        Switch::On => (Request::Maintenance, "in maintenance"),
+        Switch::Off => (Request::Resume, "not in maintenance"),
+    };
+    let mut sent = Vec::new();
+    for server in servers {
+        // Any other request is left to finish.
+        let is_needed = args.switch == Switch::On || pair.is_maintained(server);
+        sent.push((server, if is_needed { Some(pair.send(server, &request).await?) } else { None }));
+    }
+    for (server, request) in sent {
+        let note = match request {
+            Some(_) if server.role.is_none() => ", once that site is reachable",
+            Some(request) => pair.wait(server, &request).await.map(|()| "")?,
+            None => "",
+        };
+        print(&format!("PostgreSQL at {} is {state}{note}\n", one_line(&server.site)))?;
+    }
+    Ok(())
+}
+
+pub(super) async fn reinit(args: &ReinitArgs) -> Result<(), Failure> {
+    let (pair, site) = (Pair::find(&args.request).await?, args.site.as_str());
+    let standby = pair.server(site)?;
+    if pair.primary()?.site == site {
+        return Err(refused(format!("{site} is the primary")).hint("name the site of the standby"));
+    }
+    if pair.database.mode == Some(Mode::Strict)
+        && standby.role == Some(ServerRole::Standby)
+        && standby.problem.is_none()
+    {
+        return Err(refused(
+            "in strict mode, no commit would succeed until the clone has finished".to_owned(),
+        )
+        .hint("set mode = \"sync\" at both sites meanwhile, and reload"));
+    }
+    pair.refuse_unless_attended(standby)?;
+    print(&format!("Cloning the standby at {site}\n"))?;
+    pair.ask(standby, &Request::Reinit).await?;
+    print(&format!("{site} is cloned, and is a failover target again once it has caught up\n"))
+}
+
+pub(super) async fn restart(args: &RequestArgs) -> Result<(), Failure> {
+    let pair = Pair::find(args).await?;
+    let primary = pair.primary()?;
+    pair.database.servers.iter().try_for_each(|server| pair.refuse_unless_attended(server))?;
+    let is_ready =
+        |server: &&Server| server.role == Some(ServerRole::Standby) && server.in_sync == Some(InSync::Yes);
+    let standby = pair.database.servers.iter().find(is_ready).ok_or_else(|| {
+        refused(format!("no standby is in sync: {}", pair.database.text))
+            .hint("wait until one is, and repeat the command")
+    })?;
+    pair.ask(primary, &Request::Restart).await?;
+    pair.ask(standby, &Request::Restart).await?;
+    print(&format!("The standby at {} has restarted\n", one_line(&standby.site)))?;
+    let request = CommandRequest {
+        ticket: Some(args.ticket.to_string()),
+        site: Some(standby.site.clone()),
+        reason: args.reason.clone().or_else(|| Some("restart of PostgreSQL".to_owned())),
+        ..CommandRequest::new(Command::Move)
+    };
+    give::run(request, &GiveArgs::until_started(), &WaitArgs::for_long(args.place.clone(), args.timeout))
+        .await
+}
+
+fn refused(text: String) -> Failure {
+    Failure::new(Exit::Refused, text)
+}
+
+impl<'a> Pair<'a> {
+    async fn find(args: &'a RequestArgs) -> Result<Self, Failure> {
+        let (client, ticket) = (client_of(args.place.resolve()?), args.ticket.as_str());
+        let attributes = client.attributes(ticket, &AttributesQuery { site: None }).await?;
+        let status = client.status(&StatusQuery::matching(&[ticket.to_owned()])).await?;
+        let database = status.databases.into_iter().find(|database| database.ticket == ticket);
+        let none =
+            || refused(format!("{ticket} gates no PostgreSQL")).hint("`sitegate status` lists the databases");
+        Ok(Self { args, client, database: database.ok_or_else(none)?, attributes })
+    }
+
+    fn server(&self, site: &str) -> Result<&Server, Failure> {
+        let found = self.database.servers.iter().find(|server| server.site == site);
+        found.ok_or_else(|| refused(format!("{site} has no PostgreSQL under {}", self.args.ticket)))
+    }
+
+    fn primary(&self) -> Result<&Server, Failure> {
+        let found = self.database.servers.iter().find(|server| server.role == Some(ServerRole::Primary));
+        found.ok_or_else(|| refused(format!("no primary runs: {}", self.database.text)))
+    }
+
+    fn is_maintained(&self, server: &Server) -> bool {
+        self.attributes.at(&server.site).and_then(|at| at.value(REQUEST)).map(Request::of)
+            == Some(Request::Maintenance)
+    }
+
+    fn refuse_unless_attended(&self, server: &Server) -> Result<(), Failure> {
+        if self.is_maintained(server) {
+            let hint = format!("run `sitegate postgres maintenance {} off` first", self.args.ticket);
+            return Err(refused(format!("{} is in maintenance", server.site)).hint(hint));
+        }
+        server.role.as_ref().map(drop).ok_or_else(|| refused(format!("{} is unreachable", server.site)))
+    }
+
+    async fn ask(&self, server: &Server, request: &Request) -> Result<(), Failure> {
+        self.wait(server, &self.send(server, request).await?).await
+    }
+
+    /// Returns the attribute's value.
+    async fn send(&self, server: &Server, request: &Request) -> Result<String, Failure> {
+        let value = format!("{request} {}", jiff::Timestamp::now().as_millisecond());
+        let write = AttributeWrite::set(self.args.ticket.as_str(), &server.site, REQUEST, &value);
+        let write = AttributeWrite { reason: self.args.reason.clone(), ..write };
+        match self.client.write_attribute(&write).await? {
+            WriteOutcome::Written { .. } => Ok(value),
+            WriteOutcome::Refused { text, .. } => Err(refused(text)),
+            WriteOutcome::Unknown { text } => Err(Failure::timed_out(write.timeout, &text)),
+        }
+    }
+
+    async fn wait(&self, Server { site, .. }: &Server, request: &str) -> Result<(), Failure> {
+        let (ticket, began) = (self.args.ticket.as_str(), Instant::now());
+        while began.elapsed() < self.args.timeout.get() {
+            let all = self.client.attributes(ticket, &AttributesQuery { site: Some(site.clone()) }).await?;
+            let value = |name| all.at(site).and_then(|at| at.value(name));
+            if let Some(result) = outcome(request, value(REPLY)) {
+                return result.map_err(|why| refused(format!("{site}: {why}")));
+            }
+            if value(REQUEST) != Some(request) {
+                return Err(refused(format!("another command has replaced the request to {site}")));
+            }
+            sleep(LOOK_EVERY).await;
+        }
+        Err(Failure::timed_out(self.args.timeout.get(), &format!("the agent at {site} has not finished"))
+            .hint(format!("see `journalctl -u sitegate-postgres` there; `sitegate attr delete {ticket} {REQUEST} --site {site}` withdraws the request")))
+    }
+}
