@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from lifecycle_lab import PATIENCE_S, Host
 from machine import until
 from postgres_lab import MANUAL, PostgresLab, expect
-from postgres_scenarios import CLONED, REWOUND, Figures, Scenario, diverge
+from postgres_scenarios import CLONED, REWOUND, Figures, Scenario, delete_kept, diverge
 from postgres_setups import as_postgres, restarted_with
 
 REPOSITORY = "/srv/lab/repository"
@@ -100,4 +100,24 @@ def clone_from_backup(lab: PostgresLab, primary: Host, standby: Host) -> Figures
     return None
 
 
-SCENARIOS: list[Scenario] = [archive_without_gap, clone_from_backup]
+def point_in_time(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
+    """The manual's restore undoes a mistake, and the other site keeps what came after it."""
+    paris, lyon = lab.sites
+    with backed_up(lab):
+        lab.sql(primary, "CREATE TABLE precious AS SELECT 1 n")
+        lab.move_to(standby)
+        target = lab.sql(standby, "SELECT now()")
+        lab.sql(standby, "DROP TABLE precious", *SWITCH)
+        lab.heal()
+        lab.follow(MANUAL, "--type=time", {**lab.changes, "2030-01-31 12:00:00+00": target})
+        until("replay pauses", lambda: lab.psql(paris, "SELECT pg_get_wal_replay_pause_state()").stdout == "paused\n", PATIENCE_S)
+        lab.do("root@paris#", "sitegate grant db --site paris")
+        expect(lab.forgive(paris) and lab.sql(paris, "TABLE precious") == "1", "the pair is back at the target")
+        lab.judge()
+        delete_kept(lab, lyon)
+        lab.sql(paris, "DROP TABLE precious")
+        expect_restorable(lab)
+    return None
+
+
+SCENARIOS: list[Scenario] = [archive_without_gap, clone_from_backup, point_in_time]

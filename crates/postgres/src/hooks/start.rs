@@ -54,7 +54,9 @@ pub(crate) async fn claim(data_dir: &Path, token: u64) -> Result<String> {
         ))),
     };
     // This comes before the promotion, so that two sites never begin the same timeline.
-    if marks.change(Side::Own, Some(token), Some(own), confirm).await? == InSync::Forced {
+    let mark = marks.change(Side::Own, Some(token), Some(own), confirm).await?;
+    // After a restore too, the other site may be the only one with some commits.
+    if mark == InSync::Forced || (server.is_restored() && !is_first) {
         marks.change(Side::Peer, Some(token), Some(peer), |_| Ok(InSync::Diverged)).await?;
         marks.change(Side::Own, Some(token), None, |_| Ok(InSync::Yes)).await?;
     } else {
