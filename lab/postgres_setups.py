@@ -10,15 +10,19 @@ from machine import until
 from postgres_lab import PostgresLab, expect
 from postgres_scenarios import REWOUND, Figures, Scenario, delete_kept, diverge, leave_behind, paused
 
+# More subtransactions than a snapshot holds.
+OVERFLOW = "".join(f"SAVEPOINT s; INSERT INTO commits VALUES ({-1000 - number}); " for number in range(100))
+
 
 def as_postgres(lab: PostgresLab, script: str) -> list[str]:
-    return ["env", "--chdir=/", f"PATH={lab.bin}:/usr/sbin:/usr/bin:/bin", "runuser", "-u", "postgres", "--", "sh", "-ec", script]
+    variables = [f"PATH={lab.bin}:/usr/sbin:/usr/bin:/bin", "PGHOST=/run/postgresql"]
+    return ["env", "--chdir=/", *variables, "runuser", "-u", "postgres", "--", "sh", "-ec", script]
 
 
 @contextlib.contextmanager
 def restarted_with(lab: PostgresLab, settings: str) -> Iterator[None]:
     """Both servers run with these settings, in the roles that they had."""
-    file = f"{lab.etc}/conf.d/scenario.conf"
+    file = f"{lab.etc}/conf.d/{settings.split()[0]}.conf"
 
     def restart_after(script: str) -> None:
         for host in lab.sites:
@@ -69,14 +73,14 @@ def decoding(lab: PostgresLab) -> Iterator[bool]:
 
 
 @contextlib.contextmanager
-def service(lab: PostgresLab, host: Host, script: str) -> Iterator[None]:
+def service(lab: PostgresLab, host: Host, script: str, name: str = "client") -> Iterator[None]:
     """A program of the administrator's."""
-    host.run("systemd-run", "--unit=lab-client", "--collect", *as_postgres(lab, script))
+    host.run("systemd-run", f"--unit=lab-{name}", "--collect", "--property=KillSignal=SIGKILL", *as_postgres(lab, script))
     try:
         yield
     finally:
         if host.is_running():
-            host.run("systemctl", "stop", "lab-client", check=False)
+            host.run("systemctl", "stop", f"lab-{name}", check=False)
 
 
 def namesake(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
@@ -140,8 +144,7 @@ def linked_directories(lab: PostgresLab, primary: Host, standby: Host) -> Figure
 
 def savepoints(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
     """Both sites lose power under a transaction whose snapshot has overflowed, so neither standby ever opens."""
-    statements = "".join(f"SAVEPOINT s; INSERT INTO commits VALUES ({-1000 - number}); " for number in range(100))
-    with service(lab, primary, f"exec psql -c 'BEGIN; {statements} SELECT pg_sleep(600)'"):
+    with service(lab, primary, f"exec psql -c 'BEGIN; {OVERFLOW} SELECT pg_sleep(600)'"):
         until("it is open", lambda: lab.sql(primary, "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'"), PATIENCE_S)
         position = lab.sql(primary, "CHECKPOINT", "SELECT pg_current_wal_flush_lsn()")
         until("it is replayed", lambda: lab.sql(standby, f"SELECT pg_last_wal_replay_lsn() >= '{position}'") == "t", PATIENCE_S)
@@ -231,7 +234,7 @@ def own_file_system(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
     lab.stop_server(standby)
     lab.expect_mark(standby, "no")
     mount = f"mount -t tmpfs -o size=700M,mode=700,uid=postgres,gid=postgres disk {lab.data}"
-    standby.run("sh", "-ec", f"rm -r {lab.data}; mkdir {lab.data}; {mount}; mkdir -m 700 {lab.data}/lost+found")
+    standby.run("sh", "-ec", f"find {lab.data} -mindepth 1 -delete; {mount}; mkdir -m 700 {lab.data}/lost+found")
     lab.heal()
     standby.run("sh", "-c", f"fallocate -l $(($(df --output=avail -B1 {lab.data} | tail -1) - 60000000)) {lab.data}/filler")
     lab.expect_problem("postgres-degraded", "free some space")
