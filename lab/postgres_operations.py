@@ -5,7 +5,7 @@ import time
 from lifecycle_lab import PATIENCE_S, Host
 from machine import until
 from postgres_lab import PostgresLab, expect
-from postgres_scenarios import CLONED, Figures, Scenario, paused
+from postgres_scenarios import CLONED, Figures, Scenario, delete_kept, paused
 from postgres_setups import as_postgres
 
 
@@ -81,7 +81,7 @@ def maintenance(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
     finally:
         command(lab, "maintenance", "db", "off")
     lab.judge()
-    standby.run("rm", "-rf", *lab.kept(standby))
+    delete_kept(lab, standby)
     return None
 
 

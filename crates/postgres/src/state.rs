@@ -43,6 +43,8 @@ pub(crate) enum Flag {
     Rewinding,
     /// The directory holds nothing but an unfinished base backup.
     Cloning,
+    /// It has run as a primary without the ticket. Without a promotion, no timeline shows where its WAL departs from the real primary's.
+    Strayed,
     /// An operator has asked to leave the server alone.
     Maintenance,
 }
@@ -124,9 +126,15 @@ impl State {
             return Ok(false);
         }
         directory.kill_all().await?;
-        // Nobody knows what it has acknowledged. A disk that fails must not fail the fence.
-        let _ = self.set(Flag::Replicated, false);
+        // A disk that fails must not fail the fence.
+        let _ = self.note_stray();
         Ok(true)
+    }
+
+    /// A primary has run without the ticket. Nobody knows what it has acknowledged.
+    pub(crate) fn note_stray(&self) -> Result<()> {
+        self.set(Flag::Replicated, false)?;
+        self.set(Flag::Strayed, true)
     }
 
     /// Keeps the agent and the hooks from acting at once. The fence never takes it.
@@ -169,6 +177,7 @@ impl State {
             Flag::Replicated => "replicated",
             Flag::Rewinding => "rewinding",
             Flag::Cloning => "cloning",
+            Flag::Strayed => "strayed",
             Flag::Maintenance => "maintenance",
         })
     }

@@ -75,6 +75,7 @@ impl Rebuild<'_> {
             }
             self.fill(primary).await?;
         }
+        server.state.set(Flag::Strayed, false)?;
         server.state.set(Flag::Replicated, true)?;
         server
             .start_standby(

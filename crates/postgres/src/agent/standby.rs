@@ -145,9 +145,8 @@ impl<'a> Standby<'a> {
 
     /// All that is done during maintenance.
     async fn look_on(&mut self) -> Result<Finding> {
-        // Nobody knows what the operator writes.
-        if !self.server.is_standby() {
-            self.server.state.set(Flag::Replicated, false)?;
+        if !self.server.is_standby() && !processes::of(self.server.data_dir())?.is_empty() {
+            self.server.state.note_stray()?;
         }
         let session = self.session.take();
         *self = Self::new(self.server, self.marks, self.reporter);
@@ -404,6 +403,7 @@ impl<'a> Standby<'a> {
         match lineage.relation_to(&primary.lineage) {
             Relation::Diverged if self.rewinds < REWINDS_MAX => Ok(Some(Remedy::Rewind)),
             Relation::Diverged | Relation::Conflicts => Ok(Some(Remedy::ReplaceDiverged)),
+            Relation::Follows if server.state.has(Flag::Strayed) => Ok(Some(Remedy::ReplaceDiverged)),
             Relation::Follows if self.is_left_behind(primary, &control)? => Ok(Some(Remedy::ReplaceStale)),
             Relation::Follows
                 if server.pinned_timeline()?.is_some_and(|pinned| pinned != primary.lineage.timeline) =>

@@ -63,6 +63,7 @@ pub(crate) async fn claim(data_dir: &Path, token: u64) -> Result<String> {
         marks.disqualify_peer(token, Some(peer)).await?;
     }
     server.state.set(Flag::Replicated, false)?;
+    server.state.set(Flag::Strayed, false)?;
     server.state.open_gate(token)?;
     Ok(format!("{} is the only site in sync", server.instance.site))
 }
