@@ -254,7 +254,7 @@ def logical_consumer(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
     with decoding(lab) as copies:
         expect(("slots are lost" in primary.out("sitegate", "check")) != copies, "check tells whether slots survive")
         lab.sql(primary, f"SELECT pg_create_logical_replication_slot('feed', 'test_decoding', false, false{', true' * copies})")
-        peek = "SELECT count(*) FROM pg_logical_slot_peek_changes('feed', NULL, NULL) WHERE data LIKE '%: -77'"
+        peek = "SELECT count(*) FROM pg_logical_slot_peek_changes('feed', NULL, NULL) WHERE data LIKE '%:-77'"
 
         def is_copied(source: Host) -> bool:
             lab.sql(source, "SELECT pg_log_standby_snapshot()", "SELECT count(*) FROM pg_logical_slot_get_changes('feed', NULL, NULL)")
