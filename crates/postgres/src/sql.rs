@@ -41,7 +41,7 @@ impl Session {
                 tokio::spawn(connection);
                 Ok(Self(client))
             }
-            Ok(Err(error)) if error.code() == Some(&SqlState::CANNOT_CONNECT_NOW) || error.is_closed() => {
+            Ok(Err(error)) if error.code() == Some(&SqlState::CANNOT_CONNECT_NOW) || is_cut_off(&error) => {
                 Err(Error::NotReady)
             }
             Ok(Err(error)) if error.code() == Some(&SqlState::TOO_MANY_CONNECTIONS) => Err(Error::Full),
@@ -97,6 +97,12 @@ impl Session {
         .await
         .map(drop)
     }
+}
+
+/// A server that stops drops the connections that it has not accepted yet.
+fn is_cut_off(error: &tokio_postgres::Error) -> bool {
+    error.is_closed()
+        || std::error::Error::source(error).is_some_and(<dyn std::error::Error>::is::<std::io::Error>)
 }
 
 impl Row {
