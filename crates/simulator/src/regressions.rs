@@ -7,6 +7,7 @@ mod cohorts;
 mod configuration;
 mod departure;
 mod dependencies;
+mod downtime;
 mod epochs;
 mod fence_link;
 mod guards;

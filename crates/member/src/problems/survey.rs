@@ -190,7 +190,7 @@ impl Surveyor<'_> {
         let is_mine = tenancy.site == self.prospects.settings.me && ticket.is_granted();
         let local = ticket.view.local.as_ref().filter(|_| is_mine)?;
         match local.state {
-            "stopped" => Some("has fenced it, and reaches no quorum to release it".to_owned()),
+            "stopped" => Some("has fenced it, and reaches no quorum".to_owned()),
             "held" if local.stalled && local.check == "failed" => {
                 Some("holds it, but its `before-acquire` check fails".to_owned())
             }

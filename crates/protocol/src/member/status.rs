@@ -86,6 +86,7 @@ pub(super) fn local(cx: &Context, tickets: &Locals, ticket: &TicketName) -> Loca
     let empty = Local::default();
     let local = tickets.get(ticket).unwrap_or(&empty);
     let (state, token) = match &local.state {
+        State::Idle if local.lapsed => ("stopped", local.receipt),
         State::Idle => ("idle", None),
         State::Resuming { token, .. } => ("resuming", Some(*token)),
         State::Arming(tenure) => ("arming", Some(tenure.terms.token)),

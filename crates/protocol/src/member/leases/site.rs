@@ -26,7 +26,7 @@ use crate::member::consensus::votes::Votes;
 use crate::member::context::Context;
 use crate::membership::MemberStatus;
 use crate::message::{Body, RequestId};
-use crate::note::{GiveUp, Note};
+use crate::note::{Bar, GiveUp, Note};
 use crate::order::{FenceReason, FenceReport, Order};
 use crate::ownership::{FreeReason, Ownership, Takeover, Takeovers, Tenancy};
 use crate::refusal::Refusal;
@@ -96,6 +96,10 @@ impl Site<'_> {
                 State::Leaving(tenure, why, stage)
             }
             State::Fencing { .. } => state,
+            State::Stopped { .. } if self.takes_back(now, ticket, local) => {
+                self.end_own_round(ticket);
+                self.step_idle(now, ticket, local, soonest)
+            }
             State::Stopped { token, lost } => self.step_stopped(now, ticket, token, lost, soonest),
         }
     }
@@ -206,7 +210,11 @@ impl Site<'_> {
             }
             return State::Idle; // the fence daemon will report
         }
-        if let Some(token) = self.unreleased_tenure(ticket, local) {
+        local.lapsed &= self.own_tenure(ticket).is_some();
+        if let Some(token) =
+            self.unreleased_tenure(ticket, local).filter(|_| !self.takes_back(now, ticket, local))
+        {
+            self.withdraw(ticket);
             return self.step_stopped(now, ticket, token, true, soonest);
         }
         rest::step(self.cx, now, ticket, local, self.fence_up, soonest);
@@ -247,6 +255,25 @@ impl Site<'_> {
     /// A tenure of this site that is fenced, and that the others do not know to be over: one may wait for that.
     fn unreleased_tenure(&self, ticket: &TicketName, local: &Local) -> Option<Token> {
         self.own_tenure(ticket).filter(|&token| local.receipt >= Some(token))
+    }
+
+    /// Whether this site acquires again without a release, which would only let others in.
+    fn takes_back(&self, now: Now, ticket: &TicketName, local: &Local) -> bool {
+        let is_fit = local.resting.is_none() && !matches!(local.readiness, Readiness::Failed(_));
+        let is_vacated =
+            || self.cx.intent(ticket).is_some_and(|intent| intent.vacate >= self.own_tenure(ticket));
+        local.lapsed
+            && is_fit
+            && self.related.followers_stopped
+            && !is_vacated()
+            && self.would_hold(now, ticket, local).is_some()
+    }
+
+    /// Whether `tenure`, which is ending, ends for nothing but a lack of quorum.
+    fn lapses(&self, tenure: &Tenure) -> bool {
+        self.heartbeats.bar() == Some(Bar::Unheard)
+            && tenure.progress == Progress::Running
+            && !planted!(LapseOverlooked)
     }
 
     fn own_tenure(&self, ticket: &TicketName) -> Option<Token> {
@@ -315,7 +342,7 @@ impl Site<'_> {
     ) {
         let rank = self.cx.settings.candidate_rank(ticket, preferred, self.cx.me(), local.resting.is_some());
         // A follower has no other candidate than the site of its leader.
-        let rank = if self.related.leader.is_some() { 0 } else { rank };
+        let rank = if self.related.leader.is_some() || local.lapsed { 0 } else { rank };
         if self.is_hindered(now, ticket, local, rank, soonest) || self.is_delayed(now, local, rank, soonest) {
             return self.withdraw(ticket);
         }
@@ -727,7 +754,7 @@ impl Site<'_> {
         local.state = match (state, ownership) {
             (State::Idle, Ownership::Held(terms)) if aim == Aim::Acquire && terms.token == ballot.token() => {
                 local.readiness = Readiness::Unknown;
-                (local.eligible, local.delay) = (None, Delay::None);
+                (local.eligible, local.delay, local.lapsed) = (None, Delay::None, false);
                 rest::end(self.cx, ticket, local);
                 self.cx.note(Note::Acquired(ticket.clone(), terms.token));
                 self.arm(now, ticket, local, terms.clone(), ballot, votes)
@@ -920,6 +947,7 @@ impl Site<'_> {
         let deadline = self.cx.cohorts.countdown(&tenure).deadline();
         if self.related.leader == Some(Presence::Lost) || (deadline.has_passed(now) && !planted!(ForeverHeld))
         {
+            local.lapsed = self.lapses(&tenure);
             return self.lose(ticket, tenure, FenceReason::Lost);
         }
         if self.cx.intent(ticket).is_some_and(|intent| intent.attests(tenure.terms.token)) {
@@ -1335,6 +1363,7 @@ impl Site<'_> {
             }
             // The deadman was faster than this daemon, or somebody fenced by hand.
             State::Arming(mut tenure) | State::Held(mut tenure) if tenure.terms.token <= token => {
+                local.lapsed = self.lapses(&tenure);
                 deadlines::leave_cohort(self.cx, ticket, &mut tenure);
                 self.end_own_round(ticket);
                 self.cx.note(Note::Lost(ticket.clone(), tenure.terms.token));

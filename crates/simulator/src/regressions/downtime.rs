@@ -1,0 +1,42 @@
+//! No stop or wait that protects nothing.
+
+use sitegate_protocol::{Command, Span};
+
+use crate::clock::{MS, SECOND, Time};
+use crate::plan::Plan;
+use crate::script::{LYON, PARIS, Stage, TIEBREAK, db, member};
+
+use super::with_ticket;
+
+/// `plan`, in which the check before acquiring may take 10 s, and passes at once.
+fn with_long_check(mut plan: Plan) -> Plan {
+    plan.settings.local.values_mut().for_each(|local| local.check = Some(Span::from_secs(10)));
+    plan
+}
+
+impl Stage {
+    fn running_at(site: usize, plan: Plan) -> Self {
+        let mut stage = Self::starting_promptly(plan);
+        stage.finish(TIEBREAK, Command::Grant(db(), super::id_of(site)));
+        stage.run(SECOND);
+        assert!(stage.runs_at(site));
+        stage
+    }
+
+    /// Every link fails for so long, and all return together.
+    fn black_out(&mut self, span: Time) {
+        (0..self.world.nodes.len()).for_each(|i| self.isolate(i, span));
+        self.run(span);
+    }
+}
+
+#[test]
+fn a_site_that_has_only_lacked_quorum_does_not_wait_for_a_dead_better_one() {
+    let mut s = Stage::running_at(PARIS, with_long_check(with_ticket(|_| ())));
+    s.world.power_off(PARIS);
+    s.wait_for(9 * SECOND, "lyon takes over", |s| s.runs_at(LYON));
+    s.run(SECOND);
+    s.black_out(6 * SECOND);
+    assert!(!s.runs_at(LYON));
+    s.wait_for(1500 * MS, "lyon runs it again", |s| s.runs_at(LYON));
+}
