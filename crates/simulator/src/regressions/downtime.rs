@@ -40,3 +40,23 @@ fn a_site_that_has_only_lacked_quorum_does_not_wait_for_a_dead_better_one() {
     assert!(!s.runs_at(LYON));
     s.wait_for(1500 * MS, "lyon runs it again", |s| s.runs_at(LYON));
 }
+
+/// L7. The holder is the last to be heard again.
+#[test]
+fn after_an_outage_of_all_links_the_last_holder_has_the_ticket() {
+    for holder in [PARIS, LYON] {
+        let mut s = Stage::running_at(holder, with_ticket(|_| ()));
+        s.isolate(holder, 22 * SECOND);
+        s.black_out(20 * SECOND);
+        s.wait_for(4 * SECOND, "it runs again", |s| s.runs_at(PARIS) || s.runs_at(LYON));
+        assert!(s.runs_at(holder));
+    }
+}
+
+#[test]
+fn a_holder_that_does_not_return_from_an_outage_is_replaced() {
+    let mut s = Stage::running_at(PARIS, with_ticket(|_| ()));
+    s.world.power_off(PARIS);
+    s.black_out(20 * SECOND);
+    s.wait_for(7 * SECOND, "lyon takes over", |s| s.runs_at(LYON));
+}

@@ -4,7 +4,7 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use sitegate_mutant::planted;
-use sitegate_types::{Now, Span};
+use sitegate_types::{Boot, Now, Span};
 
 use super::fence_link::FenceLink;
 use super::tenure::Tenure;
@@ -27,6 +27,10 @@ pub(crate) struct Heartbeats {
     sent: VecDeque<(u64, Now)>,
     last_commit: Now,
     bar: Option<Bar>,
+    /// Whether this process has ever sent a heartbeat.
+    has_beaten: bool,
+    /// When a majority answered again after a silence.
+    regained: Option<Boot>,
     last_beat: Now,
     /// How long after the last beat the next one is due.
     period: Span,
@@ -42,6 +46,8 @@ impl Heartbeats {
             sent: VecDeque::new(),
             last_commit: now,
             bar: None,
+            has_beaten: false,
+            regained: None,
             last_beat: now,
             period: settings.timing.heartbeat,
             configured: smallest_configured(settings),
@@ -90,8 +96,22 @@ impl Heartbeats {
         self.bar
     }
 
+    /// Not a process that has yet to find its first majority.
+    pub(crate) fn has_lost_quorum(&self) -> bool {
+        self.has_beaten && self.bar == Some(Bar::Unheard)
+    }
+
+    /// The last time at which this site is known to have lacked the quorum that it once had.
+    pub(crate) fn last_without_quorum(&self, now: Now) -> Option<Boot> {
+        if self.has_lost_quorum() { Some(now.boot) } else { self.regained }
+    }
+
     /// Takes over what bars heartbeats now. True if that is news.
     pub(crate) fn set_bar(&mut self, now: Now, bar: Option<Bar>) -> bool {
+        if self.has_lost_quorum() && bar != Some(Bar::Unheard) {
+            self.regained = Some(now.boot);
+        }
+        self.has_beaten |= bar.is_none();
         self.last_beat = now;
         core::mem::replace(&mut self.bar, bar) != bar
     }

@@ -57,6 +57,9 @@ impl Renewer<'_> {
         let bar = self.find_bar(now);
         if self.heartbeats.set_bar(now, bar) {
             self.cx.note(bar.map_or(Note::Unbarred, Note::Barred));
+            if self.heartbeats.has_lost_quorum() {
+                self.cx.drive_all_soon(now); // candidates withdraw
+            }
         }
         if bar == Some(Bar::Fence) && !planted!(OrderNotRepeated) {
             self.extend_again(now);

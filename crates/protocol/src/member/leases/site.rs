@@ -414,6 +414,12 @@ impl Site<'_> {
             if attested {
                 return None;
             }
+            // The holder may have been cut off by the same outage. It has the newest data, and needs a moment to say so.
+            let courtesy = self.cx.settings.timing.heartbeat.times(COURTESY_HEARTBEATS);
+            let until = self.heartbeats.last_without_quorum(now).map(|at| at.plus(courtesy));
+            if until.is_some_and(|until| now.boot < until) && !planted!(OutageMovesTicket) {
+                return until;
+            }
             let guard = self.acceptor.guard_of(ticket).filter(|(holder, ..)| *holder != me);
             let guard = guard.map(|(_, _, guard)| guard);
             if tenancy.takeover == Takeover::Confirmed && !planted!(ConfirmedNotAwaited) {
