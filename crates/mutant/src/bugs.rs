@@ -64,6 +64,7 @@ mutants! {
         StaleConfigurationAcquires = "stale-configuration-acquires": "A site acquires although a promise reports a newer configuration than its own.";
         LapseOverlooked = "lapse-overlooked": "a site that has only lacked quorum releases its ticket, and waits for better ranks";
         OutageMovesTicket = "outage-moves-ticket": "a site that regains quorum races the last holder";
+        BlipCountsAsTakeover = "blip-counts-as-takeover": "taking a ticket back after a lack of quorum counts towards takeover-limit";
         RestOutlastsCheck = "rest-outlasts-check": "a site rests for all of check-hold, although its check passes again";
         RestBounces = "rest-bounces": "a check that always passes lets a ticket bounce until it is paused";
         RestingNeverTakes = "resting-never-takes": "a resting site leaves a ticket that no other site takes";

@@ -60,3 +60,15 @@ fn a_holder_that_does_not_return_from_an_outage_is_replaced() {
     s.black_out(20 * SECOND);
     s.wait_for(7 * SECOND, "lyon takes over", |s| s.runs_at(LYON));
 }
+
+/// L8.
+#[test]
+fn blips_of_the_network_are_no_takeovers() {
+    let mut s = Stage::running_at(PARIS, with_ticket(|_| ()));
+    for _ in 0..5 {
+        s.black_out(6 * SECOND);
+        s.wait_for(2 * SECOND, "paris runs it again", |s| s.runs_at(PARIS));
+        s.run(SECOND);
+    }
+    assert_eq!(s.ownership(TIEBREAK).takeovers().count, 0);
+}

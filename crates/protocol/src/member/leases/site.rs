@@ -684,7 +684,7 @@ impl Site<'_> {
                 return Some(tenancy.takeovers.under(intent.version));
             }
             let receipt = local.receipt >= Some(tenancy.token) || planted!(TakesOwnUnfenced);
-            return receipt.then(|| tenancy.takeovers.another(intent.version));
+            return receipt.then(|| counted(tenancy.takeovers, intent.version, !local.lapsed));
         }
         Some(tenancy.takeovers.another(intent.version))
     }
@@ -738,7 +738,7 @@ impl Site<'_> {
         Some(Ownership::Free {
             last_token: token,
             proof: FreeReason::Receipt,
-            takeovers: if lost { takeovers.another(version) } else { takeovers },
+            takeovers: counted(takeovers, version, lost && !local.lapsed),
         })
     }
 
@@ -1576,5 +1576,14 @@ impl Site<'_> {
             let body = Body::Settled { ticket, id: waiter.id, ownership, intent };
             self.cx.reply(waiter.to, waiter.nonce, body);
         }
+    }
+}
+
+/// The takeovers under intent `version`, after the end of a tenure that may count as one.
+fn counted(takeovers: Takeovers, version: u64, counts: bool) -> Takeovers {
+    if counts || planted!(BlipCountsAsTakeover) {
+        takeovers.another(version)
+    } else {
+        takeovers.under(version)
     }
 }
