@@ -118,7 +118,7 @@ pub struct TicketSettings {
     pub order: Vec<MemberId>,
     /// Whether it goes back to the preferred site once that is willing again.
     pub failback: bool,
-    /// Takeovers until it is paused.
+    /// Takeovers until it fails over no more.
     pub takeover_limit: u32,
     /// What else keeps sites from it; `None` if nothing does.
     pub conditions: Option<Arc<Conditions>>,

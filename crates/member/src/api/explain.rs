@@ -291,7 +291,7 @@ impl Explainer {
         }
         if let Some(limit) = self.takeover_limit.filter(|_| *takeovers > 0) {
             sentences.push(format!(
-                "Failovers since the last command: {takeovers}. After {limit}, the next failure pauses {ticket} automatically."
+                "Failovers since the last command: {takeovers}. After {limit}, no site takes {ticket} over from one that is lost."
             ));
         }
         sentences

@@ -40,7 +40,7 @@ pub struct Terms {
     pub order: Vec<MemberName>,
     /// Whether a held ticket goes back to its preferred site, once that can have it.
     pub failback: bool,
-    /// How many takeovers in a row, after loss or failed checks, happen before the ticket pauses itself.
+    /// How many takeovers in a row, after loss or failed checks, happen before the ticket fails over no more.
     pub takeover_limit: NonZeroU32,
     /// Sites that never hold it.
     pub never: Vec<MemberName>,

@@ -163,7 +163,9 @@ fn of_ticket(note: &Note, names: &Names, now: Now) -> Option<String> {
         }
         Note::Intent(ticket, intent) => self::intent(ticket, intent, names),
         Note::Flapping(ticket) => {
-            format!("{ticket} failed over too often and is paused; run `sitegate resume {ticket}`")
+            format!(
+                "{ticket} has failed too often, so its next start is delayed; `sitegate resume {ticket}` starts it now"
+            )
         }
         Note::Parked(ticket, candidate, remaining) => format!(
             "takeover of {ticket} by {} waits {} for the lease to expire",

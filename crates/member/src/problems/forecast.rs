@@ -391,9 +391,7 @@ impl Prospects {
             Obstacle::Awaits(needed) => format!("it starts only after {needed}, which is revoked or paused"),
             Obstacle::NoOtherSite => "no other site may hold the ticket".into(),
             Obstacle::Hindered(sites) => self.describe_hindered(sites),
-            Obstacle::TakeoverLimit => {
-                "the ticket has reached its `takeover-limit` and would be paused".into()
-            }
+            Obstacle::TakeoverLimit => "the ticket has reached its `takeover-limit`".into(),
             Obstacle::Unconfirmed(site) => format!(
                 "takeover is `confirmed`, so {} waits for a fence receipt or `sitegate attest-dead {holder}`",
                 self.name(*site)

@@ -226,6 +226,13 @@ impl Surveyor<'_> {
         if let Some(needed) = self.prospects.settings.dependencies.needs(name).all().find(is_free) {
             return format!("it waits for {needed}, which no site holds");
         }
+        let limit = self.prospects.settings.tickets.get(name).map_or(u32::MAX, |terms| terms.takeover_limit);
+        if ticket.takeovers().saturating_add(expired.is_some().into()) > limit {
+            let until = if expired.is_some() { "for its last holder" } else { "before its next start" };
+            return format!(
+                "it has reached its `takeover-limit`, and waits {until}; run `sitegate resume {name}`"
+            );
+        }
         if let Some(tenancy) = expired {
             return format!("the lease of {} has expired", self.prospects.name(tenancy.site));
         }
@@ -262,7 +269,7 @@ impl Surveyor<'_> {
         if takeovers > 0 && ticket.is_granted() && !ticket.is_paused() && is_at_limit() {
             found.near_pause.add(|| {
                 let text = format!(
-                    "{name} has reached its `takeover-limit` of {takeovers}: one more failover pauses it, and it would run nowhere"
+                    "{name} has reached its `takeover-limit` of {takeovers}: no site would take over from a lost holder; `sitegate resume {name}` resets the count"
                 );
                 of_lease(ProblemId::NearAutoPause, text, name, ticket)
             });

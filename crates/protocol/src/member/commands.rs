@@ -422,9 +422,6 @@ impl Commands {
         };
         match (aim, current) {
             (Aim::Complete, current) => current,
-            (Aim::Flap, Some(current)) if !current.paused => {
-                Some(Intent { paused: true, ..by_sitegate(current, "too many takeovers") })
-            }
             (Aim::PauseAfterRecovery, current) => {
                 let current = current.unwrap_or_else(Intent::initial);
                 let dead = held.held().filter(|tenancy| !cx.settings.members.contains_key(&tenancy.site));

@@ -5,6 +5,7 @@ pub(super) mod cohort;
 pub(super) mod countdown;
 pub(super) mod deadlines;
 pub(super) mod fence_link;
+mod flapping;
 pub(super) mod heartbeats;
 pub(super) mod readiness;
 pub(super) mod related;

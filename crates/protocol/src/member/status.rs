@@ -139,7 +139,6 @@ pub(super) fn round(proposer: &Proposer, ticket: &TicketName) -> Option<RoundVie
             Aim::Command(_)
             | Aim::Grant(_)
             | Aim::Complete
-            | Aim::Flap
             | Aim::Failback(..)
             | Aim::Members
             | Aim::PauseAfterRecovery => "wish",

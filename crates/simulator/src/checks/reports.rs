@@ -48,7 +48,7 @@ impl World {
                 Some(Value::Attributes(attributes) | Value::ConditionalAttributes(attributes, _)) => {
                     attributes.of.is_empty()
                 }
-                // Sitegate pauses a ticket that flaps by itself.
+                // Sitegate pauses tickets by itself after the loss of the majority.
                 Some(Value::Intent(intent)) => !intent.paused || intent.request == 0,
                 _ => true,
             }

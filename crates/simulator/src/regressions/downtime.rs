@@ -1,6 +1,6 @@
 //! No stop or wait that protects nothing.
 
-use sitegate_protocol::{Command, Span};
+use sitegate_protocol::{Command, Note, Span, StandbyMode};
 
 use crate::clock::{MS, SECOND, Time};
 use crate::plan::Plan;
@@ -71,4 +71,39 @@ fn blips_of_the_network_are_no_takeovers() {
         s.run(SECOND);
     }
     assert_eq!(s.ownership(TIEBREAK).takeovers().count, 0);
+}
+
+/// Something takes the sites down one after the other: more of the same helps nobody.
+#[test]
+fn at_the_limit_only_the_last_holder_acquires_and_ever_later() {
+    let mut s = Stage::running_at(PARIS, with_ticket(|ticket| ticket.takeover_limit = 1));
+    s.world.power_off(PARIS);
+    s.wait_for(12 * SECOND, "lyon takes over", |s| s.runs_at(LYON));
+    s.world.boot(PARIS);
+    for delay in [10 * SECOND, 20 * SECOND] {
+        s.run(3 * SECOND);
+        s.world.power_off(LYON);
+        s.run(30 * SECOND);
+        assert_eq!(s.holder(), None);
+        s.world.boot(LYON);
+        let took = s.wait_for(delay + 3 * SECOND, "lyon runs it again", |s| s.runs_at(LYON));
+        assert!(took >= delay && s.noted(LYON, |note| *note == Note::Flapping(db())));
+    }
+    s.world.power_off(LYON);
+    s.run(10 * SECOND);
+    s.finish(TIEBREAK, Command::Resume(db()));
+    s.wait_for(2 * SECOND, "a command lets paris take over", |s| s.runs_at(PARIS));
+}
+
+#[test]
+fn at_the_limit_a_last_holder_that_may_not_acquire_lets_another() {
+    let mut s = Stage::running_at(PARIS, with_ticket(|ticket| ticket.takeover_limit = 1));
+    s.world.power_off(PARIS);
+    s.wait_for(12 * SECOND, "lyon takes over", |s| s.runs_at(LYON));
+    s.world.boot(PARIS);
+    s.run(3 * SECOND);
+    s.finish(TIEBREAK, Command::Standby(member(2), StandbyMode::Keep));
+    s.world.power_off(LYON);
+    s.world.boot(LYON);
+    s.wait_for(20 * SECOND, "paris takes over", |s| s.runs_at(PARIS));
 }

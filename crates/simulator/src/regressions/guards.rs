@@ -250,28 +250,6 @@ fn heartbeats_of_a_new_life_do_not_renew_what_the_old_one_held() {
     s.wait_for(4 * SECOND, "lyon takes over", |s| s.holder() == Some(LYON));
 }
 
-/// Something takes the sites down one after the other: more of the same helps nobody.
-#[test]
-fn a_ticket_that_is_lost_again_and_again_is_paused() {
-    let mut s = Stage::held_with(with_ticket(|ticket| ticket.takeover_limit = 1));
-    let mut at = PARIS;
-    for takeover in 1..=2 {
-        s.world.power_off(at);
-        let other = LYON + PARIS - at;
-        if takeover == 1 {
-            s.wait_for(12 * SECOND, "the other takes over", |s| s.holder() == Some(other));
-        } else {
-            s.run(20 * SECOND);
-        }
-        s.world.boot(at);
-        s.run(3 * SECOND);
-        at = other;
-    }
-    assert!(s.noted(PARIS, |note| *note == Note::Flapping(db())));
-    assert!(s.intent(TIEBREAK).paused);
-    assert_eq!(s.holder(), None);
-}
-
 #[test]
 fn the_fourth_site_in_the_order_takes_over() {
     let mut plan = without_check(five());

@@ -152,7 +152,7 @@ fn a_free_ticket_says_why_nobody_has_it() {
     assert_eq!(headline, "db is paused, and NOT RUNNING anywhere.");
     for part in [
         "no site acquires db until `sitegate resume db`",
-        "Failovers since the last command: 3. After 3, the next failure pauses db automatically.",
+        "Failovers since the last command: 3. After 3, no site takes db over from one that is lost.",
         "the last holder has fenced it, and has a receipt",
         "lyon cannot take db: its fence daemon does not answer.",
         "The last before-acquire check at lyon failed (exited with code 1: no space left).",

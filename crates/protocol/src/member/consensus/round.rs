@@ -49,8 +49,6 @@ pub(crate) enum Aim {
     Grant(CommandId),
     /// Somebody's wish that may not be chosen yet.
     Complete,
-    /// To pause a ticket that flaps.
-    Flap,
     /// To bring a ticket back to its preferred site.
     Failback(MemberId, Token),
     /// The next step of a change of members.

@@ -9,6 +9,7 @@ use sitegate_types::{Arming, Boot, Deadline, Guard, Now, Span};
 
 use super::awaited::Presence;
 use super::deadlines;
+use super::flapping;
 use super::heartbeats::Heartbeats;
 use super::readiness::{self, CHECK_AGAIN};
 use super::related::{self, Related, Started};
@@ -415,14 +416,14 @@ impl Site<'_> {
                 return None;
             }
             // The holder may have been cut off by the same outage. It has the newest data, and needs a moment to say so.
-            let courtesy = self.cx.settings.timing.heartbeat.times(COURTESY_HEARTBEATS);
-            let until = self.heartbeats.last_without_quorum(now).map(|at| at.plus(courtesy));
+            let until = self.heartbeats.last_without_quorum(now).map(|at| at.plus(self.courtesy_span()));
             if until.is_some_and(|until| now.boot < until) && !planted!(OutageMovesTicket) {
                 return until;
             }
             let guard = self.acceptor.guard_of(ticket).filter(|(holder, ..)| *holder != me);
             let guard = guard.map(|(_, _, guard)| guard);
-            if tenancy.takeover == Takeover::Confirmed && !planted!(ConfirmedNotAwaited) {
+            let is_confirmed = tenancy.takeover == Takeover::Confirmed && !planted!(ConfirmedNotAwaited);
+            if is_confirmed || self.flap_delay(ticket, local).is_some() {
                 let over = now.boot.plus(guard.map_or(Span::ZERO, |guard| guard.remaining(now)));
                 return self.unconfirmed_until(now, ticket, local, tenancy.lease(), over);
             }
@@ -433,7 +434,12 @@ impl Site<'_> {
         let checking = ahead.saturating_sub(u64::from(self.better_site_gave_up(ticket, rank)));
         let checks = self.cx.check_within(ticket).times(checking);
         let since = *local.eligible.get_or_insert(now);
-        let at = since.boot.plus(steps).plus(checks).plus(self.courtesy(ticket, local));
+        let ranked = steps.plus(checks).plus(self.courtesy(ticket, local));
+        let at = since.boot.plus(match self.flap_delay(ticket, local) {
+            None => ranked,
+            Some(delay) if local.resting.is_none() && rest::was_last_holder(self.cx, ticket) => delay,
+            Some(delay) => delay.plus(self.courtesy_span()).plus(self.cx.check_within(ticket)).plus(ranked),
+        });
         (now.boot < at).then_some(at)
     }
 
@@ -468,10 +474,14 @@ impl Site<'_> {
         let handed_over =
             local.resting.is_some() && rest::was_last_holder(self.cx, ticket) && !planted!(RestingTakesBack);
         if handed_over || (self.cx.intent(ticket).is_some_and(given) && !planted!(GiftNotAwaited)) {
-            self.cx.settings.timing.heartbeat.times(COURTESY_HEARTBEATS)
+            self.courtesy_span()
         } else {
             Span::ZERO
         }
+    }
+
+    fn courtesy_span(&self) -> Span {
+        self.cx.settings.timing.heartbeat.times(COURTESY_HEARTBEATS)
     }
 
     /// A tenure that waits for a receipt or an attestation; the news of a receipt may have been lost with whoever knew it, so this
@@ -637,19 +647,14 @@ impl Site<'_> {
         {
             local.failback_at = Some(now.boot.plus(FORGIVEN_AFTER)); // whom it was given up for has not taken it
         }
-        let Some(takeovers) = self.takeovers_after(local, found, intent) else {
+        let Some(takeovers) = self.takeovers_after(ticket, local, found, intent.version) else {
             local.hearsay = found.held().filter(|t| t.site == me).map(|t| t.token).or(local.hearsay);
             return None;
         };
-        // A follower changes sites only with its leader, whose own count ends any loop.
-        let has_followed =
-            self.cx.settings.dependencies.leader(ticket).is_some() && !Ballot::of(found.token()).is_of(me);
-        let takeovers = if has_followed { Takeovers::NONE.under(intent.version) } else { takeovers };
         let settings = self.cx.settings.tickets.get(ticket)?;
-        if takeovers.count > settings.takeover_limit && !planted!(FlapsForEver) {
-            self.cx.note(Note::Flapping(ticket.clone()));
-            self.begin_round(now, &Key::Intent(ticket.clone()), 0, Aim::Flap);
-            return None;
+        let is_barred = found.held().map_or_else(|| found != self.cx.ownership(ticket), |t| t.site != me);
+        if is_barred && flapping::delay(self.cx, ticket, takeovers).is_some() {
+            return Some(found.clone()); // committed again, so that this site knows it too and waits
         }
         if local.receipt >= Some(ballot.token()) && !planted!(ReceiptsIgnored) {
             return None; // the fence daemon would refuse this token
@@ -676,17 +681,37 @@ impl Site<'_> {
             && !planted!(ConfirmedNotAwaited)
     }
 
-    /// The count of takeovers if this site takes over from `found`; `None` if it must not.
-    fn takeovers_after(&self, local: &Local, found: &Ownership, intent: &Intent) -> Option<Takeovers> {
-        let Some(tenancy) = found.held() else { return Some(found.takeovers().under(intent.version)) };
-        if tenancy.site == self.cx.me() {
-            if local.never_armed == Some(tenancy.token) {
-                return Some(tenancy.takeovers.under(intent.version));
+    /// The count of takeovers under intent `version` if this site takes over from `found`; `None` if it must not.
+    fn takeovers_after(
+        &self,
+        ticket: &TicketName,
+        local: &Local,
+        found: &Ownership,
+        version: u64,
+    ) -> Option<Takeovers> {
+        let (me, before) = (self.cx.me(), found.takeovers());
+        let takeovers = match found.held() {
+            Some(tenancy) if tenancy.site != me => before.another(version),
+            Some(tenancy) if local.never_armed != Some(tenancy.token) => {
+                let has_receipt = local.receipt >= Some(tenancy.token) || planted!(TakesOwnUnfenced);
+                has_receipt.then(|| flapping::after(self.cx, ticket, before, version, !local.lapsed))?
             }
-            let receipt = local.receipt >= Some(tenancy.token) || planted!(TakesOwnUnfenced);
-            return receipt.then(|| counted(tenancy.takeovers, intent.version, !local.lapsed));
-        }
-        Some(tenancy.takeovers.another(intent.version))
+            _ => before.under(version),
+        };
+        // A follower changes sites only with its leader, whose own count ends any loop.
+        let has_followed =
+            self.cx.settings.dependencies.leader(ticket).is_some() && !Ballot::of(found.token()).is_of(me);
+        Some(if has_followed { Takeovers::NONE.under(version) } else { takeovers })
+    }
+
+    /// How long this site has to wait because of `takeover-limit`, by what it knows.
+    fn flap_delay(&self, ticket: &TicketName, local: &Local) -> Option<Span> {
+        let version = self.cx.intent(ticket).map_or(0, |intent| intent.version);
+        flapping::delay(
+            self.cx,
+            ticket,
+            self.takeovers_after(ticket, local, self.cx.ownership(ticket), version)?,
+        )
     }
 
     /// The tenure of this site that is renewed or resumed, under today's terms.
@@ -738,7 +763,7 @@ impl Site<'_> {
         Some(Ownership::Free {
             last_token: token,
             proof: FreeReason::Receipt,
-            takeovers: counted(takeovers, version, lost && !local.lapsed),
+            takeovers: flapping::after(self.cx, ticket, takeovers, version, lost && !local.lapsed),
         })
     }
 
@@ -771,6 +796,9 @@ impl Site<'_> {
             }
             (State::Stopped { token, .. }, Ownership::Free { .. }) if aim == Aim::Release(token) => {
                 self.cx.note(Note::Released(ticket.clone(), token));
+                if self.flap_delay(ticket, local).is_some() {
+                    self.cx.note(Note::Flapping(ticket.clone()));
+                }
                 State::Idle
             }
             (mut state, Ownership::Held(terms)) => {
@@ -1204,7 +1232,8 @@ impl Site<'_> {
         at_start: bool,
     ) {
         let id = self.cx.request_id();
-        let others = self.successors(now, ticket);
+        let may_leave = at_start || !flapping::is_at_limit(self.cx, ticket);
+        let others = if may_leave { self.successors(now, ticket) } else { BTreeSet::new() };
         let wait = self.cx.settings.timing.retry().times(2).plus(self.cx.check_within(ticket));
         let State::Held(tenure) = &mut local.state else { return };
         let expected = if at_start { Progress::Starting } else { Progress::Running };
@@ -1576,14 +1605,5 @@ impl Site<'_> {
             let body = Body::Settled { ticket, id: waiter.id, ownership, intent };
             self.cx.reply(waiter.to, waiter.nonce, body);
         }
-    }
-}
-
-/// The takeovers under intent `version`, after the end of a tenure that may count as one.
-fn counted(takeovers: Takeovers, version: u64, counts: bool) -> Takeovers {
-    if counts || planted!(BlipCountsAsTakeover) {
-        takeovers.another(version)
-    } else {
-        takeovers.under(version)
     }
 }
