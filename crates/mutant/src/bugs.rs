@@ -65,6 +65,7 @@ mutants! {
         LapseOverlooked = "lapse-overlooked": "a site that has only lacked quorum releases its ticket, and waits for better ranks";
         OutageMovesTicket = "outage-moves-ticket": "a site that regains quorum races the last holder";
         BlipCountsAsTakeover = "blip-counts-as-takeover": "taking a ticket back after a lack of quorum counts towards takeover-limit";
+        AdoptedValueGuardedFromStart = "adopted-value-guarded-from-start": "a member that trusts its disk guards a newer lease from its own start";
         RestOutlastsCheck = "rest-outlasts-check": "a site rests for all of check-hold, although its check passes again";
         RestBounces = "rest-bounces": "a check that always passes lets a ticket bounce until it is paused";
         RestingNeverTakes = "resting-never-takes": "a resting site leaves a ticket that no other site takes";

@@ -107,3 +107,23 @@ fn at_the_limit_a_last_holder_that_may_not_acquire_lets_another() {
     s.world.boot(LYON);
     s.wait_for(20 * SECOND, "paris takes over", |s| s.runs_at(PARIS));
 }
+
+#[test]
+fn a_member_that_trusts_its_disk_does_not_wait_for_the_lease_again() {
+    let mut s = Stage::running_at(PARIS, with_ticket(|_| ()));
+    s.world.power_off(PARIS);
+    s.world.power_off(LYON);
+    s.world.boot(LYON);
+    s.wait_for(11 * SECOND, "lyon takes over after recovery-wait", |s| s.runs_at(LYON));
+}
+
+#[test]
+fn it_guards_a_lease_that_its_disk_lacks_in_full() {
+    let mut s = Stage::running_at(LYON, with_ticket(|_| ()));
+    s.world.power_off(LYON);
+    s.wait_for(9 * SECOND, "paris takes over", |s| s.runs_at(PARIS));
+    s.world.power_off(PARIS);
+    s.world.boot(LYON);
+    s.wait_for(11 * SECOND, "lyon votes", |s| s.votes(LYON));
+    assert!(s.guard_over(LYON, &db()) >= s.world.time + 7 * SECOND - MS);
+}

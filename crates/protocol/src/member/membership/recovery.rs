@@ -17,7 +17,7 @@ use crate::membership::MembershipPhase;
 use crate::message::{Body, RECOVER_PAGE, Sureness};
 use crate::note::Note;
 use crate::quorum::witnesses;
-use crate::register::Register;
+use crate::register::{Accepted, Register};
 use crate::timer::{Soonest, Timer};
 use crate::value::Value;
 
@@ -44,7 +44,7 @@ pub(crate) fn ask(cx: &mut Context, acceptor: &mut Acceptor, now: Now) -> bool {
         let needed = witnesses(cx.settings.n());
         let narrow = |count: usize| u8::try_from(count).unwrap_or(u8::MAX);
         cx.note(Note::TrustsDisk { answered: narrow(sure), needed: narrow(needed) });
-        return finish(cx, acceptor, now);
+        return finish(cx, acceptor, now, true);
     }
     for (id, after) in questions {
         cx.send(id, Body::RecoverAsk { after });
@@ -74,15 +74,17 @@ pub(crate) fn try_finish(cx: &mut Context, acceptor: &mut Acceptor, now: Now) ->
         }
         cx.note(Note::Recovered);
         cx.is_recovered = true;
-        return finish(cx, acceptor, now);
+        return finish(cx, acceptor, now, false);
     }
     false
 }
 
 /// Adopts the most that anybody knows, and contradicts nothing that this member may have said.
 /// True if the member may vote from here on.
+///
+/// One that `trusts` its disk assumes that its earlier life has ended. So the guards that began with this one cover all that it knew.
 #[must_use]
-fn finish(cx: &mut Context, acceptor: &mut Acceptor, now: Now) -> bool {
+fn finish(cx: &mut Context, acceptor: &mut Acceptor, now: Now, trusts: bool) -> bool {
     let Standing::Recovering(recovery) = core::mem::replace(&mut cx.standing, Standing::Quarantined) else {
         return false;
     };
@@ -94,7 +96,10 @@ fn finish(cx: &mut Context, acceptor: &mut Acceptor, now: Now) -> bool {
     for (key, mut register) in registers {
         let own = register.clone();
         register.recover(&own);
-        acceptor.register_changed(cx, &key, register, Some(now));
+        let ballot = |accepted: &Accepted| accepted.ballot;
+        let is_known = cx.memory.accepted(&key).map(ballot) == register.accepted().map(ballot);
+        let is_guarded = trusts && (is_known || planted!(AdoptedValueGuardedFromStart));
+        acceptor.register_changed(cx, &key, register, (!is_guarded).then_some(now));
     }
     if cx.memory.own().duty == Duty::Settle && !planted!(SettlingSkipped) {
         cx.standing = Standing::Settling { since: now };
