@@ -66,6 +66,7 @@ mutants! {
         OutageMovesTicket = "outage-moves-ticket": "a site that regains quorum races the last holder";
         BlipCountsAsTakeover = "blip-counts-as-takeover": "taking a ticket back after a lack of quorum counts towards takeover-limit";
         AdoptedValueGuardedFromStart = "adopted-value-guarded-from-start": "a member that trusts its disk guards a newer lease from its own start";
+        HolderGetsHeadStart = "holder-gets-head-start": "a grant to the holder delays its successor";
         RestOutlastsCheck = "rest-outlasts-check": "a site rests for all of check-hold, although its check passes again";
         RestBounces = "rest-bounces": "a check that always passes lets a ticket bounce until it is paused";
         RestingNeverTakes = "resting-never-takes": "a resting site leaves a ticket that no other site takes";

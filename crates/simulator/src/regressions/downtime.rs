@@ -127,3 +127,13 @@ fn it_guards_a_lease_that_its_disk_lacks_in_full() {
     s.wait_for(11 * SECOND, "lyon votes", |s| s.votes(LYON));
     assert!(s.guard_over(LYON, &db()) >= s.world.time + 7 * SECOND - MS);
 }
+
+#[test]
+fn a_grant_or_move_to_the_holder_does_not_delay_its_successor() {
+    for command in [Command::Grant(db(), member(1)), Command::Move(db(), member(1))] {
+        let mut s = Stage::running_at(PARIS, with_long_check(with_ticket(|_| ())));
+        s.finish(TIEBREAK, command);
+        s.ask(TIEBREAK, Command::Standby(member(1), StandbyMode::Vacate));
+        s.wait_for(2 * SECOND, "lyon takes over", |s| s.runs_at(LYON));
+    }
+}

@@ -19,7 +19,17 @@ pub(super) fn next_intent(
     ownership: &Ownership,
 ) -> Result<Intent, CommandRefusal> {
     let held = ownership.held();
-    let given = |to: MemberId| Wanted::Given { to, after: ownership.token() };
+    let given = |to: MemberId| {
+        let goes_on = held.is_some_and(|t| t.site == to && current.vacate < Some(t.token))
+            && current.wanted != Wanted::Revoked;
+        let overrides =
+            |ticket| conditions::unmet(cx, pending.given, ticket, to, Occasion::Takeover).is_some();
+        // The site has what it is given. Others need not wait for it when that tenure ends.
+        if goes_on && !pending.command.ticket().is_some_and(overrides) && !planted!(HolderGetsHeadStart) {
+            return Wanted::Managed { preferred: Some(to) };
+        }
+        Wanted::Given { to, after: ownership.token() }
+    };
     let attested = held.is_some_and(|t| current.attests(t.token));
     // A follower goes where its leader goes, without being told to.
     let follows = |ticket| cx.settings.dependencies.leader(ticket).is_some();
