@@ -6,7 +6,7 @@
 use sitegate_host::diagnostic::{Period, Rejected};
 use sitegate_host::text::is_control;
 
-use super::kind::{FAILOVER_AFTER, Gate, Kind, quoted};
+use super::kind::{Gate, Kind, quoted};
 
 pub(super) const KIND: Kind = Kind {
     flag: "command",
@@ -14,7 +14,8 @@ pub(super) const KIND: Kind = Kind {
     what: "a shell command that runs in the foreground, as root",
     parse,
     fence_within: Period::from_secs(2),
-    failover_after: FAILOVER_AFTER,
+    // Nothing restarts the command.
+    failover_after: Period::from_secs(1),
     terms: String::new,
     hooks,
     level,

@@ -315,7 +315,7 @@ fn join_can_be_repeated_and_keeps_edits() {
     assert_eq!(desk.ok(join), "paris is ready to start; nothing was changed\n");
     assert!(before == snapshot(desk.0.path()));
 
-    desk.edit("host/fenced.toml", "\"30s\"", "\"45s\"");
+    desk.edit("host/fenced.toml", "\"1s\"", "\"45s\"");
     let repeated = desk.json(join);
     assert_eq!(
         (&repeated["changed"], &repeated["kept"]),

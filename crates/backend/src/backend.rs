@@ -100,6 +100,8 @@ pub enum Health {
     Changing(String),
     /// It does not run, and why.
     Down(String),
+    /// It does not run, and nothing on the host is going to restart it.
+    Ended(String),
 }
 
 pub(crate) fn unsupported<S: Settings, T: Send + 'static>(verb: Verb) -> Outcome<T> {

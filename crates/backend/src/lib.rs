@@ -41,4 +41,4 @@ pub use sequence::{STEPS_MAX, Step};
 pub use settings::{Descriptor, Effect, HookSyntax, Reach, Settings};
 pub use thread::on_thread;
 pub use value::Table;
-pub use verb::{NOT_RUNNING, Verb, report_by};
+pub use verb::{ENDED, NOT_RUNNING, Verb, report_by};

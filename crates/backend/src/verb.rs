@@ -11,6 +11,8 @@ const LAST_WORDS_MAX: Duration = Duration::from_millis(300);
 
 /// What a `status` exits with if nothing runs, as init scripts do (LSB, "Init Script Actions").
 pub const NOT_RUNNING: u8 = 3;
+/// The exit code with which a back end's own helper reports [`Health::Ended`](crate::Health::Ended).
+pub const ENDED: u8 = 5;
 
 /// An operation on a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,8 +7,8 @@ use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
 
 use sitegate_backend::{
-    Attempt, Backend, BackendError, BoxFuture, Descriptor, Health, HookSyntax, Keys, Machine, NOT_RUNNING,
-    Outcome, Presence, Reported, Settings, found,
+    Attempt, Backend, BackendError, BoxFuture, Descriptor, ENDED, Health, HookSyntax, Keys, Machine,
+    NOT_RUNNING, Outcome, Presence, Reported, Settings, found,
 };
 use sitegate_fence_client::status::Found;
 use sitegate_host::diagnostic::{Period, Rejected, Spanned};
@@ -296,6 +296,7 @@ impl Backend for PostgresBackend {
             match u8::try_from(exited.code) {
                 Ok(0) => Ok(Health::Up),
                 Ok(NOT_RUNNING) => Ok(Health::Down(exited.tail.trim().to_owned())),
+                Ok(ENDED) => Ok(Health::Ended(exited.tail.trim().to_owned())),
                 _ => Err(BackendError::Exited(exited)),
             }
         })

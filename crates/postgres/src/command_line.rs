@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
-use sitegate_backend::{NOT_RUNNING, report_by};
+use sitegate_backend::{ENDED, NOT_RUNNING, report_by};
 use sitegate_drivers::postgres::parse_data_dir;
 use sitegate_host::diagnostic::Period;
 use sitegate_host::log::{self, Log, LogFormat};
@@ -99,6 +99,10 @@ pub fn main(version: &'static str) -> ExitCode {
         Ok(Answer::NotRunning(text)) => {
             outln!("{}", one_line(&text));
             NOT_RUNNING.into()
+        }
+        Ok(Answer::Ended) => {
+            outln!("{}", Error::NotRunning);
+            ENDED.into()
         }
         Err(error) => {
             errln!("{}", one_line(&error.to_string()));

@@ -38,6 +38,8 @@ pub(crate) enum Answer {
     Yes(String),
     /// No primary runs, and why not.
     NotRunning(String),
+    /// The primary has no process left.
+    Ended,
 }
 
 /// Whether there is anything to fence.
@@ -63,6 +65,7 @@ pub(crate) async fn monitor(data_dir: &Path, within: Duration) -> Result<Answer>
         Err(down) if server.state.has(Flag::Maintenance) => {
             Err(Error::Blocked(format!("{down}, and is in maintenance")))
         }
+        Err(Error::NotRunning) if server.postmaster()?.is_none() => Ok(Answer::Ended),
         Err(down @ (Error::NotRunning | Error::NotReady | Error::Silent(_))) => {
             Ok(Answer::NotRunning(down.to_string()))
         }
@@ -82,7 +85,7 @@ pub(crate) fn test(data_dir: &Path) -> Result<String> {
         Answer::Yes(_) => {
             format!("would kill the {count} processes of the primary in {}", data_dir.display())
         }
-        Answer::NotRunning(_) => {
+        Answer::NotRunning(_) | Answer::Ended => {
             format!("no primary runs in {}, so nothing would be killed", data_dir.display())
         }
     })

@@ -34,8 +34,8 @@ pub use call::SUBCOMMAND;
 
 use sitegate_backend::program::Exited;
 use sitegate_backend::{
-    Attempt, Backend, BackendError, BoxFuture, CheckContext, Health, Machine, NOT_RUNNING, Outcome, Presence,
-    Usage, Verb, found, report_by,
+    Attempt, Backend, BackendError, BoxFuture, CheckContext, ENDED, Health, Machine, NOT_RUNNING, Outcome,
+    Presence, Usage, Verb, found, report_by,
 };
 use sitegate_drivers::systemd::Systemd;
 use sitegate_fence_client::status::Found;
@@ -68,6 +68,7 @@ impl Backend for SystemdBackend {
             match u8::try_from(exited.code) {
                 Ok(0) => Ok(Health::Up),
                 Ok(NOT_RUNNING) => Ok(Health::Down(exited.tail)),
+                Ok(ENDED) => Ok(Health::Ended(exited.tail)),
                 Ok(health::CHANGING) => Ok(Health::Changing(exited.tail)),
                 _ => Err(BackendError::Exited(exited)),
             }
@@ -131,6 +132,7 @@ pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
             Verb::Monitor => match health::health(&call, until).await {
                 Ok(Health::Up) => Ok("up".to_owned()),
                 Ok(Health::Down(why)) => return Err(exit_with(&why, NOT_RUNNING)),
+                Ok(Health::Ended(why)) => return Err(exit_with(&why, ENDED)),
                 Ok(Health::Changing(why)) => return Err(exit_with(&why, health::CHANGING)),
                 Err(why) => Err(why),
             },

@@ -220,10 +220,12 @@ impl Monitor {
 /// Why a service is down, and what may follow. The site acts on a failed start at once, and on a dead service `after` a time.
 fn with_forecast(why: &str, after: Option<&Duration>, plan: &Plan) -> String {
     let next = after.map(|after| {
-        format!(
-            "; after {} (failover-after) the site hands the ticket over, or else restarts the service",
-            period(after)
-        )
+        let when = if after.is_zero() {
+            "now".to_owned()
+        } else {
+            format!("after {} (failover-after)", period(after))
+        };
+        format!("; {when} the site hands the ticket over, or else restarts the service")
     });
     let reset = Resetting::of(plan.levels.len(), plan.certain()).map(|when| format!("; {when}"));
     let (next, reset) = (next.unwrap_or_default(), reset.unwrap_or_default());
@@ -242,20 +244,28 @@ fn report(verdict: Verdict, ticket: &Name, token: Token, resource: &Resource, fi
                 info!(%ticket, "the service is running again");
             }
         }
-        Verdict::Down(why, lasted) => {
+        Verdict::Down(ref why, _) | Verdict::Ended(ref why) => {
+            let (after, lasted) = match verdict {
+                Verdict::Down(_, lasted) => (resource.failover_after, lasted),
+                _ => (resource.failover_after.map(|_| Duration::ZERO), Duration::ZERO),
+            };
             findings.end(&[Kind::StatusFails], name);
             if findings.begin(
                 Kind::ServiceDown,
                 name,
                 token,
-                &with_forecast(&why, resource.failover_after.as_ref(), &resource.plan),
+                &with_forecast(why, after.as_ref(), &resource.plan),
             ) {
                 error!(%ticket, "the service is down: {why}");
             }
-            if let Some(after) = resource.failover_after.filter(|after| lasted >= *after)
-                && findings.begin(Kind::FailoverDue, name, token, &why)
+            if let Some(after) = after.filter(|after| lasted >= *after)
+                && findings.begin(Kind::FailoverDue, name, token, why)
             {
-                warn!(%ticket, "the service has been down for {} (failover-after); requesting a failover", period(&after));
+                if after.is_zero() {
+                    warn!(%ticket, "nothing restarts the service; requesting a failover");
+                } else {
+                    warn!(%ticket, "the service has been down for {} (failover-after); requesting a failover", period(&after));
+                }
             }
         }
         Verdict::Unknown(why) => {

@@ -28,7 +28,7 @@ fn judge(Snapshot { root, found, table }: &Snapshot) -> Health {
     for name in found.all.iter().filter(is_started) {
         match of_unit(&table[name], name == root) {
             Health::Up => {}
-            down @ Health::Down(_) => return down,
+            down @ (Health::Down(_) | Health::Ended(_)) => return down,
             changing @ Health::Changing(_) => health = changing,
         }
     }
@@ -39,6 +39,8 @@ fn of_unit(unit: &Unit, is_root: bool) -> Health {
     let state = format!("{} is {} ({})", unit.id, unit.active, unit.sub);
     match unit.active.as_str() {
         "active" | "reloading" | "refreshing" => Health::Up,
+        // Newer versions pass through `failed-before-auto-restart`.
+        "failed" if unit.sub == "failed" => Health::Ended(state),
         "failed" => Health::Down(state),
         // It has crashed, and waits for RestartSec= or runs its stop commands.
         "activating" if unit.sub.starts_with("auto-restart") => Health::Down(state),
@@ -72,7 +74,7 @@ mod tests {
     fn a_target_is_down_with_a_service_that_it_starts() {
         assert_eq!(
             with("failed", "failed", 0, true),
-            Health::Down("a.service is failed (failed)".to_owned())
+            Health::Ended("a.service is failed (failed)".to_owned())
         );
         assert!(matches!(with("inactive", "dead", 0, false), Health::Down(_)));
         assert!(matches!(with("activating", "auto-restart", 0, false), Health::Down(_)));

@@ -11,6 +11,8 @@ pub(super) enum Verdict {
     Up,
     /// Why the service is down, and for how long every check has said so.
     Down(String, Duration),
+    /// Why it is down, after two checks in a row have found that nothing restarts it.
+    Ended(String),
     /// Why the check gives no answer.
     Unknown(String),
 }
@@ -22,6 +24,8 @@ pub(super) struct Record {
     failures: u32,
     down_since: Option<Instant>,
     changing_since: Option<Instant>,
+    /// Whether the last check has found it ended.
+    has_ended: bool,
 }
 
 impl Record {
@@ -34,6 +38,7 @@ impl Record {
         timed_out: bool,
         start_within: Duration,
     ) -> Option<Verdict> {
+        let had_ended = std::mem::replace(&mut self.has_ended, matches!(result, Ok(Health::Ended(_))));
         let verdict = match result {
             Ok(Health::Up) => {
                 *self = Self::default();
@@ -42,7 +47,8 @@ impl Record {
             Ok(Health::Changing(_)) if now - *self.changing_since.get_or_insert(now) < start_within => {
                 return None;
             }
-            Ok(Health::Changing(why) | Health::Down(why)) => {
+            Ok(Health::Ended(why)) if had_ended => Verdict::Ended(why),
+            Ok(Health::Changing(why) | Health::Down(why) | Health::Ended(why)) => {
                 Verdict::Down(why, now - *self.down_since.get_or_insert(now))
             }
             Err(why) => {
@@ -65,7 +71,7 @@ impl Record {
 mod tests {
     use super::*;
 
-    /// The verdicts on checks a second apart, a letter each: up, changing, down, error, timeout; `-` for no verdict.
+    /// The verdicts on checks a second apart, a letter each: up, changing, down, ended (`x`), error, timeout; `-` for no verdict.
     fn verdicts(checks: &str) -> String {
         let (mut record, start) = (Record::default(), Instant::now());
         let verdict = |(second, check)| {
@@ -73,6 +79,7 @@ mod tests {
                 'u' => Ok(Health::Up),
                 'c' => Ok(Health::Changing(String::new())),
                 'd' => Ok(Health::Down(String::new())),
+                'x' => Ok(Health::Ended(String::new())),
                 _ => Err(String::new()),
             };
             match record.add(
@@ -84,6 +91,7 @@ mod tests {
                 None => "-".to_owned(),
                 Some(Verdict::Up) => "u".to_owned(),
                 Some(Verdict::Down(_, lasted)) => lasted.as_secs().to_string(),
+                Some(Verdict::Ended(_)) => "x".to_owned(),
                 Some(Verdict::Unknown(_)) => "?".to_owned(),
             }
         };
@@ -94,6 +102,11 @@ mod tests {
     fn one_failure_raises_nothing_and_one_success_ends_everything() {
         assert_eq!(verdicts("ududddu"), "u-u-12u");
         assert_eq!(verdicts("eueeu"), "-u-?u");
+    }
+
+    #[test]
+    fn a_service_has_ended_only_if_two_checks_in_a_row_say_so() {
+        assert_eq!(verdicts("xuxxudxdxx"), "-u-xu-123x");
     }
 
     #[test]
