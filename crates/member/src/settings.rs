@@ -8,7 +8,7 @@ use sitegate_protocol::{
     Conditions, Drift, LocalTicket, MemberId, Membership, Plans, Role, Settings, Span, Table, Takeover,
     TicketName,
 };
-use sitegate_protocol::{TicketSettings, Timing, Twice};
+use sitegate_protocol::{TicketSettings, Timing, Twice, WithoutQuorum};
 
 use crate::config::{self, Configuration, Formation, MemberName, Terms, timing};
 use crate::live::Live;
@@ -220,6 +220,7 @@ fn ticket_settings(terms: &Terms, formation: &Formation) -> TicketSettings {
             .filter_map(|site| formation.member(site))
             .map(config::Member::member_id)
             .collect(),
+        without_quorum: WithoutQuorum::Stop,
         failback: terms.failback,
         takeover_limit: terms.takeover_limit.get(),
         conditions: conditions(terms, formation),
@@ -257,6 +258,7 @@ fn local_tickets(
             plans: Plans {
                 need: need.unwrap_or_default(),
                 unconfirmed: fencing.is_none_or(|fencing| fencing.unconfirmed),
+                is_local: false,
             },
             check_hold: span(written.map_or(CHECK_HOLD_DEFAULT, |ticket| ticket.check_hold)),
         }

@@ -67,6 +67,11 @@ mutants! {
         BlipCountsAsTakeover = "blip-counts-as-takeover": "taking a ticket back after a lack of quorum counts towards takeover-limit";
         AdoptedValueGuardedFromStart = "adopted-value-guarded-from-start": "a member that trusts its disk guards a newer lease from its own start";
         HolderGetsHeadStart = "holder-gets-head-start": "a grant to the holder delays its successor";
+        SelfRenewsUnchosen = "self-renews-unchosen": "a lone holder renews by itself before `confirmed` is chosen";
+        SelfRenewsAfterTimedAccept = "self-renews-after-timed-accept": "a holder renews by itself until `timed` is chosen";
+        SelfRenewsAfterRestart = "self-renews-after-restart": "a holder that has resumed renews by itself, whatever it has chosen";
+        SeatSelfRenews = "seat-self-renews": "a site of several nodes renews by itself";
+        LoneHolderReadmitted = "lone-holder-readmitted": "the receipt of a reinstalled site ends what its old host runs alone";
         RestOutlastsCheck = "rest-outlasts-check": "a site rests for all of check-hold, although its check passes again";
         RestBounces = "rest-bounces": "a check that always passes lets a ticket bounce until it is paused";
         RestingNeverTakes = "resting-never-takes": "a resting site leaves a ticket that no other site takes";

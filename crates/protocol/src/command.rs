@@ -219,6 +219,8 @@ pub enum CommandRefusal {
     OutcomeUnknown,
     /// The ticket is held only with this one, which this other site holds. Never sent to another member.
     Follows(TicketName, MemberId),
+    /// The previous installation of this member may still run this ticket without a quorum.
+    RunsAlone(TicketName, MemberId),
 }
 
 impl Unfit<'_> {

@@ -42,13 +42,15 @@ pub enum Event {
     Suspect,
     /// A member has presented these members when it connected. Frames cannot bring them if it is unknown here, or this member is retired.
     Membership(Arc<Membership>),
+    /// The time that `Member::next_pulse` has named has come, and a commit keeps the timers from running.
+    Pulse,
 }
 
 impl Event {
     /// Whether it may be handled while a commit is running: it writes nothing.
     #[must_use]
     pub fn is_prompt(&self) -> bool {
-        matches!(self, Self::Frame(frame) if frame.is_prompt())
+        *self == Self::Pulse || matches!(self, Self::Frame(frame) if frame.is_prompt())
     }
 }
 

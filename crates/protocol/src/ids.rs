@@ -185,3 +185,15 @@ impl fmt::Debug for Ballot {
         write!(f, "b{self}")
     }
 }
+
+impl Epoch {
+    /// Above every life of a member that was readmitted before this epoch.
+    pub(crate) const fn first_incarnation(self) -> Incarnation {
+        Incarnation(self.0 << 32)
+    }
+
+    /// The epoch in which the identity that lives `incarnation` was readmitted; 0 for a member's first identity.
+    pub(crate) const fn of(incarnation: Incarnation) -> Self {
+        Self(incarnation.0 >> 32)
+    }
+}

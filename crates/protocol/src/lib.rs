@@ -78,7 +78,7 @@ pub use quorum::{majority, readmitters, witnesses};
 pub use refusal::Refusal;
 pub use register::{Accepted, Outbid, Register, Vote};
 pub use revision::{Draft, Revision};
-pub use settings::{LocalTicket, Plans, Settings, TicketSettings, Timing, Twice};
+pub use settings::{LocalTicket, Plans, Settings, TicketSettings, Timing, Twice, WithoutQuorum};
 pub use sitegate_types::{Arming, Boot, Deadline, Drift, Guard, Now, Raw, Span, Table, Timeouts, is_foreign};
 pub use step::Step;
 pub use turn::{Committing, Turn};

@@ -30,6 +30,7 @@ use self::consensus::proposer::{Choice, Proposer, Refused};
 use self::consensus::round::{self, Aim, Decision, Found, Knowledge, Promised, Promises, Round};
 use self::consensus::votes::Votes;
 use self::context::Context;
+use self::leases::alone::{self, Absences};
 use self::leases::cohort::Cohorts;
 use self::leases::deadlines;
 use self::leases::fence_link::FenceLink;
@@ -93,7 +94,7 @@ const ASKERS_MAX: usize = 32;
 /// - `handle` is called with both clocks read *after* the event was received, one event at a time, and never with
 ///   clocks that went back.
 /// - Every [`Step`] goes into a [`crate::Turn`], in order; a turn is committed before its effects are done, and one
-///   commit runs at a time. While it runs, events for which [`Event::is_prompt`] holds may still be handled; a step
+///   commit runs at a time. While it runs, events for which [`Member::is_prompt`] holds may still be handled; a step
 ///   of theirs that has nothing to commit need not wait.
 /// - After each call `next_timeout` says when to send [`Event::Tick`] at the latest.
 /// - A store that fails, or [`crate::event::Fatal`], ends the process.
@@ -151,6 +152,8 @@ impl Member {
             memory: Memory::new(durable, start.lsn),
             peers,
             cohorts: Cohorts::default(),
+            absences: Absences::default(),
+            pulse: None,
             timers: Timers::default(),
             rng: Rng::new(start.seed),
             out: Outbox::default(),
@@ -209,10 +212,11 @@ impl Member {
         if self.cx.is_over() {
             return self.cx.out.take_step();
         }
-        let prompt = event.is_prompt();
+        let prompt = self.is_prompt(&event);
         match event {
             Event::Frame(frame) => self.on_frame(now, frame),
             Event::Tick => {}
+            Event::Pulse => self.renewer().pulse(now),
             Event::Command(id, command, caller) => self.on_command(now, id, command, caller),
             Event::Abandon(id) => {
                 self.commands.abandon(id);
@@ -264,6 +268,20 @@ impl Member {
     #[must_use]
     pub fn next_timeout(&self) -> Timeouts {
         self.cx.timers.next()
+    }
+
+    /// When to send [`Event::Pulse`] if a commit still runs: a holder that is alone must outlast a disk that hangs.
+    #[must_use]
+    pub fn next_pulse(&self) -> Timeouts {
+        let pulse = self.cx.pulse.filter(|_| !self.cx.is_over());
+        Timeouts { boot: pulse.map(|last| last.boot.plus(self.heartbeats.period())), raw: None }
+    }
+
+    /// Whether `event` may be handled while a commit runs. A holder that is alone has to learn that its deadlines were taken.
+    #[must_use]
+    pub fn is_prompt(&self, event: &Event) -> bool {
+        event.is_prompt()
+            || (self.cx.pulse.is_some() && matches!(event, Event::Fence(FenceEvent::Extended { .. })))
     }
 
     /// Runs what is due, and what this member says to itself, until nothing is left or a slice of timers has run. The others stay due.
@@ -443,7 +461,10 @@ impl Member {
                 self.on_willingness(now, from, &ticket, id, refusal);
             }
             Body::HeardAsk { site, id } => self.commands.on_heard_ask(cx, from, nonce, site, id),
-            Body::Heard { id } => self.commands.on_heard(cx, id),
+            Body::Heard { id } => {
+                alone::on_heard(cx, now, id);
+                self.commands.on_heard(cx, id);
+            }
             Body::Forgo { tickets } => self.acceptor.on_forgo(from, &tickets),
             Body::Turn { id, turn } => self.relay.on_turn(cx, now, from, id, turn),
             Body::Entrust { ticket, id, errand, turn } => {
@@ -578,7 +599,12 @@ impl Member {
             }
         }
         let (mut site, tickets) = self.site();
-        site.claim(now, ticket, tickets.or_default(ticket), round, known)
+        let local = tickets.or_default(ticket);
+        let ownership = site.claim(now, ticket, local, round, known)?;
+        if let Some((tenure, tenancy)) = local.state.tenure_mut().zip(ownership.held()) {
+            alone::before_proposal(site.cx, ticket, tenure, tenancy);
+        }
+        Some(ownership)
     }
 
     fn on_accepted(
@@ -771,7 +797,7 @@ impl Member {
             if proposer != Some(me) {
                 self.cx.drive_soon(now, ticket);
             }
-        } else if *key == Key::Standby(me) {
+        } else if matches!(key, Key::Standby(site) if *site == me || self.heartbeats.watches_sites()) {
             self.cx.drive_all_soon(now);
         } else if matches!(key, Key::Identities | Key::Configuration(0)) {
             unfinished::watch(&mut self.cx, now);

@@ -114,6 +114,8 @@ pub struct TicketSettings {
     pub acquire_after: Span,
     /// When others may take it over.
     pub takeover: Takeover,
+    /// What its holder does without a quorum.
+    pub without_quorum: WithoutQuorum,
     /// Who acquires, best first; sites that are not named come after, by number.
     pub order: Vec<MemberId>,
     /// Whether it goes back to the preferred site once that is willing again.
@@ -124,6 +126,26 @@ pub struct TicketSettings {
     pub conditions: Option<Arc<Conditions>>,
     /// Whether it is a manual one: then nothing of the above counts but the conditions.
     pub manual: Option<Twice>,
+}
+
+/// What a holder does without a quorum (docs/dev/protocol.md, "Running alone").
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum WithoutQuorum {
+    /// It fences at its deadline.
+    Stop,
+    /// It keeps running if no other site could take over when it last had one.
+    RunIfAlone,
+    /// It keeps running. Takeover is `Confirmed`.
+    Run,
+}
+
+impl TicketSettings {
+    /// Whether a holder under `tenancy` may renew it by itself, also if the configuration has changed since.
+    #[must_use]
+    pub fn may_run_alone(&self, tenancy: &Tenancy) -> bool {
+        tenancy.takeover == Takeover::Confirmed
+            && (self.takeover == Takeover::Timed || self.without_quorum != WithoutQuorum::Stop)
+    }
 }
 
 /// What happens when two sites hold a manual ticket at once.
@@ -156,6 +178,8 @@ pub struct Plans {
     pub need: Span,
     /// Whether some node of the site may still use a longer plan. A running lease then keeps its `acquire-after`.
     pub unconfirmed: bool,
+    /// Whether they concern only this host, so that no other node of the site can give a receipt.
+    pub is_local: bool,
 }
 
 impl Settings {
@@ -294,6 +318,13 @@ impl Settings {
     pub(crate) fn plans(&self, ticket: &TicketName) -> Plans {
         let known = self.local.get(ticket).filter(|_| !planted!(PlanInForceIgnored));
         known.map(|local| local.plans).unwrap_or_default()
+    }
+
+    /// What this site does about `ticket` without a quorum.
+    pub(crate) fn without_quorum(&self, ticket: &TicketName) -> WithoutQuorum {
+        let terms =
+            self.tickets.get(ticket).filter(|_| self.plans(ticket).is_local || planted!(SeatSelfRenews));
+        terms.map_or(WithoutQuorum::Stop, |terms| terms.without_quorum)
     }
 
     /// The `acquire-after` and `takeover` that this site proposes for `ticket`, given its `running` lease: the configured ones, as far

@@ -154,7 +154,7 @@ impl MemberPump {
     /// rest on it.
     #[must_use]
     pub fn next_timeout(&self) -> Timeouts {
-        if self.committing { Timeouts::default() } else { self.member.next_timeout() }
+        if self.committing { self.member.next_pulse() } else { self.member.next_timeout() }
     }
 
     /// What to do next.
@@ -166,7 +166,8 @@ impl MemberPump {
             return Next::Handled(self.handle(now, event));
         }
         if self.committing {
-            return Next::Wait;
+            let is_due = self.member.next_pulse().due(now);
+            return if is_due { Next::Handled(self.handle(now, Event::Pulse)) } else { Next::Wait };
         }
         // Timers come last in a turn, so that they go by all that has happened. A full one has run some with its last event.
         if self.ticks < TICKS_PER_TURN_MAX && !self.turn.is_full() && self.member.next_timeout().due(now) {
@@ -218,13 +219,16 @@ impl MemberPump {
     }
 
     fn handle(&mut self, now: Now, event: Event) -> Handled {
-        let prompt = event.is_prompt(); // such an event runs no timers: what those lead to may rest on what is not durable
+        let prompt = self.member.is_prompt(&event); // such an event runs no timers: what those lead to may rest on what is not durable
         Handled { step: self.member.handle(now, event), prompt }
     }
 
     fn take_event(&mut self) -> Option<Event> {
         if (self.committing && !planted!(EventsDuringCommit)) || self.turn.is_full() {
-            return self.lanes.take_urgent();
+            return self
+                .lanes
+                .take_urgent()
+                .or_else(|| self.lanes.take_from_fence(|event| self.member.is_prompt(event)));
         }
         if self.taken >= EVENTS_PER_TURN_MAX {
             return None;

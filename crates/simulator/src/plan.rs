@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use sitegate_protocol::{
     Asked, Comparison, Conditions, Drift, LocalTicket, MemberId, Prerequisite, Role, Settings, Span, Table,
-    Takeover, TicketName, TicketSettings, Timing,
+    Takeover, TicketName, TicketSettings, Timing, WithoutQuorum,
 };
 
 use crate::clock::{Clock, Clocks, MS, SECOND, Time};
@@ -148,6 +148,7 @@ impl Plan {
             .values_mut()
             .map(Arc::make_mut)
             .for_each(|ticket| ticket.conditions.clone_from(&conditions));
+        draw_without_quorum(options.seed, &mut settings);
         let network = draw_network(&mut rng, options.faults);
         let commands = if theme == Theme::Wishes { 4 } else { 1 };
         let faults = FaultPlan {
@@ -261,6 +262,7 @@ fn draw_settings(
         acquire_after: Span::from_nanos(fence.within(drift_ppm) + 100),
         takeover: if rng.percent(15) { Takeover::Confirmed } else { Takeover::Timed },
         order: if rng.percent(50) { sites.clone() } else { sites.iter().rev().copied().collect() },
+        without_quorum: WithoutQuorum::Stop,
         failback: rng.percent(20),
         takeover_limit: *rng.pick(&[2, 3, 100]),
         conditions: None,
@@ -273,7 +275,8 @@ fn draw_settings(
             check,
             check_repeats,
             check_hold: Span::from_secs(8),
-            plans: sitegate_protocol::Plans::default(),
+            // Only with these faults do seats move, and machines get cloned.
+            plans: sitegate_protocol::Plans { is_local: !disks, ..Default::default() },
         }
     };
     Settings {
@@ -306,6 +309,19 @@ fn draw_conditions(seed: u64, settings: &Settings) -> Option<Arc<Conditions>> {
     let on =
         Prerequisite { asked: Asked::Always, name, comparison: Comparison::NotEqual, value, max_age: None };
     Some(Arc::new(Conditions { never, prerequisites: vec![on] }))
+}
+
+/// In some formations, holders run without a quorum. Chance has its own source here.
+fn draw_without_quorum(seed: u64, settings: &mut Settings) {
+    let mut rng = Rng::new(seed.rotate_left(8) ^ 0x616c);
+    if !rng.percent(35) {
+        return;
+    }
+    let if_confirmed = *rng.pick(&[WithoutQuorum::RunIfAlone, WithoutQuorum::Run]);
+    for ticket in settings.tickets.values_mut().map(Arc::make_mut) {
+        ticket.without_quorum =
+            if ticket.takeover == Takeover::Timed { WithoutQuorum::RunIfAlone } else { if_confirmed };
+    }
 }
 
 fn draw_network(rng: &mut Rng, faults: bool) -> NetworkPlan {

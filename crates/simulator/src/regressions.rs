@@ -2,6 +2,7 @@
 //! of chance does not turn them into others. The observer looks on in each, as in any run.
 
 mod administrators;
+mod alone;
 mod attributes;
 mod cohorts;
 mod configuration;

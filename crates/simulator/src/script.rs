@@ -267,6 +267,7 @@ pub(crate) fn plan(tickets: Vec<TicketName>, one_way: Time, commit: Time) -> Pla
         acquire_after: Span::from_secs(2),
         takeover: Takeover::Timed,
         order: vec![member(1), member(2)],
+        without_quorum: sitegate_protocol::WithoutQuorum::Stop,
         failback: false,
         takeover_limit: 3,
         conditions: None,
@@ -276,7 +277,7 @@ pub(crate) fn plan(tickets: Vec<TicketName>, one_way: Time, commit: Time) -> Pla
         check: Some(Span::from_millis(100)),
         check_repeats: false,
         check_hold: Span::from_secs(8),
-        plans: sitegate_protocol::Plans::default(),
+        plans: sitegate_protocol::Plans { is_local: true, ..Default::default() },
     };
     let settings = Settings {
         me: member(1),

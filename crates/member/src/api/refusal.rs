@@ -30,7 +30,7 @@ const fn code(refusal: &CommandRefusal) -> RefusalCode {
         CommandRefusal::OnStandby(_) => RefusalCode::OnStandby,
         CommandRefusal::Unwilling(..) => RefusalCode::Unwilling,
         CommandRefusal::Unreachable(_) => RefusalCode::Unreachable,
-        CommandRefusal::Heard(_) => RefusalCode::Heard,
+        CommandRefusal::Heard(_) | CommandRefusal::RunsAlone(..) => RefusalCode::Heard,
         CommandRefusal::NothingHeld(_) => RefusalCode::NothingHeld,
         CommandRefusal::Overruled | CommandRefusal::OutcomeUnknown => RefusalCode::Overruled,
         CommandRefusal::StaleToken(_) => RefusalCode::StaleToken,
@@ -95,6 +95,12 @@ impl RefusedCommand<'_> {
                 format!("the previous installation of {} is still running", name(id))
             }
             CommandRefusal::Heard(id) => format!("{} still responds, so it is not dead", name(id)),
+            CommandRefusal::RunsAlone(ticket, id) => {
+                format!(
+                    "the previous installation of {} may still run {ticket}, which needs no quorum there",
+                    name(id)
+                )
+            }
             CommandRefusal::NothingHeld(id) => format!("{} holds no ticket that could be attested", name(id)),
             CommandRefusal::Overruled => "another command has changed the desired state meanwhile".into(),
             CommandRefusal::WentTo(id) => {
@@ -208,6 +214,9 @@ impl RefusedCommand<'_> {
                     .into()
             }
             CommandRefusal::Heard(_) => "power it off or disconnect it first, then repeat the command".into(),
+            CommandRefusal::RunsAlone(..) => {
+                "make sure that it is off, run `sitegate attest-dead`, and repeat the command".into()
+            }
             CommandRefusal::NothingHeld(_) => "`sitegate status` shows the holders".into(),
             CommandRefusal::Overruled => "`sitegate history` shows the other command".into(),
             CommandRefusal::WentTo(_) => {

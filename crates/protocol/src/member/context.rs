@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use sitegate_mutant::planted;
 use sitegate_types::{Arming, Deadline, Now, Span, Timers};
 
+use super::leases::alone::Absences;
 use super::leases::cohort::Cohorts;
 use super::memory::Memory;
 use super::outbox::Outbox;
@@ -46,6 +47,9 @@ pub(super) struct Context {
     pub(super) memory: Memory,
     pub(super) peers: Peers,
     pub(super) cohorts: Cohorts,
+    pub(super) absences: Absences,
+    /// From when the tenures that renew by themselves count; `None` while there are none.
+    pub(super) pulse: Option<Now>,
     pub(super) timers: Timers<Timer>,
     pub(super) rng: Rng,
     pub(super) out: Outbox,

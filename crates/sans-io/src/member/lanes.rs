@@ -40,6 +40,7 @@ impl Lane {
             | Event::Suspect
             | Event::Dated(_)
             | Event::Departing(_)
+            | Event::Pulse
             | Event::Tick => Self::Requests,
         }
     }
@@ -87,6 +88,13 @@ impl Lanes {
             Some(place) => requests.remove(place),
             None => self.queues[Lane::Prompt as usize].pop_front(),
         }
+    }
+
+    /// The fence daemon's next word, if it `is_prompt`. It may pass the results of checks.
+    pub(super) fn take_from_fence(&mut self, is_prompt: impl Fn(&Event) -> bool) -> Option<Event> {
+        let site = &mut self.queues[Lane::Site as usize];
+        let place = site.iter().position(|event| matches!(event, Event::Fence(_) | Event::Reload(_)))?;
+        is_prompt(&site[place]).then(|| site.remove(place))?
     }
 
     /// Each turn begins with heartbeats.

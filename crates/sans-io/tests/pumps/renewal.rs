@@ -284,6 +284,7 @@ fn settings(me: MemberId, tickets: usize) -> Settings {
         acquire_after: Span::from_secs(8),
         takeover: Takeover::Timed,
         order: vec![member(1)],
+        without_quorum: sitegate_protocol::WithoutQuorum::Stop,
         failback: false,
         takeover_limit: 3,
         conditions: None,

@@ -20,7 +20,7 @@ use crate::clock::Time;
 pub(super) struct Proposals {
     /// One value per ballot.
     values: Table<Key, BTreeMap<Ballot, Value>>,
-    /// The terms of each tenure: the least A, and the newest takeover.
+    /// The terms of each tenure: the least A, and `Timed` if that was ever proposed.
     terms: Table<(TicketName, Token), (Time, Takeover)>,
     /// Tenures that were freed, and by which proof.
     freed: BTreeSet<(TicketName, Token, String)>,
@@ -32,7 +32,10 @@ impl Proposals {
     }
 
     /// The values that were proposed for `key`, newest first.
-    pub(super) fn newest_first(&self, key: &Key) -> impl Iterator<Item = (Ballot, &Value)> {
+    pub(super) fn newest_first<'a>(
+        &'a self,
+        key: &Key,
+    ) -> impl Iterator<Item = (Ballot, &'a Value)> + use<'a> {
         self.values.get(key).into_iter().flat_map(|values| values.iter().rev().map(|(b, v)| (*b, v)))
     }
 }

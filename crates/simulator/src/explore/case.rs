@@ -1,6 +1,6 @@
 //! A world as the table of all worlds says it in a few words, and what is known of it.
 
-use sitegate_protocol::{Command, Role, StandbyMode, Takeover};
+use sitegate_protocol::{Command, Role, StandbyMode, Takeover, WithoutQuorum};
 
 use super::world::{Begin, Budget, Change, Fault, World};
 use crate::script::{db, member};
@@ -47,6 +47,8 @@ pub(super) enum Twist {
     AsEver,
     Rates([[u64; 2]; 3]),
     Confirmed,
+    /// Site 1 runs alone, because site 2 is on standby; and that is put online.
+    Alone,
     Revoke,
     Move,
     Standby,
@@ -76,6 +78,10 @@ impl Row {
             Twist::AsEver => world,
             Twist::Rates(rates) => World { rates: rates.to_vec(), ..world },
             Twist::Confirmed => World { takeover: Takeover::Confirmed, ..world },
+            Twist::Alone => World {
+                without_quorum: WithoutQuorum::RunIfAlone,
+                ..commanded(Command::Standby(member(2), StandbyMode::Online))
+            },
             Twist::Revoke => commanded(Command::Revoke(db())),
             Twist::Move => commanded(Command::Move(db(), member(2))),
             Twist::Standby => commanded(Command::Standby(member(1), StandbyMode::Vacate)),
@@ -99,6 +105,7 @@ pub(super) fn of(roles: &[Role], begin: Begin, ticks: u16, faults: &[Fault]) -> 
         command: None,
         changes: Vec::new(),
         takeover: Takeover::Timed,
+        without_quorum: WithoutQuorum::Stop,
         planted: None,
     }
 }

@@ -1,6 +1,6 @@
 //! Where an exploration begins: all members are started, born and granted the ticket, without faults.
 
-use sitegate_protocol::Command;
+use sitegate_protocol::{Command, Key, Register, StandbyMode, Takeover, WithoutQuorum};
 
 use super::judge::Judge;
 use super::machine::{Input, Machine};
@@ -41,6 +41,16 @@ pub(super) fn root(rules: &mut Rules<'_>) -> Scene {
         let runs = |scene: &Scene| scene.machines[0].site.as_ref().is_some_and(|site| site.running.is_some());
         scene = play(rules, scene, runs);
     }
+    if world.without_quorum != WithoutQuorum::Stop {
+        rules.act(
+            &mut scene,
+            0,
+            &Input::Command(100, Command::Standby(id(1), StandbyMode::Keep)),
+            None,
+            false,
+        );
+        scene = play(rules, scene, is_confirmed);
+    }
     for (number, change) in (3..).zip(&world.changes) {
         rules.act(&mut scene, 1, &Input::Command(number, world.command_for(*change)), None, false);
         if let Change::Add(i) = *change {
@@ -59,6 +69,16 @@ pub(super) fn root(rules: &mut Rules<'_>) -> Scene {
     scene.commanded = false;
     rules.forget();
     scene
+}
+
+/// Whether all members have voted for a tenure that is `Confirmed`.
+fn is_confirmed(scene: &Scene) -> bool {
+    scene.machines.iter().all(|machine| {
+        let accepted = machine.disk.durable.registers.get(&Key::Ownership(db())).and_then(Register::accepted);
+        accepted
+            .and_then(|it| it.value.ownership()?.held())
+            .is_some_and(|it| it.takeover == Takeover::Confirmed)
+    })
 }
 
 /// Plays on, without faults, to the first morning at which `enough` holds, or until something is violated.

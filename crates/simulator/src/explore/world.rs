@@ -127,6 +127,8 @@ pub struct World {
     pub changes: Vec<Change>,
     /// When others may take over.
     pub takeover: Takeover,
+    /// What a holder does without a quorum.
+    pub without_quorum: sitegate_protocol::WithoutQuorum,
     /// What is broken on purpose.
     pub planted: Option<Planted>,
 }
@@ -206,6 +208,7 @@ impl World {
             acquire_after: Span::from_nanos(ACQUIRE_AFTER),
             takeover: self.takeover,
             order: vec![member(1), member(2)],
+            without_quorum: self.without_quorum,
             failback: false,
             takeover_limit: 3,
             conditions: None,
@@ -215,7 +218,7 @@ impl World {
             check: None,
             check_repeats: false,
             check_hold: Span::from_nanos(EXPIRE),
-            plans: sitegate_protocol::Plans::default(),
+            plans: sitegate_protocol::Plans { is_local: true, ..Default::default() },
         };
         let local: Table<TicketName, LocalTicket> =
             if self.is_site(i) { Table::from([(db(), local)]) } else { Table::new() };

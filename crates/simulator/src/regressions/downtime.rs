@@ -15,7 +15,7 @@ fn with_long_check(mut plan: Plan) -> Plan {
 }
 
 impl Stage {
-    fn running_at(site: usize, plan: Plan) -> Self {
+    pub(super) fn running_at(site: usize, plan: Plan) -> Self {
         let mut stage = Self::starting_promptly(plan);
         stage.finish(TIEBREAK, Command::Grant(db(), super::id_of(site)));
         stage.run(SECOND);
@@ -24,7 +24,7 @@ impl Stage {
     }
 
     /// Every link fails for so long, and all return together.
-    fn black_out(&mut self, span: Time) {
+    pub(super) fn black_out(&mut self, span: Time) {
         (0..self.world.nodes.len()).for_each(|i| self.isolate(i, span));
         self.run(span);
     }

@@ -30,6 +30,7 @@ pub(crate) struct Cohorts {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Cohort {
     pub(crate) expire: Span,
+    pub(crate) renews_itself: bool,
     pub(crate) supporters: Supporters,
     /// By name.
     tickets: Tickets,
@@ -81,7 +82,7 @@ impl Cohorts {
     ) -> Option<CohortId> {
         let has_room = |cohort: &Cohort| {
             cohort.tickets.len() < MEMBERS_MAX
-                && cohort.expire == tenure.expire
+                && (cohort.expire, cohort.renews_itself) == (tenure.expire, tenure.renews_itself)
                 && same_processes(&cohort.supporters, supporters)
         };
         let mut none_has_room = true;
@@ -99,6 +100,7 @@ impl Cohorts {
         self.last.0 += 1;
         let cohort = Cohort {
             expire: tenure.expire,
+            renews_itself: tenure.renews_itself,
             supporters: supporters.clone(),
             tickets: Tickets::new(vec![(ticket.clone(), tenure.terms.token)]),
             listed: BTreeMap::new(),

@@ -1,6 +1,5 @@
 //! The deadlines that acks allow, for a tenure by itself and for cohorts (docs/dev/protocol.md, "Deadlines").
 
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -33,29 +32,30 @@ fn end_by(cx: &Context, tenure: &Tenure, ack: impl Fn(&Mirror) -> Option<Now>) -
         let vote = vote.filter(|vote| vote.nonce == life.nonce).map(|vote| vote.base);
         vote.max(peer.current_mirror().and_then(&ack))
     });
-    end_after(cx, bases, tenure.expire)
+    end_after(cx, bases, tenure.expire, tenure.renews_itself)
 }
 
-/// The end of a lease that these acceptors support, by their acks and listings.
-fn end_of(
+/// The end of a cohort's lease, by the acks and listings of its supporters.
+fn end_of(cx: &Context, cohort: &Cohort) -> Option<Deadline> {
+    let bases =
+        cohort.supporters.iter().filter(|(id, _)| cx.settings.counts(**id)).filter_map(|(id, shown)| {
+            let mirror = cx.peers.get(*id)?.current_mirror()?;
+            let acked = mirror.base_since(shown.since);
+            acked.max(cohort.listed.get(id).copied()).filter(|_| mirror.nonce() == shown.nonce)
+        });
+    end_after(cx, bases, cohort.expire, cohort.renews_itself)
+}
+
+fn end_after(
     cx: &Context,
-    supporters: &Supporters,
-    listed: &BTreeMap<MemberId, Now>,
+    bases: impl Iterator<Item = Now>,
     expire: Span,
+    renews_itself: bool,
 ) -> Option<Deadline> {
-    let bases = supporters.iter().filter(|(id, _)| cx.settings.counts(**id)).filter_map(|(id, shown)| {
-        let mirror = cx.peers.get(*id)?.current_mirror()?;
-        let acked = mirror.base_since(shown.since);
-        acked.max(listed.get(id).copied()).filter(|_| mirror.nonce() == shown.nonce)
-    });
-    end_after(cx, bases, expire)
-}
-
-fn end_after(cx: &Context, bases: impl Iterator<Item = Now>, expire: Span) -> Option<Deadline> {
     let mut all: SmallVec<[Now; 8]> = bases.collect();
     let needed = cx.settings.majority();
     let needed = if planted!(LeaseByFewer) { needed - 1 } else { needed };
-    let base = kth_newest(&mut all, needed)?;
+    let base = kth_newest(&mut all, needed).max(cx.pulse.filter(|_| renews_itself))?;
     if planted!(HolderIgnoresDrift) {
         return Some(Deadline::after(base, expire));
     }
@@ -122,7 +122,7 @@ pub(crate) fn may_propose(cx: &Context, ticket: &TicketName, tenure: &Tenure, ex
 /// The cohorts whose acks allow a later deadline, each with that deadline.
 pub(crate) fn later_ends(cx: &Context, now: Now) -> Vec<(CohortId, Deadline)> {
     let later = |(id, cohort): (CohortId, &Cohort)| {
-        let end = end_of(cx, &cohort.supporters, &cohort.listed, cohort.expire)?;
+        let end = end_of(cx, cohort)?;
         let countdown = &cohort.countdown;
         let in_time = !end.has_passed(now) && !countdown.deadline().has_passed(now);
         (end.boot > countdown.ordered().boot && in_time).then_some((id, end))
@@ -135,8 +135,9 @@ pub(crate) fn later_ends(cx: &Context, now: Now) -> Vec<(CohortId, Deadline)> {
 pub(crate) fn join_cohort(cx: &mut Context, ticket: &TicketName, tenure: &mut Tenure) {
     let is_steady = tenure.expire == tenure.terms.expire && tenure.countdown.is_settled();
     let supporters = supporters_of(cx, ticket, tenure.ballot);
-    if !is_steady || supporters.keys().filter(|id| cx.settings.counts(**id)).count() < cx.settings.majority()
-    {
+    let is_supported =
+        supporters.keys().filter(|id| cx.settings.counts(**id)).count() >= cx.settings.majority();
+    if !is_steady || !(is_supported || tenure.renews_itself) {
         return;
     }
     if let Some(id) = cx.cohorts.join(ticket, tenure, &supporters) {
@@ -218,7 +219,7 @@ pub(crate) fn check_cohort(cx: &Context, ticket: &TicketName, tenure: &Tenure) -
             mirror.is_none_or(|m| m.since(ticket, tenure.ballot).is_some_and(|since| since <= shown.since))
         };
         cohort.token_of(ticket) == Some(tenure.terms.token)
-            && cohort.expire == tenure.expire
+            && (cohort.expire, cohort.renews_itself) == (tenure.expire, tenure.renews_itself)
             && cohort.supporters.iter().all(shown)
     });
     if fits {

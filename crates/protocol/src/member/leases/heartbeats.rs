@@ -12,7 +12,7 @@ use super::ticket::Locals;
 use crate::member::context::Context;
 use crate::note::Bar;
 use crate::quorum::kth_newest;
-use crate::settings::Settings;
+use crate::settings::{Settings, WithoutQuorum};
 use crate::timer::Timer;
 
 /// Heartbeats whose send time is remembered: an ack of an older one would renew next to nothing.
@@ -36,6 +36,8 @@ pub(crate) struct Heartbeats {
     period: Span,
     /// The smallest E that is configured.
     configured: Option<Span>,
+    /// Whether some ticket runs without a quorum if its holder is alone.
+    watches_sites: bool,
 }
 
 impl Heartbeats {
@@ -51,11 +53,20 @@ impl Heartbeats {
             last_beat: now,
             period: settings.timing.heartbeat,
             configured: smallest_configured(settings),
+            watches_sites: watches_sites(settings),
         }
     }
 
     pub(crate) fn reload(&mut self, settings: &Settings) {
-        self.configured = smallest_configured(settings);
+        (self.configured, self.watches_sites) = (smallest_configured(settings), watches_sites(settings));
+    }
+
+    pub(crate) const fn watches_sites(&self) -> bool {
+        self.watches_sites
+    }
+
+    pub(crate) const fn period(&self) -> Span {
+        self.period
     }
 
     /// Sets the timer for the next beat.
@@ -185,6 +196,16 @@ fn period(cx: &Context, expire: Option<Span>) -> Span {
 
 fn smallest_configured(settings: &Settings) -> Option<Span> {
     settings.tickets.values().map(|ticket| ticket.expire).min()
+}
+
+fn watches_sites(settings: &Settings) -> bool {
+    settings.tickets.values().any(|ticket| ticket.without_quorum == WithoutQuorum::RunIfAlone)
+}
+
+/// Whether some tenure renews by itself.
+pub(crate) fn any_renews_itself(cx: &Context, tickets: &Locals) -> bool {
+    cx.cohorts.iter().any(|(_, cohort)| cohort.renews_itself)
+        || loose(tickets).any(|tenure| tenure.renews_itself)
 }
 
 /// The tenures that are in no cohort.

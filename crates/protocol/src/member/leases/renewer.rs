@@ -8,10 +8,11 @@ use sitegate_mutant::planted;
 use sitegate_types::{Boot, Deadline, Now, Span};
 use smallvec::SmallVec;
 
+use super::alone;
 use super::countdown::Countdown;
 use super::deadlines;
 use super::fence_link::FenceLink;
-use super::heartbeats::{Heartbeats, is_arming, smallest_expire};
+use super::heartbeats::{Heartbeats, any_renews_itself, is_arming, smallest_expire};
 use super::related::within_leaders;
 use super::tenure::Tenure;
 use super::ticket::{Locals, Stage, State};
@@ -74,6 +75,18 @@ impl Renewer<'_> {
         let barred = bar.is_some() && !planted!(HeartbeatWhileBarred);
         self.cx.send_to_all(&if barred { Body::Ping { seq } } else { Body::Heartbeat { seq } });
         self.heartbeats.schedule(self.cx, smallest);
+        if self.heartbeats.watches_sites() {
+            alone::watch_sites(self.cx, now, bar != Some(Bar::Unheard));
+        }
+        self.pulse(now);
+    }
+
+    /// Extends the tenures that renew by themselves. It writes nothing.
+    pub(crate) fn pulse(&mut self, now: Now) {
+        self.cx.pulse = self.cx.pulse.filter(|_| any_renews_itself(self.cx, self.tickets)).map(|_| now);
+        if self.cx.pulse.is_some() {
+            self.extend(now);
+        }
     }
 
     fn find_bar(&self, now: Now) -> Option<Bar> {

@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use sitegate_mutant::planted;
 use sitegate_types::{Arming, Boot, Deadline, Guard, Now, Span};
 
+use super::alone;
 use super::awaited::Presence;
 use super::deadlines;
 use super::flapping;
@@ -136,7 +137,9 @@ impl Site<'_> {
         soonest: &mut Soonest,
     ) -> State {
         let me = self.cx.me();
-        if !self.cx.ownership(ticket).held().is_some_and(|t| t.site == me && t.token == token) {
+        let is_own =
+            |t: &Tenancy| t.site == me && t.token == token && !alone::is_predecessors(self.cx, ticket, t);
+        if !self.cx.ownership(ticket).held().is_some_and(is_own) {
             self.end_own_round(ticket);
             soonest.boot(now.boot);
             return State::Idle;
@@ -203,6 +206,10 @@ impl Site<'_> {
     ) -> State {
         if let Some(state) = self.take_up_report(now, ticket, local) {
             return self.next_state(now, ticket, state, local, soonest);
+        }
+        if self.cx.ownership(ticket).held().is_some_and(|t| alone::is_predecessors(self.cx, ticket, t)) {
+            self.end_own_round(ticket);
+            return State::Idle;
         }
         if let Some(token) = self.unfenced_tenure(ticket, local) {
             if self.fence_up {
@@ -593,6 +600,8 @@ impl Site<'_> {
         let mode = known.standby.accepted.as_ref().and_then(|a| a.value.standby()).map(|s: &Standby| s.mode);
         let mode = mode.filter(|_| !planted!(StandbyIgnored));
         match round.aim {
+            // Committed again, so that this site knows it too and waits.
+            _ if found.held().is_some_and(|t| alone::is_predecessors(self.cx, ticket, t)) => Some(found),
             Aim::Acquire if self.catches_up(now, &known.configuration) => None,
             Aim::Acquire if mode.unwrap_or(StandbyMode::Online) == StandbyMode::Online => {
                 let said = known.attributes.accepted.as_ref().and_then(|a| a.value.attributes());
@@ -732,9 +741,7 @@ impl Site<'_> {
             _ => false,
         });
         let (acquire_after, takeover) = self
-            .cx
-            .settings
-            .takeover_terms(ticket, Some(tenancy))
+            .next_terms(ticket, tenancy, local.state.tenure().is_some_and(|tenure| tenure.is_alone))
             .unwrap_or((tenancy.acquire_after, tenancy.takeover));
         Some(Ownership::Held(Tenancy {
             incarnation: self.cx.life.incarnation,
@@ -744,6 +751,12 @@ impl Site<'_> {
             takeovers,
             ..tenancy.clone()
         }))
+    }
+
+    /// The `acquire-after` and `takeover` with which a `running` lease should go on.
+    fn next_terms(&self, ticket: &TicketName, running: &Tenancy, is_alone: bool) -> Option<(Span, Takeover)> {
+        let (acquire_after, takeover) = self.cx.settings.takeover_terms(ticket, Some(running))?;
+        Some((acquire_after, if is_alone { Takeover::Confirmed } else { takeover }))
     }
 
     fn release(
@@ -825,6 +838,7 @@ impl Site<'_> {
     ) -> State {
         let token = terms.token;
         let mut tenure = Box::new(Tenure::begin(terms, ballot, votes, local.failback_at, now));
+        tenure.is_confirmed |= ballot.token() != token && planted!(SelfRenewsAfterRestart);
         let Some(deadline) = deadlines::lease_end(self.cx, ticket, &tenure) else {
             // A majority has just voted; without one there is no lease to speak of.
             return State::Fencing { token, reason: FenceReason::Unknown };
@@ -987,6 +1001,7 @@ impl Site<'_> {
         if self.cx.intent(ticket).is_some_and(|intent| intent.attests(tenure.terms.token)) {
             return self.lose(ticket, tenure, FenceReason::Attested);
         }
+        alone::step(self.cx, now, ticket, &mut tenure, soonest);
         if tenure.cohort.is_none() {
             soonest.deadline(deadline);
         }
@@ -1105,7 +1120,7 @@ impl Site<'_> {
             tenure.count_with(expire, now);
         }
         let terms = &tenure.terms;
-        if self.cx.settings.takeover_terms(ticket, Some(terms))? != (terms.acquire_after, terms.takeover) {
+        if self.next_terms(ticket, terms, tenure.is_alone)? != (terms.acquire_after, terms.takeover) {
             return Some(Aim::Renew);
         }
         // Going back to a longer E takes a new ballot too: some acceptors may have voted for the shorter one.

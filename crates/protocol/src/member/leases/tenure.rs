@@ -9,7 +9,7 @@ use super::countdown::Countdown;
 use crate::ids::{Ballot, CohortId, MemberId};
 use crate::member::consensus::votes::Votes;
 use crate::message::RequestId;
-use crate::ownership::Tenancy;
+use crate::ownership::{Takeover, Tenancy};
 
 /// A ticket held so long has settled: its takeovers are forgiven.
 pub(crate) const FORGIVEN_AFTER: Span = Span::from_secs(3600);
@@ -31,6 +31,13 @@ pub(crate) struct Tenure {
     pub(crate) outstanding: Option<Box<Deadline>>,
     /// Its deadline, unless it shares that of its cohort (`Cohorts::countdown`).
     pub(crate) countdown: Countdown,
+    /// From when on no other site could take over for long enough, if nothing changes; and whether that time has come.
+    pub(crate) alone_from: Option<Boot>,
+    pub(crate) is_alone: bool,
+    /// Whether this process has chosen `Confirmed`, and has not proposed `Timed` since.
+    pub(crate) is_confirmed: bool,
+    /// Whether its deadlines need no acks.
+    pub(crate) renews_itself: bool,
     /// The cohort that it is renewed with.
     pub(crate) cohort: Option<CohortId>,
     pub(crate) since: Now,
@@ -84,6 +91,10 @@ impl Tenure {
         let expire = terms.expire;
         let failback_at = now.boot.plus(terms.lease()).max(failback_at.unwrap_or(now.boot));
         Self {
+            alone_from: None,
+            is_alone: false,
+            is_confirmed: terms.takeover == Takeover::Confirmed,
+            renews_itself: false,
             terms,
             ballot,
             votes: Some(Box::new(votes)),
@@ -135,6 +146,7 @@ impl Tenure {
         now: Now,
     ) {
         self.count_with(configured.map_or(terms.expire, |expire| expire.min(terms.expire)), now);
+        self.is_confirmed = terms.takeover == Takeover::Confirmed;
         self.terms = terms;
         self.ballot = ballot;
         self.votes = Some(Box::new(votes));

@@ -8,9 +8,10 @@ use sitegate_types::{Now, Span};
 use crate::command::CommandRefusal;
 use crate::durable::Duty;
 use crate::frame::Header;
-use crate::ids::{Ballot, Identity, Incarnation, MemberId, Nonce};
+use crate::ids::{Ballot, Identity, MemberId, Nonce, TicketName};
 use crate::key::Key;
 use crate::member::context::Context;
+use crate::member::leases::alone;
 use crate::member::peers::UnknownIdentity;
 use crate::member::standing::Standing;
 use crate::membership::{Identities, MemberStatus};
@@ -92,7 +93,7 @@ pub(crate) fn announce(cx: &mut Context, now: Now) {
 /// What readmitting `member` would mean now.
 ///
 /// # Errors
-/// Why it cannot be: no new identity is announced under its name, or the identity that would be replaced is alive.
+/// Why it cannot be: no new identity is announced under its name, or the identity that would be replaced is or may be alive.
 pub(crate) fn readmission_of(
     cx: &Context,
     now: Now,
@@ -101,7 +102,16 @@ pub(crate) fn readmission_of(
     let none = || CommandRefusal::NotQuarantined(member);
     let formation = cx.memory.own().formation.as_ref().ok_or_else(none)?;
     let replaces = *formation.of.get(&member).ok_or_else(none)?;
-    Ok(Readmission { member, identity: newcomer(cx, now, member)?, replaces })
+    let identity = newcomer(cx, now, member)?;
+    let runs_alone = |ticket: &&TicketName| {
+        cx.ownership(ticket)
+            .held()
+            .is_some_and(|tenancy| tenancy.site == member && alone::needs_attestation(cx, ticket, tenancy))
+    };
+    match cx.settings.tickets.keys().find(runs_alone) {
+        Some(ticket) => Err(CommandRefusal::RunsAlone(ticket.clone(), member)),
+        None => Ok(Readmission { member, identity, replaces }),
+    }
 }
 
 /// The new identity that is announced under the name of `member`.
@@ -140,7 +150,7 @@ pub(crate) fn enter_epoch(cx: &mut Context, identities: &Identities, readmitted:
     cx.memory.header_changed(planted!(EpochBeforeCommit));
     if readmitted {
         // Above every life of the name's earlier identity: registers and leases still speak of those.
-        cx.life.incarnation = cx.life.incarnation.max(Incarnation(identities.epoch.0 << 32));
+        cx.life.incarnation = cx.life.incarnation.max(identities.epoch.first_incarnation());
         let (me, life) = (cx.me(), cx.life);
         if let Some(peer) = cx.peers.get_mut(me) {
             peer.life = Some(life);

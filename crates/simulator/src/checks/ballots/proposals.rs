@@ -39,7 +39,7 @@ impl World {
                 // A may change under way; the least that was agreed is what the plan was given.
                 let key = (ticket.clone(), tenancy.token);
                 let known = self.checks.proposals.terms.or_insert_with(key, || terms);
-                *known = (known.0.min(terms.0), terms.1);
+                *known = (known.0.min(terms.0), if terms.1 == Takeover::Timed { terms.1 } else { known.1 });
             }
             Ownership::Free { last_token, proof, .. } => {
                 self.check_proof(i, ticket, *last_token, *proof);

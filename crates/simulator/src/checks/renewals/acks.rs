@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use sitegate_protocol::{
     Ballot, Body, Deadline, Header, LeaseView, MemberStatus, Now, Ownership, Record, Register, Span,
-    TicketName, majority,
+    Takeover, TicketName, WithoutQuorum, majority,
 };
 
 use super::bases::{Base, Support};
@@ -164,7 +164,7 @@ impl World {
             let before = old.iter().flat_map(|(ordered, until)| until.iter().chain([ordered]));
             let justified =
                 before.chain(under_it.iter().flatten()).any(|known| deadline.no_later_than(*known));
-            if !justified && !is_alone {
+            if !justified && !is_alone && !self.may_renew_itself(i, t, lease.ballot) {
                 self.check_deadline(i, t, deadline, old.map(|(ordered, _)| ordered), [in_force, previous]);
             }
             latest = latest.later(deadline);
@@ -179,6 +179,26 @@ impl World {
         let in_force = [in_force, previous];
         let justified = Justified { token: lease.token, ordered, fencing_until, latest, under_it, in_force };
         self.checks.renewals.sites[i].leases[t] = Some(justified);
+    }
+
+    /// I23: a site of one node has chosen `Confirmed` at `ballot`, and has not proposed `Timed` since. A new life has a new ballot.
+    fn may_renew_itself(&self, i: usize, t: usize, ballot: Ballot) -> bool {
+        let runs = self
+            .plan
+            .settings
+            .tickets
+            .get(self.checks.places.name(t))
+            .is_some_and(|it| it.without_quorum != WithoutQuorum::Stop);
+        let since = self
+            .checks
+            .proposals
+            .newest_first(&self.checks.places.ownership(t))
+            .take_while(|(at, _)| *at >= ballot);
+        let own = since.filter(|(at, _)| at.is_of(self.nodes[i].id));
+        runs && !self.plan.faults.disks
+            && own
+                .filter_map(|(_, value)| value.ownership()?.held())
+                .all(|tenancy| tenancy.takeover == Takeover::Confirmed)
     }
 
     /// How many voters there are in the epoch of `i`.

@@ -1,0 +1,164 @@
+//! A holder that no other site could take over from, and that then needs no quorum (docs/dev/protocol.md, "Running alone").
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use sitegate_mutant::planted;
+use sitegate_types::{Boot, Now};
+
+use super::deadlines;
+use super::tenure::Tenure;
+use crate::attributes::Occasion;
+use crate::ids::{Epoch, MemberId, TicketName};
+use crate::member::conditions;
+use crate::member::context::Context;
+use crate::message::{Body, RequestId};
+use crate::ownership::{Takeover, Tenancy};
+use crate::settings::WithoutQuorum;
+use crate::timer::Soonest;
+use crate::value::StandbyMode;
+
+/// The other sites that this one does not hear.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Absences(BTreeMap<MemberId, Absence>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Absence {
+    /// Of the question whether anybody else hears the site.
+    id: RequestId,
+    /// Since when a quorum has had that question, and nobody has said so.
+    since: Boot,
+    /// Whether that has lasted long enough.
+    is_silent: bool,
+}
+
+/// With each heartbeat: asks the others about the sites that this one has not heard lately. Without a quorum, it learns nothing.
+pub(crate) fn watch_sites(cx: &mut Context, now: Now, has_quorum: bool) {
+    let (me, timing) = (cx.me(), cx.settings.timing);
+    let patience = timing.heartbeat.times(3).plus(timing.retry());
+    let is_unheard = |site: &MemberId| {
+        *site != me
+            && cx
+                .peers
+                .get(*site)
+                .and_then(|peer| peer.heard)
+                .is_none_or(|at| now.boot.since(at.boot) > patience)
+    };
+    let (unheard, before): (Vec<_>, _) =
+        (cx.settings.sites().filter(is_unheard).collect(), core::mem::take(&mut cx.absences.0));
+    for site in unheard {
+        let mut absence = before.get(&site).copied().unwrap_or_else(|| Absence {
+            id: cx.request_id(),
+            since: now.boot,
+            is_silent: false,
+        });
+        if has_quorum {
+            absence.is_silent |= now.boot.since(absence.since) > patience;
+            cx.send_to_others(&Body::HeardAsk { site, id: absence.id });
+        } else {
+            absence.since = now.boot;
+        }
+        cx.absences.0.insert(site, absence);
+    }
+    let silent = |all: &BTreeMap<MemberId, Absence>| {
+        all.iter().filter(|(_, it)| it.is_silent).map(|(site, _)| *site).collect::<Vec<_>>()
+    };
+    if silent(&before) != silent(&cx.absences.0) {
+        cx.drive_all_soon(now);
+    }
+}
+
+/// Another member hears a site that this one does not.
+pub(crate) fn on_heard(cx: &mut Context, now: Now, id: RequestId) {
+    let Some(absence) = cx.absences.0.values_mut().find(|absence| absence.id == id) else { return };
+    absence.since = now.boot;
+    if core::mem::take(&mut absence.is_silent) {
+        cx.drive_all_soon(now);
+    }
+}
+
+/// Finds out whether the holder is alone, and has it renew by itself exactly while it may.
+pub(crate) fn step(
+    cx: &mut Context,
+    now: Now,
+    ticket: &TicketName,
+    tenure: &mut Tenure,
+    soonest: &mut Soonest,
+) {
+    let policy = cx.settings.without_quorum(ticket);
+    let since =
+        (policy == WithoutQuorum::RunIfAlone).then(|| alone_from(cx, now, ticket, tenure, soonest)).flatten();
+    if core::mem::replace(&mut tenure.alone_from, since) != since {
+        for follower in cx.settings.dependencies.followers(ticket).to_vec() {
+            cx.drive_soon(now, &follower);
+        }
+    }
+    since.filter(|at| now.boot < *at).into_iter().for_each(|at| soonest.boot(at));
+    tenure.is_alone = since.is_some_and(|at| now.boot >= at);
+    // Until `timed` can be proposed, nobody takes over, however many sites are back.
+    let is_timed = cx.settings.tickets.get(ticket).is_some_and(|terms| terms.takeover == Takeover::Timed);
+    let may = match policy {
+        WithoutQuorum::Stop => false,
+        WithoutQuorum::RunIfAlone => is_timed || tenure.is_alone,
+        WithoutQuorum::Run => true,
+    };
+    let is_confirmed = tenure.is_confirmed || (tenure.is_alone && planted!(SelfRenewsUnchosen));
+    renew_itself(cx, ticket, tenure, may && is_confirmed);
+}
+
+/// From when on the holder counts as alone, if nothing changes. A follower goes by the ticket that decides its site.
+fn alone_from(
+    cx: &Context,
+    now: Now,
+    ticket: &TicketName,
+    tenure: &Tenure,
+    soonest: &mut Soonest,
+) -> Option<Boot> {
+    let ticket = cx.settings.dependencies.leaders(ticket).last().unwrap_or(ticket);
+    if cx.intent(ticket).is_some_and(|intent| intent.paused) {
+        return Some(Boot(0));
+    }
+    let mut is_alone = true;
+    for site in cx.settings.sites().filter(|site| *site != cx.me()) {
+        let stands_by = cx.standby_mode(site) != StandbyMode::Online || !cx.lets_acquire(site);
+        let is_silent = cx.absences.0.get(&site).is_some_and(|absence| absence.is_silent);
+        is_alone &=
+            is_silent || conditions::unfit(cx, now, ticket, site, stands_by, Occasion::Takeover).is_some();
+        conditions::ages_at(cx, now, ticket, site, Occasion::Takeover)
+            .into_iter()
+            .for_each(|at| soonest.boot(at));
+    }
+    is_alone.then(|| tenure.alone_from.unwrap_or(now.boot.plus(tenure.expire)))
+}
+
+/// The holder is about to propose `tenancy`. Whoever finds it `Timed` counts on the deadlines having ended, also if it is never chosen.
+pub(crate) fn before_proposal(cx: &mut Context, ticket: &TicketName, tenure: &mut Tenure, tenancy: &Tenancy) {
+    if tenancy.takeover == Takeover::Timed && !planted!(SelfRenewsAfterTimedAccept) {
+        tenure.is_confirmed = false;
+        renew_itself(cx, ticket, tenure, false);
+    }
+}
+
+fn renew_itself(cx: &mut Context, ticket: &TicketName, tenure: &mut Tenure, does: bool) {
+    if tenure.renews_itself != does {
+        deadlines::leave_cohort(cx, ticket, tenure);
+        tenure.renews_itself = does;
+    }
+    if does {
+        cx.pulse.get_or_insert(tenure.since);
+    }
+}
+
+/// Whether a lost host may still run `ticket` under `tenancy`: only an attestation ends that, and no receipt of a new installation.
+pub(crate) fn needs_attestation(cx: &Context, ticket: &TicketName, tenancy: &Tenancy) -> bool {
+    cx.settings.tickets.get(ticket).is_some_and(|terms| terms.may_run_alone(tenancy))
+        && !cx.intent(ticket).is_some_and(|intent| intent.attests(tenancy.token))
+        && !planted!(LoneHolderReadmitted)
+}
+
+/// The same for a tenure of this site's earlier identity.
+pub(crate) fn is_predecessors(cx: &Context, ticket: &TicketName, tenancy: &Tenancy) -> bool {
+    tenancy.site == cx.me()
+        && Epoch::of(tenancy.incarnation) < Epoch::of(cx.life.incarnation)
+        && needs_attestation(cx, ticket, tenancy)
+}

@@ -1,0 +1,177 @@
+//! A holder that nobody could take over from needs no quorum.
+
+use sitegate_protocol::{
+    Body, Command, CommandRefusal, Identity, Key, Ownership, Reply, StandbyMode, Takeover, Value,
+    WithoutQuorum,
+};
+
+use super::with_ticket;
+use crate::clock::{MS, SECOND};
+use crate::node::Disk;
+use crate::plan::Plan;
+use crate::script::{LYON, PARIS, Stage, TIEBREAK, db, member};
+
+fn run_if_alone() -> Plan {
+    with_ticket(|ticket| ticket.without_quorum = WithoutQuorum::RunIfAlone)
+}
+
+fn proposes(body: &Body, takeover: Takeover) -> bool {
+    matches!(body, Body::Accept { key: Key::Ownership(_), value: Value::Ownership(Ownership::Held(it)), .. } if it.takeover == takeover)
+}
+
+impl Stage {
+    /// Paris runs db, and lyon has been down for long.
+    fn alone() -> Self {
+        let mut s = Self::running_at(PARIS, run_if_alone());
+        s.world.power_off(LYON);
+        s.expect_takeover(Takeover::Confirmed);
+        s
+    }
+
+    fn expect_takeover(&mut self, takeover: Takeover) {
+        self.wait_for(16 * SECOND, "the terms change", |s| {
+            s.ownership(TIEBREAK).held().is_some_and(|it| it.takeover == takeover)
+        });
+        self.run(100 * MS);
+    }
+
+    /// Paris keeps its token through `fault`.
+    fn expect_no_stop(&mut self, fault: impl FnOnce(&mut Self)) {
+        let token = self.token(PARIS);
+        fault(self);
+        self.run(30 * SECOND);
+        assert!(token.is_some() && self.token(PARIS) == token && self.runs_at(PARIS));
+    }
+}
+
+/// L6.
+#[test]
+fn a_lone_holder_outlasts_the_arbitrator_the_network_and_its_own_disk() {
+    let mut s = Stage::alone();
+    s.expect_no_stop(|s| {
+        s.world.power_off(TIEBREAK);
+        s.world.boot(TIEBREAK);
+    });
+    s.expect_no_stop(|s| s.black_out(20 * SECOND));
+    s.expect_no_stop(|s| s.slow_disk(PARIS, 20 * SECOND));
+}
+
+#[test]
+fn a_holder_is_alone_while_the_ticket_is_paused_or_the_other_site_is_on_standby() {
+    let standby = |mode| Command::Standby(member(2), mode);
+    for (begin, end) in [
+        (Command::Pause(db()), Command::Resume(db())),
+        (standby(StandbyMode::Keep), standby(StandbyMode::Online)),
+    ] {
+        let mut s = Stage::running_at(PARIS, run_if_alone());
+        s.finish(TIEBREAK, begin);
+        s.expect_takeover(Takeover::Confirmed);
+        s.expect_no_stop(|s| s.isolate(PARIS, 20 * SECOND));
+        s.finish(TIEBREAK, end);
+        s.expect_takeover(Takeover::Timed);
+        s.isolate(PARIS, 20 * SECOND);
+        s.wait_for(12 * SECOND, "lyon takes over", |s| s.runs_at(LYON));
+    }
+}
+
+#[test]
+fn a_site_that_only_the_arbitrator_hears_still_takes_over() {
+    let mut s = Stage::running_at(PARIS, run_if_alone());
+    s.isolate_from(PARIS, LYON, 100 * SECOND);
+    s.run(40 * SECOND);
+    s.world.power_off(PARIS);
+    s.wait_for(9 * SECOND, "lyon takes over", |s| s.runs_at(LYON));
+}
+
+#[test]
+fn a_site_that_returns_while_the_lone_holder_is_cut_off_waits_for_an_attestation() {
+    let mut s = Stage::alone();
+    s.expect_no_stop(|s| {
+        s.isolate(PARIS, 100 * SECOND);
+        s.world.boot(LYON);
+    });
+    s.world.power_off(PARIS);
+    s.finish(LYON, Command::AttestDead(member(1), Default::default()));
+    s.wait_for(2 * SECOND, "lyon takes over", |s| s.runs_at(LYON));
+}
+
+#[test]
+fn a_holder_whose_proposal_to_be_alone_is_lost_stops() {
+    let mut s = Stage::running_at(PARIS, run_if_alone());
+    s.lose(|_, _, body| proposes(body, Takeover::Confirmed));
+    s.finish(TIEBREAK, Command::Standby(member(2), StandbyMode::Keep));
+    s.run(6 * SECOND);
+    s.isolate(PARIS, 30 * SECOND);
+    s.wait_for(6 * SECOND, "paris stops", |s| !s.runs_at(PARIS));
+}
+
+/// The others have voted for `timed`, and paris never learns of it.
+#[test]
+fn a_holder_that_has_proposed_timed_stops() {
+    let mut s = Stage::alone();
+    s.lose(|_, to, body| to == PARIS && matches!(body, Body::Accepted { .. }));
+    s.world.boot(LYON);
+    s.expect_takeover(Takeover::Timed);
+    s.isolate(PARIS, 30 * SECOND);
+    s.wait_for(12 * SECOND, "lyon takes over", |s| s.runs_at(LYON));
+}
+
+#[test]
+fn a_restart_ends_running_alone() {
+    let mut s = Stage::alone();
+    s.restart_member(PARIS);
+    s.expect_takeover(Takeover::Timed);
+    s.isolate(PARIS, 30 * SECOND);
+    s.wait_for(6 * SECOND, "paris stops", |s| !s.runs_at(PARIS));
+}
+
+#[test]
+fn a_site_of_several_nodes_never_runs_alone() {
+    let mut plan = run_if_alone();
+    plan.faults.disks = true;
+    plan.settings.local.values_mut().for_each(|local| local.plans.is_local = false);
+    let mut s = Stage::running_at(PARIS, plan);
+    s.finish(TIEBREAK, Command::Pause(db()));
+    s.run(SECOND);
+    s.isolate(PARIS, 30 * SECOND);
+    s.wait_for(6 * SECOND, "paris stops", |s| !s.runs_at(PARIS));
+}
+
+#[test]
+fn a_lone_holder_is_readmitted_only_after_an_attestation() {
+    let mut s = Stage::running_at(PARIS, run_if_alone());
+    s.finish(TIEBREAK, Command::Pause(db()));
+    s.expect_takeover(Takeover::Confirmed);
+    s.world.power_off(PARIS);
+    s.world.nodes[PARIS].disk = Disk::new(Identity(99));
+    s.world.boot(PARIS);
+    s.run(5 * SECOND);
+    assert_eq!(
+        s.finish(LYON, Command::Readmit(member(1))),
+        Reply::Refused(CommandRefusal::RunsAlone(db(), member(1)))
+    );
+    s.finish(LYON, Command::AttestDead(member(1), Default::default()));
+    assert!(matches!(s.finish(LYON, Command::Readmit(member(1))), Reply::Done(_)));
+}
+
+/// The member that takes the command has missed that paris is alone.
+#[test]
+fn a_reinstalled_site_does_not_release_what_its_old_host_may_run_alone() {
+    let mut s = Stage::running_at(PARIS, run_if_alone());
+    s.lose(|_, to, body| {
+        to == LYON
+            && matches!(
+                body,
+                Body::Accept { key: Key::Ownership(_), .. } | Body::Chosen { key: Key::Ownership(_), .. }
+            )
+    });
+    s.finish(TIEBREAK, Command::Pause(db()));
+    s.expect_takeover(Takeover::Confirmed);
+    s.world.power_off(PARIS);
+    s.world.nodes[PARIS].disk = Disk::new(Identity(99));
+    s.world.boot(PARIS);
+    s.run(5 * SECOND);
+    assert!(matches!(s.finish(LYON, Command::Readmit(member(1))), Reply::Done(_)));
+    s.run(30 * SECOND);
+    assert!(s.votes(PARIS) && s.ownership(TIEBREAK).held().is_some());
+}
