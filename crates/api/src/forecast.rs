@@ -9,6 +9,15 @@ impl Forecast {
     #[must_use]
     pub fn describe(&self, holder: &str) -> String {
         let obstacle = self.obstacle.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
+        if self.running_alone {
+            let attest = format!("failover needs `sitegate attest-dead {holder}`");
+            return match self.holder_unreachable_ms {
+                None => format!("running alone{obstacle}; if {holder} fails now, {attest}"),
+                Some(ms) => {
+                    format!("{holder} unreachable for {}, and may be running alone; {attest}", length(ms))
+                }
+            };
+        }
         let Some(silent_ms) = self.holder_unreachable_ms else {
             let within = self.within_ms.map(|ms| format!(" within {}", at_most(ms))).unwrap_or_default();
             return match &self.successor {
@@ -54,7 +63,8 @@ mod tests {
         ] {
             let obstacle = successor.is_none().then(|| "lyon is on standby".to_owned());
             let successor = successor.map(str::to_owned);
-            let forecast = Forecast { holder_unreachable_ms, successor, within_ms, obstacle };
+            let forecast =
+                Forecast { holder_unreachable_ms, successor, within_ms, obstacle, running_alone: false };
             assert_eq!(forecast.describe("paris"), expected);
         }
     }

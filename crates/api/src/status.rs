@@ -273,6 +273,9 @@ pub struct Forecast {
     pub within_ms: Option<u64>,
     /// Why no site would take over by itself.
     pub obstacle: Option<String>,
+    /// Whether the holder keeps running without a quorum, so that a failover needs an attestation.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub running_alone: bool,
 }
 
 open_enum! {

@@ -44,7 +44,7 @@ pub use member::{MEMBERS_MAX, MEMBERS_MIN, Member, Role};
 pub use names::{FormationName, MemberName, NAME_LENGTH_MAX, PersonName, parse_attribute, parse_ticket};
 pub use rewrite::with_members;
 pub use sitegate_host::log::{Log, LogFormat};
-pub use terms::{GrantedTwice, Takeover, Terms};
+pub use terms::{GrantedTwice, Takeover, Terms, WithoutQuorum};
 
 /// The default directory of the configuration.
 pub const DIRECTORY_DEFAULT: &str = "/etc/sitegate";

@@ -176,8 +176,10 @@ impl Driver {
         if self.stopping && self.pump.is_settled() {
             return Err(Ended::Stopped);
         }
-        if !self.pump.is_committing() {
-            self.alarm.set(alarm_time(self.pump.next_timeout()))?;
+        let timeouts = self.pump.next_timeout();
+        let has_alarm = !self.pump.is_committing() || timeouts != Timeouts::default();
+        if has_alarm {
+            self.alarm.set(alarm_time(timeouts))?;
         }
         let room = |lane| self.pump.has_room(lane);
         let gathers = self.batch.gathers_until(self.requests.len(), Instant::now());
@@ -194,7 +196,7 @@ impl Driver {
                 // If there is no room for it now, the next handshake brings it again.
                 let _ = self.pump.offer(Event::Membership(membership));
             }
-            rang = self.alarm.ring(), if !self.pump.is_committing() => rang?,
+            rang = self.alarm.ring(), if has_alarm => rang?,
             () = sleep_until(gathers.unwrap_or_else(Instant::now)), if gathers.is_some() => {}
         }
         self.take_queued();

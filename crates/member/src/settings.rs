@@ -107,6 +107,8 @@ pub struct Fencing {
     pub within: Duration,
     /// Whether another node of the site may use a longer plan.
     pub unconfirmed: bool,
+    /// Whether they concern only this host.
+    pub is_local: bool,
 }
 
 impl Fencing {
@@ -220,7 +222,11 @@ fn ticket_settings(terms: &Terms, formation: &Formation) -> TicketSettings {
             .filter_map(|site| formation.member(site))
             .map(config::Member::member_id)
             .collect(),
-        without_quorum: WithoutQuorum::Stop,
+        without_quorum: match terms.without_quorum {
+            config::WithoutQuorum::Stop => WithoutQuorum::Stop,
+            config::WithoutQuorum::RunIfAlone => WithoutQuorum::RunIfAlone,
+            config::WithoutQuorum::Run => WithoutQuorum::Run,
+        },
         failback: terms.failback,
         takeover_limit: terms.takeover_limit.get(),
         conditions: conditions(terms, formation),
@@ -258,7 +264,7 @@ fn local_tickets(
             plans: Plans {
                 need: need.unwrap_or_default(),
                 unconfirmed: fencing.is_none_or(|fencing| fencing.unconfirmed),
-                is_local: false,
+                is_local: fencing.is_some_and(|fencing| fencing.is_local),
             },
             check_hold: span(written.map_or(CHECK_HOLD_DEFAULT, |ticket| ticket.check_hold)),
         }
@@ -292,7 +298,10 @@ mod tests {
         assert_eq!((all.local[&db].check, all.local[web].check), (Some(Span::from_secs(5)), None));
         let some = settings(
             &configuration,
-            Some(&BTreeMap::from([(db.clone(), Fencing { within: Duration::ZERO, unconfirmed: false })])),
+            Some(&BTreeMap::from([(
+                db.clone(),
+                Fencing { within: Duration::ZERO, unconfirmed: false, is_local: true },
+            )])),
         );
         assert_eq!(some.local.keys().collect::<Vec<_>>(), [&db]);
         assert_eq!(some.tickets, all.tickets);
@@ -302,8 +311,10 @@ mod tests {
     #[test]
     fn what_could_not_be_fenced_in_time_has_a_check_that_fails() {
         let db = TicketName::new("db").unwrap();
-        let late =
-            BTreeMap::from([(db.clone(), Fencing { within: Duration::from_secs(3600), unconfirmed: false })]);
+        let late = BTreeMap::from([(
+            db.clone(),
+            Fencing { within: Duration::from_secs(3600), unconfirmed: false, is_local: true },
+        )]);
         let settings = settings(&configuration("paris", ""), Some(&late));
         assert_eq!(settings.local[&db].check, Some(Span::ZERO));
         assert!(settings.local[&db].plans.need > Span::from_secs(3600));

@@ -379,6 +379,7 @@ mod tests {
         assert_eq!((counts.unserved, counts.failing), (0, 0));
 
         let local = LocalView {
+            renews_itself: false,
             state: "arming",
             token: None,
             starting: false,

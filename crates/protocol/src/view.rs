@@ -175,6 +175,8 @@ pub struct LocalView {
     pub starting: bool,
     /// What it gates is stopped, and waits for another ticket or for the check before acquiring.
     pub stalled: bool,
+    /// Whether its deadlines need no quorum.
+    pub renews_itself: bool,
     /// The deadline that the fence daemon has acknowledged, if it is the ticket's own.
     pub deadline: Option<Deadline>,
     /// The cohort whose deadline it shares.

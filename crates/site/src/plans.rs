@@ -16,16 +16,23 @@ use crate::nodes::deputies::{Deputies, PlanReport};
 
 /// Carries a [`PlanReport`]. A header, because the last release refuses query parameters that it does not know.
 pub(crate) const HEADER: &str = "sitegate-plans";
-/// The drivers whose resources may run on any node of a cluster.
-static CLUSTER_DRIVERS: LazyLock<Vec<&str>> = LazyLock::new(|| {
+/// The drivers whose resources may run on other nodes, and which.
+static WIDE_DRIVERS: LazyLock<Vec<(&str, Reach)>> = LazyLock::new(|| {
     let backends = sitegate_drivers::registry();
     let descriptors = backends.entries().map(Entry::descriptor);
-    descriptors.filter(|backend| backend.reach == Reach::Cluster).map(|backend| backend.name).collect()
+    descriptors
+        .map(|backend| (backend.name, backend.reach))
+        .filter(|(_, reach)| matches!(reach, Reach::Cluster | Reach::Nodes))
+        .collect()
 });
+
+fn reaches(resource: &ResourceStatus, reach: Reach) -> bool {
+    resource.plan.levels.iter().any(|level| WIDE_DRIVERS.contains(&(level.as_str(), reach)))
+}
 
 /// Whether what its plan fences may run on any node of the cluster.
 pub(crate) fn spans_cluster(resource: &&ResourceStatus) -> bool {
-    resource.plan.levels.iter().any(|level| CLUSTER_DRIVERS.contains(&level.as_str()))
+    reaches(resource, Reach::Cluster)
 }
 
 fn worst_cases(status: &Status) -> BTreeMap<&Name, Duration> {
@@ -68,8 +75,14 @@ pub(crate) fn in_force(status: &Status, deputies: &Deputies) -> BTreeMap<Name, F
     let excess = reports.iter().flatten().map(|report| report.excess).max().unwrap_or_default();
     let unconfirmed = reports.contains(&None);
     let fencing = |resource: &ResourceStatus| match status.worst_case(resource) {
-        within if spans_cluster(&resource) => Fencing { within: within + excess, unconfirmed },
-        within => Fencing { within, unconfirmed: false },
+        within if spans_cluster(&resource) => {
+            Fencing { within: within + excess, unconfirmed, is_local: false }
+        }
+        within => Fencing {
+            within,
+            unconfirmed: false,
+            is_local: status.nodes.len() < 2 && !reaches(resource, Reach::Nodes),
+        },
     };
     // What is only there until it is fenced for the last time is nothing to acquire.
     let known = status

@@ -21,7 +21,7 @@ const PUBLIC_KEYS: &str = "\
     format formation granted-twice headers-file heartbeat id key kill-is-enough kill-within last-level-may-fail listen manual \
     max-clock-drift method monitor-every name never node nodes options-file order pacemaker plug-option plugs prerequisites probe \
     recovery-wait retry-after role rtt-max runtime-dir site socket socket-group state-dir status-every strict-expiry takeover \
-    takeover-limit ticket timeout token-file trust-disk uid unfenced unit user webhook-file with within \
+    takeover-limit ticket timeout token-file trust-disk uid unfenced unit user webhook-file with within without-quorum \
     bin-dir config-file data-dir discard-diverged max-lag max-rate mode owner password-file postgres standby-timeout \
     at-least cgroup-dir directory kubernetes namespaces \
     adopt dns health-listen key-file server ttl zone";

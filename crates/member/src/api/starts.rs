@@ -129,6 +129,7 @@ mod tests {
             let token = (state != "idle").then_some(tenancy.token);
             let (deadline, cohort, configured, resting, check) = (None, None, true, false, "none");
             let local = LocalView {
+                renews_itself: false,
                 state,
                 token,
                 starting,

@@ -47,6 +47,7 @@ fn compare_terms(changes: &mut Changes, name: &str, old: &Terms, new: &Terms) {
     changes.compare(key("acquire-after"), &old.acquire_after, &new.acquire_after, period);
     changes.compare(key("takeover"), &old.takeover, &new.takeover, ToString::to_string);
     changes.compare(key("order"), &old.order, &new.order, |sites| list(sites));
+    changes.compare(key("without-quorum"), &old.without_quorum, &new.without_quorum, ToString::to_string);
     changes.compare(key("failback"), &old.failback, &new.failback, bool::to_string);
     changes.compare(key("takeover-limit"), &old.takeover_limit, &new.takeover_limit, ToString::to_string);
     changes.compare(key("never"), &old.never, &new.never, |sites| list(sites));

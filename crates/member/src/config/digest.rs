@@ -83,6 +83,9 @@ fn describe(text: &mut String, formation: &Formation) -> fmt::Result {
         for site in &terms.never {
             writeln!(text, "never {name} {site}")?;
         }
+        if terms.without_quorum != super::WithoutQuorum::Stop {
+            writeln!(text, "without-quorum {name} {}", terms.without_quorum)?;
+        }
         if let Some(twice) = terms.manual {
             writeln!(text, "manual {name} {twice:?}")?;
         }

@@ -36,6 +36,8 @@ pub struct Terms {
     pub acquire_after: Duration,
     /// What another site needs to take the ticket from a holder that was lost.
     pub takeover: Takeover,
+    /// What its holder does without a quorum.
+    pub without_quorum: WithoutQuorum,
     /// Who takes the ticket over, best first: all sites, those that the file does not name last, by id.
     pub order: Vec<MemberName>,
     /// Whether a held ticket goes back to its preferred site, once that can have it.
@@ -84,6 +86,29 @@ impl fmt::Display for Takeover {
     }
 }
 
+/// What a holder does without a quorum.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum WithoutQuorum {
+    /// It fences when its lease expires.
+    #[default]
+    Stop,
+    /// It keeps running if no other site could take over.
+    RunIfAlone,
+    /// It keeps running.
+    Run,
+}
+
+impl fmt::Display for WithoutQuorum {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Stop => "stop",
+            Self::RunIfAlone => "run-if-alone",
+            Self::Run => "run",
+        })
+    }
+}
+
 /// `[ticket.NAME]` or `[ticket-defaults]` as written.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
@@ -91,6 +116,7 @@ pub(super) struct TermsEntry {
     expire: Option<Spanned<Period>>,
     acquire_after: Option<Spanned<Period>>,
     takeover: Option<Takeover>,
+    without_quorum: Option<Spanned<WithoutQuorum>>,
     order: Option<List<MemberName>>,
     failback: Option<bool>,
     takeover_limit: Option<NonZeroU32>,
@@ -139,10 +165,22 @@ impl TermsEntry {
         let order = self.order.as_ref().or(defaults.order.as_ref());
         let order = order.map(|order| setting.order(order, problems)).unwrap_or_default();
         let never = self.never(defaults, setting, problems);
+        let takeover = self.takeover.or(defaults.takeover).unwrap_or_default();
+        let without_quorum = self.without_quorum.as_ref().or(defaults.without_quorum.as_ref());
+        if let Some(run) =
+            without_quorum.filter(|it| (*it.get_ref(), takeover) == (WithoutQuorum::Run, Takeover::Timed))
+        {
+            let cause = format!(
+                "`{name}` would run at two sites: its holder keeps running without a quorum, and another takes over"
+            );
+            let hint = "add `takeover = \"confirmed\"`, or write `without-quorum = \"run-if-alone\"`";
+            problems.add(Diagnostic::at(setting.source, run.span(), cause).hint(hint));
+        }
         Some(Terms {
             expire: expire.get(),
             acquire_after: acquire_after?.get_ref().get(),
-            takeover: self.takeover.or(defaults.takeover).unwrap_or_default(),
+            takeover,
+            without_quorum: without_quorum.map(|it| *it.get_ref()).unwrap_or_default(),
             order: setting.with_the_rest(order),
             failback: self.failback.or(defaults.failback).unwrap_or(false),
             takeover_limit: self.takeover_limit(defaults),
@@ -177,6 +215,13 @@ impl TermsEntry {
             ("expire", period(self.expire.as_ref(), led.expire)),
             ("acquire-after", period(self.acquire_after.as_ref(), led.acquire_after)),
             ("takeover", self.takeover.filter(|own| *own != led.takeover).map(|_| with.clone())),
+            (
+                "without-quorum",
+                self.without_quorum
+                    .as_ref()
+                    .filter(|own| *own.get_ref() != led.without_quorum)
+                    .map(Spanned::span),
+            ),
             ("order", order.map(|order| order.span())),
             ("failback", self.failback.filter(|own| *own != led.failback).map(|_| with.clone())),
         ];
@@ -252,6 +297,7 @@ impl TermsEntry {
             ("expire", self.expire.as_ref().map(Spanned::span)),
             ("acquire-after", self.acquire_after.as_ref().map(Spanned::span)),
             ("order", self.order.as_deref().map(Spanned::span)),
+            ("without-quorum", self.without_quorum.as_ref().map(Spanned::span)),
             ("never", self.never.as_deref().map(Spanned::span)),
         ];
         for (key, at) in written.into_iter().filter_map(|(key, at)| Some((key, at?))) {
@@ -267,6 +313,7 @@ impl TermsEntry {
             expire: EXPIRE_DEFAULT.get(),
             acquire_after: Duration::ZERO,
             takeover: Takeover::Confirmed,
+            without_quorum: WithoutQuorum::Stop,
             order: setting.sites(),
             failback: false,
             takeover_limit: TAKEOVER_LIMIT_DEFAULT,

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use sitegate_api::{Forecast, ProblemId, Standby, Vote};
 use sitegate_protocol::{
-    Applicant, Date, MemberId, Now, Occasion, Refusal, Settings, Span, Tenancy, TicketName, TicketSettings,
-    Unfit,
+    Applicant, Date, MemberId, Now, Occasion, Refusal, Settings, Span, Takeover, Tenancy, TicketName,
+    TicketSettings, Unfit, WithoutQuorum,
 };
 
 use super::members::Seen;
@@ -293,6 +293,14 @@ impl Prospects {
         }
     }
 
+    /// Whether the holder has had its lease made `confirmed`, because nobody could take over.
+    pub(super) fn runs_alone(&self, name: &TicketName, ticket: &Ticket) -> bool {
+        let is_timed = |terms: &Arc<TicketSettings>| {
+            (terms.takeover, terms.without_quorum) == (Takeover::Timed, WithoutQuorum::RunIfAlone)
+        };
+        ticket.needs_confirmation() && self.settings.tickets.get(name).is_some_and(is_timed)
+    }
+
     /// The voters other than `holder` whose votes `site` could not get.
     fn voters_beyond_reach(&self, site: MemberId, holder: MemberId) -> impl Iterator<Item = MemberId> {
         let unreached = self.member(site).map_or(&[][..], |site| &site.unreached);
@@ -349,8 +357,13 @@ impl Prospects {
             let since = heard.or_else(|| Some(ticket.view.guard.as_ref()?.arrival.boot));
             since.map_or(0, |since| now.boot.since(since).as_millis())
         });
-        let mut forecast =
-            Forecast { holder_unreachable_ms, successor: None, within_ms: None, obstacle: None };
+        let mut forecast = Forecast {
+            holder_unreachable_ms,
+            successor: None,
+            within_ms: None,
+            obstacle: None,
+            running_alone: self.runs_alone(name, ticket),
+        };
         match self.predict_in(snapshot, name, ticket)? {
             Prediction::Blocked(obstacle) => forecast.obstacle = Some(self.describe(&obstacle, holder.id)),
             Prediction::Successor(site, rank) => {

@@ -379,7 +379,16 @@ impl Memory {
     ) -> Vec<Symptom> {
         let (view, survey) = (&inputs.snapshot.view, &self.survey);
         let now = UNIX_EPOCH + Duration::from_millis(inputs.unix_ms);
-        let own = Own { me, members, view, host: &inputs.host, lately, here: &survey.here, now };
+        let own = Own {
+            me,
+            members,
+            view,
+            host: &inputs.host,
+            lately,
+            here: &survey.here,
+            needs_quorum: &survey.needs_quorum,
+            now,
+        };
         if view.standing == StandingView::Retired {
             return own.standing().into_iter().collect();
         }

@@ -67,6 +67,8 @@ pub(super) struct Own<'o> {
     pub(super) lately: &'o Lately,
     /// The tickets that may run here.
     pub(super) here: &'o TicketSample,
+    /// Those of them that it does not renew by itself.
+    pub(super) needs_quorum: &'o TicketSample,
     pub(super) now: SystemTime,
 }
 
@@ -106,12 +108,13 @@ impl Own<'_> {
     }
 
     fn renewals(&self) -> Option<Symptom> {
-        let why = match self.view.bar.filter(|_| self.here.count > 0)? {
+        let lost = if self.view.bar == Some(Bar::Fence) { self.here } else { self.needs_quorum };
+        let why = match self.view.bar.filter(|_| lost.count > 0)? {
             Bar::Disk => "its disk does not commit in time",
             Bar::Fence => "its fence daemon does not answer",
             Bar::Unheard => "it has lost quorum",
         };
-        let text = format!("{} has suspended renewals and will lose {}: {why}", self.me.name(), self.here);
+        let text = format!("{} has suspended renewals and will lose {lost}: {why}", self.me.name());
         Some(self.symptom(ProblemId::RenewalsSuspended, text).after(DAEMON_GRACE / 2))
     }
 

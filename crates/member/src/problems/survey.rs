@@ -31,6 +31,8 @@ pub(super) struct Survey {
     pub(super) held: BTreeMap<MemberId, Holdings>,
     /// The tickets that may run at this site.
     pub(super) here: TicketSample,
+    /// Those of them that this site does not renew by itself.
+    pub(super) needs_quorum: TicketSample,
     pub(super) services: Runs<ServiceState>,
     pub(super) refusals: Runs<Refusal>,
     pub(super) databases: Vec<Database>,
@@ -106,6 +108,9 @@ impl Surveyor<'_> {
         }
         if ticket.may_run_here() {
             survey.here.add(name);
+            if !ticket.view.local.as_ref().is_some_and(|local| local.renews_itself) {
+                survey.needs_quorum.add(name);
+            }
         }
         if let Some(local) = ticket.view.local.as_ref().filter(|_| !settings.excludes(name, settings.me)) {
             let refusals = [
@@ -163,22 +168,33 @@ impl Surveyor<'_> {
             });
         }
         match tenancy {
-            Some(tenancy) if let Some(why) = self.why_stopped_here(name, ticket, tenancy) => found.not_running.add(|| {
-                let text = format!("{name} is not running: {} {why}", self.prospects.name(tenancy.site));
-                let symptom = of_lease(ProblemId::TicketNotRunning, text, name, ticket).of_member(tenancy.site);
-                Symptom { scope: Scope::Reported, ..symptom.after(FREE_GRACE) }
-            }),
+            Some(tenancy) if let Some(why) = self.why_stopped_here(name, ticket, tenancy) => {
+                found.not_running.add(|| {
+                    let text = format!("{name} is not running: {} {why}", self.prospects.name(tenancy.site));
+                    let symptom =
+                        of_lease(ProblemId::TicketNotRunning, text, name, ticket).of_member(tenancy.site);
+                    Symptom { scope: Scope::Reported, ..symptom.after(FREE_GRACE) }
+                })
+            }
             _ if !is_stopped => {}
             Some(tenancy) if ticket.needs_confirmation() => found.unconfirmed.add(|| {
                 let holder = self.prospects.name(tenancy.site);
+                let why = if self.prospects.runs_alone(name, ticket) {
+                    format!("{holder} is unreachable, and may still run it alone")
+                } else {
+                    format!("the lease of {holder} has expired, and takeover is `confirmed`")
+                };
                 let text = format!(
-                    "no site takes {name} over: the lease of {holder} has expired, and takeover is `confirmed`; once you are sure that \
+                    "no site takes {name} over: {why}; once you are sure that \
                      nothing runs there, run `sitegate attest-dead {holder}`"
                 );
                 of_lease(ProblemId::TakeoverUnconfirmed, text, name, ticket).of_member(tenancy.site)
             }),
             _ => found.not_running.add(|| {
-                let text = format!("{name} is not running anywhere: {}", self.why_not_running(name, ticket, tenancy));
+                let text = format!(
+                    "{name} is not running anywhere: {}",
+                    self.why_not_running(name, ticket, tenancy)
+                );
                 let grace = if has_expired || ticket.is_paused() { Duration::ZERO } else { FREE_GRACE };
                 of_lease(ProblemId::TicketNotRunning, text, name, ticket).after(grace)
             }),

@@ -121,6 +121,7 @@ impl Node {
     fn put(&mut self, name: &TicketName, view: &TicketView, failing: bool) {
         let is_holder = view.ownership.held().is_some_and(|tenancy| tenancy.site == self.snapshot.view.me);
         let local = LocalView {
+            renews_itself: false,
             state: if is_holder { "held" } else { "idle" },
             token: None,
             starting: false,

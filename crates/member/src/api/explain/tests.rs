@@ -10,6 +10,7 @@ fn explainer() -> Explainer {
         successor: Some("lyon".into()),
         within_ms: Some(91_000),
         obstacle: None,
+        running_alone: false,
     };
     Explainer {
         status: TicketStatus {
