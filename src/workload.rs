@@ -16,7 +16,7 @@ mod pacemaker;
 mod postgres;
 mod unit;
 
-pub(crate) use kind::{Gate, Kind, quoted};
+pub(crate) use kind::{Gate, Kind, Pace, quoted};
 
 /// Every kind, in the order of the help.
 pub(crate) const KINDS: [&Kind; 5] =
@@ -32,8 +32,12 @@ pub(crate) struct Workload {
 
 impl Workload {
     /// The workload under `ticket`. `fence_within` replaces the kind's usual limit.
-    pub(crate) fn gate<'a>(&'a self, ticket: &'a str, fence_within: Option<Period>) -> Gate<'a> {
-        Gate { ticket, subject: &self.subject, fence_within: fence_within.unwrap_or(self.kind.fence_within) }
+    pub(crate) fn gate<'a>(&'a self, ticket: &'a str, fence_within: Option<Period>, pace: Pace) -> Gate<'a> {
+        Gate {
+            ticket,
+            subject: &self.subject,
+            fence_within: fence_within.unwrap_or((self.kind.fence_within)(pace)),
+        }
     }
 }
 

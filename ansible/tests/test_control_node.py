@@ -48,7 +48,7 @@ class Formation(unittest.TestCase):
             "allow_removal": "true",
             "renew_days": "90",
             "certificate_days": 0,
-            **dict.fromkeys(("expire", "fence_within"), ""),
+            **dict.fromkeys(("failover_within", "expire", "fence_within"), ""),
             **dict.fromkeys(("operators", "viewers", "revoked_users", "readmit"), []),
         }
 

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use serde_json::json;
 use sitegate_check::Checked;
 use sitegate_drivers::kubernetes::{CANARY, is_label};
-use sitegate_host::diagnostic::{ConfigError, FILE_BYTES_MAX, Source};
+use sitegate_host::diagnostic::{FILE_BYTES_MAX, Source};
 use sitegate_host::errln;
 use sitegate_host::few::few;
 use sitegate_host::text::one_line;
@@ -19,10 +19,12 @@ use crate::terminal::ask::is_interactive;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{print, print_json};
+use crate::workload::Pace;
 
 mod args;
 mod draft;
 mod interview;
+mod timers;
 
 pub(crate) use args::CreateArgs;
 use draft::Draft;
@@ -37,9 +39,8 @@ const TICKETS_SHOWN_MAX: usize = 10;
 /// The arguments are incomplete or contradict each other, the directory holds other files, or it cannot be written.
 pub(super) fn run(args: &CreateArgs) -> Result<(), Failure> {
     let args = &completed(args.clone())?;
-    let name = args.name.as_ref().expect("the arguments are complete");
-    let draft = Draft::new(name, args);
-    let (formation, checked) = draft.formation().map_err(|error| invalid(&error))?;
+    let (draft, formation, checked) = timers::fitted(args)?;
+    let name = draft.name;
     if let Some(problem) = checked.problems.first() {
         return Err(Failure::new(Exit::Usage, problem));
     }
@@ -63,6 +64,11 @@ pub(super) fn run(args: &CreateArgs) -> Result<(), Failure> {
         warnings.push(
             "two members cannot fail over automatically, so the tickets are manual; add --arbitrator"
                 .to_owned(),
+        );
+    }
+    if draft.timers.pace == Pace::Tight {
+        warnings.push(
+            "so short a failover leaves fencing no time to spare: a slow stop resets the host".to_owned(),
         );
     }
     if args.json {
@@ -127,12 +133,6 @@ fn check_kubernetes(args: &CreateArgs) -> Result<(), Failure> {
     }
 }
 
-/// The drafts are made from the arguments, so a line number in them would not help.
-fn invalid(error: &ConfigError) -> Failure {
-    let first = &error.diagnostics()[0];
-    Failure::new(Exit::Usage, first.cause()).maybe_hint(first.advice().map(str::to_owned))
-}
-
 /// Those of `files` that do not exist. Refuses if one exists with another text.
 fn only_missing(files: Vec<(PathBuf, String)>) -> Result<Vec<(PathBuf, String)>, Failure> {
     if let Some((path, _)) = files.iter().find(|(_, text)| text.len() as u64 > FILE_BYTES_MAX) {
@@ -164,10 +164,13 @@ fn summary(draft: &Draft<'_>, checked: &Checked, directory: &SetupDirectory, bun
             None => "  Failover  only by an operator\n".to_owned(),
             Some((ticket, failover_ms)) => format!(
                 "  Failover  within {} s of losing a site: a lease of {} s, then {} s for fencing\n  \
+                 Network   outages of up to {} s change nothing\n  \
                  Health    the ticket moves when {} for {} s\n",
                 seconds(failover_ms),
                 seconds(ticket.expire_ms),
                 seconds(ticket.acquire_after_ms),
+                // It may begin just before one heartbeat and end just after another, and the connection may have to be made again.
+                ticket.expire_ms.saturating_sub(3 * draft.timers.heartbeat_ms().unwrap_or(1000)) / 1000,
                 if draft.has_nodes() { "the site has had no node" } else { "the service has been down" },
                 kind.failover_after.get().as_secs()
             ),

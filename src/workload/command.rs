@@ -6,14 +6,15 @@
 use sitegate_host::diagnostic::{Period, Rejected};
 use sitegate_host::text::is_control;
 
-use super::kind::{Gate, Kind, quoted};
+use super::kind::{Gate, Kind, kill_within, quoted};
 
 pub(super) const KIND: Kind = Kind {
     flag: "command",
     value_name: "COMMAND",
     what: "a shell command that runs in the foreground, as root",
     parse,
-    fence_within: Period::from_secs(2),
+    fence_within: kill_within,
+    spans_nodes: false,
     // Nothing restarts the command.
     failover_after: Period::from_secs(1),
     terms: String::new,

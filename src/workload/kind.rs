@@ -6,6 +6,21 @@ use sitegate_host::diagnostic::{Period, Rejected};
 /// Time for systemd or Pacemaker to restart a service.
 pub(super) const FAILOVER_AFTER: Period = Period::from_secs(30);
 
+/// How soon a failover has to end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Pace {
+    /// The lease is given, and there is no target.
+    Relaxed,
+    Quick,
+    /// So soon that the plan has no time to spare.
+    Tight,
+}
+
+/// For a first level that only kills.
+pub(super) fn kill_within(pace: Pace) -> Period {
+    Period::from_secs(if pace == Pace::Tight { 1 } else { 2 })
+}
+
 /// A kind of workload: its flag, and the configuration that follows from it.
 #[derive(Debug)]
 pub(crate) struct Kind {
@@ -17,7 +32,9 @@ pub(crate) struct Kind {
     /// Validates and completes the flag's value.
     pub(crate) parse: fn(&str) -> Result<String, Rejected>,
     /// The usual time limit of the first fence level.
-    pub(crate) fence_within: Period,
+    pub(crate) fence_within: fn(Pace) -> Period,
+    /// Whether a site has several nodes. Its lease must then outlast a move of the active one, and it never runs alone.
+    pub(crate) spans_nodes: bool,
     /// How long the service may be down before its site gives the ticket up.
     pub(crate) failover_after: Period,
     /// Further keys of `[ticket.TICKET]` in formation.toml, with comments; may be empty.

@@ -13,7 +13,8 @@ pub(super) const KIND: Kind = Kind {
     what: "a Pacemaker resource, group or clone",
     parse,
     // Three times Pacemaker's default timeout for a stop.
-    fence_within: Period::from_secs(60),
+    fence_within: |_| Period::from_secs(60),
+    spans_nodes: true,
     failover_after: FAILOVER_AFTER,
     terms: String::new,
     hooks,

@@ -3,14 +3,15 @@
 use sitegate_drivers::postgres::{PREREQUISITE, PROGRAM, parse_data_dir};
 use sitegate_host::diagnostic::Period;
 
-use super::kind::{Gate, Kind, quoted};
+use super::kind::{Gate, Kind, kill_within, quoted};
 
 pub(super) const KIND: Kind = Kind {
     flag: "postgres",
     value_name: "DIRECTORY",
     what: "a PostgreSQL primary, by its data directory; the other site runs its standby",
     parse: |text| parse_data_dir(text).map(|path| path.display().to_string()),
-    fence_within: Period::from_secs(2),
+    fence_within: kill_within,
+    spans_nodes: false,
     // Nothing else restarts the server, so this only has to outlast a short stall.
     failover_after: Period::from_secs(10),
     terms: || {

@@ -6,7 +6,7 @@ use sitegate_drivers::systemd::{Systemd, UnitName};
 use sitegate_fence_config::{Config as FenceConfig, Resource};
 use sitegate_host::diagnostic::{Period, Rejected};
 
-use super::kind::{FAILOVER_AFTER, Gate, Kind, quoted};
+use super::kind::{FAILOVER_AFTER, Gate, Kind, Pace, quoted};
 use crate::systemctl::UnitState;
 
 pub(super) const KIND: Kind = Kind {
@@ -14,7 +14,8 @@ pub(super) const KIND: Kind = Kind {
     value_name: "UNIT",
     what: "a systemd unit, such as mydb.service",
     parse,
-    fence_within: Period::from_secs(15),
+    fence_within: |pace| Period::from_secs(if pace == Pace::Relaxed { 15 } else { 8 }),
+    spans_nodes: false,
     failover_after: FAILOVER_AFTER,
     terms: String::new,
     hooks,

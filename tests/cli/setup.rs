@@ -128,7 +128,7 @@ fn create_writes_private_bundles_and_says_what_a_failover_costs() {
     let desk = Desk::new();
     let create = format!("create acme {MEMBERS} --ticket db --unit mydb");
     let out = desk.ok(&create);
-    for words in ["within 87 s", "RESETS THE HOST", "private key", "0600", "grant db --site paris"] {
+    for words in ["within 30 s", "RESETS THE HOST", "private key", "0600", "grant db --site paris"] {
         assert!(out.contains(words), "{words}: {out}");
     }
     let site = unpacked(&desk.path("paris.bundle"));
@@ -158,6 +158,24 @@ fn create_writes_private_bundles_and_says_what_a_failover_costs() {
 
     fs::rename(desk.path("pki/ca"), desk.path("offline")).unwrap();
     assert_eq!(desk.json(&create)["changed"], false, "a CA in offline storage is not replaced");
+}
+
+#[test]
+fn the_timers_follow_from_the_failover_time() {
+    for (arguments, expire_s, acquire_after_s) in [
+        ("--command worker", 19, 9),
+        ("--unit a", 13, 15),
+        ("--command worker --failover-within 10s", 5, 3),
+        ("--command worker --failover-within 1h", 3582, 9),
+        ("--unit a --expire 60s", 60, 25),
+        ("--unit a --fence-within 40s", 60, 50),
+        ("--pacemaker a", 60, 70),
+    ] {
+        let ticket =
+            &Desk::new().json(&format!("create acme {MEMBERS} --ticket db {arguments}"))["tickets"][0];
+        let timers = (&ticket["expire_ms"], &ticket["acquire_after_ms"]);
+        assert_eq!(timers, (&json!(expire_s * 1000), &json!(acquire_after_s * 1000)), "{arguments}");
+    }
 }
 
 #[test]
@@ -276,6 +294,10 @@ fn invalid_arguments_write_nothing() {
         ("--ticket db --unit dbus.service", "dbus.service"),
         ("--ticket db --command a\nb", "one line"),
         ("--ticket db --unit a --expire 1s", "expire"),
+        (
+            "--ticket db --unit a --failover-within 10s",
+            "fencing a.service needs 10 s, and the lease at least 5 s",
+        ),
         ("--ticket db --unit a --site rome", "NAME=HOST"),
         ("--ticket db --unit a --site paris=192.0.2.9", "paris"),
         ("--ticket db --unit a --site rome=127.0.0.1:1", "127.0.0.1:1"),

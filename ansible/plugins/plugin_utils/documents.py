@@ -46,8 +46,10 @@ class Documents:
 
 
 def create_arguments(inventory: Inventory) -> list[str]:
-    options = inventory.options
-    arguments = [f"--{flag.replace('_', '-')}={options[flag]}" for flag in ("expire", "fence_within") if options[flag]]
+    # An upgrade of sitegate must not change the timers of a running formation.
+    options = {**inventory.options, "expire": inventory.options["expire"] or ("" if inventory.options["failover_within"] else "60s")}
+    flags = ("failover_within", "expire", "fence_within")
+    arguments = [f"--{flag.replace('_', '-')}={options[flag]}" for flag in flags if options[flag]]
     arguments += [f"--{member.role}={name}={','.join(member.addresses)}" for name, member in inventory.members.items()]
     for name, ticket in inventory.tickets.items():
         # A ticket with a plan of its own needs only the timers, so any command will do.

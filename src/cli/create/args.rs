@@ -26,9 +26,12 @@ pub(crate) struct CreateArgs {
     pub(super) tickets: Vec<TicketName>,
     #[command(flatten)]
     pub(super) workloads: Workloads,
-    /// The lease: how long the holder keeps a ticket without quorum
-    #[arg(long, value_name = "TIME", default_value = "60s")]
-    pub(super) expire: Period,
+    /// The longest failover, from which the timers follow [default: 30s, except with --pacemaker or --kubernetes]
+    #[arg(long, value_name = "TIME")]
+    pub(super) failover_within: Option<Period>,
+    /// Set the lease instead: how long the holder keeps a ticket without quorum
+    #[arg(long, value_name = "TIME", conflicts_with = "failover_within")]
+    pub(super) expire: Option<Period>,
     /// How long fencing may take before the host is reset [default: depends on what is gated]
     #[arg(long, value_name = "TIME")]
     pub(super) fence_within: Option<Period>,

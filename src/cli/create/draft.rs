@@ -11,29 +11,48 @@ use sitegate_member::config::{
 use super::args::{CreateArgs, NewMember};
 use super::interview::MEMBERS_FOR_FAILOVER;
 use crate::pki::member_toml;
-use crate::workload::{Gate, Kind, kubernetes, quoted};
+use crate::workload::{Gate, Kind, Pace, kubernetes, quoted};
 
 /// The longest `acquire-after`. Every plan is measured against it.
 const ACQUIRE_AFTER_MAX: Period = Period::from_secs(24 * 3600);
-/// `acquire-after` is rounded up to a multiple of this.
-const ROUND_TO_MS: u64 = 5000;
-/// It exceeds the minimum by at least this, so that a small change of the plan needs no new timers.
-const HEADROOM_MS: u64 = 2000;
+
+/// What the files of a draft depend on, beside the arguments.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Timers {
+    pub(super) pace: Pace,
+    pub(super) expire: Period,
+}
+
+impl Timers {
+    /// The heartbeat period in milliseconds, if the default is too long for the lease.
+    pub(super) fn heartbeat_ms(self) -> Option<u64> {
+        Some(self.expire.get().as_secs() * 100).filter(|ms| self.pace != Pace::Relaxed && *ms < 1000)
+    }
+
+    /// `acquire-after` for a plan that needs this much. Without a target, a small change of the plan needs no new timers.
+    fn acquire_after(self, least_ms: u64) -> Period {
+        let (headroom_ms, step_ms) = if self.pace == Pace::Relaxed { (2000, 5000) } else { (0, 1000) };
+        Period::from_millis((least_ms + headroom_ms).next_multiple_of(step_ms))
+    }
+}
 
 /// A formation that is not written yet.
 pub(super) struct Draft<'a> {
-    name: &'a FormationName,
+    pub(super) name: &'a FormationName,
     args: &'a CreateArgs,
+    pub(super) timers: Timers,
     pub(super) gates: Vec<(&'static Kind, Gate<'a>)>,
 }
 
 impl<'a> Draft<'a> {
-    /// `args` must have a workload for each ticket.
-    pub(super) fn new(name: &'a FormationName, args: &'a CreateArgs) -> Self {
+    /// `args` must be complete.
+    pub(super) fn new(args: &'a CreateArgs, timers: Timers) -> Self {
+        let name = args.name.as_ref().expect("the arguments are complete");
         let pairs = args.tickets.iter().zip(&args.workloads.0);
-        let gates = pairs
-            .map(|(ticket, workload)| (workload.kind, workload.gate(ticket.as_str(), args.fence_within)));
-        Self { name, args, gates: gates.collect() }
+        let gates = pairs.map(|(ticket, workload)| {
+            (workload.kind, workload.gate(ticket.as_str(), args.fence_within, timers.pace))
+        });
+        Self { name, args, timers, gates: gates.collect() }
     }
 
     /// In the order of their ids.
@@ -53,21 +72,26 @@ impl<'a> Draft<'a> {
         let check = |text: &str| check_sources(&Source::new(FORMATION_FILE, text), None, Some(&fenced));
         let measured = check(&self.formation_toml(&BTreeMap::new()))?;
         let acquire_after = measured.tickets.iter().filter_map(|ticket| {
-            let least_ms = ticket.fencing.as_ref()?.acquire_after_min_ms + HEADROOM_MS;
-            Some((ticket.name.as_str(), Period::from_millis(least_ms.next_multiple_of(ROUND_TO_MS))))
+            Some((
+                ticket.name.as_str(),
+                self.timers.acquire_after(ticket.fencing.as_ref()?.acquire_after_min_ms),
+            ))
         });
         let text = self.formation_toml(&acquire_after.collect());
         check(&text).map(|checked| (text, checked))
     }
 
     fn formation_toml(&self, acquire_after: &BTreeMap<&str, Period>) -> String {
+        let heartbeat =
+            self.timers.heartbeat_ms().map(|ms| format!("# A tenth of the lease.\nheartbeat = \"{ms}ms\"\n"));
+        let heartbeat = heartbeat.unwrap_or_default();
         let mut text = format!(
             r#"# /etc/sitegate/formation.toml: settings shared by all members. Once the formation runs, change them with
 # `sitegate config apply`. `sitegate check` shows the resulting failover times, and docs/configuration.md lists every key.
 
 # Certificates carry this name.
 formation = "{}"
-
+{heartbeat}
 # Each member has one vote. A site may hold tickets, and an arbitrator only votes. Never change or reuse an id.
 # Addresses are tried in order, and the default port is {PORT_DEFAULT}.
 "#,
@@ -90,8 +114,12 @@ formation = "{}"
         text += &format!(
             "# The lease: a site that has no quorum for this long loses its tickets and fences their resources.\n\
              expire = \"{}\"\n# The takeover order, preferred site first.\norder = [{order}]\n",
-            self.args.expire
+            self.timers.expire
         );
+        if self.gates.iter().any(|(kind, _)| !kind.spans_nodes) {
+            text += "# While no other site could take over, the holder needs no quorum. If it fails then, run `sitegate attest-dead`.\n\
+                     without-quorum = \"run-if-alone\"\n";
+        }
         text + &self.tables("ticket", |kind, gate| {
             format!(
                 "# How much longer the other sites wait, while the holder fences. It must cover the whole plan in fenced.toml.\n\
@@ -131,13 +159,14 @@ formation = "{}"
                 )
             }
         };
+        let is_tight = self.timers.pace == Pace::Tight;
+        let (kill, reboot) =
+            if is_tight { ("kill-within = \"200ms\"\n", ", within = \"1s\"") } else { ("", "") };
         let (containment, last_level) = if self.has_nodes() {
-            ("containment = \"tree\"\n", "")
+            ("containment = \"tree\"\n", String::new())
         } else {
-            (
-                "",
-                "  # The last level resets this host, without stopping services or syncing disks.\n  { driver = \"reboot\" },\n",
-            )
+            let comment = "# The last level resets this host, without stopping services or syncing disks.";
+            ("", format!("  {comment}\n  {{ driver = \"reboot\"{reboot} }},\n"))
         };
         let resource = |kind: &Kind, gate: &Gate<'_>| {
             format!(
@@ -148,7 +177,7 @@ formation = "{}"
                 (kind.level)(gate)
             )
         };
-        format!("{head}{containment}{}", self.tables("resource", resource))
+        format!("{head}{containment}{kill}{}", self.tables("resource", resource))
     }
 
     pub(super) fn member_toml(&self, member: &NewMember, role: Role) -> String {

@@ -5,6 +5,7 @@ sitegate_packages: ""
 sitegate_program: sitegate
 sitegate_directory: ~/.local/share/sitegate/{{ sitegate_formation }}
 
+sitegate_failover_within: ""
 sitegate_expire: ""
 sitegate_fence_within: ""
 sitegate_formation_settings: {}

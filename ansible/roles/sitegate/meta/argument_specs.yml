@@ -45,8 +45,12 @@ argument_specs:
       sitegate_directory:
         description: The directory on the control node for the CA and the bundles. By default, C(~/.local/share/sitegate/FORMATION).
         type: str
+      sitegate_failover_within:
+        description: The longest failover, such as C(30s). The timers follow from it.
+        type: str
+        default: ""
       sitegate_expire:
-        description: The lease, such as C(90s). By default, that of C(sitegate create).
+        description: The lease, such as C(90s), if no failover time is given. By default, C(60s).
         type: str
         default: ""
       sitegate_fence_within:

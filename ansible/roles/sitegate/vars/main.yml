@@ -6,6 +6,7 @@ sitegate_options:
   group: "{{ sitegate_group }}"
   program: "{{ sitegate_program | expanduser }}"
   directory: "{{ sitegate_path }}"
+  failover_within: "{{ sitegate_failover_within }}"
   expire: "{{ sitegate_expire }}"
   fence_within: "{{ sitegate_fence_within }}"
   formation_settings: "{{ sitegate_formation_settings }}"
