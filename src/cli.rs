@@ -41,6 +41,7 @@ mod run;
 mod site;
 mod status;
 mod text;
+mod tune;
 mod verdict;
 mod verify;
 
@@ -88,6 +89,7 @@ async fn carry_out(command: &Command) -> Result<(), Failure> {
         Command::RunJoined(args) => run::join(args).await,
         Command::Status(args) => status::run(args).await,
         Command::Explain(args) => look::explain(args).await,
+        Command::Tune(args) => tune::run(args).await,
         Command::History(args) => history::run(args).await,
         Command::Dashboard(args) => dashboard::run(args).await,
         Command::Report(args) => report::run(args).await,

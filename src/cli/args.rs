@@ -36,6 +36,7 @@ use super::run::{RunArgs, RunJoinedArgs};
 use super::site::SiteCommand;
 use super::status::StatusArgs;
 use super::text;
+use super::tune::TuneArgs;
 use super::verify::VerifyArgs;
 use crate::join::JoinArgs;
 use crate::pki::PkiCommand;
@@ -76,6 +77,8 @@ pub(crate) enum Command {
     Explain(ExplainArgs),
     /// Show recent moves, failovers and problems, with their causes
     History(HistoryArgs),
+    /// Show which lease the recorded outages of the network allow
+    Tune(TuneArgs),
     /// Serve a live web page of the formation on loopback
     Dashboard(DashboardArgs),
     /// Write an archive for a bug report or post-mortem, without secrets

@@ -7,7 +7,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
     ("Monitoring commands", &["status", "health", "explain", "history", "dashboard", "report", "notify"]),
     ("Ticket commands", &["grant", "move", "revoke", "pause", "resume", "attr", "run", "ticket", "postgres"]),
     ("Site commands", &["standby", "online", "attest-dead", "fence", "site"]),
-    ("Formation commands", &["config", "member", "recover"]),
+    ("Formation commands", &["config", "member", "tune", "recover"]),
     ("Setup commands", &["create", "join", "bundle", "init", "pki", "check", "reload", "import", "export"]),
     ("Other commands", &["playground", "simulate", "verify", "completions", HELP]),
 ];

@@ -12,9 +12,9 @@ mod formation;
 mod vote;
 
 pub use detail::{
-    Acquiring, Armed, Ballot, Changes, Command, Count, EpochDetail, FenceLevel, GivingUp, Holders, Intent,
-    Leap, Life, Mode, Nothing, Offset, Parked, ParseError, Problem, Process, Receipt, Silence, TokenDetail,
-    Until, Wanted, Witnesses,
+    Acquiring, Armed, Ballot, Changes, Command, Count, EpochDetail, FenceLevel, Gap, GivingUp, Holders,
+    Intent, Leap, Life, Mode, Nothing, Offset, Parked, ParseError, Problem, Process, Receipt, Silence,
+    TokenDetail, Until, Wanted, Witnesses,
 };
 pub use formation::{Configured, ListedMember, MemberList, MemberState};
 pub use vote::{Proposal, Register, Renewal, Value as ChosenValue, Vote};
@@ -117,7 +117,7 @@ contents! {
     "resumed" Resumed(TokenDetail),
     /// What is wanted for it has changed.
     "intent" Intent(Intent),
-    /// Too many takeovers: paused.
+    /// Too many takeovers: the next start is delayed, or an earlier release has paused it.
     "flapping" Flapping(Nothing),
     /// Guards another's lease, and lets a candidate wait.
     "parked" Parked(Parked),
@@ -189,6 +189,8 @@ contents! {
     "barred" Barred(Silence),
     /// Sends heartbeats again.
     "unbarred" Unbarred(Nothing),
+    /// A majority answers again, after more than one heartbeat that it has not.
+    "renewal-gap" RenewalGap(Gap),
 
     // The formation.
     /// The members of a new epoch. A process that starts with a membership repeats it.

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use sitegate_journal::content::{
-    Acquiring, Armed, Ballot, Changes, ChosenValue, Command, Configured, Count, EpochDetail, FenceLevel,
+    Acquiring, Armed, Ballot, Changes, ChosenValue, Command, Configured, Count, EpochDetail, FenceLevel, Gap,
     GivingUp, Holders, Intent, Leap, Life, ListedMember, MemberList, MemberState, Mode, Nothing, Offset,
     Parked, Problem, Process, Proposal, Receipt, Register, Renewal, Silence, TokenDetail, Until, Vote,
     Wanted, Witnesses,
@@ -164,6 +164,7 @@ fn all() -> Vec<Content> {
     }));
     all.extend([Content::ProblemBegan, Content::ProblemEnded].map(|kind| kind(problem())));
     all.push(Content::HostReset(TokenDetail { token: TOKEN }));
+    all.push(Content::RenewalGap(Gap { gap_ns: 6_200_000_000 }));
     all
 }
 

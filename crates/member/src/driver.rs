@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sitegate_host::clock::{Alarm, boot_ns, duration_ns, raw_ns, unix_ms};
+use sitegate_host::clock::{Alarm, boot_ns, duration_ns, length, raw_ns, unix_ms};
 use sitegate_protocol::{
     Boot, Caller, Command, CommandId, Committing, Date, Durable, Effects, Event, Fatal, FenceEvent, Frame,
     Life, MemberId, Note, Now, Raw, Reply, Start, Timeouts, Turn,
@@ -19,7 +19,7 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep_until};
 use tracing::{debug, error};
 
-use crate::journal::content::{Leap, Until};
+use crate::journal::content::{Gap, Leap, Until};
 use crate::journal::{Content, Draft, Journal, Moment, Voted, describe, describe_command};
 use crate::peers::{Frames, Peers};
 use crate::service::Service;
@@ -96,6 +96,8 @@ pub struct Driver {
     flushes: Vec<oneshot::Sender<()>>,
     /// What time of day it was when the boot clock began, in ms, as the member was told last.
     boot_began: Option<u64>,
+    /// When the newest heartbeat left that a majority has answered.
+    last_quorum: Option<Boot>,
     stopping: bool,
 }
 
@@ -142,6 +144,7 @@ impl Driver {
             publisher,
             flushes: Vec::new(),
             boot_began: None,
+            last_quorum: None,
             stopping: false,
         };
         Ok((driver, handle))
@@ -167,6 +170,7 @@ impl Driver {
 
     async fn once(&mut self) -> Result<(), Ended> {
         self.work().await?;
+        self.note_gap();
         self.publish_if_settled();
         let has_input =
             !self.pump.is_idle() || self.site.as_ref().is_some_and(|site| !site.events.is_empty());
@@ -417,6 +421,16 @@ impl Driver {
         self.write_down(vec![draft], now());
         // If there is no room for it now, it is found again at the next look.
         let _ = self.pump.offer(Event::Suspect);
+    }
+
+    /// Writes down how long this site has lacked a quorum, for `sitegate tune`. One lost heartbeat is not worth it.
+    fn note_gap(&mut self) {
+        let Some((at, period)) = self.pump.member().last_quorum() else { return };
+        let gap = self.last_quorum.replace(at).map(|before| at.since(before));
+        if let Some(gap) = gap.filter(|gap| *gap > period.times(5).divided(2)) {
+            let text = format!("no quorum answered for {}", length(gap.as_millis()));
+            self.write_down([Draft::new(text, Content::RenewalGap(Gap { gap_ns: gap.as_nanos() }))], now());
+        }
     }
 
     /// Tells the member the time of day, at the start and once somebody has set it.

@@ -34,7 +34,7 @@ use self::leases::alone::{self, Absences};
 use self::leases::cohort::Cohorts;
 use self::leases::deadlines;
 use self::leases::fence_link::FenceLink;
-use self::leases::heartbeats::Heartbeats;
+use self::leases::heartbeats::{self, Heartbeats};
 use self::leases::related::{self, Related};
 use self::leases::renewer::Renewer;
 use self::leases::silence::{self, Silences};
@@ -1508,6 +1508,12 @@ impl Member {
     #[must_use]
     pub fn last_renewal(&self, ticket: &TicketName) -> Option<(Token, Now)> {
         self.acceptor.last_renewal(ticket)
+    }
+
+    /// When the newest heartbeat or ping left that a majority has answered, and how often they leave. For the journal.
+    #[must_use]
+    pub fn last_quorum(&self) -> Option<(Boot, Span)> {
+        Some((heartbeats::majority_answered(&self.cx)?.boot, self.heartbeats.period()))
     }
 
     // What the checkers of invariants read. The protocol itself uses none of it.

@@ -299,6 +299,7 @@ impl Read {
             | Content::Configured(_)
             | Content::ProblemBegan(_)
             | Content::ProblemEnded(_)
+            | Content::RenewalGap(_)
             | Content::Unbarred(_) => return,
         };
         if let Some(ticket) = &entry.ticket {

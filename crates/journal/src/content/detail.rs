@@ -55,6 +55,13 @@ pub struct Leap {
     pub leap_ns: u64,
 }
 
+/// The time between two heartbeats that a majority has answered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Gap {
+    /// Nanoseconds.
+    pub gap_ns: u64,
+}
+
 /// How many.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Count {

@@ -1,10 +1,10 @@
 //! When this site's heartbeats left, and what keeps it from sending them (docs/dev/protocol.md, "Heartbeats").
 
 use alloc::collections::VecDeque;
-use alloc::vec::Vec;
 
 use sitegate_mutant::planted;
 use sitegate_types::{Boot, Now, Span};
+use smallvec::SmallVec;
 
 use super::fence_link::FenceLink;
 use super::tenure::Tenure;
@@ -226,7 +226,7 @@ pub(crate) fn is_arming(tickets: &Locals) -> bool {
 }
 
 /// When the newest heartbeat or ping was sent that a majority has answered.
-fn majority_answered(cx: &Context) -> Option<Now> {
-    let mut answered: Vec<Now> = cx.voting_peers().filter_map(|(_, peer)| peer.answered).collect();
+pub(crate) fn majority_answered(cx: &Context) -> Option<Now> {
+    let mut answered: SmallVec<[Now; 8]> = cx.voting_peers().filter_map(|(_, peer)| peer.answered).collect();
     kth_newest(&mut answered, cx.settings.majority())
 }
