@@ -11,7 +11,7 @@ use sitegate_host::diagnostic::{FILE_BYTES_MAX, Source};
 use sitegate_host::errln;
 use sitegate_host::few::few;
 use sitegate_host::text::one_line;
-use sitegate_member::config::{FENCED_FILE, MEMBER_FILE, Role};
+use sitegate_member::config::{FENCED_FILE, MEMBER_FILE, Role, parse_ticket};
 
 use super::bundle::{bundles_json, bundles_text};
 use crate::pki::{NODES_DIRECTORY, SetupDirectory, Written};
@@ -28,10 +28,12 @@ mod timers;
 
 pub(crate) use args::CreateArgs;
 use draft::Draft;
-use interview::{Interview, missing};
+use interview::{Interview, MEMBERS_FOR_FAILOVER, missing};
 
 /// How many tickets the summary describes.
 const TICKETS_SHOWN_MAX: usize = 10;
+/// For `--observe`: booth has sitegate's usual port.
+const PORT_BESIDE_BOOTH: u16 = 9930;
 
 /// Writes what is missing of the formation that `args` describe.
 ///
@@ -66,7 +68,7 @@ pub(super) fn run(args: &CreateArgs) -> Result<(), Failure> {
                 .to_owned(),
         );
     }
-    if draft.timers.pace == Pace::Tight {
+    if draft.timers.pace == Pace::Tight && !draft.observes() {
         warnings.push(
             "so short a failover leaves fencing no time to spare: a slow stop resets the host".to_owned(),
         );
@@ -100,6 +102,24 @@ fn completed(mut args: CreateArgs) -> Result<CreateArgs, Failure> {
         return Err(Failure::new(Exit::Usage, format!("missing: {}", missing.join(", "))).hint(
             "`sitegate create --help` has examples; on a terminal, the command asks for what is missing",
         ));
+    }
+    if args.observe {
+        if args.sites.len() + args.arbitrators.len() < MEMBERS_FOR_FAILOVER {
+            return Err(Failure::new(
+                Exit::Usage,
+                "two members never fail over, so there is nothing to observe",
+            )
+            .hint("add --arbitrator"));
+        }
+        args.sites
+            .iter_mut()
+            .chain(&mut args.arbitrators)
+            .for_each(|member| member.default_to(PORT_BESIDE_BOOTH));
+        args.tickets = args
+            .tickets
+            .iter()
+            .map(|ticket| parse_ticket(&format!("{ticket}.shadow")))
+            .collect::<Result<_, _>>()?;
     }
     if args.workloads.0.len() > args.tickets.len() {
         return Err(Failure::new(Exit::Usage, "each ticket gates one unit, resource or command")
@@ -159,7 +179,15 @@ fn summary(draft: &Draft<'_>, checked: &Checked, directory: &SetupDirectory, bun
     for (kind, gate) in shown {
         let ticket = checked.tickets.iter().find(|ticket| ticket.name == gate.ticket);
         let pods = if draft.has_nodes() { "its pods in the namespace " } else { "" };
-        text += &format!("Ticket {} gates {pods}{}.\n", gate.ticket, gate.subject);
+        let gates = if draft.observes() { "gates nothing, and has the timers for" } else { "gates" };
+        text += &format!("Ticket {} {gates} {pods}{}.\n", gate.ticket, gate.subject);
+        if let Some(ms) = ticket.and_then(|ticket| ticket.failover_last_ms).filter(|_| draft.observes()) {
+            text += &format!(
+                "  Failover  would be within {} s of losing a site; see `sitegate history` and `sitegate tune`\n",
+                seconds(ms)
+            );
+            continue;
+        }
         text += &match ticket.and_then(|ticket| Some((ticket, ticket.failover_last_ms?))) {
             None => "  Failover  only by an operator\n".to_owned(),
             Some((ticket, failover_ms)) => format!(
@@ -188,7 +216,7 @@ fn summary(draft: &Draft<'_>, checked: &Checked, directory: &SetupDirectory, bun
         bundles_text(bundles),
         one_line(&directory.pki().join("ca").to_string_lossy())
     );
-    for (kind, gate) in shown {
+    for (kind, gate) in shown.iter().filter(|_| !draft.observes()) {
         text += &format!("  at each site   {}\n", (kind.preparation)(gate));
     }
     let (site, _) = draft.members().next().expect("a formation has a site");

@@ -179,6 +179,25 @@ fn the_timers_follow_from_the_failover_time() {
 }
 
 #[test]
+fn a_formation_that_observes_has_the_same_timers_and_no_hooks() {
+    let desk = Desk::new();
+    let members = "--site paris=192.0.2.1 --site lyon=192.0.2.2:9929 --arbitrator tiebreak=[2001:db8::1]";
+    let ticket =
+        &desk.json(&format!("create acme {members} --ticket db --postgres /srv/pg --observe"))["tickets"][0];
+    assert_eq!(
+        (&ticket["name"], &ticket["expire_ms"], &ticket["acquire_after_ms"]),
+        (&json!("db.shadow"), &json!(19_000), &json!(9000))
+    );
+    let (formation, fenced) = (desk.read("formation.toml"), desk.read("hosts/paris/fenced.toml"));
+    for words in ["\"192.0.2.1:9930\"", "\"192.0.2.2\"", "\"[2001:db8::1]:9930\"", "failback = true"] {
+        assert!(formation.contains(words) && !formation.contains("in-sync"), "{words}: {formation}");
+    }
+    let resource = &fenced.parse::<toml::Table>().unwrap()["resource"]["db.shadow"];
+    assert_eq!(Vec::from_iter(resource.as_table().unwrap().keys()), ["fence", "unfenced"]);
+    assert!(!desk.read("hosts/paris/member.toml").contains("before-acquire"));
+}
+
+#[test]
 fn postgres_gets_its_prerequisite_and_needs_two_sites_and_a_quorum() {
     let (desk, database) = (Desk::new(), "--ticket db --postgres /srv//pg/");
     desk.refuses(&format!("create acme {MEMBERS} --ticket db --postgres main"), 2, "absolute path");

@@ -35,6 +35,9 @@ pub(crate) struct CreateArgs {
     /// How long fencing may take before the host is reset [default: depends on what is gated]
     #[arg(long, value_name = "TIME")]
     pub(super) fence_within: Option<Period>,
+    /// Start and stop nothing: only record the failovers that would have happened, under the ticket TICKET.shadow
+    #[arg(long, conflicts_with = "kubernetes")]
+    pub(super) observe: bool,
     /// The directory for the configuration, the CA and the bundles
     #[arg(long, value_name = "DIR", default_value = ".")]
     pub(super) dir: PathBuf,
@@ -48,6 +51,8 @@ pub(crate) struct CreateArgs {
 pub(super) struct NewMember {
     pub(super) name: MemberName,
     pub(super) addresses: Vec<Address>,
+    /// The addresses as they were given.
+    written: String,
 }
 
 impl FromStr for NewMember {
@@ -60,8 +65,20 @@ impl FromStr for NewMember {
                 "write NAME=HOST, as in paris=paris.example.net",
             )
         })?;
-        let addresses = addresses.split(',').map(str::parse).collect::<Result<_, _>>()?;
-        Ok(Self { name: name.trim().parse()?, addresses })
+        let (written, addresses) =
+            (addresses.to_owned(), addresses.split(',').map(str::parse).collect::<Result<_, _>>()?);
+        Ok(Self { name: name.trim().parse()?, addresses, written })
+    }
+}
+
+impl NewMember {
+    /// Gives `port` to the addresses that name none.
+    pub(super) fn default_to(&mut self, port: u16) {
+        for (address, written) in self.addresses.iter_mut().zip(self.written.split(',')) {
+            if !written.trim().ends_with(&format!(":{}", address.port)) {
+                address.port = port;
+            }
+        }
     }
 }
 

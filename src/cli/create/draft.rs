@@ -68,9 +68,10 @@ impl<'a> Draft<'a> {
 
     /// formation.toml, and what its timers mean.
     pub(super) fn formation(&self) -> Result<(String, Checked), ConfigError> {
-        let fenced = Source::new(FENCED_FILE, self.fenced_toml());
-        let check = |text: &str| check_sources(&Source::new(FORMATION_FILE, text), None, Some(&fenced));
-        let measured = check(&self.formation_toml(&BTreeMap::new()))?;
+        let check = |text: &str, fenced: String| {
+            check_sources(&Source::new(FORMATION_FILE, text), None, Some(&Source::new(FENCED_FILE, fenced)))
+        };
+        let measured = check(&self.formation_toml(&BTreeMap::new()), self.plans())?;
         let acquire_after = measured.tickets.iter().filter_map(|ticket| {
             Some((
                 ticket.name.as_str(),
@@ -78,7 +79,7 @@ impl<'a> Draft<'a> {
             ))
         });
         let text = self.formation_toml(&acquire_after.collect());
-        check(&text).map(|checked| (text, checked))
+        check(&text, self.fenced_toml()).map(|checked| (text, checked))
     }
 
     fn formation_toml(&self, acquire_after: &BTreeMap<&str, Period>) -> String {
@@ -97,7 +98,7 @@ formation = "{}"
 "#,
             self.name
         );
-        for (id, (NewMember { name, addresses }, role)) in (1..).zip(self.members()) {
+        for (id, (NewMember { name, addresses, .. }, role)) in (1..).zip(self.members()) {
             let addresses = listed(addresses);
             text += &format!(
                 "[[member]]\nid = {id}\nname = \"{name}\"\nrole = \"{role}\"\naddress = [{addresses}]\n\n"
@@ -125,7 +126,7 @@ formation = "{}"
                 "# How much longer the other sites wait, while the holder fences. It must cover the whole plan in fenced.toml.\n\
                  acquire-after = \"{}\"\n",
                 acquire_after.get(gate.ticket).unwrap_or(&ACQUIRE_AFTER_MAX)
-            ) + &(kind.terms)()
+            ) + &if self.observes() { "# Back to the preferred site, so that each of its outages counts.\nfailback = true\n".to_owned() } else { (kind.terms)() }
         })
     }
 
@@ -145,7 +146,22 @@ formation = "{}"
         files.into_iter().filter(|_| self.has_nodes()).collect()
     }
 
+    /// Whether its tickets gate nothing.
+    pub(super) fn observes(&self) -> bool {
+        self.args.observe
+    }
+
     pub(super) fn fenced_toml(&self) -> String {
+        if !self.observes() {
+            return self.plans();
+        }
+        // A `status` hook would find the service that another arbiter runs, and fence it.
+        let head = "# /etc/sitegate/fenced.toml: these tickets only observe, so nothing is started, checked or fenced.\n";
+        head.to_owned() + &self.tables("resource", |_, _| "fence = []\nunfenced = true\n".to_owned())
+    }
+
+    /// The fenced.toml that gates the workloads.
+    fn plans(&self) -> String {
         let head = "# /etc/sitegate/fenced.toml: how this site starts, monitors, stops and fences each ticket's resources\n\
                     # (docs/fencing.md). After a change, run `sitegate check` and `sitegate reload`.\n";
         let failover = |kind: &Kind| {
@@ -181,8 +197,9 @@ formation = "{}"
     }
 
     pub(super) fn member_toml(&self, member: &NewMember, role: Role) -> String {
-        let has_checks =
-            role == Role::Site && self.gates.iter().any(|(kind, gate)| !(kind.checks)(gate).is_empty());
+        let has_checks = role == Role::Site
+            && !self.observes()
+            && self.gates.iter().any(|(kind, gate)| !(kind.checks)(gate).is_empty());
         let checks = has_checks.then(|| self.tables("ticket", |kind, gate| (kind.checks)(gate)));
         member_toml(&member.name) + &checks.unwrap_or_default()
     }
