@@ -188,6 +188,7 @@ fn attest_request(args: &AttestArgs) -> Result<CommandRequest, Failure> {
         ticket,
         site: Some(args.site.to_string()),
         reason: Some(args.reason.clone()),
+        token: args.token,
         ..CommandRequest::new(Kind::AttestDead)
     })
 }

@@ -269,6 +269,9 @@ pub(crate) struct AttestArgs {
     /// Attest only for this ticket [default: every ticket that the site holds]
     #[arg(long, value_name = "TICKET", value_parser = parse_ticket)]
     pub(crate) ticket: Option<TicketName>,
+    /// Attest only the lease with this token, and none that the site has acquired since
+    #[arg(long, requires = "ticket")]
+    pub(crate) token: Option<u64>,
     /// Evidence that the site is dead; recorded in the history
     #[arg(long, value_name = "TEXT")]
     pub(crate) reason: String,

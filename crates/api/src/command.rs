@@ -83,7 +83,7 @@ impl CommandRequest {
     /// Whether this is a write of an attribute with a condition.
     #[must_use]
     pub const fn is_conditional(&self) -> bool {
-        self.token.is_some() || self.if_version.is_some()
+        (self.token.is_some() && !matches!(self.command, Command::AttestDead)) || self.if_version.is_some()
     }
 }
 

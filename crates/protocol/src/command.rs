@@ -35,7 +35,8 @@ pub enum Command {
     /// The site takes no tickets, and with `Vacate` keeps none.
     Standby(MemberId, StandbyMode),
     /// The operator vouches that nothing of the site runs: of one ticket, or of all that it holds.
-    AttestDead(MemberId, Option<TicketName>),
+    /// With a token, only for that tenure.
+    AttestDead(MemberId, Option<TicketName>, Option<Token>),
     /// Takes a member with a new identity back.
     Readmit(MemberId),
     /// Something else is said about a ticket at a site.
@@ -78,9 +79,9 @@ impl Command {
             | Self::Inspect(ticket)
             | Self::Attribute(ticket, ..)
             | Self::ReadAttributes(ticket, _)
-            | Self::AttestDead(_, Some(ticket)) => Some(ticket),
+            | Self::AttestDead(_, Some(ticket), _) => Some(ticket),
             Self::Standby(..)
-            | Self::AttestDead(_, None)
+            | Self::AttestDead(_, None, _)
             | Self::Readmit(_)
             | Self::Members(_)
             | Self::Configure(_) => None,

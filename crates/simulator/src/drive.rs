@@ -165,7 +165,7 @@ impl Driver {
             5 => Command::Resume(db()),
             6 => Command::Standby(whom, StandbyMode::Vacate),
             7 => Command::Standby(whom, StandbyMode::Online),
-            8 => Command::AttestDead(whom, Some(db())),
+            8 => Command::AttestDead(whom, Some(db()), None),
             _ => Command::Readmit(whom),
         };
         self.world.command(via, command);

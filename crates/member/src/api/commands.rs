@@ -185,8 +185,9 @@ fn parse(asked: &CommandRequest, names: &Names, at: Date) -> Result<Command, Api
                     "state how you know that the site's resources have stopped; the reason is recorded",
                 ));
             }
-            let ticket = asked.ticket.is_some().then(ticket).transpose()?;
-            Ok(Command::AttestDead(site()?, ticket))
+            // Tokens are unique only for one ticket.
+            let ticket = (asked.ticket.is_some() || asked.token.is_some()).then(ticket).transpose()?;
+            Ok(Command::AttestDead(site()?, ticket, asked.token.map(Token)))
         }
         Kind::SetAttribute => {
             Ok(Command::Attribute(ticket()?, site_or_own(asked, names)?, change(asked, true, at)?))

@@ -242,6 +242,9 @@ impl RefusedCommand<'_> {
                 self.names.name(*id)
             ),
             CommandRefusal::NoSuchAttribute => format!("`sitegate attr list {ticket}` lists the attributes"),
+            CommandRefusal::StaleToken(_) if matches!(self.command, Command::AttestDead(..)) => {
+                format!("the site has acquired {ticket} again since, so it may be alive")
+            }
             CommandRefusal::StaleToken(_) => {
                 format!("the lease with that token has ended, so stop acting as the holder of {ticket}")
             }
@@ -261,6 +264,7 @@ impl RefusedCommand<'_> {
     const fn only_if(&self) -> OnlyIf {
         match self.command {
             Command::Attribute(_, _, change) => change.only_if,
+            Command::AttestDead(_, _, token) => OnlyIf { token: *token, ..OnlyIf::NONE },
             _ => OnlyIf::NONE,
         }
     }
@@ -277,7 +281,7 @@ impl RefusedCommand<'_> {
             | Command::Move(_, site)
             | Command::Standby(site, _)
             | Command::Attribute(_, site, _)
-            | Command::AttestDead(site, _) => self.names.name(*site),
+            | Command::AttestDead(site, _, _) => self.names.name(*site),
             _ => "SITE".into(),
         }
     }

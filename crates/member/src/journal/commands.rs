@@ -59,7 +59,7 @@ fn parts(command: &Command, names: &Names) -> (&'static str, Option<String>, Opt
         Command::Standby(site, StandbyMode::Vacate) => {
             ("standby", None, member(site), format!("put {} on standby", names.name(*site)))
         }
-        Command::AttestDead(site, t) => {
+        Command::AttestDead(site, t, _) => {
             let what = t.as_ref().map_or_else(|| "all its tickets".to_owned(), ToString::to_string);
             let text = format!("attest {} dead for {what}", names.name(*site));
             ("attest-dead", t.as_ref().map(ToString::to_string), member(site), text)

@@ -153,8 +153,8 @@ fn commands() -> Vec<Command> {
         Command::Standby(member(2), StandbyMode::Online),
         Command::Standby(member(2), StandbyMode::Keep),
         Command::Standby(member(2), StandbyMode::Vacate),
-        Command::AttestDead(member(2), None),
-        Command::AttestDead(member(2), Some(db())),
+        Command::AttestDead(member(2), None, None),
+        Command::AttestDead(member(2), Some(db()), None),
         Command::Readmit(member(2)),
         Command::Inspect(db()),
     ]

@@ -72,6 +72,15 @@ impl Commands {
         let readmission = self.check(cx, now, &command)?;
         let request = cx.request_id();
         let vouched = vouched_tenures(cx, &command);
+        if let Command::AttestDead(_, _, Some(token)) = command
+            && let Some(held) = vouched.values().find(|held| **held != token && !planted!(AttestsLaterToken))
+        {
+            return Err(if *held > token {
+                CommandRefusal::StaleToken(*held)
+            } else {
+                CommandRefusal::UnknownToken
+            });
+        }
         let stage = match &command {
             Command::Move(..) => Stage::Asking { id: request, since: now, asked: None },
             Command::AttestDead(..) => Stage::Vouching { id: request, since: now },
@@ -140,7 +149,7 @@ impl Commands {
             | Command::Move(ticket, site)
             | Command::ReadAttributes(ticket, site)
             | Command::Attribute(ticket, site, _) => (Some(ticket), Some(*site)),
-            Command::AttestDead(site, ticket) => (ticket.as_ref(), Some(*site)),
+            Command::AttestDead(site, ticket, _) => (ticket.as_ref(), Some(*site)),
             Command::Standby(site, _) => (None, Some(*site)),
             Command::Readmit(member) => return self.check_readmission(cx, now, *member).map(Some),
             Command::Members(_) | Command::Configure(_) => (None, None),
@@ -669,7 +678,7 @@ impl Commands {
         let wait = timing.heartbeat.times(3).plus(timing.retry());
         let wait = if planted!(AttestedUnheard) { Span::ZERO } else { wait };
         let Some(pending) = self.pending.get_mut(&id) else { return };
-        let Command::AttestDead(site, _) = pending.command else { return };
+        let Command::AttestDead(site, _, _) = pending.command else { return };
         if cx.is_heard_since(site, since) {
             return self.answer(cx, id, Reply::Refused(CommandRefusal::Heard(site)));
         }
@@ -718,7 +727,7 @@ impl Commands {
     /// Somebody hears the site that an operator vouches to be dead.
     pub(super) fn on_heard(&mut self, cx: &mut Context, request: RequestId) {
         let found = self.pending.iter().find_map(|(id, pending)| match (&pending.command, &pending.stage) {
-            (Command::AttestDead(site, _), Stage::Vouching { id: asked, .. }) if *asked == request => {
+            (Command::AttestDead(site, _, _), Stage::Vouching { id: asked, .. }) if *asked == request => {
                 Some((*id, *site))
             }
             _ => None,
@@ -790,7 +799,7 @@ impl Commands {
 
 /// The tenures that `command` vouches for, as this member knows them.
 fn vouched_tenures(cx: &Context, command: &Command) -> BTreeMap<TicketName, Token> {
-    let Command::AttestDead(site, ticket) = command else { return BTreeMap::new() };
+    let Command::AttestDead(site, ticket, _) = command else { return BTreeMap::new() };
     let tickets = cx.known_tickets().into_iter().filter(|t| ticket.as_ref().is_none_or(|w| w == t));
     let held = |t: &TicketName| cx.ownership(t).held().filter(|h| h.site == *site).map(|h| h.token);
     tickets.filter_map(|t| held(&t).map(|token| (t, token))).collect()

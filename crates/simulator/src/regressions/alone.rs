@@ -91,7 +91,7 @@ fn a_site_that_returns_while_the_lone_holder_is_cut_off_waits_for_an_attestation
         s.world.boot(LYON);
     });
     s.world.power_off(PARIS);
-    s.finish(LYON, Command::AttestDead(member(1), Default::default()));
+    s.finish(LYON, Command::AttestDead(member(1), None, None));
     s.wait_for(2 * SECOND, "lyon takes over", |s| s.runs_at(LYON));
 }
 
@@ -150,7 +150,7 @@ fn a_lone_holder_is_readmitted_only_after_an_attestation() {
         s.finish(LYON, Command::Readmit(member(1))),
         Reply::Refused(CommandRefusal::RunsAlone(db(), member(1)))
     );
-    s.finish(LYON, Command::AttestDead(member(1), Default::default()));
+    s.finish(LYON, Command::AttestDead(member(1), None, None));
     assert!(matches!(s.finish(LYON, Command::Readmit(member(1))), Reply::Done(_)));
 }
 

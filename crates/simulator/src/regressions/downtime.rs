@@ -1,6 +1,6 @@
 //! No stop or wait that protects nothing.
 
-use sitegate_protocol::{Command, Note, Span, StandbyMode};
+use sitegate_protocol::{Command, CommandRefusal, Note, Reply, Span, StandbyMode, Takeover};
 
 use crate::clock::{MS, SECOND, Time};
 use crate::plan::Plan;
@@ -136,4 +136,19 @@ fn a_grant_or_move_to_the_holder_does_not_delay_its_successor() {
         s.ask(TIEBREAK, Command::Standby(member(1), StandbyMode::Vacate));
         s.wait_for(2 * SECOND, "lyon takes over", |s| s.runs_at(LYON));
     }
+}
+
+#[test]
+fn an_attestation_of_one_token_does_not_cover_the_next() {
+    let mut s = Stage::running_at(PARIS, with_ticket(|ticket| ticket.takeover = Takeover::Confirmed));
+    let first = s.token(PARIS);
+    s.black_out(8 * SECOND);
+    s.wait_for(2 * SECOND, "paris runs it again", |s| s.runs_at(PARIS));
+    s.run(SECOND);
+    let second = s.token(PARIS);
+    s.world.power_off(PARIS);
+    let attest = |token| Command::AttestDead(member(1), Some(db()), token);
+    assert_eq!(s.finish(LYON, attest(first)), Reply::Refused(CommandRefusal::StaleToken(second.unwrap())));
+    s.finish(LYON, attest(second));
+    s.wait_for(2 * SECOND, "lyon takes over", |s| s.runs_at(LYON));
 }

@@ -199,7 +199,7 @@ fn a_confirmed_ticket_is_not_taken_over_before_somebody_vouches() {
     s.world.power_off(PARIS);
     s.run(30 * SECOND);
     assert_eq!(s.holder(), None);
-    s.ask(TIEBREAK, Command::AttestDead(id_of(PARIS), Some(db())));
+    s.ask(TIEBREAK, Command::AttestDead(id_of(PARIS), Some(db()), None));
     s.wait_for(5 * SECOND, "lyon holds", |s| s.holder() == Some(LYON));
 }
 

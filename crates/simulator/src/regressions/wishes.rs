@@ -56,7 +56,7 @@ fn an_attestation_covers_no_tenure_that_began_after_the_operator_had_looked() {
     s.isolate(TIEBREAK, 3400 * MS);
     s.cut(PARIS, TIEBREAK, 10 * SECOND);
     s.run(20 * MS);
-    let asked = s.ask_unseen(TIEBREAK, Command::AttestDead(id_of(PARIS), Some(db())));
+    let asked = s.ask_unseen(TIEBREAK, Command::AttestDead(id_of(PARIS), Some(db()), None));
     s.ask(LYON, Command::Revoke(db()));
     s.run(SECOND);
     s.ask(LYON, Command::Grant(db(), id_of(PARIS)));
@@ -72,7 +72,7 @@ fn an_attestation_covers_no_tenure_that_began_after_the_operator_had_looked() {
 #[test]
 fn a_site_that_is_heard_is_not_attested_dead() {
     let mut s = Stage::held();
-    let asked = s.ask_unseen(TIEBREAK, Command::AttestDead(id_of(PARIS), Some(db())));
+    let asked = s.ask_unseen(TIEBREAK, Command::AttestDead(id_of(PARIS), Some(db()), None));
     s.run(2 * SECOND);
     assert_eq!(s.answer(asked), Some(&Reply::Refused(CommandRefusal::Heard(id_of(PARIS)))));
 }
@@ -82,7 +82,7 @@ fn whoever_else_hears_a_site_objects_to_its_attestation() {
     let mut s = Stage::held();
     s.cut(PARIS, TIEBREAK, 10 * SECOND);
     s.run(SECOND);
-    let asked = s.ask_unseen(TIEBREAK, Command::AttestDead(id_of(PARIS), Some(db())));
+    let asked = s.ask_unseen(TIEBREAK, Command::AttestDead(id_of(PARIS), Some(db()), None));
     s.run(4 * SECOND);
     assert_eq!(s.answer(asked), Some(&Reply::Refused(CommandRefusal::Heard(id_of(PARIS)))));
     assert_eq!(s.holder(), Some(PARIS));

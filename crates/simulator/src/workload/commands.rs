@@ -95,7 +95,7 @@ impl World {
         });
         let via = (0..self.nodes.len()).find(|&via| self.nodes[via].votes());
         if let (Some(ticket), Some(via)) = (held, via.filter(|_| !self.calm)) {
-            self.command(via, Command::AttestDead(site, Some(ticket)));
+            self.command(via, Command::AttestDead(site, Some(ticket), None));
         }
     }
 
@@ -151,7 +151,7 @@ impl World {
             82..85 => Command::Standby(site, StandbyMode::Vacate),
             85..87 => Command::Standby(site, StandbyMode::Keep),
             87..95 => Command::Standby(site, StandbyMode::Online),
-            95..96 => Command::AttestDead(site, Some(ticket)),
+            95..96 => Command::AttestDead(site, Some(ticket), None),
             _ => {
                 let member = self.nodes[self.rng.index(self.nodes.len())].id;
                 Command::Readmit(member)
@@ -189,7 +189,7 @@ impl World {
     /// An operator who vouches for the death of a site has seen it: it has no power, and had none when asked. Then
     /// whatever it held may be taken over.
     fn is_honest(&mut self, command: &Command) -> bool {
-        let Command::AttestDead(site, Some(ticket)) = command else { return true };
+        let Command::AttestDead(site, Some(ticket), _) = command else { return true };
         let Some(i) = self.nodes.iter().position(|n| n.id == *site) else { return false };
         if self.nodes[i].up {
             return false;

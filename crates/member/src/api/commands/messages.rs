@@ -149,7 +149,9 @@ pub(super) fn many(
             let state = value.as_ref().map_or_else(|| "not set".into(), |value| format!("`{value}`"));
             format!("`{name}` of {tickets} is {state} at {}", names.name(*site))
         }
-        (Command::AttestDead(site, _), _) => format!("{} is attested dead for {tickets}", names.name(*site)),
+        (Command::AttestDead(site, _, _), _) => {
+            format!("{} is attested dead for {tickets}", names.name(*site))
+        }
         _ => format!("the command is done for {tickets}"),
     };
     if refused == 0 {
@@ -249,7 +251,7 @@ fn desired_state(command: &Command, request: u64, tickets: Option<&Tickets>, nam
                 None => format!("`{name}` of {ticket} is no longer set at {site}"),
             }
         }
-        Command::AttestDead(site, _) => attested(*site, request, tickets, names),
+        Command::AttestDead(site, _, _) => attested(*site, request, tickets, names),
         Command::Grant(..)
         | Command::GrantUnasked(..)
         | Command::RevokeAt(..)
@@ -338,7 +340,7 @@ mod tests {
                 "lyon is on standby: it keeps its tickets, and takes no new ones",
             ),
             (standby(StandbyMode::Online), &held, "lyon is online"),
-            (Command::AttestDead(id(1), None), &held, "paris is attested dead for db (token 257)"),
+            (Command::AttestDead(id(1), None, None), &held, "paris is attested dead for db (token 257)"),
         ] {
             assert_eq!(said(&command, &Done::Wish, tickets), expected);
         }
@@ -357,7 +359,7 @@ mod tests {
         };
         for (command, expected) in [
             (Command::Attribute(db(), id(2), lag), "`lag` of 2 tickets is `3` at lyon"),
-            (Command::AttestDead(id(1), Some(db())), "paris is attested dead for 2 tickets"),
+            (Command::AttestDead(id(1), Some(db()), None), "paris is attested dead for 2 tickets"),
             (Command::Resume(db()), "2 tickets are resumed"),
         ] {
             let last = many(&command, 2, 0, &BTreeSet::new(), &names);

@@ -21,7 +21,7 @@ pub(super) async fn already_holds(api: &Api, command: &Command, refusal: &Comman
         (Command::RevokeAt(ticket, site), CommandRefusal::NotHeld) => {
             Some(format!("{} does not hold {ticket}", name(site)))
         }
-        (Command::AttestDead(site, ticket), CommandRefusal::NothingHeld(_)) => {
+        (Command::AttestDead(site, ticket, _), CommandRefusal::NothingHeld(_)) => {
             let held = ticket.as_ref().map_or("any ticket", TicketName::as_str);
             let text = format!("{} was already attested dead, and no longer holds {held}", name(site));
             was_attested(api, *site, ticket.as_ref()).await.then_some(text)

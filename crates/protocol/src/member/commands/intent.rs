@@ -81,7 +81,7 @@ pub(super) fn next_intent(
         }
         Command::Pause(_) => Ok(Intent { paused: true, ..current.clone() }),
         Command::Resume(_) => Ok(Intent { paused: false, ..current.clone() }),
-        Command::AttestDead(site, _) => {
+        Command::AttestDead(site, _, _) => {
             if cx.is_heard_since(*site, pending.given) {
                 return Err(CommandRefusal::Heard(*site));
             }

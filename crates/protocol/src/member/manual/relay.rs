@@ -96,9 +96,9 @@ impl Relay {
             | Command::Pause(ticket)
             | Command::Resume(ticket)
             | Command::Inspect(ticket)
-            | Command::AttestDead(_, Some(ticket)) => (ticket, None),
+            | Command::AttestDead(_, Some(ticket), _) => (ticket, None),
             Command::Standby(..)
-            | Command::AttestDead(_, None)
+            | Command::AttestDead(_, None, _)
             | Command::Readmit(_)
             | Command::Forget(_)
             | Command::Members(_)
