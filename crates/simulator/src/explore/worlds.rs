@@ -1,7 +1,7 @@
 //! The worlds that are explored, and how large each is.
 
 use super::case::Size::{Large, Small};
-use super::case::Twist::{AsEver, Changes, Confirmed, Move, Rates, Revoke, Standby};
+use super::case::Twist::{Alone, AsEver, Changes, Confirmed, Move, Rates, Revoke, Standby};
 use super::case::{Case, FAST, Row, SLOW, THREE_SITES, TWO_AND_ONE, TWO_AND_TWO};
 use super::world::Begin::{Granted, Held};
 use super::world::Change::{Add, Remove};
@@ -411,5 +411,29 @@ const TABLE: &[Row] = &[
         size: Large,
         states: 7_987,
         transitions: 14_597,
+    },
+    Row {
+        name: "alone-cut",
+        about: "a site returns while the holder runs alone; a member is cut off",
+        members: TWO_AND_ONE,
+        begin: Held,
+        ticks: 10,
+        faults: &[Cut],
+        twist: Alone,
+        size: Large,
+        states: 74_128,
+        transitions: 153_710,
+    },
+    Row {
+        name: "alone-crash-lost",
+        about: "a site returns while the holder runs alone; a daemon is killed, and a frame is lost",
+        members: TWO_AND_ONE,
+        begin: Held,
+        ticks: 4,
+        faults: &[Kill, Drop],
+        twist: Alone,
+        size: Large,
+        states: 1_449_997,
+        transitions: 3_353_816,
     },
 ];

@@ -149,11 +149,14 @@ impl World {
         let is_paused = |ticket| {
             self.nodes[via].process.as_ref()?.member().ticket_view(ticket).intent.map(|intent| intent.paused)
         };
-        let is_idle = self
-            .plan
-            .tickets
-            .iter()
-            .all(|ticket| is_paused(ticket) == Some(true) && self.holder(ticket).is_none());
+        // A survivor that ran alone has had no reason to stop.
+        let runs_alone = |ticket, i: usize| {
+            let view = self.nodes[i].process.as_ref().map(|process| process.member().ticket_view(ticket));
+            view.and_then(|view| view.local).is_some_and(|local| local.renews_itself)
+        };
+        let is_idle = self.plan.tickets.iter().all(|ticket| {
+            is_paused(ticket) == Some(true) && self.holder(ticket).is_none_or(|(i, _)| runs_alone(ticket, i))
+        });
         if !is_idle || !dead.iter().all(|&i| self.is_retired(i)) {
             return self.checks.violate(
                 "L5",
