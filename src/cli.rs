@@ -22,6 +22,7 @@ pub(crate) mod commit;
 mod config;
 mod create;
 pub(crate) mod dashboard;
+mod drill;
 mod fence;
 mod give;
 mod groups;
@@ -89,6 +90,7 @@ async fn carry_out(command: &Command) -> Result<(), Failure> {
         Command::RunJoined(args) => run::join(args).await,
         Command::Status(args) => status::run(args).await,
         Command::Explain(args) => look::explain(args).await,
+        Command::Drill(args) => drill::run(args).await,
         Command::Tune(args) => tune::run(args).await,
         Command::History(args) => history::run(args).await,
         Command::Dashboard(args) => dashboard::run(args).await,

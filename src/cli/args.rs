@@ -17,6 +17,7 @@ use super::command::{HowArgs, WaitArgs};
 use super::config::ConfigCommand;
 use super::create::CreateArgs;
 use super::dashboard::DashboardArgs;
+use super::drill::DrillArgs;
 use super::fence::FenceCommand;
 use super::give::GiveArgs;
 use super::groups::grouped;
@@ -77,6 +78,8 @@ pub(crate) enum Command {
     Explain(ExplainArgs),
     /// Show recent moves, failovers and problems, with their causes
     History(HistoryArgs),
+    /// Fail a ticket over on purpose, time it, and move it back
+    Drill(DrillArgs),
     /// Show which lease the recorded outages of the network allow
     Tune(TuneArgs),
     /// Serve a live web page of the formation on loopback

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use sitegate_api::HistoryQuery;
 use sitegate_fence_client::client::{Client as Fenced, ClientError};
 use sitegate_fence_client::roll;
-use sitegate_fence_client::status::{Found, ResourceStatus, TestedLevel};
+use sitegate_fence_client::status::{Found, ResourceStatus, TestedLevel, TestedResource};
 use sitegate_fence_client::wire::Name;
 use sitegate_host::errln;
 use sitegate_host::text::one_line;
@@ -175,23 +175,31 @@ async fn history(args: &FenceHistoryArgs) -> Result<(), Failure> {
 
 async fn test(args: &FenceTestArgs) -> Result<(), Failure> {
     let socket = args.fenced_socket.clone().unwrap_or_else(fence_socket);
-    let plans = ask(&socket, async |fenced| fenced.status().await).await?;
-    let of = |plan: &ResourceStatus| args.ticket.as_ref().is_none_or(|ticket| *ticket == plan.name);
-    let within = plans.resources.iter().filter(|plan| of(plan)).map(|plan| plan.plan.within_ms).max();
-    if args.ticket.is_some() && within.is_none() {
-        let ticket = args.ticket.as_ref().map(ToString::to_string).unwrap_or_default();
-        return Err(Failure::new(Exit::Refused, format!("sitegate-fenced has no resource {ticket}"))
-            .hint("`sitegate fence status` lists the resources"));
-    }
-    // Each level has its limit, and some of them wait for others.
-    let within = Duration::from_millis(within.unwrap_or_default()).saturating_mul(TESTS_IN_TURN) + ANSWER_MAX;
-    let ticket = args.ticket.clone();
-    let tested = ask_within(&socket, within, async |fenced| fenced.test(ticket).await).await?;
+    let tested = try_plans(&socket, args.ticket.as_ref()).await?;
     if args.json {
         tested.iter().try_for_each(|resource| print_json_line(&to_json(resource)?))?;
     } else {
         print(&tested_text(&tested))?;
     }
+    judge(&tested)
+}
+
+/// Has the fence daemon test the plan of `ticket`, or all plans.
+pub(super) async fn try_plans(socket: &Path, ticket: Option<&Name>) -> Result<Vec<TestedResource>, Failure> {
+    let plans = ask(socket, async |fenced| fenced.status().await).await?;
+    let of = |plan: &ResourceStatus| ticket.is_none_or(|ticket| *ticket == plan.name);
+    let within = plans.resources.iter().filter(|plan| of(plan)).map(|plan| plan.plan.within_ms).max();
+    if let (Some(ticket), None) = (ticket, within) {
+        return Err(Failure::new(Exit::Refused, format!("sitegate-fenced has no resource {ticket}"))
+            .hint("`sitegate fence status` lists the resources"));
+    }
+    // Each level has its limit, and some of them wait for others.
+    let within = Duration::from_millis(within.unwrap_or_default()).saturating_mul(TESTS_IN_TURN) + ANSWER_MAX;
+    ask_within(socket, within, async |fenced| fenced.test(ticket.cloned()).await).await
+}
+
+/// Fails if a level would.
+pub(super) fn judge(tested: &[TestedResource]) -> Result<(), Failure> {
     let would_fail = |level: &TestedLevel| matches!(level.found, Found::Failed { .. });
     match tested.iter().flat_map(|resource| &resource.levels).filter(|level| would_fail(level)).count() {
         0 => Ok(()),

@@ -75,6 +75,18 @@ pub(super) async fn run(request: CommandRequest, args: &GiveArgs, wait: &WaitArg
     }
 }
 
+/// Waits until a site has started the services that `query` selects.
+///
+/// # Errors
+/// A start fails, or takes longer than `patience`.
+pub(super) async fn until_started(
+    client: Client,
+    query: StartsQuery,
+    patience: Duration,
+) -> Result<(), Failure> {
+    Start { client, query }.wait(true, patience).await
+}
+
 /// Prints how long `ticket` was down if its last change of holder was a move: the best estimate for the next one.
 async fn show_last_move(client: &Client, ticket: &str) -> Result<(), Failure> {
     let last = last_transfer(client, ticket).await.filter(|event| event.kind == EventKind::Moved);

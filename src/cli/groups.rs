@@ -5,7 +5,10 @@ use clap::Command;
 /// Each heading with its commands. Every visible command is in exactly one group.
 const GROUPS: [(&str, &[&str]); 6] = [
     ("Monitoring commands", &["status", "health", "explain", "history", "dashboard", "report", "notify"]),
-    ("Ticket commands", &["grant", "move", "revoke", "pause", "resume", "attr", "run", "ticket", "postgres"]),
+    (
+        "Ticket commands",
+        &["grant", "move", "revoke", "pause", "resume", "drill", "attr", "run", "ticket", "postgres"],
+    ),
     ("Site commands", &["standby", "online", "attest-dead", "fence", "site"]),
     ("Formation commands", &["config", "member", "tune", "recover"]),
     ("Setup commands", &["create", "join", "bundle", "init", "pki", "check", "reload", "import", "export"]),

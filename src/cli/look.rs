@@ -3,7 +3,7 @@
 use clap::Args;
 use jiff::tz::TimeZone;
 use serde_json::json;
-use sitegate_api::{Client, Event, Explanation, Members, NextStep, StoryQuery, at_most};
+use sitegate_api::{Client, Event, EventKind, Explanation, Members, NextStep, StoryQuery, at_most};
 use sitegate_host::clock::length;
 use sitegate_host::text::one_line;
 use sitegate_member::config::parse_ticket;
@@ -18,6 +18,9 @@ use crate::terminal::failure::Failure;
 use crate::terminal::output::{print, print_json};
 use crate::terminal::style::Style;
 use crate::terminal::table::Table;
+
+/// The most events that a story has.
+const EVENTS_MAX: usize = 5000;
 
 /// `sitegate explain`.
 #[derive(Debug, Args)]
@@ -40,16 +43,23 @@ pub(crate) async fn explain(args: &ExplainArgs) -> Result<(), Failure> {
     let client = client_of(args.place.resolve()?);
     let ticket = args.ticket.as_str();
     let mut answer = client.explain(ticket).json().await?;
-    let last = last_transfer(&client, ticket).await;
+    let query =
+        StoryQuery { ticket: Some(ticket.to_owned()), limit: Some(EVENTS_MAX), ..StoryQuery::default() };
+    let events = story(&client, &query).await.map(|story| story.events).unwrap_or_default();
+    let last = events.iter().rfind(|event| event.transfer.is_some());
+    let drill = events.iter().rfind(|event| event.kind == EventKind::Drill);
     if args.json {
         if let Some(fields) = answer.as_object_mut() {
             fields.insert("last_transfer".into(), json!(last));
+            fields.insert("last_drill".into(), json!(drill));
         }
         return print_json(&answer);
     }
     let Explanation { headline, reasons, next, .. } = read(&answer)?;
-    let last = last.map(|event| line_in(&event, &TimeZone::system(), false));
-    print(&in_sentences(&headline, &reasons, last.as_deref(), &next, Style::of_stdout()))
+    let line = |event: &Event| line_in(event, &TimeZone::system(), false);
+    let drill = drill.map(|event| format!("Last drill:\n  - {}\n", one_line(line(event).trim_end())));
+    let text = in_sentences(&headline, &reasons, last.map(line).as_deref(), &next, Style::of_stdout());
+    print(&(text + &drill.unwrap_or_default()))
 }
 
 /// The last change of the holder of `ticket`; `None` if there was none, or if the journals cannot be read.

@@ -5,6 +5,7 @@ mod attributes;
 mod config;
 mod dashboard;
 mod dependencies;
+mod drill;
 mod formation;
 mod guided;
 mod history;

@@ -23,7 +23,7 @@ use crate::formation::{
     ApplyRequest, CheckRequest, ConfigHistory, ConfigText, MembersRequest, ReloadAnswer, Verdict,
 };
 use crate::query::{ConfigQuery, HistoryQuery, MetricsQuery, StatusQuery, TicketMetricsQuery, WatchQuery};
-use crate::site::{Departure, SiteIdentity};
+use crate::site::{Departure, DrillReply, DrillRequest, SiteIdentity};
 use crate::status::{Changes, Explanation, Members, Status};
 
 mod connect;
@@ -302,6 +302,11 @@ impl Client {
     /// `POST /v1/deputy/reload`.
     pub fn reload_deputy(&self) -> Call<'_, reload::Outcome> {
         self.reloading("/v1/deputy/reload")
+    }
+
+    /// `POST /v1/drill`. Only for the ticket's holder.
+    pub fn drill(&self, request: &DrillRequest) -> Call<'_, DrillReply> {
+        self.call(Request::post("/v1/drill", request))
     }
 
     /// `POST /v1/departure`. Only for the site's own hosts.

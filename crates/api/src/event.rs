@@ -179,6 +179,8 @@ open_enum! {
         ConfigChanged = "config-changed",
         /// A member's stored state, clock or journal was found unreliable.
         MemberFault = "member-fault",
+        /// `sitegate drill` has passed or failed.
+        Drill = "drill",
         /// An entry of the journal of `member`.
         Entry = "entry",
         /// `sitegate notify test`.

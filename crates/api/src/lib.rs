@@ -33,6 +33,6 @@ pub use query::{
 };
 #[cfg(feature = "fence")]
 pub use site::FenceHistory;
-pub use site::{Departure, SiteIdentity};
+pub use site::{Departure, DrillReply, DrillRequest, DrillStep, SiteIdentity};
 pub use sitegate_journal::History;
 pub use status::*;

@@ -10,6 +10,44 @@ pub struct Departure {
     pub departing: bool,
 }
 
+/// `POST /v1/drill`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct DrillRequest {
+    /// The ticket.
+    pub ticket: String,
+    /// The token under which this site holds it, or held it when the drill began.
+    pub token: u64,
+    /// What to do.
+    pub step: DrillStep,
+}
+
+/// A step of a drill.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub enum DrillStep {
+    /// Stop renewing the ticket.
+    Begin,
+    /// Renew it again, or take it back.
+    Cancel,
+    /// Record the result.
+    Report {
+        /// Whether the failover was in time, and nothing failed.
+        passed: bool,
+        /// How long it took until the service ran at another site; null if it never did.
+        recovered_ms: Option<u64>,
+        /// The result in a line.
+        text: String,
+    },
+}
+
+/// The reply to `POST /v1/drill`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DrillReply {
+    /// Whether a drill of the ticket is under way now.
+    pub drill: bool,
+}
+
 /// `GET /v1/site/identity`: what another node needs to run the site's member too.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SiteIdentity {

@@ -328,6 +328,9 @@ pub struct LocalStatus {
     pub fence_failing: bool,
     /// Whether the fence daemon has no plan for it beyond killing its processes.
     pub unfenced: bool,
+    /// Whether this site is rehearsing its loss.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub drill: bool,
 }
 
 /// A round of votes.

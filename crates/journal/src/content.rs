@@ -12,9 +12,9 @@ mod formation;
 mod vote;
 
 pub use detail::{
-    Acquiring, Armed, Ballot, Changes, Command, Count, EpochDetail, FenceLevel, Gap, GivingUp, Holders,
-    Intent, Leap, Life, Mode, Nothing, Offset, Parked, ParseError, Problem, Process, Receipt, Silence,
-    TokenDetail, Until, Wanted, Witnesses,
+    Acquiring, Armed, Ballot, Changes, Command, Count, Drilled, EpochDetail, FenceLevel, Gap, GivingUp,
+    Holders, Intent, Leap, Life, Mode, Nothing, Offset, Parked, ParseError, Problem, Process, Receipt,
+    Silence, TokenDetail, Until, Wanted, Witnesses,
 };
 pub use formation::{Configured, ListedMember, MemberList, MemberState};
 pub use vote::{Proposal, Register, Renewal, Value as ChosenValue, Vote};
@@ -141,6 +141,12 @@ contents! {
     "check-failed-too-often" CheckFailedTooOften(Nothing),
     /// No other site takes it: restarts it here.
     "restarts-here" RestartsHere(TokenDetail),
+    /// Stops renewing, to rehearse a failover.
+    "drill-began" DrillBegan(TokenDetail),
+    /// Keeps the ticket, or takes it back.
+    "drill-cancelled" DrillCancelled(TokenDetail),
+    /// What `sitegate drill` has measured.
+    "drilled" Drilled(Drilled),
 
     // The fence daemon of this site.
     /// It answers.

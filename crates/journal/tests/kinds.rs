@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use sitegate_journal::content::{
-    Acquiring, Armed, Ballot, Changes, ChosenValue, Command, Configured, Count, EpochDetail, FenceLevel, Gap,
-    GivingUp, Holders, Intent, Leap, Life, ListedMember, MemberList, MemberState, Mode, Nothing, Offset,
-    Parked, Problem, Process, Proposal, Receipt, Register, Renewal, Silence, TokenDetail, Until, Vote,
-    Wanted, Witnesses,
+    Acquiring, Armed, Ballot, Changes, ChosenValue, Command, Configured, Count, Drilled, EpochDetail,
+    FenceLevel, Gap, GivingUp, Holders, Intent, Leap, Life, ListedMember, MemberList, MemberState, Mode,
+    Nothing, Offset, Parked, Problem, Process, Proposal, Receipt, Register, Renewal, Silence, TokenDetail,
+    Until, Vote, Wanted, Witnesses,
 };
 use sitegate_journal::{Content, Draft, Entry, Journal, Moment, Unread, read_all, read_newest, verify};
 use sitegate_protocol::{Bar, Boot, FreeReason, GiveUp, Incarnation, Now, Raw, StandbyMode, Token};
@@ -165,6 +165,8 @@ fn all() -> Vec<Content> {
     all.extend([Content::ProblemBegan, Content::ProblemEnded].map(|kind| kind(problem())));
     all.push(Content::HostReset(TokenDetail { token: TOKEN }));
     all.push(Content::RenewalGap(Gap { gap_ns: 6_200_000_000 }));
+    all.extend([Content::DrillBegan, Content::DrillCancelled].map(|kind| kind(TokenDetail { token: TOKEN })));
+    all.push(Content::Drilled(Drilled { token: TOKEN, passed: true, recovered_ms: Some(29_400) }));
     all
 }
 

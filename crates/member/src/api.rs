@@ -24,6 +24,7 @@ mod conditions;
 mod configuration;
 mod connections;
 mod dependencies;
+mod drill;
 mod error;
 mod explain;
 mod history;
@@ -86,6 +87,7 @@ impl Api {
             .route("/v1/commands", post(commands::give))
             .route(commands::CHECK_PATH, post(commands::check))
             .route("/v1/starts", get(starts::starts))
+            .route("/v1/drill", post(drill::drill))
             .route("/v1/reload", post(reload))
             .route("/healthz", get(status::healthz))
             .route("/metrics", get(metrics::metrics))

@@ -273,6 +273,7 @@ impl Driver {
                 self.flushes.push(done);
             }
             Request::Departing(departing) => self.offer(Event::Departing(departing)),
+            Request::Drill(ticket, token, on) => self.offer(Event::Drill(ticket, token, on)),
             Request::Stop => self.stopping = true,
         }
     }

@@ -72,6 +72,7 @@ pub(crate) fn ticket_status(name: &str) -> TicketStatus {
         check_failed: None,
         fence_failing: false,
         unfenced: false,
+        drill: false,
     };
     TicketStatus {
         ticket: name.into(),

@@ -51,6 +51,10 @@ pub struct Metrics {
     pub notifications_sent: Counter,
     /// Notifications that were given up, or dropped from a full queue.
     pub notifications_lost: Counter,
+    /// Drills of this site that passed.
+    pub drills_passed: Counter,
+    /// And that failed.
+    pub drills_failed: Counter,
 }
 
 /// Traffic by lane.

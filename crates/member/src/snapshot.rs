@@ -380,6 +380,7 @@ mod tests {
 
         let local = LocalView {
             renews_itself: false,
+            drill: false,
             state: "arming",
             token: None,
             starting: false,

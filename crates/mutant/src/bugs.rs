@@ -72,6 +72,7 @@ mutants! {
         SelfRenewsAfterRestart = "self-renews-after-restart": "a holder that has resumed renews by itself, whatever it has chosen";
         SeatSelfRenews = "seat-self-renews": "a site of several nodes renews by itself";
         LoneHolderReadmitted = "lone-holder-readmitted": "the receipt of a reinstalled site ends what its old host runs alone";
+        DrillNeverEnds = "drill-never-ends": "a holder waits for ever for a successor in a drill";
         AttestsLaterToken = "attests-later-token": "an attestation for one token covers a later tenure";
         RestOutlastsCheck = "rest-outlasts-check": "a site rests for all of check-hold, although its check passes again";
         RestBounces = "rest-bounces": "a check that always passes lets a ticket bounce until it is paused";

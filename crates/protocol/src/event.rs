@@ -38,6 +38,8 @@ pub enum Event {
     /// Whether this site is about to go down in order. While it is, it gives up its leased tickets and takes none, as on standby.
     /// Nothing of that is stored or sent: the next process starts as a candidate, and the standby register is left to administrators.
     Departing(bool),
+    /// Begins or cancels a rehearsal of the loss of this tenure. Nothing of that is stored.
+    Drill(TicketName, Token, bool),
     /// The shell has seen that this machine was put back in time (a resumed snapshot): nothing in memory counts.
     Suspect,
     /// A member has presented these members when it connected. Frames cannot bring them if it is unknown here, or this member is retired.

@@ -232,6 +232,11 @@ impl Member {
             }
             Event::Reload(settings) => self.on_reload(now, settings),
             Event::Departing(departing) => self.on_departing(now, departing),
+            Event::Drill(ticket, token, on) => {
+                if let Some(local) = self.tickets.get_mut(&ticket) {
+                    leases::drill::set(&mut self.cx, now, &ticket, local, token, on);
+                }
+            }
             Event::Suspect if self.cx.standing == Standing::Retired => {}
             Event::Suspect => recovery::on_suspicion(&mut self.cx),
             Event::Membership(membership) => self.on_epoch(now, Ballot::ZERO, &Value::Membership(membership)),

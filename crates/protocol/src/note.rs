@@ -66,7 +66,7 @@ pub enum Note {
     Intent(TicketName, Arc<Intent>),
     /// A site's standby is chosen.
     Standby(MemberId, StandbyMode),
-    /// Too many takeovers: paused.
+    /// Too many takeovers: the next start is delayed.
     Flapping(TicketName),
     /// The start hook failed.
     StartFailed(TicketName, Token),
@@ -90,6 +90,10 @@ pub enum Note {
     Retired,
     /// This version of the configuration is in force. A new process reports it again.
     Configured(Arc<Revision>),
+    /// Stops renewing, to rehearse a failover.
+    DrillBegan(TicketName, Token),
+    /// Keeps the ticket, or takes it back.
+    DrillCancelled(TicketName, Token),
 }
 
 /// Why a holder gives a ticket up.

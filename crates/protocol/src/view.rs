@@ -177,6 +177,8 @@ pub struct LocalView {
     pub stalled: bool,
     /// Whether its deadlines need no quorum.
     pub renews_itself: bool,
+    /// Whether its loss is being rehearsed.
+    pub drill: bool,
     /// The deadline that the fence daemon has acknowledged, if it is the ticket's own.
     pub deadline: Option<Deadline>,
     /// The cohort whose deadline it shares.

@@ -71,6 +71,8 @@ pub(crate) enum Fault {
     Replan,
     /// A deputy hears nothing for a while, and keeps the deadlines and the plan that it has.
     DeafDeputy,
+    /// An administrator rehearses the loss of a tenure, or cancels that.
+    Drill,
 }
 
 /// What follows from an administrator's action after a while.
@@ -105,7 +107,7 @@ impl Slow {
 }
 
 /// How often each strikes.
-const WEIGHTS: [(u64, Fault); 28] = [
+const WEIGHTS: [(u64, Fault); 29] = [
     (18, Fault::Kill),
     (12, Fault::Freeze),
     (5, Fault::Suspend),
@@ -134,6 +136,7 @@ const WEIGHTS: [(u64, Fault); 28] = [
     (2, Fault::EditMembers),
     (4, Fault::Replan),
     (3, Fault::DeafDeputy),
+    (6, Fault::Drill),
 ];
 
 /// How many times as often a theme has it strike.

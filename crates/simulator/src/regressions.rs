@@ -9,6 +9,7 @@ mod configuration;
 mod departure;
 mod dependencies;
 mod downtime;
+mod drill;
 mod epochs;
 mod fence_link;
 mod guards;

@@ -300,6 +300,9 @@ impl Read {
             | Content::ProblemBegan(_)
             | Content::ProblemEnded(_)
             | Content::RenewalGap(_)
+            | Content::DrillBegan(_)
+            | Content::DrillCancelled(_)
+            | Content::Drilled(_)
             | Content::Unbarred(_) => return,
         };
         if let Some(ticket) = &entry.ticket {

@@ -62,6 +62,17 @@ pub struct Gap {
     pub gap_ns: u64,
 }
 
+/// The result of a rehearsed failover.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Drilled {
+    /// The tenure that was lost.
+    pub token: Token,
+    /// Whether the failover was in time, and nothing failed.
+    pub passed: bool,
+    /// From the last renewal until the service ran at another site; none if it never did.
+    pub recovered_ms: Option<u64>,
+}
+
 /// How many.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Count {

@@ -382,6 +382,8 @@ impl Page<'_> {
             "Notifications that were given up, or dropped from a full queue.",
             &metrics.notifications_lost,
         )?;
+        self.counter("drills_passed_total", "Drills of this site that passed.", &metrics.drills_passed)?;
+        self.counter("drills_failed_total", "Drills of this site that failed.", &metrics.drills_failed)?;
         self.counter("events_total", "Events that the protocol has handled.", &metrics.events)?;
         self.counter(
             "connections_refused_total",

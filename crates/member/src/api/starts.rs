@@ -130,6 +130,7 @@ mod tests {
             let (deadline, cohort, configured, resting, check) = (None, None, true, false, "none");
             let local = LocalView {
                 renews_itself: false,
+                drill: false,
                 state,
                 token,
                 starting,

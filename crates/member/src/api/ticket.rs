@@ -80,6 +80,7 @@ pub(super) fn ticket_status(name: &TicketName, ticket: &Ticket, context: &Contex
             check_failed: context.failed_check.clone().filter(|_| local.check == "failed"),
             fence_failing: ticket.failing,
             unfenced: context.unfenced.contains(name),
+            drill: local.drill,
         }),
         attributes: attributes(view, names),
         with: needs.with.as_ref().map(ToString::to_string),

@@ -29,6 +29,8 @@ pub enum Request {
     Flush(oneshot::Sender<()>),
     /// Whether this site is about to go down in order.
     Departing(bool),
+    /// Begins or cancels a drill of this tenure.
+    Drill(sitegate_protocol::TicketName, sitegate_protocol::Token, bool),
     /// Ends the loop, between two commits.
     Stop,
 }

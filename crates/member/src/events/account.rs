@@ -131,6 +131,7 @@ pub(super) enum Cause {
     DiskStalled,
     DaemonStopped,
     Restarted,
+    Drill,
     /// The lease ended for no reason that the holder has recorded, or for one that this release does not know.
     #[serde(other)]
     Lost,

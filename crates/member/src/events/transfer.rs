@@ -124,7 +124,7 @@ fn explain(previous: &Lease, begin: &Begin, from: &str) -> Explanation {
     // A holder that survived has run its resources until the lease expired.
     let after_expiry = silent_ms.zip(end.expire_ms).map(|(silent, expire)| silent.saturating_sub(expire));
     let (mut cause, down_ms) = match (end.cause, since) {
-        (Some(cause @ (Cause::NoQuorum | Cause::DiskStalled | Cause::FenceDaemonLost)), _) => {
+        (Some(cause @ (Cause::NoQuorum | Cause::DiskStalled | Cause::FenceDaemonLost | Cause::Drill)), _) => {
             (describe(cause, from), after_expiry)
         }
         // The host may have gone down with its daemon.
@@ -179,6 +179,7 @@ fn describe(cause: Cause, site: &str) -> String {
         Cause::DiskStalled => format!("the disk of {site} stalled"),
         Cause::DaemonStopped => format!("the daemon at {site} was stopped"),
         Cause::Restarted => format!("the lease ended while {site} restarted"),
+        Cause::Drill => format!("a drill at {site}"),
         Cause::Lost => format!("{site} lost its lease"),
     }
 }

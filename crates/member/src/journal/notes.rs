@@ -46,6 +46,8 @@ pub(crate) const fn ticket(note: &Note) -> Option<&TicketName> {
         | Note::StartFailed(ticket, _)
         | Note::Unhealthy(ticket, _)
         | Note::RestartsHere(ticket, _)
+        | Note::DrillBegan(ticket, _)
+        | Note::DrillCancelled(ticket, _)
         | Note::Parked(ticket, ..) => Some(ticket),
         _ => None,
     }
@@ -109,6 +111,8 @@ fn content(note: &Note, names: &Names, now: Now) -> Content {
         Note::StartFailed(_, token) => Content::StartFailed(TokenDetail { token: *token }),
         Note::Unhealthy(_, token) => Content::Unhealthy(TokenDetail { token: *token }),
         Note::RestartsHere(_, token) => Content::RestartsHere(TokenDetail { token: *token }),
+        Note::DrillBegan(_, token) => Content::DrillBegan(TokenDetail { token: *token }),
+        Note::DrillCancelled(_, token) => Content::DrillCancelled(TokenDetail { token: *token }),
         Note::Barred(bar) => Content::Barred(Silence { bar: *bar }),
         Note::Unbarred => Content::Unbarred(nothing),
         Note::Membership(membership) => Content::Membership(describe_membership(membership).1),
@@ -197,6 +201,8 @@ fn of_tenure(note: &Note) -> Option<String> {
         Note::FenceFailing(ticket, token) => format!(
             "FENCING FAILS: {ticket} (token {token}) may still run here; the fence daemon keeps retrying"
         ),
+        Note::DrillBegan(ticket, token) => format!("drill: no longer renewing {ticket} (token {token})"),
+        Note::DrillCancelled(ticket, token) => format!("cancelled the drill of {ticket} (token {token})"),
         Note::Released(ticket, token) => format!("released {ticket} (token {token})"),
         Note::StartFailed(ticket, token) => format!("the start hook of {ticket} (token {token}) failed"),
         Note::Unhealthy(ticket, token) => {

@@ -122,6 +122,7 @@ impl Node {
         let is_holder = view.ownership.held().is_some_and(|tenancy| tenancy.site == self.snapshot.view.me);
         let local = LocalView {
             renews_itself: false,
+            drill: false,
             state: if is_holder { "held" } else { "idle" },
             token: None,
             starting: false,

@@ -60,6 +60,12 @@ pub(super) struct Context {
 }
 
 impl Context {
+    /// Whether another member has said nothing for longer than `patience`.
+    pub(super) fn is_unheard(&self, now: Now, member: MemberId, patience: Span) -> bool {
+        let heard = self.peers.get(member).and_then(|peer| peer.heard);
+        member != self.me() && heard.is_none_or(|at| now.boot.since(at.boot) > patience)
+    }
+
     pub(super) fn me(&self) -> MemberId {
         self.settings.me
     }

@@ -1,10 +1,11 @@
 //! Leases: how a site acquires, renews and gives up its tickets (docs/dev/protocol.md, "Deadlines").
 
-pub(super) mod alone;
+pub(crate) mod alone;
 pub(super) mod awaited;
 pub(super) mod cohort;
 pub(super) mod countdown;
 pub(super) mod deadlines;
+pub(crate) mod drill;
 pub(super) mod fence_link;
 mod flapping;
 pub(super) mod heartbeats;

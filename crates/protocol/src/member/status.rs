@@ -109,6 +109,7 @@ pub(super) fn local(cx: &Context, tickets: &Locals, ticket: &TicketName) -> Loca
             .tenure()
             .is_some_and(|tenure| matches!(tenure.progress, Progress::Waiting | Progress::Unfit(_))),
         renews_itself: local.state.tenure().is_some_and(|tenure| tenure.renews_itself),
+        drill: local.drill.is_some(),
         deadline: own.and_then(|tenure| tenure.countdown.acknowledged()),
         cohort,
         configured: cx.is_configured(ticket),

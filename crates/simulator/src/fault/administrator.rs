@@ -35,6 +35,19 @@ impl World {
         }
     }
 
+    /// Begins a drill of something that runs at `i`, or cancels the one that is under way.
+    pub(super) fn drill(&mut self, i: usize) -> bool {
+        let running: Vec<_> = self.nodes[i].fence.running.clone().into_iter().collect();
+        let Some(process) = self.nodes[i].process.as_ref().filter(|_| !running.is_empty() && self.runs(i))
+        else {
+            return false;
+        };
+        let (ticket, token) = self.rng.pick(&running).clone();
+        let is_on = process.member().ticket_view(&ticket).local.is_some_and(|local| local.drill);
+        self.deliver(i, Event::Drill(ticket, token, !is_on));
+        true
+    }
+
     pub(crate) fn restart(&mut self, i: usize) {
         self.kill_member(i);
         self.schedule(self.time, Happening::StartMember { node: i });

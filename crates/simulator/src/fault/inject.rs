@@ -79,6 +79,7 @@ impl World {
                 self.nodes[i].fence.stuck_until = self.time + span;
                 is_site
             }
+            Fault::Drill => self.drill(i),
             Fault::Reload => self.reload(i),
             Fault::EditMembers => self.shrink_member_list(span),
             Fault::Replan => self.replan(i),

@@ -81,6 +81,8 @@ pub(super) struct Ticket {
     stopping: Option<Mark>,
     /// The lease that the current process holds.
     held: Option<Token>,
+    /// The lease whose loss is rehearsed.
+    drilled: Option<Token>,
     /// What has gone wrong with the resources here.
     failure: Option<String>,
     has_failed_to_start: bool,
@@ -136,6 +138,15 @@ impl Ticket {
                     let event = Event { member: Some(cx.name.clone()), ..event }.into();
                     self.notes.push(Note { event, has_author: false });
                 }
+            }
+            Content::DrillBegan(of) => self.drilled = Some(of.token),
+            Content::DrillCancelled(_) => self.drilled = None,
+            Content::Drilled(of) => {
+                let id = format!("drill:{}:{}:{}", self.name, of.token, entry.seq);
+                let event =
+                    self.event(entry, id, EventKind::Drill, &format!("drill {}", one_line(&entry.text)));
+                let event = Event { member: Some(cx.name.clone()), ..event }.into();
+                self.notes.push(Note { event, has_author: false });
             }
             Content::FenceFailing(of) => {
                 self.note_once(entry, of.token, EventKind::FencingFailed, "could not be fenced", cx);
@@ -268,6 +279,7 @@ impl Ticket {
         }
         match cx.bar.filter(|(_, since_ns)| since_ns + SAME_MOMENT_NS < cx.boot_ns) {
             Some((cause, _)) => self.stop(token, cause, cx),
+            None if self.drilled == Some(token) => self.stop(token, Cause::Drill, cx),
             None if cx.has_lost_fence_daemon => self.stop(token, Cause::FenceDaemonLost, cx),
             // The lease may have ended long before this process noticed.
             None => (self.lease(token).end.cause, self.held) = (Some(Cause::Lost), None),

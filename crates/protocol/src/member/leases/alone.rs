@@ -34,16 +34,8 @@ struct Absence {
 
 /// With each heartbeat: asks the others about the sites that this one has not heard lately. Without a quorum, it learns nothing.
 pub(crate) fn watch_sites(cx: &mut Context, now: Now, has_quorum: bool) {
-    let (me, timing) = (cx.me(), cx.settings.timing);
-    let patience = timing.heartbeat.times(3).plus(timing.retry());
-    let is_unheard = |site: &MemberId| {
-        *site != me
-            && cx
-                .peers
-                .get(*site)
-                .and_then(|peer| peer.heard)
-                .is_none_or(|at| now.boot.since(at.boot) > patience)
-    };
+    let patience = cx.settings.timing.heartbeat.times(3).plus(cx.settings.timing.retry());
+    let is_unheard = |site: &MemberId| cx.is_unheard(now, *site, patience);
     let (unheard, before): (Vec<_>, _) =
         (cx.settings.sites().filter(is_unheard).collect(), core::mem::take(&mut cx.absences.0));
     for site in unheard {

@@ -192,7 +192,11 @@ impl Renewer<'_> {
 
     /// Whether this site counts, or may come to count, on support for `ticket`.
     fn renews(&self, ticket: &TicketName) -> bool {
-        let tenure = self.tickets.get(ticket).and_then(|local| local.state.tenure());
+        let tenure = self
+            .tickets
+            .get(ticket)
+            .filter(|local| local.drill.is_none())
+            .and_then(|local| local.state.tenure());
         tenure.is_some() || self.proposer.round_for(ticket).is_some_and(Round::is_accepting)
     }
 
@@ -204,6 +208,9 @@ impl Renewer<'_> {
             let tenure = self.tickets.get(&ticket).and_then(|local| local.state.tenure());
             let renewed = tenure.is_some_and(|tenure| tenure.cohort.is_some());
             if !self.renews(&ticket) {
+                if renewed {
+                    self.support_changed(core::slice::from_ref(&ticket));
+                }
                 self.tickets.settle(&ticket);
                 unused.push(ticket);
             } else if renewed {

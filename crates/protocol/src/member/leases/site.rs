@@ -10,6 +10,7 @@ use sitegate_types::{Arming, Boot, Deadline, Guard, Now, Span};
 use super::alone;
 use super::awaited::Presence;
 use super::deadlines;
+use super::drill;
 use super::flapping;
 use super::heartbeats::Heartbeats;
 use super::readiness::{self, CHECK_AGAIN};
@@ -55,7 +56,10 @@ impl Site<'_> {
     /// Does whatever is to be done about the ticket now, and says when to look at it next. Idempotent.
     pub(crate) fn step(&mut self, now: Now, ticket: &TicketName, local: &mut Local) -> Soonest {
         let mut soonest = Soonest::default();
-
+        if local.drill.is_some() {
+            let has_successor = !self.successors(now, ticket).is_empty();
+            drill::step(self.cx, now, ticket, local, has_successor, &mut soonest);
+        }
         let state = core::mem::take(&mut local.state);
         local.state = self.next_state(now, ticket, state, local, &mut soonest);
         soonest
@@ -98,6 +102,7 @@ impl Site<'_> {
                 State::Leaving(tenure, why, stage)
             }
             State::Fencing { .. } => state,
+            State::Stopped { .. } if local.drill.is_some() => state,
             State::Stopped { .. } if self.takes_back(now, ticket, local) => {
                 self.end_own_round(ticket);
                 self.step_idle(now, ticket, local, soonest)
@@ -995,7 +1000,7 @@ impl Site<'_> {
         let deadline = self.cx.cohorts.countdown(&tenure).deadline();
         if self.related.leader == Some(Presence::Lost) || (deadline.has_passed(now) && !planted!(ForeverHeld))
         {
-            local.lapsed = self.lapses(&tenure);
+            local.lapsed = self.lapses(&tenure) || local.drill.is_some();
             return self.lose(ticket, tenure, FenceReason::Lost);
         }
         if self.cx.intent(ticket).is_some_and(|intent| intent.attests(tenure.terms.token)) {
@@ -1036,7 +1041,9 @@ impl Site<'_> {
         for (to, nonce, id) in core::mem::take(&mut local.askers) {
             self.cx.reply(to, nonce, Body::Willingness { ticket: ticket.clone(), id, refusal: None });
         }
-        let aim = if local.waiters.is_empty() {
+        let aim = if local.drill.is_some() {
+            None
+        } else if local.waiters.is_empty() {
             self.reason_to_renew(now, ticket, &mut tenure, soonest)
         } else {
             Some(Aim::Settle)
@@ -1413,7 +1420,7 @@ impl Site<'_> {
             }
             // The deadman was faster than this daemon, or somebody fenced by hand.
             State::Arming(mut tenure) | State::Held(mut tenure) if tenure.terms.token <= token => {
-                local.lapsed = self.lapses(&tenure);
+                local.lapsed = self.lapses(&tenure) || local.drill.is_some();
                 deadlines::leave_cohort(self.cx, ticket, &mut tenure);
                 self.end_own_round(ticket);
                 self.cx.note(Note::Lost(ticket.clone(), tenure.terms.token));

@@ -36,8 +36,10 @@ pub(crate) struct Local {
     pub(crate) preceding: Option<Token>,
     /// A tenure of this site that others know and its own register does not: proposed by an earlier life.
     pub(crate) hearsay: Option<Token>,
-    /// Whether its service was running when it lost the lease for lack of quorum, and the register still names this site.
+    /// Whether its service was running when it lost the lease for lack of quorum or in a drill, and the register still names this site.
     pub(crate) lapsed: bool,
+    /// The tenure whose loss is rehearsed, and when this site takes the ticket back at the latest.
+    pub(crate) drill: Option<(Token, Boot)>,
     /// What the fence daemon said of the resource, until it is acted on.
     pub(crate) report: Option<Box<FenceReport>>,
     /// Whether the check before acquiring passed lately.

@@ -1,0 +1,77 @@
+//! A rehearsed failover: the holder stops renewing one ticket, and withholds its release (docs/dev/protocol.md, "Drills").
+
+use sitegate_mutant::planted;
+use sitegate_types::{Now, Span};
+
+use super::tenure::Progress;
+use super::ticket::{Local, State};
+use crate::ids::{TicketName, Token};
+use crate::member::context::Context;
+use crate::note::Note;
+use crate::ownership::Takeover;
+use crate::timer::Soonest;
+
+/// How long after the bound of a failover the holder takes the ticket back.
+const PATIENCE: Span = Span::from_secs(10);
+
+/// Begins or cancels a drill of the tenure `token`.
+pub(crate) fn set(
+    cx: &mut Context,
+    now: Now,
+    ticket: &TicketName,
+    local: &mut Local,
+    token: Token,
+    on: bool,
+) {
+    cx.drive_soon(now, ticket);
+    if !on {
+        return cancel(cx, ticket, local);
+    }
+    let State::Held(tenure) = &local.state else { return };
+    let terms = &tenure.terms;
+    if local.drill.is_none() && terms.token == token && terms.takeover == Takeover::Timed {
+        let (last_rank, tickets) = (cx.settings.sites().count(), cx.settings.tickets.len());
+        let bound =
+            cx.settings.timing.failover_max(terms.expire, terms.acquire_after, false, last_rank, tickets);
+        local.drill = Some((token, now.boot.plus(bound).plus(PATIENCE)));
+        cx.note(Note::DrillBegan(ticket.clone(), token));
+    }
+}
+
+/// Ends the drill once another site has the ticket, and cancels it when its time is up or anything else happens.
+pub(crate) fn step(
+    cx: &mut Context,
+    now: Now,
+    ticket: &TicketName,
+    local: &mut Local,
+    has_successor: bool,
+    soonest: &mut Soonest,
+) {
+    let Some((token, until)) = local.drill else { return };
+    if cx.ownership(ticket).token() != token {
+        local.drill = None;
+        return;
+    }
+    let is_on_course = match &local.state {
+        State::Held(tenure) => tenure.progress == Progress::Running && !tenure.is_confirmed,
+        State::Fencing { .. } | State::Stopped { .. } => true,
+        _ => false,
+    };
+    let timing = cx.settings.timing;
+    let patience = timing.heartbeat.times(2).plus(timing.retry());
+    let is_complete = cx.settings.members.keys().all(|member| !cx.is_unheard(now, *member, patience));
+    let is_due = now.boot >= until && !planted!(DrillNeverEnds);
+    if is_due || !is_on_course || !is_complete || !has_successor || !local.waiters.is_empty() {
+        return cancel(cx, ticket, local);
+    }
+    soonest.boot(now.boot.plus(timing.heartbeat.divided(2)));
+}
+
+/// A tenure that still runs is proposed again; one that has ended is taken back.
+fn cancel(cx: &mut Context, ticket: &TicketName, local: &mut Local) {
+    let Some((token, _)) = local.drill.take() else { return };
+    if let Some(tenure) = local.state.tenure_mut() {
+        tenure.interrupt();
+    }
+    cx.note(Note::DrillCancelled(ticket.clone(), token));
+}

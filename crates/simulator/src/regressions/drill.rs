@@ -1,0 +1,59 @@
+//! A rehearsed failover is a real one, and never leaves the service down.
+
+use sitegate_protocol::{Body, Event, Note};
+
+use crate::clock::SECOND;
+use crate::script::{LYON, PARIS, Stage, TIEBREAK, db};
+
+impl Stage {
+    /// Paris has just stopped renewing db.
+    fn in_drill() -> Self {
+        let mut s = Self::held();
+        s.drill(true);
+        s
+    }
+
+    fn drill(&mut self, on: bool) {
+        self.world.deliver(PARIS, Event::Drill(db(), self.ownership(PARIS).token(), on));
+    }
+}
+
+#[test]
+fn a_drill_takes_as_long_as_the_death_of_the_holder() {
+    let mut real = Stage::held();
+    real.world.power_off(PARIS);
+    let [real, drill] = [real, Stage::in_drill()]
+        .map(|mut s| s.wait_for(60 * SECOND, "lyon takes over", |s| s.runs_at(LYON)));
+    assert!(real.abs_diff(drill) < SECOND / 2, "{real} and {drill}");
+}
+
+#[test]
+fn a_cancelled_drill_or_a_lost_member_stops_nothing() {
+    for lost in [None, Some(LYON), Some(TIEBREAK)] {
+        let mut s = Stage::in_drill();
+        let token = s.token(PARIS);
+        s.run(SECOND);
+        match lost {
+            Some(member) => s.world.power_off(member),
+            None => s.drill(false),
+        }
+        s.run(60 * SECOND);
+        assert!(token.is_some() && s.token(PARIS) == token, "{lost:?}");
+        assert!(s.noted(PARIS, |note| matches!(note, Note::DrillCancelled(..))));
+    }
+}
+
+/// L8.
+#[test]
+fn the_holder_takes_back_what_no_successor_acquires() {
+    for dies in [true, false] {
+        let mut s = Stage::in_drill();
+        s.lose(|from, _, body| from == LYON && matches!(body, Body::Prepare { .. } | Body::Accept { .. }));
+        s.wait_for(30 * SECOND, "paris fences", |s| !s.runs_at(PARIS));
+        if dies {
+            s.world.power_off(LYON);
+        }
+        s.wait_for(if dies { 5 } else { 30 } * SECOND, "paris takes it back", |s| s.runs_at(PARIS));
+        assert_eq!(s.ownership(PARIS).takeovers().count, 0);
+    }
+}

@@ -1,0 +1,338 @@
+//! `sitegate drill`: a real failover on purpose, timed.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use sitegate_api::{
+    Client, Command, CommandRequest, DrillRequest, DrillStep, Forecast, HistoryQuery, LocalState,
+    StartsQuery, Status, StatusQuery, Takeover, TicketStatus,
+};
+use sitegate_host::clock::length;
+use sitegate_host::diagnostic::Period;
+use sitegate_host::errln;
+use sitegate_host::text::one_line;
+use sitegate_member::config::parse_ticket;
+use sitegate_protocol::TicketName;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::command::{WaitArgs, obtain, too_old};
+use super::fence;
+use super::give::{self, GiveArgs};
+use super::verdict::Verdict;
+use crate::api::client::client_of;
+use crate::api::place::{Place, PlaceArgs, fence_socket};
+use crate::terminal::ask::{Questions, is_interactive};
+use crate::terminal::exit::Exit;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::print;
+use crate::terminal::progress::Waiting;
+
+/// How often the ticket is looked at, and so how exact the times are.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+
+/// `sitegate drill`.
+#[derive(Debug, Args)]
+pub(crate) struct DrillArgs {
+    /// The ticket, which this site must hold
+    #[arg(value_parser = parse_ticket)]
+    ticket: TicketName,
+    /// Fail unless the service runs at the other site within this time
+    #[arg(long, value_name = "TIME")]
+    within: Option<Period>,
+    /// Leave the ticket at the other site
+    #[arg(long)]
+    stay: bool,
+    /// Do not ask for confirmation
+    #[arg(long)]
+    yes: bool,
+    /// How long to wait for the service's start, and for the move back
+    #[arg(long, value_name = "TIME", default_value = "5m")]
+    timeout: Period,
+    /// The fence daemon's socket [default: as in /etc/sitegate/member.toml]
+    #[arg(long, value_name = "PATH", help_heading = "Connection")]
+    fenced_socket: Option<PathBuf>,
+    #[command(flatten)]
+    place: PlaceArgs,
+}
+
+/// A drill that nothing speaks against.
+struct Drill<'a> {
+    args: &'a DrillArgs,
+    client: Client,
+    holder: String,
+    token: u64,
+    successor: String,
+    expire_ms: u64,
+    /// The forecast of the failover, until the successor has the ticket.
+    bound_ms: u64,
+}
+
+/// When what happened, in ms since the holder stopped renewing.
+#[derive(Debug, Default)]
+struct Times {
+    stopped: Option<u64>,
+    fenced: Option<u64>,
+    acquired: Option<(u64, String)>,
+    recovered: Option<u64>,
+}
+
+/// # Errors
+/// The drill is refused, cancelled, or fails; or the move back does.
+pub(super) async fn run(args: &DrillArgs) -> Result<(), Failure> {
+    let drill = Drill::prepare(args).await?;
+    drill.confirm()?;
+    let mut times = Times::default();
+    let watched = tokio::select! {
+        watched = drill.watch(&mut times) => watched?,
+        _ = tokio::signal::ctrl_c() => {
+            drill.tell(DrillStep::Cancel).await?;
+            return Err(Failure::new(Exit::Interrupted, "the drill is cancelled").hint("`sitegate status` shows where the ticket runs"));
+        }
+    };
+    let fault =
+        watched.or(drill.failed_level().await?).or_else(|| times.lateness(drill.bound_ms, args.within));
+    let text = times.result(fault.as_deref());
+    drill
+        .tell(DrillStep::Report {
+            passed: fault.is_none(),
+            recovered_ms: times.recovered,
+            text: text.clone(),
+        })
+        .await?;
+    print(&format!("{}\n", one_line(&text)))?;
+    if let Some((_, site)) = &times.acquired {
+        // Either move also takes the failover off the count for `takeover-limit`.
+        drill.move_to(if args.stay && times.recovered.is_some() { site } else { &drill.holder }).await?;
+    }
+    fault.map_or(Ok(()), |_| Err(Failure::new(Exit::Failed, "the drill has failed")))
+}
+
+fn refusal(text: String, hint: &str) -> Failure {
+    Failure::new(Exit::Refused, text + "; nothing was changed").hint(hint)
+}
+
+async fn status_of(client: &Client, ticket: &TicketName) -> Result<(Status, TicketStatus), Failure> {
+    let mut status = client.status(&StatusQuery::matching(&[ticket.to_string()])).await?;
+    let unknown =
+        || refusal(format!("there is no ticket {ticket}"), "`sitegate status --all` lists the tickets");
+    let ticket = status.tickets.pop().ok_or_else(unknown)?;
+    Ok((status, ticket))
+}
+
+impl<'a> Drill<'a> {
+    async fn prepare(args: &'a DrillArgs) -> Result<Self, Failure> {
+        let (name, place) = (&args.ticket, args.place.resolve()?);
+        let is_remote = matches!(place, Place::Member(..));
+        let client = client_of(place);
+        let (status, ticket) = status_of(&client, name).await?;
+        let explain = format!("see `sitegate explain {name}`");
+        let (Some(holder), Some(forecast)) = (ticket.holder, ticket.forecast) else {
+            return Err(refusal(format!("no site holds {name} under a lease"), &explain));
+        };
+        if is_remote || holder != status.member {
+            return Err(refusal(
+                format!("a drill tests the fence plan of {holder}"),
+                "run it as root at that site",
+            ));
+        }
+        if let Some(leader) = ticket.with {
+            return Err(refusal(format!("{name} fails over only with {leader}"), "drill that ticket"));
+        }
+        if let Some(problem) = Verdict::of(&status).problems.first() {
+            return Err(refusal(
+                format!("the formation is not healthy: {}", problem.text),
+                "see `sitegate status`",
+            ));
+        }
+        let (Takeover::Timed, Forecast { successor: Some(successor), within_ms: Some(bound_ms), .. }) =
+            (ticket.takeover, forecast)
+        else {
+            return Err(refusal(format!("no site would take over {name} by itself"), &explain));
+        };
+        let socket = args.fenced_socket.clone().unwrap_or_else(fence_socket);
+        fence::judge(&fence::try_plans(&socket, Some(name)).await?)
+            .map_err(|failure| refusal(failure.text().to_owned(), "see `sitegate fence test`"))?;
+        let drill = Self {
+            args,
+            client,
+            holder,
+            token: ticket.token,
+            successor,
+            expire_ms: ticket.expire_ms,
+            bound_ms,
+        };
+        drill.try_move(&drill.successor).await?;
+        Ok(drill)
+    }
+
+    fn confirm(&self) -> Result<(), Failure> {
+        let Self { args: DrillArgs { ticket, yes, .. }, holder, successor, .. } = self;
+        let statement = format!(
+            "This stops {ticket} for up to {}, plus its start at {successor}.\n\
+             {holder} fences it as in a real failover: data that {successor} lacks then may be lost.",
+            length(self.bound_ms.saturating_sub(self.expire_ms))
+        );
+        if *yes {
+            errln!("{statement}");
+            return Ok(());
+        }
+        if !is_interactive() {
+            return Err(Failure::new(
+                Exit::Usage,
+                "a drill needs confirmation, but standard input is not a terminal",
+            )
+            .hint("add --yes"));
+        }
+        Questions { statement, questions: vec![("Type `yes` to continue: ".to_owned(), "yes".to_owned())] }
+            .ask()
+    }
+
+    async fn tell(&self, step: DrillStep) -> Result<bool, Failure> {
+        let request = DrillRequest { ticket: self.args.ticket.to_string(), token: self.token, step };
+        Ok(self.client.drill(&request).await.map_err(too_old)?.drill)
+    }
+
+    /// Begins the drill, and follows it to its end. Returns what has gone wrong, if anything.
+    async fn watch(&self, times: &mut Times) -> Result<Option<String>, Failure> {
+        let (name, holder, began) = (&self.args.ticket, &self.holder, Instant::now());
+        let mark = |what: String| {
+            let elapsed = began.elapsed();
+            print(&format!("{:5.1}s  {what}\n", elapsed.as_secs_f64()))
+                .map(|()| u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX))
+        };
+        if !self.tell(DrillStep::Begin).await? {
+            return Err(refusal(format!("{name} has changed since it was checked"), "repeat the command"));
+        }
+        mark(format!("{holder} stopped renewing {name}"))?;
+        // The holder ends the drill in time.
+        let site = loop {
+            sleep(LOOK_EVERY).await;
+            let (_, ticket) = status_of(&self.client, name).await?;
+            let Some(local) = ticket.local else { continue };
+            let is_same = ticket.token == self.token;
+            if is_same && local.state == LocalState::Held && !local.drill {
+                let text = format!(
+                    "{holder} has cancelled the drill, and keeps {name}: a member was lost, or a command came"
+                );
+                return Err(Failure::new(Exit::Refused, text).hint("see `sitegate history`"));
+            }
+            if times.stopped.is_none() && (!is_same || local.state != LocalState::Held) {
+                times.stopped = Some(mark(format!("{holder} lost the lease"))?);
+            }
+            if times.fenced.is_none() && matches!(local.state, LocalState::Stopped | LocalState::Idle) {
+                times.fenced = Some(mark(format!("{holder} fenced {name}"))?);
+            }
+            match ticket.holder {
+                Some(_) if is_same || !ticket.chosen => {}
+                Some(site) if site != *holder => break site,
+                Some(_) => return Ok(Some(format!("no site took over, so {holder} took {name} back"))),
+                None => return Ok(Some(format!("{holder} released {name}"))),
+            }
+            if began.elapsed() > Duration::from_millis(self.bound_ms) + self.args.timeout.get() {
+                return Ok(Some("no site took over".to_owned()));
+            }
+        };
+        times.acquired = Some((mark(format!("{site} acquired {name}"))?, site.clone()));
+        let query = StartsQuery { site: site.clone(), ticket: Some(name.to_string()) };
+        if let Err(failure) = give::until_started(self.client.clone(), query, self.args.timeout.get()).await {
+            return Ok(Some(failure.text().to_owned()));
+        }
+        times.recovered = Some(mark(format!("{name} runs at {site}"))?);
+        Ok(None)
+    }
+
+    /// The first level of the fence plan that failed.
+    async fn failed_level(&self) -> Result<Option<String>, Failure> {
+        let query = HistoryQuery { ticket: Some(self.args.ticket.to_string()), limit: None };
+        let entries = self.client.history(&query).await?.entries;
+        let failed = entries
+            .into_iter()
+            .find(|entry| entry.kind == "fence-level-failed" && entry.detail["token"] == self.token);
+        Ok(failed.map(|entry| entry.text))
+    }
+
+    fn move_request(&self, site: &str) -> (CommandRequest, WaitArgs) {
+        let (ticket, site, reason) =
+            (Some(self.args.ticket.to_string()), Some(site.to_owned()), Some("drill".to_owned()));
+        let request = CommandRequest { ticket, site, reason, ..CommandRequest::new(Command::Move) };
+        (request, WaitArgs::for_long(self.args.place.clone(), self.args.timeout))
+    }
+
+    async fn try_move(&self, site: &str) -> Result<(), Failure> {
+        let (request, wait) = self.move_request(site);
+        obtain(CommandRequest { dry_run: true, ..request }, &wait).await.map(drop)
+    }
+
+    /// Moves the ticket once `site` is ready for it: a database has to catch up first.
+    async fn move_to(&self, site: &str) -> Result<(), Failure> {
+        let mut shown = Waiting::new();
+        let ready = async {
+            while let Err(failure) = self.try_move(site).await {
+                if failure.exit != Exit::Refused {
+                    break;
+                }
+                shown.waits_for(failure.text());
+                sleep(LOOK_EVERY * 10).await;
+            }
+        };
+        // The move itself reports whatever is still in its way.
+        let _ = timeout(self.args.timeout.get(), ready).await;
+        drop(shown);
+        let (request, wait) = self.move_request(site);
+        give::run(request, &GiveArgs::until_started(), &wait).await
+    }
+}
+
+impl Times {
+    fn lateness(&self, bound_ms: u64, within: Option<Period>) -> Option<String> {
+        let seen_within = 2 * LOOK_EVERY;
+        let exceeds = |ms: u64, limit: Duration| Duration::from_millis(ms) > limit;
+        if self
+            .acquired
+            .as_ref()
+            .is_some_and(|(ms, _)| exceeds(*ms, Duration::from_millis(bound_ms) + seen_within))
+        {
+            return Some(format!("the takeover took longer than the forecast of {}", length(bound_ms)));
+        }
+        let within = within?.get();
+        exceeds(self.recovered?, within).then(|| format!("the recovery took longer than {within:?}"))
+    }
+
+    fn result(&self, fault: Option<&str>) -> String {
+        let measured = self.recovered.map(|ms| {
+            let seconds = |ms| Duration::from_millis(ms).as_secs_f64();
+            format!(
+                "recovered in {:.1} s, down for {:.1} s",
+                seconds(ms),
+                seconds(ms - self.stopped.unwrap_or_default())
+            )
+        });
+        let parts: Vec<&str> = fault.into_iter().chain(measured.as_deref()).collect();
+        format!("{}: {}", if fault.is_none() { "PASSED" } else { "FAILED" }, parts.join("; "))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_late_takeover_or_start_fails() {
+        let times = Times {
+            stopped: Some(19_000),
+            fenced: None,
+            acquired: Some((28_200, "lyon".into())),
+            recovered: Some(29_400),
+        };
+        assert_eq!(times.lateness(30_000, "30s".parse().ok()), None);
+        assert_eq!(times.result(None), "PASSED: recovered in 29.4 s, down for 10.4 s");
+        assert!(times.lateness(27_000, None).unwrap().contains("forecast"));
+        let late = times.lateness(30_000, "29s".parse().ok());
+        assert!(
+            times
+                .result(late.as_deref())
+                .starts_with("FAILED: the recovery took longer than 29s; recovered in")
+        );
+    }
+}

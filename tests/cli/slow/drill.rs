@@ -1,0 +1,44 @@
+//! `sitegate drill` and `tune` against real daemons.
+
+use super::formation::{Formation, Setup};
+
+fn formation() -> Formation {
+    let resources = "[resource.db]\nfence = [{ driver = \"command\", command = [\"/bin/true\"], within = \"300ms\" }]\nlast-level-may-fail = true\n";
+    let formation = Formation::start_with(Setup { resources: resources.to_owned(), ..Setup::default() });
+    formation.wait_until("paris", "all is well", |status| {
+        status["problems"].as_array().is_some_and(Vec::is_empty)
+    });
+    formation
+}
+
+#[test]
+fn a_drill_fails_over_moves_back_and_is_remembered() {
+    let formation = formation();
+    formation.fails("lyon", "drill db --yes", 1, &["fence plan of paris", "nothing was changed"]);
+    formation.fails("paris", "drill db", 2, &["--yes"]);
+    let drilled = formation.run("paris", "drill db --yes --within 1s");
+    for line in ["paris fenced db", "lyon acquired db", "db runs at lyon", "FAILED: the ", "recovered in "] {
+        assert!(drilled.out.contains(line) && drilled.code != Some(0), "{line}: {drilled:?}");
+    }
+    assert_eq!(formation.db("paris").0, "paris");
+    assert_eq!(formation.status("paris")["tickets"][0]["takeovers"], 0);
+    let history = formation.ok("tiebreak", "history db");
+    assert!(history.contains("failed over paris → lyon: a drill at paris; down for"), "{history}");
+    assert!(formation.ok("lyon", "explain db").contains("db drill FAILED: "));
+    assert!(formation.metrics("paris").contains("sitegate_drills_failed_total 1"));
+    assert!(formation.ok("lyon", "tune db").contains("Fences after a lost lease: 1."));
+}
+
+#[test]
+fn a_lost_member_cancels_a_drill_and_bars_the_next() {
+    let mut formation = formation();
+    let before = formation.db("paris");
+    let mut drill = formation.spawn("paris", "drill db --yes");
+    formation
+        .wait_until("paris", "the drill begins", |status| status["tickets"][0]["local"]["drill"] == true);
+    formation.kill("lyon");
+    assert_eq!(drill.0.wait().unwrap().code(), Some(1));
+    formation.wait_for_warning("paris", "lyon");
+    formation.fails("paris", "drill db --yes", 1, &["not healthy"]);
+    assert_eq!(formation.db("paris"), before);
+}
