@@ -53,8 +53,8 @@ def archive(lab: PostgresLab) -> Iterator[None]:
 
 @contextlib.contextmanager
 def extra_replica(lab: PostgresLab) -> Iterator[None]:
-    clone = "rm -rf /tmp/replica; pg_basebackup -c fast -D /tmp/replica; cd /tmp/replica; touch standby.signal pg_hba.conf postgresql.conf"
-    own = "echo \"primary_conninfo = 'host=$PGHOST application_name=reports'\" >postgresql.auto.conf"
+    clone = "rm -rf /tmp/replica; pg_basebackup -c fast -D /tmp/replica; cd /tmp/replica; touch standby.signal postgresql.conf"
+    own = "echo \"primary_conninfo = 'host=$PGHOST application_name=reports'\" >postgresql.auto.conf; echo local all all peer >pg_hba.conf"
     with at_desk(lab, "replica", f"{clone}; {own}; exec postgres -D . -k /tmp -h ''"):
         streams = "SELECT 1 FROM pg_stat_replication WHERE application_name = 'reports'"
         until("the replica streams", lambda: any(lab.sql(host, streams) for host in lab.sites), PATIENCE_S)
