@@ -7,6 +7,8 @@ Shares no code with the daemons. `judge` is a function of what was recorded, so 
 import statistics
 from collections import defaultdict, namedtuple
 
+from ledger import Span, ledger
+
 # A pause in a ticket's writes that counts as nobody having written: seven of the writer's periods.
 PAUSE_S = 0.3
 # Recovered is what has been written so long without a pause.
@@ -95,6 +97,16 @@ def covered(stretches, begin, end):
     return sum(max(0.0, min(to, end) - max(since, begin)) for since, to in stretches)
 
 
+def outages_of(writes, tenures, ticket, begin, end):
+    """When nothing was written: between tenures, and within one for longer than a busy machine explains."""
+    stretches = stretches_of(writes, ticket)
+    pauses = [Span(before[1], after[0]) for before, after in zip(stretches, stretches[1:] + [[end]])]
+    is_within_tenure = lambda pause: any(t.first <= pause.begin and pause.end <= t.last for t in tenures)
+    # Only the write that fails to come begins an outage.
+    return [Span(pause.begin + PAUSE_S, pause.end) for pause in pauses if begin <= pause.begin < end
+            and pause.end - pause.begin > (STEADY_S if is_within_tenure(pause) else PAUSE_S)]
+
+
 def judge(writes, events, tickets, bound_s):
     """The verdict on a run, as a dictionary that JSON can hold."""
     tenures = tenures_of(writes)
@@ -113,9 +125,13 @@ def judge(writes, events, tickets, bound_s):
     changes = [change for ticket in tickets for change in zip(tenures[ticket], tenures[ticket][1:])]
     moves = [event for event in events if event["event"] == "moved"]
     asked = sum(was_asked_for(newer, moves) for _, newer in changes)
+    plan = next((event for event in events if event["event"] == "plan" and "roles" in event), None)
+    downtime = ledger({t: outages_of(writes, tenures[t], t, begin, end) for t in tickets}, events, plan) if plan else {}
+    needless = [f"{part['ticket']} was down for {part['seconds']} needless seconds at {part['at']} s" for part in downtime.get("needless", [])] \
+        + [f"{reset['member']} was reset needlessly at {reset['at']} s" for reset in downtime.get("needless_resets", [])]
     why = ([f"{len(overlaps)} overlaps in the shared file"] if overlaps else []) \
         + ([f"{len(doubles)} looks at the process table found writers of two sites"] if doubles else []) \
-        + ([f"{len(tokens)} tokens did not grow"] if tokens else []) + hung \
+        + ([f"{len(tokens)} tokens did not grow"] if tokens else []) + hung + needless \
         + [f"the lab failed: {event['what']}" for event in events if event["event"] == "failed"] \
         + ([] if faults or not any(e["event"] == "plan" and e["faults"] for e in events) else ["no fault was begun"]) \
         + [f"{ticket} was never written" for ticket in tickets if not tenures[ticket]]
@@ -133,7 +149,7 @@ def judge(writes, events, tickets, bound_s):
             "n": len(disturbed), "undisturbed": len(recoveries) - len(disturbed)},
         "recoveries_ms": disturbed,
         "availability": round(statistics.mean(shares.values()), 4) if shares else None,
-        "seconds": round(end - begin, 1),
+        "seconds": round(end - begin, 1), **downtime,
     }
 
 

@@ -37,6 +37,8 @@ class Formation:
     has_commands = True
     # Whether members know each other by host name (names.py).
     has_names = False
+    # Those whose holder may run alone.
+    lone_tickets = ()
 
     def __init__(self, options, network, ground, logs, writes, clock):
         self.programs, self.pretend, self.levels = options.programs, options.pretend, bool(options.fencing)
@@ -86,12 +88,13 @@ class Formation:
         for node, (name, role) in enumerate(self.roles.items(), 1):
             where = host(name) if self.has_names else address(node)
             text += f'\n[[member]]\nid = {node}\nname = "{name}"\nrole = "{role}"\naddress = ["{where}"]\n'
-        # Takeovers without end: pausing a ticket that flaps would be the end of the run.
+        # Takeovers without end: delaying a ticket that flaps would be the end of the run.
         text += (f'\n[ticket-defaults]\nexpire = "{ms(self.times.expire_s)}"\nacquire-after = "{ms(self.times.acquire_after_s)}"\n'
                  "takeover-limit = 1000000\n")
         for index, ticket in enumerate(self.tickets):
             order = [self.sites[(index + k) % len(self.sites)] for k in range(len(self.sites))]
             text += f"\n[ticket.{ticket}]\norder = {json.dumps(order)}\n"
+            text += 'without-quorum = "run-if-alone"\n' if ticket in self.lone_tickets else ""
         return text + "".join(f"\n[ticket.{ticket}]\norder = {json.dumps(self.sites)}\n" for ticket in self.idle)
 
     def member_toml(self, name):

@@ -78,8 +78,10 @@ class Lab:
         def work():
             names.serve(self.network, {name: machine.node for name, machine in self.machines.items()}, self.formation.ground)
             self.formation.has_names = True
+            self.formation.lone_tickets = self.tickets[1::2]
             self.bring_up(lambda index: self.sites[index % len(self.sites)])
-            self.log("plan", faults=self.options.faults, seed=self.options.seed, members=self.options.members)
+            self.log("plan", faults=self.options.faults, seed=self.options.seed, members=self.options.members,
+                     roles=self.formation.roles, failover_s=self.failover_s + self.options.times.expire_s / 2)
             Nemesis(self, self.chance, self.options.faults, self.say).run()
             self.end()
         return self.judged(work)
@@ -202,6 +204,7 @@ class Lab:
         mine = [ticket for ticket, write in self.tail.last.items() if write.site == site]
         expire_s = self.options.times.expire_s
         for ticket in mine:
+            self.log("revoke", ticket=ticket)
             done, said = self.formation.revoke(ticket, site)
             if not done:
                 self.hung(f"{ticket} is not revoked: {said}")

@@ -68,7 +68,7 @@ class Nemesis:
             self.pause(began + at - time.monotonic())
             _, _, kind, fault = drawn[number]
             if what == 0:
-                self.lab.log("begin", kind=kind, id=fault.key, **fault.detail)
+                self.lab.log("begin", kind=kind, id=fault.key, harmless=fault.is_harmless, **fault.detail)
                 fault.begin()
             else:
                 fault.heal()

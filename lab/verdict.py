@@ -25,7 +25,8 @@ def merge(seed, directory, sizes):
         "why": [f"{part.get('members')} members: {why}" for part in parts for why in part["why"]],
         "seed": seed, "directory": str(directory), "faults": total("faults"),
         "by_kind": dict(sorted(kinds.items())), "overlaps": total("overlaps"), "hung": total("hung"),
-        "losses": total("losses"),
+        "losses": total("losses"), "needless_s": round(total("needless_s"), 2),
+        "charged_s": round(sum(sum(part.get("charged_ms", {}).values()) for part in parts) / 1000, 1),
         "recovery_ms": {
             "min": min(recovered, default=None), "max": max(recovered, default=None), "n": len(recovered),
             "median": round(statistics.median(recovered)) if recovered else None,
@@ -42,6 +43,7 @@ def summary(verdict):
     lines = [f"{verdict['faults']} faults: " + ", ".join(f"{n} {kind}" for kind, n in verdict["by_kind"].items()),
              f"{verdict['overlaps']} overlaps, {verdict['hung']} hung, {verdict['losses']} losses in "
              f"{verdict['tenures']} tenures, {verdict['lines']} lines, {verdict['seconds']:.0f} s",
+             f"downtime of all tickets: {verdict['charged_s']} s charged to faults and commands, {verdict['needless_s']} s needless",
              f"{verdict['fence_failures']} rounds of fence plans failed",
              f"recovery after healing: {recovery['min']} to {recovery['max']} ms, median {recovery['median']}, "
              f"bound {recovery['bound']}; availability {verdict['availability']}",
