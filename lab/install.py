@@ -13,7 +13,9 @@ from typing import Any
 
 import packages
 from install_lab import INSTALL, OPERATIONS, SITES, InstallLab
+from install_outages import Outages, put_state_on_a_disk
 from install_servers import Gated
+from lifecycle import WRITER
 from lifecycle_lab import PATIENCE_S, Host, Say, chosen, start
 from machine import HERE, until
 from network import Network
@@ -197,8 +199,17 @@ def packaged(server: Server, lab: InstallLab) -> None:
     Gated(lab, server).play()
 
 
+def outages(lab: InstallLab) -> None:
+    put_state_on_a_disk(lab)
+    prepare(lab, {UNIT: f"--command '{WRITER}'"})
+    lab.follow(INSTALL, JOIN)
+    lab.follow(INSTALL, GRANT)
+    lab.expect_at("paris")
+    Outages(lab).play()
+
+
 SCENARIOS: dict[str, Callable[[InstallLab], None]] = {
-    scenario.__name__.replace("_", "-"): scenario for scenario in (verbatim, quick, obstacles, operations, command, pacemaker, by_hand)
+    scenario.__name__.replace("_", "-"): scenario for scenario in (verbatim, quick, obstacles, operations, command, pacemaker, by_hand, outages)
 } | {server.package: partial(packaged, server) for server in SERVERS}
 
 
