@@ -8,7 +8,7 @@ from pathlib import Path
 from lifecycle_lab import PATIENCE_S, Host
 from machine import until
 from postgres_lab import PostgresLab, expect
-from postgres_scenarios import REWOUND, Figures, Scenario, delete_kept, diverge, leave_behind, paused
+from postgres_scenarios import CLONED, REWOUND, Figures, Scenario, delete_kept, diverge, leave_behind, paused
 
 # More subtransactions than a snapshot holds.
 OVERFLOW = "".join(f"SAVEPOINT s; INSERT INTO commits VALUES ({-1000 - number}); " for number in range(100))
@@ -178,6 +178,50 @@ def move_with_backlog(lab: PostgresLab, primary: Host, standby: Host) -> Figures
     return None
 
 
+def hung_archiver(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
+    """`archive_command` never returns, so the primary's shutdown would not end."""
+    with archiving(lab):
+        command = "ALTER SYSTEM SET archive_command = 'sleep 3600'"
+        lab.sql(primary, command, "SELECT pg_reload_conf()", "SELECT pg_sleep(0.5)", "SELECT pg_switch_wal()")
+        until("the archiver hangs", lambda: lab.pids(primary, "^sleep 3600"), PATIENCE_S)
+        figures = paused(lab, lambda: lab.move_to(standby), standby)
+        expect(primary.is_running(), f"{primary.name} was not reset")
+        lab.heal()
+        for host in lab.sites:
+            lab.sql(host, "ALTER SYSTEM RESET archive_command", "SELECT pg_reload_conf()")
+        lab.move_to(primary)
+    return figures
+
+
+def own_archives(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
+    """Each server archives into a directory of its own, also as a standby, and refuses to overwrite. The primary's host is shut down."""
+    there = "/var/lib/postgresql/archive"
+    for host in lab.sites:
+        host.run(*as_postgres(lab, f"mkdir -p {there}"))
+    with restarted_with(lab, f"archive_mode = always\narchive_command = 'test ! -f {there}/%f && cp %p {there}/%f'\narchive_timeout = 300"):
+        figures = paused(lab, primary.shut_down, standby)
+        primary.expect_off()
+        lab.heal()
+        lab.move_to(primary)
+    for host in lab.sites:
+        host.run("rm", "-r", there)
+    return figures
+
+
+def rewind_without_wal(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
+    """The former primary lacks the segment with the last common checkpoint, so `pg_rewind` fails."""
+    clones = lab.logged(primary, CLONED)
+    primary.run("systemctl", "disable", "sitegate-postgres")
+    diverge(lab, primary, standby)
+    primary.boot()
+    primary.run(*as_postgres(lab, f"find {lab.data}/pg_wal -maxdepth 1 -type f ! -name '*.history' -delete"))
+    primary.run("systemctl", "enable", "--now", "sitegate-postgres")
+    lab.heal()
+    expect(lab.logged(primary, CLONED) > clones, "a base backup follows")
+    delete_kept(lab, primary)
+    return None
+
+
 def wrong_settings(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
     file = f"{lab.etc}/conf.d/typo.conf"
     standby.run("sh", "-c", f"echo 'work_memory = 64MB' >{file}")
@@ -285,6 +329,9 @@ SCENARIOS: list[Scenario] = [
     savepoints,
     archived_timelines,
     move_with_backlog,
+    hung_archiver,
+    own_archives,
+    rewind_without_wal,
     wrong_settings,
     blocked_replay,
     revoked,
