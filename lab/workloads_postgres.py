@@ -13,6 +13,7 @@ import postgres_scenarios
 import postgres_setups
 from lifecycle_lab import PATIENCE_S, Say, units
 from machine import until
+from postgres_availability import availability
 from postgres_lab import MANUAL, PostgresLab, expect
 from postgres_patroni import beside_patroni
 from postgres_random import random_faults
@@ -22,9 +23,9 @@ PACKAGES = f"{install.PACKAGES} postgresql procps curl"
 MODULES = (postgres_scenarios, postgres_setups, postgres_archives, postgres_operations)
 SCENARIOS = {
     each.__name__.replace("_", "-"): each
-    for each in (*(scenario for module in MODULES for scenario in module.SCENARIOS), random_faults, beside_patroni)
+    for each in (*(scenario for module in MODULES for scenario in module.SCENARIOS), random_faults, beside_patroni, availability)
 }
-ON_REQUEST = ("beside-patroni",)
+ON_REQUEST = ("beside-patroni", "availability")
 # `expire` and `acquire-after` in seconds. The first pair leaves a busy machine more time to fence.
 TIMERS, MEASURED_TIMERS = (4, 4), (3, 2)
 FAILURES = (RuntimeError, TimeoutError, subprocess.SubprocessError, units.Failed)
@@ -36,7 +37,7 @@ def inside(options: Namespace, ground: Path, say: Say) -> dict[str, Any]:
     name = "the set-up"
     try:
         lab.prepare()
-        if names != ["manual"]:
+        if names not in (["manual"], ["availability"]):
             lab.shorten(*(MEASURED_TIMERS if "beside-patroni" in names else TIMERS))
         lab.start()
         for lab.run_number in range(1, options.runs + 1):
