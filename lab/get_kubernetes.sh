@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Fills a directory for `run.py --suite kubernetes --kubernetes DIRECTORY`: Kubernetes and Helm from conda-forge, and etcd,
+# Fills a directory for `python3 -m lab --suite kubernetes --kubernetes DIRECTORY`: Kubernetes and Helm from conda-forge, and etcd,
 # containerd, runc, the CNI plugins and BusyBox from Debian. Nothing is installed. Needs micromamba.
 #
 #   get_kubernetes.sh DIRECTORY

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Unpacks Debian 13's Pacemaker 3.0, corosync, pcs 0.12 and crmsh into a directory, for `run.py --cluster-stack DIRECTORY`.
+# Unpacks Debian 13's Pacemaker 3.0, corosync, pcs 0.12 and crmsh into a directory, for `python3 -m lab --cluster-stack DIRECTORY`.
 # Nothing is installed. The packages come from the Debian mirror that this machine's apt is configured with.
 #
 #   get_pacemaker.sh DIRECTORY

@@ -40,7 +40,7 @@ def main() -> int:
         parser.error("chromium is not on PATH (Debian: apt-get install chromium)")
     enter_environment()
 
-    sys.path.append(str(ROOT / "lab"))
+    sys.path.append(str(ROOT))
     import checks
     import measure
     import screenshot

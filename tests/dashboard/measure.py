@@ -7,7 +7,7 @@ from pathlib import Path
 
 from stage import Stage, stage
 
-from crowd import ticket_names
+from lab.rig.crowd import ticket_names
 
 AIM_MS = 1000
 RUNS = 10

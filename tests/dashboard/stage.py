@@ -11,8 +11,8 @@ from pathlib import Path
 
 from playwright.sync_api import Page, expect, sync_playwright
 
-from crowd import MEMBERS, Crowd
-from machine import until
+from lab.rig.crowd import MEMBERS, Crowd
+from lab.rig.machine import until
 
 # Generous, for a loaded machine. Nothing waits this long unless it fails.
 PATIENCE_S = 90

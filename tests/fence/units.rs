@@ -1,5 +1,5 @@
 //! Units of systemd, as far as that can be tried on whatever machine this is: with a systemd that knows no such unit, or with none.
-//! What a real one does is in tests/units.py.
+//! What a real one does is in lab/suites/units/main.py.
 
 use sitegate_fence_client::status::Found;
 use sitegate_fence_client::wire::{Incarnation, Notice, Token};

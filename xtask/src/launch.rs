@@ -21,12 +21,13 @@ pub(crate) fn playground(arguments: Vec<OsString>) -> Result<(), Error> {
 }
 
 pub(crate) fn lab(arguments: Vec<OsString>) -> Result<(), Error> {
-    python("lab/run.py", "release", arguments)
+    python("lab", "release", arguments)
 }
 
-/// Runs a script of the project with all programs.
-fn python(script: &str, profile: &str, arguments: Vec<OsString>) -> Result<(), Error> {
-    let mut python = script_command(script);
+/// Runs a module of the lab with all programs.
+fn python(module: &str, profile: &str, arguments: Vec<OsString>) -> Result<(), Error> {
+    let mut python = Command::new("python3");
+    python.env("PYTHONPATH", root()).args(["-B", "-m", module]);
     if arguments.iter().any(|argument| argument == "kubernetes" || argument == "--suite=kubernetes") {
         build("sitegate-kubernetes", profile, &["--bins"])?;
     }
@@ -34,21 +35,19 @@ fn python(script: &str, profile: &str, arguments: Vec<OsString>) -> Result<(), E
     become_it(python)
 }
 
-fn script_command(script: &str) -> Command {
-    let mut python = Command::new("python3");
-    python.arg("-B").arg(PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..").join(script));
-    python
+fn root() -> PathBuf {
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
 /// The script builds the programs itself, after it has checked its arguments and tools.
 pub(crate) fn package(arguments: Vec<OsString>) -> Result<(), Error> {
-    let mut python = script_command("packaging/build.py");
-    python.args(arguments);
+    let mut python = Command::new("python3");
+    python.arg("-B").arg(root().join("packaging/build.py")).args(arguments);
     become_it(python)
 }
 
 pub(crate) fn bench(arguments: Vec<OsString>) -> Result<(), Error> {
-    python("lab/bench.py", "dist", arguments)
+    python("lab.bench.tickets", "dist", arguments)
 }
 
 /// The directory with these programs of the package, built in that profile.

@@ -23,9 +23,9 @@ enum Routine {
     Playground(Forwarded),
     /// Plant one bug after the other, and report what killed each
     Mutants(mutants::Arguments),
-    /// Build all programs in release and inject faults in namespaces, as root: `lab/run.py ARGS`
+    /// Build all programs in release and inject faults in namespaces, as root: `python3 -m lab ARGS`
     Lab(Forwarded),
-    /// Build all programs as they are shipped and measure what many tickets cost: `lab/bench.py ARGS`
+    /// Build all programs as they are shipped and measure what many tickets cost: `python3 -m lab.bench.tickets ARGS`
     Bench(Forwarded),
     /// Build the .deb and .rpm packages, the tarball and the arbitrator's OCI image: `packaging/build.py ARGS`
     Package(Forwarded),

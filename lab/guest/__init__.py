@@ -1,0 +1,1 @@
+"""Programs that run inside the machines. They import nothing but each other."""

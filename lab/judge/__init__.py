@@ -1,0 +1,1 @@
+"""Verdicts from what was recorded, without a word from the daemons."""

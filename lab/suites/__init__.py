@@ -1,0 +1,1 @@
+"""Each folder declares a `SUITE`."""

@@ -1,0 +1,30 @@
+"""Sites that are real Pacemaker clusters."""
+
+from lab.suite import BESIDE, CLUSTER_NEEDS, PACKAGE, RUNS, STACK, Ci, Suite, option, switch
+from lab.suites.pacemaker import main, stops
+
+SUITE = Suite(
+    main.run,
+    main.inside,
+    [*main.SCENARIOS, *stops.SCENARIOS],
+    [
+        RUNS,
+        PACKAGE,
+        BESIDE,
+        STACK,
+        option("--hold", "seconds for which `many-lost` holds its tickets before it loses them", type=float, default=30),
+        switch("--promotable", "gate the promoted role of a clone, not a resource"),
+        switch("--postgresql", "gate Debian's PostgreSQL too, and write into it"),
+        option("--arbitrators", "of the formation", type=int, default=1, choices=[1, 2]),
+        switch("--both", "lyon has two nodes as well"),
+    ],
+    CLUSTER_NEEDS,
+    [
+        Ci("pacemaker", "pacemaker", "--runs 1 --scenarios moved,daemon-killed,granted-by-hand,no-constraint,comments,high-epoch,runnable"),
+        Ci(
+            "pacemaker",
+            "pacemaker-3",
+            "--runs 1 --cluster-stack {scratch}/stack --scenarios moved,set-by-reference,supported-version,agent-validates",
+        ),
+    ],
+)

@@ -1,0 +1,88 @@
+"""`--suite pacemaker`: sites that are real Pacemaker clusters, paris of two nodes and lyon of one, and an arbitrator or two.
+
+At paris Pacemaker runs `sitegated` on one of the nodes, the seat; at lyon there is only one. What a ticket gates is a resource of Pacemaker that writes to the shared file, from which
+overlaps are judged, and never from what a daemon or a CIB says. Each scenario begins and ends with the ticket at paris.
+"""
+
+import json
+import re
+from datetime import datetime
+
+from lab.suites.pacemaker import cib as pacemaker_cib
+from lab.suites.pacemaker import stops as pacemaker_stops
+from lab.judge.history import read_events
+from lab.suites.pacemaker.lab import PacemakerLab
+from lab.suites.pacemaker.scenarios import SCENARIOS, fits
+
+SCENARIOS |= pacemaker_cib.SCENARIOS
+
+FENCE = re.compile(r"^(\S+) .*?(fencing|fenced: the resource no longer runs here) ticket=(\S+) token=(\d+) reason=deadline")
+
+
+def fences_of(directory):
+    """ms from each deadline until the proof that nothing runs, by the logs of the fence daemons; those that Pacemaker could prove."""
+    took = []
+    for log in directory.glob("nodes/*.sitegate-fenced.log"):
+        began = {}
+        for found in filter(None, map(FENCE.match, log.read_text().splitlines())):
+            at, what, *tenure = found.groups()
+            at = datetime.fromisoformat(at.replace("Z", "+00:00"))
+            if what == "fencing":
+                began[tuple(tenure)] = at
+            elif tuple(tenure) in began:
+                took.append(round((at - began.pop(tuple(tenure))).total_seconds() * 1000))
+    return sorted(took)
+
+
+def failed_levels(directory):
+    """What the fence daemons say of levels that failed, which is why a site is reset."""
+    return [f"{log.name}: {line}" for log in sorted(directory.glob("nodes/*.sitegate-fenced.log"))
+            for line in log.read_text().splitlines() if "a level of the fence plan failed" in line]
+
+
+def inside(options, ground, say):
+    """One formation, and all scenarios so many times."""
+    if not hasattr(options, "pacemaker"):
+        return pacemaker_stops.inside(options, ground, say)
+    lab = PacemakerLab(options, ground, options.directory, say)
+
+    def work():
+        for number in range(1, options.runs + 1):
+            for name in options.pacemaker.split(","):
+                began = lab.log("begin", kind=name, id=name, member="paris")
+                SCENARIOS[name](lab)
+                say(f"run {number}: {name} {lab.log('heal', kind=name, id=name) - began:.1f} s")
+        return "paris"
+    verdict = lab.judged(work)
+    if not verdict["ok"]:
+        verdict["why"] += failed_levels(options.directory)
+    moves = [event["voting_s"] for event in read_events(options.directory / "history.jsonl") if event["event"] == "seat moved"]
+    verdict.update(fenced_ms=fences_of(options.directory), seat_voting_s=sorted(moves))
+    return verdict
+
+
+def run(options, directory, spawn, wait, say):
+    names = options.scenarios.split(",") if options.scenarios else [
+        name for name in SCENARIOS if fits(name, options)]
+    names = [name for name in names if name not in pacemaker_stops.SCENARIOS]
+    if not names:
+        return pacemaker_stops.run(options, directory, spawn, wait, say)
+    if unknown := [name for name in names if name not in SCENARIOS]:
+        say(f"error: no such scenario: {', '.join(unknown)}; there are {', '.join([*SCENARIOS, *pacemaker_stops.SCENARIOS])}")
+        return 2
+    if unfit := [name for name in names if not fits(name, options)]:
+        say(f"error: {', '.join(unfit)}: `many-lost` and `slow-beside` need --beside, and `seat-dead-alone` --arbitrators 2")
+        return 2
+    if directory.resolve().parts[1:2] in [(top,) for top in ("etc", "usr", "var", "run", "mnt")]:
+        say(f"error: the nodes cannot write to {directory}, because each has its own /{directory.resolve().parts[1]}; use a directory in /tmp")
+        return 2
+    say(f"{options.runs} runs of {', '.join(names)}, in {directory}")
+    ended = wait([spawn(options, directory / "pacemaker", 3, pacemaker=",".join(names), runs=options.runs)])
+    path = directory / "pacemaker/verdict.json"
+    verdict = json.loads(path.read_text()) if path.exists() else {"ok": False, "why": [ended or "no verdict"]}
+    print(json.dumps(verdict) if options.json else "\n".join(
+        [f"{'ok' if verdict['ok'] else 'NOT OK'}: {verdict.get('overlaps')} overlaps in {verdict.get('tenures')} tenures", *verdict["why"],
+         f"from a deadline to the proof that nothing runs, ms: {verdict.get('fenced_ms')}",
+         f"from the start of sitegated on another node until it votes, s: {verdict.get('seat_voting_s')}"]),
+        flush=True)
+    return pacemaker_stops.run(options, directory, spawn, wait, say) if verdict["ok"] else 1

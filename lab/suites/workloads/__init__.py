@@ -1,0 +1,22 @@
+"""Real services under tickets."""
+
+from lab.suite import FAULTS, HOST_NEEDS, PACKAGE, RUNS, SSH_NEEDS, Ci, Suite, path
+from lab.suites.workloads import main
+
+SERVERS = {"pg_createcluster": "postgresql", "curl": "curl", "named": "bind9", "dig": "bind9-dnsutils", "haproxy": "haproxy"}
+
+
+SUITE = Suite(
+    main.run,
+    main.inside,
+    [name for part in main.PARTS.values() for name in part.SCENARIOS],
+    [
+        RUNS,
+        FAULTS,
+        PACKAGE,
+        path("--postgres", "run the PostgreSQL in PATH/bin instead of Debian's"),
+        path("--patroni", "the program for `beside-patroni` and `availability`"),
+    ],
+    HOST_NEEDS | SSH_NEEDS | SERVERS,
+    [Ci("workloads", "workloads", "--runs 1 --scenarios move,with-move --package {package}")],
+)

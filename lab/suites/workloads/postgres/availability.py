@@ -1,0 +1,82 @@
+"""The benchmark `availability`: one series of outages, played to sitegate and to Patroni, each with its own defaults."""
+
+import itertools
+import time
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from lab.rig.hosts import PATIENCE_S, Host, expect
+from lab.rig.machine import until
+from lab.suites.workloads.postgres.commits import Client, overlaps
+from lab.suites.workloads.postgres.lab import PostgresLab
+from lab.suites.workloads.postgres.patroni import Patroni
+from lab.suites.workloads.postgres.scenarios import Figures
+
+# A shorter wait between two commits is no outage.
+OUTAGE_S = 0.5
+# After each event, so that its late effects count, and none meets the next: more than Patroni's `loop_wait`.
+SETTLE_S = 12
+# How long the standby has been down when the third host is patched, and how long that takes.
+STANDBY_DOWN_S, PATCHING_S = 40, 30
+
+
+class Series:
+    def __init__(self, lab: PostgresLab, client: Client, heal: Callable[[], tuple[Host, Host]]) -> None:
+        self.lab, self.client, self.heal = lab, client, heal
+        self.ended: list[Host] = []
+
+    def play(self) -> dict[str, Any]:
+        events: dict[str, Callable[[Host, Host], None]] = {
+            "host-dies": lambda primary, _: self.power_off(primary),
+            "patched": self.patch,
+            **{f"link-{seconds}": partial(self.cut, seconds) for seconds in (2, 10, 60)},
+            "server-dies": lambda primary, _: self.lab.signal(primary, "KILL", "bin/postgres"),
+        }
+        down, resets = {}, 0
+        for name, event in events.items():
+            primary, standby = self.heal()
+            self.expect_writes()
+            began, self.ended = time.monotonic(), []
+            event(primary, standby)
+            self.expect_writes()
+            resets += sum(not host.is_running() for host in self.lab.sites if host not in self.ended)
+            self.heal()
+            time.sleep(SETTLE_S)
+            self.expect_writes()
+            down[name] = self.down_s(began)
+            self.lab.say(f"  {name}: {down[name]} s")
+        return {"down_s": round(sum(down.values()), 1), "events": down, "resets": resets}
+
+    def expect_writes(self) -> None:
+        since = time.monotonic()
+        until("a write succeeds", lambda: self.client.writer(since), 2 * PATIENCE_S)
+
+    def down_s(self, since: float) -> float:
+        times = sorted(commit.acknowledged for commit in self.client.commits())
+        return round(sum(b - a for a, b in itertools.pairwise(times) if b > since and b - a > OUTAGE_S), 1)
+
+    def power_off(self, host: Host) -> None:
+        self.ended.append(host)
+        host.end()
+
+    def patch(self, _: Host, standby: Host) -> None:
+        self.power_off(standby)
+        time.sleep(STANDBY_DOWN_S)
+        self.power_off(self.lab.tiebreak)
+        time.sleep(PATCHING_S)
+        self.lab.tiebreak.boot()
+
+    def cut(self, seconds: int, primary: Host, standby: Host) -> None:
+        self.lab.cut(primary, [standby, self.lab.tiebreak])
+        time.sleep(seconds)
+        self.lab.reconnect()
+
+
+def availability(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
+    expect(lab.options.patroni, "--patroni names the program")
+    ours = Series(lab, lab.writing, lab.heal).play()
+    ours |= {"lost": len(lab.lost(lab.heal()[0])), "overlaps": len(overlaps(lab.writing.commits()))}
+    with Patroni(lab, {}) as patroni:
+        theirs = Series(lab, patroni.client, patroni.heal).play() | patroni.harm()
+    return {"sitegate": ours, "patroni": theirs, "ratio": round(ours["down_s"] / theirs["down_s"], 2)}
