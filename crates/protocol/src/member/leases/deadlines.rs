@@ -32,7 +32,7 @@ fn end_by(cx: &Context, tenure: &Tenure, ack: impl Fn(&Mirror) -> Option<Now>) -
         let vote = vote.filter(|vote| vote.nonce == life.nonce).map(|vote| vote.base);
         vote.max(peer.current_mirror().and_then(&ack))
     });
-    end_after(cx, bases, tenure.expire, tenure.renews_itself)
+    end_after(cx, bases, tenure.expire, tenure.renews_itself).filter(|_| !tenure.is_forgone)
 }
 
 /// The end of a cohort's lease, by the acks and listings of its supporters.
@@ -133,7 +133,8 @@ pub(crate) fn later_ends(cx: &Context, now: Now) -> Vec<(CohortId, Deadline)> {
 /// Has a tenure share the deadline of those that the same acceptors support, once the fence daemon has taken the same one for
 /// all of them.
 pub(crate) fn join_cohort(cx: &mut Context, ticket: &TicketName, tenure: &mut Tenure) {
-    let is_steady = tenure.expire == tenure.terms.expire && tenure.countdown.is_settled();
+    let is_steady =
+        tenure.expire == tenure.terms.expire && tenure.countdown.is_settled() && !tenure.is_forgone;
     let supporters = supporters_of(cx, ticket, tenure.ballot);
     let is_supported =
         supporters.keys().filter(|id| cx.settings.counts(**id)).count() >= cx.settings.majority();

@@ -3,6 +3,7 @@
 use sitegate_mutant::planted;
 use sitegate_types::{Now, Span};
 
+use super::deadlines;
 use super::tenure::Progress;
 use super::ticket::{Local, State};
 use crate::ids::{TicketName, Token};
@@ -27,13 +28,15 @@ pub(crate) fn set(
     if !on {
         return cancel(cx, ticket, local);
     }
-    let State::Held(tenure) = &local.state else { return };
+    let State::Held(tenure) = &mut local.state else { return };
     let terms = &tenure.terms;
     if local.drill.is_none() && terms.token == token && terms.takeover == Takeover::Timed {
         let (last_rank, tickets) = (cx.settings.sites().count(), cx.settings.tickets.len());
         let bound =
             cx.settings.timing.failover_max(terms.expire, terms.acquire_after, false, last_rank, tickets);
         local.drill = Some((token, now.boot.plus(bound).plus(PATIENCE)));
+        tenure.is_forgone = true;
+        deadlines::leave_cohort(cx, ticket, tenure);
         cx.note(Note::DrillBegan(ticket.clone(), token));
     }
 }

@@ -208,9 +208,6 @@ impl Renewer<'_> {
             let tenure = self.tickets.get(&ticket).and_then(|local| local.state.tenure());
             let renewed = tenure.is_some_and(|tenure| tenure.cohort.is_some());
             if !self.renews(&ticket) {
-                if renewed {
-                    self.support_changed(core::slice::from_ref(&ticket));
-                }
                 self.tickets.settle(&ticket);
                 unused.push(ticket);
             } else if renewed {

@@ -38,6 +38,8 @@ pub(crate) struct Tenure {
     pub(crate) is_confirmed: bool,
     /// Whether its deadlines need no acks.
     pub(crate) renews_itself: bool,
+    /// Whether a drill has given up the support for `ballot`, so that no answer extends it.
+    pub(crate) is_forgone: bool,
     /// The cohort that it is renewed with.
     pub(crate) cohort: Option<CohortId>,
     pub(crate) since: Now,
@@ -95,6 +97,7 @@ impl Tenure {
             is_alone: false,
             is_confirmed: terms.takeover == Takeover::Confirmed,
             renews_itself: false,
+            is_forgone: false,
             terms,
             ballot,
             votes: Some(Box::new(votes)),
@@ -151,7 +154,7 @@ impl Tenure {
         self.ballot = ballot;
         self.votes = Some(Box::new(votes));
         self.unsupported = None;
-        self.interrupted = false;
+        (self.interrupted, self.is_forgone) = (false, false);
     }
 
     /// A proposal to renew came to nothing.
