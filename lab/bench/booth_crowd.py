@@ -18,7 +18,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from lab.bench.tickets import held, latest, machine, same
-from lab.rig.crowd import MEMBERS, Crowd, free_ports, ticket_names
+from lab.rig.crowd import Crowd, ticket_names
+from lab.rig.loopback import MEMBERS, free_ports
 
 # As `sitegate import booth` has it.
 HEARTBEAT_MS = 1000
@@ -38,18 +39,18 @@ class BoothCrowd(Crowd):
         text += "".join(f"{role} = {hosts[name]}\n" for name, role in MEMBERS.items())
         text += f'ticket = "__defaults__"\n  expire = {EXPIRE_S}\n  timeout = 5\n  retries = 3\n'
         text += "".join(f'ticket = "{ticket}"\n' for ticket in self.tickets)
-        conf = self.ground / "booth.conf"
+        conf = self.directory / "booth.conf"
         conf.write_text(text)
         for program in ("booth", "geostore"):
-            (self.ground / program).symlink_to((self.programs / "sitegate").resolve())
+            (self.directory / program).symlink_to((self.programs / "sitegate").resolve())
         names = [word for name, host in hosts.items() for word in ("--name", f"{host}={name}")]
         return self.run("sitegate", "import", "booth", conf, *names)
 
     def booth(self, site, program, *arguments):
         """A command as booth's people give it; what it prints, and how long it took."""
         began = time.monotonic()
-        done = subprocess.run([self.ground / program, *arguments], capture_output=True, text=True,
-                              env=os.environ | {"SITEGATE_CONFIG": str(self.ground / site)})
+        done = subprocess.run([self.directory / program, *arguments], capture_output=True, text=True,
+                              env=os.environ | {"SITEGATE_CONFIG": str(self.directory / site)})
         if done.returncode != 0:
             raise RuntimeError(f"{program} {' '.join(arguments)}: exit code {done.returncode}: {done.stderr[-1000:]}")
         return done.stdout, time.monotonic() - began

@@ -3,7 +3,8 @@
 import statistics
 import time
 
-from lab.rig.crowd import Crowd, free_ports
+from lab.rig.crowd import Crowd
+from lab.rig.loopback import free_ports
 
 APPLIES = 5
 NEW = "second"
@@ -25,15 +26,15 @@ def apply_s(crowd: Crowd, limit: int) -> float:
     """Changes a default, so that the terms of every ticket change."""
     lines = [line for line in shown(crowd).splitlines(keepends=True) if not line.startswith("takeover-limit")]
     lines.insert(lines.index("[ticket-defaults]\n") + 1, f"takeover-limit = {limit}\n")
-    file = crowd.ground / "changed.toml"
+    file = crowd.directory / "changed.toml"
     file.write_text("".join(lines))
     return float(crowd.wish("config", "apply", file))
 
 
 def add_s(crowd: Crowd) -> float:
     """From `member add` until the new arbitrator votes, including its `init` and start."""
-    address, directory = f"127.0.0.1:{free_ports(1)[0]}", crowd.ground / NEW
-    crowd.run("sitegate", "pki", "issue", "--pki", crowd.ground / "pki", "--member", NEW)
+    address, directory = f"127.0.0.1:{free_ports(1)[0]}", crowd.directory / NEW
+    crowd.run("sitegate", "pki", "issue", "--pki", crowd.directory / "pki", "--member", NEW)
     command = ("member", "add", NEW, "--role", "arbitrator", "--address", address)
     began = time.monotonic()
     crowd.wish(*command, "--no-wait")
@@ -41,6 +42,6 @@ def add_s(crowd: Crowd) -> float:
     (directory / "formation.toml").write_text(shown(crowd))
     (directory / "member.toml").write_text(crowd.member_toml(NEW, "arbitrator", address))
     crowd.run("sitegate-arbitrator", "init", "--config", directory)
-    crowd.spawn(NEW, "sitegate-arbitrator", directory)
+    crowd.spawn((NEW, "sitegate-arbitrator"))
     crowd.wish(*command)
     return time.monotonic() - began

@@ -16,7 +16,8 @@ import tempfile
 import time
 from pathlib import Path
 
-from lab.rig.crowd import IN_MEMORY, Crowd, Unix, free_ports
+from lab.rig.crowd import IN_MEMORY, Crowd
+from lab.rig.loopback import Unix, free_ports
 from lab.rig.machine import until
 
 GRANTS = 60
@@ -49,7 +50,7 @@ def syncs(crowd):
             os.fdatasync(file)
         return time.monotonic() - began
 
-    with tempfile.TemporaryFile(dir=crowd.ground) as file:
+    with tempfile.TemporaryFile(dir=crowd.directory) as file:
         return median_ms(once)
 
 

@@ -27,7 +27,8 @@ from pathlib import Path
 
 from lab.bench.changes import changes
 from lab.bench.beside_booth import lacking, with_booth
-from lab.rig.crowd import ANSWER_S_MAX, MEMBERS, Crowd, resident_mib, ticket_names
+from lab.rig.crowd import ANSWER_S_MAX, Crowd, resident_mib, ticket_names
+from lab.rig.loopback import MEMBERS
 from lab.bench.goals import MANY, goals
 from lab.bench.grants import one_grant
 from lab.rig.leases import cohorts, deadlines

@@ -1,9 +1,5 @@
-"""A formation of real daemons on loopback with many tickets and nothing to run under them: what `tickets.py` and `booth_crowd.py` measure.
+"""A formation of real daemons on loopback with many tickets and nothing to run under them: what `tickets.py` and `booth_crowd.py` measure."""
 
-Two sites and an arbitrator, over TLS. Needs neither root nor namespaces.
-"""
-
-import http.client
 import json
 import os
 import selectors
@@ -14,45 +10,24 @@ import tempfile
 import time
 from pathlib import Path
 
-from lab import ROOT
+from lab.rig.loopback import ANSWER_S_MAX, MEMBERS, Loopback, daemons_of, free_addresses, member_tables, tls_table
 from lab.rig.machine import until
 
-MEMBERS = {"paris": "site", "lyon": "site", "tiebreak": "arbitrator"}
 IN_MEMORY = "/dev/shm" if os.path.isdir("/dev/shm") else None
 START_S_MAX = 120
-ANSWER_S_MAX = 120
-
-
-def unit_environment(program):
-    """What the unit that is shipped sets."""
-    unit = ROOT / "conf/systemd" / f"{program}.service"
-    return dict(line.removeprefix("Environment=").split("=", 1)
-                for line in unit.read_text().splitlines() if line.startswith("Environment="))
 
 
 def ticket_names(count, prefix="t"):
     return [f"{prefix}{number}" for number in range(count)]
 
 
-class Unix(http.client.HTTPConnection):
-    """HTTP over a Unix socket."""
+class Crowd(Loopback):
+    socket_name = "member.sock"
 
-    def __init__(self, path):
-        super().__init__("localhost", timeout=ANSWER_S_MAX)
-        self.path = str(path)
-
-    def connect(self):
-        self.sock = socket.socket(socket.AF_UNIX)
-        self.sock.settimeout(self.timeout)
-        self.sock.connect(self.path)
-
-
-class Crowd:
     def __init__(self, programs, ground, tickets, heartbeat_ms, expire_s, acquire_after_s):
-        self.programs, self.ground = Path(programs), Path(ground)
+        super().__init__(Path(programs), Path(ground))
         self.tickets = tickets
         self.heartbeat_ms, self.expire_s, self.acquire_after_s = heartbeat_ms, expire_s, acquire_after_s
-        self.daemons = {}
         # In memory, as /run is: a fence daemon publishes its leases there with every heartbeat.
         self.runtime = tempfile.TemporaryDirectory(prefix="sitegate-crowd.", dir=IN_MEMORY)
 
@@ -61,10 +36,10 @@ class Crowd:
     def prepare(self):
         addresses = self.addresses()
         formation = self.formation(addresses)
-        (self.ground / "formation.toml").write_text(formation)
-        self.run("sitegate", "pki", "init", "--formation", self.ground / "formation.toml", "--out", self.ground / "pki")
+        (self.directory / "formation.toml").write_text(formation)
+        self.run("sitegate", "pki", "init", "--formation", self.directory / "formation.toml", "--out", self.directory / "pki")
         for name, role in MEMBERS.items():
-            directory = self.ground / name
+            directory = self.directory / name
             directory.mkdir()
             (directory / "formation.toml").write_text(formation)
             (directory / "member.toml").write_text(self.member_toml(name, role, addresses[name]))
@@ -73,20 +48,18 @@ class Crowd:
             self.run("sitegate" if role == "site" else "sitegate-arbitrator", "init", "--config", directory)
 
     def addresses(self):
-        return {name: f"127.0.0.1:{port}" for name, port in zip(MEMBERS, free_ports(len(MEMBERS)))}
+        return free_addresses()
 
     def formation(self, addresses):
         text = f'formation = "crowd"\nheartbeat = "{self.heartbeat_ms}ms"\nrtt-max = "100ms"\n'
-        for number, (name, role) in enumerate(MEMBERS.items(), 1):
-            text += f'\n[[member]]\nid = {number}\nname = "{name}"\nrole = "{role}"\naddress = ["{addresses[name]}"]\n'
+        text += member_tables(addresses)
         text += f'\n[ticket-defaults]\nexpire = "{self.expire_s}s"\nacquire-after = "{self.acquire_after_s}s"\n'
         return text + "".join(f'\n[ticket.{ticket}]\norder = ["paris", "lyon"]\n' for ticket in self.tickets)
 
     def member_toml(self, name, role, address):
         fence = f'fence-socket = "{self.fenced_run(name)}/fenced.sock"\n' if role == "site" else ""
         return (f'name = "{name}"\nstate-dir = "state"\nruntime-dir = "{self.runtime.name}/{name}"\nsocket = "member.sock"\n{fence}'
-                f'listen = ["{address}"]\n\n[tls]\nca = "../pki/{name}/ca.pem"\ncert = "../pki/{name}/{name}.pem"\n'
-                f'key = "../pki/{name}/{name}.key"\n')
+                f'listen = ["{address}"]\n' + tls_table(name))
 
     def fenced_toml(self, name):
         return (f'site = "{name}"\nstate-dir = "fenced-state"\nruntime-dir = "{self.fenced_run(name)}"\n'
@@ -107,27 +80,14 @@ class Crowd:
     def start(self):
         """Starts all daemons; how long it took until all members voted."""
         began = time.monotonic()
-        for name, role in MEMBERS.items():
-            if role == "site":
-                self.spawn(name, "sitegate-fenced", self.ground / name / "fenced.toml")
-                self.spawn(name, "sitegated", self.ground / name)
-            else:
-                self.spawn(name, "sitegate-arbitrator", self.ground / name)
+        for name in MEMBERS:
+            for daemon in daemons_of(name):
+                self.spawn(daemon)
         until("all members vote", lambda: all(map(self.votes, MEMBERS)), START_S_MAX)
         return time.monotonic() - began
 
-    def spawn(self, name, program, configuration):
-        with open(self.ground / f"{name}-{program}.log", "ab") as log:
-            self.daemons[name, program] = subprocess.Popen(
-                [self.programs / program, "--config", configuration], stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                env=os.environ | unit_environment(program))
-
     def end(self, names=tuple(MEMBERS), how=signal.SIGKILL):
-        ending = [daemon for (name, _), daemon in self.daemons.items() if name in names and daemon.poll() is None]
-        for daemon in ending:
-            daemon.send_signal(how)
-        for daemon in ending:
-            daemon.wait()
+        self.stop(*(daemon for daemon in self.daemons if daemon[0] in names), how=how)
 
     def remove(self):
         """Whatever has happened: nothing is left."""
@@ -142,16 +102,8 @@ class Crowd:
 
     # Looking, and wishing.
 
-    def socket(self, name):
-        return self.ground / name / "member.sock"
-
     def get(self, name, path):
-        connection = Unix(self.socket(name))
-        try:
-            connection.request("GET", path)
-            return connection.getresponse().read()
-        finally:
-            connection.close()
+        return self.http(name, path)[1].encode()
 
     def wish(self, *arguments):
         """A command of paris' administrator; how long it took."""
@@ -202,7 +154,7 @@ class Crowd:
         """All lines of a member that has nothing to do."""
         # Answered once all is written.
         self.get(name, "/v1/history?limit=1")
-        for file in sorted((self.ground / name / "state/journal").iterdir()):
+        for file in sorted((self.directory / name / "state/journal").iterdir()):
             yield from map(json.loads, file.read_text().splitlines())
 
     def processor_s(self):
@@ -230,14 +182,3 @@ def processor_s(pid):
 def resident_mib(pid):
     lines = Path(f"/proc/{pid}/status").read_text().splitlines()
     return int(next(line for line in lines if line.startswith("VmRSS")).split()[1]) / 1024
-
-
-def free_ports(number):
-    sockets = [socket.socket() for _ in range(number)]
-    for one in sockets:
-        one.bind(("127.0.0.1", 0))
-    ports = [one.getsockname()[1] for one in sockets]
-    for one in sockets:
-        one.close()
-    return ports
-

@@ -11,7 +11,8 @@ from pathlib import Path
 
 from playwright.sync_api import Page, expect, sync_playwright
 
-from lab.rig.crowd import MEMBERS, Crowd
+from lab.rig.crowd import Crowd
+from lab.rig.loopback import MEMBERS
 from lab.rig.machine import until
 
 # Generous, for a loaded machine. Nothing waits this long unless it fails.
@@ -28,7 +29,7 @@ class Stage:
 
     def start_dashboard(self) -> str:
         """Returns its URL."""
-        ground = self.crowd.ground
+        ground = self.crowd.directory
         address = tomllib.loads((ground / "formation.toml").read_text())["member"][0]["address"][0]
         command = [self.crowd.programs / "sitegate", "dashboard", "--operate", "--member", address,
                    "--cert", ground / "pki/operator-alice/alice.pem"]

@@ -4,6 +4,7 @@ import json
 import os
 import shutil
 import subprocess
+import sys
 import tempfile
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -11,6 +12,8 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
+# For the package `lab`. Every entry point imports this module first.
+sys.path.append(str(ROOT))
 # The lab upgrades from an older release, which it builds with RELEASE=COMMIT and --build-only.
 LAST_RELEASE = os.environ.get("RELEASE") or (HERE / "last-release").read_text().strip()
 PROGRAMS = ("sitegate", "sitegated", "sitegate-arbitrator", "sitegate-fenced", "sitegate-deputy", "sitegate-postgres", "sitegate-runnable")

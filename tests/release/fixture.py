@@ -26,14 +26,14 @@ def write(formation: Formation, destination: Path) -> None:
     formation.start(dict.fromkeys(DAEMONS, formation.programs))
     fill(formation)
     status = formation.status()
-    formation.stop("lyon", "tiebreak")
+    formation.end("lyon", "tiebreak")
     # Journals are written behind. Killing paris then leaves its store as a crash does.
     newest = time.clock_gettime_ns(time.CLOCK_BOOTTIME)
     formation.sitegate("reload")
     formation.wait("paris has written its journal", lambda: last_entry_ns(formation) > newest)
-    formation.stop("paris", how=signal.SIGKILL)
+    formation.end("paris", how=signal.SIGKILL)
     fence_status = formation.ask_fence_daemon("paris", op="status")
-    formation.stop(*formation.daemons)
+    formation.end()
     write_bundle(formation)
     write_roll(formation)
     for name in KEPT:
@@ -65,13 +65,13 @@ def write_roll(formation: Formation) -> None:
         'state-dir = "fence-state"\nruntime-dir = "fence-run"\ncontainment = "tree"\n'
         '[resource.web]\nfence = [{ driver = "nodes", within = "5s" }]\n'
     )
-    formation.spawn("seat-fenced", [formation.programs / "sitegate-fenced", "--config", file])
+    formation.spawn(("seat", "sitegate-fenced"))
     ask = functools.partial(formation.ask_fence_daemon, "seat")
     formation.wait("the seat has a roll", lambda: ask(op="attest-nodes")["reply"] == "attested")
     ask(op="arm", resource="web", token=257, deadline={clock: ns + 60 * 10**9 for clock, ns in ask(op="status")["now"].items()})
     report = {"node": {"name": "paris1", "identity": 7}, "seen": 0, "leaves": False, "tickets": {"web": {"enrol": 257}}}
     formation.wait("the node is enrolled", lambda: ask(op="report", **report).get("enrolled"))
-    formation.stop("seat-fenced", how=signal.SIGKILL)
+    formation.end(how=signal.SIGKILL)
 
 
 def last_entry_ns(formation: Formation) -> int:

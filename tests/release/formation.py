@@ -2,11 +2,9 @@
 
 import functools
 import http.client
-import itertools
 import json
 import os
 import signal
-import socket
 import subprocess
 import time
 from collections.abc import Callable, Mapping
@@ -14,9 +12,12 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Self
 
-SITES = ("paris", "lyon")
-MEMBERS = (*SITES, "tiebreak")
-DAEMONS = ("paris-fenced", "lyon-fenced", *MEMBERS)
+from lab.rig.loopback import MEMBERS, SITES, Loopback, connect, free_addresses, member_tables, tls_table
+
+DAEMONS = {
+    **{f"{site}-fenced": (site, "sitegate-fenced") for site in SITES},
+    **{member: (member, "sitegated" if member in SITES else "sitegate-arbitrator") for member in MEMBERS},
+}
 # `db` gates a process. Long names are stored differently from short ones.
 LEASED = ("db", "paused", "revoked", "shop/a-long-ticket-name")
 MANUAL = "by-hand"
@@ -35,7 +36,6 @@ flock --nonblock 9 || touch split-brain
 sleep 600 >/dev/null 2>&1 &
 echo $! >"$SITEGATE_SITE/workload"
 """
-HOSTS = itertools.count(1)
 
 
 class Failed(Exception):
@@ -47,19 +47,12 @@ def expect(holds: object, otherwise: str) -> None:
         raise Failed(otherwise)
 
 
-class Formation:
+class Formation(Loopback):
     """Use it in a `with` block, which ends all its processes. `programs` makes its files."""
 
     def __init__(self, directory: Path, programs: Path, lease_s: int = 60) -> None:
-        self.directory, self.programs, self.lease_s = directory, programs, lease_s
-        self.tickets = (*LEASED, MANUAL)
-        self.daemons: dict[str, subprocess.Popen[bytes]] = {}
-        # An address of its own, so that no outgoing connection takes a port while its daemon restarts.
-        host = f"127.{1 + os.getpid() % 254}.{os.getpid() // 254 % 256}.{next(HOSTS)}"
-        listeners = {member: socket.create_server((host, 0)) for member in MEMBERS}
-        self.addresses = {member: f"{host}:{listener.getsockname()[1]}" for member, listener in listeners.items()}
-        for listener in listeners.values():
-            listener.close()
+        super().__init__(programs, directory)
+        self.lease_s, self.tickets, self.addresses = lease_s, (*LEASED, MANUAL), free_addresses()
 
     def __enter__(self) -> Self:
         self.directory.mkdir()
@@ -84,16 +77,13 @@ class Formation:
         # Generous times cost nothing, except where a case waits for a failover.
         kill_within, level_within, acquire_after = (f"{self.lease_s * share}ms" for share in (160, 250, 750))
         shared = ['formation = "acme"', 'heartbeat = "250ms"', 'rtt-max = "100ms"']
-        for number, name in enumerate(MEMBERS, 1):
-            role = "site" if name in SITES else "arbitrator"
-            shared += ["[[member]]", f"id = {number}", f'name = "{name}"', f'role = "{role}"', f'address = ["{self.addresses[name]}"]']
+        shared += [member_tables(self.addresses)]
         for ticket in self.tickets:
             terms = ["manual = true"] if ticket == MANUAL else [f'expire = "{self.lease_s}s"', f'acquire-after = "{acquire_after}"']
             shared += [f'[ticket."{ticket}"]', *terms]
         local = [f'name = "{member}"', 'state-dir = "state"', 'runtime-dir = "run"', f'listen = ["{self.addresses[member]}"]']
         local += ['fence-socket = "fence-run/fenced.sock"'] * (member in SITES)
-        local += ["[tls]", f'ca = "../pki/{member}/ca.pem"']
-        local += [f'cert = "../pki/{member}/{member}.pem"', f'key = "../pki/{member}/{member}.key"']
+        local += [tls_table(member)]
         files = {"formation.toml": shared, "member.toml": local}
         if member in SITES:
             local += ["[ticket.db]", f"before-acquire = {{ {hook('before-acquire')} }}"]
@@ -110,29 +100,18 @@ class Formation:
     def start(self, programs: Mapping[str, Path]) -> None:
         """Starts each daemon from its directory of programs, and waits until all members work together."""
         for daemon, directory in programs.items():
-            member = daemon.removesuffix("-fenced")
-            program = "sitegate-fenced" if daemon != member else "sitegated" if member in SITES else "sitegate-arbitrator"
-            configuration = self.directory / member / ("fenced.toml" if daemon != member else "")
-            self.spawn(daemon, [directory / program, "--config", configuration])
+            self.spawn(DAEMONS[daemon], directory)
         for site in SITES:
             self.wait(f"the fence daemon of {site} answers", functools.partial(self.ask_fence_daemon, site, op="hello"))
         for member in MEMBERS:
             self.wait(f"{member} votes and reaches all members", self.is_well, member)
 
-    def spawn(self, daemon: str, command: Any) -> None:
-        with open(self.directory / f"{daemon}.log", "ab") as log:
-            self.daemons[daemon] = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-
-    def stop(self, *daemons: str, how: signal.Signals = signal.SIGTERM) -> None:
-        ending = [self.daemons.pop(daemon) for daemon in daemons]
-        try:
-            for process in ending:
-                process.send_signal(how)
-            for process in ending:
-                process.wait(PATIENCE_S)
-        finally:
-            for process in ending:
-                process.kill()
+    def end(self, *names: str, how: signal.Signals = signal.SIGTERM) -> None:
+        """These daemons, or all. Their end is no accident."""
+        ending = [DAEMONS[name] for name in names] or list(self.daemons)
+        self.stop(*ending, how=how)
+        for daemon in ending:
+            del self.daemons[daemon]
 
     def is_well(self, member: str) -> bool:
         status = self.status(member)
@@ -152,14 +131,14 @@ class Formation:
         expect(not (self.directory / "split-brain").exists(), "db ran at both sites at once")
         for daemon, process in self.daemons.items():
             if process.poll() == START_AGAIN:
-                self.spawn(daemon, process.args)
+                self.spawn(daemon, Path(process.args[0]).parent)
             elif process.returncode is not None:
-                last_lines = (self.directory / f"{daemon}.log").read_text().splitlines()[-2:]
+                last_lines = self.log(daemon).read_text().splitlines()[-2:]
                 raise Failed(f"{daemon} exited with {process.returncode}: {' '.join(last_lines)}")
 
     def expect_same_wire(self) -> None:
         """A quorum can hide that one pair of members cannot talk. Their counters show it."""
-        for member in set(MEMBERS) & set(self.daemons):
+        for member in (member for member in MEMBERS if DAEMONS[member] in self.daemons):
             with suppress(OSError, http.client.HTTPException):
                 lines = self.http(member, "/metrics")[1].splitlines()
                 refused = sum(int(line.split()[-1]) for line in lines if line.startswith("sitegate_frames_refused_total"))
@@ -173,30 +152,6 @@ class Formation:
         expect(done.returncode == 0 or not check, f"`sitegate {line}` at {at} exited with {done.returncode}: {done.stderr.strip()}")
         return done
 
-    def connect(self, path: str) -> socket.socket:
-        connection = socket.socket(socket.AF_UNIX)
-        connection.settimeout(PATIENCE_S)
-        try:
-            connection.connect(str(self.directory / path))
-        except OSError:
-            connection.close()
-            raise
-        return connection
-
-    def http(self, member: str, path: str, body: object = None) -> tuple[int, str]:
-        """The status and text of the response to a GET, or to a POST of `body`. Of a watch, only the first line; of events, none."""
-        client = http.client.HTTPConnection("localhost")
-        with self.connect(f"{member}/run/sitegate.sock") as client.sock:
-            if body is None:
-                client.request("GET", path)
-            else:
-                client.request("POST", path, json.dumps(body), {"content-type": "application/json"})
-            response = client.getresponse()
-            if path == "/v1/events":
-                return response.status, ""
-            text = response.readline() if path.startswith("/v1/watch") else response.read()
-            return response.status, text.decode(errors="replace")
-
     def status(self, member: str = "paris") -> Any:
         code, text = self.http(member, "/v1/status")
         if code != 200:
@@ -207,7 +162,7 @@ class Formation:
         return next(ticket for ticket in self.status(member)["tickets"] if ticket["ticket"] == name)
 
     def ask_fence_daemon(self, site: str, **request: object) -> Any:
-        with self.connect(f"{site}/fence-run/fenced.sock") as connection, connection.makefile() as lines:
+        with connect(self.directory / site / "fence-run/fenced.sock") as connection, connection.makefile() as lines:
             connection.sendall(json.dumps(request).encode() + b"\n")
             return next((line for line in map(json.loads, lines) if "reply" in line), {})
 

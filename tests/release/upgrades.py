@@ -20,7 +20,7 @@ def rolling(formation: Formation, old: Path, new: Path, order: Sequence[str]) ->
     before = formation.ticket("db")["token"], formation.workload("paris")
     for step, programs in (("upgrade", new), ("rollback", old)):
         for daemon in order:
-            formation.stop(daemon)
+            formation.end(daemon)
             formation.start({daemon: programs})
             await_renewal(formation, f"after the {step} of {daemon}")
             formation.expect_same_wire()
@@ -58,7 +58,7 @@ def mixed(formation: Formation, old: Path, new: Path, upgraded: Collection[str])
             formation.sitegate(command, member)
     formation.expect_same_wire()
     token = formation.ticket("db")["token"]
-    formation.stop("paris", how=signal.SIGKILL)
+    formation.end("paris", how=signal.SIGKILL)
     formation.wait("db fails over to lyon", formation.runs_at, "lyon", longer_s=formation.lease_s)
     formation.expect_no_accident()
     formation.expect_same_wire()
@@ -143,8 +143,8 @@ def stored(formation: Formation, writer: Path, reader: Path, new: Path) -> None:
     fill(formation)
     before, entries, fenced, workload = known(formation, "paris"), history(), fence_states(), formation.workload("paris")
     token = formation.ticket("revoked")["token"]
-    formation.stop("lyon", "lyon-fenced", how=signal.SIGKILL)
-    formation.stop(*formation.daemons)
+    formation.end("lyon", "lyon-fenced", how=signal.SIGKILL)
+    formation.end()
     formation.programs = reader
     formation.start(dict.fromkeys(DAEMONS, reader))
     await_renewal(formation, "after the restart")
@@ -165,7 +165,7 @@ def stored(formation: Formation, writer: Path, reader: Path, new: Path) -> None:
 
 
 def expect_proven(formation: Formation, programs: Path) -> None:
-    formation.stop(*formation.daemons)
+    formation.end()
     report = json.loads(formation.sitegate(f"verify --json {' '.join(JOURNALS)}", programs=programs).stdout)
     chains = {journal["chain"] for journal in report["journals"]}
     expect(report["verdict"] == "proven" and chains == {"whole"}, f"the journals are {chains}, and the verdict is {report['verdict']}")

@@ -30,10 +30,10 @@ class Outages:
         self.paris, self.lyon = (lab.hosts[site] for site in SITES)
 
     def play(self) -> None:
+        self.drills()
         self.lone_holder()
         self.service_dies()
         self.links_fail()
-        self.drills()
         self.power_fails()
 
     @contextlib.contextmanager
@@ -71,6 +71,7 @@ class Outages:
     def service_dies(self) -> None:
         with self.within("the service dies", 7, "lyon"):
             self.paris.run("pkill", "--full", "[w]riter.py")
+        self.lyon.run("sitegate", "resume", "db")
         self.mend()
 
     def links_fail(self) -> None:
@@ -85,21 +86,22 @@ class Outages:
         self.mend()
 
     def drills(self) -> None:
-        with self.within("the holder dies", 30, "lyon") as real:
-            self.paris.end()
+        """They come first, because a drill is refused for a while after a crash."""
         self.mend()
         with self.within("a drill", 11, "paris"):
             said = self.paris.out("sitegate", "drill", "db", "--yes", "--within", "30s")
             self.lab.say(said)
-        drilled_s = float(re.findall(r"recovered in ([\d.]+) s", said)[0])
-        self.lab.say(f"  the drill has measured {drilled_s} s")
-        if abs(drilled_s - real[0]) > 1:
-            raise RuntimeError(f"the drill has measured {drilled_s} s, and the failover took {real[0]:.1f} s")
         self.mend()
         with self.within("the successor dies in a drill", 11, "paris"):
             self.paris.run("systemd-run", "sitegate", "drill", "db", "--yes")
             until("paris fences", lambda: self.paris.ticket("db")["local"]["state"] == "stopped", PATIENCE_S)
             self.lyon.end()
+        self.mend()
+        with self.within("the holder dies", 30, "lyon") as real:
+            self.paris.end()
+        drilled_s = float(re.findall(r"recovered in ([\d.]+) s", said)[0])
+        if abs(drilled_s - real[0]) > 1:
+            raise RuntimeError(f"the drill has measured {drilled_s} s, and the failover took {real[0]:.1f} s")
         self.mend()
 
     def power_fails(self) -> None:

@@ -91,9 +91,8 @@ class Patroni:
         self.primary = lab.judge()[0]
         lab.tiebreak.run("sitegate", "revoke", "db")
         for host in lab.sites:
-            host.run("systemctl", "disable", "sitegate-postgres")
-            until("the standby stops", lambda host=host: lab.psql(host, "SELECT").returncode == 0, PATIENCE_S)
-            lab.stop_server(host)
+            host.run("systemctl", "disable", "--now", "sitegate-postgres")
+        lab.stop_server(lab.other(self.primary))
         install(lab, self.tuning)
         lab.sql(self.heal()[0], SCHEMA, port=PORT)
         self.client = lab.new_client("patroni-commits", PORT)
