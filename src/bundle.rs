@@ -4,7 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, Permissions};
-use std::io::{self, Read, Write};
+use std::io::{
+    Read, Write, {self},
+};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -14,12 +16,12 @@ use flate2::bufread::GzDecoder;
 use flate2::write::GzEncoder;
 use rustix::fs::{MemfdFlags, memfd_create};
 use serde::Deserialize;
+use sitegate_config::{
+    FENCED_FILE, FORMATION_FILE, Formation, FormationName, Local, MEMBER_FILE, MemberName, TlsFiles,
+};
 use sitegate_host::diagnostic::{ConfigError, Diagnostic, FILE_BYTES_MAX, Source};
 use sitegate_host::input::read_at_most;
 use sitegate_host::modes::{PRIVATE_FILE, PUBLIC_FILE};
-use sitegate_member::config::{
-    FENCED_FILE, FORMATION_FILE, Formation, FormationName, Local, MEMBER_FILE, MemberName, TlsFiles,
-};
 use sitegate_member::tls::Credentials;
 
 const MANIFEST_FILE: &str = "bundle.toml";

@@ -5,12 +5,14 @@ use std::process::ExitCode;
 
 use clap::CommandFactory;
 use sitegate_api::{Command as Kind, CommandRequest};
+use sitegate_config::MemberName;
 use sitegate_host::errln;
-use sitegate_member::config::MemberName;
 
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
-use crate::terminal::output::{self, Discarding};
+use crate::terminal::output::{
+    Discarding, {self},
+};
 
 mod args;
 mod attest;

@@ -9,11 +9,11 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use sitegate_api::Client;
+use sitegate_config::{Configuration, FENCED_FILE};
 use sitegate_fence::backends::registry;
 use sitegate_fence_config::Config as FenceConfig;
 use sitegate_host::diagnostic::Source;
 use sitegate_host::errln;
-use sitegate_member::config::{Configuration, FENCED_FILE};
 use sitegate_member::init::init;
 
 use crate::api::place::{CONFIG_VARIABLE, SOCKET_VARIABLE};

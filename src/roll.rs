@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
+use sitegate_config::{Configuration, FENCED_FILE, directory_of};
 use sitegate_fence::backends::nodes::file::RollFiles;
 use sitegate_host::errln;
-use sitegate_member::config::{Configuration, FENCED_FILE, directory_of};
 use sitegate_member::store::FILE;
 
 use crate::terminal::exit::Exit;

@@ -8,8 +8,8 @@ use std::str::FromStr;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use sitegate_config::{Formation, formation_file};
 use sitegate_host::diagnostic::{Period, Rejected, Source};
-use sitegate_member::config::{Formation, formation_file};
 
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;

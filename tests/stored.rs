@@ -8,13 +8,18 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 use sitegate_backend::leases;
-use sitegate_fence::backends::{self, nodes::file::RollFiles};
+use sitegate_config::Configuration;
+use sitegate_fence::backends::nodes::file::RollFiles;
+use sitegate_fence::backends::{self};
 use sitegate_fence::journal;
 use sitegate_fence_client::status::{ResourceState, Status};
-use sitegate_member::config::Configuration;
-use sitegate_member::store::{self, Owner};
+use sitegate_member::store::{
+    Owner, {self},
+};
 use sitegate_member::tls::MemberTls;
-use sitegate_protocol::{self as protocol, Durable, Key, Record, Store as _, TicketName, Wanted};
+use sitegate_protocol::{
+    Durable, Key, Record, Store as _, TicketName, Wanted, {self as protocol},
+};
 use tempfile::TempDir;
 
 const MEMBERS: [&str; 3] = ["paris", "lyon", "tiebreak"];

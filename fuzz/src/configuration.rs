@@ -1,10 +1,12 @@
 //! All three configuration files. Each parser gets each text.
 
+use sitegate_config::{Configuration, Formation, FormationDigest, Local};
 use sitegate_host::diagnostic::{ConfigError, Source};
-use sitegate_member::config::{Configuration, Formation, FormationDigest, Local};
 use sitegate_member::settings::settings;
 
-use crate::fixture::{self, no_files};
+use crate::fixture::{
+    no_files, {self},
+};
 
 /// A file is taken, and then makes sense; or refused, with words for everything that is wrong.
 pub fn run(input: &[u8]) {

@@ -3,8 +3,8 @@
 use std::future::Future;
 use std::sync::Arc;
 
+use sitegate_config::{Configuration, Formation, Local, TlsFiles};
 use sitegate_host::diagnostic::Source;
-use sitegate_member::config::{Configuration, Formation, Local, TlsFiles};
 use sitegate_member::shared::Shared;
 use sitegate_member::tls::MemberTls;
 use sitegate_protocol::MemberId;

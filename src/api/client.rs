@@ -10,7 +10,7 @@ use hyper::StatusCode;
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 use sitegate_api::{Client, Connect, Connecting, Connection, Error};
-use sitegate_member::config::{Address, Configuration, attribute_socket};
+use sitegate_config::{Address, Configuration, attribute_socket};
 use sitegate_member::net::Resolver;
 use sitegate_member::tls::{Credentials, Service, call, explain, is_tls};
 use sitegate_site::seat::{SeatCallError, WayToSeat};

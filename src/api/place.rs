@@ -3,11 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use sitegate_config::{Address, DIRECTORY_DEFAULT, FENCE_SOCKET_DEFAULT, Local, MEMBER_FILE, TlsFiles};
 use sitegate_host::diagnostic::Source;
 use sitegate_host::instance::default_path;
-use sitegate_member::config::{
-    Address, DIRECTORY_DEFAULT, FENCE_SOCKET_DEFAULT, Local, MEMBER_FILE, TlsFiles,
-};
 use sitegate_member::tls::Credentials;
 
 use crate::terminal::exit::Exit;

@@ -5,8 +5,8 @@ use std::fs::File;
 use sitegate_api::{
     AttributeStatus, Command, CommandRequest, RefusalCode, Role, Status, TicketStatus, Wanted,
 };
+use sitegate_config::Configuration;
 use sitegate_host::diagnostic::Period;
-use sitegate_member::config::Configuration;
 
 use super::args::{ChangeArgs, CommonArgs, Geostore, StoreArgs, StoreCommand};
 use super::instance::Instance;

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use sitegate_api::Client;
 use sitegate_booth::Conf;
+use sitegate_config::{FORMATION_FILE, Formation};
 use sitegate_host::diagnostic::{ConfigError, Source};
-use sitegate_member::config::{FORMATION_FILE, Formation};
 
 use super::length::{CONF_NAME_MAX, PATH_MAX, check_length};
 use super::places::Places;

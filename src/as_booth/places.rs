@@ -3,8 +3,8 @@
 use std::net::{IpAddr, ToSocketAddrs};
 
 use sitegate_booth::{Conf, Peer};
+use sitegate_config::{Formation, Host, Member, Role};
 use sitegate_host::diagnostic::ConfigError;
-use sitegate_member::config::{Formation, Host, Member, Role};
 
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;

@@ -4,8 +4,8 @@ use std::io::ErrorKind;
 use std::os::unix::net::UnixStream;
 
 use sitegate_api::{LocalState, Standing, Status, StatusQuery, TicketStatus, Wanted};
+use sitegate_config::{Local, MEMBER_FILE};
 use sitegate_host::diagnostic::Source;
-use sitegate_member::config::{Local, MEMBER_FILE};
 
 use super::args::{ShowArgs, StatusArgs};
 use super::instance::Instance;

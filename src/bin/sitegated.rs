@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use sitegate_member::config::Role;
+use sitegate_config::Role;
 use sitegate_member::daemon::{Program, main as daemon};
 use sitegate_site::{attach, check};
 

@@ -5,9 +5,9 @@ use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use sitegate_config::{MemberName, parse_ticket};
 use sitegate_host::errln;
 use sitegate_host::text::{printable, shortened};
-use sitegate_member::config::{MemberName, parse_ticket};
 use sitegate_protocol::TicketName;
 
 use super::attr::AttrCommand;
@@ -21,7 +21,9 @@ use super::drill::DrillArgs;
 use super::fence::FenceCommand;
 use super::give::GiveArgs;
 use super::groups::grouped;
-use super::health::{self, HealthArgs};
+use super::health::{
+    HealthArgs, {self},
+};
 use super::history::HistoryArgs;
 use super::host::CheckArgs;
 use super::init::InitArgs;

@@ -7,9 +7,9 @@ use sitegate_api::{
     AttributeStatus, AttributesQuery, Client, Command, CommandRequest, Error, Role, SiteAttributes, Status,
     StatusQuery, TicketStatus,
 };
+use sitegate_config::{MemberName, parse_attribute, parse_ticket};
 use sitegate_host::clock::length;
 use sitegate_host::errln;
-use sitegate_member::config::{MemberName, parse_attribute, parse_ticket};
 use sitegate_protocol::TicketName;
 
 use super::command::{HowArgs, give, older_release};

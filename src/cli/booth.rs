@@ -6,12 +6,12 @@ use std::str::FromStr;
 
 use clap::{Args, Subcommand};
 use sitegate_booth::{Became, Choices, Conf, Imported, export, import};
+use sitegate_config::{
+    Address, DIRECTORY_DEFAULT, FENCED_FILE, FORMATION_FILE, Formation, Host, Local, MEMBER_FILE, MemberName,
+};
 use sitegate_host::diagnostic::{Period, Rejected, Source};
 use sitegate_host::modes::{PUBLIC_DIRECTORY, create_directory};
 use sitegate_host::{durable, errln};
-use sitegate_member::config::{
-    Address, DIRECTORY_DEFAULT, FENCED_FILE, FORMATION_FILE, Formation, Host, Local, MEMBER_FILE, MemberName,
-};
 
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;

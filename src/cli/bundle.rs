@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use clap::Args;
 use serde_json::{Value, json};
+use sitegate_config::MemberName;
 use sitegate_host::text::one_line;
-use sitegate_member::config::MemberName;
 
 use crate::pki::{HELM_UPGRADE, SetupDirectory, Written};
 use crate::terminal::failure::Failure;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use sitegate_api::{LocalState, Status, StatusQuery, TicketStatus};
-use sitegate_member::config::Configuration;
+use sitegate_config::Configuration;
 use sitegate_member::tls::Credentials;
 use tokio::time::{Instant, sleep};
 

@@ -5,15 +5,14 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use serde_json::json;
 use sitegate_api::{ApplyRequest, ConfigText, Members};
+use sitegate_config::{Formation, formation_file};
 use sitegate_host::diagnostic::Source;
 use sitegate_host::errln;
 use sitegate_host::text::printable;
-use sitegate_member::config::{Formation, formation_file};
 use sitegate_protocol::Revision;
 
 use super::command::{Change, HowArgs, too_old};
 use super::text;
-
 use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
 use crate::terminal::ask::{Questions, is_interactive};

@@ -6,12 +6,12 @@ use std::path::PathBuf;
 
 use serde_json::json;
 use sitegate_check::Checked;
+use sitegate_config::{FENCED_FILE, MEMBER_FILE, Role, parse_ticket};
 use sitegate_drivers::kubernetes::{CANARY, is_label};
 use sitegate_host::diagnostic::{FILE_BYTES_MAX, Source};
 use sitegate_host::errln;
 use sitegate_host::few::few;
 use sitegate_host::text::one_line;
-use sitegate_member::config::{FENCED_FILE, MEMBER_FILE, Role, parse_ticket};
 
 use super::bundle::{bundles_json, bundles_text};
 use crate::pki::{NODES_DIRECTORY, SetupDirectory, Written};

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
+use sitegate_config::{Configuration, TlsFiles};
 use sitegate_dashboard::{Dashboard, Fallback, Members, Mode, StartError};
 use sitegate_host::errln;
-use sitegate_member::config::{Configuration, TlsFiles};
 use sitegate_member::tls::Credentials;
 
 use crate::api::client::client_of;

@@ -8,17 +8,19 @@ use sitegate_api::{
     Client, Command, CommandRequest, DrillRequest, DrillStep, Forecast, HistoryQuery, LocalState,
     StartsQuery, Status, StatusQuery, Takeover, TicketStatus,
 };
+use sitegate_config::parse_ticket;
 use sitegate_host::clock::length;
 use sitegate_host::diagnostic::Period;
 use sitegate_host::errln;
 use sitegate_host::text::one_line;
-use sitegate_member::config::parse_ticket;
 use sitegate_protocol::TicketName;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::command::{WaitArgs, obtain, too_old};
 use super::fence;
-use super::give::{self, GiveArgs};
+use super::give::{
+    GiveArgs, {self},
+};
 use super::verdict::Verdict;
 use crate::api::client::client_of;
 use crate::api::place::{Place, PlaceArgs, fence_socket};

@@ -8,8 +8,8 @@ use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};
 use serde::Serialize;
 use sitegate_api::{Client, Error, HistoryQuery, StatusQuery, Story, StoryQuery};
+use sitegate_config::parse_ticket;
 use sitegate_host::errln;
-use sitegate_member::config::parse_ticket;
 use sitegate_member::events::{Merger, Reader, Selection};
 use sitegate_protocol::TicketName;
 

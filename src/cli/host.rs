@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use sitegate_member::config::DIRECTORY_DEFAULT;
+use sitegate_config::DIRECTORY_DEFAULT;
 
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;

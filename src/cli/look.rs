@@ -4,9 +4,9 @@ use clap::Args;
 use jiff::tz::TimeZone;
 use serde_json::json;
 use sitegate_api::{Client, Event, EventKind, Explanation, Members, NextStep, StoryQuery, at_most};
+use sitegate_config::parse_ticket;
 use sitegate_host::clock::length;
 use sitegate_host::text::one_line;
-use sitegate_member::config::parse_ticket;
 use sitegate_protocol::TicketName;
 
 use super::history::{line_in, story};

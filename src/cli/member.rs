@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 use sitegate_api::{MembersChange, MembersRequest, StatusQuery};
+use sitegate_config::{Address, MemberName};
 use sitegate_host::errln;
-use sitegate_member::config::{Address, MemberName};
 use tokio::sync::mpsc;
 
 use super::command::{Change, HowArgs, NewHost, too_old};

@@ -1,7 +1,7 @@
 //! Names of tickets in which `*` and `?` may stand for any characters.
 
+use sitegate_config::parse_ticket;
 use sitegate_host::diagnostic::Rejected;
-use sitegate_member::config::parse_ticket;
 
 /// Checks one.
 ///

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use sitegate_api::{MembersChange, MembersRequest};
-use sitegate_member::config::MemberName;
+use sitegate_config::MemberName;
 
 use super::command::{Change, WaitArgs};
 use crate::terminal::ask::{Questions, is_interactive};

@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use clap::Args;
 use sitegate_api::{Call, Client, Error, ReloadAnswer};
+use sitegate_config::timing::FencingBudget;
+use sitegate_config::{Configuration, Takeover};
 use sitegate_fence_client::Client as Fenced;
 use sitegate_fence_client::status::{ResourceState, Status};
 use sitegate_host::diagnostic::Period;
 use sitegate_host::errln;
 use sitegate_host::reload::{DEPUTY_SOCKET, Outcome, Report, Request, ask};
 use sitegate_host::text::one_line;
-use sitegate_member::config::timing::FencingBudget;
-use sitegate_member::config::{Configuration, Takeover};
 use sitegate_member::service_user::ServiceUser;
 use tokio::time::{Instant, sleep, timeout};
 

@@ -5,9 +5,9 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::Value;
 use sitegate_api::{Client, Status, StatusQuery, TicketFilter};
+use sitegate_config::parse_ticket;
 use sitegate_host::diagnostic::Period;
 use sitegate_host::text::printable;
-use sitegate_member::config::parse_ticket;
 
 mod render;
 

@@ -6,9 +6,9 @@ use clap::Args;
 use serde::Serialize;
 use serde_json::Value;
 use sitegate_api::{StatusQuery, TicketStatus};
+use sitegate_config::parse_ticket;
 use sitegate_host::clock::length;
 use sitegate_host::text::one_line;
-use sitegate_member::config::parse_ticket;
 use sitegate_protocol::TicketName;
 
 use crate::api::client::client_of;

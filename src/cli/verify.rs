@@ -1,8 +1,8 @@
 //! `sitegate verify`: the journals that were given, judged and shown.
 
 use clap::Args;
+use sitegate_config::parse_ticket;
 use sitegate_host::diagnostic::Period;
-use sitegate_member::config::parse_ticket;
 use sitegate_protocol::TicketName;
 use sitegate_verify::{SourceError, Verdict, Verification, read, verify};
 

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use sitegate_config::DIRECTORY_DEFAULT;
 use sitegate_host::diagnostic::Period;
-use sitegate_member::config::DIRECTORY_DEFAULT;
 
 use crate::api::place::CONFIG_VARIABLE;
 

@@ -3,7 +3,7 @@
 use std::net::{SocketAddr, UdpSocket};
 use std::time::Duration;
 
-use sitegate_member::config::{Address, Formation, Host, Member};
+use sitegate_config::{Address, Formation, Host, Member};
 use sitegate_member::net::Resolver;
 use tokio::task::JoinSet;
 
@@ -80,7 +80,7 @@ async fn locate(address: Address) -> Location {
 mod tests {
     use std::num::NonZeroU8;
 
-    use sitegate_member::config::Role;
+    use sitegate_config::Role;
 
     use super::*;
 

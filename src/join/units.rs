@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
+use sitegate_config::{DIRECTORY_DEFAULT, Role};
 use sitegate_host::{errln, instance};
-use sitegate_member::config::{DIRECTORY_DEFAULT, Role};
 
 use super::error::{failed, refused};
 use crate::systemctl::{UnitState, is_booted, last_log_lines, systemctl};

@@ -10,9 +10,9 @@ use std::time::{Duration, SystemTime};
 
 use rcgen::{KeyPair, SerialNumber};
 use ring::hkdf::{HKDF_SHA512, KeyType, Salt};
+use sitegate_config::FormationName;
 use sitegate_host::diagnostic::Diagnostic;
 use sitegate_host::input::read_at_most;
-use sitegate_member::config::FormationName;
 use sitegate_member::tls::BY_AUTHFILE;
 
 use super::authority::{Authority, Root};

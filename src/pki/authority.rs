@@ -11,8 +11,8 @@ use rcgen::{
 use ring::rand::{SecureRandom, SystemRandom};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
+use sitegate_config::FormationName;
 use sitegate_host::diagnostic::Diagnostic;
-use sitegate_member::config::FormationName;
 use sitegate_member::tls::{Principal, Subject, Validity, validity_of};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
@@ -20,7 +20,9 @@ use x509_parser::prelude::FromDer;
 
 use super::days::CA_DAYS;
 use super::error::PkiError;
-use super::files::{self, Readers};
+use super::files::{
+    Readers, {self},
+};
 use super::hosts::Hosts;
 
 const CERTIFICATE_FILE: &str = "ca.pem";

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use clap::{Args, Subcommand};
+use sitegate_config::{Address, Formation, MemberName, PersonName, formation_file};
 use sitegate_host::diagnostic::{Diagnostic, Source};
 use sitegate_host::text::one_line;
-use sitegate_member::config::{Address, Formation, MemberName, PersonName, formation_file};
 use sitegate_member::tls::Principal;
 
 use super::authority::Authority;
@@ -16,7 +16,9 @@ use super::error::PkiError;
 use super::hosts::Hosts;
 use super::pack::{FormationCertificates, Pack, certificate_in, usual_days};
 use super::setup::SetupDirectory;
-use super::show::{self, rfc3339};
+use super::show::{
+    rfc3339, {self},
+};
 use super::values::HELM_UPGRADE;
 
 /// The formation file that is used unless --formation names another.

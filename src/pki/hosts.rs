@@ -6,7 +6,7 @@ use std::net::IpAddr;
 
 use rcgen::SanType;
 use sitegate_api::MEMBER_DNS_NAME;
-use sitegate_member::config::{Address, Host};
+use sitegate_config::{Address, Host};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 

@@ -7,8 +7,8 @@ use std::time::SystemTime;
 use rcgen::KeyPair;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
+use sitegate_config::{FormationName, MemberName, PersonName, TlsFiles};
 use sitegate_host::diagnostic::Diagnostic;
-use sitegate_member::config::{FormationName, MemberName, PersonName, TlsFiles};
 use sitegate_member::tls::{Credentials, Principal, Validity, subject_of};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer;
@@ -16,7 +16,9 @@ use x509_parser::prelude::FromDer;
 use super::authority::{Authority, DAY, Issued};
 use super::days::{MEMBER_DAYS, PERSON_DAYS};
 use super::error::PkiError;
-use super::files::{self, Readers};
+use super::files::{
+    Readers, {self},
+};
 use super::hosts::Hosts;
 
 /// A directory with `ca.pem`, `NAME.pem` and `NAME.key`.

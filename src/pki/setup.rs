@@ -12,17 +12,19 @@ use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use sitegate_host::diagnostic::{Diagnostic, Source};
-use sitegate_host::errln;
-use sitegate_member::config::{
+use sitegate_config::{
     DEPUTY_FILE, FENCED_FILE, FORMATION_FILE, Formation, FormationName, Local, MEMBER_FILE, Member,
     MemberName, Role,
 };
+use sitegate_host::diagnostic::{Diagnostic, Source};
+use sitegate_host::errln;
 use sitegate_member::tls::Principal;
 
 use super::authority::Authority;
 use super::error::PkiError;
-use super::files::{self, Readers};
+use super::files::{
+    Readers, {self},
+};
 use super::hosts::Hosts;
 use super::pack::{paths, place_of, usual_days};
 use crate::bundle::{Bundle, HOST_FILES, is_private};

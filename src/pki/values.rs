@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 use sitegate_backend::{Driver, Effect};
+use sitegate_config::{DEPUTY_FILE, FENCED_FILE, FORMATION_FILE, MEMBER_FILE};
 use sitegate_drivers::kubernetes::{CANARY, Kubernetes};
 use sitegate_host::diagnostic::{ConfigError, Diagnostic, Source};
-use sitegate_member::config::{DEPUTY_FILE, FENCED_FILE, FORMATION_FILE, MEMBER_FILE};
 
 use crate::bundle::Bundle;
 

@@ -9,13 +9,12 @@
 //! ```
 
 use std::fmt::Write as _;
-use std::fs;
-use std::io;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{fs, io};
 
-use sitegate_member::config::{Address, TlsFiles};
+use sitegate_config::{Address, TlsFiles};
 use tempfile::TempDir;
 
 use super::processes::mark_of;
@@ -288,10 +287,10 @@ fn free_ports() -> io::Result<[u16; 3]> {
 
 #[cfg(test)]
 mod tests {
-    use sitegate_member::config::Configuration;
+    use sitegate_check::check;
+    use sitegate_config::Configuration;
 
     use super::*;
-    use sitegate_check::check;
 
     #[test]
     fn every_configuration_keeps_its_promises() {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::Serialize;
-use sitegate_member::config::{Formation, Takeover, Terms};
+use sitegate_config::{Formation, Takeover, Terms};
 use sitegate_member::settings::{failover_max, roles, span, tickets, timing as timing_of};
 use sitegate_protocol::{MemberId, TicketName};
 use sitegate_simulator::forecast::{Failure, Outcome, Ran, Setup};
@@ -270,7 +270,8 @@ pub(super) fn as_f64(count: u64) -> f64 {
 mod tests {
     use sitegate_host::diagnostic::Source;
 
-    use super::super::{EXAMPLE, jobs::run_all};
+    use super::super::EXAMPLE;
+    use super::super::jobs::run_all;
     use super::*;
 
     fn forecast(seconds: u64, loss_per_million: u64, threads: usize) -> Forecast {

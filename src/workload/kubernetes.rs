@@ -1,8 +1,8 @@
 //! `--kubernetes`: the pods that name the ticket. Each site is a cluster, with a seat and nodes.
 
+use sitegate_config::MemberName;
 use sitegate_drivers::kubernetes::{CANARY, DIRECTORY_DEFAULT, parse_namespace};
 use sitegate_host::diagnostic::Period;
-use sitegate_member::config::MemberName;
 
 use super::kind::{FAILOVER_AFTER, Gate, Kind, quoted};
 

@@ -8,7 +8,7 @@ use clap::Parser;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use sitegate::pki::{Authority, FormationCertificates, PkiCommand, PkiError, run};
-use sitegate_member::config::TlsFiles;
+use sitegate_config::TlsFiles;
 use sitegate_member::tls::{Credentials, Principal};
 use tempfile::TempDir;
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::str::FromStr;
 
+use sitegate_config::{Address, Host, PORT_DEFAULT};
 use sitegate_host::diagnostic::{ConfigError, Diagnostic, Problems, Source, nearest};
-use sitegate_member::config::{Address, Host, PORT_DEFAULT};
 use sitegate_protocol::TicketName;
 
 use crate::entry::{Entry, entries};

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use sitegate_member::config::{Formation, GrantedTwice, Local, Member, Role, Takeover, Terms};
+use sitegate_config::{Formation, GrantedTwice, Local, Member, Role, Takeover, Terms};
 use sitegate_protocol::{Asked, Comparison, Prerequisite, TicketName};
 
 use crate::import::RUNNABLE;

@@ -1,9 +1,11 @@
 //! The files of a formation as text that people go on editing.
 
-use std::fmt::{self, Write as _};
+use std::fmt::{
+    Write as _, {self},
+};
 
+use sitegate_config::{Host, MemberName, PORT_DEFAULT};
 use sitegate_host::diagnostic::Period;
-use sitegate_member::config::{Host, MemberName, PORT_DEFAULT};
 use sitegate_protocol::TicketName;
 
 use crate::conf::Peer;

@@ -6,13 +6,15 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use sitegate_check::check_sources;
+use sitegate_config::timing::RenewalBudget;
+use sitegate_config::{ClockDrift, Formation, FormationName, Host, Local, MemberName};
 use sitegate_host::diagnostic::{ConfigError, Diagnostic, Period, Problems, Source};
-use sitegate_member::config::timing::RenewalBudget;
-use sitegate_member::config::{ClockDrift, Formation, FormationName, Host, Local, MemberName};
 use sitegate_protocol::TicketName;
 
 use crate::conf::{Conf, Peer, Said};
-use crate::files::{self, Handler, Named, Terms};
+use crate::files::{
+    Handler, Named, Terms, {self},
+};
 use crate::ticket::Ticket;
 
 /// What booth.conf does not say.
@@ -287,5 +289,5 @@ fn became(
 }
 
 fn host_is(host: &Host, written: &str) -> bool {
-    sitegate_member::config::Address::from_str(written).is_ok_and(|address| address.host == *host)
+    sitegate_config::Address::from_str(written).is_ok_and(|address| address.host == *host)
 }

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::str::FromStr;
 
+use sitegate_config::{Formation, Host, Local, MemberName};
 use sitegate_host::diagnostic::{ConfigError, Period, Source};
-use sitegate_member::config::{Formation, Host, Local, MemberName};
 
 use crate::{Choices, Conf, Imported, export, import};
 

@@ -3,12 +3,12 @@
 use std::path::Path;
 
 use sitegate_backend::Registry;
-use sitegate_fence_config::Config as FenceConfig;
-use sitegate_host::diagnostic::{ConfigError, Problems, Source};
-use sitegate_member::config::{
+use sitegate_config::{
     Committed, Effective, FENCED_FILE, FORMATION_FILE, Formation, Local, MEMBER_FILE, Outdated, committed_of,
     directory_of,
 };
+use sitegate_fence_config::Config as FenceConfig;
+use sitegate_host::diagnostic::{ConfigError, Problems, Source};
 
 /// The configuration of one host.
 pub(crate) struct Files {

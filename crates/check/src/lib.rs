@@ -10,16 +10,16 @@ use std::path::Path;
 use std::time::Duration;
 
 use sitegate_backend::Registry;
+use sitegate_config::timing::{FencingBudget, RenewalBudget};
+use sitegate_config::{
+    Configuration, FENCED_FILE, FORMATION_FILE, Formation, FormationDigest, Local, Role, Takeover, Terms,
+};
 use sitegate_drivers::registry;
 use sitegate_fence_client::wire::Name;
 use sitegate_fence_config::Config as FenceConfig;
 use sitegate_host::diagnostic::{ConfigError, Source};
 use sitegate_host::program::programs;
 use sitegate_host::spawn::{check_kernel, inspect};
-use sitegate_member::config::timing::{FencingBudget, RenewalBudget};
-use sitegate_member::config::{
-    Configuration, FENCED_FILE, FORMATION_FILE, Formation, FormationDigest, Local, Role, Takeover, Terms,
-};
 use sitegate_member::member_list;
 use sitegate_member::settings::failover_max;
 use sitegate_member::tls::{MemberTls, Standing};

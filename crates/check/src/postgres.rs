@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use sitegate_backend::Driver;
+use sitegate_config::{Formation, Local};
 use sitegate_drivers::postgres::{PREREQUISITE, PROGRAM, Postgres};
 use sitegate_fence_config::Config as FenceConfig;
-use sitegate_member::config::{Formation, Local};
 use sitegate_protocol::{Asked, Comparison};
 
 use crate::checked::Checked;

@@ -2,9 +2,9 @@
 
 use std::fmt;
 
+use sitegate_config::timing::{FENCE_MARGIN, LOST_HEARTBEATS_MIN, WAKE_LATENESS_MAX};
 use sitegate_host::diagnostic::{Diagnostic, Period};
 use sitegate_host::text::one_line;
-use sitegate_member::config::timing::{FENCE_MARGIN, LOST_HEARTBEATS_MIN, WAKE_LATENESS_MAX};
 
 use crate::checked::{Checked, CheckedFencing, CheckedTicket, millis};
 

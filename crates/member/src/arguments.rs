@@ -4,8 +4,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::{CommandFactory, FromArgMatches, Parser, ValueEnum};
-
-use crate::config::DIRECTORY_DEFAULT;
+use sitegate_config::DIRECTORY_DEFAULT;
 
 const EXIT_CODES: &str = "\
 Exit codes:

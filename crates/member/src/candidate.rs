@@ -1,9 +1,9 @@
 //! Whether this host could run with a text that somebody wants to commit.
 
+use sitegate_config::{Configuration, FORMATION_FILE, Formation, Local, MEMBER_FILE, Strictness};
 use sitegate_host::diagnostic::{ConfigError, Source};
 use tokio::task::{JoinError, spawn_blocking};
 
-use crate::config::{Configuration, FORMATION_FILE, Formation, Local, MEMBER_FILE, Strictness};
 use crate::settings::late_plans;
 use crate::shared::{HostFiles, Shared};
 

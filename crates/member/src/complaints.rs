@@ -6,9 +6,9 @@ use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use sitegate_config::MemberName;
 use tracing::{info, warn};
 
-use crate::config::MemberName;
 use crate::wire::Lane;
 
 /// How often a complaint about the same peer is logged.

@@ -4,10 +4,12 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
 
+use sitegate_config::directory_of;
 use sitegate_host::{errln, outln};
 
-use crate::arguments::{self, Action, Arguments};
-use crate::config::directory_of;
+use crate::arguments::{
+    Action, Arguments, {self},
+};
 use crate::service_user::ServiceUser;
 use crate::tls::MemberTls;
 
@@ -22,12 +24,10 @@ mod run;
 mod signals;
 
 pub use exit::Exit;
-pub use program::{Program, nothing_to_check};
-
-pub use crate::config::Strictness;
-
 use failure::Failure;
 use load::load;
+pub use program::{Program, nothing_to_check};
+pub use sitegate_config::Strictness;
 
 /// Does what the command line of this process asks for.
 #[must_use]

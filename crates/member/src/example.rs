@@ -3,13 +3,13 @@
 use sitegate_api::{
     CheckState, LocalState, LocalStatus, MemberStatus, Role, Standby, Standing, TicketStatus, Vote, Wanted,
 };
+use sitegate_config::{Configuration, Formation, Local};
 use sitegate_host::diagnostic::Source;
 use sitegate_protocol::{
     Boot, Epoch, Incarnation, Life, Lsn, MemberId, Nonce, Now, Raw, Span, StandingView, Takeover, Takeovers,
     Tenancy, TicketName, TicketView, Token, View,
 };
 
-use crate::config::{Configuration, Formation, Local};
 use crate::snapshot::Snapshot;
 use crate::wire::{Report, Runs};
 

@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
+use sitegate_config::Committed;
 use sitegate_protocol::Note;
 use tokio::sync::watch;
-
-use crate::config::Committed;
 
 /// What the protocol has reported in this process.
 #[derive(Clone, Debug, Default)]

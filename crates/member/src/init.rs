@@ -1,11 +1,11 @@
 //! `init`: creates a member's identity and store.
 
 use sitegate_api::SiteIdentity;
+use sitegate_config::{Committed, Configuration};
 use sitegate_host::durable::DurableError;
 use sitegate_host::modes::{PRIVATE_DIRECTORY, prepare_directory};
 use sitegate_protocol::{Identity, Incarnation};
 
-use crate::config::{Committed, Configuration};
 use crate::older::mark_older;
 use crate::store::{CreateError, Owner, create, identity_in, is_there};
 

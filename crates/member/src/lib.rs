@@ -7,7 +7,6 @@ pub mod api;
 pub mod arguments;
 pub mod candidate;
 pub mod complaints;
-pub mod config;
 pub mod daemon;
 pub mod driver;
 pub mod events;

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use serde::Serialize;
 use sitegate_api::{Delivery, Event, EventKind, ProblemId};
+use sitegate_config::{Notify, Webhook};
 use sitegate_host::clock::unix_ms;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
-use crate::config::{Notify, Webhook};
 use crate::events::{Cursor, Next, Saved, time};
 use crate::shared::Shared;
 

@@ -5,11 +5,13 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
-use sitegate_host::durable::{self, DurableError};
+use sitegate_config::Configuration;
+use sitegate_host::durable::{
+    DurableError, {self},
+};
 use sitegate_protocol::{Duty, Incarnation, Record, Store as _};
 use tracing::warn;
 
-use crate::config::Configuration;
 use crate::store::{CommitError, Loaded, OpenError, Owner, open};
 
 /// In the state directory.

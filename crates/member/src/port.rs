@@ -13,6 +13,7 @@ use axum::Router;
 use rustix::net::sockopt::{set_ip_freebind, set_ipv6_v6only};
 use rustls::ServerConfig;
 use rustls::server::Acceptor;
+use sitegate_config::Listen;
 use sitegate_host::diagnostic::Rejected;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -22,7 +23,6 @@ use tokio_rustls::{LazyConfigAcceptor, StartHandshake};
 use tracing::warn;
 
 use crate::api::{ApiThread, Connections, Who};
-use crate::config::Listen;
 use crate::peers::{Peers, repeat_soon, serve};
 use crate::repeats::Repeats;
 use crate::shared::Shared;

@@ -4,18 +4,19 @@
 //! before each start and reload. The configuration stays root's, so the daemon cannot choose what it is given.
 
 use std::ffi::CStr;
-use std::fs::{self, Permissions};
+use std::fs::{
+    Permissions, {self},
+};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::{env, io};
 
 use rustix::fs::{AtFlags, Dir, FileType, Gid, Mode, OFlags, Uid, chownat, fstat, openat};
+use sitegate_config::{DIRECTORY_DEFAULT, FORMATION_FILE, Local, MEMBER_FILE, Target};
 use sitegate_host::diagnostic::Source;
 use sitegate_host::durable::DurableError;
 use sitegate_host::modes::PRIVATE_DIRECTORY;
-
-use crate::config::{DIRECTORY_DEFAULT, FORMATION_FILE, Local, MEMBER_FILE, Target};
 
 /// The state directory has subdirectories, and they have none.
 const DEPTH_MAX: usize = 2;

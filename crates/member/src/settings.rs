@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use sitegate_config::{
+    Configuration, Formation, MemberName, Terms, timing, {self},
+};
 use sitegate_protocol::{
     Conditions, Drift, LocalTicket, MemberId, Membership, Plans, Role, Settings, Span, Table, Takeover,
-    TicketName,
+    TicketName, TicketSettings, Timing, Twice, WithoutQuorum,
 };
-use sitegate_protocol::{TicketSettings, Timing, Twice, WithoutQuorum};
 
-use crate::config::{self, Configuration, Formation, MemberName, Terms, timing};
 use crate::live::Live;
 
 /// How long a site stays unwilling after its health check failed, where member.toml says nothing of the ticket.

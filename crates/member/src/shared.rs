@@ -6,11 +6,11 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use sitegate_api::Problem;
+use sitegate_config::{Configuration, HostCheck};
 use sitegate_protocol::{Order, Settings, TicketName, Token};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::complaints::Complaints;
-use crate::config::{Configuration, HostCheck};
 use crate::events::Events;
 use crate::following::Following;
 use crate::live::Live;

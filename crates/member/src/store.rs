@@ -20,7 +20,7 @@ mod database;
 mod directory;
 mod error;
 mod file;
-pub(crate) mod layout;
+mod layout;
 mod legacy;
 mod owner;
 mod records;

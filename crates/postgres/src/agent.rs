@@ -6,16 +6,18 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use sitegate_api::postgres::{Request, ServerRole};
+use sitegate_config::{Configuration, FENCED_FILE};
 use sitegate_drivers::registry;
 use sitegate_host::diagnostic::ConfigError;
 use sitegate_host::service::ServiceManager;
-use sitegate_member::config::{Configuration, FENCED_FILE};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info, info_span};
 
 use crate::error::{Error, Result};
-use crate::instance::{self, Instance, read_password};
+use crate::instance::{
+    Instance, read_password, {self},
+};
 use crate::marks::Marks;
 use crate::peer::Peer;
 use crate::server::Server;

@@ -5,17 +5,21 @@ use std::process::ExitCode;
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use sitegate_backend::{ENDED, NOT_RUNNING, report_by};
+use sitegate_config::{DIRECTORY_DEFAULT, directory_of};
 use sitegate_drivers::postgres::parse_data_dir;
 use sitegate_host::diagnostic::Period;
-use sitegate_host::log::{self, Log, LogFormat};
+use sitegate_host::log::{
+    Log, LogFormat, {self},
+};
 use sitegate_host::text::one_line;
 use sitegate_host::{errln, outln};
-use sitegate_member::config::{DIRECTORY_DEFAULT, directory_of};
 use tokio::time::timeout_at;
 
 use crate::agent;
 use crate::error::{Error, Result};
-use crate::hooks::{self, Answer};
+use crate::hooks::{
+    Answer, {self},
+};
 
 const AFTER_HELP: &str = "\
 The fence daemon also runs this program to promote, stop and fence the primary. See docs/postgresql.md.

@@ -3,11 +3,10 @@
 use std::fs::File;
 use std::path::Path;
 
-use sitegate_host::diagnostic::{ConfigError, Diagnostic, Problems};
-use sitegate_member::config::{Configuration, FENCED_FILE, FORMATION_FILE};
-use sitegate_member::daemon::Strictness;
-
 use sitegate_check::Checked;
+use sitegate_config::{Configuration, FENCED_FILE, FORMATION_FILE};
+use sitegate_host::diagnostic::{ConfigError, Diagnostic, Problems};
+use sitegate_member::daemon::Strictness;
 
 /// Checks that every ticket leaves this site the time to fence (inequality 2). Gives what an operator should know.
 ///

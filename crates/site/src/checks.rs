@@ -1,7 +1,7 @@
 //! Health checks: while a tenure's resources run, a program says every so often whether they are well.
 
+use sitegate_config::Check;
 use sitegate_host::program::Runner;
-use sitegate_member::config::Check;
 use sitegate_protocol::{TicketName, Token};
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;

@@ -12,12 +12,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use clap::{CommandFactory, FromArgMatches, Parser};
+use sitegate_config::{Configuration, DEPUTY_FILE, DIRECTORY_DEFAULT, Local, directory_of};
 use sitegate_fence_client::Client;
 use sitegate_fence_client::status::{Deadlines, Status};
 use sitegate_fence_client::wire::{Boot, Extension, Incarnation, Now, Raw, Reason};
 use sitegate_host::clock::{boot_ns, raw_ns};
 use sitegate_host::{durable, errln, log, modes};
-use sitegate_member::config::{Configuration, DEPUTY_FILE, DIRECTORY_DEFAULT, Local, directory_of};
 use sitegate_member::net::Resolver;
 use sitegate_member::older::mark_older;
 use sitegate_member::repeats::{Repeats, Tally};
@@ -41,13 +41,14 @@ mod reload;
 mod successor;
 mod vouch;
 
-use crate::seat::ADDRESSES_FILE;
 pub use cluster::{Cluster, Topic};
 use error::DeputyError;
 use line::Line;
 use orders::{Orders, Renewal, is_in_step, orders, time_left};
 use successor::succeed;
 use vouch::Voucher;
+
+use crate::seat::ADDRESSES_FILE;
 
 const AFTER_HELP: &str = "\
 Under Pacemaker, run the deputy on every node; it idles on the active node. Each node needs sitegate-fenced with the same \

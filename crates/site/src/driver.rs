@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sitegate_api::ProblemId;
+use sitegate_config::{Check, Hook, LocalTicket};
 use sitegate_fence_client::findings::Kind;
 use sitegate_fence_client::status::Status;
 use sitegate_fence_client::wire::{Notice, Receipt};
 use sitegate_fence_client::{Client, Event as FencedEvent, Events};
 use sitegate_host::program::Runner;
-use sitegate_member::config::{Check, Hook, LocalTicket};
 use sitegate_member::driver::now;
 use sitegate_member::journal::content::{FenceLevel, Nothing, Receipt as ReceiptDetail, TokenDetail};
 use sitegate_member::journal::{Content, Draft, Moment};

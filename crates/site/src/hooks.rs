@@ -4,10 +4,10 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use sitegate_config::Hook;
 use sitegate_host::clock::{boot_ns, duration_ns, uptime_seconds};
 use sitegate_host::program::{Outcome, Program, Runner, programs};
 use sitegate_host::spawn::base_environment;
-use sitegate_member::config::Hook;
 use sitegate_protocol::{TicketName, Token};
 use tokio::task::spawn_blocking;
 

@@ -4,9 +4,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use sitegate_api::{NodeStatus, ProblemId};
-use sitegate_member::config::Configuration;
-use sitegate_member::site::Finding;
-use sitegate_member::site::{SiteFacts, SiteNodes};
+use sitegate_config::Configuration;
+use sitegate_member::site::{Finding, SiteFacts, SiteNodes};
 
 pub(crate) mod deputies;
 pub(crate) mod hand_over;

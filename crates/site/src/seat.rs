@@ -6,13 +6,12 @@ use std::time::Duration;
 
 use rustls::ClientConfig;
 use rustls::pki_types::CertificateDer;
+use sitegate_config::{Address, Configuration, MemberName};
 use sitegate_host::diagnostic::ConfigError;
-use tokio::net::TcpStream;
-use tokio_rustls::client::TlsStream;
-
-use sitegate_member::config::{Address, Configuration, MemberName};
 use sitegate_member::net::{Resolver, first_success};
 use sitegate_member::tls::{Credentials, Role, Service, call, explain};
+use tokio::net::TcpStream;
+use tokio_rustls::client::TlsStream;
 
 /// The file in a deputy's state directory with the last known addresses of the seat.
 pub(crate) const ADDRESSES_FILE: &str = "deputy-addresses.json";

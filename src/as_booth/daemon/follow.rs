@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use sitegate_booth::{Conf, HostFiles, follow};
+use sitegate_config::{Configuration, FORMATION_FILE, MEMBER_FILE};
 use sitegate_host::diagnostic::Source;
 use sitegate_host::durable;
-use sitegate_member::config::{Configuration, FORMATION_FILE, MEMBER_FILE};
 
 use super::own::Own;
 use super::settings::Settings;

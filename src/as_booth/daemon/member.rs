@@ -4,7 +4,7 @@ use std::env;
 use std::path::{Path, PathBuf};
 
 use rustix::process::{Pid, Signal, kill_process};
-use sitegate_member::config::{Configuration, Role};
+use sitegate_config::{Configuration, Role};
 use tokio::net::UnixStream;
 use tokio::process::{Child, Command};
 

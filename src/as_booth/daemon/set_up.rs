@@ -4,11 +4,11 @@ use std::fs;
 use std::path::Path;
 
 use sitegate_booth::{Choices, import};
+use sitegate_config::{Configuration, FORMATION_FILE, Formation, MEMBER_FILE};
 use sitegate_host::diagnostic::Source;
 use sitegate_host::durable;
 use sitegate_host::lock::LockError;
 use sitegate_host::modes::{PUBLIC_DIRECTORY, ensure_directory};
-use sitegate_member::config::{Configuration, FORMATION_FILE, Formation, MEMBER_FILE};
 use sitegate_member::init::{InitError, init};
 use sitegate_member::store::CreateError;
 use sitegate_member::tls::Principal;

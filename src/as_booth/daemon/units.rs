@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
+use sitegate_config::DIRECTORY_DEFAULT;
 use sitegate_host::instance;
-use sitegate_member::config::DIRECTORY_DEFAULT;
 use tokio::process::Command;
 
 use crate::terminal::exit::Exit;

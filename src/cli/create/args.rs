@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
+use sitegate_config::{Address, FormationName, MemberName, parse_ticket};
 use sitegate_host::diagnostic::{Period, Rejected};
-use sitegate_member::config::{Address, FormationName, MemberName, parse_ticket};
 use sitegate_protocol::TicketName;
 
 use crate::workload::{KINDS, Workload};

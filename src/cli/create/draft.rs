@@ -3,10 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use sitegate_check::{Checked, check_sources};
+use sitegate_config::{Address, DEPUTY_FILE, FENCED_FILE, FORMATION_FILE, FormationName, PORT_DEFAULT, Role};
 use sitegate_host::diagnostic::{ConfigError, Period, Source};
-use sitegate_member::config::{
-    Address, DEPUTY_FILE, FENCED_FILE, FORMATION_FILE, FormationName, PORT_DEFAULT, Role,
-};
 
 use super::args::{CreateArgs, NewMember};
 use super::interview::MEMBERS_FOR_FAILOVER;

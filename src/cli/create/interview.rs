@@ -2,9 +2,9 @@
 
 use std::io::{BufRead, Read, Write};
 
+use sitegate_config::{MEMBERS_MAX, MemberName, parse_ticket};
 use sitegate_host::diagnostic::Rejected;
 use sitegate_host::text::one_line;
-use sitegate_member::config::{MEMBERS_MAX, MemberName, parse_ticket};
 
 use super::args::{CreateArgs, NewMember};
 use crate::terminal::exit::Exit;

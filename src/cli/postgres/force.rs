@@ -6,15 +6,17 @@ use sitegate_api::{
     AttributeWrite, AttributesQuery, Client, Command, CommandRequest, RefusalCode, ServiceState,
     SiteAttributes, Status, StatusQuery, Wanted, WriteOutcome,
 };
+use sitegate_config::{MemberName, parse_ticket};
 use sitegate_host::clock::length;
 use sitegate_host::errln;
 use sitegate_host::text::one_line;
-use sitegate_member::config::{MemberName, parse_ticket};
 use sitegate_protocol::TicketName;
 
 use crate::api::client::client_of;
 use crate::cli::command::HowArgs;
-use crate::cli::give::{self, GiveArgs};
+use crate::cli::give::{
+    GiveArgs, {self},
+};
 use crate::terminal::ask::{Questions, is_interactive};
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;

@@ -8,16 +8,18 @@ use sitegate_api::{
     AttributeWrite, AttributesQuery, Client, Command, CommandRequest, StatusQuery, TicketAttributes,
     WriteOutcome,
 };
+use sitegate_config::{MemberName, parse_ticket};
 use sitegate_host::diagnostic::Period;
 use sitegate_host::text::one_line;
-use sitegate_member::config::{MemberName, parse_ticket};
 use sitegate_protocol::TicketName;
 use tokio::time::{Instant, sleep};
 
 use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
 use crate::cli::command::WaitArgs;
-use crate::cli::give::{self, GiveArgs};
+use crate::cli::give::{
+    GiveArgs, {self},
+};
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::print;

@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use sitegate_config::Url;
 use sitegate_host::diagnostic::Source;
-use sitegate_member::config::Url;
 use toml::{Table, Value};
 
 const REDACTED: &str = "<redacted>";

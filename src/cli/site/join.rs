@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use sitegate_member::config::{Configuration, DIRECTORY_DEFAULT};
+use sitegate_config::{Configuration, DIRECTORY_DEFAULT};
 use sitegate_member::init::join;
 
 use crate::api::client::client_of;

@@ -1,7 +1,7 @@
 //! `sitegate site vouch`: an operator says that a disk is the newest that this member has.
 
 use clap::Args;
-use sitegate_member::config::Configuration;
+use sitegate_config::Configuration;
 use sitegate_member::older::{OlderError, vouch};
 
 use super::join::HereArgs;

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use sitegate_api::Command;
+use sitegate_config::ClockDrift;
+use sitegate_config::timing::guard;
 use sitegate_host::clock::{boot_ns, duration_ns};
-use sitegate_member::config::ClockDrift;
-use sitegate_member::config::timing::guard;
 
 use super::distribution::{Figure, ms};
 use super::requests::{any_phase, give, request};

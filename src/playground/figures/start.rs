@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use sitegate_api::Standing;
+use sitegate_config::ClockDrift;
 use sitegate_host::clock::{boot_ns, duration_ns};
-use sitegate_member::config::ClockDrift;
 use tokio::time::{Instant, sleep};
 
 use super::distribution::{Figure, ms};

@@ -10,6 +10,7 @@ use axum::extract::{Extension, State};
 use axum::http::HeaderMap;
 use axum::response::Response;
 use sitegate_api::{ApplyRequest, Progress, RefusalCode, Status};
+use sitegate_config::{FORMATION_FILE, Formation, profiles};
 use sitegate_host::clock::unix_ms;
 use sitegate_host::diagnostic::Source;
 use sitegate_protocol::{
@@ -24,7 +25,6 @@ use super::members::steps::{Step, voters};
 use super::series::{Series, Stop};
 use super::state::{Api, Observed};
 use super::who::Who;
-use crate::config::{FORMATION_FILE, Formation, profiles};
 
 mod held;
 mod manual;

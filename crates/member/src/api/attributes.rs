@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{Path, State};
 use sitegate_api::{AttributesQuery, SiteAttributes, TicketAttributes};
+use sitegate_config::parse_ticket;
 use sitegate_protocol::{Command, CommandRefusal, Done, MemberId, Reply, TicketName};
 use tokio::task::JoinSet;
 
@@ -13,7 +14,6 @@ use super::conditions::attributes_at;
 use super::error::ApiError;
 use super::query::ApiQuery;
 use super::state::Api;
-use crate::config::parse_ticket;
 
 pub(super) async fn read(
     State(api): State<Arc<Api>>,

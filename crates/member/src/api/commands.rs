@@ -10,6 +10,7 @@ use axum::extract::{Extension, State};
 use axum::http::HeaderMap;
 use axum::response::Response;
 use sitegate_api::{Command as Kind, CommandRequest, Progress, SiteVerdict};
+use sitegate_config::{check_assignment, parse_attribute, parse_ticket};
 use sitegate_host::clock::unix_ms;
 use sitegate_host::diagnostic::Rejected;
 use sitegate_protocol::{
@@ -26,7 +27,6 @@ use super::refusal::refused;
 use super::state::Api;
 use super::stream::{Lines, lines};
 use super::who::Who;
-use crate::config::{check_assignment, parse_attribute, parse_ticket};
 use crate::driver::{Handle, Request};
 use crate::outdated;
 use crate::settings::Names;

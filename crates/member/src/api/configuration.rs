@@ -6,6 +6,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::extract::rejection::JsonRejection;
 use sitegate_api::{CheckRequest, ConfigHistory, ConfigQuery, ConfigText, ConfigVersion, Verdict};
+use sitegate_config::with_members;
 use sitegate_protocol::Revision;
 
 use super::conditions::moment;
@@ -13,7 +14,6 @@ use super::error::ApiError;
 use super::query::ApiQuery;
 use super::state::{Api, Observed};
 use crate::candidate;
-use crate::config::with_members;
 
 /// The one POST that another member may send: it changes nothing.
 pub(super) const CHECK_PATH: &str = "/v1/config/check";

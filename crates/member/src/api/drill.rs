@@ -7,7 +7,7 @@ use axum::extract::rejection::JsonRejection;
 use axum::extract::{Extension, State};
 use axum::http::HeaderMap;
 use sitegate_api::{DrillReply, DrillRequest, DrillStep};
-
+use sitegate_config::parse_ticket;
 use sitegate_host::text::{one_line, shortened};
 use sitegate_journal::content::Drilled;
 use sitegate_protocol::Token;
@@ -15,7 +15,6 @@ use sitegate_protocol::Token;
 use super::error::ApiError;
 use super::state::Api;
 use super::who::Who;
-use crate::config::parse_ticket;
 use crate::driver::{Gone, Request, now};
 use crate::journal::{Content, Draft, Moment};
 

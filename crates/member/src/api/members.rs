@@ -9,6 +9,7 @@ use axum::extract::{Extension, State};
 use axum::http::HeaderMap;
 use axum::response::Response;
 use sitegate_api::{MembersChange, MembersRequest, Progress, RefusalCode, Wanted};
+use sitegate_config::{Address, MemberName};
 use sitegate_host::diagnostic::Rejected;
 use sitegate_protocol::{Ballot, MemberChange, MemberId, MemberStatus, Membership, Profile, Role};
 
@@ -17,7 +18,6 @@ use super::error::ApiError;
 use super::series::{Series, Stop};
 use super::state::{Api, Observed};
 use super::who::Who;
-use crate::config::{Address, MemberName};
 
 pub(super) mod obstacles;
 pub(super) mod steps;

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use rustls::ClientConfig;
 use sitegate_api::{Client, Connect, Connecting, Connection};
+use sitegate_config::{Address, Member};
 use sitegate_protocol::MemberId;
 
 use super::state::Api;
-use crate::config::{Address, Member};
 use crate::net::{Resolver, first_success};
 use crate::tls::{Service, call, explain};
 

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use axum::Router;
+use sitegate_config::{Local, attribute_socket};
 use sitegate_host::durable::DurableError;
 use sitegate_host::modes;
 use tokio::net::{UnixListener, UnixStream};
@@ -15,7 +16,6 @@ use tracing::{debug, error, warn};
 use super::connections::Connections;
 use super::thread::ApiThread;
 use super::who::Who;
-use crate::config::{Local, attribute_socket};
 
 /// How long to rest when the machine has no descriptors left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use sitegate_config::profiles;
 use sitegate_protocol::{CommandId, Identities, Membership, Now, Span};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 use super::error::ApiError;
 use super::limits::Limits;
-use crate::config::profiles;
 use crate::driver::{Handle, now};
 use crate::journal::Journal;
 use crate::peers::Peers;

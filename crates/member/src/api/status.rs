@@ -10,6 +10,7 @@ use sitegate_api::{
     FenceDaemon, LinkReport, MemberReport, MemberStatus, Members, Problems, RetiredMember, Standby, Status,
     StatusQuery, Summary, TicketStatus, Vote,
 };
+use sitegate_config::parse_ticket;
 use sitegate_host::clock::{boot_ns, unix_ms};
 use sitegate_protocol::{
     CommandRefusal, Done, MemberId, Ownership, Reply, Role, StandbyMode, StandingView, TicketName, TicketView,
@@ -23,7 +24,6 @@ use super::selection::Selection;
 use super::standing::{bar, standing};
 use super::state::{Api, Observed};
 use super::ticket::{Context, ticket_status};
-use crate::config::parse_ticket;
 use crate::peers::{LinkState, Version};
 use crate::settings::Names;
 use crate::snapshot::{Counts, Snapshot, Ticket};

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
+use sitegate_config::{Committed, Configuration, Local, MEMBER_FILE};
 use sitegate_host::diagnostic::{ConfigError, Source};
 use sitegate_protocol::Durable;
 use tracing::{error, warn};
 
-use crate::config::{Committed, Configuration, Local, MEMBER_FILE};
 use crate::member_list::OtherMembers;
 
 /// The configuration after `old`, with its copy written; `None` if it stays. Blocks.

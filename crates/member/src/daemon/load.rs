@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use sitegate_config::{Committed, Configuration, Role, Strictness};
+
 use super::exit::Exit;
 use super::failure::Failure;
 use super::program::Program;
 use crate::arguments::Arguments;
-use crate::config::{Committed, Configuration, Role, Strictness};
 
 /// What a reload needs to know of the daemon.
 #[derive(Clone, Debug)]

@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use axum::Router;
+use sitegate_config::{Configuration, HostCheck, Role, Strictness};
 use sitegate_host::diagnostic::ConfigError;
 
-use crate::config::{Configuration, HostCheck, Role, Strictness};
 use crate::site::SitePort;
 
 /// What makes a daemon the one it is.

@@ -2,29 +2,31 @@
 
 use std::sync::Arc;
 
+use sitegate_api::Reloaded;
+use sitegate_config::{
+    Configuration, Formation, FormationDigest, Strictness, compare_formations, compare_hooks, compare_notify,
+    compare_tls,
+};
+use sitegate_host::log::LogFilter;
+use sitegate_host::reload::{Change, Changes, list};
 use tokio::sync::mpsc;
 use tracing::{error, info, warn};
 
 use super::follow;
 use super::load::{Setup, load};
 use crate::api::{AttributeSocket, Reload};
-use crate::config::{Configuration, Formation, FormationDigest, Strictness};
-use crate::config::{compare_formations, compare_hooks, compare_notify, compare_tls};
-use crate::driver::{self, Gone, Handle, Request};
+use crate::driver::{
+    Gone, Handle, Request, {self},
+};
 use crate::following::Reported;
-use crate::journal::content;
-use crate::journal::{Content, Draft, Journal, Moment};
+use crate::journal::{Content, Draft, Journal, Moment, content};
 use crate::member_list::{ADVICE, OtherMembers};
-use crate::notify;
-use crate::outdated;
 use crate::peers::Peers;
 use crate::service::Service;
 use crate::shared::Shared;
 use crate::site::SiteReload;
 use crate::tls::MemberTls;
-use sitegate_api::Reloaded;
-use sitegate_host::log::LogFilter;
-use sitegate_host::reload::{Change, Changes, list};
+use crate::{notify, outdated};
 
 /// What a reload changes.
 #[derive(Debug)]

@@ -6,9 +6,12 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use axum::Router;
+use sitegate_config::Configuration;
 use sitegate_host::clock::{boot_id, clock_id};
 use sitegate_host::durable::DurableError;
-use sitegate_host::log::{self, LogFilter};
+use sitegate_host::log::{
+    LogFilter, {self},
+};
 use sitegate_host::modes::{PUBLIC_DIRECTORY, prepare_directory};
 use sitegate_protocol::{Nonce, Start};
 use tokio::net::TcpListener;
@@ -26,12 +29,15 @@ use super::reload::Reloader;
 use super::signals::{ServiceCommand, Signals};
 use crate::api::{Api, ApiThread, AttributeSocket, Limits, Server, serve_socket};
 use crate::arguments::Arguments;
-use crate::config::Configuration;
-use crate::driver::{self, Driver, Ended, Handle, Parts, Request};
+use crate::driver::{
+    Driver, Ended, Handle, Parts, Request, {self},
+};
 use crate::journal::content::{Nothing, Process};
 use crate::journal::formation::{RETIRED, describe_membership};
 use crate::journal::{Content, Draft, Journal, Moment};
-use crate::member_list::{self, AdmitError};
+use crate::member_list::{
+    AdmitError, {self},
+};
 use crate::older::{heed_mark, mark_copy};
 use crate::peers::{Inbox, Peers};
 use crate::port::{Port, listen};

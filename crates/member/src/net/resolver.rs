@@ -10,13 +10,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use std::{fmt, io, thread};
 
+use sitegate_config::{Address, Host};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
 use tracing::{info, warn};
 
 use super::address_file;
 use super::race::first_success;
-use crate::config::{Address, Host};
 use crate::repeats::{Repeats, Tally};
 
 /// How long a lookup is waited for when earlier addresses are known.

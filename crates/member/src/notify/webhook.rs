@@ -1,6 +1,8 @@
 //! Posts to the webhook of `[notify]`.
 
-use std::io::{self, Read};
+use std::io::{
+    Read, {self},
+};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,12 +18,12 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{CertificateError, ClientConfig, RootCertStore};
 use sitegate_api::Connection;
+use sitegate_config::{Target, Url, Webhook};
 use tokio::net::TcpStream;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-use crate::config::{Target, Url, Webhook};
 use crate::net::Resolver;
 
 /// The most that is read of a file, in bytes: a bundle of all public CAs fits.

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use sitegate_config::{Address, FormationDigest};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
@@ -14,7 +15,6 @@ use super::handshake::{exchange, sender, version_oldest};
 use super::link::{Link, Version};
 use super::mesh::Peers;
 use super::tcp::{Pace, repeat_soon, set_up};
-use crate::config::{Address, FormationDigest};
 use crate::net::{Packets, connect, first_success, hedged};
 use crate::shared::Shared;
 use crate::tls::{Fingerprint, explain, is_tls, principal_of, server_name};

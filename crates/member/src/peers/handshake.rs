@@ -4,11 +4,11 @@ use std::cmp::Ordering;
 use std::io;
 use std::sync::Arc;
 
+use sitegate_config::{Configuration, FormationDigest, MemberName};
 use sitegate_protocol::{MemberId, Membership};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::inbox::Inbox;
-use crate::config::{Configuration, FormationDigest, MemberName};
 use crate::wire::{
     Hello, HelloReply, MEMBERSHIP_BYTES_MAX, Refused, Sender, VERSION_CHANGES, VERSION_NEWEST,
     VERSION_OLDEST, WireError, decode, encode, read_message, write_message,

@@ -5,13 +5,13 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use sitegate_config::MemberName;
 use sitegate_protocol::{Body, MemberId};
 use tokio::sync::{Notify, watch};
 
 use super::heartbeats::Heartbeats;
 use super::outbox::Outbox;
 use super::round_trips::{RoundTrips, Slowness};
-use crate::config::MemberName;
 use crate::metrics::{RoundTripScale, Times};
 use crate::net::PACKET_BYTES_SMALL;
 use crate::repeats::Repeats;

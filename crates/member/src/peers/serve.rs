@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
+use sitegate_config::MemberName;
 use sitegate_protocol::{MemberId, ValidFrame};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -19,7 +20,6 @@ use super::link::{Link, Version};
 use super::mesh::Peers;
 use super::silence::SILENT_MAX;
 use super::tcp::{MESSAGE_WITHIN, set_up};
-use crate::config::MemberName;
 use crate::repeats::Tally;
 use crate::tls::{Peer, Principal, Standing, explain};
 use crate::wire::{

@@ -6,10 +6,9 @@ use std::os::fd::AsFd;
 use std::time::Duration;
 
 use rustix::net::sockopt;
+use sitegate_config::Formation;
 use tokio::net::TcpStream;
 use tracing::debug;
-
-use crate::config::Formation;
 
 /// How patient to be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

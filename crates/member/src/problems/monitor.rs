@@ -6,6 +6,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use sitegate_api::postgres::Database;
 use sitegate_api::{Bar, Problem, ProblemId, Severity, Standing};
+use sitegate_config::Configuration;
 use sitegate_protocol::{Date, MemberId, Now, Settings, StandingView, TicketName};
 use tokio::sync::watch;
 
@@ -18,7 +19,6 @@ use super::own::{Host, Lately, Own, fence_daemon_down, of_findings};
 use super::survey::{Survey, Surveyor};
 use super::symptom::{Scope, Symptom, digest};
 use super::tracker::{Moment, Tracker};
-use crate::config::Configuration;
 use crate::site::facts::SiteFacts;
 use crate::snapshot::Snapshot;
 use crate::wire::{REPORTED_MAX, Report, ReportedLink, ReportedProblem};

@@ -6,9 +6,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use sitegate_api::{NodeStatus, ProblemId};
+use sitegate_config::Configuration;
 use sitegate_protocol::TicketName;
 
-use crate::config::Configuration;
 use crate::settings::Fencing;
 
 /// What a site tells about itself beyond the protocol, for status.

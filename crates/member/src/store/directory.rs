@@ -1,6 +1,8 @@
 //! Creates, opens and replaces the store in a state directory.
 
-use std::fs::{self, File, Metadata};
+use std::fs::{
+    File, Metadata, {self},
+};
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt, fchown};
 use std::path::Path;
@@ -8,9 +10,12 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use redb::backends::InMemoryBackend;
+use sitegate_config::Configuration;
 use sitegate_host::durable::{DurableError, sync_parent};
 use sitegate_host::lock::{LockError, LockFile};
-use sitegate_host::modes::{self, PRIVATE_DIRECTORY, PRIVATE_FILE};
+use sitegate_host::modes::{
+    PRIVATE_DIRECTORY, PRIVATE_FILE, {self},
+};
 use sitegate_protocol::Identity;
 use tracing::{info, warn};
 
@@ -18,9 +23,10 @@ use super::database::{Loaded, Store};
 use super::error::{CreateError, OpenError};
 use super::file::{FaultPoint, NO_FAULTS, StoreFile};
 use super::layout::{FILE, FILE_NEW, LOCK};
-use super::legacy::{self, MAGIC};
+use super::legacy::{
+    MAGIC, {self},
+};
 use super::owner::Owner;
-use crate::config::Configuration;
 
 /// How soon to look again whether the store is free.
 const FREE_EVERY: Duration = Duration::from_millis(2);

@@ -11,7 +11,7 @@ pub(super) const FORMAT_CHANGES: u32 = 4;
 pub(super) const FORMAT_PLAIN: u32 = 1;
 
 /// The store's name in the state directory.
-pub const FILE: &str = "store.redb";
+pub const FILE: &str = sitegate_config::STORE_FILE;
 /// The name under which a store is built, so that an incomplete one is never opened.
 pub(super) const FILE_NEW: &str = "store.redb.new";
 /// The lock's name in the state directory.

@@ -3,9 +3,8 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use sitegate_config::Configuration;
 use sitegate_protocol::Identity;
-
-use crate::config::Configuration;
 
 /// A member of a formation, by name.
 #[derive(Clone, Debug, PartialEq, Eq)]

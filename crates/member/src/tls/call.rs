@@ -8,13 +8,13 @@ use std::time::Duration;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use sitegate_api::MEMBER_DNS_NAME;
+use sitegate_config::Address;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::explain::{explain, is_tls};
-use crate::config::Address;
 use crate::net::{Packets, Resolver, connect, hedged};
 
 /// How long an attempt runs alone before the next one starts beside it.

@@ -9,6 +9,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::NoServerSessionStorage;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ServerConfig};
+use sitegate_config::{FormationName, MemberName, TlsFiles};
 use sitegate_host::diagnostic::{ConfigError, Diagnostic, Problems};
 use webpki::KeyUsage;
 
@@ -18,7 +19,6 @@ use super::principal::{Principal, Subject};
 use super::service::Service;
 use super::trust::{Refusal, Role, Trust};
 use super::verifier::{Callee, ClientVerifier, ServerVerifier};
-use crate::config::{FormationName, MemberName, TlsFiles};
 
 /// What one process shows and whom it trusts, as of one moment. It never changes.
 #[derive(Debug)]

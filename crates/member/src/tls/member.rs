@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use rustls::{ClientConfig, ServerConfig};
+use sitegate_config::{Formation, MemberName, TlsFiles};
 use sitegate_host::diagnostic::ConfigError;
 
 use super::credentials::Credentials;
 use super::service::Service;
-use crate::config::{Formation, MemberName, TlsFiles};
 
 /// Everything that a member needs to be called and to call.
 #[derive(Debug)]

@@ -3,9 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use sitegate_config::{FormationName, MemberName, PersonName};
 use sitegate_host::diagnostic::Rejected;
-
-use crate::config::{FormationName, MemberName, PersonName};
 
 /// What every identity URI begins with.
 const SCHEME: &str = "sitegate://";

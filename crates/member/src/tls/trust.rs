@@ -4,6 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use rustls::CertificateError;
 use rustls::pki_types::{CertificateDer, TrustAnchor, UnixTime};
+use sitegate_config::FormationName;
 use webpki::{
     CertRevocationList, EndEntityCert, ExtendedKeyUsageValidator, RevocationOptionsBuilder,
     UnknownStatusPolicy,
@@ -12,7 +13,6 @@ use webpki::{
 use super::certificate::{Standing, Validity, subject_of, validity_of};
 use super::principal::{Principal, Subject};
 use super::reasons::in_words;
-use crate::config::FormationName;
 
 /// What the certificates of others are checked against.
 #[derive(Debug)]

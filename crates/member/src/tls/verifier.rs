@@ -9,11 +9,11 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme,
 };
+use sitegate_config::MemberName;
 use webpki::KeyUsage;
 
 use super::principal::Principal;
 use super::trust::{Refusal, Trust};
-use crate::config::MemberName;
 
 /// How signatures are checked: both of rustls's traits ask for it, in the same words.
 macro_rules! signatures_of_tls13 {

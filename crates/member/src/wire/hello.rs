@@ -2,10 +2,10 @@
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use sitegate_config::{Formation, FormationDigest};
 use sitegate_protocol::{Epoch, MemberId};
 
 use super::message::{WireError, encode};
-use crate::config::{Formation, FormationDigest};
 
 /// The oldest version of frames that this one understands.
 pub const VERSION_OLDEST: u16 = 1;

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use sitegate_config::{Configuration, Formation, FormationDigest, Listen, Local, Role, Takeover};
 use sitegate_host::diagnostic::{ConfigError, Source};
-use sitegate_member::config::{Configuration, Formation, FormationDigest, Listen, Local, Role, Takeover};
 
 const FORMATION: &str = concat!(
     include_str!("../acme.toml"),

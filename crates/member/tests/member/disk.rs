@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use redb::StorageBackend;
 use redb::backends::InMemoryBackend;
-use sitegate_member::config::Configuration;
+use sitegate_config::Configuration;
 use sitegate_member::driver::{Driver, Ended, Parts};
 use sitegate_member::journal::Journal;
 use sitegate_member::peers::{Inbox, Peers};

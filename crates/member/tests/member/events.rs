@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use sitegate_api::{Event, EventKind};
+use sitegate_config::Configuration;
 use sitegate_host::clock::unix_ms;
-use sitegate_member::config::Configuration;
 use sitegate_member::events::{EVENTS_MAX, time};
 use sitegate_member::notify;
 use sitegate_member::shared::Shared;

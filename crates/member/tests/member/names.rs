@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::{Duration, Instant};
 
-use sitegate_member::config::Address;
+use sitegate_config::Address;
 use sitegate_member::net::Resolver;
 use sitegate_member::repeats::Repeats;
 use sitegate_test_support::wait::{PATIENCE, wait_for};

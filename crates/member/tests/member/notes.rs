@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use sitegate_config::{Configuration, Formation, Local};
 use sitegate_host::diagnostic::Source;
-use sitegate_member::config::{Configuration, Formation, Local};
 use sitegate_member::journal::{Draft, Voted, describe, describe_command};
 use sitegate_member::settings::Names;
 use sitegate_protocol::{

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use serde_json::json;
-use sitegate_member::config::{Formation as FormationFile, MemberName, TlsFiles};
+use sitegate_config::{Formation as FormationFile, MemberName, TlsFiles};
 use sitegate_member::tls::{Credentials, Service, server_name};
 use sitegate_member::wire::{
     ECHO, Hello, HelloReply, Lane, PACKET_BYTES_MAX, PADDING_BYTES_MAX, Packet, Refused, encode, probe,

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use rustls::{AlertDescription, CertificateError, ClientConnection, Error, ServerConnection};
+use sitegate_config::{Formation, MemberName, TlsFiles};
 use sitegate_host::diagnostic::Source;
-use sitegate_member::config::{Formation, MemberName, TlsFiles};
 use sitegate_member::tls::{
     Credentials, LiveTls, MemberTls, Peer, Principal, Service, Standing, explain_tls, principal_of,
     server_name,

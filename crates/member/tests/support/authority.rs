@@ -9,7 +9,7 @@ use rcgen::{
     IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, RevokedCertParams, SanType,
     SerialNumber,
 };
-use sitegate_member::config::TlsFiles;
+use sitegate_config::TlsFiles;
 use tempfile::TempDir;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
 
 use rustix::thread::{CapabilitySet, CapabilitySets, set_capabilities};
-use sitegate_member::config::{Configuration, Role, TlsFiles};
+use sitegate_config::{Configuration, Role, TlsFiles};
 use sitegate_member::daemon::{Program, nothing_to_check, start};
 use sitegate_test_support::port::free_port;
 use tempfile::TempDir;

@@ -214,7 +214,7 @@ mod tests {
 
     #[test]
     fn any_problem_fits_into_an_attribute() {
-        sitegate_member::config::check_value(&fitted(&"é\n\u{1b}".repeat(500), PROBLEM_BYTES_MAX)).unwrap();
+        sitegate_config::check_value(&fitted(&"é\n\u{1b}".repeat(500), PROBLEM_BYTES_MAX)).unwrap();
         assert_eq!(fitted("the disk is full", PROBLEM_BYTES_MAX), "the disk is full");
     }
 }

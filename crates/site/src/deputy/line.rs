@@ -5,15 +5,17 @@ use std::time::Duration;
 
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::body::{Bytes, Incoming};
-use hyper::client::conn::http1::{self, SendRequest};
+use hyper::client::conn::http1::{
+    SendRequest, {self},
+};
 use hyper::header::HOST;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
 use sitegate_api::{MEMBER_DNS_NAME, SiteIdentity};
+use sitegate_config::{Committed, Configuration};
 use sitegate_fence_client::status::{Deadlines, Status};
 use sitegate_fence_client::wire::Incarnation;
-use sitegate_member::config::{Committed, Configuration};
 use sitegate_member::net::Resolver;
 use sitegate_member::peers::Pace;
 use tokio::time::sleep;

@@ -4,10 +4,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
 
+use sitegate_config::{Configuration, compare_formations, compare_tls};
 use sitegate_host::log::LogFilter;
-use sitegate_host::modes::{self, PRIVATE_FILE, PUBLIC_DIRECTORY};
+use sitegate_host::modes::{
+    PRIVATE_FILE, PUBLIC_DIRECTORY, {self},
+};
 use sitegate_host::reload::{Changes, DEPUTY_SOCKET, Outcome, Report, Request, ask, list};
-use sitegate_member::config::{Configuration, compare_formations, compare_tls};
 use sitegate_member::net::Resolver;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};

@@ -9,10 +9,10 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use sitegate_config::Configuration;
 use sitegate_fence_client::Client;
 use sitegate_fence_client::status::{ResourceState, Status};
 use sitegate_fence_client::wire::{Extension, Incarnation, Name, Now, Span, Token, Whose};
-use sitegate_member::config::Configuration;
 use sitegate_mutant::planted;
 use sitegate_protocol::Drift;
 use sitegate_sans_io::deputy::deadline;
@@ -213,11 +213,10 @@ impl<C: Cluster> Voucher<C> {
 
 #[cfg(test)]
 mod tests {
-    use crate::deputy::fixture::CLUSTER_LEVEL;
     use sitegate_fence_client::wire::Deadline;
 
     use super::*;
-    use crate::deputy::fixture::{armed, at, status};
+    use crate::deputy::fixture::{CLUSTER_LEVEL, armed, at, status};
 
     const SECOND: u64 = 1_000_000_000;
 

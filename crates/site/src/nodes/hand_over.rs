@@ -3,18 +3,17 @@
 //! At most one node may have a store that counts as the newest. So the one that is handed over is marked as an [older](sitegate_member::older) one here before a byte
 //! of it leaves. If it gets lost on the way, the next seat looks for witnesses, as if this node had died.
 
-use std::fs;
-use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use std::{fs, io};
 
+use sitegate_config::{Configuration, Local};
 use sitegate_host::clock::boot_id;
 use sitegate_host::durable::DurableError;
-use sitegate_member::config::{Configuration, Local};
 use sitegate_member::older::{mark_older, marked, unmark};
 use sitegate_member::store::{
-    self, CommitError, CommitProof, CommitProofError, Loaded, OpenError, Owner, open_once_free,
-    withdraw_commit_proof,
+    CommitError, CommitProof, CommitProofError, Loaded, OpenError, Owner, open_once_free,
+    withdraw_commit_proof, {self},
 };
 use sitegate_protocol::{Duty, Record, Store as _};
 use tokio::task::spawn_blocking;
@@ -138,8 +137,8 @@ pub(crate) fn take(configuration: &Configuration, store: &[u8]) -> Result<(), Ha
 mod tests {
     use std::collections::BTreeMap;
 
+    use sitegate_config::Formation;
     use sitegate_host::diagnostic::Source;
-    use sitegate_member::config::Formation;
     use sitegate_member::init::{init, join};
     use sitegate_member::older::heed_mark;
     use sitegate_protocol::{Epoch, Identities, Incarnation, Own};

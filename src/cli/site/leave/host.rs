@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use sitegate_api::{Client, StatusQuery};
+use sitegate_config::{DEPUTY_FILE, Local, MEMBER_FILE};
 use sitegate_fence::accepted::in_force;
 use sitegate_fence::backends::registry;
 use sitegate_fence_client::status::ResourceState;
@@ -13,7 +14,6 @@ use sitegate_fence_config::{Config, load};
 use sitegate_host::diagnostic::Source;
 use sitegate_host::few::few;
 use sitegate_host::instance::default_path;
-use sitegate_member::config::{DEPUTY_FILE, Local, MEMBER_FILE};
 use sitegate_site::departure;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};

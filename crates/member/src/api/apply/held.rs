@@ -1,6 +1,7 @@
 //! What a new configuration does to the tickets that are held.
 
 use sitegate_api::RefusalCode;
+use sitegate_config::{Formation, Member};
 use sitegate_host::clock::unix_ms;
 use sitegate_host::few::few;
 use sitegate_protocol::{Date, Occasion, TicketName};
@@ -8,7 +9,6 @@ use sitegate_protocol::{Date, Occasion, TicketName};
 use super::Candidate;
 use crate::api::series::{Series, Stop};
 use crate::api::state::Observed;
-use crate::config::{Formation, Member};
 use crate::snapshot::{Snapshot, Ticket};
 
 /// Why a holder would stop a ticket.

@@ -1,6 +1,7 @@
 //! A site that misses a change of `manual` goes on by the other rules, and a quorum may not know what it does.
 
 use sitegate_api::{RefusalCode, Role};
+use sitegate_config::{FORMATION_FILE, Formation};
 use sitegate_host::diagnostic::Source;
 use sitegate_host::few::few;
 use sitegate_protocol::TicketName;
@@ -8,7 +9,6 @@ use sitegate_protocol::TicketName;
 use super::Candidate;
 use crate::api::series::{Series, Stop};
 use crate::api::state::Observed;
-use crate::config::{FORMATION_FILE, Formation};
 
 impl Candidate {
     /// Refuses to change `manual` while a site that stays a member is unreachable.

@@ -4,6 +4,7 @@ use std::error::Error;
 use std::time::Duration;
 
 use sitegate_api::{CheckRequest, Client, RefusalCode, Verdict};
+use sitegate_config::Member;
 use sitegate_host::few::few;
 use sitegate_host::text::{printable, shortened};
 use tokio::time::{Instant, sleep, timeout};
@@ -11,7 +12,6 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::api::commands::{APPLIED_POLL, LOOK_EVERY};
 use crate::api::configuration::verdict;
 use crate::api::series::{Series, Stop};
-use crate::config::Member;
 
 /// How long a check may take, the transfer of the text included.
 const CHECK_WITHIN: Duration = Duration::from_secs(30);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use sitegate_api::Progress;
+use sitegate_config::profiles;
 use sitegate_protocol::{
     Caller, Command, CommandRefusal, MemberChange, MemberRequest, Obstacle, Ownership, Reply, TicketName,
     TicketView,
@@ -11,7 +12,6 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::messages::APPLIED_POLL;
 use crate::api::state::Api;
-use crate::config::profiles;
 
 /// How long the purge of all tickets of one command may take.
 const PURGED_WITHIN: Duration = Duration::from_secs(60);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sitegate_api::{Outcome, Progress, RefusalCode, Vote};
+use sitegate_config::Terms;
 use sitegate_host::few::few;
 use sitegate_protocol::{
     Command, CommandRefusal, Done, MemberChange, MemberId, MemberRequest, Membership, Obstacle, Profile,
@@ -12,11 +13,12 @@ use sitegate_protocol::{
 };
 use tokio::time::{Instant, sleep};
 
-use super::obstacles::{self, Blocked, survives, tolerance};
+use super::obstacles::{
+    Blocked, survives, tolerance, {self},
+};
 use crate::api::commands::LOOK_EVERY;
 use crate::api::series::{Series, Stop};
 use crate::api::state::Observed;
-use crate::config::Terms;
 use crate::wire::VERSION_CHANGES;
 
 /// How long a change is tried again while it lacks the answer of a member that is reachable.

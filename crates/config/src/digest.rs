@@ -51,7 +51,8 @@ impl fmt::Display for FormationDigest {
 // The canonical texts have one fact a line. No name or address can contain a space or a newline, so two different formations
 // never have the same text. The first line is the version of this scheme.
 
-pub(crate) fn id_map(formation: &Formation) -> String {
+/// The canonical text of the name and the members.
+pub fn id_map(formation: &Formation) -> String {
     let mut text = format!("sitegate formation 1\nname {}\n", formation.name);
     for member in &formation.members {
         writeln!(text, "member {} {} {}", member.id, member.role, member.name)

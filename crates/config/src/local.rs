@@ -83,7 +83,7 @@ pub enum Listen {
 
 impl Listen {
     /// The addresses that no interface has now; none if that is true of all of them.
-    pub(crate) fn missing(&self) -> Vec<SocketAddr> {
+    pub fn missing(&self) -> Vec<SocketAddr> {
         let Self::On(addresses) = self else { return Vec::new() };
         let is_missing = |address: &SocketAddr| {
             let mut any_port = *address;

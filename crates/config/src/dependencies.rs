@@ -132,7 +132,7 @@ mod tests {
     use std::fmt::Write as _;
 
     use super::*;
-    use crate::config::{Formation, FormationDigest};
+    use crate::{Formation, FormationDigest};
 
     fn parse(tickets: &str) -> Result<Formation, String> {
         let member = |id, name| {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use sitegate_protocol::{MemberId, Membership, Profile, Role};
 use toml_edit::{Array, ArrayOfTables, DocumentMut, Item, Table, TableLike, Value};
 
-use super::address::Address;
+use crate::address::Address;
 
 /// `text` with the members of `membership`, and without former sites in `order` and `never`. A text that needs no change, or is not
 /// TOML, is returned as it is.
@@ -69,7 +69,7 @@ fn edit_members(written: ArrayOfTables, membership: &Membership) -> Option<Array
 /// Returns whether anything had to change.
 fn edit_member(entry: &mut Table, id: MemberId, profile: &Profile) -> bool {
     let id = i64::from(id.get());
-    let role = super::member::Role::from(profile.role).to_string();
+    let role = crate::Role::from(profile.role).to_string();
     let addresses = match &profile.addresses[..] {
         [only] => Value::from(only),
         all => all.iter().collect(),
@@ -144,9 +144,12 @@ mod tests {
     use sitegate_protocol::{Epoch, Identities};
 
     use super::*;
-    use crate::config::member::Origin;
-    use crate::config::{Formation, profiles};
-    use crate::example::formation;
+    use crate::member::Origin;
+    use crate::{Formation, profiles};
+
+    fn formation(text: &str) -> Formation {
+        Formation::parse(&sitegate_host::diagnostic::Source::new("formation.toml", text)).unwrap()
+    }
 
     const TEXT: &str = r#"formation = "acme" # ours
 

@@ -13,36 +13,34 @@ use sitegate_host::diagnostic::{ConfigError, Problems, Source};
 
 mod address;
 mod changes;
-mod committed;
 mod conditions;
 mod dependencies;
 mod digest;
 mod drift;
-mod effective;
 mod formation;
+mod in_force;
 mod local;
 mod member;
 mod names;
-mod rewrite;
 mod terms;
 pub mod timing;
 
 pub use address::{Address, Host, PORT_DEFAULT};
 pub use changes::{compare_formations, compare_hooks, compare_notify, compare_tls};
-pub use committed::Committed;
 pub use conditions::{check_assignment, check_value};
 pub use digest::FormationDigest;
-pub(crate) use digest::id_map;
+pub use digest::id_map;
 pub use drift::ClockDrift;
-pub use effective::{Effective, Outdated};
 pub use formation::{Formation, TICKETS_MAX, profiles};
+pub use in_force::committed::Committed;
+pub use in_force::effective::{Effective, Outdated};
+pub use in_force::rewrite::with_members;
 pub use local::{
     AttributeWriters, Check, FENCE_SOCKET_DEFAULT, GroupError, Hook, Listen, Local, LocalTicket, Notify,
     SocketGroup, Target, TlsFiles, Url, Webhook, attribute_socket,
 };
 pub use member::{MEMBERS_MAX, MEMBERS_MIN, Member, Role};
 pub use names::{FormationName, MemberName, NAME_LENGTH_MAX, PersonName, parse_attribute, parse_ticket};
-pub use rewrite::with_members;
 pub use sitegate_host::log::{Log, LogFormat};
 pub use terms::{GrantedTwice, Takeover, Terms, WithoutQuorum};
 
@@ -54,6 +52,9 @@ pub const FORMATION_FILE: &str = "formation.toml";
 
 /// The name of the file that is one host's own.
 pub const MEMBER_FILE: &str = "member.toml";
+
+/// The store's name in the state directory.
+pub const STORE_FILE: &str = "store.redb";
 
 /// The name of the fence daemon's file.
 pub const FENCED_FILE: &str = "fenced.toml";
@@ -116,7 +117,7 @@ impl Configuration {
     }
 
     /// Loads the two files for a daemon that knows what is committed.
-    pub(crate) fn load_with(directory: &Path, committed: Committed) -> Result<Self, ConfigError> {
+    pub fn load_with(directory: &Path, committed: Committed) -> Result<Self, ConfigError> {
         let directory = directory_of(directory);
         let mut problems = Problems::new();
         let source = Source::read(&directory.join(FORMATION_FILE));
@@ -226,7 +227,7 @@ impl Configuration {
     }
 
     /// Whether somebody has changed formation.toml since `earlier`, although a committed text overrides the change.
-    pub(crate) fn is_edited_in_vain(&self, earlier: &Self) -> bool {
+    pub fn is_edited_in_vain(&self, earlier: &Self) -> bool {
         matches!(self.outdated, Some(Outdated::Text(_))) && self.file.is_some() && self.file != earlier.file
     }
 

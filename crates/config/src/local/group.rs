@@ -34,7 +34,7 @@ impl SocketGroup {
     }
 
     /// Makes this the group of `socket`.
-    pub(crate) fn own(&self, socket: &Path) -> Result<(), GroupError> {
+    pub fn own(&self, socket: &Path) -> Result<(), GroupError> {
         std::os::unix::fs::lchown(socket, None, Some(self.id()?))
             .map_err(|error| GroupError::Refused(self.0.clone(), error))
     }

@@ -15,8 +15,6 @@ use sitegate_host::format;
 use sitegate_host::modes::PRIVATE_FILE;
 use sitegate_protocol::{Durable, Epoch, MemberId, Membership, Profile, Revision};
 
-use crate::store::layout;
-
 /// In the state directory.
 const FILE: &str = "committed.json";
 /// How the file begins. The number of its format follows.
@@ -50,7 +48,7 @@ impl Committed {
         let file = state_dir.join(FILE);
         let failed = |cause: String, hint| ConfigError::from(Diagnostic::of_file(&file, cause).hint(hint));
         let damaged = |cause| failed(cause, "remove the file; the daemon restores it from its store");
-        if !state_dir.join(layout::FILE).exists() {
+        if !state_dir.join(crate::STORE_FILE).exists() {
             return Ok(Self::default());
         }
         let bytes = match fs::read(&file) {
@@ -79,7 +77,7 @@ impl Committed {
     }
 
     /// Removes the copy: a new store begins without one.
-    pub(crate) fn clear(state_dir: &Path) -> Result<(), DurableError> {
+    pub fn clear(state_dir: &Path) -> Result<(), DurableError> {
         let file = state_dir.join(FILE);
         match fs::remove_file(&file) {
             Err(error) if error.kind() != ErrorKind::NotFound => {
@@ -111,7 +109,7 @@ impl Committed {
     }
 
     /// `known` with the membership of a store, if that is the newer one.
-    pub(crate) fn newer_in(durable: &Durable, known: &Self) -> Option<Self> {
+    pub fn newer_in(durable: &Durable, known: &Self) -> Option<Self> {
         let membership = durable.membership.as_ref().filter(|it| Some(it.rank()) > known.rank())?;
         let own = membership.identities.of.iter().find(|(_, identity)| **identity == durable.own.identity);
         let me = own.and_then(|(id, _)| Some((*id, membership.members.get(id)?.profile.clone())));

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use sitegate_host::diagnostic::{Diagnostic, Period, Problems, Rejected, Source, Spanned};
 
 use super::hooks::{bounded, resolve_command};
-use crate::config::address::{Address, Host};
+use crate::address::{Address, Host};
 
 const WITHIN_DEFAULT: Period = Period::from_secs(10);
 /// Less than a client of the API waits for a test.
@@ -114,7 +114,7 @@ impl FromStr for Url {
 
 impl Url {
     /// Parses `text`, and refuses plain HTTP to another host unless that is allowed.
-    pub(crate) fn checked(text: &str, allow_http: bool) -> Result<Self, Rejected> {
+    pub fn checked(text: &str, allow_http: bool) -> Result<Self, Rejected> {
         let url: Self = text.parse()?;
         let is_loopback = match &url.address.host {
             Host::Ip(ip) => IpAddr::is_loopback(ip),

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use sitegate_host::diagnostic::Spanned;
 use sitegate_protocol::TicketName;
 
-use crate::config::names::WrittenTicket;
+use crate::names::WrittenTicket;
 
 /// The tickets of each user, who is given by name or number.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -57,7 +57,7 @@ impl AttributeWriters {
     }
 
     /// Each right, as `user: ticket`.
-    pub(crate) fn rights(&self) -> impl Iterator<Item = String> {
+    pub fn rights(&self) -> impl Iterator<Item = String> {
         self.0
             .iter()
             .flat_map(|(user, tickets)| tickets.iter().map(move |ticket| format!("{user}: {ticket}")))

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use sitegate_host::diagnostic::{ConfigError, Source};
 
-use super::committed::Committed;
-use super::formation::Formation;
-use super::local::Local;
-use super::member::{Member, Origin};
-use super::rewrite::with_members;
+use crate::formation::Formation;
+use crate::in_force::committed::Committed;
+use crate::in_force::rewrite::with_members;
+use crate::local::Local;
+use crate::member::{Member, Origin};
 
 /// A formation, with the text that it was read from.
 #[derive(Clone, Debug)]
@@ -93,7 +93,7 @@ impl Effective {
     }
 
     /// This member, if `committed` says who that is. A retired member is no longer in the formation.
-    pub(super) fn me(&self, committed: &Committed) -> Option<Member> {
+    pub(crate) fn me(&self, committed: &Committed) -> Option<Member> {
         let (id, profile) = committed.me.as_ref()?;
         let last = Member::of(*id, profile)?;
         Some(self.formation.member(&last.name).filter(|now| now.id == last.id).cloned().unwrap_or(last))
@@ -103,14 +103,18 @@ impl Effective {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Configuration;
-    use crate::example;
+    use crate::Configuration;
+
+    const MEMBERS: &str = include_str!("../../../member/tests/acme.toml");
 
     #[test]
     fn a_member_is_also_called_at_the_address_in_the_file() {
-        let stored = example::configuration("paris", "");
+        let formation = Formation::parse(&Source::new("formation.toml", MEMBERS)).unwrap();
+        let local =
+            Source::new("member.toml", "name = 'paris'\ntls = { ca = 'ca', cert = 'cert', key = 'key' }");
+        let stored = Configuration::new(formation.clone(), Local::parse(&local, Some(&formation)).unwrap());
         let lyon = stored.formation.members[1].clone();
-        let file = example::MEMBERS.replace(&lyon.addresses[0].host.to_string(), "moved.example.net");
+        let file = MEMBERS.replace(&lyon.addresses[0].host.to_string(), "moved.example.net");
         let effective =
             Effective { formation: stored.formation, text: "".into(), outdated: Some(Outdated::Members) };
         let moved = Configuration::assemble(effective, stored.local, Committed::default(), Some(file.into()));
