@@ -9,9 +9,9 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use sitegate_api::Client;
+use sitegate_backend::config::Config as FenceConfig;
 use sitegate_config::{Configuration, FENCED_FILE};
 use sitegate_fence::backends::registry;
-use sitegate_fence_config::Config as FenceConfig;
 use sitegate_host::diagnostic::Source;
 use sitegate_host::errln;
 use sitegate_member::init::init;
@@ -82,8 +82,10 @@ impl<'a> Join<'a> {
         if installation.changes_configuration() {
             drafts::check(formation_file, member_file, fenced_file.as_ref())?;
         }
-        let fenced =
-            fenced_file.as_ref().map(|file| sitegate_fence_config::parse(file, &registry())).transpose()?;
+        let fenced = fenced_file
+            .as_ref()
+            .map(|file| sitegate_backend::config::parse(file, &registry()))
+            .transpose()?;
         let mut last_step = args.last_step();
         if fenced.as_ref().is_some_and(|fenced| fenced.roster.is_shared()) && last_step > Step::Install {
             errln!(
@@ -258,7 +260,7 @@ impl<'a> Join<'a> {
 /// `fenced` with only the resources that the file in `directory` lacks.
 fn only_added(fenced: &FenceConfig, directory: &Path) -> FenceConfig {
     let present = Source::read(&directory.join(FENCED_FILE))
-        .and_then(|file| sitegate_fence_config::parse(&file, &registry()));
+        .and_then(|file| sitegate_backend::config::parse(&file, &registry()));
     let mut added = fenced.clone();
     added
         .resources

@@ -14,7 +14,9 @@ use crate::terminal::failure::{Failure, with_causes};
 pub(crate) fn create_for_new_member(path: &Path, member: &Configuration) -> Result<(), Failure> {
     let file = directory_of(path).join(FENCED_FILE);
     // `check` and the daemons report what is wrong with the file.
-    let Ok(fenced) = sitegate_fence_config::load(&file, &sitegate_drivers::registry()) else { return Ok(()) };
+    let Ok(fenced) = sitegate_backend::config::load(&file, &sitegate_backend::drivers::registry()) else {
+        return Ok(());
+    };
     let on_nodes: Vec<_> =
         fenced.resources.iter().filter(|(_, resource)| resource.plan.waits_for_nodes()).collect();
     if on_nodes.is_empty() || member.local.state_dir.join(FILE).exists() {

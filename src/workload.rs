@@ -5,8 +5,8 @@
 
 use std::path::Path;
 
+use sitegate_backend::config::Config as FenceConfig;
 use sitegate_check::Checked;
-use sitegate_fence_config::Config as FenceConfig;
 use sitegate_host::diagnostic::{ConfigError, Period};
 
 mod command;

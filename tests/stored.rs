@@ -208,7 +208,7 @@ fn bundles_install() {
 #[test]
 fn rolls_keep_their_nodes() {
     for release in Release::with("seat/fence-state/roll") {
-        let config = sitegate_fence_config::load(&release.path("seat/fenced.toml"), &backends::registry());
+        let config = sitegate_backend::config::load(&release.path("seat/fenced.toml"), &backends::registry());
         let roll = RollFiles::of(&config.unwrap()).read().unwrap().unwrap();
         let [enrolment] = &roll.enrolled[&TicketName::new("web").unwrap()][..] else { panic!("{roll:?}") };
         assert_eq!(

@@ -26,7 +26,10 @@ pub fn run(input: &[u8]) {
         Ok(local) => assert!(acme.member(&local.name).is_some(), "it is one of us"),
         Err(error) => in_words(&error),
     }
-    match sitegate_fence_config::parse(&Source::new("fenced.toml", text), &sitegate_drivers::registry()) {
+    match sitegate_backend::config::parse(
+        &Source::new("fenced.toml", text),
+        &sitegate_backend::drivers::registry(),
+    ) {
         Ok(config) => {
             for name in config.resources.keys() {
                 assert!(config.fenced_within(name) <= Some(config.all_fenced_within(None)));

@@ -5,9 +5,9 @@ use std::io;
 use std::path::PathBuf;
 
 use serde_json::json;
+use sitegate_backend::drivers::kubernetes::{CANARY, is_label};
 use sitegate_check::Checked;
 use sitegate_config::{FENCED_FILE, MEMBER_FILE, Role, parse_ticket};
-use sitegate_drivers::kubernetes::{CANARY, is_label};
 use sitegate_host::diagnostic::{FILE_BYTES_MAX, Source};
 use sitegate_host::errln;
 use sitegate_host::few::few;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
+use sitegate_backend::drivers::kubernetes::{CANARY, Kubernetes};
 use sitegate_backend::{Driver, Effect};
 use sitegate_config::{DEPUTY_FILE, FENCED_FILE, FORMATION_FILE, MEMBER_FILE};
-use sitegate_drivers::kubernetes::{CANARY, Kubernetes};
 use sitegate_host::diagnostic::{ConfigError, Diagnostic, Source};
 
 use crate::bundle::Bundle;
@@ -20,7 +20,7 @@ pub(super) fn text(
     deputy: &Source,
 ) -> Result<String, ConfigError> {
     sitegate_site::check_deputy_file(deputy)?;
-    let plans = sitegate_fence_config::parse(fenced, &sitegate_drivers::registry())?;
+    let plans = sitegate_backend::config::parse(fenced, &sitegate_backend::drivers::registry())?;
     let mut tickets = BTreeMap::new();
     for (ticket, resource) in plans.resources.iter().filter(|(ticket, _)| ticket.as_str() != CANARY) {
         let level: Option<&Kubernetes> = resource.plan.drivers().find_map(Driver::settings);

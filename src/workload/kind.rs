@@ -1,6 +1,6 @@
 //! What describes a kind of workload.
 
-use sitegate_fence_config::Config as FenceConfig;
+use sitegate_backend::config::Config as FenceConfig;
 use sitegate_host::diagnostic::{Period, Rejected};
 
 /// Time for systemd or Pacemaker to restart a service.

@@ -1,7 +1,7 @@
 //! `--kubernetes`: the pods that name the ticket. Each site is a cluster, with a seat and nodes.
 
+use sitegate_backend::drivers::kubernetes::{CANARY, DIRECTORY_DEFAULT, parse_namespace};
 use sitegate_config::MemberName;
-use sitegate_drivers::kubernetes::{CANARY, DIRECTORY_DEFAULT, parse_namespace};
 use sitegate_host::diagnostic::Period;
 
 use super::kind::{FAILOVER_AFTER, Gate, Kind, quoted};

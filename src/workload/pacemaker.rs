@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use sitegate_fence_config::{Config as FenceConfig, DEFAULT_PATH};
+use sitegate_backend::config::{Config as FenceConfig, DEFAULT_PATH};
 use sitegate_host::diagnostic::{Period, Rejected};
 
 use super::kind::{FAILOVER_AFTER, Gate, Kind, quoted};

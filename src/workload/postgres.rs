@@ -1,6 +1,6 @@
 //! `--postgres`: a PostgreSQL primary, with its standby at the other site.
 
-use sitegate_drivers::postgres::{PREREQUISITE, PROGRAM, parse_data_dir};
+use sitegate_backend::drivers::postgres::{PREREQUISITE, PROGRAM, parse_data_dir};
 use sitegate_host::diagnostic::Period;
 
 use super::kind::{Gate, Kind, kill_within, quoted};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use sitegate_drivers::systemd::{Systemd, UnitName};
-use sitegate_fence_config::{Config as FenceConfig, Resource};
+use sitegate_backend::config::{Config as FenceConfig, Resource};
+use sitegate_backend::drivers::systemd::{Systemd, UnitName};
 use sitegate_host::diagnostic::{Period, Rejected};
 
 use super::kind::{FAILOVER_AFTER, Gate, Kind, Pace, quoted};

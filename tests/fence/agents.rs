@@ -6,14 +6,14 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sitegate_drivers::agent::Agent;
+use sitegate_backend::config::ContainmentChoice;
+use sitegate_backend::drivers::agent::Agent;
 use sitegate_fence::backends::agent::off::Case;
 use sitegate_fence::backends::agent::trial::try_out;
 use sitegate_fence::containment::Containment;
 use sitegate_fence::programs;
 use sitegate_fence_client::status::Found;
 use sitegate_fence_client::wire::{Incarnation, Notice, Receipt, Token};
-use sitegate_fence_config::ContainmentChoice;
 use tokio::sync::oneshot;
 
 use crate::contained;

@@ -6,7 +6,7 @@ use crate::cargo::tree;
 use crate::error::Error;
 
 /// What must not end up in a package, by the beginning of its name. None of them may depend on the command line either.
-const NOT_IN: [(&str, &[&str]); 4] = [
+const NOT_IN: [(&str, &[&str]); 6] = [
     // The simulator touches no machine.
     ("sitegate-simulator", &["tokio", "zbus", "roxmltree", "rustix", "sitegate-fence", "sitegate-host"]),
     // Daemons issue no certificates and contain no test code. Only the fence daemon talks to systemd and Pacemaker.
@@ -36,6 +36,7 @@ const NOT_IN: [(&str, &[&str]); 4] = [
             "postgres",
             "prost",
             "rcgen",
+            "sitegate-backend",
             "sitegate-fence",
             "sitegate-pods",
             "sitegate-simulator",
@@ -44,6 +45,9 @@ const NOT_IN: [(&str, &[&str]); 4] = [
             "tempfile",
         ],
     ),
+    // `sitegated` links it, so a back end keeps its large libraries elsewhere.
+    ("sitegate-backend", &["hyper", "roxmltree", "rustls", "zbus"]),
+    ("sitegate-postgres", &["redb", "sitegate-member"]),
     // A client of the API links neither the daemon nor its store.
     ("sitegate-api", &["redb", "sitegate-member"]),
 ];

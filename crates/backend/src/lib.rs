@@ -1,4 +1,4 @@
-//! The seam between the fence daemon and what a ticket gates.
+//! All that a back end needs: the seam between the fence daemon and what a ticket gates, `fenced.toml`, and the keys of each back end.
 //!
 //! A back end is one module with two types. Its [`Settings`] are what a hook or level in `fenced.toml` says, and read their own
 //! [`Keys`]. Its [`Backend`] acts on them: start, stop, status, fence and check. One line adds it to a [`Registry`].
@@ -13,7 +13,9 @@ mod backend;
 mod causes;
 mod check;
 pub mod cluster;
+pub mod config;
 mod driver;
+pub mod drivers;
 mod error;
 mod keys;
 pub mod leases;

@@ -3,11 +3,11 @@
 use std::path::Path;
 
 use sitegate_backend::Registry;
+use sitegate_backend::config::Config as FenceConfig;
 use sitegate_config::{
     Committed, Effective, FENCED_FILE, FORMATION_FILE, Formation, Local, MEMBER_FILE, Outdated, committed_of,
     directory_of,
 };
-use sitegate_fence_config::Config as FenceConfig;
 use sitegate_host::diagnostic::{ConfigError, Problems, Source};
 
 /// The configuration of one host.
@@ -60,8 +60,8 @@ impl Files {
             })
         });
         let fence = found.take(fence).flatten();
-        let fence =
-            fence.and_then(|file| Some((found.take(sitegate_fence_config::parse(&file, backends))?, file)));
+        let fence = fence
+            .and_then(|file| Some((found.take(sitegate_backend::config::parse(&file, backends))?, file)));
         let Effective { formation, outdated, .. } = found.finish(effective)?;
         Ok(Self { formation, local, committed, outdated, fence })
     }

@@ -10,13 +10,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use sitegate_backend::Registry;
+use sitegate_backend::config::Config as FenceConfig;
+use sitegate_backend::drivers::registry;
 use sitegate_config::timing::{FencingBudget, RenewalBudget};
 use sitegate_config::{
     Configuration, FENCED_FILE, FORMATION_FILE, Formation, FormationDigest, Local, Role, Takeover, Terms,
 };
-use sitegate_drivers::registry;
 use sitegate_fence_client::wire::Name;
-use sitegate_fence_config::Config as FenceConfig;
 use sitegate_host::diagnostic::{ConfigError, Source};
 use sitegate_host::program::programs;
 use sitegate_host::spawn::{check_kernel, inspect};
@@ -71,7 +71,7 @@ pub fn check_loaded(directory: &Path, configuration: &Configuration) -> Result<C
 }
 
 fn parse_fenced(source: &Source) -> Result<FenceConfig, ConfigError> {
-    sitegate_fence_config::parse(source, &registry())
+    sitegate_backend::config::parse(source, &registry())
 }
 
 /// [`check`] on the host itself, where `backends` ask the services that they drive. Waits some seconds at most for their answers.

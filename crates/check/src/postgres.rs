@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use sitegate_backend::Driver;
+use sitegate_backend::config::Config as FenceConfig;
+use sitegate_backend::drivers::postgres::{PREREQUISITE, PROGRAM, Postgres};
 use sitegate_config::{Formation, Local};
-use sitegate_drivers::postgres::{PREREQUISITE, PROGRAM, Postgres};
-use sitegate_fence_config::Config as FenceConfig;
 use sitegate_protocol::{Asked, Comparison};
 
 use crate::checked::Checked;

@@ -9,11 +9,11 @@ mod secret_file;
 pub mod systemd;
 mod watchdog;
 
-/// [`sitegate_drivers::registry`], completed by the back ends of which it has only the settings. Each call makes new back ends, so a
+/// [`sitegate_backend::drivers::registry`], completed by the back ends of which it has only the settings. Each call makes new back ends, so a
 /// daemon calls it once.
 #[must_use]
 pub fn registry() -> Registry {
-    sitegate_drivers::registry()
+    sitegate_backend::drivers::registry()
         .with(agent::AgentBackend)
         .with(dns::DnsBackend)
         .with(systemd::SystemdBackend)

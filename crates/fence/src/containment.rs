@@ -12,13 +12,17 @@ use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use rustix::io::Errno;
+use sitegate_backend::config::ContainmentChoice;
 use sitegate_backend::program::{ANNOUNCE, LEVEL_PREFIX, MONITOR, OWN_PROGRAM, Role};
 use sitegate_deadman::Changes;
 use sitegate_fence_client::wire::Name;
-use sitegate_fence_config::ContainmentChoice;
 use sitegate_host::cgroup::{Cgroup, Killer, ProbeError};
-use sitegate_host::durable::{self, DurableError};
-use sitegate_host::process::{self, Environment, Process};
+use sitegate_host::durable::{
+    DurableError, {self},
+};
+use sitegate_host::process::{
+    Environment, Process, {self},
+};
 use sitegate_host::sweep::{MARK_VARIABLE, NotSwept, Sweeper, Swept, Target};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
@@ -33,7 +37,6 @@ mod starter;
 use id::{own_id, publish};
 use joined::Joined;
 pub use joined::{JoinError, ensure_killable};
-
 pub use starter::{Contained, StartError};
 use starter::{Job, Starter};
 

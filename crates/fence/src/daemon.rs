@@ -8,9 +8,9 @@ use std::mem::ManuallyDrop;
 use std::path::Path;
 use std::time::Duration;
 
+use sitegate_backend::config::Config;
 use sitegate_backend::with_causes;
 use sitegate_fence_client::findings::HEARTBEAT;
-use sitegate_fence_config::Config;
 use sitegate_host::clock::{Alarm, boot_ns, raw_ns};
 use sitegate_host::log::LogFilter;
 use sitegate_host::reload::Changes;
@@ -64,14 +64,14 @@ mod status;
 mod status_checks;
 mod watchdog_review;
 
-use self::core::{Core, Writers};
 use access::Access;
 use completion::Completion;
 use connection::{FromClient, REQUESTS_MAX};
+pub use error::DaemonError;
 use reload::{Reloader, Reread};
 use signals::{ServiceCommand, Signals};
 
-pub use error::DaemonError;
+use self::core::{Core, Writers};
 
 /// Runs the daemon until it is told to end by SIGTERM or SIGINT, which fences nothing: what is armed stays armed, what runs
 /// stays running, and the next start carries on. On SIGHUP it reads the file `path` again, and `filter` becomes that of the
@@ -245,10 +245,9 @@ async fn begin_to_listen(core: &Core, to: mpsc::Sender<FromClient>) -> Result<Ac
 
 #[cfg(test)]
 mod tests {
+    use sitegate_deadman::State;
     use sitegate_fence_client::status::FencePhase;
     use sitegate_fence_client::wire::{Name, Token};
-
-    use sitegate_deadman::State;
     use sitegate_sans_io::fence::ClientId;
 
     use super::*;

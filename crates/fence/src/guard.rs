@@ -12,9 +12,9 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
+use sitegate_backend::config::Config;
 use sitegate_backend::program::OWN_PROGRAM;
 use sitegate_backend::{Registry, leases};
-use sitegate_fence_config::Config;
 use sitegate_host::clock::boot_id;
 use sitegate_host::errln;
 use sitegate_host::lock::{LockError, LockFile};

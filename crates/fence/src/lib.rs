@@ -1,6 +1,6 @@
 //! The fence daemon `sitegate-fenced`, which makes sure that a resource does not run at this site without its ticket.
 //!
-//! [`sitegate_deadman`] decides when to fence, [`sitegate_fence_config`] says by which plan, and [`backends`] carry the plan out.
+//! [`sitegate_deadman`] decides when to fence, [`sitegate_backend::config`] says by which plan, and [`backends`] carry the plan out.
 //!
 //! | Job | Modules |
 //! |---|---|

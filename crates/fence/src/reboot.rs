@@ -1,13 +1,15 @@
 //! Restarting this machine, which ends everything on it, this daemon included.
 
 use std::fs::File;
-use std::io::{self, Write};
+use std::io::{
+    Write, {self},
+};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::thread;
 
 use rustix::system::{RebootCommand, reboot};
 use sitegate_backend::RebootMethod;
-use sitegate_drivers::reboot::{SYSRQ_TRIGGER, is_host, may_reboot};
+use sitegate_backend::drivers::reboot::{SYSRQ_TRIGGER, is_host, may_reboot};
 use tokio::sync::oneshot;
 
 /// The thread that restarts the machine. It is there from the start on: where it is needed, there may be no room for another.

@@ -7,6 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use sitegate_backend::config::Config;
 use sitegate_backend::{
     Attempt, Backend, BackendError, BoxFuture, CheckContext, Descriptor, Findings, HookSyntax, Keys,
     LevelSpans, Machine, Outcome, Presence, Registry, Reported, Settings, leases,
@@ -14,7 +15,6 @@ use sitegate_backend::{
 use sitegate_fence_client::Client;
 use sitegate_fence_client::status::Found;
 use sitegate_fence_client::wire::{Incarnation, Notice, Reason, Span, Token};
-use sitegate_fence_config::Config;
 use sitegate_host::diagnostic::{ConfigError, Diagnostic};
 use sitegate_test_support::terms::{SOON, db, eventually, revoked};
 use tokio::fs;
@@ -116,7 +116,7 @@ last-level-may-fail = true
 
 fn load(file: &Path, text: &str) -> Result<Config, ConfigError> {
     std::fs::write(file, text).unwrap();
-    sitegate_fence_config::load(file, &registry())
+    sitegate_backend::config::load(file, &registry())
 }
 
 #[test]

@@ -3,11 +3,11 @@
 use std::sync::{Arc, OnceLock};
 
 use sitegate_backend::cluster::ClusterSetup;
+use sitegate_backend::drivers::pacemaker::Pacemaker;
 use sitegate_backend::{
     Attempt, Backend, BackendError, BoxFuture, CheckContext, Cluster, Health, Machine, Outcome, Presence,
     Usage, found, report_by,
 };
-use sitegate_drivers::pacemaker::Pacemaker;
 use sitegate_fence_client::status::Found;
 use sitegate_fence_client::wire::{Name, Reason};
 use tokio::time::Instant;

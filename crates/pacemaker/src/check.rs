@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::thread;
 use std::time::Duration;
 
+use sitegate_backend::drivers::pacemaker::Pacemaker;
 use sitegate_backend::{Roster, Usage};
-use sitegate_drivers::pacemaker::Pacemaker;
 use sitegate_fence_client::wire::Name;
 use sitegate_host::few::few;
 

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use sitegate_backend::Settings;
-use sitegate_drivers::pacemaker::Pacemaker;
-use sitegate_fence_config::Config;
+use sitegate_backend::config::Config;
+use sitegate_backend::drivers::pacemaker::Pacemaker;
 use sitegate_host::durable;
 use tokio::time::{Instant, sleep};
 

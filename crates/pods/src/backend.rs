@@ -3,11 +3,11 @@
 use std::future::ready;
 use std::time::Duration;
 
+use sitegate_backend::drivers::kubernetes::{Kubernetes, is_label};
 use sitegate_backend::{
     Attempt, Backend, BackendError, BoxFuture, CheckContext, Findings, LevelSpans, Machine, Outcome,
     Presence, found, leases, on_thread, report_by,
 };
-use sitegate_drivers::kubernetes::{Kubernetes, is_label};
 use sitegate_fence_client::status::Found;
 use sitegate_fence_client::wire::Name;
 use sitegate_host::diagnostic::Diagnostic;

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use sitegate_api::postgres::{Request, ServerRole};
+use sitegate_backend::drivers::registry;
 use sitegate_config::{Configuration, FENCED_FILE};
-use sitegate_drivers::registry;
 use sitegate_host::diagnostic::ConfigError;
 use sitegate_host::service::ServiceManager;
 use tokio::signal::unix::{SignalKind, signal};
@@ -112,7 +112,7 @@ pub(crate) async fn stop_standbys(directory: &Path) -> Result<()> {
 
 async fn load(directory: &Path) -> Loaded {
     let files = Configuration::load(directory).and_then(|member| {
-        Ok((member, sitegate_fence_config::load(&directory.join(FENCED_FILE), &registry())?))
+        Ok((member, sitegate_backend::config::load(&directory.join(FENCED_FILE), &registry())?))
     });
     let (member, fenced) = match files.map_err(ConfigError::without_text) {
         Ok(files) => files,

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use sitegate_drivers::postgres::Options;
-use sitegate_fence_config::Config as FenceConfig;
+use sitegate_backend::config::Config as FenceConfig;
+use sitegate_backend::drivers::postgres::Options;
 
 use crate::control::{Control, RECOVERY_TARGETS};
 use crate::error::{Error, Result};

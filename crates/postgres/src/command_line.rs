@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use sitegate_backend::drivers::postgres::parse_data_dir;
 use sitegate_backend::{ENDED, NOT_RUNNING, report_by};
 use sitegate_config::{DIRECTORY_DEFAULT, directory_of};
-use sitegate_drivers::postgres::parse_data_dir;
 use sitegate_host::diagnostic::Period;
 use sitegate_host::log::{
     Log, LogFormat, {self},
@@ -53,7 +53,7 @@ enum Arguments {
     Hook(Hook),
 }
 
-/// What the back end in `sitegate_drivers::postgres` calls.
+/// What the back end in `sitegate_backend::drivers::postgres` calls.
 #[derive(Debug, Subcommand)]
 enum Hook {
     #[command(hide = true)]

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use sitegate_backend::Driver;
+use sitegate_backend::config::Config as FenceConfig;
+use sitegate_backend::drivers::postgres::{Options, Postgres};
 use sitegate_config::Configuration;
-use sitegate_drivers::postgres::{Options, Postgres};
 use sitegate_fence_client::wire::Name;
-use sitegate_fence_config::Config as FenceConfig;
 use sitegate_host::input::read_at_most;
 use sitegate_host::text::is_control;
 

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use sitegate_drivers::postgres::Options;
+use sitegate_backend::drivers::postgres::Options;
 
 use crate::error::{Error, Result};
 use crate::owner::Owner;

@@ -3,8 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::sync::Arc;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use sitegate_backend::{Entry, Reach};
@@ -18,7 +17,7 @@ use crate::nodes::deputies::{Deputies, PlanReport};
 pub(crate) const HEADER: &str = "sitegate-plans";
 /// The drivers whose resources may run on other nodes, and which.
 static WIDE_DRIVERS: LazyLock<Vec<(&str, Reach)>> = LazyLock::new(|| {
-    let backends = sitegate_drivers::registry();
+    let backends = sitegate_backend::drivers::registry();
     let descriptors = backends.entries().map(Entry::descriptor);
     descriptors
         .map(|backend| (backend.name, backend.reach))

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use sitegate_drivers::kubernetes::{CANARY, CSI_DRIVER, TICKET_KEY};
+use sitegate_backend::drivers::kubernetes::{CANARY, CSI_DRIVER, TICKET_KEY};
 use sitegate_host::text::one_line;
 
 use crate::terminal::exit::Exit;

@@ -7,10 +7,10 @@
 
 use std::sync::Arc;
 
+use sitegate_backend::drivers::agent::Agent;
 use sitegate_backend::{
     Attempt, Backend, BackendError, BoxFuture, CheckContext, Findings, LevelSpans, Machine, Outcome,
 };
-use sitegate_drivers::agent::Agent;
 use sitegate_fence_client::status::Found;
 
 mod action;

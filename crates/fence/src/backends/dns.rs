@@ -10,12 +10,12 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
+use sitegate_backend::drivers::dns::Dns;
 use sitegate_backend::program::OWN_PROGRAM;
 use sitegate_backend::{
     Attempt, Backend, BackendError, BoxFuture, CheckContext, Machine, Outcome, Settings, Usage, Verb, found,
     on_thread, report_by, with_causes,
 };
-use sitegate_drivers::dns::Dns;
 use sitegate_fence_client::status::Found;
 use tracing::info;
 

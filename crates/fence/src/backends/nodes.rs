@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use sitegate_backend::drivers::nodes::Nodes;
 use sitegate_backend::{
     Attempt, Backend, BackendError, BoxFuture, Health, Machine, Outcome, Presence, found, leases, report_by,
 };
-use sitegate_drivers::nodes::Nodes;
 use sitegate_fence_client::roll::Node;
 use sitegate_fence_client::status::Found;
 use sitegate_fence_client::wire::{Name, Now, Token};

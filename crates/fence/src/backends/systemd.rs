@@ -31,13 +31,12 @@ mod version;
 
 use call::Call;
 pub use call::SUBCOMMAND;
-
+use sitegate_backend::drivers::systemd::Systemd;
 use sitegate_backend::program::Exited;
 use sitegate_backend::{
     Attempt, Backend, BackendError, BoxFuture, CheckContext, ENDED, Health, Machine, NOT_RUNNING, Outcome,
     Presence, Usage, Verb, found, report_by,
 };
-use sitegate_drivers::systemd::Systemd;
 use sitegate_fence_client::status::Found;
 use sitegate_host::modes::{PUBLIC_DIRECTORY, PUBLIC_FILE, correct_directory};
 

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
+use sitegate_backend::drivers::watchdog::Watchdog;
 use sitegate_backend::{
     Attempt, Backend, BackendError, BoxFuture, CheckContext, Findings, LevelSpans, Machine, Outcome,
     WatchdogConfig, with_causes,
 };
-use sitegate_drivers::watchdog::Watchdog;
 use sitegate_fence_client::status::Found;
 use sitegate_host::diagnostic::Diagnostic;
 

@@ -1,14 +1,18 @@
 //! Who may connect, and what each may ask for: root, the daemon's own user and those of `allow-uid` may do everything, those whom
 //! a resource lets join may do that, and look. A reload can change both.
 
-use std::fs::{self, Permissions};
+use std::fs::{
+    Permissions, {self},
+};
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
+use sitegate_backend::config::Config;
 use sitegate_fence_client::request::Request;
-use sitegate_fence_config::Config;
-use sitegate_host::process::{self, Process};
+use sitegate_host::process::{
+    Process, {self},
+};
 use tokio::net::unix::UCred;
 use tokio::sync::watch;
 use tracing::warn;
@@ -155,8 +159,11 @@ mod tests {
     #[test]
     fn the_socket_is_open_to_those_who_may_join() {
         let load = |text: &str| {
-            sitegate_fence_config::parse(&Source::new("fenced.toml", text), &sitegate_drivers::registry())
-                .unwrap()
+            sitegate_backend::config::parse(
+                &Source::new("fenced.toml", text),
+                &sitegate_backend::drivers::registry(),
+            )
+            .unwrap()
         };
         let text = "[resource.db]\nfence = []\nunfenced = true\n";
         let (access, gate) = Access::new(&load(text));

@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use sitegate_backend::Verb;
+use sitegate_backend::config::{Config, Hook};
 use sitegate_backend::program::Role;
 use sitegate_fence_client::findings::Kind;
 use sitegate_fence_client::wire::{Activity, Name, Token};
-use sitegate_fence_config::{Config, Hook};
 use sitegate_host::clock::boot_ns;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;

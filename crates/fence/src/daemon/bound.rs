@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use sitegate_backend::config::{Config, Plan};
 use sitegate_deadman::State;
 use sitegate_fence_client::wire::Name;
-use sitegate_fence_config::{Config, Plan};
 
 use super::pump::{Pump, is_idle};
 

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sitegate_backend::cluster::ClusterSetup;
+use sitegate_backend::config::Config;
 use sitegate_backend::{Cluster, Registry};
 use sitegate_fence_client::wire::{Name, Token};
-use sitegate_fence_config::Config;
 
 /// By the back end's name.
 #[derive(Debug, Default)]

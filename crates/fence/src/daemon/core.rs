@@ -5,19 +5,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sitegate_backend::cluster::ClusterEvent;
+use sitegate_backend::config::{Config, Level};
 use sitegate_backend::program::Environment;
 use sitegate_backend::{leases, on_thread, with_causes};
 use sitegate_deadman::{Leases, Order, RunId, State};
-use sitegate_fence_client::findings::{self, Kind};
+use sitegate_fence_client::findings::{
+    Kind, {self},
+};
 use sitegate_fence_client::request::{Reply, Request, event_line, reloaded_line, reply_line};
 use sitegate_fence_client::roll;
 use sitegate_fence_client::status::{Extended, Joined, NotExtended, ResourceState, TestedResource};
 use sitegate_fence_client::wire::{
     Activity, CohortId, Deadline, Extension, Incarnation, Name, Notice, Now, Reason, Refusal, Token, Whose,
 };
-use sitegate_fence_config::{Config, Level};
 use sitegate_host::few::few;
-use sitegate_host::reload::{self as reload, Allowance, Changes, Outcome, Report};
+use sitegate_host::reload::{
+    Allowance, Changes, Outcome, Report, {self as reload},
+};
 use sitegate_sans_io::fence::{ClientId, End, FenceAction, FenceReply};
 use sitegate_types::Arming;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -40,7 +44,9 @@ use super::monitor::Monitor;
 use super::open_files::raise_open_files;
 use super::plan_test::test_plans;
 use super::plans::{NeedsRestart, Plans};
-use super::pump::{self, Pump};
+use super::pump::{
+    Pump, {self},
+};
 use super::queries::{EACH_MAX, Queries, Question};
 use super::requester::Requester;
 use super::resets::{Resets, is_voluntary};
@@ -52,9 +58,13 @@ use super::status::StatusSource;
 use super::status_checks::StatusChecks;
 use super::watchdog_review;
 use crate::programs::variables;
-use crate::publisher::{self, Publisher};
+use crate::publisher::{
+    Publisher, {self},
+};
 use crate::records::Records;
-use crate::store::{self, Store};
+use crate::store::{
+    Store, {self},
+};
 use crate::watchdog::WatchdogControl;
 
 const YEAR_NS: u64 = 365 * 86_400 * 1_000_000_000;

@@ -5,10 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
+use sitegate_backend::config::{Config, Limits};
 use sitegate_fence_client::wire::Name;
-use sitegate_fence_config::{Config, Limits};
 use sitegate_host::diagnostic::Source;
-use sitegate_host::durable::{self, DurableError};
+use sitegate_host::durable::{
+    DurableError, {self},
+};
 use sitegate_host::modes::PRIVATE_FILE;
 
 /// Private, like the accepted file: commands may hold passwords.
@@ -46,7 +48,7 @@ impl Deferred {
 pub(super) fn in_force_before(config: &Config, path: &Path) -> Result<Option<(Config, Deferred)>, String> {
     let read = |name| durable::read(&config.runtime_dir.join(name)).map_err(|error| error.to_string());
     let parse = |text: &str| {
-        sitegate_fence_config::parse(&Source::new(path, text), &config.backends)
+        sitegate_backend::config::parse(&Source::new(path, text), &config.backends)
             .map_err(|error| error.to_string())
     };
     let Some(text) = read(crate::accepted::FILE_NAME)? else { return Ok(None) };

@@ -1,6 +1,6 @@
 //! Corrects the modes of files that an earlier release created under its umask.
 
-use sitegate_fence_config::Config;
+use sitegate_backend::config::Config;
 use sitegate_host::modes::{PRIVATE_FILE, PUBLIC_DIRECTORY, PUBLIC_FILE, correct, correct_directory};
 
 /// The files by name, because the configured directories may also hold files that are not ours.

@@ -5,10 +5,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use sitegate_backend::cluster::ClusterSetup;
+use sitegate_backend::config::{ContainmentChoice, parse};
 use sitegate_backend::leases;
 use sitegate_deadman::{Deadman, Leases};
 use sitegate_fence_client::wire::{Name, Reason, Token};
-use sitegate_fence_config::{ContainmentChoice, parse};
 use sitegate_host::diagnostic::Source;
 use sitegate_sans_io::FencePump;
 use sitegate_sans_io::fence::ClientId;

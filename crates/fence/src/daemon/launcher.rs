@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use sitegate_backend::config::Resource;
 use sitegate_backend::program::{Environment, Role, Runner};
 use sitegate_backend::{Attempt, BackendError, Presence, Verb, leases};
 use sitegate_fence_client::wire::{Name, Reason, Token};
-use sitegate_fence_config::Resource;
 use tokio::sync::oneshot;
 
 use crate::programs::limit_from;

@@ -5,12 +5,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use sitegate_backend::config::{Config, Plan, Resource};
 use sitegate_backend::program::{Abort, ProgramError, Role};
 use sitegate_backend::{BackendError, Health, Verb};
 use sitegate_fence_client::findings::Kind;
 use sitegate_fence_client::status::Resetting;
 use sitegate_fence_client::wire::{Activity, Name, Notice, Token};
-use sitegate_fence_config::{Config, Plan, Resource};
 use sitegate_host::clock::boot_ns;
 use sitegate_host::reload::period;
 use sitegate_host::text::shortened;
@@ -20,12 +20,13 @@ use tracing::{error, info, warn};
 
 mod record;
 
+use record::{Record, Verdict};
+
 use super::completion::{Completion, tell};
 use super::findings::Findings;
 use super::pump::{Pump, activity};
 use super::runs::Runs;
 use super::schedule::{Schedule, Turn};
-use record::{Record, Verdict};
 
 /// The longest wait before a first failure is checked again.
 const CONFIRM_AFTER: Duration = Duration::from_secs(2);
@@ -288,7 +289,7 @@ mod tests {
         let text = "[resource.db]\nstatus = { command = [\"/bin/true\"], within = \"1s\" }\nfailover-after = \"30s\"\n\
                     fence = [{ driver = \"command\", command = [\"/bin/true\"], within = \"1s\" }, { driver = \"reboot\" }]\n";
         let config =
-            sitegate_fence_config::parse(&Source::new("fenced.toml", text), &crate::backends::registry());
+            sitegate_backend::config::parse(&Source::new("fenced.toml", text), &crate::backends::registry());
         let ((name, resource), mut findings) =
             (config.unwrap().resources.pop_first().unwrap(), Findings::default());
         report(Verdict::Down("x".repeat(1000), Duration::ZERO), &name, Token(1), &resource, &mut findings);

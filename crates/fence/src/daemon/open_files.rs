@@ -1,7 +1,7 @@
 //! The daemon's limit of open files.
 
 use rustix::process::{Resource as Limit, Rlimit, getrlimit, setrlimit};
-use sitegate_fence_config::Config;
+use sitegate_backend::config::Config;
 use tracing::warn;
 
 /// Descriptors that each started step of a resource costs: two pipes and the process.

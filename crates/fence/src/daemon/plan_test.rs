@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use sitegate_backend::Verb;
+use sitegate_backend::config::{Config, Level};
 use sitegate_backend::program::Role;
 use sitegate_deadman::State;
 use sitegate_fence_client::status::{TestedLevel, TestedResource};
 use sitegate_fence_client::wire::Name;
-use sitegate_fence_config::{Config, Level};
 use sitegate_host::clock::boot_ns;
 use tokio::sync::Semaphore;
 

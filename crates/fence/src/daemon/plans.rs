@@ -11,10 +11,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use sitegate_backend::config::{Config, Hook, Join, Limits, Plan, ROSTER_TABLE, Resource};
 use sitegate_backend::{on_thread, with_causes};
 use sitegate_deadman::State;
 use sitegate_fence_client::wire::{Name, Receipt};
-use sitegate_fence_config::{Config, Hook, Join, Limits, Plan, ROSTER_TABLE, Resource};
 use sitegate_host::reload::{Changes, Report, list, period};
 use sitegate_sans_io::fence::ClientId;
 use tracing::{info, warn};

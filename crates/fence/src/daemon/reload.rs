@@ -4,8 +4,8 @@ use std::future::pending;
 use std::mem;
 use std::path::{Path, PathBuf};
 
+use sitegate_backend::config::Config;
 use sitegate_backend::{Findings, Registry, on_thread, with_causes};
-use sitegate_fence_config::Config;
 use sitegate_host::diagnostic::{ConfigError, Diagnostic};
 use sitegate_host::log::LogFilter;
 use sitegate_host::reload::{Outcome, Report, list};
@@ -148,7 +148,7 @@ fn unquoted(finding: Diagnostic) -> String {
 
 /// A file is taken only if `--check` finds nothing wrong with it. Its warnings are only told.
 fn read(path: &Path, backends: &Registry) -> Result<Config, ReloadError> {
-    let config = sitegate_fence_config::load(path, backends)
+    let config = sitegate_backend::config::load(path, backends)
         .map_err(|error| ReloadError::Invalid(error.without_text()))?;
     let unusable = config.unusable_programs();
     let mut problems: Vec<String> =

@@ -4,11 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use sitegate_backend::config::{Level, Plan, Resource};
 use sitegate_backend::{
     Attempt, Backend, BackendError, BoxFuture, Descriptor, Driver, Keys, Machine, Outcome, Reported, Settings,
 };
 use sitegate_fence_client::status::Found;
-use sitegate_fence_config::{Level, Plan, Resource};
 
 /// How long reporting the failure may take.
 const WITHIN: Duration = Duration::from_secs(1);

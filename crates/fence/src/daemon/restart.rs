@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::mem;
 use std::path::Path;
 
+use sitegate_backend::config::{Config, Limits};
 use sitegate_fence_client::wire::Name;
-use sitegate_fence_config::{Config, Limits};
 use tracing::{error, warn};
 
 use super::deferred::in_force_before;

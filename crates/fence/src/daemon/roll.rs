@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use sitegate_backend::config::Config;
 use sitegate_backend::{BoxFuture, leases, on_thread, with_causes};
 use sitegate_deadman::State;
 use sitegate_fence_client::findings::Kind;
 use sitegate_fence_client::roll::{Reply, Report, Tenure};
 use sitegate_fence_client::wire::{Activity, Name, Now, Span};
-use sitegate_fence_config::Config;
 use sitegate_host::clock::duration_ns;
 use sitegate_sans_io::roll::{NODES_MAX, Roll};
 use tokio::sync::watch;
@@ -19,7 +19,9 @@ use tracing::{error, warn};
 use super::findings::Findings;
 use super::pump::Pump;
 use crate::backends::nodes::file::RollFiles;
-use crate::backends::nodes::{self, NodesBackend};
+use crate::backends::nodes::{
+    NodesBackend, {self},
+};
 
 /// How long an answer waits for the disk.
 const DURABLE_WITHIN: Duration = Duration::from_secs(2);

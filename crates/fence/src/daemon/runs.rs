@@ -4,11 +4,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use sitegate_backend::config::{Hook, Level, Plan, Resource};
 use sitegate_backend::program::Role;
 use sitegate_backend::{BackendError, BoxFuture, Machine, Presence, Verb, leases};
 use sitegate_deadman::RunId;
 use sitegate_fence_client::wire::{Deadline, Name, Proof, Reason, Token};
-use sitegate_fence_config::{Hook, Level, Plan, Resource};
 use sitegate_host::clock::{boot_ns, unix_ms};
 use sitegate_host::sweep::Swept;
 use sitegate_sans_io::fence::End;
@@ -221,7 +221,6 @@ mod tests {
     use std::sync::mpsc::channel;
 
     use sitegate_fence_client::wire::Notice;
-
     use tokio::sync::mpsc::Receiver;
 
     use super::super::core::{Core, Writers};

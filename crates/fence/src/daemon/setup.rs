@@ -5,14 +5,16 @@ use std::path::Path;
 use std::sync::Arc;
 
 use sitegate_backend::cluster::{ClusterSetup, Notify};
+use sitegate_backend::config::{Config, ContainmentChoice, Resource};
 use sitegate_backend::{leases, with_causes};
 use sitegate_deadman::{Deadman, Leases, Record, State};
 use sitegate_fence_client::wire::{Name, Receipt, Token};
-use sitegate_fence_config::{Config, ContainmentChoice, Resource};
 use sitegate_host::clock::boot_id;
 use sitegate_host::durable::DurableError;
 use sitegate_host::lock::{LockError, LockFile};
-use sitegate_host::modes::{self, PRIVATE_DIRECTORY, PUBLIC_DIRECTORY};
+use sitegate_host::modes::{
+    PRIVATE_DIRECTORY, PUBLIC_DIRECTORY, {self},
+};
 use sitegate_host::spawn::check_kernel;
 use sitegate_sans_io::FencePump;
 use tokio::sync::{Semaphore, mpsc};
@@ -43,7 +45,9 @@ use super::site_name::SiteName;
 use super::status_checks::StatusChecks;
 use crate::containment::{Containment, ContainmentError};
 use crate::guard::LOCK_FILE;
-use crate::journal::{self, Journal, Loaded};
+use crate::journal::{
+    Journal, Loaded, {self},
+};
 use crate::programs::{Places, Programs};
 use crate::publisher::Publisher;
 use crate::reboot::{Restarter, restart_machine};
@@ -335,11 +339,11 @@ fn known_records(
 mod tests {
     use std::fs;
 
+    use sitegate_backend::leases::fixture::lease;
     use sitegate_fence_client::wire::{Activity, Boot, Deadline, Raw};
     use sitegate_host::diagnostic::Source;
 
     use super::*;
-    use sitegate_backend::leases::fixture::lease;
 
     fn name(name: &str) -> Name {
         Name::new(name).unwrap()
@@ -347,8 +351,11 @@ mod tests {
 
     fn config() -> Config {
         let text = "[resource.a]\nfence = []\nunfenced = true\n[resource.b]\nfence = []\nunfenced = true\n";
-        sitegate_fence_config::parse(&Source::new("fenced.toml", text), &sitegate_drivers::registry())
-            .unwrap()
+        sitegate_backend::config::parse(
+            &Source::new("fenced.toml", text),
+            &sitegate_backend::drivers::registry(),
+        )
+        .unwrap()
     }
 
     fn loaded(records: &[(&str, Option<Token>)], corrupt: bool) -> Loaded {

@@ -5,12 +5,12 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::mem;
 use std::time::Duration;
 
+use sitegate_backend::config::{Config, Level};
 use sitegate_backend::leases;
 use sitegate_deadman::{State, View};
 use sitegate_fence_client::request::PROTOCOL_VERSION;
 use sitegate_fence_client::status::{Deadlines, PlanStatus, ResourceStatus, Status, Watched};
 use sitegate_fence_client::wire::{Boot, Deadline, Name, Raw};
-use sitegate_fence_config::{Config, Level};
 
 use super::machine::Machine;
 use super::pump::Pump;

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use sitegate_backend::config::Config;
 use sitegate_backend::program::Role;
 use sitegate_backend::{BackendError, Presence, leases};
 use sitegate_deadman::RunId;
 use sitegate_fence_client::findings::Kind;
 use sitegate_fence_client::wire::Name;
-use sitegate_fence_config::Config;
 use sitegate_host::clock::boot_ns;
 use tokio::sync::{Semaphore, mpsc};
 use tracing::{error, warn};

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use sitegate_backend::config::Config;
 use sitegate_backend::leases;
 use sitegate_deadman::{Leases, State};
 use sitegate_fence_client::status::FencePhase;
-use sitegate_fence_config::Config;
 use sitegate_host::clock::duration_ns;
 
 use super::machine::Machine;

@@ -12,7 +12,7 @@ use kube::api::{
 use serde::Serialize;
 use serde_json::json;
 use sitegate_api::{StatusQuery, TicketStatus};
-use sitegate_drivers::kubernetes::DOMAIN;
+use sitegate_backend::drivers::kubernetes::DOMAIN;
 use tokio::time::{Instant, sleep};
 
 use super::tenures::Tickets;

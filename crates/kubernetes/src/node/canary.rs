@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use clap::Subcommand;
+use sitegate_backend::drivers::kubernetes::CANARY;
 use sitegate_backend::leases;
-use sitegate_drivers::kubernetes::CANARY;
 use sitegate_fence_client::Client;
 use sitegate_fence_client::status::ResourceState;
 use sitegate_fence_client::wire::{Incarnation, Name, Reason, Span, Token};

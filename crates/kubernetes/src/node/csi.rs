@@ -15,8 +15,10 @@ use axum::routing::{MethodRouter, post};
 use prost::Message;
 use sitegate_backend::BoxFuture;
 use sitegate_backend::cluster::host_name;
-use sitegate_drivers::kubernetes::CSI_DRIVER;
-use sitegate_host::modes::{self, PRIVATE_FILE};
+use sitegate_backend::drivers::kubernetes::CSI_DRIVER;
+use sitegate_host::modes::{
+    PRIVATE_FILE, {self},
+};
 use tonic::Status;
 use tonic::server::{Grpc, UnaryService};
 use tonic_prost::ProstCodec;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use sitegate_backend::Driver;
-use sitegate_drivers::kubernetes::Kubernetes;
+use sitegate_backend::drivers::kubernetes::Kubernetes;
 use sitegate_fence_client::wire::Name;
 use sitegate_pods::volumes::Volumes;
 
@@ -21,9 +21,11 @@ pub(super) struct Settings {
 
 impl Settings {
     pub(super) fn load(directory: &Path) -> Result<Self, Fatal> {
-        let fenced =
-            sitegate_fence_config::load(&directory.join("fenced.toml"), &sitegate_drivers::registry())
-                .map_err(|error| error.to_string())?;
+        let fenced = sitegate_backend::config::load(
+            &directory.join("fenced.toml"),
+            &sitegate_backend::drivers::registry(),
+        )
+        .map_err(|error| error.to_string())?;
         let levels: BTreeMap<&Name, &Kubernetes> = (fenced.resources.iter())
             .filter_map(|(name, resource)| Some((name, resource.plan.drivers().find_map(Driver::settings)?)))
             .collect();

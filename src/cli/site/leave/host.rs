@@ -4,13 +4,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use sitegate_api::{Client, StatusQuery};
+use sitegate_backend::config::{Config, load};
 use sitegate_config::{DEPUTY_FILE, Local, MEMBER_FILE};
 use sitegate_fence::accepted::in_force;
 use sitegate_fence::backends::registry;
 use sitegate_fence_client::status::ResourceState;
 use sitegate_fence_client::wire::{Name, Reason, Token};
 use sitegate_fence_client::{Client as FenceClient, ClientError};
-use sitegate_fence_config::{Config, load};
 use sitegate_host::diagnostic::Source;
 use sitegate_host::few::few;
 use sitegate_host::instance::default_path;

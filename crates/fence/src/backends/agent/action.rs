@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use sitegate_drivers::agent::Agent;
+use sitegate_backend::drivers::agent::Agent;
 
 use super::options::Options;
 

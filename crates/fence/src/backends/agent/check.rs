@@ -9,12 +9,14 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
+use sitegate_backend::drivers::agent::{Agent, credential};
 use sitegate_backend::{Findings, LevelSpans, with_causes};
-use sitegate_drivers::agent::{Agent, credential};
 use sitegate_host::diagnostic::{Diagnostic, Source};
 
 use super::here::Here;
-use super::metadata::{self, Metadata};
+use super::metadata::{
+    Metadata, {self},
+};
 use super::options::Options;
 
 mod options;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use sitegate_drivers::agent::Agent;
+use sitegate_backend::drivers::agent::Agent;
 use sitegate_test_support::programs;
 
 /// An agent without options that never retries in vain for long.

@@ -6,16 +6,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use sitegate_backend::drivers::agent::Agent;
 use sitegate_backend::program::{Environment, Exited, Input, ProgramError, Role, Run, Runner};
 use sitegate_backend::{on_thread, with_causes};
-use sitegate_drivers::agent::Agent;
 use sitegate_fence_client::wire::{Name, Token};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
-use super::action::{self, Action};
+use super::action::{
+    Action, {self},
+};
 use super::options::Options;
 
 /// On whose behalf agents are run.

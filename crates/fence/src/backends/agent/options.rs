@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use sitegate_drivers::agent::{usable_name, usable_value};
+use sitegate_backend::drivers::agent::{usable_name, usable_value};
 
-use crate::backends::secret_file::{self, SecretFileError};
+use crate::backends::secret_file::{
+    SecretFileError, {self},
+};
 
 /// Options out of a file. They may be secret: nothing shows their values.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -78,7 +80,9 @@ impl fmt::Debug for Options {
 
 #[cfg(test)]
 mod tests {
-    use std::fs::{self, Permissions};
+    use std::fs::{
+        Permissions, {self},
+    };
     use std::os::unix::fs::PermissionsExt;
 
     use rustix::fs::{CWD, Mode};

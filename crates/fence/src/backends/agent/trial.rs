@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use sitegate_backend::drivers::agent::Agent;
 use sitegate_backend::program::{Exited, Role, Runner};
-use sitegate_drivers::agent::Agent;
 use sitegate_fence_client::status::Found;
 use tokio::sync::oneshot;
 

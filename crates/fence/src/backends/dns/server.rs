@@ -1,6 +1,8 @@
 //! Signed queries and updates on one TCP connection to a zone's primary server.
 
-use std::io::{self, Read, Write};
+use std::io::{
+    Read, Write, {self},
+};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
@@ -10,7 +12,7 @@ use domain::base::{Message, MessageBuilder, Name, ToName, UnknownRecordData};
 use domain::dep::octseq::array::Array;
 use domain::rdata::tsig::Time48;
 use domain::tsig::{ClientTransaction, Key, ValidationError};
-use sitegate_drivers::dns::Dns;
+use sitegate_backend::drivers::dns::Dns;
 use sitegate_host::clock::unix_ms;
 
 use super::error::DnsError;

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 
 use domain::base::iana::{Class, Rcode, Rtype};
 use serde::{Deserialize, Serialize};
-use sitegate_drivers::dns::{Dns, TOKEN_LABEL};
+use sitegate_backend::drivers::dns::{Dns, TOKEN_LABEL};
 
 use super::error::DnsError;
 use super::server::{DomainName, Record, Server};

@@ -4,8 +4,8 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 use sitegate_backend::Verb;
+use sitegate_backend::drivers::systemd::{Systemd, UnitName};
 use sitegate_backend::program::OWN_PROGRAM;
-use sitegate_drivers::systemd::{Systemd, UnitName};
 use sitegate_fence_client::wire::Name;
 
 /// The hidden subcommand.

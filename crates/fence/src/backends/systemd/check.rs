@@ -5,8 +5,8 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
+use sitegate_backend::drivers::systemd::Systemd;
 use sitegate_backend::{Usage, Verb};
-use sitegate_drivers::systemd::Systemd;
 use tokio::time::{Instant, timeout_at};
 
 use super::call::Call;

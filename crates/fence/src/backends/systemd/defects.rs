@@ -1,6 +1,6 @@
 //! What is wrong with the units of a ticket: what makes the level fail, and what deserves a warning.
 
-use sitegate_drivers::systemd::{is_special, kind};
+use sitegate_backend::drivers::systemd::{is_special, kind};
 
 use super::members::{Snapshot, Unit};
 

@@ -1,7 +1,7 @@
 //! Whether the units that a ticket has started are still up.
 
 use sitegate_backend::Health;
-use sitegate_drivers::systemd::kind;
+use sitegate_backend::drivers::systemd::kind;
 use tokio::time::{Instant, timeout_at};
 
 use super::call::Call;

@@ -9,9 +9,11 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use sitegate_drivers::systemd::kind;
+use sitegate_backend::drivers::systemd::kind;
 use sitegate_fence_client::wire::Name;
-use sitegate_host::durable::{self, DurableError};
+use sitegate_host::durable::{
+    DurableError, {self},
+};
 
 use super::error::SystemdError;
 use super::members::Unit;

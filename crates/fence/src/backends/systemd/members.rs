@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sitegate_drivers::systemd::{is_special, is_systemds, kind};
+use sitegate_backend::drivers::systemd::{is_special, is_systemds, kind};
 
 use super::teardown::Teardown;
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use sitegate_drivers::systemd::kind;
+use sitegate_backend::drivers::systemd::kind;
 use zbus::{OwnedVariant, Variant};
 
 use super::members::Unit;

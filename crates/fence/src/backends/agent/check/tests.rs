@@ -2,7 +2,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use sitegate_fence_config::Level;
+use sitegate_backend::config::Level;
 
 use super::*;
 use crate::backends::agent::fixture::script;
@@ -27,7 +27,8 @@ fn found(dir: &Path, body: &str, keys: &str) -> (Vec<String>, Vec<String>) {
          {{ driver = \"agent\", agent = \"{agent}\", within = \"9s\", {keys} }},\n]\n"
     );
     let config =
-        sitegate_fence_config::parse(&Source::new(&file, text), &sitegate_drivers::registry()).unwrap();
+        sitegate_backend::config::parse(&Source::new(&file, text), &sitegate_backend::drivers::registry())
+            .unwrap();
     let here = Here::new("paris1", "", "");
     let [Level { driver, .. }] = &*config.resources.values().next().unwrap().plan.levels else {
         panic!("{config:?}")

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use sitegate_drivers::systemd::kind;
+use sitegate_backend::drivers::systemd::kind;
 
 use crate::backends::systemd::members::Unit;
 

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use sitegate_backend::{Descriptor, Keys, Reported, Settings};
 use sitegate_host::diagnostic::{Period, Spanned};
+
+use crate::{Descriptor, Keys, Reported, Settings};
 
 mod option;
 

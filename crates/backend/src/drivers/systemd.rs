@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use sitegate_backend::{Descriptor, HookSyntax, Keys, Reported, Settings};
 use sitegate_host::diagnostic::Spanned;
+
+use crate::{Descriptor, HookSyntax, Keys, Reported, Settings};
 
 mod unit;
 

@@ -2,17 +2,17 @@ use std::num::NonZeroUsize;
 use std::path::Path;
 use std::time::Duration;
 
-use sitegate_backend::{RebootMethod, Settings};
-use sitegate_drivers::agent::Agent;
-use sitegate_drivers::command::Command;
-use sitegate_drivers::reboot::Reboot;
-use sitegate_drivers::registry;
 use sitegate_fence_client::wire::Name;
 use sitegate_host::diagnostic::{ConfigError, Source};
 use sitegate_host::log::{Log, LogFormat};
 
-use crate::config::DEFAULT_STATE_DIR;
-use crate::{Config, ContainmentChoice, Level, Plan};
+use crate::config::file::DEFAULT_STATE_DIR;
+use crate::config::{Config, ContainmentChoice, Level, Plan};
+use crate::drivers::agent::Agent;
+use crate::drivers::command::Command;
+use crate::drivers::reboot::Reboot;
+use crate::drivers::registry;
+use crate::{RebootMethod, Settings};
 
 mod pacemaker;
 mod steps;
@@ -27,7 +27,7 @@ fn db() -> Name {
 }
 
 fn parse(source: &Source) -> Result<Config, ConfigError> {
-    crate::parse(source, &registry())
+    crate::config::parse(source, &registry())
 }
 
 /// The settings and the limit of each level of a plan whose levels all have settings of this type.
@@ -344,7 +344,7 @@ fn paths_are_relative_to_the_file() {
 #[test]
 fn the_shipped_example_is_valid() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../conf/fenced.toml");
-    let config = crate::load(&path, &registry()).unwrap();
+    let config = crate::config::load(&path, &registry()).unwrap();
     assert!(config.resources[&db()].plan.certain());
     assert_eq!(config.state_dir, Path::new(DEFAULT_STATE_DIR));
     // The figures of docs/fencing.md.

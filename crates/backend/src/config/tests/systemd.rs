@@ -1,6 +1,5 @@
-use sitegate_drivers::systemd::{Systemd, UnitName};
-
 use super::*;
+use crate::drivers::systemd::{Systemd, UnitName};
 
 fn with(resource: &str) -> Result<Config, ConfigError> {
     load(&format!("[resource.db]\n{resource}\nlast-level-may-fail = true\n"))

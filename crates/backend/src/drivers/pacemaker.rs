@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use sitegate_backend::{Descriptor, HookSyntax, Keys, Reach, Reported, Settings};
 use sitegate_fence_client::wire::Name;
 use sitegate_host::diagnostic::Spanned;
+
+use crate::{Descriptor, HookSyntax, Keys, Reach, Reported, Settings};
 
 /// A ticket in Pacemaker, and what counts as proof that its resources have stopped.
 #[derive(Clone, Debug, PartialEq, Eq)]

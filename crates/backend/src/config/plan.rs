@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use sitegate_backend::{Driver, Effect, Reach, Step};
 use sitegate_deadman::Schedule;
 use sitegate_host::clock::duration_ns;
+
+use crate::{Driver, Effect, Reach, Step};
 
 /// The levels of a resource's fence, in the order in which they are tried. None if the resource is `unfenced`: then its
 /// processes are killed, and that is all.

@@ -1,9 +1,9 @@
 //! The registry of sitegate's back ends, and the keys that each has in `fenced.toml`.
 //!
-//! `sitegated` links this package to validate the file, so it must stay free of large libraries. A back end that needs none is one
+//! `sitegated` links this module to validate the file, so it must stay free of large libraries. A back end that needs none is one
 //! module here and one line in [`registry`]. Any other keeps only its settings here, and `sitegate_fence::backends` adds the rest.
 
-use sitegate_backend::Registry;
+use crate::Registry;
 
 pub mod agent;
 pub mod command;
@@ -48,7 +48,7 @@ mod tests {
 
     #[test]
     fn no_back_end_claims_a_key_that_every_level_has() {
-        for backend in registry().entries().map(sitegate_backend::Entry::descriptor) {
+        for backend in registry().entries().map(crate::Entry::descriptor) {
             assert!(!backend.level_keys.iter().any(|key| matches!(*key, "driver" | "within")), "{backend:?}");
         }
     }

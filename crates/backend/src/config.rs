@@ -1,9 +1,9 @@
 //! `fenced.toml`, parsed into a [`Config`] that cannot be wrong, and how long fencing takes by it.
 //!
-//! This package names no back end. Each reads its own keys, through the [`Registry`](sitegate_backend::Registry) that is passed in.
+//! This module names no back end. Each reads its own keys, through the [`Registry`](crate::Registry) that is passed in.
 
-mod config;
 mod driver_keys;
+mod file;
 mod parse;
 mod plan;
 mod resource;
@@ -11,7 +11,7 @@ mod resource;
 mod tests;
 mod written;
 
-pub use config::{Config, ContainmentChoice, DEFAULT_PATH, DEFAULT_RUNTIME_DIR, Limits};
+pub use file::{Config, ContainmentChoice, DEFAULT_PATH, DEFAULT_RUNTIME_DIR, Limits};
 pub use parse::{ROSTER_TABLE, load, parse};
 pub use plan::{Level, Plan};
 pub use resource::{Hook, Join, Resource};

@@ -1,6 +1,5 @@
-use sitegate_drivers::pacemaker::Pacemaker;
-
 use super::*;
+use crate::drivers::pacemaker::Pacemaker;
 
 const LEVEL: &str = "{ driver = \"pacemaker\", ticket = \"ticket-A\", within = \"20s\" }";
 const START: &str = "start = { pacemaker = \"ticket-A\", within = \"60s\" }";

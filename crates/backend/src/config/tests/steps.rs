@@ -1,9 +1,8 @@
 //! Resources with several steps, and the keys `user`, `adopt` and `dns`.
 
-use sitegate_drivers::dns::Dns;
-
 use super::*;
-use crate::Hook;
+use crate::config::Hook;
+use crate::drivers::dns::Dns;
 
 const DNS: &str =
     "dns = 'DB.example.com.', address = '192.0.2.1', server = '192.0.2.53', key-file = 'k', within = '1s'";

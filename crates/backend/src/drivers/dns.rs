@@ -6,8 +6,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use sitegate_backend::{Descriptor, HookSyntax, Keys, Reach, Reported, Settings, Verb};
 use sitegate_host::diagnostic::{Period, Spanned};
+
+use crate::{Descriptor, HookSyntax, Keys, Reach, Reported, Settings, Verb};
 
 /// The label below the name whose TXT record holds the token.
 pub const TOKEN_LABEL: &str = "_sitegate";

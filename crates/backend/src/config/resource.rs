@@ -3,10 +3,10 @@
 use std::mem;
 use std::time::Duration;
 
-use sitegate_backend::{Driver, Reach, Step};
 use sitegate_fence_client::wire::Name;
 
-use crate::plan::Plan;
+use crate::config::plan::Plan;
+use crate::{Driver, Reach, Step};
 
 /// How long what has joined may take to end after SIGTERM, as service managers leave it.
 pub(crate) const DEFAULT_JOIN_WITHIN: Duration = Duration::from_secs(10);

@@ -6,15 +6,15 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use sitegate_backend::{CheckContext, Findings, LevelSpans, Registry, Roster, Usage, WatchdogConfig};
 use sitegate_fence_client::wire::Name;
 use sitegate_host::diagnostic::Source;
 use sitegate_host::log::Log;
 use sitegate_host::spawn::{SpawnError, inspect};
 use sitegate_host::user::User;
 
-use crate::plan::{Level, Plan};
-use crate::resource::Resource;
+use crate::config::plan::{Level, Plan};
+use crate::config::resource::Resource;
+use crate::{CheckContext, Findings, LevelSpans, Registry, Roster, Usage, WatchdogConfig};
 
 /// Where `sitegate-fenced` looks for its configuration unless told otherwise.
 pub const DEFAULT_PATH: &str = "/etc/sitegate/fenced.toml";

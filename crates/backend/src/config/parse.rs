@@ -7,24 +7,22 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::Deserialize;
-use sitegate_backend::cluster::host_name;
-use sitegate_backend::{
-    Entry, Keys, LevelSpans, Reach, Registry, Roster, STEPS_MAX, Table, Verb, WatchdogConfig,
-};
 use sitegate_fence_client::wire::Name;
 use sitegate_host::diagnostic::{ConfigError, Diagnostic, List, Period, Problems, Source, Spanned};
 use sitegate_host::instance::default_path;
 use sitegate_host::log::{Log, LogFormat, parse_filter};
 
-use crate::config::{
+use crate::cluster::host_name;
+use crate::config::driver_keys;
+use crate::config::file::{
     Config, ContainmentChoice, DEFAULT_CONCURRENCY, DEFAULT_KILL_WITHIN, DEFAULT_LOG_FILTER,
     DEFAULT_MONITOR_EVERY, DEFAULT_RUNTIME_DIR, DEFAULT_STATE_DIR, DEFAULT_STATUS_EVERY, SOCKET_NAME,
     SOCKET_PATH_BYTES_MAX,
 };
-use crate::driver_keys;
-use crate::plan::{Level, Plan};
-use crate::resource::{DEFAULT_JOIN_WITHIN, Hook, Join, Resource};
-use crate::written::Written;
+use crate::config::plan::{Level, Plan};
+use crate::config::resource::{DEFAULT_JOIN_WITHIN, Hook, Join, Resource};
+use crate::config::written::Written;
+use crate::{Entry, Keys, LevelSpans, Reach, Registry, Roster, STEPS_MAX, Table, Verb, WatchdogConfig};
 
 /// The table with the nodes that keep deadlines.
 pub const ROSTER_TABLE: &str = "pacemaker";
@@ -201,7 +199,7 @@ impl Check<'_> {
     }
 
     fn limit(&mut self, within: &Spanned<Period>) -> Duration {
-        sitegate_backend::limit(within, self.source, &mut self.problems)
+        crate::limit(within, self.source, &mut self.problems)
     }
 
     fn socket(&mut self, base: &Path, written: Option<Spanned<PathBuf>>, default: PathBuf) -> PathBuf {

@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use rustix::fs::{Access, access};
 use rustix::thread::{CapabilitySet, capabilities};
-use sitegate_backend::{
-    Attempt, Backend, BackendError, BoxFuture, CheckContext, Descriptor, Effect, Findings, Keys, LevelSpans,
-    Machine, Outcome, RebootMethod, Reported, Settings,
-};
 use sitegate_fence_client::status::Found;
 use sitegate_host::diagnostic::{Diagnostic, Spanned};
 use tracing::error;
+
+use crate::{
+    Attempt, Backend, BackendError, BoxFuture, CheckContext, Descriptor, Effect, Findings, Keys, LevelSpans,
+    Machine, Outcome, RebootMethod, Reported, Settings,
+};
 
 /// Writing `b` here resets the whole machine, from any namespace.
 pub const SYSRQ_TRIGGER: &str = "/proc/sysrq-trigger";

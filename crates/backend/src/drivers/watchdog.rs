@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use sitegate_backend::{Descriptor, Effect, Keys, Reported, Settings, WatchdogConfig};
+use crate::{Descriptor, Effect, Keys, Reported, Settings, WatchdogConfig};
 
 /// Which watchdog.
 #[derive(Clone, Debug, PartialEq, Eq)]

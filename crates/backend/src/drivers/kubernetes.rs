@@ -3,8 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use sitegate_backend::{Descriptor, HookSyntax, Keys, Reported, Settings};
 use sitegate_host::diagnostic::{Rejected, Spanned};
+
+use crate::{Descriptor, HookSyntax, Keys, Reported, Settings};
 
 /// The domain of sitegate's labels, annotations and objects. `.internal` is reserved for private use.
 pub const DOMAIN: &str = "sitegate.internal";

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use sitegate_backend::{Descriptor, HookSyntax, Keys, Reach, Reported, Settings};
 use sitegate_host::diagnostic::Spanned;
+
+use crate::{Descriptor, HookSyntax, Keys, Reach, Reported, Settings};
 
 /// A hook or level at the seat.
 #[derive(Clone, Debug, PartialEq, Eq)]

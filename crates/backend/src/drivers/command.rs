@@ -3,14 +3,15 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use sitegate_backend::program::Exited;
-use sitegate_backend::{
-    Attempt, Backend, BackendError, BoxFuture, Descriptor, Health, HookSyntax, Keys, Machine, Outcome,
-    Presence, Reach, Reported, Settings, Verb,
-};
 use sitegate_fence_client::status::Found;
 use sitegate_host::diagnostic::Spanned;
 use sitegate_host::spawn::inspect;
+
+use crate::program::Exited;
+use crate::{
+    Attempt, Backend, BackendError, BoxFuture, Descriptor, Health, HookSyntax, Keys, Machine, Outcome,
+    Presence, Reach, Reported, Settings, Verb,
+};
 
 /// The program of a hook or level.
 #[derive(Clone, Debug, PartialEq, Eq)]

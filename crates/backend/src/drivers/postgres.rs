@@ -6,16 +6,16 @@ use std::ops::RangeInclusive;
 use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
 
-use sitegate_backend::{
-    Attempt, Backend, BackendError, BoxFuture, Descriptor, ENDED, Health, HookSyntax, Keys, Machine,
-    NOT_RUNNING, Outcome, Presence, Reported, Settings, found,
-};
 use sitegate_fence_client::status::Found;
 use sitegate_host::diagnostic::{Period, Rejected, Spanned};
 use sitegate_host::text::is_control;
 use tokio::sync::oneshot;
 
-use crate::command::checked;
+use crate::drivers::command::checked;
+use crate::{
+    Attempt, Backend, BackendError, BoxFuture, Descriptor, ENDED, Health, HookSyntax, Keys, Machine,
+    NOT_RUNNING, Outcome, Presence, Reported, Settings, found,
+};
 
 /// The program with the hooks and the agent. It is installed beside the daemons.
 pub const PROGRAM: &str = "sitegate-postgres";

@@ -1,10 +1,10 @@
 //! Finds the back end of a hook or level, and has it read its keys.
 
-use sitegate_backend::{Entry, Keys, Reach, Registry, Reported, Table};
 use sitegate_host::diagnostic::nearest;
 
-use crate::plan::Level;
-use crate::resource::Hook;
+use crate::config::plan::Level;
+use crate::config::resource::Hook;
+use crate::{Entry, Keys, Reach, Registry, Reported, Table};
 
 /// The keys that every level has.
 const LEVEL_KEYS: [&str; 2] = ["driver", "within"];

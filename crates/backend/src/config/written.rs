@@ -5,8 +5,9 @@ use std::ops::Range;
 
 use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
-use sitegate_backend::Table;
 use sitegate_host::diagnostic::Spanned;
+
+use crate::Table;
 
 /// The tables of a hook or level.
 pub(crate) struct Written {
