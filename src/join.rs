@@ -14,7 +14,7 @@ use sitegate_config::{Configuration, FENCED_FILE};
 use sitegate_fence::backends::registry;
 use sitegate_host::diagnostic::Source;
 use sitegate_host::errln;
-use sitegate_member::init::init;
+use sitegate_member::daemon::init::init;
 
 use crate::api::place::{CONFIG_VARIABLE, SOCKET_VARIABLE};
 use crate::bundle::{Bundle, is_private};

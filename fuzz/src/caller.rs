@@ -5,11 +5,13 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, OnceLock};
 
 use sitegate_member::peers::{Inbox, Peers, serve_stream};
-use sitegate_member::shared::Shared;
+use sitegate_member::state::shared::Shared;
 use sitegate_member::wire::{Extras, Hello, Lane, PACKET_BYTES_MAX, Sender, encode, encode_greeting};
 use sitegate_protocol::{Epoch, Identities, Identity, Membership, Profile, Role};
 
-use crate::fixture::{self, member};
+use crate::fixture::{
+    member, {self},
+};
 
 const ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 

@@ -2,7 +2,7 @@
 
 use sitegate_config::{Configuration, Formation, FormationDigest, Local};
 use sitegate_host::diagnostic::{ConfigError, Source};
-use sitegate_member::settings::settings;
+use sitegate_member::state::settings::settings;
 
 use crate::fixture::{
     no_files, {self},

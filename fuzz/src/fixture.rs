@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use sitegate_config::{Configuration, Formation, Local, TlsFiles};
 use sitegate_host::diagnostic::Source;
-use sitegate_member::shared::Shared;
+use sitegate_member::state::shared::Shared;
 use sitegate_member::tls::MemberTls;
 use sitegate_protocol::MemberId;
 use tokio::runtime::{Builder, Runtime};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
-use sitegate_member::settings::settings;
+use sitegate_member::state::settings::settings;
 use sitegate_member::wire::{Hello, HelloReply, Packet, decode, encode};
 use sitegate_protocol::{
     Accepted, Ballot, Body, Boot, Caller, Command, CommandId, Durable, Epoch, Event, Frame, Header,
@@ -11,7 +11,9 @@ use sitegate_protocol::{
     Start, Step, Store, TicketName, Turn, ValidFrame, Value, never_regresses,
 };
 
-use crate::fixture::{self, MEMBERS, member};
+use crate::fixture::{
+    MEMBERS, member, {self},
+};
 
 /// What a tick's byte stands for.
 const TICK_NS: u64 = 20_000_000;

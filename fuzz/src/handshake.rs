@@ -3,8 +3,8 @@
 use std::sync::{Arc, OnceLock};
 
 use rustls::{ClientConnection, ServerConfig};
-use sitegate_member::port::{greet, shake_hands};
-use sitegate_member::shared::Shared;
+use sitegate_member::peers::port::{greet, shake_hands};
+use sitegate_member::state::shared::Shared;
 use sitegate_member::tls::{Service, server_name};
 
 use crate::fixture;

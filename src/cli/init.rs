@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use sitegate_config::{Configuration, DIRECTORY_DEFAULT};
-use sitegate_member::init::{InitError, init_once};
+use sitegate_member::daemon::init::{InitError, init_once};
 use sitegate_member::store::CreateError;
 
 use crate::api::place::CONFIG_VARIABLE;

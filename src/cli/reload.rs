@@ -16,7 +16,7 @@ use sitegate_host::diagnostic::Period;
 use sitegate_host::errln;
 use sitegate_host::reload::{DEPUTY_SOCKET, Outcome, Report, Request, ask};
 use sitegate_host::text::one_line;
-use sitegate_member::service_user::ServiceUser;
+use sitegate_member::daemon::service_user::ServiceUser;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::api::client::client_of;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 use sitegate_config::{Formation, Takeover, Terms};
-use sitegate_member::settings::{failover_max, roles, span, tickets, timing as timing_of};
+use sitegate_member::state::settings::{failover_max, roles, span, tickets, timing as timing_of};
 use sitegate_protocol::{MemberId, TicketName};
 use sitegate_simulator::forecast::{Failure, Outcome, Ran, Setup};
 

@@ -20,8 +20,8 @@ use sitegate_fence_client::wire::Name;
 use sitegate_host::diagnostic::{ConfigError, Source};
 use sitegate_host::program::programs;
 use sitegate_host::spawn::{check_kernel, inspect};
-use sitegate_member::member_list;
-use sitegate_member::settings::failover_max;
+use sitegate_member::reload::member_list;
+use sitegate_member::state::settings::failover_max;
 use sitegate_member::tls::{MemberTls, Standing};
 
 mod checked;

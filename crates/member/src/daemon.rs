@@ -7,20 +7,21 @@ use std::process::ExitCode;
 use sitegate_config::directory_of;
 use sitegate_host::{errln, outln};
 
-use crate::arguments::{
-    Action, Arguments, {self},
-};
-use crate::service_user::ServiceUser;
 use crate::tls::MemberTls;
+use arguments::{Action, Arguments};
+use service_user::ServiceUser;
 
+pub mod arguments;
 mod exit;
 mod failure;
-mod follow;
 mod goodbye;
+pub mod init;
 mod load;
 mod program;
 mod reload;
 mod run;
+pub mod service;
+pub mod service_user;
 mod signals;
 
 pub use exit::Exit;
@@ -72,19 +73,19 @@ fn act(program: &Program, arguments: &Arguments) -> Result<Exit, Failure> {
         Some(Action::Check) => {
             let (configuration, warnings) = load(program, arguments, Strictness::Strict, None)?;
             MemberTls::load(&configuration.local.tls, &configuration.formation, &configuration.local.name)?;
-            crate::member_list::check(
+            crate::reload::member_list::check(
                 &configuration.local.state_dir,
                 &configuration.formation,
                 configuration.committed(),
             )
-            .map_err(|error| Failure::new(Exit::Configuration, &error, crate::member_list::ADVICE))?;
+            .map_err(|error| Failure::new(Exit::Configuration, &error, crate::reload::member_list::ADVICE))?;
             configuration.warnings().iter().chain(&warnings).for_each(|warning| outln!("warning: {warning}"));
             outln!("{}: the configuration is valid", arguments.directory.display());
         }
         Some(Action::Prepare) => prepare(&arguments.directory)?,
         Some(Action::Init) => {
             let (configuration, _) = load(program, arguments, Strictness::Lenient, None)?;
-            let done = crate::init::init_once(&configuration).map_err(|error| {
+            let done = init::init_once(&configuration).map_err(|error| {
                 Failure::new(
                     Exit::Store,
                     &error,

@@ -19,12 +19,12 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep_until};
 use tracing::{debug, error};
 
+use crate::daemon::service::Service;
 use crate::journal::content::{Gap, Leap, Until};
 use crate::journal::{Content, Draft, Journal, Moment, Voted, describe, describe_command};
 use crate::peers::{Frames, Peers};
-use crate::service::Service;
-use crate::shared::Shared;
 use crate::site::{SiteEnd, SiteTask};
+use crate::state::shared::Shared;
 use crate::store::{CommitError, CommitProof, Store};
 
 mod batch;
@@ -35,11 +35,10 @@ pub(crate) mod handle;
 mod log;
 mod publisher;
 
-pub use ended::Ended;
-pub use handle::{Gone, Handle, Request};
-
 use batch::Batch;
 use disk::Disk;
+pub use ended::Ended;
+pub use handle::{Gone, Handle, Request};
 use log::{log_commands, log_notes};
 use publisher::Publisher;
 

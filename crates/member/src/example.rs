@@ -10,7 +10,7 @@ use sitegate_protocol::{
     Tenancy, TicketName, TicketView, Token, View,
 };
 
-use crate::snapshot::Snapshot;
+use crate::state::snapshot::Snapshot;
 use crate::wire::{Report, Runs};
 
 /// Sites paris and lyon, arbitrator tiebreak; no tickets.

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 use crate::events::{Cursor, Next, Saved, time};
-use crate::shared::Shared;
+use crate::state::shared::Shared;
 
 mod command;
 mod webhook;

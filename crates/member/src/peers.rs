@@ -9,6 +9,7 @@
 //! the oldest, which is worth the least.
 
 mod call;
+pub mod complaints;
 mod connection;
 mod dial;
 mod handshake;
@@ -18,10 +19,13 @@ mod link;
 mod mesh;
 mod outbox;
 mod path;
+pub mod port;
+pub mod repeats;
 mod reports;
 mod round_trips;
 mod serve;
 mod silence;
+pub mod suspicion;
 mod tcp;
 
 pub use inbox::{FRAMES_WAITING_MAX, Frames, Inbox};

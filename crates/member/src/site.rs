@@ -10,7 +10,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::driver::handle::Handle;
 use crate::journal::Journal;
-use crate::shared::Shared;
+use crate::state::shared::Shared;
 
 pub(crate) mod facts;
 

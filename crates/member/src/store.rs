@@ -22,6 +22,7 @@ mod error;
 mod file;
 mod layout;
 mod legacy;
+pub mod older;
 mod owner;
 mod records;
 mod sum;

@@ -19,8 +19,8 @@ use sitegate_fence_client::wire::{Boot, Extension, Incarnation, Now, Raw, Reason
 use sitegate_host::clock::{boot_ns, raw_ns};
 use sitegate_host::{durable, errln, log, modes};
 use sitegate_member::net::Resolver;
-use sitegate_member::older::mark_older;
-use sitegate_member::repeats::{Repeats, Tally};
+use sitegate_member::peers::repeats::{Repeats, Tally};
+use sitegate_member::store::older::mark_older;
 use sitegate_member::store::withdraw_commit_proof;
 use sitegate_protocol::Drift;
 use tokio::net::UnixStream;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use sitegate_backend::{Entry, Reach};
 use sitegate_fence_client::status::{PlanStatus, Resetting, ResourceStatus, Status};
 use sitegate_fence_client::wire::Name;
-use sitegate_member::settings::Fencing;
+use sitegate_member::state::settings::Fencing;
 
 use crate::nodes::deputies::{Deputies, PlanReport};
 

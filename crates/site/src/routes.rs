@@ -14,7 +14,7 @@ use sitegate_fence_client::status::{Deadlines, Status};
 use sitegate_fence_client::wire::Name;
 use sitegate_fence_client::{Client, ClientError};
 use sitegate_member::api::{ApiError, ApiQuery, Who};
-use sitegate_member::shared::Shared;
+use sitegate_member::state::shared::Shared;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 

@@ -9,7 +9,7 @@ use sitegate_host::diagnostic::Source;
 use sitegate_host::durable;
 use sitegate_host::lock::LockError;
 use sitegate_host::modes::{PUBLIC_DIRECTORY, ensure_directory};
-use sitegate_member::init::{InitError, init};
+use sitegate_member::daemon::init::{InitError, init};
 use sitegate_member::store::CreateError;
 use sitegate_member::tls::Principal;
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use sitegate_config::{Configuration, DIRECTORY_DEFAULT};
-use sitegate_member::init::join;
+use sitegate_member::daemon::init::join;
 
 use crate::api::client::client_of;
 use crate::api::place::{CONFIG_VARIABLE, Place};

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use sitegate_config::Configuration;
-use sitegate_member::older::{OlderError, vouch};
+use sitegate_member::store::older::{OlderError, vouch};
 
 use super::join::HereArgs;
 use crate::terminal::exit::Exit;

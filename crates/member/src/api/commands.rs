@@ -28,9 +28,9 @@ use super::state::Api;
 use super::stream::{Lines, lines};
 use super::who::Who;
 use crate::driver::{Handle, Request};
-use crate::outdated;
-use crate::settings::Names;
-use crate::snapshot::Ticket;
+use crate::reload::outdated;
+use crate::state::settings::Names;
+use crate::state::snapshot::Ticket;
 
 mod conditional;
 mod many;

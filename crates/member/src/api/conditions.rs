@@ -7,7 +7,7 @@ use sitegate_protocol::{
     TicketName, TicketView, Unfit,
 };
 
-use crate::settings::Names;
+use crate::state::settings::Names;
 
 /// All attributes of one ticket.
 pub(super) fn attributes(view: &TicketView, names: &Names) -> Vec<AttributeStatus> {
@@ -122,7 +122,7 @@ mod tests {
     fn whom_a_ticket_is_kept_from_and_why() {
         let configuration = example::configuration("tiebreak", "");
         let names = Names::of(&configuration);
-        let mut settings = crate::settings::settings(&configuration, None);
+        let mut settings = crate::state::settings::settings(&configuration, None);
         let (db, lyon) = (TicketName::new("db").unwrap(), MemberId::new(2).unwrap());
         let lag = Prerequisite {
             asked: Asked::Takeover,

@@ -13,7 +13,7 @@ use super::conditions::moment;
 use super::error::ApiError;
 use super::query::ApiQuery;
 use super::state::{Api, Observed};
-use crate::candidate;
+use crate::reload::candidate;
 
 /// The one POST that another member may send: it changes nothing.
 pub(super) const CHECK_PATH: &str = "/v1/config/check";

@@ -6,8 +6,8 @@ use sitegate_protocol::{Dependencies, Settings, StandbyMode, TicketName};
 
 use super::state::{Api, Observed};
 use crate::problems::Outlook;
-use crate::settings::Names;
-use crate::snapshot::{Snapshot, Ticket};
+use crate::state::settings::Names;
+use crate::state::snapshot::{Snapshot, Ticket};
 
 /// The most followers that an explanation names as still running.
 const FOLLOWERS_SHOWN_MAX: usize = 3;

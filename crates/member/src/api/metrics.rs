@@ -26,9 +26,9 @@ use super::error::ApiError;
 use super::query::ApiQuery;
 use super::selection::Selection;
 use super::state::{Api, Observed};
-use crate::metrics::{Counter, Metrics, RoundTripScale, Scale, Times, Traffic};
-use crate::shared::Shared;
-use crate::snapshot::Transfers;
+use crate::state::metrics::{Counter, Metrics, RoundTripScale, Scale, Times, Traffic};
+use crate::state::shared::Shared;
+use crate::state::snapshot::Transfers;
 use crate::wire::Lane;
 
 pub(super) async fn metrics(

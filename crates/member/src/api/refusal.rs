@@ -4,7 +4,7 @@ use sitegate_api::{Progress, RefusalCode};
 use sitegate_protocol::{Attributes, Command, CommandRefusal, MemberId, OnlyIf, Refusal, TicketName};
 
 use super::conditions::lack;
-use crate::settings::Names;
+use crate::state::settings::Names;
 
 /// The last line of a refused command.
 pub(super) fn refused(command: &Command, refusal: &CommandRefusal, names: &Names) -> Progress {

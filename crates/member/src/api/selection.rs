@@ -8,8 +8,8 @@ use wildmatch::WildMatch;
 
 use super::error::ApiError;
 use crate::problems::Outlook;
-use crate::settings::Names;
-use crate::snapshot::{Snapshot, Ticket};
+use crate::state::settings::Names;
+use crate::state::snapshot::{Snapshot, Ticket};
 
 /// A choice of tickets. Without any condition it is all of them.
 #[derive(Debug, Default)]

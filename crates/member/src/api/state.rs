@@ -16,8 +16,8 @@ use crate::driver::{Handle, now};
 use crate::journal::Journal;
 use crate::peers::Peers;
 use crate::problems::Monitor;
-use crate::shared::Shared;
-use crate::snapshot::Snapshot;
+use crate::state::shared::Shared;
+use crate::state::snapshot::Snapshot;
 
 /// How long the first commit of a process may take: a disk that takes longer hangs.
 const LOOK_WITHIN: Duration = Duration::from_secs(2);

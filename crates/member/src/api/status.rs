@@ -25,8 +25,8 @@ use super::standing::{bar, standing};
 use super::state::{Api, Observed};
 use super::ticket::{Context, ticket_status};
 use crate::peers::{LinkState, Version};
-use crate::settings::Names;
-use crate::snapshot::{Counts, Snapshot, Ticket};
+use crate::state::settings::Names;
+use crate::state::snapshot::{Counts, Snapshot, Ticket};
 use crate::tls::Validity;
 use crate::wire::{Extras, VERSION_NEWEST};
 

@@ -10,8 +10,8 @@ use super::conditions::attributes;
 use super::refusal::unwilling;
 use super::state::Observed;
 use crate::problems::Outlook;
-use crate::settings::Names;
-use crate::snapshot::Ticket;
+use crate::state::settings::Names;
+use crate::state::snapshot::Ticket;
 
 /// What a ticket's status is made with.
 pub(super) struct Context<'c> {

@@ -17,7 +17,7 @@ use super::stream::{Lines, lines};
 use super::who::Who;
 use crate::driver::now;
 use crate::problems::Outlook;
-use crate::snapshot::{Snapshot, Ticket};
+use crate::state::snapshot::{Snapshot, Ticket};
 
 /// Changes are gathered for so long: a takeover of thousands is a few lines.
 const GATHER: Duration = Duration::from_millis(100);

@@ -8,10 +8,10 @@ use sitegate_protocol::{Deadline, Now, StandingView, TicketName};
 use tokio::time::timeout;
 use tracing::{info, warn};
 
+use crate::daemon::service::Service;
 use crate::driver::{Handle, now};
-use crate::service::Service;
-use crate::shared::Shared;
-use crate::snapshot::Snapshot;
+use crate::state::shared::Shared;
+use crate::state::snapshot::Snapshot;
 
 /// How long the loop may take to say how it stands.
 const LOOK_WITHIN: Duration = Duration::from_secs(2);

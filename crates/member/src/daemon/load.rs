@@ -7,7 +7,7 @@ use sitegate_config::{Committed, Configuration, Role, Strictness};
 use super::exit::Exit;
 use super::failure::Failure;
 use super::program::Program;
-use crate::arguments::Arguments;
+use crate::daemon::arguments::Arguments;
 
 /// What a reload needs to know of the daemon.
 #[derive(Clone, Debug)]

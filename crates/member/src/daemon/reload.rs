@@ -12,21 +12,21 @@ use sitegate_host::reload::{Change, Changes, list};
 use tokio::sync::mpsc;
 use tracing::{error, info, warn};
 
-use super::follow;
 use super::load::{Setup, load};
 use crate::api::{AttributeSocket, Reload};
+use crate::daemon::service::Service;
 use crate::driver::{
     Gone, Handle, Request, {self},
 };
-use crate::following::Reported;
 use crate::journal::{Content, Draft, Journal, Moment, content};
-use crate::member_list::{ADVICE, OtherMembers};
+use crate::notify;
 use crate::peers::Peers;
-use crate::service::Service;
-use crate::shared::Shared;
+use crate::reload::following::Reported;
+use crate::reload::member_list::{ADVICE, OtherMembers};
+use crate::reload::{follow, outdated};
 use crate::site::SiteReload;
+use crate::state::shared::Shared;
 use crate::tls::MemberTls;
-use crate::{notify, outdated};
 
 /// What a reload changes.
 #[derive(Debug)]

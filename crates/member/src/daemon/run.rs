@@ -21,30 +21,30 @@ use tracing::{error, info, warn};
 
 use super::exit::Exit;
 use super::failure::Failure;
-use super::follow;
 use super::goodbye::{say_goodbye, status_line};
 use super::load::Setup;
 use super::program::Program;
 use super::reload::Reloader;
 use super::signals::{ServiceCommand, Signals};
 use crate::api::{Api, ApiThread, AttributeSocket, Limits, Server, serve_socket};
-use crate::arguments::Arguments;
+use crate::daemon::arguments::Arguments;
+use crate::daemon::service::Service;
 use crate::driver::{
     Driver, Ended, Handle, Parts, Request, {self},
 };
 use crate::journal::content::{Nothing, Process};
 use crate::journal::formation::{RETIRED, describe_membership};
 use crate::journal::{Content, Draft, Journal, Moment};
-use crate::member_list::{
+use crate::peers::port::{Port, listen};
+use crate::peers::{Inbox, Peers};
+use crate::problems::{DiskProbe, Monitor};
+use crate::reload::follow;
+use crate::reload::member_list::{
     AdmitError, {self},
 };
-use crate::older::{heed_mark, mark_copy};
-use crate::peers::{Inbox, Peers};
-use crate::port::{Port, listen};
-use crate::problems::{DiskProbe, Monitor};
-use crate::service::Service;
-use crate::shared::{HostFiles, Shared};
 use crate::site::{SitePort, SiteWires};
+use crate::state::shared::{HostFiles, Shared};
+use crate::store::older::{heed_mark, mark_copy};
 use crate::store::{CommitProof, Loaded, OpenError, open_once_free};
 use crate::tls::MemberTls;
 

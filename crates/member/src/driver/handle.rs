@@ -7,7 +7,7 @@ use sitegate_protocol::{Caller, Command, CommandId, Reply};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
-use crate::snapshot::{Published, Snapshot};
+use crate::state::snapshot::{Published, Snapshot};
 
 /// Requests that wait for the loop.
 const REQUESTS_WAITING_MAX: usize = 64;

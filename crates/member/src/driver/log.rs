@@ -9,7 +9,7 @@ use tracing::{debug, error, info, warn};
 
 use crate::journal::content::Command;
 use crate::journal::{Content, Draft, describe, notes};
-use crate::settings::Names;
+use crate::state::settings::Names;
 
 /// Logs what was noted at one moment. Only what gets a line is put into words.
 pub(super) fn log_notes(noted: &[Note], names: &Names, now: Now) {

@@ -7,7 +7,7 @@ use sitegate_protocol::{Attributes, Member, MemberId, Now, Table, TicketName, Ti
 use tokio::sync::watch;
 
 use super::burst::Burst;
-use crate::snapshot::{Published, Snapshot};
+use crate::state::snapshot::{Published, Snapshot};
 
 /// See the module.
 #[derive(Debug)]

@@ -9,8 +9,10 @@ use sitegate_protocol::{
 };
 
 use super::account::{Begin, Cause, End, Gap, Lease, Request, author};
-use super::transfer::{self, HANDOVER_MS_MAX, SiteOf};
-use crate::snapshot::Snapshot;
+use super::transfer::{
+    HANDOVER_MS_MAX, SiteOf, {self},
+};
+use crate::state::snapshot::Snapshot;
 
 /// The last lease of a ticket that a quorum is known to have chosen.
 #[derive(Clone, Copy, Debug, Default)]

@@ -6,7 +6,7 @@ use sitegate_journal::content::Command as CommandDetail;
 use sitegate_journal::{Content, Draft};
 use sitegate_protocol::{Caller, Change, Command, MemberChange, StandbyMode};
 
-use crate::settings::Names;
+use crate::state::settings::Names;
 
 /// That `caller` gave `command` to this member.
 #[must_use]

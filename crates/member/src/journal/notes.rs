@@ -9,7 +9,7 @@ use sitegate_journal::{Content, Draft};
 use sitegate_protocol::{Bar, GiveUp, Intent, MemberId, Note, Now, Span, StandbyMode, TicketName};
 
 use super::formation::{RETIRED, by, describe_membership, describe_revision};
-use crate::settings::Names;
+use crate::state::settings::Names;
 
 const YEAR: Span = Span::from_secs(365 * 86_400);
 

@@ -8,7 +8,7 @@ use sitegate_protocol::{
     Accepted, FreeReason, Intent, Key, Now, Ownership, Record, TicketName, Token, Value, Wanted,
 };
 
-use crate::settings::Names;
+use crate::state::settings::Names;
 
 /// A register as it was committed. Putting it into words is left to the journal's thread.
 #[derive(Debug)]

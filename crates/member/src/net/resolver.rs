@@ -17,7 +17,7 @@ use tracing::{info, warn};
 
 use super::address_file;
 use super::race::first_success;
-use crate::repeats::{Repeats, Tally};
+use crate::peers::repeats::{Repeats, Tally};
 
 /// How long a lookup is waited for when earlier addresses are known.
 const FRESH_WITHIN: Duration = Duration::from_millis(100);

@@ -16,7 +16,7 @@ use super::link::{Link, Version};
 use super::mesh::Peers;
 use super::tcp::{Pace, repeat_soon, set_up};
 use crate::net::{Packets, connect, first_success, hedged};
-use crate::shared::Shared;
+use crate::state::shared::Shared;
 use crate::tls::{Fingerprint, explain, is_tls, principal_of, server_name};
 use crate::wire::{
     Extras, HELLO_BYTES_MAX, Hello, HelloReply, Lane, Refused, Sender, VERSION_CHANGES, VERSION_NEWEST,

@@ -16,7 +16,7 @@ use super::connection::{Connection, Health};
 use super::link::{Calling, Link};
 use super::mesh::Peers;
 use super::path::keep_checking;
-use crate::repeats::{Repeats, Tally};
+use crate::peers::repeats::{Repeats, Tally};
 use crate::wire::{Lane, VERSION_PROBES};
 
 /// The shortest pause between attempts.

@@ -12,9 +12,9 @@ use tokio::sync::{Notify, watch};
 use super::heartbeats::Heartbeats;
 use super::outbox::Outbox;
 use super::round_trips::{RoundTrips, Slowness};
-use crate::metrics::{RoundTripScale, Times};
 use crate::net::PACKET_BYTES_SMALL;
-use crate::repeats::Repeats;
+use crate::peers::repeats::Repeats;
+use crate::state::metrics::{RoundTripScale, Times};
 use crate::wire::{Extras, Lane, Report, VERSION_REPORTS};
 
 /// What may take the pulse lane while the bulk lane is down, in bytes: votes and commands, no lists.

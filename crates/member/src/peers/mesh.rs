@@ -10,11 +10,13 @@ use super::handshake::version_oldest;
 use super::inbox::Inbox;
 use super::link::{Link, LinkState};
 use super::tcp::Pace;
-use crate::live::Live;
-use crate::metrics::{RoundTripScale, Times};
 use crate::net::Resolver;
-use crate::shared::Shared;
-use crate::wire::{self, Lane, Report, VERSION_CHANGES, VERSION_CONDITIONS};
+use crate::state::live::Live;
+use crate::state::metrics::{RoundTripScale, Times};
+use crate::state::shared::Shared;
+use crate::wire::{
+    Lane, Report, VERSION_CHANGES, VERSION_CONDITIONS, {self},
+};
 
 /// The file in the state directory with the last known addresses of the other members.
 const ADDRESSES_FILE: &str = "addresses.json";

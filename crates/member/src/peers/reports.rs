@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::mesh::Peers;
 use super::tcp::time_to_send;
-use crate::metrics::Counter;
+use crate::state::metrics::Counter;
 use crate::wire::Report;
 
 /// The pause after a report is so many times what the slowest line needs for it, within [`PAUSE`].

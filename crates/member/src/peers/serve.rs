@@ -20,7 +20,7 @@ use super::link::{Link, Version};
 use super::mesh::Peers;
 use super::silence::SILENT_MAX;
 use super::tcp::{MESSAGE_WITHIN, set_up};
-use crate::repeats::Tally;
+use crate::peers::repeats::Tally;
 use crate::tls::{Peer, Principal, Standing, explain};
 use crate::wire::{
     ECHO, Extras, HELLO_BYTES_MAX, Hello, HelloReply, Lane, PACKET_BYTES_MAX, PADDING_BYTES_MAX, Packet,

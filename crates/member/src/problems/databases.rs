@@ -6,7 +6,7 @@ use sitegate_protocol::{Attributes, TicketName};
 
 use super::forecast::Prospects;
 use super::symptom::{Folded, Symptom};
-use crate::snapshot::Ticket;
+use crate::state::snapshot::Ticket;
 
 /// How many a status lists. Problems are found in all of them.
 const LISTED_MAX: usize = 100;

@@ -9,7 +9,7 @@ use sitegate_protocol::{
 };
 
 use super::members::Seen;
-use crate::snapshot::{Snapshot, Ticket};
+use crate::state::snapshot::{Snapshot, Ticket};
 use crate::wire::Runs;
 
 /// All that a forecast depends on, apart from the ticket. It changes seldom.

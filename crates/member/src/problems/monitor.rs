@@ -20,7 +20,7 @@ use super::survey::{Survey, Surveyor};
 use super::symptom::{Scope, Symptom, digest};
 use super::tracker::{Moment, Tracker};
 use crate::site::facts::SiteFacts;
-use crate::snapshot::Snapshot;
+use crate::state::snapshot::Snapshot;
 use crate::wire::{REPORTED_MAX, Report, ReportedLink, ReportedProblem};
 
 /// The pause between two assessments that no request has asked for.

@@ -8,7 +8,7 @@ use sitegate_protocol::{MemberId, Now, Occasion, TicketName};
 
 use super::forecast::{Obstacle, Prediction, Prospects};
 use crate::site::facts::Finding;
-use crate::snapshot::{Snapshot, Ticket};
+use crate::state::snapshot::{Snapshot, Ticket};
 use crate::wire::Runs;
 
 /// One state of the members. With it, a ticket's service and forecast follow from the ticket alone.

@@ -13,7 +13,7 @@ use super::databases;
 use super::forecast::{Hindrance, Obstacle, Prediction, Prospects};
 use super::outlook::OwnServices;
 use super::symptom::{Folded, Scope, Symptom, TicketSample};
-use crate::snapshot::{Snapshot, Ticket};
+use crate::state::snapshot::{Snapshot, Ticket};
 use crate::wire::Runs;
 
 /// How long a granted ticket may be free: it is during every grant and every move.

@@ -18,7 +18,7 @@ use super::{Host, Inputs, Monitor, Sighting};
 use crate::example;
 use crate::peers::{BlackHole, LinkState, Slowness};
 use crate::site::facts::{Finding, SiteFacts};
-use crate::snapshot::Snapshot;
+use crate::state::snapshot::Snapshot;
 use crate::tls::Validity;
 use crate::wire::{Report, VERSION_NEWEST};
 
@@ -105,7 +105,10 @@ impl Node {
         Self {
             monitor: Monitor::default(),
             snapshot,
-            settings: Arc::new(crate::settings::settings(&example::configuration(NAMES[node], ""), None)),
+            settings: Arc::new(crate::state::settings::settings(
+                &example::configuration(NAMES[node], ""),
+                None,
+            )),
             host: Host::default(),
             site: Arc::default(),
             status,

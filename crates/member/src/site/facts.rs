@@ -9,7 +9,7 @@ use sitegate_api::{NodeStatus, ProblemId};
 use sitegate_config::Configuration;
 use sitegate_protocol::TicketName;
 
-use crate::settings::Fencing;
+use crate::state::settings::Fencing;
 
 /// What a site tells about itself beyond the protocol, for status.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use sitegate_config::Configuration;
 use sitegate_host::clock::unix_ms;
 use sitegate_member::events::{EVENTS_MAX, time};
 use sitegate_member::notify;
-use sitegate_member::shared::Shared;
+use sitegate_member::state::shared::Shared;
 use sitegate_member::tls::MemberTls;
 
 use crate::support::formation::{Formation, MemberFiles};

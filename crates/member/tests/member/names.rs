@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use sitegate_config::Address;
 use sitegate_member::net::Resolver;
-use sitegate_member::repeats::Repeats;
+use sitegate_member::peers::repeats::Repeats;
 use sitegate_test_support::wait::{PATIENCE, wait_for};
 use tokio::time::{sleep, timeout};
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use sitegate_config::{Configuration, Formation, Local};
 use sitegate_host::diagnostic::Source;
 use sitegate_member::journal::{Draft, Voted, describe, describe_command};
-use sitegate_member::settings::Names;
+use sitegate_member::state::settings::Names;
 use sitegate_protocol::{
     Author, Ballot, Bar, Boot, Caller, Command, Deadline, Epoch, FreeReason, GiveUp, Identities, Incarnation,
     Intent, Key, MemberId, Note, Now, Ownership, Raw, Record, Register, Span, Standby, StandbyMode, Takeover,

@@ -1,6 +1,6 @@
 //! When a site's member moves to another node in order, it takes its store along, and needs no witnesses there.
 //!
-//! At most one node may have a store that counts as the newest. So the one that is handed over is marked as an [older](sitegate_member::older) one here before a byte
+//! At most one node may have a store that counts as the newest. So the one that is handed over is marked as an [older](sitegate_member::store::older) one here before a byte
 //! of it leaves. If it gets lost on the way, the next seat looks for witnesses, as if this node had died.
 
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use std::{fs, io};
 use sitegate_config::{Configuration, Local};
 use sitegate_host::clock::boot_id;
 use sitegate_host::durable::DurableError;
-use sitegate_member::older::{mark_older, marked, unmark};
+use sitegate_member::store::older::{mark_older, marked, unmark};
 use sitegate_member::store::{
     CommitError, CommitProof, CommitProofError, Loaded, OpenError, Owner, open_once_free,
     withdraw_commit_proof, {self},
@@ -139,8 +139,8 @@ mod tests {
 
     use sitegate_config::Formation;
     use sitegate_host::diagnostic::Source;
-    use sitegate_member::init::{init, join};
-    use sitegate_member::older::heed_mark;
+    use sitegate_member::daemon::init::{init, join};
+    use sitegate_member::store::older::heed_mark;
     use sitegate_protocol::{Epoch, Identities, Incarnation, Own};
     use tempfile::TempDir;
 

@@ -9,7 +9,7 @@ use sitegate_protocol::{Date, Occasion, TicketName};
 use super::Candidate;
 use crate::api::series::{Series, Stop};
 use crate::api::state::Observed;
-use crate::snapshot::{Snapshot, Ticket};
+use crate::state::snapshot::{Snapshot, Ticket};
 
 /// Why a holder would stop a ticket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

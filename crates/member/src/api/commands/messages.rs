@@ -9,10 +9,9 @@ use sitegate_host::few::few;
 use sitegate_protocol::{Change, Command, Done, MemberId, StandbyMode, TicketName};
 
 use crate::api::explain;
-
 use crate::api::state::{Api, Observed};
-use crate::settings::Names;
-use crate::snapshot::{Ticket, Tickets};
+use crate::state::settings::Names;
+use crate::state::snapshot::{Ticket, Tickets};
 
 /// The interval between checks of what a command waits for.
 pub(in crate::api) const LOOK_EVERY: Duration = Duration::from_millis(250);

@@ -8,7 +8,7 @@ use sitegate_protocol::{
 };
 
 use crate::api::conditions::applicant;
-use crate::snapshot::Snapshot;
+use crate::state::snapshot::Snapshot;
 
 /// How a ticket would get to its new site.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -144,7 +144,7 @@ mod tests {
 
     #[test]
     fn an_unreachable_holder_is_waited_for_until_it_is_attested_dead() {
-        let settings = crate::settings::settings(&example::configuration("tiebreak", ""), None);
+        let settings = crate::state::settings::settings(&example::configuration("tiebreak", ""), None);
         let [paris, lyon] = [1, 2].map(|id| MemberId::new(id).unwrap());
         let db = TicketName::new("db").unwrap();
         let route = |takeover, attested, command: fn(TicketName, MemberId) -> Command| {

@@ -120,8 +120,8 @@ mod tests {
     use sitegate_protocol::{Epoch, Identities, Own};
 
     use super::*;
+    use crate::daemon::init::init;
     use crate::example;
-    use crate::init::init;
 
     #[test]
     fn a_disk_that_another_node_has_outlived_counts_again_when_somebody_vouches() {

@@ -7,12 +7,12 @@ use sitegate_host::diagnostic::{ConfigError, Source};
 use sitegate_protocol::Durable;
 use tracing::{error, warn};
 
-use crate::member_list::OtherMembers;
+use crate::reload::member_list::OtherMembers;
 
 /// The configuration after `old`, with its copy written; `None` if it stays. Blocks.
 ///
 /// A text that this member cannot use does not keep it from following the members.
-pub(super) fn next(old: &Configuration, reported: &Committed, directory: &Path) -> Option<Configuration> {
+pub(crate) fn next(old: &Configuration, reported: &Committed, directory: &Path) -> Option<Configuration> {
     let wanted = old.committed().updated(reported);
     let only_members = Committed { revision: old.committed().revision.clone(), ..wanted.clone() };
     let mut new =
@@ -63,7 +63,7 @@ fn add_hooks(old: &Configuration, new: &mut Configuration, directory: &Path) {
 
 /// The configuration to start with. The store may be ahead of the copy after a crash or a hand-over, and behind it on a node that was
 /// not the active one.
-pub(super) fn at_start(
+pub(crate) fn at_start(
     loaded: Configuration,
     durable: &Durable,
     directory: &Path,

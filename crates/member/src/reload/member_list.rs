@@ -20,8 +20,8 @@ use sitegate_journal::{Content, Entry, read_all};
 use sitegate_protocol::{Durable, StandingView};
 
 use crate::driver::Handle;
-use crate::settings::roles;
-use crate::shared::Shared;
+use crate::state::settings::roles;
+use crate::state::shared::Shared;
 
 /// In the state directory. Its first line has the version of its format.
 const FILE: &str = "members";

@@ -4,7 +4,7 @@ use sitegate_host::few::few;
 use sitegate_protocol::MemberId;
 
 use crate::peers::{LinkState, Peers};
-use crate::settings::Names;
+use crate::state::settings::Names;
 use crate::wire::VERSION_CONDITIONS;
 
 /// What to do about [`Outdated`] members.

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sitegate_config::{
-    Configuration, Formation, MemberName, Terms, timing, {self},
+    Configuration, Formation, MemberName, Terms, timing,
 };
 use sitegate_protocol::{
     Conditions, Drift, LocalTicket, MemberId, Membership, Plans, Role, Settings, Span, Table, Takeover,
     TicketName, TicketSettings, Timing, Twice, WithoutQuorum,
 };
 
-use crate::live::Live;
+use crate::state::live::Live;
 
 /// How long a site stays unwilling after its health check failed, where member.toml says nothing of the ticket.
 const CHECK_HOLD_DEFAULT: Duration = Duration::from_secs(600);
@@ -35,7 +35,7 @@ impl Names {
     /// The members of `configuration`.
     #[must_use]
     pub fn of(configuration: &Configuration) -> Self {
-        let named = |member: &config::Member| {
+        let named = |member: &sitegate_config::Member| {
             (
                 member.member_id(),
                 Named { name: member.name.clone(), role: member.role.into(), is_current: true },
@@ -116,7 +116,7 @@ impl Fencing {
     /// How they fit a ticket's `acquire-after`; `None` if its takeover does not depend on that.
     #[must_use]
     pub fn budget(self, terms: &Terms, formation: &Formation) -> Option<timing::FencingBudget> {
-        (terms.takeover == config::Takeover::Timed)
+        (terms.takeover == sitegate_config::Takeover::Timed)
             .then(|| timing::FencingBudget::new(terms.acquire_after, self.within, formation.max_clock_drift))
     }
 }
@@ -214,33 +214,33 @@ fn ticket_settings(terms: &Terms, formation: &Formation) -> TicketSettings {
         expire: span(terms.expire),
         acquire_after: span(terms.acquire_after),
         takeover: match terms.takeover {
-            config::Takeover::Timed => Takeover::Timed,
-            config::Takeover::Confirmed => Takeover::Confirmed,
+            sitegate_config::Takeover::Timed => Takeover::Timed,
+            sitegate_config::Takeover::Confirmed => Takeover::Confirmed,
         },
         order: terms
             .order
             .iter()
             .filter_map(|site| formation.member(site))
-            .map(config::Member::member_id)
+            .map(sitegate_config::Member::member_id)
             .collect(),
         without_quorum: match terms.without_quorum {
-            config::WithoutQuorum::Stop => WithoutQuorum::Stop,
-            config::WithoutQuorum::RunIfAlone => WithoutQuorum::RunIfAlone,
-            config::WithoutQuorum::Run => WithoutQuorum::Run,
+            sitegate_config::WithoutQuorum::Stop => WithoutQuorum::Stop,
+            sitegate_config::WithoutQuorum::RunIfAlone => WithoutQuorum::RunIfAlone,
+            sitegate_config::WithoutQuorum::Run => WithoutQuorum::Run,
         },
         failback: terms.failback,
         takeover_limit: terms.takeover_limit.get(),
         conditions: conditions(terms, formation),
         manual: terms.manual.map(|twice| match twice {
-            config::GrantedTwice::Fence => Twice::Fence,
-            config::GrantedTwice::Alarm => Twice::Alarm,
+            sitegate_config::GrantedTwice::Fence => Twice::Fence,
+            sitegate_config::GrantedTwice::Alarm => Twice::Alarm,
         }),
     }
 }
 
 fn conditions(terms: &Terms, formation: &Formation) -> Option<Arc<Conditions>> {
     let never =
-        terms.never.iter().filter_map(|site| formation.member(site)).map(config::Member::member_id).collect();
+        terms.never.iter().filter_map(|site| formation.member(site)).map(sitegate_config::Member::member_id).collect();
     let conditions = Conditions { never, prerequisites: terms.prerequisites.clone() };
     (conditions != Conditions::default()).then(|| Arc::new(conditions))
 }
@@ -249,7 +249,7 @@ fn local_tickets(
     configuration: &Configuration,
     runnable: Option<&BTreeMap<TicketName, Fencing>>,
 ) -> Table<TicketName, LocalTicket> {
-    if configuration.me().role == config::Role::Arbitrator {
+    if configuration.me().role == sitegate_config::Role::Arbitrator {
         return Table::new();
     }
     let of = |name: &TicketName, terms: &Terms| {
@@ -261,7 +261,7 @@ fn local_tickets(
         let need = budget.filter(|budget| !budget.holds()).map(|budget| span(budget.acquire_after_min));
         LocalTicket {
             check: check.or(need.map(|_| Span::ZERO)),
-            check_repeats: written.is_some_and(config::LocalTicket::repeats_before_acquire),
+            check_repeats: written.is_some_and(sitegate_config::LocalTicket::repeats_before_acquire),
             plans: Plans {
                 need: need.unwrap_or_default(),
                 unconfirmed: fencing.is_none_or(|fencing| fencing.unconfirmed),

@@ -23,9 +23,9 @@ use tokio_rustls::{LazyConfigAcceptor, StartHandshake};
 use tracing::warn;
 
 use crate::api::{ApiThread, Connections, Who};
+use crate::peers::repeats::Repeats;
 use crate::peers::{Peers, repeat_soon, serve};
-use crate::repeats::Repeats;
-use crate::shared::Shared;
+use crate::state::shared::Shared;
 use crate::tls::{Peer, Principal, Refusal, Role, Service, Standing, explain, principal_of, with_refusal};
 
 mod gate;

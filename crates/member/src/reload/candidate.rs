@@ -4,8 +4,8 @@ use sitegate_config::{Configuration, FORMATION_FILE, Formation, Local, MEMBER_FI
 use sitegate_host::diagnostic::{ConfigError, Source};
 use tokio::task::{JoinError, spawn_blocking};
 
-use crate::settings::late_plans;
-use crate::shared::{HostFiles, Shared};
+use crate::state::settings::late_plans;
+use crate::state::shared::{HostFiles, Shared};
 
 /// Why this host cannot run with a text. Every message begins with `error: `, like a diagnostic.
 #[derive(Debug, thiserror::Error)]

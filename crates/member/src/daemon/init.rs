@@ -6,7 +6,7 @@ use sitegate_host::durable::DurableError;
 use sitegate_host::modes::{PRIVATE_DIRECTORY, prepare_directory};
 use sitegate_protocol::{Identity, Incarnation};
 
-use crate::older::mark_older;
+use crate::store::older::mark_older;
 use crate::store::{CreateError, Owner, create, identity_in, is_there};
 
 /// Why `init` failed.
@@ -74,7 +74,7 @@ pub fn init(configuration: &Configuration) -> Result<String, InitError> {
     getrandom::fill(&mut identity)?;
     let owner = Owner::of(configuration);
     create(&configuration.local.state_dir, &owner, Identity(u128::from_le_bytes(identity)))?;
-    crate::member_list::clear(&configuration.local.state_dir)?;
+    crate::reload::member_list::clear(&configuration.local.state_dir)?;
     Committed::clear(&configuration.local.state_dir)?;
     Ok(format!(
         "initialized {owner}: created its identity and store in {}",
@@ -88,7 +88,7 @@ mod tests {
 
     use super::*;
     use crate::example;
-    use crate::older::heed_mark;
+    use crate::store::older::heed_mark;
     use crate::store::open;
 
     #[test]

@@ -10,14 +10,14 @@ use sitegate_config::{Configuration, HostCheck};
 use sitegate_protocol::{Order, Settings, TicketName, Token};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::complaints::Complaints;
 use crate::events::Events;
-use crate::following::Following;
-use crate::live::Live;
-use crate::metrics::Metrics;
-use crate::settings::{Names, settings};
+use crate::peers::complaints::Complaints;
+use crate::peers::suspicion::Suspicion;
+use crate::reload::following::Following;
 use crate::site::facts::{SiteFacts, SiteNodes};
-use crate::suspicion::Suspicion;
+use crate::state::live::Live;
+use crate::state::metrics::Metrics;
+use crate::state::settings::{Names, settings};
 use crate::tls::{LiveTls, MemberTls};
 
 /// What all parts of one process look at.

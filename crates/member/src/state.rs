@@ -1,0 +1,7 @@
+//! What the parts of one process share.
+
+pub mod live;
+pub mod metrics;
+pub mod settings;
+pub mod shared;
+pub mod snapshot;
