@@ -8,8 +8,11 @@ mod bundle;
 pub mod cli;
 mod drafts;
 mod join;
+mod keys;
 pub mod pki;
 mod playground;
+#[cfg(test)]
+mod reference;
 mod roll;
 mod simulate;
 mod systemctl;

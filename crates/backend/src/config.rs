@@ -4,6 +4,7 @@
 
 mod driver_keys;
 mod file;
+pub mod keys;
 mod parse;
 mod plan;
 mod resource;

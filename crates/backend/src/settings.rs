@@ -68,6 +68,8 @@ pub struct Descriptor {
     pub hook: Option<HookSyntax>,
     /// The keys that a hook may have, apart from the one that selects the back end and `within`.
     pub hook_keys: &'static [&'static str],
+    /// Those of its keys whose values stay out of a report.
+    pub secret_keys: &'static [&'static str],
     /// Where the resource runs.
     pub reach: Reach,
     /// What a level ends.
@@ -83,6 +85,7 @@ impl Descriptor {
             level_keys,
             hook: None,
             hook_keys: &[],
+            secret_keys: &[],
             reach: Reach::Host,
             effect: Effect::StopsResource,
         }

@@ -6,6 +6,10 @@ use ring::digest::{SHA256, digest};
 
 use super::address::Address;
 use super::formation::Formation;
+use super::keys::TICKET;
+
+/// The keys of a ticket that have a place of their own in the text.
+const PLACED: &str = "expire acquire-after takeover failback takeover-limit order never manual granted-twice with after prerequisites";
 
 /// A SHA-256 over the meaning of a formation file: not over its bytes, so comments, order and defaults written out make no
 /// difference.
@@ -74,6 +78,8 @@ fn describe(text: &mut String, formation: &Formation) -> fmt::Result {
             writeln!(text, "address {} {address}", member.id)?;
         }
     }
+    let is_placed = |name| PLACED.split(' ').any(|placed| placed == name);
+    let later: Vec<_> = TICKET.keys.iter().filter(|key| !is_placed(key.row.name)).collect();
     for (name, terms) in &formation.tickets {
         write!(text, "ticket {name} {} {}", terms.expire.as_millis(), terms.acquire_after.as_millis())?;
         write!(text, " {} {} {} order", terms.takeover, terms.failback, terms.takeover_limit)?;
@@ -83,9 +89,6 @@ fn describe(text: &mut String, formation: &Formation) -> fmt::Result {
         writeln!(text)?;
         for site in &terms.never {
             writeln!(text, "never {name} {site}")?;
-        }
-        if terms.without_quorum != super::WithoutQuorum::Stop {
-            writeln!(text, "without-quorum {name} {}", terms.without_quorum)?;
         }
         if let Some(twice) = terms.manual {
             writeln!(text, "manual {name} {twice:?}")?;
@@ -98,6 +101,13 @@ fn describe(text: &mut String, formation: &Formation) -> fmt::Result {
         }
         for prerequisite in &terms.prerequisites {
             writeln!(text, "prerequisite {name} {prerequisite}")?;
+        }
+        // At its default, a key leaves the digest as earlier releases have it.
+        for key in &later {
+            let value = (key.show)(terms);
+            if value != key.row.default.trim_matches(['`', '"']) {
+                writeln!(text, "{} {name} {value}", key.row.name)?;
+            }
         }
     }
     Ok(())

@@ -19,6 +19,7 @@ mod digest;
 mod drift;
 mod formation;
 mod in_force;
+pub mod keys;
 mod local;
 mod member;
 mod names;
@@ -26,7 +27,7 @@ mod terms;
 pub mod timing;
 
 pub use address::{Address, Host, PORT_DEFAULT};
-pub use changes::{compare_formations, compare_hooks, compare_notify, compare_tls};
+pub use changes::{compare_formations, compare_hooks, needing_restart};
 pub use conditions::{check_assignment, check_value};
 pub use digest::FormationDigest;
 pub use digest::id_map;

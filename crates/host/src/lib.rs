@@ -11,6 +11,7 @@ pub mod format;
 pub mod input;
 pub mod instance;
 pub mod journald;
+pub mod keys;
 pub mod lock;
 pub mod log;
 pub mod modes;

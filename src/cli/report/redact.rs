@@ -14,21 +14,19 @@ const REDACTED: &str = "<redacted>";
 /// Shorter secrets are not searched for: they would match harmless text.
 const SECRET_BYTES_MIN: usize = 6;
 
-/// The keys whose values cannot be secret. Paths of secret files are not secret.
-const PUBLIC_KEYS: &str = "\
-    acquire-after address after agent allow-empty allow-http allow-uid attempt-within authfile-is-enough ca cert cgroup-parent check-hold \
-    concurrency containment crl device driver environment-file every expire failback failover-after failures fence-socket filter follow \
-    format formation granted-twice headers-file heartbeat id key kill-is-enough kill-within last-level-may-fail listen manual \
-    max-clock-drift method monitor-every name never node nodes options-file order pacemaker plug-option plugs prerequisites probe \
-    recovery-wait retry-after role rtt-max runtime-dir site socket socket-group state-dir status-every strict-expiry takeover \
-    takeover-limit ticket timeout token-file trust-disk uid unfenced unit user webhook-file with within without-quorum \
-    bin-dir config-file data-dir discard-diverged max-lag max-rate mode owner password-file postgres standby-timeout \
-    at-least cgroup-dir directory kubernetes namespaces \
-    adopt dns health-listen key-file server ttl zone";
-
 /// The secrets that this host's configuration has or refers to.
-#[derive(Debug, Default)]
-pub(super) struct Secrets(BTreeSet<String>);
+#[derive(Debug)]
+pub(super) struct Secrets {
+    found: BTreeSet<String>,
+    /// The keys whose values are none.
+    public: BTreeSet<&'static str>,
+}
+
+impl Default for Secrets {
+    fn default() -> Self {
+        Self { found: BTreeSet::new(), public: crate::keys::public() }
+    }
+}
 
 impl Secrets {
     /// The TOML file `text` without comments, and with only the values of known keys. Remembers its secrets. Relative paths start at
@@ -46,7 +44,7 @@ impl Secrets {
 
     /// `text` without any known secret.
     pub(super) fn remove(&self, text: &str) -> String {
-        let mut found: Vec<&String> = self.0.iter().filter(|secret| text.contains(*secret)).collect();
+        let mut found: Vec<&String> = self.found.iter().filter(|secret| text.contains(*secret)).collect();
         // One secret may be part of another.
         found.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
         found.into_iter().fold(text.to_owned(), |text, secret| text.replace(secret, REDACTED))
@@ -74,7 +72,7 @@ impl Secrets {
             (_, value) => {
                 let text = value.as_str().unwrap_or_default();
                 self.add_file(key, &directory.join(text));
-                let is_public = PUBLIC_KEYS.split(' ').any(|public| public == key);
+                let is_public = self.public.contains(key);
                 // A key or URL may have been pasted in place of a path.
                 if !is_public || ["\n", "-----", "://"].iter().any(|sign| text.contains(sign)) {
                     self.add_named(key, text);
@@ -187,7 +185,7 @@ impl Secrets {
         let secret = secret.trim().trim_matches(['"', '\'']);
         if secret.len() >= SECRET_BYTES_MIN {
             let in_json = serde_json::Value::from(secret).to_string();
-            self.0.extend([secret.to_owned(), in_json[1..in_json.len() - 1].to_owned()]);
+            self.found.extend([secret.to_owned(), in_json[1..in_json.len() - 1].to_owned()]);
         }
     }
 }

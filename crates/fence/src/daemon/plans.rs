@@ -11,10 +11,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use sitegate_backend::config::keys::FENCED;
 use sitegate_backend::config::{Config, Hook, Join, Limits, Plan, ROSTER_TABLE, Resource};
 use sitegate_backend::{on_thread, with_causes};
 use sitegate_deadman::State;
 use sitegate_fence_client::wire::{Name, Receipt};
+use sitegate_host::keys::LOG;
 use sitegate_host::reload::{Changes, Report, list, period};
 use sitegate_sans_io::fence::ClientId;
 use tracing::{info, warn};
@@ -64,10 +66,8 @@ impl Plans {
         needs_restart(&self.config, &new, self.deferred_limits.as_ref() == Some(&limits))?;
         self.deferred_limits.take_if(|deferred| *deferred != limits);
         let (mut changes, old) = (Changes::default(), &mut self.config);
-        changes.compare(["", "", "allow-uid"], &old.allow_uid, &new.allow_uid, |uids| list(uids));
-        changes.compare(["", "", "site"], &old.site, &new.site, |site| list(site));
-        changes.compare(["", "", "monitor-every"], &old.monitor_every, &new.monitor_every, period);
-        changes.compare_log(&old.log, &new.log);
+        FENCED.compare(&mut changes, "", old, &new);
+        LOG.compare(&mut changes, "", &old.log, &new.log);
         let old_text = mem::replace(&mut old.text, new.text);
         (old.level_spans, old.allow_uid, old.join_uid) = (new.level_spans, new.allow_uid, new.join_uid);
         (old.log, old.site, old.monitor_every) = (new.log, new.site, new.monitor_every);
@@ -331,19 +331,11 @@ fn show_hook(hook: &Hook) -> String {
 
 /// Refuses what a running daemon cannot change, or what would make every fence at once take longer than was counted with.
 fn needs_restart(old: &Config, new: &Config, limits_are_deferred: bool) -> Result<(), NeedsRestart> {
-    let differs = [
-        ("state-dir", old.state_dir != new.state_dir),
-        ("runtime-dir", old.runtime_dir != new.runtime_dir),
-        ("socket", old.socket != new.socket),
-        ("concurrency", old.concurrency != new.concurrency && !limits_are_deferred),
-        ("kill-within", old.kill_within != new.kill_within && !limits_are_deferred),
-        ("status-every", old.status_every != new.status_every),
-        ("containment or cgroup-parent", old.containment != new.containment),
-        ("watchdog", old.watchdog != new.watchdog && !limits_are_deferred),
-        (ROSTER_TABLE, old.roster != new.roster),
-        ("log format", old.log.format != new.log.format),
-    ];
-    let what: Vec<&str> = differs.iter().filter(|(_, differs)| *differs).map(|(what, _)| *what).collect();
+    let mut what = FENCED.needing_restart(old, new);
+    what.extend((old.watchdog != new.watchdog).then_some("watchdog"));
+    what.extend((old.roster != new.roster).then_some(ROSTER_TABLE));
+    what.extend(LOG.needing_restart(&old.log, &new.log));
+    what.retain(|key| !(limits_are_deferred && ["concurrency", "kill-within", "watchdog"].contains(key)));
     if what.is_empty() { Ok(()) } else { Err(NeedsRestart(what)) }
 }
 

@@ -6,7 +6,6 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::diagnostic::Period;
-use crate::log::Log;
 
 /// How many different changes are listed. The rest are counted.
 const LISTED_MAX: usize = 100;
@@ -80,11 +79,6 @@ impl Changes {
         } else {
             self.unlisted += 1;
         }
-    }
-
-    /// Records a change of `[log]`.
-    pub fn compare_log(&mut self, old: &Log, new: &Log) {
-        self.compare(["log", "", "filter"], &old.filter, &new.filter, String::clone);
     }
 
     /// The list, in the order of recording.

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use sitegate_api::Reloaded;
+use sitegate_config::keys::{FORMATION, NOTIFY, TLS};
 use sitegate_config::{
-    Configuration, Formation, FormationDigest, Strictness, compare_formations, compare_hooks, compare_notify,
-    compare_tls,
+    Configuration, Formation, FormationDigest, Strictness, compare_formations, compare_hooks,
 };
+use sitegate_host::keys::LOG;
 use sitegate_host::log::LogFilter;
 use sitegate_host::reload::{Change, Changes, list};
 use tokio::sync::mpsc;
@@ -148,8 +149,8 @@ impl Reloader {
 
     fn values(&self, old: &Configuration, new: &Configuration, tls: &MemberTls) -> Vec<Change> {
         let mut changes = Changes::default();
-        changes.compare_log(&old.local.log, &new.local.log);
-        compare_tls(&mut changes, &old.local.tls, &new.local.tls);
+        LOG.compare(&mut changes, "", &old.local.log, &new.local.log);
+        TLS.compare(&mut changes, "", &old.local.tls, &new.local.tls);
         let [before, after] = [&*self.shared.tls.get(), tls]
             .map(|tls| list(tls.credentials.reports().iter().map(|report| report.fingerprint)));
         changes.compare(["tls", "", "fingerprints"], &before, &after, String::clone);
@@ -160,7 +161,7 @@ impl Reloader {
         compare_hooks(&mut changes, &old.local, &new.local);
         let [before, after] = [old, new].map(|it| &it.local.attribute_writers);
         changes.compare(["", "", "attribute-writer"], &before, &after, |writers| list(writers.rights()));
-        compare_notify(&mut changes, &old.local.notify, &new.local.notify);
+        NOTIFY.compare(&mut changes, "", &old.local.notify, &new.local.notify);
         changes.finish()
     }
 
@@ -217,20 +218,8 @@ fn formation_changes(old: &Formation, new: &Formation) -> Vec<String> {
 fn needs_restart(old: &Configuration, new: &Configuration) -> Result<(), String> {
     OtherMembers::between(&old.formation, &new.formation)
         .map_err(|error| format!("error: {error}\nhint: {ADVICE}"))?;
-    let (o, n) = (&old.local, &new.local);
-    let differs = [
-        ("name", o.name != n.name),
-        ("state-dir", o.state_dir != n.state_dir),
-        ("runtime-dir", o.runtime_dir != n.runtime_dir),
-        ("socket", o.socket != n.socket),
-        ("socket-group", o.socket_group != n.socket_group),
-        ("fence-socket", o.fence_socket != n.fence_socket),
-        ("listen", o.listen != n.listen),
-        ("health-listen", o.health_listen != n.health_listen),
-        ("log format", o.log.format != n.log.format),
-        ("formation", old.formation.name != new.formation.name),
-    ];
-    let what: Vec<&str> = differs.iter().filter(|(_, differs)| *differs).map(|(what, _)| *what).collect();
+    let mut what = sitegate_config::needing_restart(&old.local, &new.local);
+    what.extend(FORMATION.needing_restart(&old.formation, &new.formation));
     if what.is_empty() {
         return Ok(());
     }

@@ -4,9 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sitegate_config::{
-    Configuration, Formation, MemberName, Terms, timing,
-};
+use sitegate_config::{Configuration, Formation, MemberName, Terms, timing};
 use sitegate_protocol::{
     Conditions, Drift, LocalTicket, MemberId, Membership, Plans, Role, Settings, Span, Table, Takeover,
     TicketName, TicketSettings, Timing, Twice, WithoutQuorum,
@@ -239,8 +237,12 @@ fn ticket_settings(terms: &Terms, formation: &Formation) -> TicketSettings {
 }
 
 fn conditions(terms: &Terms, formation: &Formation) -> Option<Arc<Conditions>> {
-    let never =
-        terms.never.iter().filter_map(|site| formation.member(site)).map(sitegate_config::Member::member_id).collect();
+    let never = terms
+        .never
+        .iter()
+        .filter_map(|site| formation.member(site))
+        .map(sitegate_config::Member::member_id)
+        .collect();
     let conditions = Conditions { never, prerequisites: terms.prerequisites.clone() };
     (conditions != Conditions::default()).then(|| Arc::new(conditions))
 }

@@ -4,7 +4,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
 
-use sitegate_config::{Configuration, compare_formations, compare_tls};
+use sitegate_config::keys::TLS;
+use sitegate_config::{Configuration, compare_formations};
+use sitegate_host::keys::LOG;
 use sitegate_host::log::LogFilter;
 use sitegate_host::modes::{
     PRIVATE_FILE, PUBLIC_DIRECTORY, {self},
@@ -110,8 +112,8 @@ impl Reloader {
         }
         let mut changes = Changes::default();
         compare_formations(&mut changes, &old.formation, &new.formation);
-        compare_tls(&mut changes, &o.tls, &n.tls);
-        changes.compare_log(&o.log, &n.log);
+        TLS.compare(&mut changes, "", &o.tls, &n.tls);
+        LOG.compare(&mut changes, "", &o.log, &n.log);
         self.filter.change(&n.log);
         self.configuration.send_replace(new);
         Ok(Report { changes: changes.finish(), ..Report::default() })

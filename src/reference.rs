@@ -1,0 +1,36 @@
+//! The tables of the manual that come from the code. `UPDATE_GOLDEN=1` writes them.
+
+use std::fs;
+
+use sitegate_host::keys::{Row, Trait};
+
+/// Asserts that `page` has this table between `<!-- NAME -->` and `<!-- end -->`.
+fn assert_table(page: &str, name: &str, heading: &[&str], rows: impl IntoIterator<Item = Vec<String>>) {
+    let path = format!("{}/docs/{page}", env!("CARGO_MANIFEST_DIR"));
+    let (text, begin) = (fs::read_to_string(&path).unwrap(), format!("<!-- {name} -->\n"));
+    let (before, rest) = text.split_once(&begin).unwrap_or_else(|| panic!("{page} lacks {begin}"));
+    let (old, after) = rest.split_once("<!-- end -->\n").unwrap();
+    let lines: String = rows.into_iter().map(|cells| ["| ", &cells.join(" | "), " |\n"].concat()).collect();
+    let new = format!("\n| {} |\n{}|\n{lines}\n", heading.join(" | "), "|---".repeat(heading.len()));
+    if std::env::var_os("UPDATE_GOLDEN").is_some() {
+        fs::write(path, format!("{before}{begin}{new}<!-- end -->\n{after}")).unwrap();
+    } else {
+        assert_eq!(old, new, "{page} is out of date; run the tests with UPDATE_GOLDEN=1");
+    }
+}
+
+#[test]
+fn the_manual_has_every_key() {
+    let cells = |row: Row| {
+        let name = format!("`{}`{}", row.name, if row.is(Trait::Restart) { " †" } else { "" });
+        vec![name, row.default.to_owned(), row.help.to_owned()]
+    };
+    for (name, rows) in crate::keys::tables() {
+        assert_table(
+            "configuration.md",
+            &format!("keys of {name}"),
+            &["Key", "Default", "Meaning"],
+            rows.into_iter().map(cells),
+        );
+    }
+}
