@@ -17,7 +17,7 @@ use crate::cohort::{Cohort, NotExtended};
 use crate::fence::{Fence, FenceStep, ordinal};
 use crate::lease::{Changes, Lease, Leases};
 use crate::resource::{Armed, InUse, Plans, Resource, Schedule, Tenure, Term, in_force, speaks_for};
-use crate::step::{Acts, Order, Record, RunId, Save, Saved, Step, Unsaved};
+use crate::step::{Acts, Directive, Record, RunId, Save, Saved, Step, Unsaved};
 use crate::view::{View, fencing};
 
 /// How long the plan of a resource whose levels have all failed rests before it starts over, ns. Long enough not to
@@ -365,7 +365,7 @@ impl Deadman {
                 let term = armed.term;
                 let deadline = self.deadline_of(term);
                 self.changed.insert(name.clone());
-                self.acts.orders.push(Order::Start { run, resource: name.clone(), token, deadline });
+                self.acts.orders.push(Directive::Start { run, resource: name.clone(), token, deadline });
             }
         }
         Ok(())
@@ -397,11 +397,11 @@ impl Deadman {
         let deadline = self.deadline_of(term);
         self.changed.insert(name.clone());
         if let Some(run) = given_up {
-            self.acts.orders.push(Order::Cancel { run });
+            self.acts.orders.push(Directive::Cancel { run });
             let failed = Some("cancelled: the resource is being stopped".to_owned());
             self.acts.notices.push(Notice::Started { resource: name.clone(), token, failed });
         }
-        self.acts.orders.push(Order::Stop { run, resource: name.clone(), token, deadline });
+        self.acts.orders.push(Directive::Stop { run, resource: name.clone(), token, deadline });
         Ok(())
     }
 
@@ -664,7 +664,7 @@ impl Deadman {
             | Activity::Interrupted => {}
         }
         if let Some(run) = run {
-            self.acts.orders.push(Order::Cancel { run });
+            self.acts.orders.push(Directive::Cancel { run });
         }
     }
 
@@ -717,7 +717,7 @@ impl Deadman {
                 self.succeeded(now, name, Some(level), Proof { what: String::new(), unix_ms: 0 });
             }
             FenceStep::Level { run, level, .. } => {
-                self.acts.orders.push(Order::Cancel { run });
+                self.acts.orders.push(Directive::Cancel { run });
                 self.level_failed(now, name, level, "took longer than its limit".to_owned());
             }
             FenceStep::Verifying { level, .. } => {
@@ -783,7 +783,7 @@ impl Deadman {
             resource.schedule.level_within_ns[level].saturating_add(resource.schedule.kill_within_ns);
         fence.step = FenceStep::Level { run, level, until: now.after(Span::from_nanos(within_ns)) };
         let (token, reason) = (fence.token, fence.reason.clone());
-        self.acts.orders.push(Order::Level { run, resource: name.clone(), token, reason, level });
+        self.acts.orders.push(Directive::Level { run, resource: name.clone(), token, reason, level });
     }
 
     fn level_failed(&mut self, now: Now, name: &Name, level: usize, why: String) {
@@ -943,7 +943,7 @@ impl Deadman {
 }
 
 /// A kill that has until then. It may spend half of that waiting for the leases.
-fn kill(now: Now, run: RunId, name: &Name, until: Deadline) -> Order {
+fn kill(now: Now, run: RunId, name: &Name, until: Deadline) -> Directive {
     let begin_by = now.after(until.remaining(now).divided(2));
-    Order::Kill { run, resource: name.clone(), begin_by, until }
+    Directive::Kill { run, resource: name.clone(), begin_by, until }
 }

@@ -10,7 +10,7 @@
 //! 2. A request that is refused comes back as a [`Refusal`] at once. One that is not will be answered by a [`Notice`], in
 //!    this step or a later one; nothing else may be told to a client as done.
 //! 3. [`Save`]s are written strictly in the order in which they came out; [`Saved`] (or [`Unsaved`]) goes back.
-//! 4. Every [`Order`] but `Cancel` is answered by `…_done` with its run. Late answers do no harm.
+//! 4. Every [`Directive`] but `Cancel` is answered by `…_done` with its run. Late answers do no harm.
 //! 5. [`Deadman::tick`] is called when [`Deadman::next_timeout`] has passed on either clock. Early calls do no harm.
 //! 6. `now` never goes back on either clock.
 //!
@@ -36,5 +36,5 @@ pub use deadman::{Deadman, RETRY_PAUSE_NS};
 pub use lease::{Barred, Changes, Lease, Leases, may_exec};
 pub use resource::{InUse, Schedule};
 pub use sitegate_types::{Phase, State};
-pub use step::{Acts, Order, Record, RunId, Save, Saved, Step, Unsaved};
+pub use step::{Acts, Directive, Record, RunId, Save, Saved, Step, Unsaved};
 pub use view::View;

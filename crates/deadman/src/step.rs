@@ -36,7 +36,7 @@ pub struct Acts {
     /// Records to write durably, in this order; each then goes back to the deadman.
     pub saves: Vec<Save>,
     /// Orders to begin at once. They never wait for a disk.
-    pub orders: Vec<Order>,
+    pub orders: Vec<Directive>,
     /// What may be told to clients.
     pub notices: Vec<Notice>,
     /// Cohorts that have a new deadline. No [`Notice::Extended`] tells of that, since they may be large.
@@ -146,7 +146,7 @@ pub struct Unsaved {
 
 /// Something to be done on the machine. Each but `Cancel` is answered by the matching `…_done` with its run.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Order {
+pub enum Directive {
     /// Make sure that the lease of the resource is withdrawn, then kill all that was started under it and wait until
     /// nothing of it is left. Answer: [`kill_done`](crate::Deadman::kill_done).
     Kill {
@@ -203,7 +203,7 @@ pub enum Order {
     },
 }
 
-impl Order {
+impl Directive {
     /// What names the run.
     #[must_use]
     pub fn run(&self) -> RunId {

@@ -30,7 +30,7 @@ struct Shell {
     /// Saves that the disk has not done yet.
     waiting: Vec<Save>,
     disk_works: bool,
-    orders: Vec<Order>,
+    orders: Vec<Directive>,
     notices: Vec<Notice>,
 }
 
@@ -159,7 +159,7 @@ impl Shell {
     }
 
     /// The only order given since the last look.
-    fn order(&mut self) -> Order {
+    fn order(&mut self) -> Directive {
         assert_eq!(self.orders.len(), 1, "{:?}", self.orders);
         self.orders.remove(0)
     }
@@ -170,14 +170,14 @@ impl Shell {
 
     fn kill_done(&mut self, result: Result<Proof, String>) {
         let order = self.order();
-        let Order::Kill { run, resource, .. } = order else { panic!("{order:?}") };
+        let Directive::Kill { run, resource, .. } = order else { panic!("{order:?}") };
         self.deadman.kill_done(self.now, &resource, run, result);
         self.turn();
     }
 
     fn level_done(&mut self, level: usize, result: Result<Proof, String>) {
         let order = self.order();
-        let Order::Level { run, resource, level: ordered, .. } = order else { panic!("{order:?}") };
+        let Directive::Level { run, resource, level: ordered, .. } = order else { panic!("{order:?}") };
         assert_eq!(ordered, level);
         self.deadman.level_done(self.now, &resource, run, result);
         self.turn();

@@ -17,7 +17,9 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use sitegate_deadman::{Deadman, InUse, Order, Phase, RunId, Saved, Schedule, State, Step, Unsaved, View};
+use sitegate_deadman::{
+    Deadman, Directive, InUse, Phase, RunId, Saved, Schedule, State, Step, Unsaved, View,
+};
 use sitegate_mutant::planted;
 use sitegate_types::{
     Arming, Deadline, Extension, Incarnation, Name, Notice, Now, Reason, Receipt, Refusal, Token, Whose,
@@ -231,7 +233,7 @@ impl<A: Asker> FencePump<A> {
             }
             return;
         };
-        let kills = |held: &Held<A>| matches!(held, Held::Begin(Order::Kill { .. }));
+        let kills = |held: &Held<A>| matches!(held, Held::Begin(Directive::Kill { .. }));
         if self.publication.waits(kills) {
             self.publication.withdrawing(&why);
             self.actions.push_back(FenceAction::WithdrawAll);
@@ -260,13 +262,13 @@ impl<A: Asker> FencePump<A> {
         }
         for order in acts.orders {
             match order {
-                Order::Cancel { run } if self.publication.cancel(run) => {}
-                Order::Cancel { run } => {
+                Directive::Cancel { run } if self.publication.cancel(run) => {}
+                Directive::Cancel { run } => {
                     self.unproven.remove(&run);
                     self.actions.push_back(FenceAction::Cancel(run));
                 }
-                level @ Order::Level { .. } => self.actions.push_back(FenceAction::Begin(level)),
-                kill @ Order::Kill { .. } if planted!(KillBeforeWithdrawal) => {
+                level @ Directive::Level { .. } => self.actions.push_back(FenceAction::Begin(level)),
+                kill @ Directive::Kill { .. } if planted!(KillBeforeWithdrawal) => {
                     self.actions.push_back(FenceAction::Begin(kill));
                 }
                 order => self.publication.hold(Held::Begin(order)),
@@ -315,7 +317,7 @@ impl<A: Asker> FencePump<A> {
         for held in held {
             match held {
                 Held::Begin(order) => {
-                    if let (Order::Kill { run, .. }, Some(why)) = (&order, unproven) {
+                    if let (Directive::Kill { run, .. }, Some(why)) = (&order, unproven) {
                         self.unproven.insert(*run, why.clone());
                     }
                     self.begin(order);
@@ -334,8 +336,8 @@ impl<A: Asker> FencePump<A> {
     }
 
     /// A kill that was held for so long that nobody waits for it any more must not fall on what comes next.
-    fn begin(&mut self, order: Order) {
-        if let Order::Kill { run, resource, .. } = &order
+    fn begin(&mut self, order: Directive) {
+        if let Directive::Kill { run, resource, .. } = &order
             && !self.deadman.awaits_kill(resource, *run)
         {
             self.unproven.remove(run);

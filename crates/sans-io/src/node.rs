@@ -32,7 +32,7 @@ pub struct Local {
 
 /// A request to this node's fence daemon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Order {
+pub enum NodeRequest {
     /// Arm, even under the token of the last receipt.
     Arm(Deadline),
     /// Set the deadline.
@@ -112,7 +112,7 @@ impl Deputy {
         answer: Answer,
         drift: Drift,
         locals: &BTreeMap<Name, Local>,
-    ) -> Vec<(Name, Token, Order)> {
+    ) -> Vec<(Name, Token, NodeRequest)> {
         let mut orders = Vec::new();
         for (ticket, local) in locals {
             let Some(&enrolled) = answer.enrolled.get(ticket) else { continue };
@@ -122,18 +122,18 @@ impl Deputy {
                 (State::Unarmed, Some(tenure))
                     if tenure.is_open && report.tickets.get(ticket) == Some(&Standing::Enrol(enrolled)) =>
                 {
-                    order(enrolled, Order::Arm(deadline(asked, tenure, local, drift)));
+                    order(enrolled, NodeRequest::Arm(deadline(asked, tenure, local, drift)));
                 }
-                (State::Unarmed, _) if local.receipt < Some(enrolled) => order(enrolled, Order::Fence),
+                (State::Unarmed, _) if local.receipt < Some(enrolled) => order(enrolled, NodeRequest::Fence),
                 (State::Armed { token, activity, .. }, Some(tenure)) if *token == enrolled => {
-                    order(enrolled, Order::Extend(deadline(asked, tenure, local, drift)));
+                    order(enrolled, NodeRequest::Extend(deadline(asked, tenure, local, drift)));
                     let should_run = tenure.is_open && local.is_wanted;
                     if should_run && matches!(activity, Activity::Failed(_)) {
                         self.failed.insert(ticket.clone(), asked);
                     }
                     next_step(activity, should_run).into_iter().for_each(|step| order(enrolled, step));
                 }
-                (State::Armed { token, .. }, _) => order(*token, Order::Fence),
+                (State::Armed { token, .. }, _) => order(*token, NodeRequest::Fence),
                 (State::Unarmed | State::Arming { .. } | State::Fencing { .. }, _) => {}
             }
         }
@@ -149,13 +149,13 @@ fn deadline(asked: Now, tenure: &Tenure, local: &Local, drift: Drift) -> Deadlin
     deputy::deadline(asked, tenure.left.minus(excess), drift)
 }
 
-const fn next_step(activity: &Activity, should_run: bool) -> Option<Order> {
+const fn next_step(activity: &Activity, should_run: bool) -> Option<NodeRequest> {
     match (activity, should_run) {
-        (Activity::Stopped | Activity::Failed(_), _) => Some(Order::Fence),
-        (Activity::Idle | Activity::Interrupted, true) => Some(Order::Start),
+        (Activity::Stopped | Activity::Failed(_), _) => Some(NodeRequest::Fence),
+        (Activity::Idle | Activity::Interrupted, true) => Some(NodeRequest::Start),
         (Activity::Starting | Activity::Started, true) | (Activity::Stopping, _) => None,
         (Activity::Idle | Activity::Interrupted | Activity::Starting | Activity::Started, false) => {
-            Some(Order::Stop)
+            Some(NodeRequest::Stop)
         }
     }
 }

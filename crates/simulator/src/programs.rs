@@ -1,6 +1,6 @@
 //! What the programs of a fence daemon do: start and stop hooks, kills, and the levels of a plan.
 
-use sitegate_deadman::{Order, Phase, RunId, State, may_exec};
+use sitegate_deadman::{Directive, Phase, RunId, State, may_exec};
 use sitegate_protocol::{Takeover, Token};
 use sitegate_types::{Name, Proof};
 
@@ -19,30 +19,30 @@ pub(crate) enum LevelEnd {
 }
 
 impl World {
-    pub(crate) fn begin_order(&mut self, i: usize, order: Order) {
+    pub(crate) fn begin_order(&mut self, i: usize, order: Directive) {
         let generation = self.nodes[i].fence.generation;
         let (takes, fencing) = match order {
-            Order::Kill { run, resource, until, .. } => {
+            Directive::Kill { run, resource, until, .. } => {
                 let left = until.remaining(self.nodes[i].clocks.now(self.time));
                 (self.fence_time(i, left.as_nanos()), Fencing::Killed(run, resource))
             }
-            Order::Level { run, resource, level, .. } => {
+            Directive::Level { run, resource, level, .. } => {
                 if self.hangs(i, &resource, level) {
                     return; // until the deadman gives up on it, and kills it with all that it has started
                 }
                 let within = self.plan.fence.stretched(self.nodes[i].edits.long_plan).levels[level];
                 (self.fence_time(i, within), Fencing::Level(run, resource, level))
             }
-            Order::Start { run, resource, token, .. } => {
+            Directive::Start { run, resource, token, .. } => {
                 let hangs = self.rng_percent(5) && !self.prompt_starts;
                 let takes = self.rng_range(MS, if hangs { 10 * SECOND } else { 50 * MS });
                 self.nodes[i].fence.starting.push((run, resource.clone(), token));
                 (takes, Fencing::Start(run, resource, token))
             }
-            Order::Stop { run, resource, .. } => {
+            Directive::Stop { run, resource, .. } => {
                 (self.rng_range(MS, self.plan.faults.stop_max), Fencing::Stop(run, resource))
             }
-            Order::Cancel { run } => return self.cancel(i, run),
+            Directive::Cancel { run } => return self.cancel(i, run),
         };
         self.schedule(self.time + takes, Happening::Fenced { node: i, generation, fencing });
     }

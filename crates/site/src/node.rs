@@ -20,7 +20,7 @@ use sitegate_host::log::{
 };
 use sitegate_member::peers::repeats::{Repeats, Tally};
 use sitegate_protocol::Drift;
-use sitegate_sans_io::node::{Deputy, Local, Order};
+use sitegate_sans_io::node::{Deputy, Local, NodeRequest};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
@@ -228,7 +228,7 @@ impl Task {
     }
 
     /// Waits for none of them: the next status shows what has become of each.
-    fn carry_out(&self, client: &Client, orders: Vec<(Name, Token, Order)>) {
+    fn carry_out(&self, client: &Client, orders: Vec<(Name, Token, NodeRequest)>) {
         let mut deadlines: BTreeMap<Deadline, Vec<(Name, Token)>> = BTreeMap::new();
         for (resource, token, order) in orders {
             let (ended, ticket) = (Arc::clone(&self.ended), resource.clone());
@@ -239,11 +239,13 @@ impl Task {
                 }
             };
             match order {
-                Order::Extend(deadline) => deadlines.entry(deadline).or_default().push((resource, token)),
-                Order::Arm(deadline) => client.send_arm_again((resource, token, deadline), then),
-                Order::Start => client.send(&Request::Start { resource, token }, then),
-                Order::Stop => client.send(&Request::Stop { resource, token }, then),
-                Order::Fence => {
+                NodeRequest::Extend(deadline) => {
+                    deadlines.entry(deadline).or_default().push((resource, token))
+                }
+                NodeRequest::Arm(deadline) => client.send_arm_again((resource, token, deadline), then),
+                NodeRequest::Start => client.send(&Request::Start { resource, token }, then),
+                NodeRequest::Stop => client.send(&Request::Stop { resource, token }, then),
+                NodeRequest::Fence => {
                     client.send(&Request::Fence { resource, token, reason: reason("release") }, then);
                 }
             }

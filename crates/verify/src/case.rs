@@ -5,9 +5,9 @@ use std::ops::{Range, RangeInclusive};
 
 use sitegate_protocol::{Ballot, Token};
 
+use crate::chronology::{Chronology, Enough, Node};
 use crate::fact::{Chosen, Fact, Vote, What};
 use crate::index::Index;
-use crate::order::{Enough, Node, Order};
 use crate::quorum::{Epoch, Voters};
 
 /// How many facts before and after those of the two tenures are looked at too: rounds that tell how clocks lie.
@@ -161,7 +161,7 @@ impl<'a> Case<'a> {
 
     /// Everything between the beginnings of two tenures, and around, with what orders it.
     pub(crate) fn scene(&self, from: Token, to: Token) -> Scene<'a> {
-        let mut order = Order::new(self.drift_ppm);
+        let mut order = Chronology::new(self.drift_ppm);
         let mut facts: Vec<Vec<(Node, &'a Fact)>> = Vec::new();
         let (mut rebooted, mut cut) = (Vec::new(), false);
         for witness in &self.witnesses {
@@ -344,7 +344,7 @@ struct Round {
 /// The facts about one succession, ordered as far as they order each other.
 #[derive(Clone, Debug)]
 pub(crate) struct Scene<'a> {
-    pub(crate) order: Order,
+    pub(crate) order: Chronology,
     /// By witness.
     pub(crate) facts: Vec<Vec<(Node, &'a Fact)>>,
     /// First readings after reboots, by witness.

@@ -174,7 +174,7 @@ pub(crate) fn judge(
         tenures: tenures.len(),
         sites: sites.into_iter().collect(),
         losses: losses(case),
-        by_order: count(Basis::Order),
+        by_order: count(Basis::Chronology),
         by_clocks: count(Basis::Clocks),
         consistent,
         gap_min_ms: gaps.min_by(f64::total_cmp),

@@ -12,10 +12,10 @@ use std::time::Duration;
 use serde::Serialize;
 
 mod case;
+mod chronology;
 mod fact;
 mod index;
 pub mod judge;
-mod order;
 mod quorum;
 pub mod source;
 mod succession;

@@ -3,8 +3,8 @@
 use sitegate_protocol::Token;
 
 use crate::case::{Case, Scene, site_of};
+use crate::chronology::{Bounds, Node};
 use crate::fact::{Chosen, Fact, Vote, What};
-use crate::order::{Bounds, Node};
 use crate::quorum::Voters;
 
 /// The result of comparing two tenures, one after the other.
@@ -22,7 +22,7 @@ pub(crate) enum Relation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Basis {
     /// What must have led to what, and rates of clocks.
-    Order,
+    Chronology,
     /// The times of day as well.
     Clocks,
 }
@@ -43,7 +43,7 @@ pub(crate) enum End {
 impl Basis {
     pub(crate) const fn name(self) -> &'static str {
         match self {
-            Self::Order => "order",
+            Self::Chronology => "order",
             Self::Clocks => "clocks",
         }
     }
@@ -92,7 +92,7 @@ pub(crate) fn relate(
 impl Succession<'_, '_> {
     fn relate(&self) -> (Relation, Option<String>) {
         let (mut contradicted, mut late) = (false, None);
-        for basis in [Basis::Order, Basis::Clocks] {
+        for basis in [Basis::Chronology, Basis::Clocks] {
             let Some(after) = self.bounds(self.begin, basis) else { continue };
             if after.contradicted {
                 contradicted = true;
@@ -111,7 +111,7 @@ impl Succession<'_, '_> {
 
     fn bounds(&self, from: Node, basis: Basis) -> Option<Bounds> {
         match (basis, self.wall_within_ns) {
-            (Basis::Order, _) => Some(self.scene.order.bounds(from, None)),
+            (Basis::Chronology, _) => Some(self.scene.order.bounds(from, None)),
             (Basis::Clocks, Some(within)) => Some(self.scene.order.bounds(from, Some(within))),
             (Basis::Clocks, None) => None,
         }

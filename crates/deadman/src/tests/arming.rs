@@ -50,7 +50,7 @@ fn what_rests_on_unpublished_leases_is_not_told() {
     assert!(acts.notices.is_empty());
     shell.deadman.fence(shell.now, &db(), Token(10), revoked()).unwrap();
     let (acts, _) = shell.deadman.take().publish(|_| Err("no space"));
-    assert!(matches!(acts.orders[..], [Order::Kill { .. }]), "kills never wait");
+    assert!(matches!(acts.orders[..], [Directive::Kill { .. }]), "kills never wait");
 }
 
 #[test]
@@ -165,7 +165,7 @@ fn a_take_over_comes_too_late_once_the_deadline_has_passed() {
         shell.arm_as(Token(10), deadline, Incarnation(2)),
         Err(Refusal::BeingFenced { fencing: Token(10) })
     );
-    assert!(matches!(shell.order(), Order::Kill { .. }));
+    assert!(matches!(shell.order(), Directive::Kill { .. }));
     assert!(shell.leases.is_empty());
 }
 
@@ -187,7 +187,7 @@ fn an_extend_comes_too_late_at_the_deadline() {
     shell.arm(Token(10), 60).unwrap();
     shell.now.raw.0 += 60 * SECOND;
     assert_eq!(shell.extend(Token(10), 60, Incarnation(1)), Err(Refusal::BeingFenced { fencing: Token(10) }));
-    assert!(matches!(shell.order(), Order::Kill { .. }));
+    assert!(matches!(shell.order(), Directive::Kill { .. }));
 }
 
 #[test]

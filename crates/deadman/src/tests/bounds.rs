@@ -51,13 +51,13 @@ fn succeed(shell: &mut Shell) {
         return;
     }
     match shell.orders.remove(0) {
-        Order::Kill { run, resource, .. } => {
+        Directive::Kill { run, resource, .. } => {
             shell.deadman.kill_done(shell.now, &resource, run, Ok(proof("x")));
         }
-        Order::Level { run, resource, .. } => {
+        Directive::Level { run, resource, .. } => {
             shell.deadman.level_done(shell.now, &resource, run, Ok(proof("x")));
         }
-        Order::Start { .. } | Order::Stop { .. } | Order::Cancel { .. } => {}
+        Directive::Start { .. } | Directive::Stop { .. } | Directive::Cancel { .. } => {}
     }
     shell.turn();
 }

@@ -52,12 +52,12 @@ fn a_level_that_overruns_is_given_up() {
     shell.arm(Token(10), 60).unwrap();
     shell.fence(Token(10)).unwrap();
     shell.kill_done(Ok(proof("killed")));
-    let Order::Level { run: first, .. } = shell.order() else { panic!() };
+    let Directive::Level { run: first, .. } = shell.order() else { panic!() };
     // The level's own limit, and then the time to kill it.
     shell.pass(LEVEL + KILL - 1);
     assert!(shell.orders.is_empty());
     shell.pass(1);
-    assert_eq!(shell.orders.remove(0), Order::Cancel { run: first });
+    assert_eq!(shell.orders.remove(0), Directive::Cancel { run: first });
     shell.deadman.level_done(shell.now, &db(), first, Ok(proof("too late")));
     shell.turn();
     assert_eq!(shell.fencing(), Some(Phase::Level(2)));
@@ -77,7 +77,7 @@ fn success_counts_only_when_nothing_is_left() {
     assert_eq!(shell.fencing(), Some(Phase::Level(2)));
     shell.level_done(1, Ok(proof("second")));
     shell.pass(LEVEL + KILL);
-    assert!(matches!(shell.order(), Order::Kill { .. }), "the kill that hangs");
+    assert!(matches!(shell.order(), Directive::Kill { .. }), "the kill that hangs");
     assert_eq!(shell.fencing(), Some(Phase::Paused), "no receipt without certainty");
     assert!(shell.receipts().is_empty());
 }
@@ -167,7 +167,7 @@ fn a_larger_token_ordered_meanwhile_gets_a_fence_of_its_own() {
 fn a_kill_that_hangs_does_not_hold_up_the_plan() {
     let mut shell = Shell::new();
     shell.fence(Token(7)).unwrap();
-    let Order::Kill { run, .. } = shell.order() else { panic!() };
+    let Directive::Kill { run, .. } = shell.order() else { panic!() };
     shell.pass(KILL);
     shell.deadman.kill_done(shell.now, &db(), run, Ok(proof("late")));
     shell.level_done(0, Ok(proof("level 1")));
@@ -186,19 +186,22 @@ fn only_so_many_plans_run_at_once_first_come_first_served() {
             assert!(shell.orders.is_empty());
             continue;
         }
-        assert!(matches!(&shell.orders[0], Order::Level { resource, .. } if *resource == named("b")));
+        assert!(matches!(&shell.orders[0], Directive::Level { resource, .. } if *resource == named("b")));
         let _first = shell.orders.split_off(0);
     }
     // b overruns and, having no further level, pauses; a has its turn.
     shell.pass(LEVEL + KILL);
-    let levels: Vec<_> = shell.orders.drain(..).filter(|o| matches!(o, Order::Level { .. })).collect();
-    assert!(matches!(&levels[..], [Order::Level { resource, .. }] if *resource == named("a")), "{levels:?}");
-    let Order::Level { run, resource, .. } = levels[0].clone() else { panic!() };
+    let levels: Vec<_> = shell.orders.drain(..).filter(|o| matches!(o, Directive::Level { .. })).collect();
+    assert!(
+        matches!(&levels[..], [Directive::Level { resource, .. }] if *resource == named("a")),
+        "{levels:?}"
+    );
+    let Directive::Level { run, resource, .. } = levels[0].clone() else { panic!() };
     shell.deadman.level_done(shell.now, &resource, run, Ok(proof("x")));
     shell.turn();
-    assert!(matches!(&shell.orders[..], [Order::Kill { .. }]), "its turn lasts until nothing is left");
+    assert!(matches!(&shell.orders[..], [Directive::Kill { .. }]), "its turn lasts until nothing is left");
     shell.kill_done(Ok(proof("killed")));
-    assert!(matches!(&shell.orders[..], [Order::Level { resource, .. }] if *resource == named("c")));
+    assert!(matches!(&shell.orders[..], [Directive::Level { resource, .. }] if *resource == named("c")));
 }
 
 #[test]
@@ -238,7 +241,7 @@ fn a_success_is_verified_in_what_the_level_leaves_of_its_time() {
         shell.pass(heard_after);
         shell.level_done(0, Ok(proof("within its limit")));
         let left = Span::from_nanos(left);
-        assert!(matches!(shell.order(), Order::Kill { until, .. } if until.remaining(shell.now) == left));
+        assert!(matches!(shell.order(), Directive::Kill { until, .. } if until.remaining(shell.now) == left));
         shell.pass(left.as_nanos());
         assert_eq!(shell.fencing(), Some(Phase::Level(2)), "the level and a kill are all that a plan counts");
     }

@@ -2,9 +2,9 @@
 
 use super::*;
 
-fn run_of(order: &Order) -> RunId {
+fn run_of(order: &Directive) -> RunId {
     match order {
-        Order::Start { run, .. } | Order::Stop { run, .. } => *run,
+        Directive::Start { run, .. } | Directive::Stop { run, .. } => *run,
         other => panic!("{other:?}"),
     }
 }
@@ -67,7 +67,7 @@ fn stops_then_starts_again() {
     shell.stop(Token(10)).unwrap();
     assert_eq!(shell.notices(), [stopped]);
     shell.start(Token(10)).unwrap();
-    assert!(matches!(shell.order(), Order::Start { .. }));
+    assert!(matches!(shell.order(), Directive::Start { .. }));
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn a_stop_gives_up_a_start_that_runs() {
     let start = run_of(&shell.order());
     shell.stop(Token(10)).unwrap();
     assert!(matches!(shell.notices()[..], [Notice::Started { failed: Some(_), .. }]));
-    assert_eq!(shell.orders.remove(0), Order::Cancel { run: start });
+    assert_eq!(shell.orders.remove(0), Directive::Cancel { run: start });
     let stop = run_of(&shell.order());
     shell.deadman.start_done(shell.now, &db(), start, None);
     shell.turn();
@@ -100,7 +100,7 @@ fn a_fence_answers_whoever_waits_for_a_program() {
                 || matches!((n, stopping), (Notice::Stopped { failed: Some(_), .. }, true))
         });
         assert!(answered, "{notices:?}");
-        assert_eq!(shell.orders.remove(0), Order::Cancel { run });
+        assert_eq!(shell.orders.remove(0), Directive::Cancel { run });
         assert!(!shell.may_exec(Token(10)));
         shell.deadman.start_done(shell.now, &db(), run, None);
         shell.fence_succeeds();

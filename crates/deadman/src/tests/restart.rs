@@ -9,7 +9,7 @@ fn carries_on_on_the_same_boot() {
     shell.arm(Token(10), 60).unwrap();
     shell.extend(Token(10), 90, Incarnation(4)).unwrap();
     shell.start(Token(10)).unwrap();
-    let Order::Start { run, .. } = shell.order() else { panic!() };
+    let Directive::Start { run, .. } = shell.order() else { panic!() };
     shell.deadman.start_done(shell.now, &db(), run, None);
     shell.turn();
     let before = shell.leases.clone();
@@ -35,7 +35,7 @@ fn what_ran_when_it_went_down_is_unknown() {
         shell.restart(true);
         assert_eq!(shell.leases[&db()].activity, Activity::Interrupted);
         shell.start(Token(10)).unwrap();
-        assert!(matches!(shell.order(), Order::Start { .. }), "may be started anew");
+        assert!(matches!(shell.order(), Directive::Start { .. }), "may be started anew");
     }
 }
 

@@ -8,7 +8,7 @@ use sitegate_backend::cluster::ClusterEvent;
 use sitegate_backend::config::{Config, Level};
 use sitegate_backend::program::Environment;
 use sitegate_backend::{leases, on_thread, with_causes};
-use sitegate_deadman::{Leases, Order, RunId, State};
+use sitegate_deadman::{Directive, Leases, RunId, State};
 use sitegate_fence_client::findings::{
     Kind, {self},
 };
@@ -246,7 +246,7 @@ impl Core {
         }
     }
 
-    fn begin(&mut self, order: Order) {
+    fn begin(&mut self, order: Directive) {
         let (config, site) = (&self.plans.config, &self.site);
         let job = |run, name: Name, token| Job {
             run,
@@ -256,8 +256,8 @@ impl Core {
             site: site.get(),
         };
         match order {
-            Order::Kill { run, resource, until, .. } => self.runs.kill(run, resource, until),
-            Order::Level { run, resource, token, reason, level } => {
+            Directive::Kill { run, resource, until, .. } => self.runs.kill(run, resource, until),
+            Directive::Level { run, resource, token, reason, level } => {
                 let has_restarted = self.machine.has_restarted(&resource, token);
                 let mut switches = Switches {
                     records: &self.records,
@@ -286,17 +286,17 @@ impl Core {
                 };
                 self.runs.level(job(run, resource, token), level, reason, boot, &mut switches);
             }
-            Order::Start { run, resource, token, deadline } => match &config.resources[&resource].start {
+            Directive::Start { run, resource, token, deadline } => match &config.resources[&resource].start {
                 Some(hook) => self.runs.start(job(run, resource, token), hook, deadline),
                 None => self.pump.ended(leases::now(), &resource, run, End::Start(Ok(()))),
             },
-            Order::Stop { run, resource, token, deadline } => {
+            Directive::Stop { run, resource, token, deadline } => {
                 self.monitor.stopping(&resource, &mut self.findings);
                 self.announcer.remove(&resource, &mut self.findings);
                 let joined = self.joined_processes(&resource);
                 self.runs.stop(job(run, resource, token), deadline, joined);
             }
-            Order::Cancel { run } => self.runs.give_up(run),
+            Directive::Cancel { run } => self.runs.give_up(run),
         }
     }
 

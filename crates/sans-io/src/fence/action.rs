@@ -4,7 +4,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use sitegate_deadman::{Changes, Order, RunId, Save};
+use sitegate_deadman::{Changes, Directive, RunId, Save};
 use sitegate_types::{CohortId, Deadline, Name, Notice, Proof, Receipt, Refusal, Token};
 
 /// Something that the pump wants done, in this order.
@@ -20,7 +20,7 @@ pub enum FenceAction<A> {
     /// Withdraw all leases, in a way that may work where publishing does not. Answer: [`FencePump::withdrawn`](crate::FencePump::withdrawn).
     WithdrawAll,
     /// Begin this. Answer: [`FencePump::ended`](crate::FencePump::ended), with its run.
-    Begin(Order),
+    Begin(Directive),
     /// End what was begun: its outcome no longer matters.
     Cancel(RunId),
     /// Answer a request.

@@ -3,7 +3,7 @@
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use sitegate_deadman::{Changes, Order, RunId};
+use sitegate_deadman::{Changes, Directive, RunId};
 use sitegate_types::{CohortId, Deadline, Notice, Now};
 
 use super::action::FenceReply;
@@ -16,7 +16,7 @@ const NEWS_MAX: usize = 65_536;
 /// What may be let out once the leases of its step are published.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Held<A> {
-    Begin(Order),
+    Begin(Directive),
     Tell(Notice),
     TellExtended(Vec<CohortId>),
     Reply(A, FenceReply),
@@ -127,19 +127,19 @@ impl<A: Asker> Publication<A> {
     /// When the kills that wait have to begin at the latest.
     pub(super) fn kills_begin_by(&self) -> impl Iterator<Item = Deadline> {
         self.now.iter().chain(&self.next).filter_map(|held| match held {
-            Held::Begin(Order::Kill { begin_by, .. }) => Some(*begin_by),
+            Held::Begin(Directive::Kill { begin_by, .. }) => Some(*begin_by),
             Held::Begin(_) | Held::Tell(_) | Held::TellExtended(_) | Held::Reply(..) => None,
         })
     }
 
     /// The kills that can wait no longer.
-    pub(super) fn take_late_kills(&mut self, now: Now) -> Vec<(RunId, Order)> {
+    pub(super) fn take_late_kills(&mut self, now: Now) -> Vec<(RunId, Directive)> {
         let mut late = Vec::new();
         if !self.kills_begin_by().any(|begin_by| begin_by.has_passed(now)) {
             return late;
         }
         let mut stays = |held: &Held<A>| match held {
-            Held::Begin(kill @ Order::Kill { run, begin_by, .. }) if begin_by.has_passed(now) => {
+            Held::Begin(kill @ Directive::Kill { run, begin_by, .. }) if begin_by.has_passed(now) => {
                 late.push((*run, kill.clone()));
                 false
             }

@@ -59,7 +59,7 @@ fn work(pump: &mut FencePump<Somebody>, now: Now, publishes: bool) -> Vec<FenceA
 
 fn kills(actions: &[FenceAction<Somebody>]) -> Vec<(RunId, Deadline)> {
     let kill = |action: &FenceAction<Somebody>| match action {
-        FenceAction::Begin(Order::Kill { run, until, .. }) => Some((*run, *until)),
+        FenceAction::Begin(Directive::Kill { run, until, .. }) => Some((*run, *until)),
         _ => None,
     };
     actions.iter().filter_map(kill).collect()

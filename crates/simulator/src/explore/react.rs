@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use sitegate_deadman::{Deadman, Order, RunId, Save, may_exec};
+use sitegate_deadman::{Deadman, Directive, RunId, Save, may_exec};
 use sitegate_protocol::{
     Caller, CheckResult, CommandId, Effects, Event, Frame, Lsn, MemberId, Misbehaved, Nonce, Now, Record,
     Register, Settings, Start, Step, Turn, ValidFrame,
@@ -318,7 +318,7 @@ impl<'a> Reacting<'a> {
                     let reports = self.machine.site.as_ref().map(Site::reports).unwrap_or_default();
                     process.site_pump.linked(line, reports);
                 }
-                site_pump::SiteAction::Ask(_, order) => self.ask(Request::Order(order)),
+                site_pump::SiteAction::Ask(_, order) => self.ask(Request::Directive(order)),
                 site_pump::SiteAction::Renew(_, renewals) => self.ask(Request::Renew(renewals)),
                 // The check before acquiring always passes, at once.
                 site_pump::SiteAction::Check(ticket, check) => {
@@ -433,18 +433,18 @@ impl<'a> Reacting<'a> {
         }
     }
 
-    fn begin(&mut self, order: &Order) {
+    fn begin(&mut self, order: &Directive) {
         let (now, name) = (self.now, db());
         let Some(site) = &mut self.machine.site else { return };
         match *order {
-            Order::Kill { run, .. } => {
+            Directive::Kill { run, .. } => {
                 self.did.kills = true;
                 site.kill = Some((run, self.tick + self.world.kill_ticks(self.i)));
                 if self.swift {
                     self.killed(run);
                 }
             }
-            Order::Start { run, token, .. } => {
+            Directive::Start { run, token, .. } => {
                 // As in the process that is about to exec: only if the lease is published and lies ahead.
                 let allowed = may_exec(&site.leases, &name, token, now).is_ok();
                 if allowed {
@@ -454,11 +454,11 @@ impl<'a> Reacting<'a> {
                 let result = if allowed { Ok(()) } else { Err("lease withdrawn".to_owned()) };
                 self.ended(run, End::Start(result));
             }
-            Order::Stop { run, .. } => {
+            Directive::Stop { run, .. } => {
                 site.running = None;
                 self.ended(run, End::Stop(Ok(())));
             }
-            Order::Level { .. } | Order::Cancel { .. } => {}
+            Directive::Level { .. } | Directive::Cancel { .. } => {}
         }
     }
 

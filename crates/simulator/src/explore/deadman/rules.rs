@@ -1,6 +1,6 @@
 //! The transitions of a world of the deadman: what can happen next in a state, and what comes of each choice.
 
-use sitegate_deadman::{Acts, Deadman, Order, Save, Step, may_exec};
+use sitegate_deadman::{Acts, Deadman, Directive, Save, Step, may_exec};
 use sitegate_types::{Arming, Name, Reason, Refusal};
 
 use super::judge::Judge;
@@ -382,20 +382,20 @@ fn put(deadman: &mut Deadman, tick: u16, name: &Name, request: Request) -> Resul
     }
 }
 
-fn obey(scene: &mut Scene, order: Order) {
+fn obey(scene: &mut Scene, order: Directive) {
     let (run, resource, what) = match order {
-        Order::Kill { run, resource, .. } => {
+        Directive::Kill { run, resource, .. } => {
             let after = scene.succeeded.as_ref().filter(|(of, _)| *of == resource).map(|(_, level)| *level);
             (run, resource, What::Kill(after))
         }
-        Order::Level { run, resource, level, .. } => (run, resource, What::Level(level)),
-        Order::Stop { run, resource, .. } => (run, resource, What::Stop),
-        Order::Start { run, resource, token, .. } => {
+        Directive::Level { run, resource, level, .. } => (run, resource, What::Level(level)),
+        Directive::Stop { run, resource, .. } => (run, resource, What::Stop),
+        Directive::Start { run, resource, token, .. } => {
             scene.coming.push(Coming { run, resource, token, awaited: true });
             return;
         }
         // A start hook that it comes too late for finds out by its lease.
-        Order::Cancel { run } => {
+        Directive::Cancel { run } => {
             scene.jobs.retain(|job| job.run != run);
             return;
         }

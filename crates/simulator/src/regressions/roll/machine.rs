@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use sitegate_deadman::{Deadman, Leases, Order as Run, Record, Save, Schedule};
-use sitegate_sans_io::node::{Deputy, Local, Order};
+use sitegate_deadman::{Deadman, Directive as Run, Leases, Record, Save, Schedule};
+use sitegate_sans_io::node::{Deputy, Local, NodeRequest};
 use sitegate_types::roll::{Node, Report};
 use sitegate_types::{Arming, Incarnation, Name, Now, Proof, Reason, Span, Token};
 
@@ -68,21 +68,21 @@ impl Machine {
     }
 
     /// Returns whether a receipt was voided.
-    pub(super) fn obey(&mut self, time: Time, token: Token, order: Order) -> bool {
+    pub(super) fn obey(&mut self, time: Time, token: Token, order: NodeRequest) -> bool {
         let (now, ticket, life) = (self.clocks.now(time), db(), Incarnation(0));
         let had_receipt = self.locals()[&ticket].receipt == Some(token);
         let obeyed = match order {
-            Order::Arm(deadline) => {
+            NodeRequest::Arm(deadline) => {
                 let arming = Arming { resource: ticket, token, deadline };
                 self.deadman.void_receipt(now, &arming);
                 self.deadman.arm(now, &arming, life)
             }
-            Order::Extend(deadline) => self.deadman.extend(now, &ticket, token, deadline, life),
-            Order::Start => self.deadman.start(now, &ticket, token),
-            Order::Stop => self.deadman.stop(now, &ticket, token),
-            Order::Fence => self.deadman.fence(now, &ticket, token, Reason::stray()),
+            NodeRequest::Extend(deadline) => self.deadman.extend(now, &ticket, token, deadline, life),
+            NodeRequest::Start => self.deadman.start(now, &ticket, token),
+            NodeRequest::Stop => self.deadman.stop(now, &ticket, token),
+            NodeRequest::Fence => self.deadman.fence(now, &ticket, token, Reason::stray()),
         };
-        obeyed.is_ok() && had_receipt && matches!(order, Order::Arm(_))
+        obeyed.is_ok() && had_receipt && matches!(order, NodeRequest::Arm(_))
     }
 
     /// Lets the deadman work. A `stop` never ends the service, and a level takes up to its whole limit.

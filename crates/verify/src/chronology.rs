@@ -20,7 +20,7 @@ pub(crate) type Node = usize;
 
 /// Moments, and what is known about them.
 #[derive(Clone, Debug)]
-pub(crate) struct Order {
+pub(crate) struct Chronology {
     /// The bound on how far any clock's rate lies from that of true time.
     drift_ppm: i128,
     stamps: Vec<Option<Stamp>>,
@@ -53,7 +53,7 @@ impl Bounds {
     }
 }
 
-impl Order {
+impl Chronology {
     pub(crate) const fn new(drift_ppm: u64) -> Self {
         Self { drift_ppm: drift_ppm as i128, stamps: Vec::new(), led: Vec::new(), enough: Vec::new() }
     }
@@ -202,7 +202,7 @@ mod tests {
 
     #[test]
     fn readings_of_one_clock_are_as_far_apart_as_its_rate_allows() {
-        let mut order = Order::new(1000);
+        let mut order = Chronology::new(1000);
         let (a, b) = (order.moment(at(0, 0)), order.moment(at(0, 1001)));
         assert_eq!(order.bounds(a, None).later_than(b), Some(-1000 * MS));
         let later = order.bounds(b, None).later_than(a).unwrap();
@@ -211,7 +211,7 @@ mod tests {
 
     #[test]
     fn messages_bound_how_clocks_lie_to_each_other() {
-        let mut order = Order::new(0);
+        let mut order = Chronology::new(0);
         // A question at 10 and an answer at 14, answered by a clock that read 505: it is 491 to 495 ahead.
         let (asked, answered) = (order.moment(at(0, 10)), order.moment(at(0, 14)));
         let there = order.moment(at(1, 505));
@@ -228,7 +228,7 @@ mod tests {
 
     #[test]
     fn of_several_messages_the_worst_that_were_enough_count() {
-        let mut order = Order::new(0);
+        let mut order = Chronology::new(0);
         let from = order.moment(at(0, 0));
         let known: Vec<Node> = [10, 20, 30].iter().map(|&ms| order.moment(at(0, ms))).collect();
         let then = order.moment(None);
@@ -241,7 +241,7 @@ mod tests {
 
     #[test]
     fn times_of_day_count_only_if_they_are_believed() {
-        let mut order = Order::new(0);
+        let mut order = Chronology::new(0);
         let (a, b) = (order.moment(at(0, 0)), order.moment(at(1, 5000)));
         assert_eq!(order.bounds(a, None).later_than(b), None);
         assert_eq!(order.bounds(a, Some(1000 * MS)).later_than(b), Some(-3000 * MS));
