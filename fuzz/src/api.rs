@@ -8,7 +8,7 @@ use redb::backends::InMemoryBackend;
 use sitegate_api::{CommandRequest, Progress, Status};
 use sitegate_member::api::{Api, Limits, Who, serve_connection};
 use sitegate_member::daemon::service::Service;
-use sitegate_member::driver::{Driver, Parts};
+use sitegate_member::event_loop::{EventLoop, Parts};
 use sitegate_member::journal::Journal;
 use sitegate_member::peers::{Inbox, Peers};
 use sitegate_member::problems::Monitor;
@@ -68,7 +68,7 @@ fn api(directory: &TempDir) -> Api {
         service: Service::from_environment(),
     };
     let (driver, handle) =
-        fixture::block_on(async { Driver::start(parts) }).expect("there is room for a thread");
+        fixture::block_on(async { EventLoop::start(parts) }).expect("there is room for a thread");
     drop(driver);
     let (reloads, _) = tokio::sync::mpsc::channel(1);
     let commands = AtomicU64::new(1);

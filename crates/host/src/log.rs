@@ -341,7 +341,7 @@ mod tests {
         assert_eq!(parse_filter("inof").unwrap_err().to_string(), "\"inof\" is not a level");
         assert!(parse_filter("sitegate_membr=debug,").unwrap().would_enable("sitegate_member", &Level::INFO));
         let filter = parse_filter("warn, sitegate_member=debug").unwrap();
-        assert!(filter.would_enable("sitegate_member::driver", &Level::DEBUG));
+        assert!(filter.would_enable("sitegate_member::event_loop", &Level::DEBUG));
         assert!(filter.would_enable("rustls", &Level::WARN));
         assert!(!filter.would_enable("rustls", &Level::INFO));
     }

@@ -1,11 +1,11 @@
 //! The daemon around the sitegate protocol that sites and arbitrators share.
 //!
-//! `driver` is the loop around the protocol; `store` what it must not forget; `peers` the network; `problems` what is
+//! `event_loop` is the loop around the protocol; `store` what it must not forget; `peers` the network; `problems` what is
 //! wrong; `api` what people and programs see; `journal` what happened. `daemon` puts them together.
 
 pub mod api;
 pub mod daemon;
-pub mod driver;
+pub mod event_loop;
 pub mod events;
 #[cfg(test)]
 mod example;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use sitegate_protocol::{Attributes, CheckId, Event, Identity, Incarnation, Order, TicketName};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::driver::handle::Handle;
+use crate::event_loop::handle::Handle;
 use crate::journal::Journal;
 use crate::state::shared::Shared;
 

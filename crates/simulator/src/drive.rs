@@ -81,7 +81,7 @@ pub fn drive(bytes: &[u8], print: bool) -> Driven {
     let (head, steps) = bytes.split_at(bytes.len().min(HEAD));
     let mut head_bytes = [0; HEAD];
     head_bytes[..head.len()].copy_from_slice(head);
-    let mut driver = Driver::new(head_bytes, print);
+    let mut driver = Steering::new(head_bytes, print);
     driver.pass(BIRTH);
     for step in steps.chunks_exact(2).take(STEPS_MAX) {
         if driver.world.checks.is_violated() {
@@ -98,7 +98,7 @@ pub fn drive(bytes: &[u8], print: bool) -> Driven {
     Driven { violation: world.checks.take_violation(), events: world.events, tenures: world.checks.tenures }
 }
 
-struct Driver {
+struct Steering {
     world: World,
     /// Frames that are under way for as long as the bytes want, oldest first.
     held: Rc<RefCell<Vec<Held>>>,
@@ -106,7 +106,7 @@ struct Driver {
     holding: Rc<RefCell<u8>>,
 }
 
-impl Driver {
+impl Steering {
     fn new(head: [u8; HEAD], print: bool) -> Self {
         let mut world = World::new(formation(head), print);
         world.events_max = EVENTS_MAX;

@@ -8,7 +8,7 @@ use axum::routing::post;
 use axum::{Json, Router};
 use sitegate_api::Departure;
 use sitegate_member::api::{ApiError, Who, observe};
-use sitegate_member::driver::{Handle, Request};
+use sitegate_member::event_loop::{Handle, Request};
 use tracing::info;
 
 mod mark;

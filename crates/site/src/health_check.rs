@@ -20,7 +20,7 @@ use sitegate_api::postgres::{IN_SYNC, InSync, READABLE};
 use sitegate_backend::with_causes;
 use sitegate_config::Listen;
 use sitegate_member::api::ApiThread;
-use sitegate_member::driver::{Handle, now};
+use sitegate_member::event_loop::{Handle, now};
 use sitegate_member::peers::port::listen;
 use sitegate_protocol::{Bar, TicketName, Token};
 use tokio::net::{TcpListener, TcpStream};

@@ -18,7 +18,6 @@ mod checks;
 mod convert;
 pub mod departure;
 pub mod deputy;
-mod driver;
 mod findings;
 mod health_check;
 mod hooks;
@@ -31,13 +30,14 @@ mod requests;
 mod roll;
 mod routes;
 pub mod seat;
+mod site_loop;
 
 pub use budget::check;
 pub use node::config::check_deputy_file;
 pub use node::leave_roll;
 
-use driver::SiteDriver;
 use nodes::Nodes;
+use site_loop::SiteLoop;
 
 /// Begins to do a site's work; gives the routes that only a site has. Needs the runtime that it will run in.
 pub fn attach(port: SitePort) -> Router {
@@ -56,7 +56,7 @@ pub fn attach(port: SitePort) -> Router {
         .merge(departure::router(port.handle.clone()))
         .merge(roll::router(Arc::clone(&shared)));
     match Runner::new(&mark(&configuration.local.state_dir)) {
-        Ok(runner) => drop(tokio::spawn(SiteDriver::new(port, Arc::clone(&nodes), runner, started).serve())),
+        Ok(runner) => drop(tokio::spawn(SiteLoop::new(port, Arc::clone(&nodes), runner, started).serve())),
         // Without a thread that kills, no hook may run; nor will anything be acquired.
         Err(error) => tracing::error!(%error, "cannot run hooks: this site will not acquire tickets"),
     }

@@ -10,7 +10,7 @@ use sitegate_config::Configuration;
 use sitegate_config::timing::FENCE_MARGIN;
 use sitegate_host::reload::{Allowance, DEPUTY_SOCKET, Outcome, Request, ask};
 use sitegate_member::daemon::Strictness;
-use sitegate_member::driver::Handle;
+use sitegate_member::event_loop::Handle;
 use sitegate_member::site::{SitePort, SiteReload};
 use sitegate_member::state::shared::Shared;
 use sitegate_protocol::{Takeover, TicketName, TicketView};

@@ -27,7 +27,7 @@ use super::refusal::refused;
 use super::state::Api;
 use super::stream::{Lines, lines};
 use super::who::Who;
-use crate::driver::{Handle, Request};
+use crate::event_loop::{Handle, Request};
 use crate::reload::outdated;
 use crate::state::settings::Names;
 use crate::state::snapshot::Ticket;

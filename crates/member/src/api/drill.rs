@@ -15,7 +15,7 @@ use sitegate_protocol::Token;
 use super::error::ApiError;
 use super::state::Api;
 use super::who::Who;
-use crate::driver::{Gone, Request, now};
+use crate::event_loop::{Gone, Request, now};
 use crate::journal::{Content, Draft, Moment};
 
 /// How much of a result's text is recorded.

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use super::standing::{bar, standing};
 use super::state::{Api, Observed};
-use crate::driver::now;
+use crate::event_loop::now;
 use crate::problems::{ASSESS_EVERY, Host, Inputs, Sighting};
 
 /// How old an assessment may be when a request shows it.

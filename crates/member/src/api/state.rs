@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use super::error::ApiError;
 use super::limits::Limits;
-use crate::driver::{Handle, now};
+use crate::event_loop::{Handle, now};
 use crate::journal::Journal;
 use crate::peers::Peers;
 use crate::problems::Monitor;

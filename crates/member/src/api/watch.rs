@@ -15,7 +15,7 @@ use super::selection::Selection;
 use super::state::{Api, Observed};
 use super::stream::{Lines, lines};
 use super::who::Who;
-use crate::driver::now;
+use crate::event_loop::now;
 use crate::problems::Outlook;
 use crate::state::snapshot::{Snapshot, Ticket};
 

@@ -9,7 +9,7 @@ use tokio::time::timeout;
 use tracing::{info, warn};
 
 use crate::daemon::service::Service;
-use crate::driver::{Handle, now};
+use crate::event_loop::{Handle, now};
 use crate::state::shared::Shared;
 use crate::state::snapshot::Snapshot;
 

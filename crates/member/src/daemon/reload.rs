@@ -16,7 +16,7 @@ use tracing::{error, info, warn};
 use super::load::{Setup, load};
 use crate::api::{AttributeSocket, Reload};
 use crate::daemon::service::Service;
-use crate::driver::{
+use crate::event_loop::{
     Gone, Handle, Request, {self},
 };
 use crate::journal::{Content, Draft, Journal, Moment, content};
@@ -192,7 +192,7 @@ impl Reloader {
     fn write_down(&self, changed: &[String]) {
         let text = format!("the configuration has changed: {}", changed.join(", "));
         let draft = Draft::new(text, Content::Reloaded(content::Changes { changed: changed.to_vec() }));
-        self.shared.metrics.journal_lost.add(self.journal.write(vec![draft], Moment::new(driver::now())));
+        self.shared.metrics.journal_lost.add(self.journal.write(vec![draft], Moment::new(event_loop::now())));
     }
 }
 

@@ -29,8 +29,8 @@ use super::signals::{ServiceCommand, Signals};
 use crate::api::{Api, ApiThread, AttributeSocket, Limits, Server, serve_socket};
 use crate::daemon::arguments::Arguments;
 use crate::daemon::service::Service;
-use crate::driver::{
-    Driver, Ended, Handle, Parts, Request, {self},
+use crate::event_loop::{
+    Ended, EventLoop, Handle, Parts, Request, {self},
 };
 use crate::journal::content::{Nothing, Process};
 use crate::journal::formation::{RETIRED, describe_membership};
@@ -219,7 +219,7 @@ fn assemble(
     filter: LogFilter,
     found: Found,
     listeners: Vec<TcpListener>,
-) -> Result<(Driver, Alive, Router), Failure> {
+) -> Result<(EventLoop, Alive, Router), Failure> {
     let machine = |error: &dyn std::error::Error| Failure::new(Exit::Failed, error, "");
     let Found { tls, loaded, proof, proven, boot, journal } = found;
     let shared = Arc::new(Shared::new(configuration, tls, boot));
@@ -251,7 +251,7 @@ fn assemble(
         site,
         service: service.clone(),
     };
-    let (driver, handle) = Driver::start(parts).map_err(|error| machine(&error))?;
+    let (driver, handle) = EventLoop::start(parts).map_err(|error| machine(&error))?;
     let mut site_reload = None;
     let more = to_attach.map(|(attach, work, events, reload)| {
         site_reload = Some(reload.clone());
@@ -308,7 +308,7 @@ fn assemble(
 }
 
 /// Runs the loop, and hears signals, until it ends.
-async fn watch(driver: Driver, alive: &Alive, signals: &mut Signals) -> Ended {
+async fn watch(driver: EventLoop, alive: &Alive, signals: &mut Signals) -> Ended {
     let mut driver = std::pin::pin!(driver.run());
     let mut status = interval(STATUS_EVERY);
     let mut stop_by: Option<Instant> = None;
@@ -367,7 +367,7 @@ impl Alive {
     fn note(&self, text: String, content: Content) {
         info!("{text}");
         let draft = Draft::new(text, content);
-        self.shared.metrics.journal_lost.add(self.journal.write(vec![draft], Moment::new(driver::now())));
+        self.shared.metrics.journal_lost.add(self.journal.write(vec![draft], Moment::new(event_loop::now())));
     }
 
     fn end(&self, ended: &Ended) -> Exit {

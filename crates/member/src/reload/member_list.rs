@@ -19,7 +19,7 @@ use sitegate_host::modes::{
 use sitegate_journal::{Content, Entry, read_all};
 use sitegate_protocol::{Durable, StandingView};
 
-use crate::driver::Handle;
+use crate::event_loop::Handle;
 use crate::state::settings::roles;
 use crate::state::shared::Shared;
 

@@ -11,7 +11,7 @@ use redb::StorageBackend;
 use redb::backends::InMemoryBackend;
 use sitegate_config::Configuration;
 use sitegate_member::daemon::service::Service;
-use sitegate_member::driver::{Driver, Ended, Parts};
+use sitegate_member::event_loop::{Ended, EventLoop, Parts};
 use sitegate_member::journal::Journal;
 use sitegate_member::peers::{Inbox, Peers};
 use sitegate_member::state::shared::Shared;
@@ -106,7 +106,7 @@ fn run(formation: &Formation, runtime_dir: &Path, fault: u8) -> (Option<Ended>, 
     runtime.block_on(async {
         let Ready { parts, shared, fault: switch, .. } = ready(configuration, runtime_dir, None);
         switch.store(fault, Ordering::SeqCst);
-        let (driver, _handle) = Driver::start(parts).unwrap();
+        let (driver, _handle) = EventLoop::start(parts).unwrap();
         let ended = tokio::time::timeout(Duration::from_secs(1), driver.run()).await.ok();
         (ended, Lane::ALL.iter().map(|lane| shared.metrics.lanes[*lane].messages_sent.get()).sum())
     })
@@ -186,7 +186,7 @@ mod slow {
         runtime.block_on(async {
             let Ready { parts, shared, inbox, fault } =
                 ready(formation.members[2].configuration(), runtime_dir.path(), born);
-            let (driver, handle) = Driver::start(parts).unwrap();
+            let (driver, handle) = EventLoop::start(parts).unwrap();
             let running = tokio::spawn(driver.run());
             let says = |body| {
                 let life = Life { incarnation: Incarnation(1), nonce: Nonce(5) };

@@ -14,7 +14,7 @@ use tracing::{error, info, warn};
 
 use super::story::tell;
 use crate::api::state::Api;
-use crate::driver::now;
+use crate::event_loop::now;
 use crate::events::{Change, Holders, Log, Saved, example, fold, problems, retell};
 use crate::journal::Moment;
 use crate::notify;

@@ -72,7 +72,7 @@ pub struct Parts {
 
 /// The loop. See the module.
 #[derive(Debug)]
-pub struct Driver {
+pub struct EventLoop {
     pump: MemberPump,
     shared: Arc<Shared>,
     peers: Arc<Peers>,
@@ -107,8 +107,8 @@ struct Running {
     votes: Vec<Voted>,
 }
 
-impl Driver {
-    /// Starts the member; [`Driver::run`] does the rest. Needs the runtime that it will run in.
+impl EventLoop {
+    /// Starts the member; [`EventLoop::run`] does the rest. Needs the runtime that it will run in.
     ///
     /// # Errors
     /// If the machine gives no timer or thread.

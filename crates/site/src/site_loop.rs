@@ -12,7 +12,7 @@ use sitegate_fence_client::status::Status;
 use sitegate_fence_client::wire::{Notice, Receipt};
 use sitegate_fence_client::{Client, Event as FencedEvent, Events};
 use sitegate_host::program::Runner;
-use sitegate_member::driver::now;
+use sitegate_member::event_loop::now;
 use sitegate_member::journal::content::{FenceLevel, Nothing, Receipt as ReceiptDetail, TokenDetail};
 use sitegate_member::journal::{Content, Draft, Moment};
 use sitegate_member::site::{Finding, SiteFacts, SitePort, SiteTask};
@@ -51,7 +51,7 @@ type Replies<T> = (mpsc::UnboundedSender<T>, mpsc::UnboundedReceiver<T>);
 
 /// The task's state.
 #[derive(Debug)]
-pub(super) struct SiteDriver {
+pub(super) struct SiteLoop {
     pump: SitePump,
     port: SitePort,
     nodes: Arc<Nodes>,
@@ -98,7 +98,7 @@ struct Link {
     forwarding: JoinSet<()>,
 }
 
-impl SiteDriver {
+impl SiteLoop {
     pub(super) fn new(port: SitePort, nodes: Arc<Nodes>, runner: Runner, started: Started) -> Self {
         let (ask, trials) = mpsc::channel(WAITING_MAX);
         port.shared.trial_checks.set(ask).expect("a process attaches one site");
