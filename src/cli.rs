@@ -10,9 +10,7 @@ use sitegate_host::errln;
 
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
-use crate::terminal::output::{
-    Discarding, {self},
-};
+use crate::terminal::output::{self, Discarding};
 
 mod args;
 mod attest;

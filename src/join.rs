@@ -27,7 +27,7 @@ mod error;
 mod host;
 mod install;
 mod kill_is_enough;
-mod report;
+mod summary;
 mod units;
 mod wait;
 
@@ -35,7 +35,7 @@ pub(crate) use args::JoinArgs;
 use args::Step;
 use error::{REPEAT, failed};
 use install::Installation;
-use report::Report;
+use summary::Summary;
 
 /// Sets this host up, and prints the progress and the result.
 ///
@@ -60,7 +60,7 @@ struct Join<'a> {
     member: Client,
     last_step: Step,
     /// What is to be done, and then what was done.
-    report: Report,
+    report: Summary,
 }
 
 impl<'a> Join<'a> {
@@ -115,7 +115,7 @@ impl<'a> Join<'a> {
             && Client::unix(&local.fence_socket).is_listening().await;
         let (written, initialized) =
             (installation.written(), last_step >= Step::Init && !installation.has_store());
-        let report = Report {
+        let report = Summary {
             formation: bundle.formation.to_string(),
             member: bundle.member.to_string(),
             role: me.role.to_string(),
@@ -125,7 +125,7 @@ impl<'a> Join<'a> {
             written,
             initialized,
             started,
-            ..Report::default()
+            ..Summary::default()
         };
         Ok(Self { args, installation, member, last_step, report })
     }
@@ -159,7 +159,7 @@ impl<'a> Join<'a> {
     }
 
     fn rehearse(&self) -> Result<(), Failure> {
-        let Report { member, changed, written, initialized, started, reloaded, .. } = &self.report;
+        let Summary { member, changed, written, initialized, started, reloaded, .. } = &self.report;
         let steps = (written.iter().map(|path| format!("write {}", path.display())))
             .chain(reloaded.then(|| "reload the daemons".to_owned()))
             .chain(initialized.then(|| "create the store".to_owned()))
@@ -234,7 +234,7 @@ impl<'a> Join<'a> {
             report.waiting_for = wait::until_voting(&self.member, timeout).await?;
             report.voting = report.waiting_for.is_empty();
         }
-        let Report { member, formation, .. } = &*report;
+        let Summary { member, formation, .. } = &*report;
         let state = match self.last_step {
             _ if report.voting => format!("{member} has joined {formation}, and votes"),
             Step::Install => format!("the files of {member} are installed"),

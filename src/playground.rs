@@ -16,7 +16,7 @@ mod interrupt;
 mod live;
 mod observer;
 mod processes;
-mod report;
+mod results;
 mod scenario;
 mod timeline;
 mod writer;

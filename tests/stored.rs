@@ -9,13 +9,11 @@ use std::process::Command;
 use serde_json::{Value, json};
 use sitegate_backend::leases;
 use sitegate_config::Configuration;
+use sitegate_fence::backends;
 use sitegate_fence::backends::nodes::file::RollFiles;
-use sitegate_fence::backends::{self};
 use sitegate_fence::journal;
 use sitegate_fence_client::status::{ResourceState, Status};
-use sitegate_member::store::{
-    Owner, {self},
-};
+use sitegate_member::store::{self, Owner};
 use sitegate_member::tls::MemberTls;
 use sitegate_protocol::{
     Durable, Key, Record, Store as _, TicketName, Wanted, {self as protocol},

@@ -9,9 +9,7 @@ use sitegate_member::state::shared::Shared;
 use sitegate_member::wire::{Extras, Hello, Lane, PACKET_BYTES_MAX, Sender, encode, encode_greeting};
 use sitegate_protocol::{Epoch, Identities, Identity, Membership, Profile, Role};
 
-use crate::fixture::{
-    member, {self},
-};
+use crate::fixture::{self, member};
 
 const ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 

@@ -4,9 +4,7 @@ use sitegate_config::{Configuration, Formation, FormationDigest, Local};
 use sitegate_host::diagnostic::{ConfigError, Source};
 use sitegate_member::state::settings::settings;
 
-use crate::fixture::{
-    no_files, {self},
-};
+use crate::fixture::{self, no_files};
 
 /// A file is taken, and then makes sense; or refused, with words for everything that is wrong.
 pub fn run(input: &[u8]) {

@@ -11,9 +11,7 @@ use sitegate_protocol::{
     Start, Step, Store, TicketName, Turn, ValidFrame, Value, never_regresses,
 };
 
-use crate::fixture::{
-    MEMBERS, member, {self},
-};
+use crate::fixture::{self, MEMBERS, member};
 
 /// What a tick's byte stands for.
 const TICK_NS: u64 = 20_000_000;

@@ -21,9 +21,7 @@ use super::drill::DrillArgs;
 use super::fence::FenceCommand;
 use super::give::GiveArgs;
 use super::groups::grouped;
-use super::health::{
-    HealthArgs, {self},
-};
+use super::health::{self, HealthArgs};
 use super::history::HistoryArgs;
 use super::host::CheckArgs;
 use super::init::InitArgs;

@@ -18,9 +18,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::command::{WaitArgs, obtain, too_old};
 use super::fence;
-use super::give::{
-    GiveArgs, {self},
-};
+use super::give::{self, GiveArgs};
 use super::verdict::Verdict;
 use crate::api::client::client_of;
 use crate::api::place::{Place, PlaceArgs, fence_socket};

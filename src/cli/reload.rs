@@ -14,7 +14,7 @@ use sitegate_fence_client::Client as Fenced;
 use sitegate_fence_client::status::{ResourceState, Status};
 use sitegate_host::diagnostic::Period;
 use sitegate_host::errln;
-use sitegate_host::reload::{DEPUTY_SOCKET, Outcome, Report, Request, ask};
+use sitegate_host::reload::{Accepted, DEPUTY_SOCKET, Outcome, Request, ask};
 use sitegate_host::text::one_line;
 use sitegate_member::daemon::service_user::ServiceUser;
 use tokio::time::{Instant, sleep, timeout};
@@ -180,7 +180,7 @@ async fn allow(fence: &mut Outcome, args: &ReloadArgs, offer: impl AsyncFn() -> 
     let Outcome::Reloaded(report) = fence else { return };
     let until = Instant::now() + args.timeout.get();
     while report.waits_for_leases {
-        if let Outcome::Reloaded(Report { changes, pending, waits_for_leases }) = offer().await {
+        if let Outcome::Reloaded(Accepted { changes, pending, waits_for_leases }) = offer().await {
             // A lease that ends meanwhile also lets a plan take effect.
             if pending.is_empty() || !changes.is_empty() {
                 let taken = report.pending.drain(..).filter(|_| changes.is_empty());

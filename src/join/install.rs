@@ -12,17 +12,13 @@ use sitegate_config::{
     Committed, Effective, FENCED_FILE, FORMATION_FILE, Formation, Local, MEMBER_FILE, Member, Role, TlsFiles,
 };
 use sitegate_host::diagnostic::Source;
-use sitegate_host::durable::{
-    DurableError, {self},
-};
+use sitegate_host::durable::{self, DurableError};
 use sitegate_host::modes::{PRIVATE_FILE, PUBLIC_DIRECTORY, PUBLIC_FILE, ensure_directory};
 use sitegate_member::store;
 use sitegate_member::tls::{subject_of, validity_of};
 
 use super::error::{failed, refused};
-use crate::bundle::{
-    Bundle, {self},
-};
+use crate::bundle::{self, Bundle};
 use crate::pki::with_newer_list;
 use crate::terminal::failure::Failure;
 

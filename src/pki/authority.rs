@@ -20,9 +20,7 @@ use x509_parser::prelude::FromDer;
 
 use super::days::CA_DAYS;
 use super::error::PkiError;
-use super::files::{
-    Readers, {self},
-};
+use super::files::{self, Readers};
 use super::hosts::Hosts;
 
 const CERTIFICATE_FILE: &str = "ca.pem";

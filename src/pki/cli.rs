@@ -16,9 +16,7 @@ use super::error::PkiError;
 use super::hosts::Hosts;
 use super::pack::{FormationCertificates, Pack, certificate_in, usual_days};
 use super::setup::SetupDirectory;
-use super::show::{
-    rfc3339, {self},
-};
+use super::show::{self, rfc3339};
 use super::values::HELM_UPGRADE;
 
 /// The formation file that is used unless --formation names another.

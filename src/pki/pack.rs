@@ -16,9 +16,7 @@ use x509_parser::prelude::FromDer;
 use super::authority::{Authority, DAY, Issued};
 use super::days::{MEMBER_DAYS, PERSON_DAYS};
 use super::error::PkiError;
-use super::files::{
-    Readers, {self},
-};
+use super::files::{self, Readers};
 use super::hosts::Hosts;
 
 /// A directory with `ca.pem`, `NAME.pem` and `NAME.key`.

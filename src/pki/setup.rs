@@ -22,9 +22,7 @@ use sitegate_member::tls::Principal;
 
 use super::authority::Authority;
 use super::error::PkiError;
-use super::files::{
-    Readers, {self},
-};
+use super::files::{self, Readers};
 use super::hosts::Hosts;
 use super::pack::{paths, place_of, usual_days};
 use crate::bundle::{Bundle, HOST_FILES, is_private};

@@ -19,7 +19,7 @@ use super::daemon::{Daemon, Program, daemons_of};
 use super::directory::{ACQUIRE_AFTER, EXPIRE, Hooks, MEMBERS, RootDirectory, SITES};
 use super::observer::Observer;
 use super::processes::{MARK, kill_all, mark_of, of_member};
-use super::report::Report;
+use super::results::Results;
 use super::timeline::Timeline;
 use super::writers::{SUBCOMMAND, Writer, writers};
 use super::writes::{TenureWrites, Write};
@@ -455,7 +455,7 @@ impl Harness {
     }
 
     /// The verdict: what was played, and what must hold in every scenario.
-    pub(super) fn judge(&self, scenario: &str, played: ScenarioResult) -> Report {
+    pub(super) fn judge(&self, scenario: &str, played: ScenarioResult) -> Results {
         let seen = self.observer.seen();
         let tenures = seen.writes.tenures();
         let overlapping = seen.writes.overlapping();
@@ -469,7 +469,7 @@ impl Harness {
         if let Some(pair) = tenures.windows(2).find(|pair| pair[1].token <= pair[0].token) {
             why.push(format!("token {} came after {}", pair[1].token, pair[0].token));
         }
-        Report {
+        Results {
             scenario: scenario.to_owned(),
             ok: why.is_empty(),
             grant_ms: self.grant_ms,

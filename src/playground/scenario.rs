@@ -4,7 +4,7 @@ use clap::ValueEnum;
 
 use super::directory::Hooks;
 use super::harness::{Harness, ScenarioResult};
-use super::report::Report;
+use super::results::Results;
 use super::timeline::Timeline;
 use crate::terminal::failure::Failure;
 
@@ -85,7 +85,7 @@ impl Scenario {
 ///
 /// # Errors
 /// It could not be played: a file could not be written, a program is missing.
-pub(super) async fn perform(scenario: Scenario, keep: bool, timeline: Timeline) -> Result<Report, Failure> {
+pub(super) async fn perform(scenario: Scenario, keep: bool, timeline: Timeline) -> Result<Results, Failure> {
     let mut harness = Harness::new(scenario.hooks(), timeline)?;
     let played = match harness.begin().await {
         Ok(()) => scenario.play(&mut harness).await,

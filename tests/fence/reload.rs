@@ -7,7 +7,7 @@ use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 use sitegate_fence_client::status::{ResourceState, Status};
 use sitegate_fence_client::wire::{Incarnation, Notice, Refusal, Token};
 use sitegate_fence_client::{Client, ClientError, Event, Events};
-use sitegate_host::reload::{Outcome, Report, Request, ask};
+use sitegate_host::reload::{Accepted, Outcome, Request, ask};
 
 use crate::site::{FAR_MS, Site, ahead, any, db, eventually, extend, is_alive, name, next, receipt, revoked};
 
@@ -285,7 +285,7 @@ async fn who_may_connect_can_change() {
     client.status().await.unwrap();
 }
 
-async fn report(site: &Site, request: &Request) -> Report {
+async fn report(site: &Site, request: &Request) -> Accepted {
     match ask(&site.socket(), request).await {
         Outcome::Reloaded(report) => report,
         other => panic!("{other:?}"),

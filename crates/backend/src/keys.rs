@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
-use sitegate_host::diagnostic::{Diagnostic, Period, Problems, Source, Spanned};
+use sitegate_host::diagnostic::{Diagnostic, Diagnostics, Period, Source, Spanned};
 
 use crate::machine::WatchdogConfig;
 use crate::value::{Table, Value};
@@ -18,7 +18,7 @@ pub struct Keys<'a> {
     table: &'a Spanned<Table>,
     source: &'a Source,
     watchdog: Option<&'a WatchdogConfig>,
-    problems: &'a mut Problems,
+    diagnostics: &'a mut Diagnostics,
     verb: Verb,
 }
 
@@ -37,9 +37,9 @@ impl<'a> Keys<'a> {
         table: &'a Spanned<Table>,
         source: &'a Source,
         watchdog: Option<&'a WatchdogConfig>,
-        problems: &'a mut Problems,
+        diagnostics: &'a mut Diagnostics,
     ) -> Self {
-        Self { table, source, watchdog, problems, verb: Verb::Fence }
+        Self { table, source, watchdog, diagnostics, verb: Verb::Fence }
     }
 
     /// Marks the keys as those of the hook for `verb`, not of a level.
@@ -101,7 +101,7 @@ impl<'a> Keys<'a> {
 
     /// A time limit, which must not be zero.
     pub fn limit(&mut self, written: &Spanned<Period>) -> Duration {
-        limit(written, self.source, self.problems)
+        limit(written, self.source, self.diagnostics)
     }
 
     /// `[watchdog]`, if the file has one.
@@ -150,7 +150,7 @@ impl<'a> Keys<'a> {
     }
 
     fn report(&mut self, diagnostic: Diagnostic) -> Reported {
-        self.problems.add(diagnostic);
+        self.diagnostics.add(diagnostic);
         Reported(())
     }
 
@@ -168,11 +168,11 @@ impl<'a> Keys<'a> {
 }
 
 /// A time limit in `source`, which must not be zero.
-pub fn limit(written: &Spanned<Period>, source: &Source, problems: &mut Problems) -> Duration {
+pub fn limit(written: &Spanned<Period>, source: &Source, diagnostics: &mut Diagnostics) -> Duration {
     let limit = written.get_ref().get();
     if limit.is_zero() {
         let zero = Diagnostic::at(source, written.span(), "a time limit cannot be 0");
-        problems.add(zero.hint("use a positive duration, such as \"10s\""));
+        diagnostics.add(zero.hint("use a positive duration, such as \"10s\""));
     }
     limit
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::str::FromStr;
 
 use sitegate_config::{Address, Host, PORT_DEFAULT};
-use sitegate_host::diagnostic::{ConfigError, Diagnostic, Problems, Source, nearest};
+use sitegate_host::diagnostic::{ConfigError, Diagnostic, Diagnostics, Source, nearest};
 use sitegate_protocol::TicketName;
 
 use crate::entry::{Entry, entries};
@@ -91,7 +91,7 @@ impl Conf {
         let mut reading = Reading::new(source);
         for entry in entries(source) {
             if let Err(diagnostic) = entry.and_then(|entry| reading.take(&entry)) {
-                reading.problems.add(diagnostic);
+                reading.diagnostics.add(diagnostic);
             }
         }
         reading.finish()
@@ -101,7 +101,7 @@ impl Conf {
 /// A file that is being read.
 struct Reading<'s> {
     source: &'s Source,
-    problems: Problems,
+    diagnostics: Diagnostics,
     conf: Conf,
     defaults: Draft,
     /// The ticket that lines are about now, if it is not the defaults.
@@ -119,7 +119,7 @@ impl<'s> Reading<'s> {
             Conf { name, port: PORT_DEFAULT, peers: Vec::new(), tickets: Vec::new(), said: Vec::new() };
         Self {
             source,
-            problems: Problems::new(),
+            diagnostics: Diagnostics::new(),
             conf,
             defaults: Draft::new(),
             ticket: None,
@@ -243,7 +243,7 @@ impl<'s> Reading<'s> {
 
     fn finish(mut self) -> Result<Conf, ConfigError> {
         self.end_ticket();
-        self.problems.finish(Some(self.conf))
+        self.diagnostics.finish(Some(self.conf))
     }
 }
 

@@ -1,8 +1,6 @@
 //! The files of a formation as text that people go on editing.
 
-use std::fmt::{
-    Write as _, {self},
-};
+use std::fmt::{self, Write as _};
 
 use sitegate_config::{Host, MemberName, PORT_DEFAULT};
 use sitegate_host::diagnostic::Period;

@@ -8,13 +8,11 @@ use std::time::Duration;
 use sitegate_check::check_sources;
 use sitegate_config::timing::RenewalBudget;
 use sitegate_config::{ClockDrift, Formation, FormationName, Host, Local, MemberName};
-use sitegate_host::diagnostic::{ConfigError, Diagnostic, Period, Problems, Source};
+use sitegate_host::diagnostic::{ConfigError, Diagnostic, Diagnostics, Period, Source};
 use sitegate_protocol::TicketName;
 
 use crate::conf::{Conf, Peer, Said};
-use crate::files::{
-    Handler, Named, Terms, {self},
-};
+use crate::files::{self, Handler, Named, Terms};
 use crate::ticket::Ticket;
 
 /// What booth.conf does not say.
@@ -68,9 +66,9 @@ const RTT_MAX: Duration = Duration::from_millis(250);
 /// # Errors
 /// What cannot be done here.
 pub fn import(source: &Source, conf: &Conf, choices: &Choices) -> Result<Imported, ConfigError> {
-    let mut problems = Problems::new();
+    let mut diagnostics = Diagnostics::new();
     let file = source.file();
-    let mut wrong = |cause: String, hint: &str| problems.add(Diagnostic::of_file(file, cause).hint(hint));
+    let mut wrong = |cause: String, hint: &str| diagnostics.add(Diagnostic::of_file(file, cause).hint(hint));
     if FormationName::from_str(&conf.name).is_err() {
         wrong(
             format!("`{}` is not a valid formation name", conf.name.escape_debug()),
@@ -84,8 +82,10 @@ pub fn import(source: &Source, conf: &Conf, choices: &Choices) -> Result<Importe
         );
     }
     let named = name_all(conf, choices, &mut wrong);
-    let heartbeat = problems.take(heartbeat(source, conf));
-    let (Some(heartbeat), true) = (heartbeat, problems.is_empty()) else { return problems.finish(None) };
+    let heartbeat = diagnostics.take(heartbeat(source, conf));
+    let (Some(heartbeat), true) = (heartbeat, diagnostics.is_empty()) else {
+        return diagnostics.finish(None);
+    };
     let names: Vec<&TicketName> = conf.tickets.iter().map(|ticket| &ticket.name).collect();
     // Without tickets there is nothing to fence.
     let fenced = (!names.is_empty()).then(|| files::fenced(&names, choices.stop_within).expect(WRITES));
@@ -122,7 +122,7 @@ pub fn import(source: &Source, conf: &Conf, choices: &Choices) -> Result<Importe
         )?;
     }
     let fenced = fenced.map(|text| Source::new("fenced.toml", text));
-    if let Some(problem) = check_sources(&written, None, fenced.as_ref())?.problems.first() {
+    if let Some(problem) = check_sources(&written, None, fenced.as_ref())?.diagnostics.first() {
         return Err(Diagnostic::of_file(file, problem.clone()).hint("change it in booth.conf").into());
     }
     Ok(imported)

@@ -8,7 +8,7 @@ use sitegate_config::{
     Committed, Effective, FENCED_FILE, FORMATION_FILE, Formation, Local, MEMBER_FILE, Outdated, committed_of,
     directory_of,
 };
-use sitegate_host::diagnostic::{ConfigError, Problems, Source};
+use sitegate_host::diagnostic::{ConfigError, Diagnostics, Source};
 
 /// The configuration of one host.
 pub(crate) struct Files {
@@ -35,7 +35,7 @@ impl Files {
             }
             None => read_if_there(&directory.join(name)),
         };
-        let mut found = Problems::new();
+        let mut found = Diagnostics::new();
         let [local, fence] = [MEMBER_FILE, FENCED_FILE].map(read);
         let member_file = local.as_ref().ok().and_then(Option::as_ref);
         let committed = member_file.and_then(|file| found.take(committed_of(file))).unwrap_or_default();

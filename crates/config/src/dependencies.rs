@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use sitegate_host::diagnostic::{Diagnostic, List, Problems, Source, Spanned, nearest};
+use sitegate_host::diagnostic::{Diagnostic, Diagnostics, List, Source, Spanned, nearest};
 use sitegate_protocol::{Cycle, Dependencies, Needs, TicketName};
 
 use super::names::WrittenTicket;
@@ -47,36 +47,40 @@ pub(super) fn resolve(
     tickets: &BTreeMap<&TicketName, WrittenNeeds<'_>>,
     defaults: WrittenNeeds<'_>,
     source: &Source,
-    problems: &mut Problems,
+    diagnostics: &mut Diagnostics,
 ) -> Option<Dependencies> {
     if let Some((key, _, at)) = defaults.named().next() {
         let cause =
             format!("`{key}` cannot be a default, because the ticket that it names would depend on itself");
-        problems
+        diagnostics
             .add(Diagnostic::at(source, at, cause).hint(format!("write `{key}` in each ticket's own table")));
     }
-    check_names(tickets, source, problems);
+    check_names(tickets, source, diagnostics);
     let needs = tickets.iter().map(|(name, written)| ((*name).clone(), written.needs()));
     let dependencies =
-        Dependencies::new(needs).map_err(|cycle| problems.add(describe(&cycle, tickets, source))).ok()?;
+        Dependencies::new(needs).map_err(|cycle| diagnostics.add(describe(&cycle, tickets, source))).ok()?;
     for (name, leader) in tickets.iter().filter_map(|(name, written)| Some((name, written.with?))) {
         if dependencies.leaders(name).nth(LEADERS_MAX).is_some() {
             let cause = format!("`{name}` follows a chain of more than {LEADERS_MAX} tickets through `with`");
             let hint = "name the first ticket of the chain in `with`, and order the starts with `after`";
-            problems.add(Diagnostic::at(source, leader.span(), cause).hint(hint));
+            diagnostics.add(Diagnostic::at(source, leader.span(), cause).hint(hint));
             return None;
         }
     }
     Some(dependencies)
 }
 
-fn check_names(tickets: &BTreeMap<&TicketName, WrittenNeeds<'_>>, source: &Source, problems: &mut Problems) {
+fn check_names(
+    tickets: &BTreeMap<&TicketName, WrittenNeeds<'_>>,
+    source: &Source,
+    diagnostics: &mut Diagnostics,
+) {
     let mut suggestions = 0..SUGGESTIONS_MAX;
     for (name, written) in tickets {
         if let Some(after) = written.after.filter(|after| after.get_ref().len() > AFTER_MAX) {
             let cause = format!("more than {AFTER_MAX} tickets in `after`");
             let hint = "leave out the tickets that the others already start after";
-            problems.add(Diagnostic::at(source, after.span(), cause).hint(hint));
+            diagnostics.add(Diagnostic::at(source, after.span(), cause).hint(hint));
         }
         for (key, needed, at) in written.named() {
             let (cause, hint) = match tickets.get(needed) {
@@ -98,7 +102,7 @@ fn check_names(tickets: &BTreeMap<&TicketName, WrittenNeeds<'_>>, source: &Sourc
                 ),
                 Some(_) => continue,
             };
-            problems.add(Diagnostic::at(source, at, cause).hint(hint));
+            diagnostics.add(Diagnostic::at(source, at, cause).hint(hint));
         }
     }
 }

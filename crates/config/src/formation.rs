@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Deserialize;
-use sitegate_host::diagnostic::{ConfigError, Diagnostic, Period, Problems, Source, Spanned};
+use sitegate_host::diagnostic::{ConfigError, Diagnostic, Diagnostics, Period, Source, Spanned};
 use sitegate_protocol::{Dependencies, MemberId, Profile, TicketName};
 
 use super::dependencies;
@@ -106,31 +106,31 @@ struct FormationFile {
 
 impl FormationFile {
     fn resolve(self, source: &Source, origin: Origin) -> Result<Formation, ConfigError> {
-        let mut problems = Problems::new();
-        let members = resolve_members(&self.member, origin, source, &mut problems);
+        let mut diagnostics = Diagnostics::new();
+        let members = resolve_members(&self.member, origin, source, &mut diagnostics);
         let setting = Setting {
             source,
             members: &members,
             origin,
-            heartbeat: in_range(self.heartbeat, HEARTBEAT_DEFAULT, HEARTBEAT_RANGE, source, &mut problems),
-            rtt_max: in_range(self.rtt_max, RTT_MAX_DEFAULT, RTT_MAX_RANGE, source, &mut problems),
+            heartbeat: in_range(self.heartbeat, HEARTBEAT_DEFAULT, HEARTBEAT_RANGE, source, &mut diagnostics),
+            rtt_max: in_range(self.rtt_max, RTT_MAX_DEFAULT, RTT_MAX_RANGE, source, &mut diagnostics),
             drift: self.max_clock_drift.unwrap_or(ClockDrift::DEFAULT),
         };
         if self.ticket.len() > TICKETS_MAX {
             let cause = format!("{} tickets exceed the limit of {TICKETS_MAX}", self.ticket.len());
             let hint = "use one ticket for resources that always move together";
-            problems.add(Diagnostic::of_file(source.file(), cause).hint(hint));
+            diagnostics.add(Diagnostic::of_file(source.file(), cause).hint(hint));
         }
         let defaults = &self.ticket_defaults;
         let needs =
             self.ticket.iter().map(|(name, entry)| (&name.get_ref().0, entry.needs(defaults))).collect();
-        let dependencies = dependencies::resolve(&needs, defaults.needs(defaults), source, &mut problems);
+        let dependencies = dependencies::resolve(&needs, defaults.needs(defaults), source, &mut diagnostics);
         let dependencies = dependencies.unwrap_or_default();
-        let tickets = resolve_tickets(&self.ticket, defaults, &dependencies, &setting, &mut problems);
+        let tickets = resolve_tickets(&self.ticket, defaults, &dependencies, &setting, &mut diagnostics);
         let recovery_wait =
-            resolve_recovery_wait(self.recovery_wait.as_ref(), &tickets, &setting, &mut problems);
+            resolve_recovery_wait(self.recovery_wait.as_ref(), &tickets, &setting, &mut diagnostics);
         let Setting { heartbeat, rtt_max, drift, .. } = setting;
-        problems.finish(Some(Formation {
+        diagnostics.finish(Some(Formation {
             name: self.formation,
             heartbeat,
             max_clock_drift: drift,
@@ -150,7 +150,7 @@ fn resolve_tickets(
     defaults: &TermsEntry,
     dependencies: &Dependencies,
     setting: &Setting<'_>,
-    problems: &mut Problems,
+    diagnostics: &mut Diagnostics,
 ) -> BTreeMap<TicketName, Arc<Terms>> {
     let mut before: Option<Arc<Terms>> = None;
     let mut share = |name: &TicketName, terms: Terms| {
@@ -162,14 +162,14 @@ fn resolve_tickets(
         written.iter().partition(|(_, entry)| entry.needs(defaults).with.is_some());
     let others = others.into_iter().filter_map(|(heading, entry)| {
         let name = &heading.get_ref().0;
-        Some(share(name, entry.resolve(name, heading.span(), defaults, setting, problems)?))
+        Some(share(name, entry.resolve(name, heading.span(), defaults, setting, diagnostics)?))
     });
     // Built at one go its nodes are full.
     let mut tickets: BTreeMap<TicketName, Arc<Terms>> = others.collect();
     let followers = followers.into_iter().filter_map(|(heading, entry)| {
         let name = &heading.get_ref().0;
         let (leader, led) = tickets.get_key_value(dependencies.leaders(name).last()?)?;
-        Some(share(name, entry.resolve_follower(name, (leader, &**led), defaults, setting, problems)))
+        Some(share(name, entry.resolve_follower(name, (leader, &**led), defaults, setting, diagnostics)))
     });
     let mut followers = followers.collect();
     tickets.append(&mut followers);
@@ -181,14 +181,14 @@ fn in_range(
     default: Period,
     (least, most): (Period, Period),
     source: &Source,
-    problems: &mut Problems,
+    diagnostics: &mut Diagnostics,
 ) -> Duration {
     let Some(written) = written else { return default.get() };
     let period = *written.get_ref();
     if period < least || period > most {
         let cause = format!("{period} is out of range");
         let hint = format!("write {least} to {most}; the default is {default}");
-        problems.add(Diagnostic::at(source, written.span(), cause).hint(hint));
+        diagnostics.add(Diagnostic::at(source, written.span(), cause).hint(hint));
     }
     period.get()
 }
@@ -198,7 +198,7 @@ fn resolve_recovery_wait(
     written: Option<&Spanned<Period>>,
     tickets: &BTreeMap<TicketName, Arc<Terms>>,
     setting: &Setting<'_>,
-    problems: &mut Problems,
+    diagnostics: &mut Diagnostics,
 ) -> Duration {
     let guards = tickets
         .values()
@@ -215,7 +215,7 @@ fn resolve_recovery_wait(
             "recovery-wait is shorter than the longest takeover delay of any ticket: (expire + acquire-after)·(1+drift) = {least:?}"
         );
         let hint = format!("write \"{}s\" or more, or remove the key", least.as_secs());
-        problems.add(Diagnostic::at(setting.source, written.span(), cause).hint(hint));
+        diagnostics.add(Diagnostic::at(setting.source, written.span(), cause).hint(hint));
     }
     wait
 }

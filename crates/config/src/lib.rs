@@ -9,7 +9,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use sitegate_host::diagnostic::{ConfigError, Problems, Source};
+use sitegate_host::diagnostic::{ConfigError, Diagnostics, Source};
 
 mod address;
 mod changes;
@@ -120,16 +120,16 @@ impl Configuration {
     /// Loads the two files for a daemon that knows what is committed.
     pub fn load_with(directory: &Path, committed: Committed) -> Result<Self, ConfigError> {
         let directory = directory_of(directory);
-        let mut problems = Problems::new();
+        let mut diagnostics = Diagnostics::new();
         let source = Source::read(&directory.join(FORMATION_FILE));
         let file = source.as_ref().ok().map(|source| source.text().into());
-        let effective = problems.take(Effective::of(source, &committed));
+        let effective = diagnostics.take(Effective::of(source, &committed));
         let local = Source::read(&directory.join(MEMBER_FILE)).and_then(|source| match &effective {
             Some(effective) => effective.local(&source, &committed),
             None => Local::parse(&source, None),
         });
-        let local = problems.take(local);
-        let (effective, local) = problems.finish(effective.zip(local))?;
+        let local = diagnostics.take(local);
+        let (effective, local) = diagnostics.finish(effective.zip(local))?;
         Ok(Self::assemble(effective, local, committed, file))
     }
 

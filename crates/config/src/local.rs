@@ -6,7 +6,7 @@ use std::net::{SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
-use sitegate_host::diagnostic::{ConfigError, Diagnostic, List, Problems, Source, Spanned, nearest};
+use sitegate_host::diagnostic::{ConfigError, Diagnostic, Diagnostics, List, Source, Spanned, nearest};
 use sitegate_host::instance::default_path;
 use sitegate_host::log::{Log, LogFormat, parse_filter};
 use sitegate_protocol::TicketName;
@@ -120,9 +120,9 @@ impl Local {
 
     /// Reads and checks a member file, also against `formation` if there is one that could be read.
     pub fn parse(source: &Source, formation: Option<&Formation>) -> Result<Self, ConfigError> {
-        let (file, mut problems) = (LocalFile::parse(source)?, Problems::new());
-        let me = formation.and_then(|formation| file.find_me(formation, source, &mut problems));
-        file.resolve(source, me, formation, problems)
+        let (file, mut diagnostics) = (LocalFile::parse(source)?, Diagnostics::new());
+        let me = formation.and_then(|formation| file.find_me(formation, source, &mut diagnostics));
+        file.resolve(source, me, formation, diagnostics)
     }
 
     /// Reads and checks the file of a member that knows who it is. Its hooks are checked against the tickets of `formation`.
@@ -131,13 +131,13 @@ impl Local {
         me: &Member,
         formation: Option<&Formation>,
     ) -> Result<Self, ConfigError> {
-        let (file, mut problems) = (LocalFile::parse(source)?, Problems::new());
+        let (file, mut diagnostics) = (LocalFile::parse(source)?, Diagnostics::new());
         if *file.name.get_ref() != me.name {
             let cause = format!("the store in state-dir belongs to member `{}`", me.name);
-            problems
+            diagnostics
                 .add(Diagnostic::at(source, file.name.span(), cause).hint("correct `name` or `state-dir`"));
         }
-        file.resolve(source, Some(me), formation, problems)
+        file.resolve(source, Some(me), formation, diagnostics)
     }
 }
 
@@ -190,12 +190,12 @@ impl LocalFile {
             ["://", "webhook", "token", "bearer", "header"].iter().any(|word| line.contains(word))
         };
         source.parse().or_else(|error: ConfigError| {
-            let mut problems = Problems::new();
+            let mut diagnostics = Diagnostics::new();
             for diagnostic in error.diagnostics().iter().cloned() {
                 let is_hidden = diagnostic.line_column().is_some_and(may_be_secret);
-                problems.add(if is_hidden { diagnostic.without_text() } else { diagnostic });
+                diagnostics.add(if is_hidden { diagnostic.without_text() } else { diagnostic });
             }
-            problems.finish(None)
+            diagnostics.finish(None)
         })
     }
 
@@ -204,31 +204,36 @@ impl LocalFile {
         source: &Source,
         me: Option<&Member>,
         formation: Option<&Formation>,
-        mut problems: Problems,
+        mut diagnostics: Diagnostics,
     ) -> Result<Local, ConfigError> {
         if me.is_some_and(|me| me.role == Role::Arbitrator) {
-            self.check_arbitrator(source, &mut problems);
+            self.check_arbitrator(source, &mut diagnostics);
         }
         let base = source.file().parent().unwrap_or(Path::new(""));
         let path = |written: PathBuf| base.join(written);
         let runtime_dir = path(self.runtime_dir.unwrap_or_else(|| default_path(RUNTIME_DIR_DEFAULT, base)));
-        let socket = resolve_socket(self.socket, runtime_dir.join(SOCKET_DEFAULT), source, &mut problems);
+        let socket = resolve_socket(self.socket, runtime_dir.join(SOCKET_DEFAULT), source, &mut diagnostics);
         let fence_socket = resolve_socket(
             self.fence_socket,
             default_path(FENCE_SOCKET_DEFAULT, base),
             source,
-            &mut problems,
+            &mut diagnostics,
         );
-        let listen = resolve_listen(self.listen, me, source, &mut problems);
+        let listen = resolve_listen(self.listen, me, source, &mut diagnostics);
         let local = Local {
             name: self.name.into_inner(),
             state_dir: path(self.state_dir.unwrap_or_else(|| default_path(STATE_DIR_DEFAULT, base))),
             runtime_dir,
             socket,
             socket_group: self.socket_group.map(Spanned::into_inner),
-            attribute_writers: resolve_writers(self.attribute_writer, formation, source, &mut problems),
+            attribute_writers: resolve_writers(self.attribute_writer, formation, source, &mut diagnostics),
             fence_socket,
-            health_listen: resolve_health_listen(self.health_listen.as_ref(), &listen, source, &mut problems),
+            health_listen: resolve_health_listen(
+                self.health_listen.as_ref(),
+                &listen,
+                source,
+                &mut diagnostics,
+            ),
             listen,
             tls: TlsFiles {
                 ca: path(self.tls.ca),
@@ -237,18 +242,18 @@ impl LocalFile {
                 crl: self.tls.crl.map(path),
                 strict_expiry: self.tls.strict_expiry.unwrap_or(false),
             },
-            log: resolve_log(self.log, source, &mut problems),
-            notify: self.notify.resolve(source, &mut problems),
-            tickets: resolve_tickets(self.ticket, formation, source, &mut problems),
+            log: resolve_log(self.log, source, &mut diagnostics),
+            notify: self.notify.resolve(source, &mut diagnostics),
+            tickets: resolve_tickets(self.ticket, formation, source, &mut diagnostics),
         };
-        problems.finish(Some(local))
+        diagnostics.finish(Some(local))
     }
 
     fn find_me<'f>(
         &self,
         formation: &'f Formation,
         source: &Source,
-        problems: &mut Problems,
+        diagnostics: &mut Diagnostics,
     ) -> Option<&'f Member> {
         let name = self.name.get_ref();
         let me = formation.member(name);
@@ -259,30 +264,30 @@ impl LocalFile {
                 None => format!("its members are {}", names.join(", ")),
             };
             let cause = format!("no member of formation `{}` is named `{name}`", formation.name);
-            problems.add(Diagnostic::at(source, self.name.span(), cause).hint(hint));
+            diagnostics.add(Diagnostic::at(source, self.name.span(), cause).hint(hint));
         }
         me
     }
 
-    fn check_arbitrator(&self, source: &Source, problems: &mut Problems) {
+    fn check_arbitrator(&self, source: &Source, diagnostics: &mut Diagnostics) {
         let name = self.name.get_ref();
         if let Some(written) = &self.fence_socket {
             let cause = format!("`{name}` is an arbitrator and has no fence daemon");
-            problems.add(Diagnostic::at(source, written.span(), cause).hint("remove fence-socket"));
+            diagnostics.add(Diagnostic::at(source, written.span(), cause).hint("remove fence-socket"));
         }
         if let Some(written) = &self.socket_group {
             // Its unit forbids chown(2).
             let cause = format!("`{name}` is an arbitrator and cannot change the group of its socket");
             let hint = "remove socket-group, and set Group= in a drop-in for sitegate-arbitrator.service";
-            problems.add(Diagnostic::at(source, written.span(), cause).hint(hint));
+            diagnostics.add(Diagnostic::at(source, written.span(), cause).hint(hint));
         }
         if let Some(written) = &self.health_listen {
             let cause = format!("`{name}` is an arbitrator and holds no tickets");
-            problems.add(Diagnostic::at(source, written.span(), cause).hint("remove health-listen"));
+            diagnostics.add(Diagnostic::at(source, written.span(), cause).hint("remove health-listen"));
         }
         if let Some(ticket) = self.ticket.keys().next() {
             let cause = format!("`{name}` is an arbitrator and runs no hooks");
-            problems.add(Diagnostic::at(source, ticket.span(), cause).hint("remove every [ticket.…]"));
+            diagnostics.add(Diagnostic::at(source, ticket.span(), cause).hint("remove every [ticket.…]"));
         }
     }
 }
@@ -291,7 +296,7 @@ fn resolve_socket(
     written: Option<Spanned<PathBuf>>,
     default: PathBuf,
     source: &Source,
-    problems: &mut Problems,
+    diagnostics: &mut Diagnostics,
 ) -> PathBuf {
     let base = source.file().parent().unwrap_or(Path::new(""));
     let (path, at) = match written {
@@ -308,7 +313,7 @@ fn resolve_socket(
             Some(at) => Diagnostic::at(source, at, cause),
             None => Diagnostic::of_file(source.file(), cause),
         };
-        problems.add(diagnostic.hint("choose a shorter path, for example in /run"));
+        diagnostics.add(diagnostic.hint("choose a shorter path, for example in /run"));
     }
     path
 }
@@ -317,13 +322,13 @@ fn resolve_listen(
     written: Option<List<String>>,
     me: Option<&Member>,
     source: &Source,
-    problems: &mut Problems,
+    diagnostics: &mut Diagnostics,
 ) -> Listen {
     let port = me.and_then(|me| me.addresses.first()).map_or(PORT_DEFAULT, |address| address.port);
     let Some(written) = written else { return Listen::Everywhere(port) };
     if written.get_ref().is_empty() {
         let hint = "write addresses as in `listen = [\"192.0.2.10:9929\"]`, or omit the key to listen on all addresses";
-        problems.add(Diagnostic::at(source, written.span(), "nothing to listen on").hint(hint));
+        diagnostics.add(Diagnostic::at(source, written.span(), "nothing to listen on").hint(hint));
     }
     let mut addresses = Vec::new();
     for text in written.get_ref() {
@@ -333,7 +338,7 @@ fn resolve_listen(
             Err(_) => {
                 let cause = format!("\"{}\" is not an IP address and port to listen on", text.get_ref());
                 let hint = "write \"192.0.2.10:9929\", \"[2001:db8::3]:9929\" or, for all, \"[::]:9929\"";
-                problems.add(Diagnostic::at(source, text.span(), cause).hint(hint));
+                diagnostics.add(Diagnostic::at(source, text.span(), cause).hint(hint));
             }
         }
     }
@@ -344,7 +349,7 @@ fn resolve_health_listen(
     written: Option<&List<String>>,
     members: &Listen,
     source: &Source,
-    problems: &mut Problems,
+    diagnostics: &mut Diagnostics,
 ) -> Vec<SocketAddr> {
     let mut taken = match members {
         Listen::Everywhere(port) => vec![SocketAddr::from(([0, 0, 0, 0], *port))],
@@ -370,17 +375,18 @@ fn resolve_health_listen(
                     "write \"192.0.2.10:9930\" or, for all addresses, \"[::]:9930\"",
                 ),
             };
-        problems.add(Diagnostic::at(source, text.span(), cause).hint(hint));
+        diagnostics.add(Diagnostic::at(source, text.span(), cause).hint(hint));
     }
     taken.split_off(before)
 }
 
-fn resolve_log(section: LogSection, source: &Source, problems: &mut Problems) -> Log {
+fn resolve_log(section: LogSection, source: &Source, diagnostics: &mut Diagnostics) -> Log {
     if let Some(filter) = &section.filter
         && let Err(error) = parse_filter(filter.get_ref())
     {
         let hint = "write a level (error, warn, info, debug, trace), or per module as in \"info,sitegate_member=debug\"";
-        problems.add(Diagnostic::at(source, filter.span(), format!("not a log filter: {error}")).hint(hint));
+        diagnostics
+            .add(Diagnostic::at(source, filter.span(), format!("not a log filter: {error}")).hint(hint));
     }
     let filter = section.filter.map_or_else(|| LOG_FILTER_DEFAULT.to_owned(), Spanned::into_inner);
     Log { format: section.format, filter }
@@ -390,10 +396,10 @@ fn resolve_tickets(
     entries: BTreeMap<Spanned<WrittenTicket>, LocalTicketEntry>,
     formation: Option<&Formation>,
     source: &Source,
-    problems: &mut Problems,
+    diagnostics: &mut Diagnostics,
 ) -> BTreeMap<TicketName, LocalTicket> {
     let resolve = |(written, entry): (_, LocalTicketEntry)| {
-        (known_ticket(written, formation, source, problems), entry.resolve(source, problems))
+        (known_ticket(written, formation, source, diagnostics), entry.resolve(source, diagnostics))
     };
     entries.into_iter().map(resolve).collect()
 }
@@ -402,11 +408,11 @@ fn resolve_writers(
     entries: Vec<WriterEntry>,
     formation: Option<&Formation>,
     source: &Source,
-    problems: &mut Problems,
+    diagnostics: &mut Diagnostics,
 ) -> AttributeWriters {
     let mut writers = AttributeWriters::default();
     for WriterEntry { user, ticket } in entries {
-        writers.0.entry(user).or_default().insert(known_ticket(ticket, formation, source, problems));
+        writers.0.entry(user).or_default().insert(known_ticket(ticket, formation, source, diagnostics));
     }
     writers
 }
@@ -416,11 +422,11 @@ fn known_ticket(
     written: Spanned<WrittenTicket>,
     formation: Option<&Formation>,
     source: &Source,
-    problems: &mut Problems,
+    diagnostics: &mut Diagnostics,
 ) -> TicketName {
     let (span, WrittenTicket(name)) = (written.span(), written.into_inner());
     // Each suggestion takes a search through all tickets.
-    let formation = formation.filter(|_| !problems.is_full());
+    let formation = formation.filter(|_| !diagnostics.is_full());
     if let Some(formation) = formation.filter(|formation| !formation.tickets.contains_key(&name)) {
         let known = formation.tickets.keys().map(TicketName::as_str);
         let hint = match nearest(name.as_str(), known) {
@@ -428,7 +434,7 @@ fn known_ticket(
             None => format!("add [ticket.{name}] to formation.toml on every member, or remove this table"),
         };
         let cause = format!("formation.toml has no ticket `{name}`");
-        problems.add(Diagnostic::at(source, span, cause).hint(hint));
+        diagnostics.add(Diagnostic::at(source, span, cause).hint(hint));
     }
     name
 }

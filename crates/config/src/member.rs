@@ -5,7 +5,7 @@ use std::fmt;
 use std::num::NonZeroU8;
 
 use serde::Deserialize;
-use sitegate_host::diagnostic::{Diagnostic, List, Problems, Source, Spanned};
+use sitegate_host::diagnostic::{Diagnostic, Diagnostics, List, Source, Spanned};
 use sitegate_protocol::{MemberId, Profile};
 
 use super::address::Address;
@@ -115,45 +115,46 @@ pub(super) fn resolve_members(
     entries: &[MemberEntry],
     origin: Origin,
     source: &Source,
-    problems: &mut Problems,
+    diagnostics: &mut Diagnostics,
 ) -> Vec<Member> {
     let file = |cause: String| Diagnostic::of_file(source.file(), cause);
     if entries.is_empty() || (origin == Origin::File && entries.len() < MEMBERS_MIN) {
         let cause =
             format!("found {} [[member]], but a formation needs at least {MEMBERS_MIN}", entries.len());
-        problems
+        diagnostics
             .add(file(cause).hint("list every site and arbitrator; three members survive the loss of one"));
     }
     if entries.len() > MEMBERS_MAX {
         let cause = format!("found {} [[member]], but the limit is {MEMBERS_MAX}", entries.len());
-        problems.add(file(cause).hint("remove some members; five members already survive the loss of two"));
+        diagnostics
+            .add(file(cause).hint("remove some members; five members already survive the loss of two"));
     }
     if origin != Origin::Stored
         && !entries.is_empty()
         && !entries.iter().any(|entry| entry.role == Role::Site)
     {
         let cause = "no member is a site, and only sites can hold tickets".to_owned();
-        problems.add(file(cause).hint("set `role = \"site\"` for the members that run resources"));
+        diagnostics.add(file(cause).hint("set `role = \"site\"` for the members that run resources"));
     }
     let mut members: Vec<Member> = Vec::new();
     let mut owners = BTreeMap::new();
     for entry in entries.iter().take(MEMBERS_MAX) {
         if origin != Origin::Stored {
-            entry.clashes(&members, &mut owners, source).into_iter().for_each(|clash| problems.add(clash));
+            entry.clashes(&members, &mut owners, source).into_iter().for_each(|clash| diagnostics.add(clash));
         }
-        members.push(entry.resolve(source, problems));
+        members.push(entry.resolve(source, diagnostics));
     }
     members.sort_by_key(|member| member.id);
     members
 }
 
 impl MemberEntry {
-    fn resolve(&self, source: &Source, problems: &mut Problems) -> Member {
+    fn resolve(&self, source: &Source, diagnostics: &mut Diagnostics) -> Member {
         let addresses = self.address.get_ref();
         if addresses.is_empty() {
             let cause = format!("member `{}` has no address", self.name.get_ref());
             let hint = "add a host name or IP address at which the other members can reach this member";
-            problems.add(Diagnostic::at(source, self.address.span(), cause).hint(hint));
+            diagnostics.add(Diagnostic::at(source, self.address.span(), cause).hint(hint));
         }
         Member {
             id: *self.id.get_ref(),

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use serde::Deserialize;
-use sitegate_host::diagnostic::{Diagnostic, List, Period, Problems, Source, Spanned, nearest};
+use sitegate_host::diagnostic::{Diagnostic, Diagnostics, List, Period, Source, Spanned, nearest};
 use sitegate_protocol::{Needs, Prerequisite, TicketName};
 
 use super::conditions::WrittenPrerequisite;
@@ -146,25 +146,25 @@ impl TermsEntry {
         heading: Range<usize>,
         defaults: &Self,
         setting: &Setting<'_>,
-        problems: &mut Problems,
+        diagnostics: &mut Diagnostics,
     ) -> Option<Terms> {
         if self.is_manual(defaults) {
-            return Some(self.manual_terms(defaults, setting, problems));
+            return Some(self.manual_terms(defaults, setting, diagnostics));
         }
-        self.refuse_granted_twice(setting.source, problems);
+        self.refuse_granted_twice(setting.source, diagnostics);
         let expire = self.expire.as_ref().or(defaults.expire.as_ref());
         let expire_at = expire.map_or_else(|| heading.clone(), Spanned::span);
         let expire = expire.map_or(EXPIRE_DEFAULT, |expire| *expire.get_ref());
-        setting.bounded(expire, expire_at.clone(), problems);
-        setting.renewable(expire.get(), expire_at, problems);
+        setting.bounded(expire, expire_at.clone(), diagnostics);
+        setting.renewable(expire.get(), expire_at, diagnostics);
         let acquire_after = self.acquire_after.as_ref().or(defaults.acquire_after.as_ref());
         match acquire_after {
-            Some(written) => setting.bounded(*written.get_ref(), written.span(), problems),
-            None => problems.add(no_acquire_after(setting.source, name, heading)),
+            Some(written) => setting.bounded(*written.get_ref(), written.span(), diagnostics),
+            None => diagnostics.add(no_acquire_after(setting.source, name, heading)),
         }
         let order = self.order.as_ref().or(defaults.order.as_ref());
-        let order = order.map(|order| setting.order(order, problems)).unwrap_or_default();
-        let never = self.never(defaults, setting, problems);
+        let order = order.map(|order| setting.order(order, diagnostics)).unwrap_or_default();
+        let never = self.never(defaults, setting, diagnostics);
         let takeover = self.takeover.or(defaults.takeover).unwrap_or_default();
         let without_quorum = self.without_quorum.as_ref().or(defaults.without_quorum.as_ref());
         if let Some(run) =
@@ -174,7 +174,7 @@ impl TermsEntry {
                 "`{name}` would run at two sites: its holder keeps running without a quorum, and another takes over"
             );
             let hint = "add `takeover = \"confirmed\"`, or write `without-quorum = \"run-if-alone\"`";
-            problems.add(Diagnostic::at(setting.source, run.span(), cause).hint(hint));
+            diagnostics.add(Diagnostic::at(setting.source, run.span(), cause).hint(hint));
         }
         Some(Terms {
             expire: expire.get(),
@@ -185,7 +185,7 @@ impl TermsEntry {
             failback: self.failback.or(defaults.failback).unwrap_or(false),
             takeover_limit: self.takeover_limit(defaults),
             never,
-            prerequisites: self.prerequisites(defaults, setting.source, problems),
+            prerequisites: self.prerequisites(defaults, setting.source, diagnostics),
             needs: Needs::default(),
             manual: None,
         })
@@ -199,16 +199,16 @@ impl TermsEntry {
         (leader, led): (&TicketName, &Terms),
         defaults: &Self,
         setting: &Setting<'_>,
-        problems: &mut Problems,
+        diagnostics: &mut Diagnostics,
     ) -> Terms {
-        self.refuse_granted_twice(setting.source, problems);
+        self.refuse_granted_twice(setting.source, diagnostics);
         let with = self.with.as_ref().map(Spanned::span).unwrap_or_default();
         let period = |own: Option<&Spanned<Period>>, led| {
             own.filter(|it| it.get_ref().get() != led).map(Spanned::span)
         };
         // A change of members can change the leader's order, and must not keep a member from starting.
         let order = self.order.as_ref().filter(|it| {
-            setting.with_the_rest(setting.order(it, problems)) != led.order
+            setting.with_the_rest(setting.order(it, diagnostics)) != led.order
                 && setting.origin != Origin::Stored
         });
         let differing = [
@@ -230,21 +230,21 @@ impl TermsEntry {
             let hint = format!(
                 "remove `{key}` from [ticket.{name}]; the value in [ticket.{leader}] applies to both"
             );
-            problems.add(Diagnostic::at(setting.source, at, cause).hint(hint));
+            diagnostics.add(Diagnostic::at(setting.source, at, cause).hint(hint));
         }
-        let never = self.never(defaults, setting, problems);
+        let never = self.never(defaults, setting, diagnostics);
         let is_excluded = |site: &MemberName| never.contains(site) || led.never.contains(site);
         if setting.origin != Origin::Stored
             && !led.never.is_empty()
             && setting.sites().iter().all(is_excluded)
         {
             let cause = format!("by `never`, no site could hold both `{name}` and `{leader}`");
-            problems.add(Diagnostic::at(setting.source, with, cause).hint("remove a site from `never`"));
+            diagnostics.add(Diagnostic::at(setting.source, with, cause).hint("remove a site from `never`"));
         }
         Terms {
             takeover_limit: self.takeover_limit(defaults),
             never,
-            prerequisites: self.prerequisites(defaults, setting.source, problems),
+            prerequisites: self.prerequisites(defaults, setting.source, diagnostics),
             ..led.clone()
         }
     }
@@ -258,11 +258,11 @@ impl TermsEntry {
         }
     }
 
-    fn refuse_granted_twice(&self, source: &Source, problems: &mut Problems) {
+    fn refuse_granted_twice(&self, source: &Source, diagnostics: &mut Diagnostics) {
         if let Some(twice) = &self.granted_twice {
             let cause = "`granted-twice` applies only to manual tickets";
             let hint = "remove `granted-twice`, or add `manual = true`";
-            problems.add(Diagnostic::at(source, twice.span(), cause).hint(hint));
+            diagnostics.add(Diagnostic::at(source, twice.span(), cause).hint(hint));
         }
     }
 
@@ -270,19 +270,29 @@ impl TermsEntry {
         self.takeover_limit.or(defaults.takeover_limit).unwrap_or(TAKEOVER_LIMIT_DEFAULT)
     }
 
-    fn never(&self, defaults: &Self, setting: &Setting<'_>, problems: &mut Problems) -> Vec<MemberName> {
+    fn never(
+        &self,
+        defaults: &Self,
+        setting: &Setting<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Vec<MemberName> {
         let never = self.never.as_ref().or(defaults.never.as_ref());
-        never.map(|never| setting.never(never, problems)).unwrap_or_default()
+        never.map(|never| setting.never(never, diagnostics)).unwrap_or_default()
     }
 
-    fn prerequisites(&self, defaults: &Self, source: &Source, problems: &mut Problems) -> Vec<Prerequisite> {
+    fn prerequisites(
+        &self,
+        defaults: &Self,
+        source: &Source,
+        diagnostics: &mut Diagnostics,
+    ) -> Vec<Prerequisite> {
         let Some(list) = self.prerequisites.as_ref().or(defaults.prerequisites.as_ref()) else {
             return Vec::new();
         };
         if list.get_ref().len() > PREREQUISITES_MAX {
             let cause = format!("more than {PREREQUISITES_MAX} prerequisites");
             let hint = "combine the conditions into one attribute with a script";
-            problems.add(Diagnostic::at(source, list.span(), cause).hint(hint));
+            diagnostics.add(Diagnostic::at(source, list.span(), cause).hint(hint));
         }
         list.get_ref().iter().take(PREREQUISITES_MAX).map(|written| written.get_ref().0.clone()).collect()
     }
@@ -292,7 +302,7 @@ impl TermsEntry {
     }
 
     /// What has to do with a lease means nothing then: where it is written for this very ticket somebody expects something of it.
-    fn manual_terms(&self, defaults: &Self, setting: &Setting<'_>, problems: &mut Problems) -> Terms {
+    fn manual_terms(&self, defaults: &Self, setting: &Setting<'_>, diagnostics: &mut Diagnostics) -> Terms {
         let written = [
             ("expire", self.expire.as_ref().map(Spanned::span)),
             ("acquire-after", self.acquire_after.as_ref().map(Spanned::span)),
@@ -303,7 +313,7 @@ impl TermsEntry {
         for (key, at) in written.into_iter().filter_map(|(key, at)| Some((key, at?))) {
             let cause =
                 format!("`{key}` does not apply to a manual ticket, which has no lease and never fails over");
-            problems.add(
+            diagnostics.add(
                 Diagnostic::at(setting.source, at, cause)
                     .hint(format!("remove `{key}`, or remove `manual` for automatic failover")),
             );
@@ -318,7 +328,7 @@ impl TermsEntry {
             failback: false,
             takeover_limit: TAKEOVER_LIMIT_DEFAULT,
             never: Vec::new(),
-            prerequisites: self.prerequisites(defaults, setting.source, problems),
+            prerequisites: self.prerequisites(defaults, setting.source, diagnostics),
             needs: Needs::default(),
             manual: Some(twice.map_or(GrantedTwice::default(), |twice| *twice.get_ref())),
         }
@@ -333,15 +343,15 @@ fn no_acquire_after(source: &Source, name: &TicketName, heading: Range<usize>) -
 }
 
 impl Setting<'_> {
-    fn bounded(&self, period: Period, at: Range<usize>, problems: &mut Problems) {
+    fn bounded(&self, period: Period, at: Range<usize>, diagnostics: &mut Diagnostics) {
         if period > LEASE_MAX {
             let cause = format!("{period} exceeds the limit of {LEASE_MAX}");
-            problems.add(Diagnostic::at(self.source, at, cause).hint("use a shorter duration"));
+            diagnostics.add(Diagnostic::at(self.source, at, cause).hint("use a shorter duration"));
         }
     }
 
     /// Inequality 1.
-    fn renewable(&self, expire: Duration, at: Range<usize>, problems: &mut Problems) {
+    fn renewable(&self, expire: Duration, at: Range<usize>, diagnostics: &mut Diagnostics) {
         let budget = RenewalBudget::new(expire, self.heartbeat, self.rtt_max, self.drift);
         if budget.holds() {
             return;
@@ -356,7 +366,7 @@ impl Setting<'_> {
             k = LOST_HEARTBEATS_MIN,
         );
         let hint = format!("raise expire to {:?} or more, or lower heartbeat", budget.expire_min(self.drift));
-        problems.add(Diagnostic::at(self.source, at, cause).hint(hint));
+        diagnostics.add(Diagnostic::at(self.source, at, cause).hint(hint));
     }
 
     fn sites(&self) -> Vec<MemberName> {
@@ -365,22 +375,22 @@ impl Setting<'_> {
     }
 
     /// A written order: sites, each once.
-    fn order(&self, written: &List<MemberName>, problems: &mut Problems) -> Vec<MemberName> {
+    fn order(&self, written: &List<MemberName>, diagnostics: &mut Diagnostics) -> Vec<MemberName> {
         let names = written.get_ref();
         if names.is_empty() {
-            problems.add(
+            diagnostics.add(
                 Diagnostic::at(self.source, written.span(), "`order` is empty")
                     .hint("list sites in order of preference; unlisted sites follow, by id"),
             );
         }
-        self.sites_once(names, "order", problems)
+        self.sites_once(names, "order", diagnostics)
     }
 
     /// Sites that are excluded: each once, and one has to be left.
-    fn never(&self, written: &List<MemberName>, problems: &mut Problems) -> Vec<MemberName> {
-        let never = self.sites_once(written.get_ref(), "never", problems);
+    fn never(&self, written: &List<MemberName>, diagnostics: &mut Diagnostics) -> Vec<MemberName> {
+        let never = self.sites_once(written.get_ref(), "never", diagnostics);
         if self.origin != Origin::Stored && self.sites().iter().all(|site| never.contains(site)) {
-            problems.add(
+            diagnostics.add(
                 Diagnostic::at(
                     self.source,
                     written.span(),
@@ -396,13 +406,13 @@ impl Setting<'_> {
         &self,
         names: &[Spanned<MemberName>],
         key: &str,
-        problems: &mut Problems,
+        diagnostics: &mut Diagnostics,
     ) -> Vec<MemberName> {
         // A longer list has an error among these already.
         let names = &names[..names.len().min(MEMBERS_MAX + 1)];
         for (index, name) in names.iter().enumerate() {
             if let Some(problem) = self.wrong_site(name, &names[..index], key) {
-                problems.add(problem);
+                diagnostics.add(problem);
             }
         }
         names.iter().map(|name| name.get_ref().clone()).collect()

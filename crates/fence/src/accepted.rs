@@ -9,9 +9,7 @@ use sitegate_backend::config::{Config, DEFAULT_RUNTIME_DIR, parse};
 use sitegate_backend::{Registry, leases, with_causes};
 use sitegate_host::clock::boot_id;
 use sitegate_host::diagnostic::{FILE_BYTES_MAX, Source};
-use sitegate_host::durable::{
-    DurableError, {self},
-};
+use sitegate_host::durable::{self, DurableError};
 use sitegate_host::input::read_at_most;
 use sitegate_host::instance::default_path;
 use sitegate_host::modes::PRIVATE_FILE;

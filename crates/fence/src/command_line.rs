@@ -11,17 +11,13 @@ use rustix::thread::{CapabilitySet, capabilities};
 use sitegate_backend::config::{Config, DEFAULT_PATH, load};
 use sitegate_backend::{Findings, with_causes};
 use sitegate_host::diagnostic::ConfigError;
-use sitegate_host::log::{
-    LogFilter, {self},
-};
+use sitegate_host::log::{self, LogFilter};
 use sitegate_host::spawn::check_kernel;
 use sitegate_host::{errln, outln};
 use sitegate_pacemaker::commands::prove;
 use sitegate_pacemaker::while_armed;
 
-use crate::backends::{
-    dns, systemd, {self},
-};
+use crate::backends::{self, dns, systemd};
 use crate::{accepted, daemon, guard, keeper};
 
 const AFTER_HELP: &str = "\

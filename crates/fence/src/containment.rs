@@ -17,12 +17,8 @@ use sitegate_backend::program::{ANNOUNCE, LEVEL_PREFIX, MONITOR, OWN_PROGRAM, Ro
 use sitegate_deadman::Changes;
 use sitegate_fence_client::wire::Name;
 use sitegate_host::cgroup::{Cgroup, Killer, ProbeError};
-use sitegate_host::durable::{
-    DurableError, {self},
-};
-use sitegate_host::process::{
-    Environment, Process, {self},
-};
+use sitegate_host::durable::{self, DurableError};
+use sitegate_host::process::{self, Environment, Process};
 use sitegate_host::sweep::{MARK_VARIABLE, NotSwept, Sweeper, Swept, Target};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};

@@ -30,11 +30,11 @@ use sitegate_host::process;
 use sitegate_host::spawn::{start_as, why_not_started};
 use sitegate_host::user::User;
 
+mod fate;
 mod invocation;
-mod report;
 
+pub use fate::Fate;
 pub use invocation::{Invocation, Lease};
-pub use report::Report;
 
 /// The hidden subcommand.
 pub const SUBCOMMAND: &str = "keeper";
@@ -70,9 +70,9 @@ pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
 }
 
 /// Goes where it belongs, makes sure that the program may still be started, and starts it.
-fn begin(invocation: &Invocation) -> Result<(Child, PipeReader), Report> {
+fn begin(invocation: &Invocation) -> Result<(Child, PipeReader), Fate> {
     let not_started =
-        |what: &str, error: &dyn std::fmt::Display| Report::NotStarted(format!("{what}: {error}"));
+        |what: &str, error: &dyn std::fmt::Display| Fate::NotStarted(format!("{what}: {error}"));
     set_child_subreaper(Some(getpid())).map_err(|e| not_started("cannot become a subreaper", &e))?;
     if let Some(cgroup) = &invocation.cgroup {
         let joined = Cgroup::at(cgroup).join();
@@ -80,10 +80,10 @@ fn begin(invocation: &Invocation) -> Result<(Child, PipeReader), Report> {
             .map_err(|e| not_started(&format!("cannot join the control group {}", cgroup.display()), &e))?;
     }
     let user = invocation.user.as_deref().map(User::find_usable).transpose();
-    let user = user.map_err(|error| Report::NotStarted(error.to_string()))?;
+    let user = user.map_err(|error| Fate::NotStarted(error.to_string()))?;
     if let Some(Lease { leases, resource, token }) = &invocation.lease {
         // From here to the program's death, a fence finds us.
-        may_exec(leases, resource, *token).map_err(|why| Report::Refused(why.to_string()))?;
+        may_exec(leases, resource, *token).map_err(|why| Fate::Refused(why.to_string()))?;
     }
     let (output, stdout) = io::pipe().map_err(|e| not_started("cannot create a pipe", &e))?;
     let stderr = stdout.try_clone().map_err(|e| not_started("cannot create a pipe", &e))?;
@@ -95,7 +95,7 @@ fn begin(invocation: &Invocation) -> Result<(Child, PipeReader), Report> {
     command.stdin(stdin).stdout(stdout).stderr(stderr);
     let mut spawn = || start_as(user.as_ref(), &mut command);
     let spawned = if invocation.stay { as_usual_priority(spawn) } else { spawn() };
-    let child = spawned.map_err(|e| Report::NotStarted(with_causes(&why_not_started(&program, e))))?;
+    let child = spawned.map_err(|e| Fate::NotStarted(with_causes(&why_not_started(&program, e))))?;
     Ok((child, output))
 }
 
@@ -134,7 +134,7 @@ fn keep(mut child: Child, output: PipeReader, stay: bool) {
     }
     match child.wait() {
         Ok(status) => tell(&report_of(status)),
-        Err(error) => tell(&Report::NotStarted(format!("cannot be waited for: {error}"))),
+        Err(error) => tell(&Fate::NotStarted(format!("cannot be waited for: {error}"))),
     }
     if !stay {
         kill_children();
@@ -207,15 +207,15 @@ fn copy(mut from: PipeReader) {
     }
 }
 
-fn report_of(status: ExitStatus) -> Report {
+fn report_of(status: ExitStatus) -> Fate {
     match (status.code(), status.signal()) {
-        (Some(code), _) => Report::Exited(code),
-        (None, signal) => Report::Signalled(signal.unwrap_or(0)),
+        (Some(code), _) => Fate::Exited(code),
+        (None, signal) => Fate::Signalled(signal.unwrap_or(0)),
     }
 }
 
 /// A daemon that has gone away does not want to know.
-fn tell(report: &Report) {
+fn tell(report: &Fate) {
     let mut stdout = io::stdout().lock();
     let _ = writeln!(stdout, "{report}").and_then(|()| stdout.flush());
 }

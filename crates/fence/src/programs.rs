@@ -18,7 +18,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
 use crate::containment::{Contained, Containment, StartError};
-use crate::keeper::{Invocation, Lease, Report};
+use crate::keeper::{Fate, Invocation, Lease};
 
 mod adoption;
 mod ending;
@@ -176,7 +176,7 @@ async fn read_report(from: pipe::Receiver) -> Ending {
     if from.read_until(b'\n', &mut line).await.is_err() {
         return Ending::Died;
     }
-    Report::parse(&String::from_utf8_lossy(&line)).map_or(Ending::Died, Ending::Reported)
+    Fate::parse(&String::from_utf8_lossy(&line)).map_or(Ending::Died, Ending::Reported)
 }
 
 fn environment(run: &Run) -> BTreeMap<String, String> {

@@ -1,9 +1,7 @@
 //! Restarting this machine, which ends everything on it, this daemon included.
 
 use std::fs::File;
-use std::io::{
-    Write, {self},
-};
+use std::io::{self, Write};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::thread;
 

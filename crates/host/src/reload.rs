@@ -42,7 +42,7 @@ pub type Allowance = (String, u64, u64);
 #[serde(tag = "reply", rename_all = "kebab-case")]
 pub enum Outcome {
     /// The daemon accepted its files.
-    Reloaded(Report),
+    Reloaded(Accepted),
     /// The daemon keeps its old configuration.
     Refused {
         /// What is wrong with the files.
@@ -66,7 +66,7 @@ pub enum Outcome {
 
 /// What a reload changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Report {
+pub struct Accepted {
     /// The changes that are in force.
     pub changes: Vec<Change>,
     /// The changes that are not in force yet, each with the reason as its note.

@@ -15,9 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info, info_span};
 
 use crate::error::{Error, Result};
-use crate::instance::{
-    Instance, read_password, {self},
-};
+use crate::instance::{self, Instance, read_password};
 use crate::marks::Marks;
 use crate::peer::Peer;
 use crate::server::Server;

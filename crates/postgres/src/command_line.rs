@@ -8,18 +8,14 @@ use sitegate_backend::drivers::postgres::parse_data_dir;
 use sitegate_backend::{ENDED, NOT_RUNNING, report_by};
 use sitegate_config::{DIRECTORY_DEFAULT, directory_of};
 use sitegate_host::diagnostic::Period;
-use sitegate_host::log::{
-    Log, LogFormat, {self},
-};
+use sitegate_host::log::{self, Log, LogFormat};
 use sitegate_host::text::one_line;
 use sitegate_host::{errln, outln};
 use tokio::time::timeout_at;
 
 use crate::agent;
 use crate::error::{Error, Result};
-use crate::hooks::{
-    Answer, {self},
-};
+use crate::hooks::{self, Answer};
 
 const AFTER_HELP: &str = "\
 The fence daemon also runs this program to promote, stop and fence the primary. See docs/postgresql.md.

@@ -41,4 +41,4 @@ pub use checks::Violation;
 pub use coverage::Coverage;
 pub use drive::{Driven, drive};
 pub use plan::{Options, Plan};
-pub use run::{Report, run};
+pub use run::{Results, run};

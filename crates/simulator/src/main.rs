@@ -8,7 +8,7 @@ use std::time::Instant;
 use clap::error::ErrorKind;
 use clap::{CommandFactory, Parser};
 use serde_json::{Value, json};
-use sitegate_simulator::{Coverage, Options, Report, run};
+use sitegate_simulator::{Coverage, Options, Results, run};
 
 const AFTER_HELP: &str = "\
 A failing run prints the one command that replays it. Exit code 0: no violation; 1: a violation, or too little was met; \
@@ -93,7 +93,7 @@ struct Sum {
 }
 
 impl Sum {
-    fn add(&mut self, report: Report) {
+    fn add(&mut self, report: Results) {
         self.runs += 1;
         self.events += report.events;
         self.messages += report.messages;

@@ -19,7 +19,7 @@ const TICKETS_FEW: usize = 4;
 
 /// What a run came to.
 #[derive(Clone, Debug)]
-pub struct Report {
+pub struct Results {
     /// Events handled.
     pub events: u64,
     /// Frames sent.
@@ -46,7 +46,7 @@ pub struct Report {
 
 /// Runs `options`; prints every event if `print`.
 #[must_use]
-pub fn run(options: Options, print: bool) -> Report {
+pub fn run(options: Options, print: bool) -> Results {
     let plan = Plan::draw(options);
     let replay = plan.replay();
     let storm = plan.options.seconds * SECOND;
@@ -56,7 +56,7 @@ pub fn run(options: Options, print: bool) -> Report {
     if catch_unwind(AssertUnwindSafe(|| world.play(storm, faults))).is_err() {
         world.checks.violate("assertion", world.time, "the panic above".into());
     }
-    Report {
+    Results {
         events: world.events,
         frames: world.frames,
         messages: world.messages,

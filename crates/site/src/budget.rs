@@ -5,7 +5,7 @@ use std::path::Path;
 
 use sitegate_check::Checked;
 use sitegate_config::{Configuration, FENCED_FILE, FORMATION_FILE};
-use sitegate_host::diagnostic::{ConfigError, Diagnostic, Problems};
+use sitegate_host::diagnostic::{ConfigError, Diagnostic, Diagnostics};
 use sitegate_member::daemon::Strictness;
 
 /// Checks that every ticket leaves this site the time to fence (inequality 2). Gives what an operator should know.
@@ -27,7 +27,7 @@ pub fn check(
     // The error goes to the log and to callers, and commands in the file may contain passwords.
     let checked =
         sitegate_check::check_loaded(directory, configuration).map_err(ConfigError::without_text)?;
-    let (mut problems, mut warnings) = (Problems::new(), Vec::new());
+    let (mut diagnostics, mut warnings) = (Diagnostics::new(), Vec::new());
     for (ticket, fencing) in too_short(&checked) {
         let cause = format!(
             "ticket {ticket}: acquire-after leaves {} ms to fence after clock drift, but the plan in {FENCED_FILE} takes up to {} ms with \
@@ -45,7 +45,7 @@ pub fn check(
             // The text may have been committed while this site was down. The site votes, and does not acquire the ticket.
             warnings.push(format!("{cause}; {hint}"));
         } else {
-            problems.add(Diagnostic::of_file(directory.join(FORMATION_FILE), cause).hint(hint));
+            diagnostics.add(Diagnostic::of_file(directory.join(FORMATION_FILE), cause).hint(hint));
         }
     }
     for ticket in checked.tickets.iter().filter(|ticket| ticket.lacks_plan) {
@@ -54,11 +54,11 @@ pub fn check(
         let hint = "add the resource, or list this site in the ticket's `never`";
         match strictness {
             Strictness::Lenient => warnings.push(cause),
-            Strictness::Strict => problems.add(Diagnostic::of_file(&fenced, cause).hint(hint)),
+            Strictness::Strict => diagnostics.add(Diagnostic::of_file(&fenced, cause).hint(hint)),
         }
     }
     warnings.extend(checked.warnings);
-    problems.finish(Some(warnings))
+    diagnostics.finish(Some(warnings))
 }
 
 /// Tickets that are taken over after E + A although this site may still be fencing then.

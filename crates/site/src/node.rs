@@ -15,9 +15,7 @@ use sitegate_fence_client::wire::{Deadline, Extension, Incarnation, Name, Reason
 use sitegate_fence_client::{Client, ClientError};
 use sitegate_host::clock::duration_ns;
 use sitegate_host::errln;
-use sitegate_host::log::{
-    Log, LogFormat, {self},
-};
+use sitegate_host::log::{self, Log, LogFormat};
 use sitegate_member::peers::repeats::{Repeats, Tally};
 use sitegate_protocol::Drift;
 use sitegate_sans_io::node::{Deputy, Local, NodeRequest};

@@ -10,9 +10,7 @@ use axum::{Json, Router};
 use serde::{Deserialize, Serialize};
 use sitegate_api::ROLL_PATH;
 use sitegate_fence_client::ClientError;
-use sitegate_fence_client::roll::{
-    Answer, Reply, Report, Request, {self},
-};
+use sitegate_fence_client::roll::{self, Answer, Reply, Report, Request};
 use sitegate_member::api::ApiError;
 use sitegate_member::state::shared::Shared;
 use tokio::sync::Semaphore;

@@ -14,9 +14,7 @@ use sitegate_protocol::TicketName;
 
 use crate::api::client::client_of;
 use crate::cli::command::HowArgs;
-use crate::cli::give::{
-    GiveArgs, {self},
-};
+use crate::cli::give::{self, GiveArgs};
 use crate::terminal::ask::{Questions, is_interactive};
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;

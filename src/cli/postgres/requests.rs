@@ -17,9 +17,7 @@ use tokio::time::{Instant, sleep};
 use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
 use crate::cli::command::WaitArgs;
-use crate::cli::give::{
-    GiveArgs, {self},
-};
+use crate::cli::give::{self, GiveArgs};
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::print;

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use serde::Serialize;
 use sitegate_api::Reloaded;
-use sitegate_host::reload::{Change, Outcome, Report};
+use sitegate_host::reload::{Accepted, Change, Outcome};
 
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
@@ -44,7 +44,7 @@ impl Daemon {
 
     pub(super) fn of(name: &'static str, outcome: Outcome) -> Self {
         match outcome {
-            Outcome::Reloaded(Report { changes, pending, .. }) => {
+            Outcome::Reloaded(Accepted { changes, pending, .. }) => {
                 let (result, exit) = match (changes.is_empty(), pending.is_empty()) {
                     (_, false) => ("pending", Some(Exit::Unfinished)),
                     (false, true) => ("reloaded", None),
@@ -98,7 +98,7 @@ impl Summary {
                         None,
                     )
                 } else {
-                    Daemon::of(name, Outcome::Reloaded(Report { changes, ..Report::default() }))
+                    Daemon::of(name, Outcome::Reloaded(Accepted { changes, ..Accepted::default() }))
                 }
             }
             Err(failure) => {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use sitegate_fence_client::wire::Name;
-use sitegate_host::diagnostic::{ConfigError, Diagnostic, List, Period, Problems, Source, Spanned};
+use sitegate_host::diagnostic::{ConfigError, Diagnostic, Diagnostics, List, Period, Source, Spanned};
 use sitegate_host::instance::default_path;
 use sitegate_host::log::{Log, LogFormat, parse_filter};
 
@@ -130,7 +130,7 @@ pub fn load(path: &Path, backends: &Registry) -> Result<Config, ConfigError> {
 pub fn parse(source: &Source, backends: &Registry) -> Result<Config, ConfigError> {
     let raw: RawConfig = source.parse()?;
     let mut check =
-        Check { source, backends, problems: Problems::new(), watchdog: None, level_spans: Vec::new() };
+        Check { source, backends, diagnostics: Diagnostics::new(), watchdog: None, level_spans: Vec::new() };
     let base = source.file().parent().unwrap_or(Path::new(""));
     let state_dir = base.join(raw.state_dir.unwrap_or_else(|| default_path(DEFAULT_STATE_DIR, base)));
     let runtime_dir = base.join(raw.runtime_dir.unwrap_or_else(|| default_path(DEFAULT_RUNTIME_DIR, base)));
@@ -145,7 +145,7 @@ pub fn parse(source: &Source, backends: &Registry) -> Result<Config, ConfigError
     if raw.resource.is_empty() {
         let nothing =
             Diagnostic::of_file(source.file(), "no resource is defined, so there is nothing to fence");
-        check.problems.add(nothing.hint("add a [resource.NAME] for each ticket that this site may hold"));
+        check.diagnostics.add(nothing.hint("add a [resource.NAME] for each ticket that this site may hold"));
     }
     let resources = raw.resource.into_iter();
     let resources: BTreeMap<Name, Resource> =
@@ -172,7 +172,7 @@ pub fn parse(source: &Source, backends: &Registry) -> Result<Config, ConfigError
         text: source.text().to_owned(),
         backends: backends.clone(),
     };
-    check.problems.finish(Some(config))
+    check.diagnostics.finish(Some(config))
 }
 
 /// All users who may join a resource.
@@ -186,7 +186,7 @@ fn join_users(resources: &BTreeMap<Name, Resource>) -> Vec<u32> {
 struct Check<'a> {
     source: &'a Source,
     backends: &'a Registry,
-    problems: Problems,
+    diagnostics: Diagnostics,
     /// For the levels that rely on it.
     watchdog: Option<WatchdogConfig>,
     /// The places of the levels read so far.
@@ -195,11 +195,11 @@ struct Check<'a> {
 
 impl Check<'_> {
     fn problem(&mut self, span: Range<usize>, cause: impl Into<String>, hint: impl Into<String>) {
-        self.problems.add(Diagnostic::at(self.source, span, cause).hint(hint));
+        self.diagnostics.add(Diagnostic::at(self.source, span, cause).hint(hint));
     }
 
     fn limit(&mut self, within: &Spanned<Period>) -> Duration {
-        crate::limit(within, self.source, &mut self.problems)
+        crate::limit(within, self.source, &mut self.diagnostics)
     }
 
     fn socket(&mut self, base: &Path, written: Option<Spanned<PathBuf>>, default: PathBuf) -> PathBuf {
@@ -215,7 +215,7 @@ impl Check<'_> {
                 Some(at) => Diagnostic::at(self.source, at, cause),
                 None => Diagnostic::of_file(self.source.file(), cause),
             };
-            self.problems.add(diagnostic.hint("set `socket` to a shorter path, for example in /run"));
+            self.diagnostics.add(diagnostic.hint("set `socket` to a shorter path, for example in /run"));
         }
         socket
     }
@@ -400,7 +400,7 @@ impl Check<'_> {
         table: &Spanned<Table>,
         is_alone: bool,
     ) -> Option<Level> {
-        let mut keys = Keys::new(table, self.source, self.watchdog.as_ref(), &mut self.problems);
+        let mut keys = Keys::new(table, self.source, self.watchdog.as_ref(), &mut self.diagnostics);
         let level = driver_keys::level(table.get_ref(), &mut keys, self.backends).ok()?;
         let backend = level.driver.descriptor();
         // A restart ends the other parts too, and the other nodes of a cluster would run them for a host that they are not.
@@ -430,7 +430,7 @@ impl Check<'_> {
         }
         let table = &written.tables[0];
         let mut keys =
-            Keys::new(table, self.source, self.watchdog.as_ref(), &mut self.problems).of_hook(verb);
+            Keys::new(table, self.source, self.watchdog.as_ref(), &mut self.diagnostics).of_hook(verb);
         driver_keys::hook(table.get_ref(), &mut keys, self.backends).ok()
     }
 
@@ -438,7 +438,7 @@ impl Check<'_> {
     fn start(&mut self, written: &Written, plan: Option<&Plan>) -> Option<Hook> {
         let hook = self.hook(written, Verb::Start)?;
         if plan.is_some_and(|plan| !plan.stops(&hook.driver)) {
-            let mut keys = Keys::new(&written.tables[0], self.source, None, &mut self.problems);
+            let mut keys = Keys::new(&written.tables[0], self.source, None, &mut self.diagnostics);
             let backend = hook.driver.descriptor();
             let at = keys.span(backend.hook.map_or("within", |syntax| syntax.key));
             let cause = format!(
@@ -468,7 +468,7 @@ impl Check<'_> {
     fn tickets(&mut self, resources: &BTreeMap<Name, Resource>) {
         let mut owners = BTreeMap::new();
         let mut problem = |cause: String, hint: &str| {
-            self.problems.add(Diagnostic::of_file(self.source.file(), cause).hint(hint));
+            self.diagnostics.add(Diagnostic::of_file(self.source.file(), cause).hint(hint));
         };
         for (name, resource) in resources {
             let tickets: BTreeSet<_> = resource.cluster_tickets().collect();

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use serde::Deserialize;
-use sitegate_host::diagnostic::{Diagnostic, Period, Problems, Source, Spanned};
+use sitegate_host::diagnostic::{Diagnostic, Diagnostics, Period, Source, Spanned};
 
 /// The longest that a hook may be allowed, and that a site may stay unwilling: more is a slip of the unit.
 const HOOK_MAX: Period = Period::from_secs(3600);
@@ -77,44 +77,54 @@ struct CheckEntry {
 }
 
 impl LocalTicketEntry {
-    pub(super) fn resolve(self, source: &Source, problems: &mut Problems) -> LocalTicket {
+    pub(super) fn resolve(self, source: &Source, diagnostics: &mut Diagnostics) -> LocalTicket {
         let hold = self.check_hold.as_ref();
-        let hold = bounded(hold, CHECK_HOLD_DEFAULT, CHECK_HOLD_MAX, source, problems);
+        let hold = bounded(hold, CHECK_HOLD_DEFAULT, CHECK_HOLD_MAX, source, diagnostics);
         let (mut before_acquire, mut checks) = (None, Vec::new());
         if let Some(entry) = self.before_acquire {
             let again = entry.every.is_some();
             if let (false, Some(failures)) = (again, &entry.failures) {
                 let diagnostic = Diagnostic::at(source, failures.span(), "`failures` without `every`");
-                problems.add(
+                diagnostics.add(
                     diagnostic.hint(
                         "remove `failures`, or set `every` to repeat the check while the ticket is held",
                     ),
                 );
             }
-            let check = entry.resolve((HOOK_MAX, BEFORE_ACQUIRE_WITHIN_DEFAULT), source, problems);
+            let check = entry.resolve((HOOK_MAX, BEFORE_ACQUIRE_WITHIN_DEFAULT), source, diagnostics);
             before_acquire = Some(check.hook.clone());
             checks.extend(again.then_some(check));
         }
-        checks.extend(
-            self.check
-                .map(|check| check.resolve((CHECK_EVERY_DEFAULT, CHECK_WITHIN_DEFAULT), source, problems)),
-        );
+        checks
+            .extend(self.check.map(|check| {
+                check.resolve((CHECK_EVERY_DEFAULT, CHECK_WITHIN_DEFAULT), source, diagnostics)
+            }));
         LocalTicket { before_acquire, checks, check_hold: hold }
     }
 }
 
 impl CheckEntry {
     /// `defaults`: of `every` and `within`.
-    fn resolve(self, (every, within): (Period, Period), source: &Source, problems: &mut Problems) -> Check {
-        let every = bounded(self.every.as_ref(), every, HOOK_MAX, source, problems);
-        let within = bounded(self.within.as_ref(), within, HOOK_MAX, source, problems);
+    fn resolve(
+        self,
+        (every, within): (Period, Period),
+        source: &Source,
+        diagnostics: &mut Diagnostics,
+    ) -> Check {
+        let every = bounded(self.every.as_ref(), every, HOOK_MAX, source, diagnostics);
+        let within = bounded(self.within.as_ref(), within, HOOK_MAX, source, diagnostics);
         if within > every {
             let at = self.within.as_ref().or(self.every.as_ref()).map_or(self.command.span(), Spanned::span);
             let cause = format!("a check that may take {within:?} cannot run every {every:?}");
-            problems.add(Diagnostic::at(source, at, cause).hint("make `every` at least as long as `within`"));
+            diagnostics
+                .add(Diagnostic::at(source, at, cause).hint("make `every` at least as long as `within`"));
         }
         Check {
-            hook: Hook { command: resolve_command(self.command, source, problems), user: self.user, within },
+            hook: Hook {
+                command: resolve_command(self.command, source, diagnostics),
+                user: self.user,
+                within,
+            },
             every,
             failures: self.failures.map_or(CHECK_FAILURES_DEFAULT, Spanned::into_inner),
         }
@@ -124,7 +134,7 @@ impl CheckEntry {
 pub(super) fn resolve_command(
     written: Spanned<Vec<String>>,
     source: &Source,
-    problems: &mut Problems,
+    diagnostics: &mut Diagnostics,
 ) -> Vec<String> {
     let hint = "write the absolute path of a program and its arguments, as in [\"/etc/sitegate/db-ready\", \"--quick\"]";
     let cause = match written.get_ref().first() {
@@ -135,7 +145,7 @@ pub(super) fn resolve_command(
         Some(_) => None,
     };
     if let Some(cause) = cause {
-        problems.add(Diagnostic::at(source, written.span(), cause).hint(hint));
+        diagnostics.add(Diagnostic::at(source, written.span(), cause).hint(hint));
     }
     written.into_inner()
 }
@@ -146,13 +156,13 @@ pub(super) fn bounded(
     default: Period,
     most: Period,
     source: &Source,
-    problems: &mut Problems,
+    diagnostics: &mut Diagnostics,
 ) -> Duration {
     let Some(written) = written else { return default.get() };
     let period = *written.get_ref();
     if period.get().is_zero() || period > most {
         let hint = format!("write more than 0 and at most {most}; the default is {default}");
-        problems
+        diagnostics
             .add(Diagnostic::at(source, written.span(), format!("{period} is out of range here")).hint(hint));
     }
     period.get()

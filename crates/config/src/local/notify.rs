@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use hyper::Uri;
 use serde::Deserialize;
-use sitegate_host::diagnostic::{Diagnostic, Period, Problems, Rejected, Source, Spanned};
+use sitegate_host::diagnostic::{Diagnostic, Diagnostics, Period, Rejected, Source, Spanned};
 
 use super::hooks::{bounded, resolve_command};
 use crate::address::{Address, Host};
@@ -144,11 +144,11 @@ pub(super) struct NotifySection {
 }
 
 impl NotifySection {
-    pub(super) fn resolve(self, source: &Source, problems: &mut Problems) -> Notify {
+    pub(super) fn resolve(self, source: &Source, diagnostics: &mut Diagnostics) -> Notify {
         let base = source.file().parent().unwrap_or(Path::new(""));
         let path = |written: Option<Spanned<PathBuf>>| written.map(|path| base.join(path.into_inner()));
         let mut refuse =
-            |span, cause: &str, hint: &str| problems.add(Diagnostic::at(source, span, cause).hint(hint));
+            |span, cause: &str, hint: &str| diagnostics.add(Diagnostic::at(source, span, cause).hint(hint));
         let target = match (&self.webhook, self.webhook_file) {
             (Some(_), Some(file)) => {
                 refuse(file.span(), "both `webhook` and `webhook-file` are set", "remove one of them");
@@ -157,7 +157,7 @@ impl NotifySection {
             (Some(url), None) => match Url::checked(url.get_ref(), self.allow_http) {
                 Ok(url) => Some(Target::Url(url)),
                 Err(rejected) => {
-                    problems.add(rejected.at(source, url.span()).without_text());
+                    diagnostics.add(rejected.at(source, url.span()).without_text());
                     None
                 }
             },
@@ -175,7 +175,7 @@ impl NotifySection {
         };
         let (ca, token_file, headers_file) = (path(self.ca), path(self.token_file), path(self.headers_file));
         Notify {
-            command: self.command.map(|command| resolve_command(command, source, problems)),
+            command: self.command.map(|command| resolve_command(command, source, diagnostics)),
             webhook: target.map(|target| Webhook {
                 target,
                 ca,
@@ -183,7 +183,7 @@ impl NotifySection {
                 headers_file,
                 allow_http: self.allow_http,
             }),
-            within: bounded(self.within.as_ref(), WITHIN_DEFAULT, WITHIN_MAX, source, problems),
+            within: bounded(self.within.as_ref(), WITHIN_DEFAULT, WITHIN_MAX, source, diagnostics),
         }
     }
 }

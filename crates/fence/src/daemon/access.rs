@@ -1,18 +1,14 @@
 //! Who may connect, and what each may ask for: root, the daemon's own user and those of `allow-uid` may do everything, those whom
 //! a resource lets join may do that, and look. A reload can change both.
 
-use std::fs::{
-    Permissions, {self},
-};
+use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use sitegate_backend::config::Config;
 use sitegate_fence_client::request::Request;
-use sitegate_host::process::{
-    Process, {self},
-};
+use sitegate_host::process::{self, Process};
 use tokio::net::unix::UCred;
 use tokio::sync::watch;
 use tracing::warn;

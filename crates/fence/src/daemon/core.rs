@@ -9,9 +9,7 @@ use sitegate_backend::config::{Config, Level};
 use sitegate_backend::program::Environment;
 use sitegate_backend::{leases, on_thread, with_causes};
 use sitegate_deadman::{Directive, Leases, RunId, State};
-use sitegate_fence_client::findings::{
-    Kind, {self},
-};
+use sitegate_fence_client::findings::{self, Kind};
 use sitegate_fence_client::request::{Reply, Request, event_line, reloaded_line, reply_line};
 use sitegate_fence_client::roll;
 use sitegate_fence_client::status::{Extended, Joined, NotExtended, ResourceState, TestedResource};
@@ -20,7 +18,7 @@ use sitegate_fence_client::wire::{
 };
 use sitegate_host::few::few;
 use sitegate_host::reload::{
-    Allowance, Changes, Outcome, Report, {self as reload},
+    Accepted, Allowance, Changes, Outcome, {self as reload},
 };
 use sitegate_sans_io::fence::{ClientId, End, FenceAction, FenceReply};
 use sitegate_types::Arming;
@@ -44,9 +42,7 @@ use super::monitor::Monitor;
 use super::open_files::raise_open_files;
 use super::plan_test::test_plans;
 use super::plans::{NeedsRestart, Plans};
-use super::pump::{
-    Pump, {self},
-};
+use super::pump::{self, Pump};
 use super::queries::{EACH_MAX, Queries, Question};
 use super::requester::Requester;
 use super::resets::{Resets, is_voluntary};
@@ -58,13 +54,9 @@ use super::status::StatusSource;
 use super::status_checks::StatusChecks;
 use super::watchdog_review;
 use crate::programs::variables;
-use crate::publisher::{
-    Publisher, {self},
-};
+use crate::publisher::{self, Publisher};
 use crate::records::Records;
-use crate::store::{
-    Store, {self},
-};
+use crate::store::{self, Store};
 use crate::watchdog::WatchdogControl;
 
 const YEAR_NS: u64 = 365 * 86_400 * 1_000_000_000;
@@ -942,7 +934,7 @@ impl Core {
 /// Reloads.
 impl Core {
     /// Puts another configuration in force, and reports the differences. After an error nothing has changed.
-    pub(super) fn reload(&mut self, new: Config) -> Result<Report, NeedsRestart> {
+    pub(super) fn reload(&mut self, new: Config) -> Result<Accepted, NeedsRestart> {
         let changes = self.plans.replace(&mut self.pump, new)?;
         if let Some(site) = &self.plans.config.site {
             self.site.set(site.clone());
@@ -956,7 +948,7 @@ impl Core {
     }
 
     /// Puts the deferred changes in force that fit `leases`.
-    fn allow(&mut self, leases: &[Allowance]) -> Report {
+    fn allow(&mut self, leases: &[Allowance]) -> Accepted {
         let armed = leases.iter().filter_map(|(name, token, ms)| {
             let name = Name::new(name).ok()?;
             let state = self.pump.view(&name)?.state;

@@ -8,9 +8,7 @@ use serde::{Deserialize, Serialize};
 use sitegate_backend::config::{Config, Limits};
 use sitegate_fence_client::wire::Name;
 use sitegate_host::diagnostic::Source;
-use sitegate_host::durable::{
-    DurableError, {self},
-};
+use sitegate_host::durable::{self, DurableError};
 use sitegate_host::modes::PRIVATE_FILE;
 
 /// Private, like the accepted file: commands may hold passwords.

@@ -10,9 +10,7 @@ use sitegate_backend::{on_thread, with_causes};
 use sitegate_fence_client::findings::Kind;
 use sitegate_fence_client::status::{Found, TestedResource};
 use sitegate_fence_client::wire::Name;
-use sitegate_host::durable::{
-    DurableError, {self},
-};
+use sitegate_host::durable::{self, DurableError};
 use sitegate_host::modes::PRIVATE_FILE;
 use tokio::sync::watch;
 use tracing::warn;

@@ -17,7 +17,7 @@ use sitegate_backend::{on_thread, with_causes};
 use sitegate_deadman::State;
 use sitegate_fence_client::wire::{Name, Receipt};
 use sitegate_host::keys::LOG;
-use sitegate_host::reload::{Changes, Report, list, period};
+use sitegate_host::reload::{Accepted, Changes, list, period};
 use sitegate_sans_io::fence::ClientId;
 use tracing::{info, warn};
 
@@ -189,7 +189,7 @@ impl Plans {
     }
 
     /// `changes`, and all that is deferred.
-    pub(super) fn report(&self, pump: &Pump, changes: Changes) -> Report {
+    pub(super) fn report(&self, pump: &Pump, changes: Changes) -> Accepted {
         const OWN_LEASE: &str =
             "waits until the running lease ends, or its acquire-after is known to cover the longer plan";
         const OTHER_LEASES: &str =
@@ -234,7 +234,7 @@ impl Plans {
             }
         }
         let waits_for_leases = self.deferred.values().any(|deferred| !matches!(deferred, Pending::Gone));
-        Report { changes: changes.finish(), pending: pending.finish(), waits_for_leases }
+        Accepted { changes: changes.finish(), pending: pending.finish(), waits_for_leases }
     }
 
     /// Notes which resources keep their plan of `old_text`, the file that has just been replaced.

@@ -8,7 +8,7 @@ use sitegate_backend::config::Config;
 use sitegate_backend::{Findings, Registry, on_thread, with_causes};
 use sitegate_host::diagnostic::{ConfigError, Diagnostic};
 use sitegate_host::log::LogFilter;
-use sitegate_host::reload::{Outcome, Report, list};
+use sitegate_host::reload::{Accepted, Outcome, list};
 use sitegate_host::service::ServiceManager;
 use sitegate_sans_io::fence::ClientId;
 use tokio::sync::oneshot;
@@ -132,7 +132,7 @@ impl Reloader {
     }
 }
 
-pub(super) fn log_pending(report: &Report) {
+pub(super) fn log_pending(report: &Accepted) {
     for change in &report.pending {
         warn!("not in force yet: {change}");
     }

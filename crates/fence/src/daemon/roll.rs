@@ -19,9 +19,7 @@ use tracing::{error, warn};
 use super::findings::Findings;
 use super::pump::Pump;
 use crate::backends::nodes::file::RollFiles;
-use crate::backends::nodes::{
-    NodesBackend, {self},
-};
+use crate::backends::nodes::{self, NodesBackend};
 
 /// How long an answer waits for the disk.
 const DURABLE_WITHIN: Duration = Duration::from_secs(2);

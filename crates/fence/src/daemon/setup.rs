@@ -12,9 +12,7 @@ use sitegate_fence_client::wire::{Name, Receipt, Token};
 use sitegate_host::clock::boot_id;
 use sitegate_host::durable::DurableError;
 use sitegate_host::lock::{LockError, LockFile};
-use sitegate_host::modes::{
-    PRIVATE_DIRECTORY, PUBLIC_DIRECTORY, {self},
-};
+use sitegate_host::modes::{self, PRIVATE_DIRECTORY, PUBLIC_DIRECTORY};
 use sitegate_host::spawn::check_kernel;
 use sitegate_sans_io::FencePump;
 use tokio::sync::{Semaphore, mpsc};
@@ -45,9 +43,7 @@ use super::site_name::SiteName;
 use super::status_checks::StatusChecks;
 use crate::containment::{Containment, ContainmentError};
 use crate::guard::LOCK_FILE;
-use crate::journal::{
-    Journal, Loaded, {self},
-};
+use crate::journal::{self, Journal, Loaded};
 use crate::programs::{Places, Programs};
 use crate::publisher::Publisher;
 use crate::reboot::{Restarter, restart_machine};

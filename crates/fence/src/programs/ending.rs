@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use sitegate_backend::program::{Abort, Exited, ProgramError};
 
-use crate::keeper::Report;
+use crate::keeper::Fate;
 
 /// How a watch ended.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Ending {
-    Reported(Report),
+    Reported(Fate),
     /// The keeper was killed: by a fence, mostly.
     Died,
     Overrun(Duration),
@@ -18,15 +18,15 @@ pub(super) enum Ending {
 
 impl Ending {
     pub(super) fn succeeded(&self) -> bool {
-        *self == Self::Reported(Report::Exited(0))
+        *self == Self::Reported(Fate::Exited(0))
     }
 
     pub(super) fn judge(self, tail: String) -> Result<Exited, ProgramError> {
         let how = match self {
-            Self::Reported(Report::Exited(code)) => return Ok(Exited { code, tail }),
-            Self::Reported(Report::Signalled(signal)) => Abort::Signalled(signal),
-            Self::Reported(Report::Refused(why)) => Abort::Refused(why),
-            Self::Reported(Report::NotStarted(why)) => Abort::NotStarted(why),
+            Self::Reported(Fate::Exited(code)) => return Ok(Exited { code, tail }),
+            Self::Reported(Fate::Signalled(signal)) => Abort::Signalled(signal),
+            Self::Reported(Fate::Refused(why)) => Abort::Refused(why),
+            Self::Reported(Fate::NotStarted(why)) => Abort::NotStarted(why),
             Self::Died => Abort::Killed,
             Self::Overrun(within) => Abort::Overrun(within),
             Self::Cancelled => Abort::Cancelled,

@@ -7,10 +7,10 @@ use serde::de::DeserializeOwned;
 use toml::Spanned;
 use toml::de::{DeArray, DeTable, DeValue, Deserializer};
 
+use super::diagnostics::{ConfigError, DIAGNOSTICS_MAX, Diagnostics};
 use super::lookalike;
 use super::message::Diagnostic;
 use super::nearest::nearest;
-use super::problems::{ConfigError, DIAGNOSTICS_MAX, Problems};
 use super::rejected::Rejected;
 use super::source::Source;
 use super::tables::{covers, misplaced_key, repeated_heading, wrong_brackets};
@@ -34,18 +34,18 @@ impl Source {
     /// The slow path, after a failed parse: parses again, taking out one bad entry at a time, to report every error at once.
     fn parse_reporting_all<T: DeserializeOwned>(&self) -> Result<T, ConfigError> {
         let (mut document, syntax) = DeTable::parse_recoverable(self.text());
-        let mut problems = Problems::new();
+        let mut diagnostics = Diagnostics::new();
         for error in syntax.iter().take(DIAGNOSTICS_MAX) {
-            problems.add(self.syntax_error::<T>(error));
+            diagnostics.add(self.syntax_error::<T>(error));
         }
-        if !problems.is_empty() {
-            return problems.finish(None);
+        if !diagnostics.is_empty() {
+            return diagnostics.finish(None);
         }
         let mut taken_out = HashSet::new();
         // Each turn notes a problem or takes an entry out because of one.
         for _ in 0..2 * DIAGNOSTICS_MAX {
             let error = match T::deserialize(Deserializer::from(document.clone())) {
-                Ok(value) => return problems.finish(Some(value)),
+                Ok(value) => return diagnostics.finish(Some(value)),
                 Err(error) => error,
             };
             let mut span = error.span().unwrap_or_else(|| document.span());
@@ -53,17 +53,17 @@ impl Source {
                 .is_some_and(|field| taken_out.contains(&(span.start, field.to_owned())));
             let table = document.span();
             if let Some((diagnostic, key)) = wrong_brackets::<T>(self, document.get_ref(), &span) {
-                problems.add(diagnostic);
+                diagnostics.add(diagnostic);
                 span = key;
             } else if !follows {
-                problems.add(self.shape_error::<T>(error.message(), span.clone(), &document));
+                diagnostics.add(self.shape_error::<T>(error.message(), span.clone(), &document));
             }
             match take_out(document.get_mut(), &table, &span) {
                 Some(entry) => taken_out.insert(entry),
                 None => break,
             };
         }
-        problems.finish(None)
+        diagnostics.finish(None)
     }
 
     fn syntax_error<T: DeserializeOwned>(&self, error: &toml::de::Error) -> Diagnostic {

@@ -3,8 +3,8 @@
 use std::io;
 use std::path::Path;
 
+use super::diagnostics::ConfigError;
 use super::message::Diagnostic;
-use super::problems::ConfigError;
 use super::source::Source;
 use crate::input::read_at_most;
 

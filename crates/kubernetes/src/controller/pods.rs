@@ -9,9 +9,7 @@ use futures_util::{FutureExt, StreamExt, stream};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DeleteParams, Patch, PatchParams, Preconditions};
-use kube::runtime::watcher::{
-    Event, watcher, {self},
-};
+use kube::runtime::watcher::{self, Event, watcher};
 use kube::{Api, ResourceExt};
 use serde_json::json;
 use sitegate_backend::drivers::kubernetes::TICKET_KEY;

@@ -16,9 +16,7 @@ use prost::Message;
 use sitegate_backend::BoxFuture;
 use sitegate_backend::cluster::host_name;
 use sitegate_backend::drivers::kubernetes::CSI_DRIVER;
-use sitegate_host::modes::{
-    PRIVATE_FILE, {self},
-};
+use sitegate_host::modes::{self, PRIVATE_FILE};
 use tonic::Status;
 use tonic::server::{Grpc, UnaryService};
 use tonic_prost::ProstCodec;

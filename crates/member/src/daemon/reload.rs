@@ -16,9 +16,7 @@ use tracing::{error, info, warn};
 use super::load::{Setup, load};
 use crate::api::{AttributeSocket, Reload};
 use crate::daemon::service::Service;
-use crate::event_loop::{
-    Gone, Handle, Request, {self},
-};
+use crate::event_loop::{self, Gone, Handle, Request};
 use crate::journal::{Content, Draft, Journal, Moment, content};
 use crate::notify;
 use crate::peers::Peers;

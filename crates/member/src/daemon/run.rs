@@ -9,9 +9,7 @@ use axum::Router;
 use sitegate_config::Configuration;
 use sitegate_host::clock::{boot_id, clock_id};
 use sitegate_host::durable::DurableError;
-use sitegate_host::log::{
-    LogFilter, {self},
-};
+use sitegate_host::log::{self, LogFilter};
 use sitegate_host::modes::{PUBLIC_DIRECTORY, prepare_directory};
 use sitegate_protocol::{Nonce, Start};
 use tokio::net::TcpListener;
@@ -29,9 +27,7 @@ use super::signals::{ServiceCommand, Signals};
 use crate::api::{Api, ApiThread, AttributeSocket, Limits, Server, serve_socket};
 use crate::daemon::arguments::Arguments;
 use crate::daemon::service::Service;
-use crate::event_loop::{
-    Ended, EventLoop, Handle, Parts, Request, {self},
-};
+use crate::event_loop::{self, Ended, EventLoop, Handle, Parts, Request};
 use crate::journal::content::{Nothing, Process};
 use crate::journal::formation::{RETIRED, describe_membership};
 use crate::journal::{Content, Draft, Journal, Moment};
@@ -39,9 +35,7 @@ use crate::peers::port::{Port, listen};
 use crate::peers::{Inbox, Peers};
 use crate::problems::{DiskProbe, Monitor};
 use crate::reload::follow;
-use crate::reload::member_list::{
-    AdmitError, {self},
-};
+use crate::reload::member_list::{self, AdmitError};
 use crate::site::{SitePort, SiteWires};
 use crate::state::shared::{HostFiles, Shared};
 use crate::store::older::{heed_mark, mark_copy};

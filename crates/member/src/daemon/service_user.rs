@@ -4,9 +4,7 @@
 //! before each start and reload. The configuration stays root's, so the daemon cannot choose what it is given.
 
 use std::ffi::CStr;
-use std::fs::{
-    Permissions, {self},
-};
+use std::fs::{self, Permissions};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};

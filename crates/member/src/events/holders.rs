@@ -9,9 +9,7 @@ use sitegate_protocol::{
 };
 
 use super::account::{Begin, Cause, End, Gap, Lease, Request, author};
-use super::transfer::{
-    HANDOVER_MS_MAX, SiteOf, {self},
-};
+use super::transfer::{self, HANDOVER_MS_MAX, SiteOf};
 use crate::state::snapshot::Snapshot;
 
 /// The last lease of a ticket that a quorum is known to have chosen.

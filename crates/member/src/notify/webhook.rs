@@ -1,8 +1,6 @@
 //! Posts to the webhook of `[notify]`.
 
-use std::io::{
-    Read, {self},
-};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;

@@ -14,9 +14,7 @@ use crate::net::Resolver;
 use crate::state::live::Live;
 use crate::state::metrics::{RoundTripScale, Times};
 use crate::state::shared::Shared;
-use crate::wire::{
-    Lane, Report, VERSION_CHANGES, VERSION_CONDITIONS, {self},
-};
+use crate::wire::{self, Lane, Report, VERSION_CHANGES, VERSION_CONDITIONS};
 
 /// The file in the state directory with the last known addresses of the other members.
 const ADDRESSES_FILE: &str = "addresses.json";

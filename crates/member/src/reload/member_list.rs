@@ -7,15 +7,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use sitegate_config::{Committed, Configuration, Formation, id_map};
-use sitegate_host::durable::{
-    DurableError, {self},
-};
-use sitegate_host::format::{
-    LaterFormat, {self},
-};
-use sitegate_host::modes::{
-    PRIVATE_FILE, {self},
-};
+use sitegate_host::durable::{self, DurableError};
+use sitegate_host::format::{self, LaterFormat};
+use sitegate_host::modes::{self, PRIVATE_FILE};
 use sitegate_journal::{Content, Entry, read_all};
 use sitegate_protocol::{Durable, StandingView};
 

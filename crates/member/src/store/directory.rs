@@ -1,8 +1,6 @@
 //! Creates, opens and replaces the store in a state directory.
 
-use std::fs::{
-    File, Metadata, {self},
-};
+use std::fs::{self, File, Metadata};
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt, fchown};
 use std::path::Path;
@@ -13,9 +11,7 @@ use redb::backends::InMemoryBackend;
 use sitegate_config::Configuration;
 use sitegate_host::durable::{DurableError, sync_parent};
 use sitegate_host::lock::{LockError, LockFile};
-use sitegate_host::modes::{
-    PRIVATE_DIRECTORY, PRIVATE_FILE, {self},
-};
+use sitegate_host::modes::{self, PRIVATE_DIRECTORY, PRIVATE_FILE};
 use sitegate_protocol::Identity;
 use tracing::{info, warn};
 
@@ -23,9 +19,7 @@ use super::database::{Loaded, Store};
 use super::error::{CreateError, OpenError};
 use super::file::{FaultPoint, NO_FAULTS, StoreFile};
 use super::layout::{FILE, FILE_NEW, LOCK};
-use super::legacy::{
-    MAGIC, {self},
-};
+use super::legacy::{self, MAGIC};
 use super::owner::Owner;
 
 /// How soon to look again whether the store is free.

@@ -6,9 +6,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use sitegate_config::Configuration;
-use sitegate_host::durable::{
-    DurableError, {self},
-};
+use sitegate_host::durable::{self, DurableError};
 use sitegate_protocol::{Duty, Incarnation, Record, Store as _};
 use tracing::warn;
 

@@ -10,7 +10,7 @@ use rustls::server::NoServerSessionStorage;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ServerConfig};
 use sitegate_config::{FormationName, MemberName, TlsFiles};
-use sitegate_host::diagnostic::{ConfigError, Diagnostic, Problems};
+use sitegate_host::diagnostic::{ConfigError, Diagnostic, Diagnostics};
 use webpki::KeyUsage;
 
 use super::certificate::{CertificateReport, Fingerprint, subject_of};
@@ -39,20 +39,20 @@ impl Credentials {
     }
 
     pub(super) fn load_at(files: &TlsFiles, now: UnixTime) -> Result<Self, ConfigError> {
-        let mut problems = Problems::new();
-        let authority = problems.take(files::read_authority(&files.ca));
-        let chain = problems.take(files::read_certificates(&files.cert));
+        let mut diagnostics = Diagnostics::new();
+        let authority = diagnostics.take(files::read_authority(&files.ca));
+        let chain = diagnostics.take(files::read_certificates(&files.cert));
         let intermediates = chain.as_ref().map_or(&[][..], |chain| &chain[1..]);
         let revoked = match (&files.crl, &authority) {
             (Some(crl), Some(authority)) => {
-                problems.take(files::read_revoked(crl, &authority.anchors, intermediates))
+                diagnostics.take(files::read_revoked(crl, &authority.anchors, intermediates))
             }
             _ => Some(Vec::new()),
         };
-        let key = problems.take(files::read_key(&files.key));
-        let own = chain.zip(key).and_then(|(chain, key)| problems.take(pair(files, chain, &key)));
+        let key = diagnostics.take(files::read_key(&files.key));
+        let own = chain.zip(key).and_then(|(chain, key)| diagnostics.take(pair(files, chain, &key)));
         let (Some(authority), Some(revoked), Some((key, subject))) = (authority, revoked, own) else {
-            return problems.finish(None);
+            return diagnostics.finish(None);
         };
         let (revoked, revocation_lists) = revoked.into_iter().unzip();
         let trust = Trust {
@@ -61,7 +61,7 @@ impl Credentials {
             formation: subject.formation.clone(),
             strict_expiry: files.strict_expiry,
         };
-        problems.take(check_own(files, &trust, &key, &subject, now));
+        diagnostics.take(check_own(files, &trust, &key, &subject, now));
         let own = key.cert.first().map(|certificate| CertificateReport::of(subject.to_string(), certificate));
         let authority = authority
             .certificates
@@ -69,8 +69,8 @@ impl Credentials {
             .chain(&key.cert[1..])
             .map(|certificate| CertificateReport::of("ca".to_owned(), certificate));
         let reports: Result<Vec<_>, _> = own.into_iter().chain(authority).collect();
-        let reports = problems.take(reports.map_err(|error| error.of_file(&files.cert).into()));
-        problems.finish(reports.map(|reports| Self {
+        let reports = diagnostics.take(reports.map_err(|error| error.of_file(&files.cert).into()));
+        diagnostics.finish(reports.map(|reports| Self {
             subject,
             reports,
             revocation_lists,

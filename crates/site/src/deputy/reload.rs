@@ -8,10 +8,8 @@ use sitegate_config::keys::TLS;
 use sitegate_config::{Configuration, compare_formations};
 use sitegate_host::keys::LOG;
 use sitegate_host::log::LogFilter;
-use sitegate_host::modes::{
-    PRIVATE_FILE, PUBLIC_DIRECTORY, {self},
-};
-use sitegate_host::reload::{Changes, DEPUTY_SOCKET, Outcome, Report, Request, ask, list};
+use sitegate_host::modes::{self, PRIVATE_FILE, PUBLIC_DIRECTORY};
+use sitegate_host::reload::{Accepted, Changes, DEPUTY_SOCKET, Outcome, Request, ask, list};
 use sitegate_member::net::Resolver;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
@@ -96,7 +94,7 @@ impl Reloader {
         }
     }
 
-    fn take(&self, new: Configuration) -> Result<Report, String> {
+    fn take(&self, new: Configuration) -> Result<Accepted, String> {
         // The certificates must be usable.
         Line::new(&self.directory, &new, &self.resolver).map_err(|error| error.to_string())?;
         let old = self.configuration.borrow().clone();
@@ -116,7 +114,7 @@ impl Reloader {
         LOG.compare(&mut changes, "", &o.log, &n.log);
         self.filter.change(&n.log);
         self.configuration.send_replace(new);
-        Ok(Report { changes: changes.finish(), ..Report::default() })
+        Ok(Accepted { changes: changes.finish(), ..Accepted::default() })
     }
 
     /// Tells this node's fence daemon how much time the leases leave, as the active node knows them.

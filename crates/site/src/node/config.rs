@@ -10,12 +10,8 @@ use sitegate_config::{Address, DEPUTY_FILE, FENCE_SOCKET_DEFAULT, TlsFiles};
 use sitegate_fence_client::roll::Node;
 use sitegate_host::clock::boot_id;
 use sitegate_host::diagnostic::{ConfigError, Diagnostic, List, Source};
-use sitegate_host::durable::{
-    DurableError, {self},
-};
-use sitegate_host::modes::{
-    PRIVATE_DIRECTORY, {self},
-};
+use sitegate_host::durable::{self, DurableError};
+use sitegate_host::modes::{self, PRIVATE_DIRECTORY};
 
 /// The unit of the deputy may write there.
 const STATE_DIR_DEFAULT: &str = "/var/lib/sitegate";

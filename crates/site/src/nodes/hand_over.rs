@@ -12,8 +12,8 @@ use sitegate_host::clock::boot_id;
 use sitegate_host::durable::DurableError;
 use sitegate_member::store::older::{mark_older, marked, unmark};
 use sitegate_member::store::{
-    CommitError, CommitProof, CommitProofError, Loaded, OpenError, Owner, open_once_free,
-    withdraw_commit_proof, {self},
+    self, CommitError, CommitProof, CommitProofError, Loaded, OpenError, Owner, open_once_free,
+    withdraw_commit_proof,
 };
 use sitegate_protocol::{Duty, Record, Store as _};
 use tokio::task::spawn_blocking;

@@ -14,9 +14,7 @@ use sitegate_backend::{Findings, LevelSpans, with_causes};
 use sitegate_host::diagnostic::{Diagnostic, Source};
 
 use super::here::Here;
-use super::metadata::{
-    Metadata, {self},
-};
+use super::metadata::{self, Metadata};
 use super::options::Options;
 
 mod options;

@@ -15,9 +15,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
-use super::action::{
-    Action, {self},
-};
+use super::action::{self, Action};
 use super::options::Options;
 
 /// On whose behalf agents are run.

@@ -6,9 +6,7 @@ use std::path::{Path, PathBuf};
 
 use sitegate_backend::drivers::agent::{usable_name, usable_value};
 
-use crate::backends::secret_file::{
-    SecretFileError, {self},
-};
+use crate::backends::secret_file::{self, SecretFileError};
 
 /// Options out of a file. They may be secret: nothing shows their values.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -80,9 +78,7 @@ impl fmt::Debug for Options {
 
 #[cfg(test)]
 mod tests {
-    use std::fs::{
-        Permissions, {self},
-    };
+    use std::fs::{self, Permissions};
     use std::os::unix::fs::PermissionsExt;
 
     use rustix::fs::{CWD, Mode};

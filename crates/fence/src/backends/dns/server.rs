@@ -1,8 +1,6 @@
 //! Signed queries and updates on one TCP connection to a zone's primary server.
 
-use std::io::{
-    Read, Write, {self},
-};
+use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 

@@ -5,13 +5,9 @@ use std::path::PathBuf;
 
 use sitegate_backend::config::Config;
 use sitegate_host::clock::boot_id;
-use sitegate_host::durable::{
-    DurableError, {self},
-};
+use sitegate_host::durable::{self, DurableError};
 use sitegate_host::format;
-use sitegate_host::modes::{
-    PRIVATE_DIRECTORY, PRIVATE_FILE, {self},
-};
+use sitegate_host::modes::{self, PRIVATE_DIRECTORY, PRIVATE_FILE};
 use sitegate_types::roll::StoredRoll;
 
 /// The first line is this and the format. JSON follows.

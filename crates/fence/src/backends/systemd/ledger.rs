@@ -11,9 +11,7 @@ use std::{fs, io};
 
 use sitegate_backend::drivers::systemd::kind;
 use sitegate_fence_client::wire::Name;
-use sitegate_host::durable::{
-    DurableError, {self},
-};
+use sitegate_host::durable::{self, DurableError};
 
 use super::error::SystemdError;
 use super::members::Unit;

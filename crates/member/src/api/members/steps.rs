@@ -13,9 +13,7 @@ use sitegate_protocol::{
 };
 use tokio::time::{Instant, sleep};
 
-use super::obstacles::{
-    Blocked, survives, tolerance, {self},
-};
+use super::obstacles::{self, Blocked, survives, tolerance};
 use crate::api::commands::LOOK_EVERY;
 use crate::api::series::{Series, Stop};
 use crate::api::state::Observed;

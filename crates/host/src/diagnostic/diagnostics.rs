@@ -45,9 +45,9 @@ impl std::error::Error for ConfigError {}
 /// Collects diagnostics while a configuration is checked.
 #[derive(Debug, Default)]
 #[must_use = "problems that are dropped are never shown"]
-pub struct Problems(Vec<Diagnostic>);
+pub struct Diagnostics(Vec<Diagnostic>);
 
-impl Problems {
+impl Diagnostics {
     /// None yet.
     pub fn new() -> Self {
         Self::default()
@@ -108,11 +108,11 @@ mod tests {
     #[test]
     fn sorts_and_bounds() {
         let source = Source::new("f.toml", "\n".repeat(100));
-        let mut problems = Problems::new();
+        let mut diagnostics = Diagnostics::new();
         for at in (0..100).rev() {
-            problems.add(Diagnostic::at(&source, at..at, "no"));
+            diagnostics.add(Diagnostic::at(&source, at..at, "no"));
         }
-        let error = problems.finish(Some(())).unwrap_err();
+        let error = diagnostics.finish(Some(())).unwrap_err();
         assert_eq!(error.diagnostics().len(), DIAGNOSTICS_MAX);
         assert_eq!(error.diagnostics()[0].line_column(), Some((1, 1)));
     }

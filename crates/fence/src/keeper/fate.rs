@@ -4,7 +4,7 @@ use std::fmt;
 
 /// How a program went.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Report {
+pub enum Fate {
     /// It was not started because the lease does not stand; why.
     Refused(String),
     /// It could not be started; why.
@@ -15,7 +15,7 @@ pub enum Report {
     Signalled(i32),
 }
 
-impl Report {
+impl Fate {
     /// From the line that `Display` writes.
     #[must_use]
     pub fn parse(line: &str) -> Option<Self> {
@@ -30,7 +30,7 @@ impl Report {
     }
 }
 
-impl fmt::Display for Report {
+impl fmt::Display for Fate {
     /// One line, whatever the texts hold, without its end.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -53,16 +53,16 @@ mod tests {
     #[test]
     fn comes_back_from_its_line() {
         for report in [
-            Report::Refused("a b".to_owned()),
-            Report::NotStarted("x".to_owned()),
-            Report::Exited(3),
-            Report::Signalled(9),
+            Fate::Refused("a b".to_owned()),
+            Fate::NotStarted("x".to_owned()),
+            Fate::Exited(3),
+            Fate::Signalled(9),
         ] {
-            assert_eq!(Report::parse(&format!("{report}\n")), Some(report));
+            assert_eq!(Fate::parse(&format!("{report}\n")), Some(report));
         }
-        assert_eq!(Report::NotStarted("a\nb".to_owned()).to_string(), "not-started a b");
+        assert_eq!(Fate::NotStarted("a\nb".to_owned()).to_string(), "not-started a b");
         for garbage in ["", "exited", "exited x", "hello world"] {
-            assert_eq!(Report::parse(garbage), None);
+            assert_eq!(Fate::parse(garbage), None);
         }
     }
 }

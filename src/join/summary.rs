@@ -11,7 +11,7 @@ use crate::terminal::output::{print, print_json};
 
 /// The result of `join`; of a dry run, what it would be.
 #[derive(Debug, Default, Serialize)]
-pub(super) struct Report {
+pub(super) struct Summary {
     pub(super) formation: String,
     pub(super) member: String,
     pub(super) role: String,
@@ -27,7 +27,7 @@ pub(super) struct Report {
     pub(super) warnings: Vec<String>,
 }
 
-impl Report {
+impl Summary {
     pub(super) fn warn(&mut self, warning: String) {
         errln!("warning: {}", one_line(&warning));
         self.warnings.push(warning);

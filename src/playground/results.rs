@@ -8,7 +8,7 @@ use sitegate_verify::{UNCERTAINTY_DEFAULT, read, verify};
 
 /// The verdict on one scenario, with its figures. One line of `--json`; `docs/cli.md` lists the fields.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(super) struct Report {
+pub(super) struct Results {
     pub(super) scenario: String,
     pub(super) ok: bool,
     pub(super) grant_ms: Option<u64>,
@@ -21,7 +21,7 @@ pub(super) struct Report {
     pub(super) why: Option<String>,
 }
 
-impl Report {
+impl Results {
     /// Adds what the journals of these members show, now that nobody writes them any more. A scenario whose journals show an
     /// overlap, or cannot be used, has not held.
     pub(super) fn add_journals(&mut self, journals: &[String]) {
@@ -41,7 +41,7 @@ impl Report {
     }
 }
 
-impl fmt::Display for Report {
+impl fmt::Display for Results {
     /// The figures and the verdict, each line with a newline.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ms = |ms: Option<String>| ms.map_or_else(|| "-".to_owned(), |ms| format!("{ms} ms"));
