@@ -4,11 +4,12 @@ use std::path::Path;
 
 use sitegate_config::{Configuration, FENCED_FILE, directory_of};
 use sitegate_fence::backends::nodes::file::RollFiles;
+use sitegate_host::causes::with_causes;
 use sitegate_host::errln;
 use sitegate_member::store::FILE;
 
 use crate::terminal::exit::Exit;
-use crate::terminal::failure::{Failure, with_causes};
+use crate::terminal::failure::Failure;
 
 /// Call it before the store is created. A member that has a store and no roll has lost its roll, and must not get an empty one.
 pub(crate) fn create_for_new_member(path: &Path, member: &Configuration) -> Result<(), Failure> {

@@ -11,6 +11,7 @@ use rustix::fs::{Access, access};
 use rustix::io::Errno;
 use sitegate_api::{Client, Connect, Connecting, Connection, Error};
 use sitegate_config::{Address, Configuration, attribute_socket};
+use sitegate_host::causes::with_causes;
 use sitegate_member::net::Resolver;
 use sitegate_member::tls::{Credentials, Service, call, explain, is_tls};
 use sitegate_site::seat::{SeatCallError, WayToSeat};
@@ -18,7 +19,7 @@ use tokio::net::UnixStream;
 
 use super::place::Place;
 use crate::terminal::exit::Exit;
-use crate::terminal::failure::{Failure, with_causes};
+use crate::terminal::failure::Failure;
 
 /// How long a member may take to accept a connection. Looking up its name takes as long as the host's resolver allows.
 const CONNECT_MAX: Duration = Duration::from_secs(5);

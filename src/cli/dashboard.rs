@@ -4,13 +4,14 @@ use std::path::Path;
 
 use sitegate_config::{Configuration, TlsFiles};
 use sitegate_dashboard::{Dashboard, Fallback, Members, Mode, StartError};
+use sitegate_host::causes::with_causes;
 use sitegate_host::errln;
 use sitegate_member::tls::Credentials;
 
 use crate::api::client::client_of;
 use crate::api::place::{Place, PlaceArgs};
 use crate::terminal::exit::Exit;
-use crate::terminal::failure::{Failure, with_causes};
+use crate::terminal::failure::Failure;
 use crate::terminal::output;
 
 const EXAMPLES: &str = "\

@@ -10,6 +10,7 @@ use sitegate_fence_client::client::{Client as Fenced, ClientError};
 use sitegate_fence_client::roll;
 use sitegate_fence_client::status::{Found, ResourceStatus, TestedLevel, TestedResource};
 use sitegate_fence_client::wire::Name;
+use sitegate_host::causes::with_causes;
 use sitegate_host::errln;
 use sitegate_host::text::one_line;
 
@@ -17,7 +18,7 @@ use crate::api::client::client_of;
 use crate::api::place::{PlaceArgs, fence_socket};
 use crate::api::view::read;
 use crate::terminal::exit::Exit;
-use crate::terminal::failure::{Failure, with_causes};
+use crate::terminal::failure::Failure;
 use crate::terminal::output::{print, print_json, print_json_line};
 
 mod canary;

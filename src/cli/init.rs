@@ -4,12 +4,13 @@ use std::path::PathBuf;
 
 use clap::Args;
 use sitegate_config::{Configuration, DIRECTORY_DEFAULT};
+use sitegate_host::causes::with_causes;
 use sitegate_member::daemon::init::{InitError, init_once};
 use sitegate_member::store::CreateError;
 
 use crate::api::place::CONFIG_VARIABLE;
 use crate::terminal::exit::Exit;
-use crate::terminal::failure::{Failure, with_causes};
+use crate::terminal::failure::Failure;
 use crate::terminal::output::print;
 
 /// `sitegate init`.

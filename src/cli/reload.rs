@@ -12,6 +12,7 @@ use sitegate_config::timing::FencingBudget;
 use sitegate_config::{Configuration, Takeover};
 use sitegate_fence_client::Client as Fenced;
 use sitegate_fence_client::status::{ResourceState, Status};
+use sitegate_host::causes::with_causes;
 use sitegate_host::diagnostic::Period;
 use sitegate_host::errln;
 use sitegate_host::reload::{Accepted, DEPUTY_SOCKET, Outcome, Request, ask};
@@ -22,7 +23,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::api::client::client_of;
 use crate::api::place::{Place, PlaceArgs, deputy_directory, directory, fence_socket};
 use crate::terminal::exit::Exit;
-use crate::terminal::failure::{Failure, with_causes};
+use crate::terminal::failure::Failure;
 
 mod summary;
 

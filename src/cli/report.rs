@@ -11,6 +11,7 @@ use jiff::tz::TimeZone;
 use serde_json::Value;
 use sitegate_api::{Client, Error, MetricsQuery, Status, StatusQuery, Story, StoryQuery};
 use sitegate_config::{Configuration, FENCED_FILE, FORMATION_FILE, Local, MEMBER_FILE};
+use sitegate_host::causes::with_causes;
 use sitegate_host::diagnostic::{ConfigError, Diagnostic, Source};
 use sitegate_host::errln;
 use sitegate_host::text::one_line;
@@ -22,7 +23,7 @@ use tokio::time::timeout;
 use super::history::{line_in, story};
 use crate::api::client::client_of;
 use crate::api::place::{Place, PlaceArgs};
-use crate::terminal::failure::{Failure, with_causes};
+use crate::terminal::failure::Failure;
 use crate::terminal::output::print;
 
 mod archive;

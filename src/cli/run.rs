@@ -11,12 +11,13 @@ use std::time::Duration;
 use rustix::process::Signal;
 use sitegate_client::{Name, Tenure, Watch, WatchError};
 use sitegate_fence_client::{Client, ClientError};
+use sitegate_host::causes::with_causes;
 use sitegate_host::errln;
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::api::place::fence_socket;
 use crate::terminal::exit::Exit;
-use crate::terminal::failure::{Failure, with_causes};
+use crate::terminal::failure::Failure;
 use crate::terminal::progress::Waiting;
 
 mod args;

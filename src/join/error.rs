@@ -4,8 +4,10 @@ use std::error::Error;
 use std::fmt::Display;
 use std::io;
 
+use sitegate_host::causes::with_causes;
+
 use crate::terminal::exit::Exit;
-use crate::terminal::failure::{Failure, with_causes};
+use crate::terminal::failure::Failure;
 
 /// The hint for a failure that leaves nothing to undo.
 pub(super) const REPEAT: &str = "correct this, and repeat the command";

@@ -1,10 +1,10 @@
 //! Why a command did not do what was asked: what to print, and how to exit.
 
-use std::fmt;
-use std::io;
 use std::time::Duration;
+use std::{fmt, io};
 
 use sitegate_api::RefusalCode;
+use sitegate_host::causes::with_causes;
 use sitegate_host::diagnostic::{ConfigError, Rejected};
 
 use super::exit::Exit;

@@ -10,7 +10,6 @@
 
 mod attempt;
 mod backend;
-mod causes;
 mod check;
 pub mod cluster;
 pub mod config;
@@ -30,7 +29,6 @@ mod verb;
 
 pub use attempt::Attempt;
 pub use backend::{Backend, Health, Outcome, Presence, found};
-pub use causes::with_causes;
 pub use check::{CheckContext, Findings, LevelSpans, Usage};
 pub use cluster::{Cluster, Roster};
 pub use driver::{AnyDriver, Driver, Entry};

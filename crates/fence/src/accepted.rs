@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf, absolute};
 
 use serde::{Deserialize, Serialize};
 use sitegate_backend::config::{Config, DEFAULT_RUNTIME_DIR, parse};
-use sitegate_backend::{Registry, leases, with_causes};
+use sitegate_backend::{Registry, leases};
+use sitegate_host::causes::with_causes;
 use sitegate_host::clock::boot_id;
 use sitegate_host::diagnostic::{FILE_BYTES_MAX, Source};
 use sitegate_host::durable::{self, DurableError};

@@ -9,8 +9,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use sitegate_backend::config::Config;
-use sitegate_backend::with_causes;
 use sitegate_fence_client::findings::HEARTBEAT;
+use sitegate_host::causes::with_causes;
 use sitegate_host::clock::{Alarm, boot_ns, raw_ns};
 use sitegate_host::log::LogFilter;
 use sitegate_host::reload::Changes;

@@ -24,7 +24,7 @@ use rustix::process::{
 };
 use rustix::time::Timespec;
 use sitegate_backend::leases::may_exec;
-use sitegate_backend::with_causes;
+use sitegate_host::causes::with_causes;
 use sitegate_host::cgroup::Cgroup;
 use sitegate_host::process;
 use sitegate_host::spawn::{start_as, why_not_started};

@@ -7,8 +7,8 @@ use std::time::Duration;
 use std::{io, thread};
 
 use sitegate_backend::leases::Published;
-use sitegate_backend::with_causes;
 use sitegate_deadman::Changes;
+use sitegate_host::causes::with_causes;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tracing::warn;
 
@@ -103,11 +103,12 @@ fn serve(mut leases: Published, queue: &mpsc::Receiver<Job>, tell: &UnboundedSen
 mod tests {
     use std::fs;
 
+    use sitegate_backend::leases;
+    use sitegate_backend::leases::fixture::lease;
     use sitegate_deadman::{Deadman, Record, Schedule};
     use sitegate_fence_client::wire::{Activity, Boot, Deadline, Name, Raw, Token};
 
     use super::*;
-    use sitegate_backend::leases::{self, fixture::lease};
 
     #[tokio::test]
     async fn what_could_not_be_published_is_published_with_the_next() {

@@ -4,8 +4,8 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 use std::{io, thread};
 
-use sitegate_backend::with_causes;
 use sitegate_deadman::{Save, Saved, Unsaved};
+use sitegate_host::causes::with_causes;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tracing::warn;
 

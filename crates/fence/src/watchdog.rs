@@ -9,8 +9,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use sitegate_backend::{WatchdogConfig, with_causes};
+use sitegate_backend::WatchdogConfig;
 use sitegate_fence_client::wire::Name;
+use sitegate_host::causes::with_causes;
 use sitegate_host::clock::{boot_ns, duration_ns};
 use tokio::time::Instant;
 use tracing::{error, info, warn};

@@ -1,6 +1,7 @@
 //! What the sitegate daemons need of the machine: clocks, durable files, running programs with a time limit and killing
 //! all of them, and configuration errors that help. Linux only.
 
+pub mod causes;
 pub mod cgroup;
 pub mod clock;
 pub mod console;

@@ -4,7 +4,7 @@ use std::error::Error;
 use std::process::ExitCode;
 
 use clap::Parser;
-use sitegate_backend::with_causes;
+use sitegate_host::causes::with_causes;
 use sitegate_host::errln;
 use sitegate_host::log::{self, Log, LogFormat};
 use tokio::signal::unix::{Signal, SignalKind, signal};

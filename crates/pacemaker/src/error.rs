@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sitegate_backend::with_causes;
 use sitegate_fence_client::wire::Name;
+use sitegate_host::causes::with_causes;
 use sitegate_host::durable::DurableError;
 use sitegate_host::spawn::SpawnError;
 

@@ -22,11 +22,11 @@ pub(crate) enum Error {
     Full,
     #[error("{0} does not answer")]
     Silent(&'static str),
-    #[error("PostgreSQL: {}", sitegate_backend::with_causes(.0))]
+    #[error("PostgreSQL: {}", sitegate_host::causes::with_causes(.0))]
     Sql(#[from] tokio_postgres::Error),
     #[error("cannot understand {what}: {text:?}")]
     Unexpected { what: &'static str, text: String },
-    #[error("cannot reach sitegated: {}", sitegate_backend::with_causes(.0))]
+    #[error("cannot reach sitegated: {}", sitegate_host::causes::with_causes(.0))]
     Member(#[from] sitegate_api::Error),
     #[error("the quorum refused to store an attribute: {text}")]
     Refused { code: RefusalCode, text: String },

@@ -7,12 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::StatusCode;
-use sitegate_backend::{leases, with_causes};
+use sitegate_backend::leases;
 use sitegate_fence_client::request::{Reply, Request};
 use sitegate_fence_client::roll::{Node, Standing};
 use sitegate_fence_client::status::{ResourceState, Status};
 use sitegate_fence_client::wire::{Deadline, Extension, Incarnation, Name, Reason, Span, Token, Whose};
 use sitegate_fence_client::{Client, ClientError};
+use sitegate_host::causes::with_causes;
 use sitegate_host::clock::duration_ns;
 use sitegate_host::errln;
 use sitegate_host::log::{self, Log, LogFormat};

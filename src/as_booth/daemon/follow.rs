@@ -4,6 +4,7 @@ use std::path::Path;
 
 use sitegate_booth::{Conf, HostFiles, follow};
 use sitegate_config::{Configuration, FORMATION_FILE, MEMBER_FILE};
+use sitegate_host::causes::with_causes;
 use sitegate_host::diagnostic::Source;
 use sitegate_host::durable;
 
@@ -12,7 +13,7 @@ use super::settings::Settings;
 use super::units::{systemctl, unit};
 use crate::as_booth::log;
 use crate::terminal::exit::Exit;
-use crate::terminal::failure::{Failure, with_causes};
+use crate::terminal::failure::Failure;
 
 /// Takes over what booth.conf says by now, and tells whether anything has changed. The member has still to read it.
 ///

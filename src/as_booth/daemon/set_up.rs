@@ -5,6 +5,7 @@ use std::path::Path;
 
 use sitegate_booth::{Choices, import};
 use sitegate_config::{Configuration, FORMATION_FILE, Formation, MEMBER_FILE};
+use sitegate_host::causes::with_causes;
 use sitegate_host::diagnostic::Source;
 use sitegate_host::durable;
 use sitegate_host::lock::LockError;
@@ -18,7 +19,7 @@ use super::settings::Settings;
 use crate::as_booth::log;
 use crate::pki::{Authority, Hosts, MEMBER_DAYS};
 use crate::terminal::exit::Exit;
-use crate::terminal::failure::{Failure, with_causes};
+use crate::terminal::failure::Failure;
 
 /// Makes what this host's member needs, unless it is there or is not to be made.
 ///

@@ -10,11 +10,12 @@ use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal, set
 use sitegate_client::Name;
 use sitegate_fence_client::status::Joined;
 use sitegate_fence_client::{Client, ClientError};
+use sitegate_host::causes::with_causes;
 use tokio::time::timeout;
 
 use super::refusal::{ANSWER_MAX, refused};
 use crate::terminal::exit::Exit;
-use crate::terminal::failure::{Failure, with_causes};
+use crate::terminal::failure::Failure;
 
 /// `sitegate run-joined`.
 #[derive(Debug, Args)]

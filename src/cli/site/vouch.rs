@@ -2,11 +2,12 @@
 
 use clap::Args;
 use sitegate_config::Configuration;
+use sitegate_host::causes::with_causes;
 use sitegate_member::store::older::{OlderError, vouch};
 
 use super::join::HereArgs;
 use crate::terminal::exit::Exit;
-use crate::terminal::failure::{Failure, with_causes};
+use crate::terminal::failure::Failure;
 use crate::terminal::output::print;
 
 /// `sitegate site vouch`.

@@ -4,7 +4,7 @@ use std::error::Error;
 use std::io;
 use std::path::PathBuf;
 
-use crate::causes::with_causes;
+use sitegate_host::causes::with_causes;
 
 /// Why [`Runner::adopt`](super::Runner::adopt) has failed.
 #[derive(Debug, thiserror::Error)]

@@ -4,9 +4,8 @@ use std::error::Error;
 use std::time::Duration;
 use std::{fmt, io};
 
+use sitegate_host::causes::with_causes;
 use sitegate_host::sweep::NotSwept;
-
-use crate::causes::with_causes;
 
 /// A program that has run to its end.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -14,9 +14,10 @@ use sitegate_backend::drivers::dns::Dns;
 use sitegate_backend::program::OWN_PROGRAM;
 use sitegate_backend::{
     Attempt, Backend, BackendError, BoxFuture, CheckContext, Machine, Outcome, Settings, Usage, Verb, found,
-    on_thread, report_by, with_causes,
+    on_thread, report_by,
 };
 use sitegate_fence_client::status::Found;
+use sitegate_host::causes::with_causes;
 use tracing::info;
 
 mod error;

@@ -5,9 +5,10 @@ use std::path::Path;
 use sitegate_backend::drivers::watchdog::Watchdog;
 use sitegate_backend::{
     Attempt, Backend, BackendError, BoxFuture, CheckContext, Findings, LevelSpans, Machine, Outcome,
-    WatchdogConfig, with_causes,
+    WatchdogConfig,
 };
 use sitegate_fence_client::status::Found;
+use sitegate_host::causes::with_causes;
 use sitegate_host::diagnostic::Diagnostic;
 
 use crate::watchdog::device::{WatchdogError, describe, holder};

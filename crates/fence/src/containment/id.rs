@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use sitegate_backend::with_causes;
+use sitegate_host::causes::with_causes;
 use sitegate_host::durable::{self, DurableError};
 
 /// The id of this state directory, made up once.

@@ -8,8 +8,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use sitegate_backend::{on_thread, with_causes};
+use sitegate_backend::on_thread;
 use sitegate_fence_client::wire::Name;
+use sitegate_host::causes::with_causes;
 use sitegate_host::clock::boot_id;
 use sitegate_host::durable::{self, DurableError};
 use sitegate_host::format;

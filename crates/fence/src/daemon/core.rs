@@ -7,7 +7,7 @@ use std::time::Duration;
 use sitegate_backend::cluster::ClusterEvent;
 use sitegate_backend::config::{Config, Level};
 use sitegate_backend::program::Environment;
-use sitegate_backend::{leases, on_thread, with_causes};
+use sitegate_backend::{leases, on_thread};
 use sitegate_deadman::{Directive, Leases, RunId, State};
 use sitegate_fence_client::findings::{self, Kind};
 use sitegate_fence_client::request::{Reply, Request, event_line, reloaded_line, reply_line};
@@ -16,6 +16,7 @@ use sitegate_fence_client::status::{Extended, Joined, NotExtended, ResourceState
 use sitegate_fence_client::wire::{
     Activity, CohortId, Deadline, Extension, Incarnation, Name, Notice, Now, Reason, Refusal, Token, Whose,
 };
+use sitegate_host::causes::with_causes;
 use sitegate_host::few::few;
 use sitegate_host::reload::{
     Accepted, Allowance, Changes, Outcome, {self as reload},

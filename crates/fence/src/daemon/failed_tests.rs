@@ -6,10 +6,11 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use sitegate_backend::config::{Config, Plan};
-use sitegate_backend::{on_thread, with_causes};
+use sitegate_backend::on_thread;
 use sitegate_fence_client::findings::Kind;
 use sitegate_fence_client::status::{Found, TestedResource};
 use sitegate_fence_client::wire::Name;
+use sitegate_host::causes::with_causes;
 use sitegate_host::durable::{self, DurableError};
 use sitegate_host::modes::PRIVATE_FILE;
 use tokio::sync::watch;

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::io;
 use std::time::{Duration, Instant};
 
-use sitegate_backend::with_causes;
 use sitegate_fence_client::request::Reply;
 use sitegate_fence_client::wire::Refusal;
+use sitegate_host::causes::with_causes;
 use sitegate_host::process::{self, Process};
 use tracing::warn;
 

@@ -9,10 +9,11 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use sitegate_backend::Roster;
 use sitegate_backend::program::OWN_PROGRAM;
-use sitegate_backend::{Roster, with_causes};
 use sitegate_deadman::Leases;
 use sitegate_fence_client::wire::{Name, Token};
+use sitegate_host::causes::with_causes;
 use sitegate_host::durable::{self, DurableError};
 use sitegate_mutant::planted;
 use tracing::{error, info, warn};
@@ -123,11 +124,11 @@ pub(super) fn restarted(boots: &Boots, boot_id: &str) -> BTreeMap<Name, Token> {
 mod tests {
     use std::sync::Arc;
 
+    use sitegate_backend::leases::fixture::lease;
     use sitegate_deadman::Record;
     use sitegate_fence_client::wire::{Activity, Boot, Deadline, Now, Proof, Raw, Reason, Receipt};
 
     use super::*;
-    use sitegate_backend::leases::fixture::lease;
 
     fn db() -> Name {
         Name::new("db").unwrap()

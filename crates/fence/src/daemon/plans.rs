@@ -13,9 +13,10 @@ use std::time::Duration;
 
 use sitegate_backend::config::keys::FENCED;
 use sitegate_backend::config::{Config, Hook, Join, Limits, Plan, ROSTER_TABLE, Resource};
-use sitegate_backend::{on_thread, with_causes};
+use sitegate_backend::on_thread;
 use sitegate_deadman::State;
 use sitegate_fence_client::wire::{Name, Receipt};
+use sitegate_host::causes::with_causes;
 use sitegate_host::keys::LOG;
 use sitegate_host::reload::{Accepted, Changes, list, period};
 use sitegate_sans_io::fence::ClientId;

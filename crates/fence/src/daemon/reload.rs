@@ -5,7 +5,8 @@ use std::mem;
 use std::path::{Path, PathBuf};
 
 use sitegate_backend::config::Config;
-use sitegate_backend::{Findings, Registry, on_thread, with_causes};
+use sitegate_backend::{Findings, Registry, on_thread};
+use sitegate_host::causes::with_causes;
 use sitegate_host::diagnostic::{ConfigError, Diagnostic};
 use sitegate_host::log::LogFilter;
 use sitegate_host::reload::{Accepted, Outcome, list};

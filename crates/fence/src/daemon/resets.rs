@@ -8,9 +8,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use serde::{Deserialize, Serialize};
-use sitegate_backend::{on_thread, with_causes};
+use sitegate_backend::on_thread;
 use sitegate_fence_client::findings::Kind;
 use sitegate_fence_client::wire::{Name, Reason, Token};
+use sitegate_host::causes::with_causes;
 use sitegate_host::durable;
 use sitegate_host::modes::PRIVATE_FILE;
 use tracing::warn;

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sitegate_backend::config::Config;
-use sitegate_backend::{BoxFuture, leases, on_thread, with_causes};
+use sitegate_backend::{BoxFuture, leases, on_thread};
 use sitegate_deadman::State;
 use sitegate_fence_client::findings::Kind;
 use sitegate_fence_client::roll::{Reply, Report, Tenure};
 use sitegate_fence_client::wire::{Activity, Name, Now, Span};
+use sitegate_host::causes::with_causes;
 use sitegate_host::clock::duration_ns;
 use sitegate_sans_io::roll::{NODES_MAX, Roll};
 use tokio::sync::watch;

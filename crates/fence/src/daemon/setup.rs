@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use sitegate_backend::cluster::{ClusterSetup, Notify};
 use sitegate_backend::config::{Config, ContainmentChoice, Resource};
-use sitegate_backend::{leases, with_causes};
+use sitegate_backend::leases;
 use sitegate_deadman::{Deadman, Leases, Record, State};
 use sitegate_fence_client::wire::{Name, Receipt, Token};
+use sitegate_host::causes::with_causes;
 use sitegate_host::clock::boot_id;
 use sitegate_host::durable::DurableError;
 use sitegate_host::lock::{LockError, LockFile};

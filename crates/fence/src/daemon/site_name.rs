@@ -3,8 +3,9 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use sitegate_backend::{on_thread, with_causes};
+use sitegate_backend::on_thread;
 use sitegate_fence_client::wire::Name;
+use sitegate_host::causes::with_causes;
 use sitegate_host::durable;
 use tokio::sync::Semaphore;
 use tracing::warn;

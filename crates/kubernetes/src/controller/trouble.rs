@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use sitegate_backend::with_causes;
+use sitegate_host::causes::with_causes;
 use tokio::time::timeout;
 use tracing::warn;
 

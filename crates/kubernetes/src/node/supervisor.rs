@@ -7,7 +7,7 @@ use std::fs::{File, TryLockError};
 use std::path::Path;
 use std::time::Duration;
 
-use sitegate_backend::with_causes;
+use sitegate_host::causes::with_causes;
 use sitegate_host::modes::{PUBLIC_DIRECTORY, ensure_directory};
 use sitegate_pods::groups::Groups;
 use tokio::time::{Instant, sleep, timeout};

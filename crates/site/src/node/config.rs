@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 use sitegate_backend::cluster::host_name;
-use sitegate_backend::with_causes;
 use sitegate_config::{Address, DEPUTY_FILE, FENCE_SOCKET_DEFAULT, TlsFiles};
 use sitegate_fence_client::roll::Node;
+use sitegate_host::causes::with_causes;
 use sitegate_host::clock::boot_id;
 use sitegate_host::diagnostic::{ConfigError, Diagnostic, List, Source};
 use sitegate_host::durable::{self, DurableError};

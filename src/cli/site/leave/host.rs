@@ -11,6 +11,7 @@ use sitegate_fence::backends::registry;
 use sitegate_fence_client::status::ResourceState;
 use sitegate_fence_client::wire::{Name, Reason, Token};
 use sitegate_fence_client::{Client as FenceClient, ClientError};
+use sitegate_host::causes::with_causes;
 use sitegate_host::diagnostic::Source;
 use sitegate_host::few::few;
 use sitegate_host::instance::default_path;
@@ -21,7 +22,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use crate::api::client::client_of;
 use crate::api::place::{Place, SOCKET_DEFAULT};
 use crate::terminal::exit::Exit;
-use crate::terminal::failure::{Failure, with_causes};
+use crate::terminal::failure::Failure;
 
 /// Interval between questions to the daemons.
 pub(super) const POLL: Duration = Duration::from_millis(100);

@@ -10,7 +10,8 @@ use std::thread;
 use std::time::Duration;
 
 use sitegate_backend::drivers::agent::{Agent, credential};
-use sitegate_backend::{Findings, LevelSpans, with_causes};
+use sitegate_backend::{Findings, LevelSpans};
+use sitegate_host::causes::with_causes;
 use sitegate_host::diagnostic::{Diagnostic, Source};
 
 use super::here::Here;

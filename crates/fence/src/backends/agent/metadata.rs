@@ -13,7 +13,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{OFlags, fcntl_setfl};
 use rustix::io::retry_on_intr;
 use rustix::process::{Pid, PidfdFlags, Signal, kill_process_group, pidfd_open};
-use sitegate_backend::with_causes;
+use sitegate_host::causes::with_causes;
 use sitegate_host::spawn::{base_environment, input, why_not_started};
 use sitegate_pacemaker::xml;
 

@@ -7,9 +7,10 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use sitegate_backend::drivers::agent::Agent;
+use sitegate_backend::on_thread;
 use sitegate_backend::program::{Environment, Exited, Input, ProgramError, Role, Run, Runner};
-use sitegate_backend::{on_thread, with_causes};
 use sitegate_fence_client::wire::{Name, Token};
+use sitegate_host::causes::with_causes;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};

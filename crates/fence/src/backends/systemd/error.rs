@@ -4,7 +4,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use sitegate_backend::with_causes;
+use sitegate_host::causes::with_causes;
 use sitegate_host::durable::DurableError;
 
 #[derive(Clone, Debug, thiserror::Error)]

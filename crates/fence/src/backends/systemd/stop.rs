@@ -10,7 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-use sitegate_backend::{Verb, with_causes};
+use sitegate_backend::Verb;
+use sitegate_host::causes::with_causes;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::call::{Call, POLL};
