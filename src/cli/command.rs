@@ -50,6 +50,9 @@ pub(crate) struct WaitArgs {
     pub(crate) json: bool,
     #[command(flatten)]
     pub(crate) place: PlaceArgs,
+    /// Nothing is printed on the way.
+    #[arg(skip)]
+    pub(crate) is_quiet: bool,
 }
 
 /// Options of every change whose reason is optional.
@@ -65,7 +68,7 @@ pub(crate) struct HowArgs {
 impl WaitArgs {
     /// As long as `timeout`, and nothing is shown but what it waits for.
     pub(crate) const fn for_long(place: PlaceArgs, timeout: Period) -> Self {
-        Self { timeout, no_wait: false, json: false, place }
+        Self { timeout, no_wait: false, json: false, place, is_quiet: false }
     }
 
     /// Prints the last line of a command, unless it is printed as JSON already.
@@ -191,6 +194,7 @@ impl Change {
         let mut running = Running {
             change: self,
             json: args.json,
+            is_quiet: args.is_quiet,
             no_wait: args.no_wait,
             timeout,
             until: Instant::now() + timeout + GRACE,
@@ -293,6 +297,7 @@ struct Running {
     /// The same for every attempt: its number makes them one command.
     change: Change,
     json: bool,
+    is_quiet: bool,
     no_wait: bool,
     timeout: Duration,
     until: Instant,
@@ -402,7 +407,7 @@ impl Running {
             Progress::Waiting { text } => self.shown.waits_for(&text),
             Progress::TicketRefused { text, hint, .. } => self.ticket_refused(&text, &hint),
             Progress::Unknown => {}
-            Progress::Note { .. } | Progress::Ticket { .. } if self.json => {}
+            Progress::Note { .. } | Progress::Ticket { .. } if self.json || self.is_quiet => {}
             Progress::Note { text } if !self.change.is_preview() => {
                 self.shown.clear();
                 errln!("{}", printable(&text));

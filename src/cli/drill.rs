@@ -260,7 +260,8 @@ impl<'a> Drill<'a> {
     }
 
     async fn try_move(&self, site: &str) -> Result<(), Failure> {
-        let (request, wait) = self.move_request(site);
+        let (request, mut wait) = self.move_request(site);
+        wait.is_quiet = true;
         obtain(CommandRequest { dry_run: true, ..request }, &wait).await.map(drop)
     }
 

@@ -122,7 +122,7 @@ pub fn import(source: &Source, conf: &Conf, choices: &Choices) -> Result<Importe
         )?;
     }
     let fenced = fenced.map(|text| Source::new("fenced.toml", text));
-    if let Some(problem) = check_sources(&written, None, fenced.as_ref())?.diagnostics.first() {
+    if let Some(problem) = check_sources(&written, None, fenced.as_ref())?.problems.first() {
         return Err(Diagnostic::of_file(file, problem.clone()).hint("change it in booth.conf").into());
     }
     Ok(imported)

@@ -21,24 +21,24 @@ pub const FORMATION: Table<Formation> = Table {
             "required",
             "The formation's name, which also appears in certificates.",
             [Restart],
-            |it| it.name
+            it => it.name
         ),
         key!("heartbeat", "`\"1s\"`",
             "Interval between heartbeats, 50ms to 1m. One heartbeat renews all of a site's tickets.",
-            [], |it| it.heartbeat => period),
+            [], it => it.heartbeat => period),
         key!("rtt-max", "`\"250ms\"`",
             "Longest healthy round trip, 1ms to 10s. It paces retries and timeouts; safety does not depend on it.",
-            [], |it| it.rtt_max => period),
+            [], it => it.rtt_max => period),
         key!("max-clock-drift", "`\"1000ppm\"`",
             "Largest error in any clock's rate, 1 to 100000 ppm. **Safety depends on it.**",
-            [], |it| it.max_clock_drift => ToString::to_string),
+            [], it => it.max_clock_drift => ToString::to_string),
         key!("recovery-wait", "the longest (`expire` + `acquire-after`)·(1+[drift](#timing))",
             "How long a rebooted member waits for peers before it trusts its own store. The default is also the minimum; it \
             is `\"10s\"` with only manual tickets and `\"2m\"` with none.",
-            [], |it| it.recovery_wait => period),
+            [], it => it.recovery_wait => period),
         key!("trust-disk", "`true`",
             "If `false`, a rebooted member waits for its peers indefinitely.",
-            [], |it| it.trust_disk => ToString::to_string),
+            [], it => it.trust_disk => ToString::to_string),
     ],
 };
 
@@ -49,7 +49,7 @@ pub const MEMBER: Table<Member> = Table {
         key!("id", "required", "1 to 255. Tokens contain it, so never change or reuse it.", []),
         key!("name", "required", "The name in the member's certificate.", []),
         key!("role", "required", "`\"site\"` or `\"arbitrator\"`.", []),
-        key!("address", "required", "A list of addresses, tried in order.", [], |it| it.addresses => |all| list(all)),
+        key!("address", "required", "A list of addresses, tried in order.", [], it => it.addresses => |all| list(all)),
     ],
 };
 
@@ -59,42 +59,42 @@ pub const TICKET: Table<Terms> = Table {
     keys: &[
         key!("expire", "`\"1m\"`",
             "The lease: how long the holder keeps the ticket without quorum. Up to 24h.",
-            [], |it| it.expire => period),
+            [], it => it.expire => period),
         key!("acquire-after", "required",
             "How much longer other sites wait while the holder fences. Up to 24h.",
-            [], |it| it.acquire_after => period),
+            [], it => it.acquire_after => period),
         key!("takeover", "`\"timed\"`",
             "`\"confirmed\"` waits for a receipt or `attest-dead`.",
-            [], |it| it.takeover => ToString::to_string),
+            [], it => it.takeover => ToString::to_string),
         key!("without-quorum", "`\"stop\"`",
             "What a holder does without a quorum: `\"stop\"`, [`\"run-if-alone\"`](#running-alone), or `\"run\"`.",
-            [], |it| it.without_quorum => ToString::to_string),
+            [], it => it.without_quorum => ToString::to_string),
         key!("order", "all sites by id",
             "Takeover order, after the site named in the last grant or move. Unlisted sites come last.",
-            [], |it| it.order => |all| list(all)),
+            [], it => it.order => |all| list(all)),
         key!("failback", "`false`",
             "Move the ticket back when the preferred site can take it again.",
-            [], |it| it.failback => ToString::to_string),
-        key!("never", "none", "Sites that may not hold the ticket.", [], |it| it.never => |all| list(all)),
+            [], it => it.failback => ToString::to_string),
+        key!("never", "none", "Sites that may not hold the ticket.", [], it => it.never => |all| list(all)),
         key!("prerequisites", "none",
             "[Conditions](#prerequisites) on attributes.",
-            [ListedAs("conditions")], |it| it.prerequisites => |all| list(all)),
+            [ListedAs("conditions")], it => it.prerequisites => |all| list(all)),
         key!("with", "none",
             "Hold this ticket only at the site that holds that one. See [Dependencies](dependencies.md). Not in \
             `[ticket-defaults]`.",
-            [], |it| it.needs.with => |all| list(all)),
+            [], it => it.needs.with => |all| list(all)),
         key!("after", "none",
             "Start this ticket only once these have started, at any site. Not in `[ticket-defaults]`.",
-            [], |it| it.needs.after => |all| list(all)),
+            [], it => it.needs.after => |all| list(all)),
         key!("takeover-limit", "`3`",
             "After so many takeovers in a row, no site takes over from a lost holder, and a service that dies restarts in \
             place. A holder that fails again waits before it starts: 10 s, doubling up to 10 min. If it cannot start, \
             another site may. Any command for the ticket, or an hour held, resets the count.",
-            [], |it| it.takeover_limit => ToString::to_string),
+            [], it => it.takeover_limit => ToString::to_string),
         key!("manual", "`false`",
             "Make it a [manual ticket](operations.md#run-without-an-arbitrator). Of the keys above, only `prerequisites` \
             applies.",
-            [ListedAs("mode")], |it| it.manual => |it| mode(*it).to_owned()),
+            [ListedAs("mode")], it => it.manual => |it| mode(*it).to_owned()),
         key!(
             "granted-twice",
             "`\"fence\"`",
@@ -108,50 +108,50 @@ pub const TICKET: Table<Terms> = Table {
 pub const LOCAL: Table<Local> = Table {
     name: "",
     keys: &[
-        key!("name", "required", "This host's name in the formation.", [Restart], |it| it.name),
+        key!("name", "required", "This host's name in the formation.", [Restart], it => it.name),
         key!(
             "state-dir",
             "`\"/var/lib/sitegate\"`",
             "Store and journal. Must be on a durable disk.",
             [Restart],
-            |it| it.state_dir
+            it => it.state_dir
         ),
         key!(
             "runtime-dir",
             "`\"/run/sitegate\"`",
             "Must survive a restart of the daemon, but not a reboot.",
             [Restart],
-            |it| it.runtime_dir
+            it => it.runtime_dir
         ),
-        key!("socket", "`sitegate.sock` in `runtime-dir`", "The local API.", [Restart], |it| it.socket),
+        key!("socket", "`sitegate.sock` in `runtime-dir`", "The local API.", [Restart], it => it.socket),
         key!(
             "socket-group",
             "the daemon's group",
             "At a site, a group whose users may run every command: a name in `/etc/group`, or a number in quotes. If it does \
             not exist, the daemon logs an error and starts anyway.",
             [Restart],
-            |it| it.socket_group
+            it => it.socket_group
         ),
         key!(
             "fence-socket",
             "`\"/run/sitegate-fenced/fenced.sock\"`",
             "The fence daemon's socket.",
             [Restart],
-            |it| it.fence_socket
+            it => it.fence_socket
         ),
         key!(
             "listen",
             "all addresses, on the port of the member's first `address`",
             "A list of `IP:port`. The host must have one of them; the others are served when they come up.",
             [Restart],
-            |it| it.listen
+            it => it.listen
         ),
         key!(
             "health-listen",
             "none",
             "At a site, one or more `IP:port` for the [health check of load balancers](load-balancing.md#health-check).",
             [Restart],
-            |it| it.health_listen
+            it => it.health_listen
         ),
     ],
 };
@@ -176,15 +176,15 @@ pub const TLS: Table<TlsFiles> = Table {
     keys: &[
         key!("ca", "required",
             "The CA certificate, or two while you replace the CA.",
-            [], |it| it.ca => |it| paths([it])),
-        key!("cert", "required", "This member's certificate.", [], |it| it.cert => |it| paths([it])),
+            [], it => it.ca => |it| paths([it])),
+        key!("cert", "required", "This member's certificate.", [], it => it.cert => |it| paths([it])),
         key!("key", "required",
             "Its key. One that others can read or the group can write is refused.",
-            [], |it| it.key => |it| paths([it])),
-        key!("crl", "none", "The revocation list. It must be signed by the CA.", [], |it| it.crl => |it| paths(it)),
+            [], it => it.key => |it| paths([it])),
+        key!("crl", "none", "The revocation list. It must be signed by the CA.", [], it => it.crl => |it| paths(it)),
         key!("strict-expiry", "`false`",
             "Refuse members whose certificates have expired.",
-            [], |it| it.strict_expiry => ToString::to_string),
+            [], it => it.strict_expiry => ToString::to_string),
     ],
 };
 
@@ -194,10 +194,10 @@ pub const NOTIFY: Table<Notify> = Table {
     keys: &[
         key!("command", "none",
             "The program that gets each event.",
-            [Secret], |it| it.command => |it| list(it.iter().map(|command| &command[0]))),
+            [Secret], it => it.command => |it| list(it.iter().map(|command| &command[0]))),
         key!("webhook", "none",
             "The URL to post each event to.",
-            [Secret], |it| it.webhook.as_ref().map(|it| &it.target) => |it| list(it)),
+            [Secret], it => it.webhook.as_ref().map(|it| &it.target) => |it| list(it)),
         key!(
             "webhook-file",
             "none",
@@ -206,17 +206,17 @@ pub const NOTIFY: Table<Notify> = Table {
         ),
         key!("token-file", "none",
             "A file with a token, sent as `Authorization: Bearer TOKEN`.",
-            [], |it| file(it, |webhook| &webhook.token_file) => |it| paths(*it)),
+            [], it => file(it, |webhook| &webhook.token_file) => |it| paths(*it)),
         key!("headers-file", "none",
             "A file with one `Name: value` per line.",
-            [], |it| file(it, |webhook| &webhook.headers_file) => |it| paths(*it)),
+            [], it => file(it, |webhook| &webhook.headers_file) => |it| paths(*it)),
         key!("ca", "the system's CAs",
             "A PEM file with the CAs to trust for the webhook.",
-            [], |it| file(it, |webhook| &webhook.ca) => |it| paths(*it)),
+            [], it => file(it, |webhook| &webhook.ca) => |it| paths(*it)),
         key!("allow-http", "`false`",
             "Allows `http://` to other hosts. Loopback is always allowed.",
-            [], |it| it.webhook.as_ref().is_some_and(|it| it.allow_http) => ToString::to_string),
-        key!("within", "`\"10s\"`", "Time limit for one attempt, up to 30s.", [], |it| it.within => period),
+            [], it => it.webhook.as_ref().is_some_and(|it| it.allow_http) => ToString::to_string),
+        key!("within", "`\"10s\"`", "Time limit for one attempt, up to 30s.", [], it => it.within => period),
     ],
 };
 
@@ -227,10 +227,10 @@ pub const CHECKS: Table<Option<LocalTicket>> = Table {
         key!("before-acquire", "none",
             "Must exit with 0 before the site acquires the ticket. A [dry run](cli.md#dry-runs) runs it too, so it must not \
             change anything.",
-            [Secret], |it| it.as_ref().and_then(|it| it.before_acquire.as_ref()) => |it| list(it.map(hook))),
+            [Secret], it => it.as_ref().and_then(|it| it.before_acquire.as_ref()) => |it| list(it.map(hook))),
         key!("check", "none",
             "Health check, which runs once `start` has succeeded.",
-            [Secret], |it| it.as_ref().map_or(&[][..], |it| &it.checks) => |all| list(all.iter().map(check))),
+            [Secret], it => it.as_ref().map_or(&[][..], |it| &it.checks) => |all| list(all.iter().map(check))),
         key!(
             "command",
             "required",
@@ -256,7 +256,7 @@ pub const CHECKS: Table<Option<LocalTicket>> = Table {
         ),
         key!("check-hold", "`\"10m\"`",
             "A key of the ticket: how long the site then [holds back](#after-a-failed-start-or-check) at most. Up to 720h.",
-            [], |it| it.as_ref().map(|it| it.check_hold) => |it| it.as_ref().map_or("default".to_owned(), period)),
+            [], it => it.as_ref().map(|it| it.check_hold) => |it| it.as_ref().map_or("default".to_owned(), period)),
     ],
 };
 

@@ -59,7 +59,7 @@ pub struct Key<T> {
 /// Without a value, its changes are another key's, or are found elsewhere.
 #[macro_export]
 macro_rules! key {
-    ($name:literal, $default:literal, $help:literal, [$($trait:expr),*] $(, |$it:ident| $value:expr)? $(=> $show:expr)?) => {
+    ($name:literal, $default:literal, $help:literal, [$($trait:expr),*] $(, $it:ident => $value:expr)? $(=> $show:expr)?) => {
         $crate::keys::Key {
             row: $crate::keys::Row { name: $name, default: $default, help: $help, traits: &[$($trait),*] },
             differs: $crate::key!(@differs $($it, $value)?),
@@ -121,11 +121,11 @@ pub const LOG: Table<Log> = Table {
             "`\"journald\"` if standard error is the journal, else `\"text\"`",
             "`\"text\"`, `\"json\"`, or `\"journald\"` for lines with priorities.",
             [Trait::Restart, Trait::ListedAs("log format")],
-            |it| it.format
+            it => it.format
         ),
         crate::key!("filter", "`\"info\"`",
             "`error`, `warn`, `info`, `debug` or `trace`, optionally by module: `\"info,sitegate_member=debug\"`. A module \
             without a level logs everything.",
-            [], |it| it.filter => String::clone),
+            [], it => it.filter => String::clone),
     ],
 };

@@ -37,16 +37,16 @@ class Outages:
         self.power_fails()
 
     @contextlib.contextmanager
-    def within(self, what: str, target_s: float, site: str) -> Iterator[list[float]]:
-        """Afterwards db runs at `site`, and its longest pause, which the list gets, has met the target."""
-        began, found = time.monotonic(), list[float]()
-        yield found
+    def within(self, what: str, target_s: float, site: str) -> Iterator[None]:
+        """Afterwards db runs at `site`, and its longest pause has met the target."""
+        began = time.monotonic()
+        yield
         self.lab.expect_at(site)
         times = [write.at for write in read_writes(self.lab.writes)]
-        found.append(max(later - earlier for earlier, later in itertools.pairwise(times) if later > began))
-        self.lab.say(f"  {what}: down for {found[0]:.1f} s; target: {target_s:g} s")
-        if found[0] > target_s:
-            raise RuntimeError(f"{what}: down for {found[0]:.1f} s, and not {target_s:g} s at most")
+        down_s = max(later - earlier for earlier, later in itertools.pairwise(times) if later > began)
+        self.lab.say(f"  {what}: down for {down_s:.1f} s; target: {target_s:g} s")
+        if down_s > target_s:
+            raise RuntimeError(f"{what}: down for {down_s:.1f} s, and not {target_s:g} s at most")
 
     def mend(self) -> None:
         """Everything is up, and paris holds db."""
@@ -97,11 +97,15 @@ class Outages:
             until("paris fences", lambda: self.paris.ticket("db")["local"]["state"] == "stopped", PATIENCE_S)
             self.lyon.end()
         self.mend()
-        with self.within("the holder dies", 30, "lyon") as real:
+        with self.within("the holder dies", 30, "lyon"):
+            since = time.monotonic()
             self.paris.end()
+            until("the start ends", lambda: (db := self.lyon.ticket("db"))["holder"] == "lyon" and db["service"] == "running", PATIENCE_S)
+            real_s = time.monotonic() - since
+        self.lab.say(f"  its start had ended after {real_s:.1f} s")
         drilled_s = float(re.findall(r"recovered in ([\d.]+) s", said)[0])
-        if abs(drilled_s - real[0]) > 1:
-            raise RuntimeError(f"the drill has measured {drilled_s} s, and the failover took {real[0]:.1f} s")
+        if abs(drilled_s - real_s) > 1:
+            raise RuntimeError(f"the drill has measured {drilled_s} s, and the failover took {real_s:.1f} s")
         self.mend()
 
     def power_fails(self) -> None:

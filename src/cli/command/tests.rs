@@ -64,6 +64,7 @@ impl FakeMember {
             ..CommandRequest::new(Command::Grant)
         };
         let args = WaitArgs {
+            is_quiet: false,
             timeout: timeout.parse().unwrap(),
             no_wait,
             json: false,
@@ -201,6 +202,7 @@ async fn an_older_member_refuses_a_dry_run() {
 async fn nobody_there_is_said_at_once() {
     let directory = tempfile::tempdir().unwrap();
     let args = WaitArgs {
+        is_quiet: false,
         timeout: "5m".parse().unwrap(),
         no_wait: false,
         json: false,

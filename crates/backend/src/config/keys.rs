@@ -16,47 +16,45 @@ pub const FENCED: Table<Config> = Table {
             "`\"/var/lib/sitegate-fenced\"`",
             "The journal of armings and receipts.",
             [Restart],
-            |it| it.state_dir
+            it => it.state_dir
         ),
-        key!("runtime-dir", "`\"/run/sitegate-fenced\"`", "Deadlines. Must be in memory.", [Restart], |it| {
-            it.runtime_dir
-        }),
+        key!("runtime-dir", "`\"/run/sitegate-fenced\"`", "Deadlines. Must be in memory.", [Restart], it => it.runtime_dir),
         key!(
             "socket",
             "`fenced.sock` in `runtime-dir`",
             "The [fence socket](api.md#the-fence-socket).",
             [Restart],
-            |it| it.socket
+            it => it.socket
         ),
-        key!("site", "set by `sitegated`", "The value of `SITEGATE_SITE`.", [], |it| it.site => |all| list(all)),
-        key!("concurrency", "`32`", "Plans that run at once.", [Restart], |it| it.concurrency),
+        key!("site", "set by `sitegated`", "The value of `SITEGATE_SITE`.", [], it => it.site => |all| list(all)),
+        key!("concurrency", "`32`", "Plans that run at once.", [Restart], it => it.concurrency),
         key!(
             "kill-within",
             "`\"500ms\"`",
             "Time limit for each kill. It must suffice for all tickets at once.",
             [Restart],
-            |it| it.kill_within
+            it => it.kill_within
         ),
         key!(
             "status-every",
             "`\"60s\"`",
             "Interval between `status` checks while the site does not hold the ticket, at least 1s.",
             [Restart],
-            |it| it.status_every
+            it => it.status_every
         ),
         key!("monitor-every", "`\"3s\"`",
             "Interval between `status` checks [while the site holds the ticket](fencing.md#monitor-the-service), 100ms to \
             24h.",
-            [], |it| it.monitor_every => period),
+            [], it => it.monitor_every => period),
         key!("allow-uid", "`[]`",
             "Users with full access to the socket, besides root and the daemon's user. Each user can have 64 connections.",
-            [], |it| it.allow_uid => |all| list(all)),
+            [], it => it.allow_uid => |all| list(all)),
         key!(
             "containment",
             "`\"auto\"`",
             "`\"cgroup\"` requires control groups; `\"tree\"` uses process trees.",
             [Restart, ListedAs("containment or cgroup-parent")],
-            |it| it.containment
+            it => it.containment
         ),
         key!("cgroup-parent", "the daemon's group", "Where control groups are created.", [Restart]),
     ],

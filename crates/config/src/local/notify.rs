@@ -55,11 +55,14 @@ pub enum Target {
 /// The URL of a webhook. Its path and query are often a secret, so it prints without them.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Url {
-    pub(crate) is_https: bool,
-    pub(crate) address: Address,
+    /// Whether it begins with `https`.
+    pub is_https: bool,
+    /// The server.
+    pub address: Address,
     /// The value of the `Host` header.
-    pub(crate) authority: String,
-    pub(crate) path_and_query: String,
+    pub authority: String,
+    /// It may be secret.
+    pub path_and_query: String,
 }
 
 impl fmt::Display for Url {

@@ -318,7 +318,7 @@ impl<'a> Reacting<'a> {
                     let reports = self.machine.site.as_ref().map(Site::reports).unwrap_or_default();
                     process.site_pump.linked(line, reports);
                 }
-                site_pump::SiteAction::Ask(_, order) => self.ask(Request::Directive(order)),
+                site_pump::SiteAction::Ask(_, order) => self.ask(Request::Order(order)),
                 site_pump::SiteAction::Renew(_, renewals) => self.ask(Request::Renew(renewals)),
                 // The check before acquiring always passes, at once.
                 site_pump::SiteAction::Check(ticket, check) => {
