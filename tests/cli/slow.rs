@@ -6,7 +6,6 @@ mod config;
 mod dashboard;
 mod dependencies;
 mod drill;
-mod formation;
 mod guided;
 mod history;
 mod members;

@@ -1,71 +1,18 @@
 //! Three sites on loopback, the first two with fence daemons of their own.
 
-use std::fmt::Write as _;
 use std::fs;
 use std::io::{PipeReader, PipeWriter, Write as _};
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::path::PathBuf;
+use std::process::{Command, ExitStatus};
 
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
-use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
+use sitegate_test_support::formation::{Formation, formation_toml, free_address, installed, member_toml};
 use sitegate_test_support::http::{HttpReply, Unix};
-use sitegate_test_support::port::free_port;
-use sitegate_test_support::programs::{self, program};
+pub(crate) use sitegate_test_support::process::Process;
+use sitegate_test_support::process::wait_for_line;
+use sitegate_test_support::programs;
 use sitegate_test_support::wait::wait_for;
-use tempfile::TempDir;
-
-/// A daemon; killed when dropped.
-pub(crate) struct Process(Child);
-
-impl Process {
-    fn start(program: &Path, arguments: &[&str], log: &Path) -> Self {
-        Self::start_with(program, arguments, fs::File::options().create(true).append(true).open(log).unwrap())
-    }
-
-    fn start_with(program: &Path, arguments: &[&str], log: impl Into<Stdio>) -> Self {
-        let child = Command::new(program)
-            .args(arguments)
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(log)
-            .spawn()
-            .unwrap();
-        Self(child)
-    }
-
-    /// Waits until it has ended by itself.
-    pub(crate) fn wait(mut self) -> ExitStatus {
-        wait_for("the end of a program", || self.0.try_wait().unwrap())
-    }
-
-    pub(crate) fn kill(self) {
-        drop(self);
-    }
-
-    /// SIGHUP, which has it take its configuration again.
-    pub(crate) fn hang_up(&self) {
-        self.signal(Signal::HUP);
-    }
-
-    pub(crate) fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.0), signal).unwrap();
-    }
-
-    /// SIGTERM, and its end.
-    pub(crate) fn stop(self) -> ExitStatus {
-        self.signal(Signal::TERM);
-        self.wait()
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
 
 /// A pipe that takes nothing more; whoever writes to it waits until somebody reads.
 pub(crate) fn full_pipe() -> (PipeReader, PipeWriter) {
@@ -77,33 +24,27 @@ pub(crate) fn full_pipe() -> (PipeReader, PipeWriter) {
     (reader, writer)
 }
 
-/// Where all programs lie.
-fn programs() -> &'static Path {
-    Path::new(env!("CARGO_BIN_EXE_sitegated")).parent().unwrap()
-}
-
 pub(crate) fn sitegate() -> Command {
-    Command::new(program(programs(), "sitegate"))
+    installed("sitegate")
 }
 
 pub(crate) const SITES: [&str; 3] = ["paris", "lyon", "nice"];
 
+/// Its daemons are started one by one, and belong to the test.
 pub(crate) struct Fixture {
-    directory: TempDir,
+    formation: Formation,
+    members: [(&'static str, &'static str, String); 3],
 }
 
 impl Fixture {
     /// All files, every member initialised.
     pub(crate) fn new() -> Self {
-        let fixture = Self { directory: tempfile::tempdir().unwrap() };
-        fs::write(fixture.path("formation.toml"), formation()).unwrap();
-        let pki = ["pki", "init", "--formation", "@/formation.toml", "--out", "@/pki"];
-        let pki = pki.map(|word| word.replace('@', fixture.directory.path().to_str().unwrap()));
-        let made = sitegate().args(pki).output().unwrap();
-        assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
+        let fixture =
+            Self { formation: Formation::empty(), members: SITES.map(|site| (site, "site", free_address())) };
+        SITES.iter().for_each(|site| fs::create_dir(fixture.path(site)).unwrap());
+        fixture.write_acquire_after("1500ms");
+        fixture.formation.ok("", "pki init --formation paris/formation.toml --out pki");
         for site in SITES {
-            fs::create_dir_all(fixture.path(site)).unwrap();
-            fs::copy(fixture.path("formation.toml"), fixture.of(site, "formation.toml")).unwrap();
             fixture.write_member(site, "");
             fixture.write_fenced(site, "500ms");
             assert!(fixture.run(site, &["init"]).0.success());
@@ -112,7 +53,7 @@ impl Fixture {
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        self.directory.path().join(name)
+        self.formation.path(name)
     }
 
     /// A file of a site.
@@ -122,22 +63,15 @@ impl Fixture {
 
     /// Writes member.toml, with these hooks of ticket `db`.
     pub(crate) fn write_member(&self, site: &str, hooks: &str) {
-        let port = port_of(&fs::read_to_string(self.path("formation.toml")).unwrap(), site);
-        let text = format!(
-            "name = \"{site}\"\nstate-dir = \"state\"\nruntime-dir = \"run\"\nfence-socket = \"frun/fenced.sock\"\n\
-             listen = [\"127.0.0.1:{port}\"]\n[tls]\nca = \"../pki/{site}/ca.pem\"\ncert = \"../pki/{site}/{site}.pem\"\n\
-             key = \"../pki/{site}/{site}.key\"\n[ticket.db]\n{hooks}\n"
-        );
-        fs::write(self.of(site, "member.toml"), text).unwrap();
+        let (.., address) = self.members.iter().find(|(name, ..)| *name == site).unwrap();
+        let text = member_toml(site, address, "fence-socket = \"frun/fenced.sock\"");
+        fs::write(self.of(site, "member.toml"), format!("{text}[ticket.db]\n{hooks}\n")).unwrap();
     }
 
     /// Has all sites know these tickets and no others.
     pub(crate) fn write_tickets(&self, tickets: &str) {
-        let formation = fs::read_to_string(self.path("formation.toml")).unwrap();
-        let (members, _) = formation.split_once("[ticket.").unwrap();
-        SITES.iter().for_each(|site| {
-            fs::write(self.of(site, "formation.toml"), format!("{members}{tickets}")).unwrap();
-        });
+        let text = formation_toml("100ms", "50ms", self.members.clone()) + tickets;
+        SITES.iter().for_each(|site| fs::write(self.of(site, "formation.toml"), &text).unwrap());
     }
 
     /// Writes fenced.toml, whose only level may take so long.
@@ -158,12 +92,7 @@ impl Fixture {
 
     /// Runs sitegated with these words to its end; what it said comes back.
     pub(crate) fn run(&self, site: &str, words: &[&str]) -> (ExitStatus, String) {
-        let output = Command::new(env!("CARGO_BIN_EXE_sitegated"))
-            .arg("--config")
-            .arg(self.path(site))
-            .args(words)
-            .output()
-            .unwrap();
+        let output = self.formation.daemon(site, "sitegated").args(words).output().unwrap();
         let said = [output.stdout, output.stderr].concat();
         (output.status, String::from_utf8_lossy(&said).into_owned())
     }
@@ -177,22 +106,15 @@ impl Fixture {
     }
 
     pub(crate) fn start(&self, site: &str) -> Process {
-        let directory = self.path(site);
-        let program = Path::new(env!("CARGO_BIN_EXE_sitegated"));
-        Process::start(program, &["--config", directory.to_str().unwrap()], &self.of(site, "log"))
+        Process::logging(&mut self.formation.daemon(site, "sitegated"), &self.of(site, "log"))
     }
 
     /// Its fence daemon and its site daemon, whose logs go into a pipe that is full, and that nobody reads.
     pub(crate) fn start_unread(&self, site: &str, pipe: &PipeWriter) -> [Process; 2] {
         self.make_fenced_directories(site);
-        let (directory, fenced_config) = (self.path(site), self.of(site, "fenced.toml"));
-        let sitegated = Path::new(env!("CARGO_BIN_EXE_sitegated"));
-        let fenced = program(programs(), "sitegate-fenced");
-        let start = |program: &Path, config: &Path| {
-            let arguments = ["--config", config.to_str().unwrap()];
-            Process::start_with(program, &arguments, pipe.try_clone().unwrap())
-        };
-        [start(&fenced, &fenced_config), start(sitegated, &directory)]
+        ["sitegate-fenced", "sitegated"].map(|name| {
+            Process::logging_to(&mut self.formation.daemon(site, name), pipe.try_clone().unwrap())
+        })
     }
 
     fn make_fenced_directories(&self, site: &str) {
@@ -203,33 +125,27 @@ impl Fixture {
 
     pub(crate) fn start_fenced(&self, site: &str) -> Process {
         self.make_fenced_directories(site);
-        let config = self.of(site, "fenced.toml");
-        let arguments = ["--config", config.to_str().unwrap()];
-        let program = program(programs(), "sitegate-fenced");
-        Process::start(&program, &arguments, &self.of(site, "fenced.log"))
+        Process::logging(&mut self.formation.daemon(site, "sitegate-fenced"), &self.of(site, "fenced.log"))
     }
 
     /// Runs `sitegate reload` on the host of `site`; gives its exit code and all that it printed.
     pub(crate) fn reload_host(&self, site: &str) -> (Option<i32>, String) {
-        let output = sitegate().arg("reload").env("SITEGATE_CONFIG", self.path(site)).output().unwrap();
-        (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+        let ended = self.formation.run(site, "reload");
+        (ended.code, ended.out + &ended.err)
     }
 
     /// Starts a program of `site` under `umask`.
     pub(crate) fn start_under(&self, umask: &str, site: &str, name: &str, words: &[&str]) -> Process {
-        let config = match name {
-            "sitegate-fenced" => self.of(site, "fenced.toml"),
-            _ => self.path(site),
-        };
-        let (script, program) = (format!("umask {umask}; exec \"$0\" \"$@\""), program(programs(), name));
-        let arguments = ["-c", &script, program.to_str().unwrap(), "--config", config.to_str().unwrap()];
-        Process::start(Path::new("/bin/sh"), &[&arguments, words].concat(), &self.of(site, "log"))
+        let (daemon, mut shell) = (self.formation.daemon(site, name), Command::new("/bin/sh"));
+        shell.arg("-c").arg(format!("umask {umask}; exec \"$0\" \"$@\""));
+        Process::logging(
+            shell.arg(daemon.get_program()).args(daemon.get_args()).args(words),
+            &self.of(site, "log"),
+        )
     }
 
     pub(crate) fn start_deputy(&self, site: &str) -> Process {
-        let directory = self.path(site);
-        let arguments = ["--config", directory.to_str().unwrap()];
-        Process::start(Path::new(env!("CARGO_BIN_EXE_sitegate-deputy")), &arguments, &self.of(site, "log"))
+        Process::logging(&mut self.formation.daemon(site, "sitegate-deputy"), &self.of(site, "log"))
     }
 
     pub(crate) fn log(&self, site: &str) -> String {
@@ -238,14 +154,11 @@ impl Fixture {
 
     /// Waits until a line with all of these stands in the log of `site`.
     pub(crate) fn wait_for_log(&self, site: &str, parts: &[&str]) {
-        wait_for(&format!("{parts:?} in the log of {site}"), || {
-            let log = self.log(site);
-            log.lines().any(|line| parts.iter().all(|part| line.contains(part))).then_some(())
-        });
+        wait_for_line(&self.of(site, "log"), parts);
     }
 
     pub(crate) fn api(&self, site: &str) -> Unix {
-        Unix::new(&self.of(site, "run/sitegate.sock"))
+        self.formation.api(site)
     }
 
     pub(crate) fn get(&self, site: &str, path: &str) -> HttpReply {
@@ -290,26 +203,4 @@ impl Fixture {
             "[ticket.db]\nexpire = \"5s\"\nacquire-after = \"{after}\"\norder = [\"paris\", \"lyon\"]\n"
         ));
     }
-}
-
-fn formation() -> String {
-    let mut text = "formation = \"acme\"\nheartbeat = \"100ms\"\nrtt-max = \"50ms\"\n".to_owned();
-    for (index, site) in SITES.iter().enumerate() {
-        let (id, address) = (index + 1, format!("127.0.0.1:{}", free_port()));
-        write!(
-            text,
-            "[[member]]\nid = {id}\nname = \"{site}\"\nrole = \"site\"\naddress = [\"{address}\"]\n"
-        )
-        .unwrap();
-    }
-    text.push_str(
-        "[ticket.db]\nexpire = \"5s\"\nacquire-after = \"1500ms\"\norder = [\"paris\", \"lyon\"]\n",
-    );
-    text
-}
-
-fn port_of(formation: &str, site: &str) -> String {
-    let entry = formation.split("[[member]]").find(|entry| entry.contains(&format!("\"{site}\""))).unwrap();
-    let address = entry.split("127.0.0.1:").nth(1).unwrap();
-    address.split('"').next().unwrap().to_owned()
 }

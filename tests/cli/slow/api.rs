@@ -10,8 +10,7 @@ use sitegate_api::{
     CheckRequest, Client, Command, CommandRequest, Error, HistoryQuery, MetricsQuery, Progress, Role,
     Standing, StatusQuery, TicketMetricsQuery, Wanted, WatchQuery,
 };
-
-use super::formation::Formation;
+use sitegate_test_support::formation::Formation;
 
 fn viewer(formation: &Formation) -> Client {
     formation.ok("", "pki issue --viewer grafana");

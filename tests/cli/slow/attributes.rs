@@ -8,8 +8,7 @@ use sitegate_api::{
     AttributeWrite, AttributesQuery, Client, Command, CommandRequest, Error, RefusalCode, StatusQuery,
     WriteOutcome,
 };
-
-use super::formation::{Formation, Setup, TICKETS};
+use sitegate_test_support::formation::{Formation, Setup, TICKETS};
 
 fn last_line(text: &str) -> Value {
     serde_json::from_str(text.lines().last().unwrap()).unwrap()

@@ -1,8 +1,7 @@
 //! `sitegate config`.
 
+use sitegate_test_support::formation::{Formation, free_address, member};
 use sitegate_test_support::wait::wait_for;
-
-use super::formation::{Formation, free_address, member};
 
 const APPLY: &str = "config apply new.toml";
 

@@ -6,10 +6,10 @@ use std::process::Stdio;
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
+use sitegate_test_support::formation::{Formation, member};
 use sitegate_test_support::http::{self, HttpReply};
+use sitegate_test_support::process::Process;
 use sitegate_test_support::wait::wait_for;
-
-use super::formation::{Formation, Process, member};
 
 struct Dashboard {
     _process: Process,

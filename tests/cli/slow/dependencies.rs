@@ -2,9 +2,9 @@
 
 use std::fs;
 
+use sitegate_test_support::formation::{Formation, Setup};
 use sitegate_test_support::wait::wait_for;
 
-use super::formation::{Formation, Setup};
 use super::on_call::wait_for_output;
 
 /// The leases outlast the test. `app` sorts before the ticket that it depends on.

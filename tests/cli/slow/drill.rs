@@ -1,6 +1,6 @@
 //! `sitegate drill` and `tune` against real daemons.
 
-use super::formation::{Formation, Setup};
+use sitegate_test_support::formation::{Formation, Setup};
 
 fn formation() -> Formation {
     let resources = "[resource.db]\nfence = [{ driver = \"command\", command = [\"/bin/true\"], within = \"300ms\" }]\nlast-level-may-fail = true\n";

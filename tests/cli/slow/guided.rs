@@ -4,9 +4,8 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use serde_json::Value;
+use sitegate_test_support::formation::{Formation, free_address, member};
 use sitegate_test_support::wait::wait_for;
-
-use super::formation::{Formation, free_address, member};
 
 /// Notes its starts and its clean stops.
 const WORKER: &str = r#"#!/bin/sh

@@ -6,10 +6,10 @@ use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
 
 use serde_json::Value;
+use sitegate_test_support::formation::{Formation, Setup};
+use sitegate_test_support::process::Process;
 use sitegate_test_support::programs::script;
 use sitegate_test_support::wait::wait_for;
-
-use super::formation::{Formation, Process, Setup};
 
 /// Waits until the file `name` contains `text`, and returns the file.
 fn wait_for_text(formation: &Formation, name: &str, text: &str) -> String {
@@ -90,7 +90,7 @@ fn report(formation: &Formation, host: &str, name: &str) -> BTreeMap<String, Str
 
 #[test]
 fn a_report_has_all_journals_and_no_secret_even_when_the_daemon_is_down() {
-    let tickets = super::formation::TICKETS.to_owned() + "# the BMC's password is s3cret-1\n";
+    let tickets = sitegate_test_support::formation::TICKETS.to_owned() + "# the BMC's password is s3cret-1\n";
     let mut formation = Formation::start_with(Setup { tickets, ..Setup::default() });
     let append = |name: &str, text: &str| {
         formation.write(name, &(fs::read_to_string(formation.path(name)).unwrap() + text));

@@ -1,6 +1,6 @@
 //! `sitegate member add`, `remove` and `replace`.
 
-use super::formation::{Formation, free_address, member};
+use sitegate_test_support::formation::{Formation, free_address, member};
 
 #[test]
 fn a_site_joins_and_another_leaves_while_the_ticket_stays() {

@@ -3,9 +3,8 @@
 use std::fs;
 
 use serde_json::Value;
+use sitegate_test_support::formation::{Formation, Setup};
 use sitegate_test_support::wait::wait_for;
-
-use super::formation::{Formation, Setup};
 
 const HOSTS: [&str; 3] = ["paris", "lyon", "tiebreak"];
 

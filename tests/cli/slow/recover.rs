@@ -1,8 +1,7 @@
 //! `sitegate recover`.
 
 use serde_json::{Value, json};
-
-use super::formation::{Formation, free_address};
+use sitegate_test_support::formation::{Formation, free_address};
 
 const RECOVER: &str = "recover --dead paris,tiebreak --reason flooded";
 

@@ -1,18 +1,18 @@
 //! A formation of real processes on loopback: this very test program, started again as a daemon.
 
-use std::fmt::Write as _;
 use std::path::PathBuf;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 
 use rustix::thread::{CapabilitySet, CapabilitySets, set_capabilities};
 use sitegate_config::{Configuration, Role, TlsFiles};
 use sitegate_member::daemon::{Program, nothing_to_check, start};
 use sitegate_test_support::port::free_port;
+use sitegate_test_support::process::{Process, wait_for_line};
 use tempfile::TempDir;
 
 use super::authority::Authority;
 use super::http::{HttpReply, Unix};
-use super::{comes_true, fence, wait_for};
+use super::{comes_true, fence};
 
 /// Tells the program, started again, that it is a daemon, and its words.
 const WORDS: &str = "SITEGATE_TEST_WORDS";
@@ -64,7 +64,7 @@ pub struct MemberFiles {
 /// A running daemon; killed when dropped.
 pub struct Daemon {
     pub files: MemberFiles,
-    child: Child,
+    process: Process,
 }
 
 pub const MEMBERS: [(&str, &str); 3] = [("paris", "site"), ("lyon", "site"), ("tiebreak", "arbitrator")];
@@ -101,7 +101,6 @@ impl Formation {
         self
     }
 
-    /// With more tickets, like the one that there is.
     /// Adds lines to the ticket `db`.
     pub fn with_terms(self, lines: &str) -> Self {
         for member in &self.members {
@@ -112,6 +111,7 @@ impl Formation {
         self
     }
 
+    /// With more tickets, like the one that there is.
     pub fn with_tickets(self, names: &[&str]) -> Self {
         let tickets: String = names.iter().map(|name| format!("[ticket.{name}]\n")).collect();
         for member in &self.members {
@@ -142,15 +142,8 @@ impl Formation {
 
 /// A formation file for these members.
 pub fn formation_toml(members: &[MemberFiles], heartbeat: &str) -> String {
-    let mut text = format!("formation = \"acme\"\nheartbeat = \"{heartbeat}\"\nrtt-max = \"50ms\"\n");
-    for (index, MemberFiles { name, role, port, .. }) in members.iter().enumerate() {
-        let id = index + 1;
-        write!(
-            text,
-            "[[member]]\nid = {id}\nname = \"{name}\"\nrole = \"{role}\"\naddress = [\"127.0.0.1:{port}\"]\n"
-        )
-        .unwrap();
-    }
+    let members = members.iter().map(|it| (it.name, it.role, format!("127.0.0.1:{}", it.port)));
+    let mut text = sitegate_test_support::formation::formation_toml(heartbeat, "50ms", members);
     text.push_str("[ticket-defaults]\nexpire = \"2s\"\nacquire-after = \"1s\"\n[ticket.db]\norder = [\"paris\", \"lyon\"]\n");
     text
 }
@@ -195,11 +188,9 @@ impl MemberFiles {
 
     /// Starts the daemon with more in its environment.
     pub fn start_with(&self, environment: &[(&str, &str)]) -> Daemon {
-        let log = std::fs::File::options().create(true).append(true).open(self.log_file()).unwrap();
         let mut command = command(self.role, &self.words(&[]));
-        command.envs(environment.iter().copied()).stdout(Stdio::null()).stderr(log);
-        let child = command.spawn().unwrap();
-        Daemon { files: self.clone(), child }
+        let process = Process::logging(command.envs(environment.iter().copied()), &self.log_file());
+        Daemon { files: self.clone(), process }
     }
 
     fn log_file(&self) -> PathBuf {
@@ -216,10 +207,7 @@ impl MemberFiles {
 
     /// Waits until the log has a line with all of `parts`.
     pub fn wait_for_log(&self, parts: &[&str]) -> String {
-        wait_for(&format!("{parts:?} in the log of {}", self.name), || {
-            let log = self.log();
-            log.lines().find(|line| parts.iter().all(|part| line.contains(part))).map(str::to_owned)
-        })
+        wait_for_line(&self.log_file(), parts)
     }
 }
 
@@ -267,41 +255,30 @@ impl Daemon {
     }
 
     pub fn pid(&self) -> u32 {
-        self.child.id()
+        self.process.0.id()
     }
 
     pub fn signal(&self, signal: rustix::process::Signal) {
-        let pid = rustix::process::Pid::from_child(&self.child);
-        rustix::process::kill_process(pid, signal).unwrap();
+        self.process.signal(signal);
     }
 
     /// Its end, if it has ended.
     pub fn ended(&mut self) -> Option<ExitStatus> {
-        self.child.try_wait().unwrap()
+        self.process.0.try_wait().unwrap()
     }
 
     /// Waits for its end.
-    pub fn end(mut self) -> ExitStatus {
-        let child = &mut self.child;
-        wait_for(&format!("the end of {}", self.files.name), || child.try_wait().unwrap())
+    pub fn end(self) -> ExitStatus {
+        self.process.wait()
     }
 
     /// SIGTERM, and its end.
     pub fn stop(self) -> ExitStatus {
-        self.signal(rustix::process::Signal::TERM);
-        self.end()
+        self.process.stop()
     }
 
     /// SIGKILL.
     pub fn kill(self) {
-        drop(self);
-    }
-}
-
-impl Drop for Daemon {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        self.process.kill();
     }
 }
