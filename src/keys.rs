@@ -34,17 +34,21 @@ pub(crate) fn tables() -> [(&'static str, Vec<Row>); 14] {
 pub(crate) fn public() -> BTreeSet<&'static str> {
     let rows: Vec<Row> = tables().into_iter().flat_map(|(_, rows)| rows).collect();
     let mut all: BTreeSet<_> = rows.iter().map(|row| row.name).chain(FURTHER).collect();
-    for backend in registry().entries().map(sitegate_backend::Entry::descriptor) {
-        all.extend(
-            backend
-                .level_keys
-                .iter()
-                .chain(backend.hook_keys)
-                .copied()
-                .chain(backend.hook.map(|hook| hook.key)),
-        );
-        all.retain(|key| !backend.secret_keys.contains(key));
-    }
+    all.extend(registry().entries().flat_map(|backend| backend.descriptor().public_keys.split_whitespace()));
     all.retain(|key| !rows.iter().any(|row| row.name == *key && row.is(Trait::Secret)));
     all
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn programs_and_urls_are_not_public() {
+        let public = super::public();
+        assert!(
+            ["command", "check", "options", "webhook", "clone-command", "connection"]
+                .iter()
+                .all(|key| !public.contains(key))
+        );
+        assert!(["expire", "webhook-file", "data-dir", "unit", "ttl"].iter().all(|key| public.contains(key)));
+    }
 }

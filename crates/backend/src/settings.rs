@@ -68,8 +68,8 @@ pub struct Descriptor {
     pub hook: Option<HookSyntax>,
     /// The keys that a hook may have, apart from the one that selects the back end and `within`.
     pub hook_keys: &'static [&'static str],
-    /// Those of its keys whose values stay out of a report.
-    pub secret_keys: &'static [&'static str],
+    /// The keys of its hooks and levels whose values cannot be secret, with spaces between them. A report hides all others.
+    pub public_keys: &'static str,
     /// Where the resource runs.
     pub reach: Reach,
     /// What a level ends.
@@ -85,7 +85,7 @@ impl Descriptor {
             level_keys,
             hook: None,
             hook_keys: &[],
-            secret_keys: &[],
+            public_keys: "",
             reach: Reach::Host,
             effect: Effect::StopsResource,
         }

@@ -33,7 +33,7 @@ pub use digest::FormationDigest;
 pub use digest::id_map;
 pub use drift::ClockDrift;
 pub use formation::{Formation, TICKETS_MAX, profiles};
-pub use in_force::committed::Committed;
+pub use in_force::committed::{Committed, STORE_FILE};
 pub use in_force::effective::{Effective, Outdated};
 pub use in_force::rewrite::with_members;
 pub use local::{
@@ -53,9 +53,6 @@ pub const FORMATION_FILE: &str = "formation.toml";
 
 /// The name of the file that is one host's own.
 pub const MEMBER_FILE: &str = "member.toml";
-
-/// The store's name in the state directory.
-pub const STORE_FILE: &str = "store.redb";
 
 /// The name of the fence daemon's file.
 pub const FENCED_FILE: &str = "fenced.toml";

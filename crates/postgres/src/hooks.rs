@@ -94,7 +94,7 @@ pub(crate) fn test(data_dir: &Path) -> Result<String> {
 /// Whether this site could be promoted, if need be after a hand-over. Refusing here costs the clients no pause.
 pub(crate) async fn ready(data_dir: &Path) -> Result<String> {
     let server = Server::published(data_dir)?;
-    refuse_unusable(&server)?;
+    start::refuse_unusable(&server)?;
     let (until, marks) = (Instant::now() + READY_WITHIN, Marks::new(&server.instance));
     let view = marks.view().await?;
     // After a revoke, the agent starts it only when the grant is recorded.
@@ -133,16 +133,6 @@ pub(crate) async fn ready(data_dir: &Path) -> Result<String> {
         sleep(LOOK_AGAIN_AFTER).await;
     }
     Err(Error::Blocked("the standby is neither in sync nor streaming".to_owned()))
-}
-
-fn refuse_unusable(server: &Server) -> Result<()> {
-    if server.state.has(Flag::Maintenance) {
-        return Err(Error::Blocked(format!("PostgreSQL at {} is in maintenance", server.instance.site)));
-    }
-    if !server.is_whole()? {
-        return Err(Error::Blocked("the standby has no complete copy of the data yet".to_owned()));
-    }
-    Ok(())
 }
 
 /// The bytes that a streaming standby has to replay, if that would take too long at its present speed.

@@ -30,7 +30,7 @@ impl Settings for Command {
     const DESCRIPTOR: Descriptor = Descriptor {
         hook: Some(HookSyntax { key: "command", example: "[\"/path\", …]" }),
         hook_keys: &["user", "adopt"],
-        secret_keys: &["command", "check"],
+        public_keys: "user adopt",
         reach: Reach::Contained,
         ..Descriptor::new("command", &["command", "check", "user"])
     };

@@ -41,6 +41,7 @@ impl Settings for Dns {
         hook: Some(HookSyntax { key: "dns", example: "\"NAME\"" }),
         hook_keys: &["address", "server", "key-file", "ttl"],
         reach: Reach::Announcement,
+        public_keys: "dns address server key-file ttl",
         ..Descriptor::new("dns", &[])
     };
 

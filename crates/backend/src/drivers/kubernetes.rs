@@ -46,6 +46,7 @@ impl Default for Kubernetes {
 impl Settings for Kubernetes {
     const DESCRIPTOR: Descriptor = Descriptor {
         hook: Some(HookSyntax { key: "kubernetes", example: "true" }),
+        public_keys: "kubernetes namespaces directory cgroup-dir",
         ..Descriptor::new("kubernetes", &["namespaces", "directory", "cgroup-dir"])
     };
 

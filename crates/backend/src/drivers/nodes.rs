@@ -17,6 +17,7 @@ impl Settings for Nodes {
     const DESCRIPTOR: Descriptor = Descriptor {
         hook: Some(HookSyntax { key: "nodes", example: "true" }),
         reach: Reach::Nodes,
+        public_keys: "nodes at-least",
         ..Descriptor::new("nodes", &["at-least"])
     };
 

@@ -22,6 +22,7 @@ impl Settings for Pacemaker {
     const DESCRIPTOR: Descriptor = Descriptor {
         hook: Some(HookSyntax { key: "pacemaker", example: "\"TICKET\"" }),
         reach: Reach::Cluster,
+        public_keys: "pacemaker ticket probe allow-empty",
         ..Descriptor::new("pacemaker", &["ticket", "probe", "allow-empty"])
     };
 

@@ -68,6 +68,8 @@ pub struct Options {
 impl Settings for Postgres {
     const DESCRIPTOR: Descriptor = Descriptor {
         hook: Some(HookSyntax { key: "postgres", example: "\"/var/lib/postgresql/15/main\"" }),
+        public_keys: "postgres data-dir password-file mode max-lag standby-timeout discard-diverged max-rate owner \
+            bin-dir config-file",
         ..Descriptor::new(
             "postgres",
             &[

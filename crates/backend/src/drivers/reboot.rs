@@ -34,8 +34,11 @@ pub struct Reboot {
 }
 
 impl Settings for Reboot {
-    const DESCRIPTOR: Descriptor =
-        Descriptor { effect: Effect::Reboots, ..Descriptor::new("reboot", &["method"]) };
+    const DESCRIPTOR: Descriptor = Descriptor {
+        effect: Effect::Reboots,
+        public_keys: "method",
+        ..Descriptor::new("reboot", &["method"])
+    };
 
     fn level(keys: &mut Keys<'_>, within: Option<Duration>) -> Result<(Self, Duration), Reported> {
         let method = keys.get("method")?.map_or(RebootMethod::Auto, Spanned::into_inner);

@@ -22,6 +22,7 @@ pub struct Systemd {
 impl Settings for Systemd {
     const DESCRIPTOR: Descriptor = Descriptor {
         hook: Some(HookSyntax { key: "unit", example: "\"….service\"" }),
+        public_keys: "unit kill-is-enough",
         ..Descriptor::new("systemd", &["unit", "kill-is-enough"])
     };
 

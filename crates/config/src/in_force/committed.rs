@@ -15,6 +15,9 @@ use sitegate_host::format;
 use sitegate_host::modes::PRIVATE_FILE;
 use sitegate_protocol::{Durable, Epoch, MemberId, Membership, Profile, Revision};
 
+/// The store's name in the state directory.
+pub const STORE_FILE: &str = "store.redb";
+
 /// In the state directory.
 const FILE: &str = "committed.json";
 /// How the file begins. The number of its format follows.
@@ -48,7 +51,7 @@ impl Committed {
         let file = state_dir.join(FILE);
         let failed = |cause: String, hint| ConfigError::from(Diagnostic::of_file(&file, cause).hint(hint));
         let damaged = |cause| failed(cause, "remove the file; the daemon restores it from its store");
-        if !state_dir.join(crate::STORE_FILE).exists() {
+        if !state_dir.join(STORE_FILE).exists() {
             return Ok(Self::default());
         }
         let bytes = match fs::read(&file) {

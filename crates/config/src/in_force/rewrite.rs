@@ -69,7 +69,7 @@ fn edit_members(written: ArrayOfTables, membership: &Membership) -> Option<Array
 /// Returns whether anything had to change.
 fn edit_member(entry: &mut Table, id: MemberId, profile: &Profile) -> bool {
     let id = i64::from(id.get());
-    let role = crate::Role::from(profile.role).to_string();
+    let role = crate::member::Role::from(profile.role).to_string();
     let addresses = match &profile.addresses[..] {
         [only] => Value::from(only),
         all => all.iter().collect(),

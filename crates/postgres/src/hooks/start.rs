@@ -70,7 +70,7 @@ pub(crate) async fn claim(data_dir: &Path, token: u64) -> Result<String> {
 
 /// Waits without the lock, because the agent needs it to start the standby.
 async fn lock_working_standby(server: &Server) -> Result<Locked> {
-    super::refuse_unusable(server)?;
+    refuse_unusable(server)?;
     server.connect_when_up(AGENT_WITHIN).await?;
     let lock = server.state.lock(AGENT_WITHIN).await?;
     // The agent may have restarted it meanwhile.
@@ -141,4 +141,14 @@ async fn promote_in(session: &Session, is_strict: bool) -> Result<bool> {
             Err(error) => return Err(error),
         }
     }
+}
+
+pub(super) fn refuse_unusable(server: &Server) -> Result<()> {
+    if server.state.has(Flag::Maintenance) {
+        return Err(Error::Blocked(format!("PostgreSQL at {} is in maintenance", server.instance.site)));
+    }
+    if !server.is_whole()? {
+        return Err(Error::Blocked("the standby has no complete copy of the data yet".to_owned()));
+    }
+    Ok(())
 }

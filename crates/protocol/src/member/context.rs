@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use sitegate_mutant::planted;
 use sitegate_types::{Arming, Deadline, Now, Span, Timers};
 
-use super::leases::alone::Absences;
+use super::leases::absences::Absences;
 use super::leases::cohort::Cohorts;
 use super::memory::Memory;
 use super::outbox::Outbox;

@@ -1,5 +1,6 @@
 //! Leases: how a site acquires, renews and gives up its tickets (docs/dev/protocol.md, "Deadlines").
 
+pub(crate) mod absences;
 pub(crate) mod alone;
 pub(super) mod awaited;
 pub(super) mod cohort;

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use sitegate_mutant::planted;
 use sitegate_types::{Boot, Now};
 
+use super::absences::Absence;
 use super::deadlines;
 use super::tenure::Tenure;
 use crate::attributes::Occasion;
@@ -17,20 +18,6 @@ use crate::ownership::{Takeover, Tenancy};
 use crate::settings::WithoutQuorum;
 use crate::timer::Soonest;
 use crate::value::StandbyMode;
-
-/// The other sites that this one does not hear.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Absences(BTreeMap<MemberId, Absence>);
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct Absence {
-    /// Of the question whether anybody else hears the site.
-    id: RequestId,
-    /// Since when a quorum has had that question, and nobody has said so.
-    since: Boot,
-    /// Whether that has lasted long enough.
-    is_silent: bool,
-}
 
 /// With each heartbeat: asks the others about the sites that this one has not heard lately. Without a quorum, it learns nothing.
 pub(crate) fn watch_sites(cx: &mut Context, now: Now, has_quorum: bool) {
