@@ -14,7 +14,7 @@ JOURNALS = [f"{member}/state/journal" for member in MEMBERS]
 
 
 def rolling(formation: Formation, old: Path, new: Path, order: Sequence[str]) -> None:
-    """Restarts one daemon at a time with the new version, and then with the old one again, as docs/install.md says."""
+    """Restarts one daemon at a time with the new version, and then with the old one again, as docs/upgrade.md says."""
     formation.start(dict.fromkeys(DAEMONS, old))
     formation.grant_db("paris")
     before = formation.ticket("db")["token"], formation.workload("paris")

@@ -144,7 +144,7 @@ def upgraded(lab: HostsLab) -> None:
 
 
 def rolled_back(lab: HostsLab) -> None:
-    """To the package that --previous names, as docs/install.md says, and forward again. The restart is a slow one."""
+    """To the package that --previous names, as docs/upgrade.md says, and forward again. The restart is a slow one."""
     host = paris(lab)
     expect_undisturbed(lab, ["dpkg", "--install", "/opt/previous.deb"])
     for unit in ("sitegate-guard", "sitegate-handover"):
