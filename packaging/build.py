@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Builds sitegate's .deb and .rpm packages, a tarball, and OCI images of the arbitrator and for Kubernetes. See docs/packages.md."""
+"""Builds sitegate's .deb and .rpm packages, a tarball, and OCI images of the arbitrator and for Kubernetes. See docs/dev/packages.md."""
 
 import argparse
 import os
