@@ -1,4 +1,4 @@
-//! The web page of `sitegate dashboard`, and its server. `docs/dashboard.md` is the manual.
+//! The web page of `sitegate dashboard`, and its server. See docs/monitoring.md, "Dashboard".
 //!
 //! One task follows the formation through whichever member answers (`follow`). Browsers poll this server (`routes`), which answers
 //! from that task's last result and from caches, so the load on the member has a bound however many tabs are open. The page itself
