@@ -1,4 +1,4 @@
-//! The DNS back end (docs/load-balancing.md, "DNS"), against BIND on loopback.
+//! The DNS back end (docs/clients.md, "DNS"), against BIND on loopback.
 
 use std::fs::{self, File, Permissions};
 use std::io::{Read, Write};

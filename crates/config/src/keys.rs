@@ -149,7 +149,7 @@ pub const LOCAL: Table<Local> = Table {
         key!(
             "health-listen",
             "none",
-            "At a site, one or more `IP:port` for the [health check of load balancers](load-balancing.md#health-check).",
+            "At a site, one or more `IP:port` for the [health check of load balancers](clients.md#health-check).",
             [Restart],
             it => it.health_listen
         ),

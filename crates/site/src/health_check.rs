@@ -1,4 +1,4 @@
-//! The health check for load balancers, in plain HTTP (docs/load-balancing.md).
+//! The health check for load balancers, in plain HTTP (docs/clients.md).
 //!
 //! Anybody may connect, so it has a thread of its own, reads only what the member's loop has published, and changes nothing.
 

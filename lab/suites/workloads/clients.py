@@ -1,6 +1,6 @@
 """The part `clients` of `--suite workloads`: a ticket with several steps, and clients that follow it through HAProxy and BIND.
 
-The configuration is that of docs/fencing.md and docs/load-balancing.md. HAProxy, BIND and two clients run beside the arbitrator. Each
+The configuration is that of docs/fencing.md and docs/clients.md. HAProxy, BIND and two clients run beside the arbitrator. Each
 scenario begins and ends with `db` at paris.
 """
 
@@ -24,7 +24,7 @@ from lab.suites.lifecycle.main import DAEMONS
 SITES = ("paris", "lyon")
 # acquire-after covers the plan in the manual.
 TIMES = Times(0.5, 6.0, 16.0, 3.0)
-FENCING, BALANCING = (Page(ROOT / "docs" / name) for name in ("fencing.md", "load-balancing.md"))
+FENCING, BALANCING = (Page(ROOT / "docs" / name) for name in ("fencing.md", "clients.md"))
 NAME, PROXY = "db.example.com", "127.0.0.1"
 SERVICE = "/usr/bin/python3 -SEsB /srv/lab/commit_service.py"
 ZONE = "$TTL 60\n@ SOA ns root 1 60 60 60 1\n@ NS ns\nns A 192.0.2.53\n"

@@ -1,4 +1,4 @@
-//! A DNS name that follows the ticket, by RFC 2136 updates with TSIG (docs/load-balancing.md, "DNS").
+//! A DNS name that follows the ticket, by RFC 2136 updates with TSIG (docs/clients.md, "DNS").
 //!
 //! Each update runs in a process of its own, `sitegate-fenced dns …`, so that neither a silent server nor its replies come near the
 //! loop that fences.
