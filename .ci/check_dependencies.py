@@ -1,4 +1,4 @@
-"""Every direct dependency of every crate is used and has its line in docs/dev/dependencies.md; no line is left over."""
+"""Every direct dependency of every crate is used and has its line in docs/dev/libraries.md; no line is left over."""
 
 import re
 import sys
@@ -33,7 +33,7 @@ def unused(directory: Path, names: set[str]) -> set[str]:
 
 
 def listed() -> set[str]:
-    lines = (ROOT / "docs/dev/dependencies.md").read_text().splitlines()
+    lines = (ROOT / "docs/dev/libraries.md").read_text().splitlines()
     return {match[1] for match in map(LINE.match, lines) if match}
 
 
@@ -60,9 +60,9 @@ def main() -> int:
     wrong += [f"no crate uses {name} of [workspace.dependencies]"
               for name in shared if name not in anywhere and not name.startswith("sitegate-")]
     for text in sorted(wrong):
-        print(f"docs/dev/dependencies.md: {text}", file=sys.stderr)
+        print(f"docs/dev/libraries.md: {text}", file=sys.stderr)
     if not wrong:
-        print(f"docs/dev/dependencies.md: {len(anywhere)} dependencies of {len(packages)} packages")
+        print(f"docs/dev/libraries.md: {len(anywhere)} dependencies of {len(packages)} packages")
     return 1 if wrong else 0
 
 
