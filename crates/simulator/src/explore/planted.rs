@@ -15,7 +15,7 @@ pub fn planted() -> Vec<(World, &'static str)> {
     let mut lazy = plant("planted-slow-holder", "the holder's clock is slower than 1−ρ", None, &cut);
     lazy.rates[0] = [7, 7];
     let mut hasty = plant("planted-fast-acceptor", "the acceptors' clocks are faster than 1+ρ", None, &cut);
-    hasty.rates[1..].fill([14, 14]);
+    hasty.rates[1..].fill([20, 20]);
     let late = plant("planted-late-fence", "fencing takes longer than A", Some(Planted::LateFence), &cut);
     let old =
         plant("planted-old-disk", "a restart finds an older disk, unnoticed", Some(Planted::OldDisk), &crash);
