@@ -44,7 +44,7 @@ class Formation:
     def __init__(self, options, network, ground, logs, writes, clock):
         self.programs, self.pretend, self.levels = options.programs, options.pretend, bool(options.fencing)
         self.ground, self.writes, self.clock = ground, writes, clock
-        self.roles = ROLES[options.members]
+        self.roles = getattr(options, "roles", None) or ROLES[options.members]
         self.sites = [name for name, role in self.roles.items() if role == "site"]
         # Nothing runs under these (idle.py).
         self.idle = frozenset(f"idle-{number}" for number in range(options.beside))

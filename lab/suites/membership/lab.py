@@ -42,9 +42,10 @@ class ChangingFormation(Formation):
 
 class MembershipLab(Lab):
     spare_nodes = 4
+    system = ChangingFormation
 
     def __init__(self, options: Any, ground: Path, directory: Path, say: Any) -> None:
-        super().__init__(options, ground, directory, say, ChangingFormation)
+        super().__init__(options, ground, directory, say, self.system)
         self.ground = ground
         # The hosts of the current members.
         self.hosts = list(self.machines)
