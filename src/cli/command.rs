@@ -23,6 +23,7 @@ use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{print, print_json_line};
 use crate::terminal::progress::Waiting;
+use crate::terminal::timeout::parse_timeout;
 
 /// How much longer than asked the client waits, so that the member can say what it waited for.
 const GRACE: Duration = Duration::from_secs(2);
@@ -40,7 +41,7 @@ const CONTINUE: &str = "check with `sitegate status` or `sitegate explain`; repe
 #[command(next_help_heading = "Waiting")]
 pub(crate) struct WaitArgs {
     /// How long to wait, such as 30s or 10m; the request may still take effect later
-    #[arg(long, value_name = "TIME", default_value = "5m")]
+    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_timeout)]
     pub(crate) timeout: Period,
     /// Return as soon as the request is recorded, without waiting for it to take effect
     #[arg(long)]

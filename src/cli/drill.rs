@@ -27,6 +27,7 @@ use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::print;
 use crate::terminal::progress::Waiting;
+use crate::terminal::timeout::parse_timeout;
 
 /// How often the ticket is looked at, and so how exact the times are.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -47,7 +48,7 @@ pub(crate) struct DrillArgs {
     #[arg(long)]
     yes: bool,
     /// How long to wait for the service's start, and for the move back
-    #[arg(long, value_name = "TIME", default_value = "5m")]
+    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_timeout)]
     timeout: Period,
     /// The fence daemon's socket [default: as in /etc/sitegate/member.toml]
     #[arg(long, value_name = "PATH", help_heading = "Connection")]

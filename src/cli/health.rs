@@ -17,6 +17,7 @@ use crate::api::place::PlaceArgs;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{print, print_json_line};
+use crate::terminal::timeout::parse_timeout;
 
 /// The longest text before the performance data, in characters: the whole line fits the 1024 bytes of NRPE version 2.
 const TEXT_CHARS_MAX: usize = 400;
@@ -25,7 +26,7 @@ const TEXT_CHARS_MAX: usize = 400;
 #[derive(Debug, Args)]
 pub(crate) struct HealthArgs {
     /// Report UNKNOWN if the member has not answered after this long
-    #[arg(long, value_name = "TIME", default_value = "8s")]
+    #[arg(long, short, value_name = "TIME", default_value = "8s", value_parser = parse_timeout)]
     timeout: Period,
     /// Print one JSON object, with all problems
     #[arg(long)]

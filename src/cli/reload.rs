@@ -24,6 +24,7 @@ use crate::api::client::client_of;
 use crate::api::place::{Place, PlaceArgs, deputy_directory, directory, fence_socket};
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
+use crate::terminal::timeout::parse_timeout;
 
 mod summary;
 
@@ -41,7 +42,7 @@ pub(crate) struct ReloadArgs {
     #[arg(long)]
     json: bool,
     /// How long to wait for running leases to cover a longer fence plan
-    #[arg(long, value_name = "TIME", default_value = "15s")]
+    #[arg(long, value_name = "TIME", default_value = "15s", value_parser = parse_timeout)]
     timeout: Period,
     #[command(flatten)]
     place: PlaceArgs,

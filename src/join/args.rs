@@ -7,6 +7,7 @@ use sitegate_config::DIRECTORY_DEFAULT;
 use sitegate_host::diagnostic::Period;
 
 use crate::api::place::CONFIG_VARIABLE;
+use crate::terminal::timeout::parse_timeout;
 
 /// `sitegate join`.
 #[derive(Debug, Args)]
@@ -23,7 +24,7 @@ pub(crate) struct JoinArgs {
     #[arg(long, group = "until")]
     files_only: bool,
     /// How long to wait for the other members; the daemons keep running afterwards
-    #[arg(long, value_name = "TIME", default_value = "10m")]
+    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = parse_timeout)]
     pub(super) timeout: Period,
     /// Replace configuration files that differ from the bundle's; the previous ones are kept as .old
     #[arg(long)]

@@ -1,5 +1,6 @@
 //! `--kill-is-enough`: the user's answer to a warning about a unit's stop commands or mounts.
 
+use sitegate_backend::drivers::systemd::with_kind;
 use toml_edit::{Array, DocumentMut, Item, TableLike, value};
 
 const KEY: &str = "kill-is-enough";
@@ -14,7 +15,7 @@ pub(super) fn answers(warning: &str) -> bool {
 
 /// The text of fenced.toml with `unit` listed in its own levels, or else in the only `systemd` level.
 pub(super) fn list(text: &str, unit: &str) -> Result<String, String> {
-    let unit = if unit.contains('.') { unit.to_owned() } else { format!("{unit}.service") };
+    let unit = with_kind(unit);
     let mut document: DocumentMut =
         text.parse().map_err(|error| format!("fenced.toml is invalid: {error}"))?;
     let has =

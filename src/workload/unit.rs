@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use sitegate_backend::config::{Config as FenceConfig, Resource};
-use sitegate_backend::drivers::systemd::{Systemd, UnitName};
+use sitegate_backend::drivers::systemd::{Systemd, UnitName, with_kind};
 use sitegate_host::diagnostic::{Period, Rejected};
 
 use super::kind::{FAILOVER_AFTER, Gate, Kind, Pace, quoted};
@@ -28,9 +28,8 @@ pub(super) const KIND: Kind = Kind {
     on_nodes: None,
 };
 
-/// Like systemctl, takes a name without a suffix for a service.
 fn parse(text: &str) -> Result<String, Rejected> {
-    let unit = if text.contains('.') { text.to_owned() } else { format!("{text}.service") };
+    let unit = with_kind(text);
     match UnitName::new(&unit) {
         Ok(_) => Ok(unit),
         Err(error) => Err(Rejected::new(error.to_string(), "name one unit, such as mydb.service")),
@@ -83,4 +82,19 @@ fn obstacle(unit: &str, is_new: bool) -> Option<String> {
         Ok(_) => return None,
     };
     Some(format!("{unit} {cause}: {remedy}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_are_completed_as_by_systemctl() {
+        for (typed, unit) in
+            [("nginx", "nginx.service"), ("php8.2-fpm", "php8.2-fpm.service"), ("a.target", "a.target")]
+        {
+            assert_eq!(parse(typed).unwrap(), unit);
+        }
+        assert!(parse("a.slice").is_err());
+    }
 }

@@ -1,7 +1,9 @@
 //! `--since`: a point in time, as people type it.
 
 use jiff::civil::{Date, DateTime, Time};
-use jiff::{Span, Timestamp, Zoned};
+use jiff::fmt::strtime;
+use jiff::tz::TimeZone;
+use jiff::{SignedDuration, Span, Timestamp, Zoned};
 
 /// Parses `text`, relative to the current time in the local time zone.
 pub(crate) fn parse(text: &str) -> Result<Timestamp, String> {
@@ -10,11 +12,38 @@ pub(crate) fn parse(text: &str) -> Result<Timestamp, String> {
     })
 }
 
+/// Also takes times as sitegate, systemctl and git print them: with a weekday in front, and a zone at the end.
 fn resolve(text: &str, now: &Zoned) -> Option<Timestamp> {
-    let local = |at: DateTime| at.to_zoned(now.time_zone().clone()).ok().map(|at| at.timestamp());
-    if let Ok(at) = text.replace(" UTC", "Z").parse::<Timestamp>() {
+    if let Ok(at) = text.parse::<Timestamp>() {
         return Some(at);
     }
+    let (text, now) = match text.rsplit_once(' ').and_then(|(rest, word)| Some((rest, zone(word, now)?))) {
+        Some((rest, zone)) => (rest.trim_end(), now.with_time_zone(zone)),
+        None => (text, now.clone()),
+    };
+    if let Ok(at) = DateTime::strptime("%a %b %e %H:%M:%S %Y", text) {
+        return at.to_zoned(now.time_zone().clone()).ok().map(|at| at.timestamp());
+    }
+    let is_weekday = |word| strtime::parse("%a", word).is_ok();
+    let text = text.split_once(' ').filter(|(word, _)| is_weekday(*word)).map_or(text, |(_, rest)| rest);
+    resolve_local(&text.to_lowercase(), &now)
+}
+
+/// `UTC`, an offset, or an abbreviation of the local zone.
+fn zone(word: &str, now: &Zoned) -> Option<TimeZone> {
+    if ["UTC", "GMT", "Z"].iter().any(|name| word.eq_ignore_ascii_case(name)) {
+        return Some(TimeZone::UTC);
+    }
+    let given = ["%z", "%:z"].into_iter().find_map(|format| strtime::parse(format, word).ok()?.offset());
+    let own = [0, 91, 182].into_iter().find_map(|days| {
+        let info = now.time_zone().to_offset_info(now.timestamp() - SignedDuration::from_hours(24 * days));
+        (info.abbreviation() == word).then(|| info.offset())
+    });
+    given.or(own).map(TimeZone::fixed)
+}
+
+fn resolve_local(text: &str, now: &Zoned) -> Option<Timestamp> {
+    let local = |at: DateTime| at.to_zoned(now.time_zone().clone()).ok().map(|at| at.timestamp());
     if let Some(time) = time_of_day(text) {
         // The last time that a clock showed this.
         let today = local(now.date().to_datetime(time))?;
@@ -27,7 +56,8 @@ fn resolve(text: &str, now: &Zoned) -> Option<Timestamp> {
     if let Ok(span) = text.parse::<Span>() {
         return Some(now.checked_sub(span.abs()).map_or(Timestamp::UNIX_EPOCH, |at| at.timestamp()));
     }
-    let (day, time) = text.split_once([' ', 'T']).unwrap_or((text, "00:00"));
+    let is_date = text.starts_with(|c: char| c.is_ascii_digit());
+    let (day, time) = text.split_once(|c| c == ' ' || (is_date && c == 't')).unwrap_or((text, "00:00"));
     let date: Date = match day {
         "now" if day == text => return Some(now.timestamp()),
         "today" => now.date(),
@@ -44,7 +74,7 @@ fn time_of_day(text: &str) -> Option<Time> {
 
 #[cfg(test)]
 mod tests {
-    use jiff::tz::{TimeZone, offset};
+    use jiff::tz::offset;
 
     use super::*;
 
@@ -67,6 +97,12 @@ mod tests {
             ("2027-01-10T08:15:30", "10T07:15:30"),
             ("2027-01-10T08:15:30Z", "10T08:15:30"),
             ("2027-01-10 08:15:30 UTC", "10T08:15:30"),
+            ("11:30:41 UTC", "15T11:30:41"),
+            ("Sun 2027-01-10 08:15:30 UTC", "10T08:15:30"),
+            ("2027-01-10 08:15:30 +0200", "10T06:15:30"),
+            ("Sun Jan 10 08:15:30 2027 -0100", "10T09:15:30"),
+            ("Yesterday", "13T23:00:00"),
+            ("-2h", "15T10:00:00"),
         ] {
             assert_eq!(
                 resolve(text, &now).map(|at| at.to_string()),

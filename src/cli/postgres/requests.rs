@@ -21,6 +21,7 @@ use crate::cli::give::{self, GiveArgs};
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::print;
+use crate::terminal::timeout::parse_timeout;
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
@@ -34,7 +35,7 @@ pub(crate) struct RequestArgs {
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
     /// How long to wait for each step; an agent still carries its request out afterwards
-    #[arg(long, value_name = "TIME", default_value = "5m")]
+    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_timeout)]
     timeout: Period,
     #[command(flatten)]
     place: PlaceArgs,

@@ -14,6 +14,7 @@ use super::join::HereArgs;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::print;
+use crate::terminal::timeout::parse_timeout;
 
 mod host;
 
@@ -33,7 +34,7 @@ pub(crate) struct LeaveArgs {
     #[arg(long, value_enum, default_value = "shutdown")]
     before: Occasion,
     /// How long to wait for the resources to stop
-    #[arg(long, value_name = "TIME", default_value = "15m")]
+    #[arg(long, value_name = "TIME", default_value = "15m", value_parser = parse_timeout)]
     timeout: Period,
     #[command(flatten)]
     here: HereArgs,

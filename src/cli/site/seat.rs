@@ -14,6 +14,7 @@ use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::print;
 use crate::terminal::progress::Waiting;
+use crate::terminal::timeout::parse_timeout;
 
 const LOOK_EVERY: Duration = Duration::from_millis(300);
 /// The clone of `ocf:sitegate:site`.
@@ -23,7 +24,7 @@ const CLONE: &str = "//*[self::clone or self::master][.//primitive[@provider='si
 #[derive(Debug, Args)]
 pub(crate) struct SeatArgs {
     /// How long to wait
-    #[arg(long, value_name = "TIME", default_value = "1m")]
+    #[arg(long, value_name = "TIME", default_value = "1m", value_parser = parse_timeout)]
     timeout: Period,
     #[command(flatten)]
     place: PlaceArgs,

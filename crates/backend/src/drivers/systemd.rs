@@ -8,7 +8,7 @@ use crate::{Descriptor, HookSyntax, Keys, Reported, Settings};
 
 mod unit;
 
-pub use unit::{UnitName, UnitNameError, is_special, is_systemds, kind};
+pub use unit::{UnitName, UnitNameError, is_special, is_systemds, kind, with_kind};
 
 /// The unit of a hook or level.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -121,6 +121,13 @@ pub fn kind(name: &str) -> &str {
     name.rsplit_once('.').map_or("", |(_, kind)| kind)
 }
 
+/// `name` as systemctl reads it: a service, unless it ends in a kind of unit.
+#[must_use]
+pub fn with_kind(name: &str) -> String {
+    let has_kind = KINDS.contains(&kind(name)) || ["device", "scope", "slice"].contains(&kind(name));
+    if has_kind { name.to_owned() } else { format!("{name}.service") }
+}
+
 /// The name of a unit that may stand in `fenced.toml`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct UnitName(String);
