@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use sitegate_host::key;
 use sitegate_host::keys::Table;
-use sitegate_host::keys::Trait::{ListedAs, Restart, Secret};
+use sitegate_host::keys::Trait::{Restart, Secret};
 use sitegate_host::reload::{list, period};
 
 use crate::formation::Formation;
@@ -78,7 +78,7 @@ pub const TICKET: Table<Terms> = Table {
         key!("never", "none", "Sites that may not hold the ticket.", [], it => it.never => |all| list(all)),
         key!("prerequisites", "none",
             "[Conditions](#prerequisites) on attributes.",
-            [ListedAs("conditions")], it => it.prerequisites => |all| list(all)),
+            [], it => it.prerequisites => |all| list(all)),
         key!("with", "none",
             "Hold this ticket only at the site that holds that one. See [Dependencies](dependencies.md). Not in \
             `[ticket-defaults]`.",
@@ -94,13 +94,10 @@ pub const TICKET: Table<Terms> = Table {
         key!("manual", "`false`",
             "Make it a [manual ticket](operations.md#run-without-an-arbitrator). Of the keys above, only `prerequisites` \
             applies.",
-            [ListedAs("mode")], it => it.manual => |it| mode(*it).to_owned()),
-        key!(
-            "granted-twice",
-            "`\"fence\"`",
+            [], it => it.manual.is_some() => ToString::to_string),
+        key!("granted-twice", "`\"fence\"`",
             "If two sites hold a manual ticket, the earlier holder fences. `\"alarm\"` only warns.",
-            []
-        ),
+            [], it => it.manual == Some(GrantedTwice::Alarm) => |it| if *it { "alarm" } else { "fence" }.to_owned()),
     ],
 };
 
@@ -259,14 +256,6 @@ pub const CHECKS: Table<Option<LocalTicket>> = Table {
             [], it => it.as_ref().map(|it| it.check_hold) => |it| it.as_ref().map_or("default".to_owned(), period)),
     ],
 };
-
-const fn mode(manual: Option<GrantedTwice>) -> &'static str {
-    match manual {
-        None => "automatic",
-        Some(GrantedTwice::Fence) => "manual, fence if granted twice",
-        Some(GrantedTwice::Alarm) => "manual, alarm if granted twice",
-    }
-}
 
 fn paths<'a>(paths: impl IntoIterator<Item = &'a PathBuf>) -> String {
     list(paths.into_iter().map(|path| path.display()))
