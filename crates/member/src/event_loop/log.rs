@@ -84,6 +84,10 @@ fn say(draft: &Draft, text: &str) {
         Content::Candidate(_) | Content::Parked(_) | Content::PeerStarted(_) => {
             debug!(ticket, kind, "{}", text);
         }
+        // A read, which monitoring may repeat all day.
+        Content::Command(Command { ref command, .. }) if command == "inspect" => {
+            debug!(ticket, kind, "{}", text)
+        }
         _ => info!(ticket, kind, "{}", text),
     }
 }
