@@ -22,6 +22,7 @@ use sitegate_host::causes::with_causes;
 use sitegate_member::api::ApiThread;
 use sitegate_member::event_loop::{Handle, now};
 use sitegate_member::peers::port::listen;
+use sitegate_member::state::shared::Shared;
 use sitegate_protocol::{Bar, TicketName, Token};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, yield_now};
@@ -63,8 +64,9 @@ struct Site {
     handle: Handle,
 }
 
-/// Serves the addresses of `health-listen`, if there are any. A failure is only logged: the site's tickets matter more.
-pub(super) fn start(addresses: &[SocketAddr], handle: &Handle, started: &Started) {
+/// Serves the addresses of `health-listen`, if there are any. A failure is only reported: the site's tickets matter more.
+pub(super) fn start(shared: &Arc<Shared>, handle: &Handle, started: &Started) {
+    let addresses = shared.configuration.get().local.health_listen.clone();
     if addresses.is_empty() {
         return;
     }
@@ -77,8 +79,8 @@ pub(super) fn start(addresses: &[SocketAddr], handle: &Handle, started: &Started
         .route("/standbys/{*ticket}", get(check_standby).options(check_standby))
         .fallback(async || (StatusCode::NOT_FOUND, "ask for /tickets/NAME\n"))
         .with_state(Site { started: started.clone(), handle: handle.clone() });
-    for &address in addresses {
-        thread.spawn(serve(address, router.clone()));
+    for address in addresses {
+        thread.spawn(serve(address, router.clone(), Arc::clone(shared)));
     }
 }
 
@@ -132,8 +134,8 @@ impl Site {
     }
 }
 
-async fn serve(address: SocketAddr, router: Router) {
-    let listener = bind(address).await;
+async fn serve(address: SocketAddr, router: Router, shared: Arc<Shared>) {
+    let listener = bind(address, &shared).await;
     let mut open: VecDeque<JoinHandle<()>> = VecDeque::new();
     loop {
         let Ok((stream, _)) = listener.accept().await else {
@@ -153,23 +155,25 @@ async fn serve(address: SocketAddr, router: Router) {
 }
 
 /// Keeps trying: the address may come up later, or another program may give the port back.
-async fn bind(address: SocketAddr) -> TcpListener {
-    let mut has_failed = false;
+async fn bind(address: SocketAddr, shared: &Shared) -> TcpListener {
     loop {
-        match listen(&Listen::On(vec![address])).map(|mut listeners| listeners.remove(0)) {
-            Ok(listener) => {
+        let bound = listen(&Listen::On(vec![address]));
+        // All listeners share one thread.
+        let mut failures = BTreeMap::clone(&shared.health_listen_failures.get());
+        let had_failed = failures.remove(&address).is_some();
+        failures.extend(bound.as_ref().err().map(|why| (address, with_causes(why))));
+        shared.health_listen_failures.swap(failures);
+        match bound {
+            Ok(mut listeners) => {
                 info!(%address, "answering the health checks of load balancers");
-                return listener;
+                return listeners.remove(0);
             }
-            Err(why) if !has_failed => {
-                error!(
-                    "LOAD BALANCERS SEE THIS SITE AS DOWN: check `health-listen` in member.toml; retrying: {}",
-                    with_causes(&why)
-                );
-            }
+            Err(why) if !had_failed => error!(
+                "LOAD BALANCERS SEE THIS SITE AS DOWN: check `health-listen` in member.toml; retrying: {}",
+                with_causes(&why)
+            ),
             Err(_) => {}
         }
-        has_failed = true;
         sleep(RETRY_PAUSE).await;
     }
 }

@@ -51,7 +51,7 @@ pub fn attach(port: SitePort) -> Router {
         SiteIdentity { identity: format!("{:032x}", port.identity.0), incarnation: port.incarnation.0 };
     departure::resume(&configuration.local.runtime_dir, &port.handle);
     let started = health_check::Started::default();
-    health_check::start(&configuration.local.health_listen, &port.handle, &started);
+    health_check::start(&shared, &port.handle, &started);
     let routes = reload::router(&port)
         .merge(departure::router(port.handle.clone()))
         .merge(roll::router(Arc::clone(&shared)));

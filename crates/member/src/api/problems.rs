@@ -89,6 +89,7 @@ impl Api {
             is_log_blocked: sitegate_host::log::is_blocked(),
             notify_failure: Option::clone(&shared.notify_failure.get()),
             unused: self.monitor.unused_settings(&configuration),
+            health_listen_failures: shared.health_listen_failures.get().values().cloned().collect(),
             missing_addresses: configuration.local.listen.missing(),
             authority_expires: authorities.filter(|it| it.is_due(now)).map(|it| it.not_after).min(),
             has_shared_key: certificates.iter().any(|certificate| certificate.by_authfile),

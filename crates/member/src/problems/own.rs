@@ -35,6 +35,8 @@ pub(crate) struct Host {
     pub(crate) unused: Vec<String>,
     /// The addresses in `listen` that no interface has.
     pub(crate) missing_addresses: Vec<SocketAddr>,
+    /// Why addresses in `health-listen` cannot be bound.
+    pub(crate) health_listen_failures: Vec<String>,
     /// When the first of the trusted CAs that are due expires.
     pub(crate) authority_expires: Option<SystemTime>,
     pub(crate) has_shared_key: bool,
@@ -165,6 +167,10 @@ impl Own<'_> {
         symptoms.extend(host.missing_addresses.iter().map(|address| {
             let text = format!("{me} cannot be reached at {address}, which is in `listen`: no interface there has that address");
             self.symptom(ProblemId::ConfigUnused, text).with_detail(address.to_string())
+        }));
+        symptoms.extend(host.health_listen_failures.iter().map(|why| {
+            let text = format!("load balancers see {me} as down: {why}; check `health-listen`");
+            self.symptom(ProblemId::ConfigUnused, text).with_detail(why)
         }));
         symptoms.extend(host.authority_expires.map(|not_after| {
             let text = format!("the certificate of the CA {}; replace the CA", expiry(not_after, self.now));

@@ -1,6 +1,7 @@
 //! What all parts of one process share.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
@@ -61,6 +62,8 @@ pub struct Shared {
     pub events: Events,
     /// Why notifications cannot be delivered, if they cannot.
     pub notify_failure: Live<Option<String>>,
+    /// The addresses in `health-listen` that cannot be bound, each with the reason.
+    pub health_listen_failures: Live<BTreeMap<SocketAddr, String>>,
     site: Live<SiteFacts>,
 }
 
@@ -98,6 +101,7 @@ impl Shared {
             problems: watch::Sender::default(),
             events: Events::default(),
             notify_failure: Live::new(None),
+            health_listen_failures: Live::new(BTreeMap::new()),
             site: Live::new(SiteFacts::default()),
         }
     }
