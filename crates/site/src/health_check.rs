@@ -24,6 +24,7 @@ use sitegate_member::event_loop::{Handle, now};
 use sitegate_member::peers::port::listen;
 use sitegate_member::state::shared::Shared;
 use sitegate_protocol::{Bar, TicketName, Token};
+use tokio::io::{self, AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, yield_now};
 use tokio::time::{sleep, timeout};
@@ -181,7 +182,26 @@ async fn bind(address: SocketAddr, shared: &Shared) -> TcpListener {
 async fn answer(stream: TcpStream, router: Router) {
     let mut builder = http1::Builder::new();
     builder.keep_alive(false).half_close(true).max_buf_size(HEAD_BYTES_MAX);
-    let connection = builder.serve_connection(TokioIo::new(stream), TowerToHyperService::new(router));
+    let connection = async {
+        let stream = after_proxy_header(BufReader::new(stream)).await.ok()?;
+        builder.serve_connection(TokioIo::new(stream), TowerToHyperService::new(router)).await.ok()
+    };
     // Load balancers reset connections as a matter of course.
     let _ = timeout(CONNECTION_WITHIN, connection).await;
+}
+
+/// Skips the header of the PROXY protocol, which a load balancer that uses it also sends with its checks. Its addresses do not matter.
+async fn after_proxy_header(mut stream: BufReader<TcpStream>) -> io::Result<BufReader<TcpStream>> {
+    const SIGNATURE_2: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
+    const LINE_BYTES_MAX: u64 = 107;
+    // The specification has senders write the header at once.
+    let first = stream.fill_buf().await?;
+    if first.starts_with(b"PROXY ") {
+        (&mut stream).take(LINE_BYTES_MAX).read_until(b'\n', &mut Vec::new()).await?;
+    } else if first.starts_with(SIGNATURE_2) {
+        stream.read_exact(&mut [0; SIGNATURE_2.len() + 2]).await?;
+        let length = stream.read_u16().await?;
+        io::copy(&mut (&mut stream).take(length.into()), &mut io::sink()).await?;
+    }
+    Ok(stream)
 }

@@ -59,6 +59,10 @@ fn it_passes_from_the_end_of_the_start_to_the_beginning_of_the_stop() {
         (fixture.get("paris", "/v1/status").json()["fence"] == "up").then_some(())
     });
     expect(port, "GET /tickets/nope", "503 unknown ticket");
+    for header in ["PROXY TCP4 192.0.2.1 192.0.2.2 1 2\r\n", "\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0caddressports"]
+    {
+        expect(port, &format!("{header}GET /tickets/nope"), "503 unknown ticket");
+    }
     expect(port, "GET /v1/status", "404 ask for /tickets/NAME");
     expect(port, "POST /tickets/db", "405");
 
