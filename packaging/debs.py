@@ -26,7 +26,8 @@ def build(release: Release, trees: Trees, work: Path) -> Iterator[Path]:
         (tree / ZSH_COMPLETIONS).rename(tree / "usr/share/zsh/vendor-completions")
         for script in ("postinst", "prerm", "postrm"):
             write(tree / "DEBIAN" / script, read(HERE / "debian" / script), 0o755)
-        fields = {"Depends": f"{libraries(tree, work)}, {SYSUSERS}", "Conflicts": other, "Replaces": other}
+        # The units reload with /bin/kill.
+        fields = {"Depends": f"{libraries(tree, work)}, {SYSUSERS}, procps", "Conflicts": other, "Replaces": other}
         if name == "sitegate":
             fields["Recommends"] = "default-dbus-system-bus | dbus-system-bus | dbus"
             fields["Suggests"] = "pacemaker, resource-agents, fence-agents, prometheus, prometheus-alertmanager"

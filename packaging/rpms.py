@@ -11,9 +11,9 @@ from tools import HERE, read, run, write
 
 # A package owns the directories with these in their path. All others belong to the system or to other packages.
 OWN_DIRECTORIES = ("sitegate", "booth", "pacemaker.service.d")
-SYSTEMD = "Requires: systemd\nRequires(post): systemd\n"
+SYSTEMD = "Requires: util-linux\nRequires: systemd\nRequires(post): systemd\n"
 RELATIONS = {
-    "sitegate": SYSTEMD + "Requires: util-linux\nRecommends: (dbus or dbus-1)\nSuggests: pacemaker\nConflicts: sitegate-arbitrator",
+    "sitegate": SYSTEMD + "Recommends: (dbus or dbus-1)\nSuggests: pacemaker\nConflicts: sitegate-arbitrator",
     "sitegate-arbitrator": SYSTEMD + "Conflicts: sitegate",
     # RHEL splits booth into booth-core, booth-site and booth-arbitrator; the last two require the first.
     "sitegate-booth": "BuildArch: noarch\nRequires: sitegate = %{version}-%{release}\n"
