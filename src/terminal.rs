@@ -4,6 +4,7 @@
 pub(crate) mod ask;
 pub(crate) mod exit;
 pub(crate) mod failure;
+pub(crate) mod manual;
 pub(crate) mod output;
 pub(crate) mod progress;
 pub(crate) mod style;

@@ -20,6 +20,7 @@ use crate::api::place::PlaceArgs;
 use crate::api::view::read;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
+use crate::terminal::manual::located;
 use crate::terminal::output::{print, print_json, print_while_read};
 use crate::terminal::style::Style;
 
@@ -58,6 +59,7 @@ impl StatusArgs {
             now: jiff::Zoned::now(),
             problems_max: if self.all { usize::MAX } else { PROBLEMS_LISTED_MAX },
             is_overview: self.tickets.is_empty() && self.holder.is_none(),
+            locate: located,
         }
     }
 }

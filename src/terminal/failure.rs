@@ -8,6 +8,7 @@ use sitegate_host::causes::with_causes;
 use sitegate_host::diagnostic::{ConfigError, Rejected};
 
 use super::exit::Exit;
+use super::manual::located;
 use crate::pki::PkiError;
 
 /// A failure that ends the program.
@@ -80,7 +81,7 @@ impl fmt::Display for Failure {
         }
         write!(f, "error: {}", self.text)?;
         match &self.hint {
-            Some(hint) => write!(f, "\nhint: {hint}"),
+            Some(hint) => write!(f, "\nhint: {}", located(hint)),
             None => Ok(()),
         }
     }

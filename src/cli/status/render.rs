@@ -23,6 +23,8 @@ pub(super) struct Layout {
     pub(super) problems_max: usize,
     /// Whether the user has not chosen the tickets.
     pub(super) is_overview: bool,
+    /// Finds a page of the manual.
+    pub(super) locate: fn(&str) -> String,
 }
 
 /// The verdict, the problems, the members and the tickets. Each line ends with a newline.
@@ -66,7 +68,7 @@ fn problems(verdict: &Verdict, layout: &Layout) -> String {
                 "{:8}  {}see {}\n",
                 "",
                 since(problem, &layout.now),
-                one_line(&problem.runbook)
+                one_line(&(layout.locate)(&problem.runbook))
             ));
         }
     }
@@ -401,7 +403,7 @@ mod tests {
         let now = now.to_zoned(jiff::tz::TimeZone::fixed(jiff::tz::offset(1)));
         render(
             &read(&answer).unwrap(),
-            &Layout { style: Style::plain(), now, problems_max: 2, is_overview: true },
+            &Layout { locate: str::to_owned, style: Style::plain(), now, problems_max: 2, is_overview: true },
         )
     }
 
