@@ -201,6 +201,9 @@ pub const NOTIFY: Table<Notify> = Table {
             "A file with the URL, in place of `webhook`, for a URL that is a secret.",
             []
         ),
+        key!("format", "`\"json\"`",
+            "The [body](monitoring.md#the-webhook) for the webhook: `\"json\"`, `\"slack\"`, `\"teams\"` or `\"google-chat\"`.",
+            [], it => it.webhook.as_ref().map(|it| it.format).unwrap_or_default() => ToString::to_string),
         key!("token-file", "none",
             "A file with a token, sent as `Authorization: Bearer TOKEN`.",
             [], it => file(it, |webhook| &webhook.token_file) => |it| paths(*it)),

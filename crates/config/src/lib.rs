@@ -37,8 +37,8 @@ pub use in_force::committed::{Committed, STORE_FILE};
 pub use in_force::effective::{Effective, Outdated};
 pub use in_force::rewrite::with_members;
 pub use local::{
-    AttributeWriters, Check, FENCE_SOCKET_DEFAULT, GroupError, Hook, Listen, Local, LocalTicket, Notify,
-    SocketGroup, Target, TlsFiles, Url, Webhook, attribute_socket,
+    AttributeWriters, BodyFormat, Check, FENCE_SOCKET_DEFAULT, GroupError, Hook, Listen, Local, LocalTicket,
+    Notify, SocketGroup, Target, TlsFiles, Url, Webhook, attribute_socket,
 };
 pub use member::{MEMBERS_MAX, MEMBERS_MIN, Member, Role};
 pub use names::{FormationName, MemberName, NAME_LENGTH_MAX, PersonName, parse_attribute, parse_ticket};

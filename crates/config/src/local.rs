@@ -25,7 +25,7 @@ pub use group::{GroupError, SocketGroup};
 use hooks::LocalTicketEntry;
 pub use hooks::{Check, Hook, LocalTicket};
 use notify::NotifySection;
-pub use notify::{Notify, Target, Url, Webhook};
+pub use notify::{BodyFormat, Notify, Target, Url, Webhook};
 use writers::WriterEntry;
 pub use writers::{AttributeWriters, attribute_socket};
 

@@ -16,6 +16,7 @@ use tracing::{info, warn};
 use crate::events::{Cursor, Next, Saved, time};
 use crate::state::shared::Shared;
 
+mod chat;
 mod command;
 mod webhook;
 
@@ -239,7 +240,11 @@ impl Receiver {
                 let variables = command::variables(event, &formation, &sender);
                 Ok(command::run(command, variables, json, within).await?)
             }
-            Self::Webhook(webhook) => Ok(webhook::post(webhook, json, within).await?),
+            Self::Webhook(webhook) => {
+                let message = chat::message(webhook.format, &format!("{formation}: {}", event.text));
+                let json = message.map_or(json, |message| message.to_string().into_bytes());
+                Ok(webhook::post(webhook, json, within).await?)
+            }
         }
     }
 }

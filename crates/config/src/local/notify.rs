@@ -41,6 +41,34 @@ pub struct Webhook {
     pub headers_file: Option<PathBuf>,
     /// Whether plain HTTP may leave this host.
     pub allow_http: bool,
+    /// The shape of the request's body.
+    pub format: BodyFormat,
+}
+
+/// The body that a webhook expects.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum BodyFormat {
+    /// The whole event.
+    #[default]
+    Json,
+    /// A message for an incoming webhook of Slack.
+    Slack,
+    /// An Adaptive Card for a workflow of Microsoft Teams.
+    Teams,
+    /// A message for a webhook of Google Chat.
+    GoogleChat,
+}
+
+impl fmt::Display for BodyFormat {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Json => "json",
+            Self::Slack => "slack",
+            Self::Teams => "teams",
+            Self::GoogleChat => "google-chat",
+        })
+    }
 }
 
 /// Where the URL of a webhook is.
@@ -143,6 +171,8 @@ pub(super) struct NotifySection {
     headers_file: Option<Spanned<PathBuf>>,
     #[serde(default)]
     allow_http: bool,
+    #[serde(default)]
+    format: BodyFormat,
     within: Option<Spanned<Period>>,
 }
 
@@ -185,6 +215,7 @@ impl NotifySection {
                 token_file,
                 headers_file,
                 allow_http: self.allow_http,
+                format: self.format,
             }),
             within: bounded(self.within.as_ref(), WITHIN_DEFAULT, WITHIN_MAX, source, diagnostics),
         }
