@@ -1,7 +1,8 @@
-//! Checks a host's configuration files before they are written or packed.
+//! A host's configuration files before they are written or packed.
 
 use sitegate_check::check_sources;
 use sitegate_host::diagnostic::{ConfigError, Diagnostic, Source};
+use toml_edit::{DocumentMut, TomlError};
 
 /// Fails with what the daemons would refuse in these files. The certificates that `member` names do not count: they may be on another
 /// host, or about to be replaced.
@@ -16,4 +17,9 @@ pub(crate) fn check(formation: &Source, member: &Source, fenced: Option<&Source>
     problem.map_or(Ok(()), |problem| {
         Err(Diagnostic::of_file(fenced.unwrap_or(formation).file(), problem).into())
     })
+}
+
+/// `file` for changes that keep its comments and layout.
+pub(crate) fn editable(file: &Source) -> Result<DocumentMut, ConfigError> {
+    file.text().parse().map_err(|error: TomlError| Diagnostic::of_file(file.file(), error.message()).into())
 }

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 use sitegate_config::{
     DEPUTY_FILE, FENCED_FILE, FORMATION_FILE, Formation, FormationName, Local, MEMBER_FILE, Member,
-    MemberName, Role,
+    MemberName,
 };
 use sitegate_host::diagnostic::{Diagnostic, Source};
 use sitegate_host::errln;
@@ -23,13 +23,12 @@ use sitegate_member::tls::Principal;
 use super::authority::Authority;
 use super::error::PkiError;
 use super::files::{self, Readers};
+use super::host_files::{HostFiles, NODES_DIRECTORY};
 use super::hosts::Hosts;
 use super::pack::{paths, place_of, usual_days};
 use crate::bundle::{Bundle, HOST_FILES, is_private};
 use crate::drafts;
 
-/// In the directory of a site that is a Kubernetes cluster: the files of its nodes.
-pub(crate) const NODES_DIRECTORY: &str = "nodes";
 /// The operator whom a new formation gets a certificate for.
 const OPERATOR: &str = "admin";
 
@@ -64,14 +63,6 @@ impl Rendered {
         let changed = files::write_if_different(&self.path, &self.bytes, Readers::Owner)?;
         Ok(Written { member: self.member, path: self.path, changed })
     }
-}
-
-/// The configuration files of one host.
-struct HostFiles {
-    member: Source,
-    fenced: Option<Source>,
-    /// The nodes' files of a new site that takes after a Kubernetes cluster.
-    nodes: Vec<Source>,
 }
 
 impl SetupDirectory {
@@ -186,6 +177,7 @@ impl SetupDirectory {
                 }
                 errln!("note: created {}; check that it suits {}", file.file().display(), member.name);
             }
+            host.doubts.iter().for_each(|doubt| errln!("warning: {doubt}"));
             let bundle = Bundle {
                 formation_toml: Some(source.text().to_owned()),
                 member_toml: Some(host.member.text().to_owned()),
@@ -262,36 +254,10 @@ impl SetupDirectory {
 
     /// The files of `member`. Those that it lacks are drafted under their future paths.
     fn host_files(&self, formation: &Formation, member: &Member) -> Result<HostFiles, PkiError> {
-        let own = self.host(&member.name)?;
         let peers = formation.members.iter().filter(|peer| peer.role == member.role);
-        let directories = std::iter::once(member).chain(peers).map(|member| self.host(&member.name));
-        let directories = directories.collect::<Result<Vec<_>, _>>()?;
-        let find = |name: &str| {
-            let path = directories.iter().map(|directory| directory.join(name)).find(|path| path.exists());
-            path.map(|path| Source::read(&path)).transpose()
-        };
-        let member_file = own.join(MEMBER_FILE);
-        let text = match find(MEMBER_FILE)? {
-            Some(file) if file.file() == member_file => file.text().to_owned(),
-            Some(file) => renamed(&file, &member.name)?,
-            None => member_toml(&member.name),
-        };
-        let fenced = if member.role == Role::Site { find(FENCED_FILE)? } else { None };
-        let mut nodes = Vec::new();
-        let model = fenced.as_ref().map(|file| file.file().with_file_name(NODES_DIRECTORY));
-        if let Some(model) = model.filter(|model| model.is_dir() && !model.starts_with(&own)) {
-            let at = |name| own.join(NODES_DIRECTORY).join(name);
-            let mut deputy = with_certificate_of(&Source::read(&model.join(DEPUTY_FILE))?, &member.name)?;
-            let seat = toml_edit::Array::from_iter(member.addresses.iter().map(ToString::to_string));
-            deputy["seat"] = toml_edit::value(seat);
-            nodes.push(Source::new(at(DEPUTY_FILE), deputy.to_string()));
-            nodes.push(Source::new(at(FENCED_FILE), Source::read(&model.join(FENCED_FILE))?.text()));
-        }
-        Ok(HostFiles {
-            nodes,
-            member: Source::new(member_file, text),
-            fenced: fenced.map(|file| Source::new(own.join(FENCED_FILE), file.text())),
-        })
+        let places =
+            std::iter::once(member).chain(peers).map(|member| Ok((member, self.host(&member.name)?)));
+        HostFiles::of(&places.collect::<Result<Vec<_>, PkiError>>()?)
     }
 }
 
@@ -299,51 +265,6 @@ impl SetupDirectory {
 fn private_files(directory: &Path) -> BTreeSet<&'static str> {
     let is_kept = |name: &&str| directory.join(name).metadata().is_ok_and(|found| is_private(found.mode()));
     HOST_FILES.into_iter().filter(is_kept).collect()
-}
-
-/// The member.toml of a new member.
-pub(crate) fn member_toml(name: &MemberName) -> String {
-    format!(
-        r#"# /etc/sitegate/member.toml: this host's own settings. After a change, run `sitegate check` and `sitegate reload`.
-
-# Which member of formation.toml this host is.
-name = "{name}"
-
-# Paths are relative to this file. Only the daemon may read the key.
-[tls]
-ca = "pki/ca.pem"
-cert = "pki/{name}.pem"
-key = "pki/{name}.key"
-# Revoked certificates, from `sitegate pki revoke`:
-# crl = "pki/crl.pem"
-
-# Sends an event when a ticket changes its holder, and when a problem begins or ends. Try it with `sitegate notify test`.
-# [notify]
-# webhook = "https://alerts.example.net/sitegate"
-"#
-    )
-}
-
-/// Another member's member.toml, without what belongs to that member alone.
-fn renamed(file: &Source, name: &MemberName) -> Result<String, PkiError> {
-    Local::parse(file, None)?;
-    let mut document = with_certificate_of(file, name)?;
-    document["name"] = toml_edit::value(name.as_str());
-    document.remove("listen");
-    Ok(document.to_string())
-}
-
-fn with_certificate_of(file: &Source, name: &MemberName) -> Result<toml_edit::DocumentMut, PkiError> {
-    let mut document: toml_edit::DocumentMut = file
-        .text()
-        .parse()
-        .map_err(|error: toml_edit::TomlError| Diagnostic::of_file(file.file(), error.message()))?;
-    let tls = document.get_mut("tls").and_then(toml_edit::Item::as_table_like_mut);
-    let tls = tls.ok_or_else(|| Diagnostic::of_file(file.file(), "the table [tls] is missing"))?;
-    for (key, suffix) in [("cert", "pem"), ("key", "key")] {
-        *tls.entry(key).or_insert(toml_edit::Item::None) = toml_edit::value(format!("pki/{name}.{suffix}"));
-    }
-    Ok(document)
 }
 
 /// A bundle with the certificates in `pack`, and no configuration.

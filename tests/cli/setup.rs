@@ -497,3 +497,23 @@ fn a_private_file_stays_private_on_its_host() {
     join();
     assert_eq!(desk.mode("host/member.toml"), 0o600);
 }
+
+#[test]
+fn a_new_site_gets_nothing_that_belongs_to_another() {
+    let desk = Desk::acme();
+    desk.edit("hosts/paris/member.toml", "\nname =", "\nhealth-listen = \"192.0.2.1:80\"\nname =");
+    let steps = "[[resource.db.then]]\nstart = { command = [\"/bin/announce\", \"paris\"], within = \"3s\" }\n[[resource.db.then]]\n\
+        start = { dns = \"db.example.com\", address = \"192.0.2.1\", server = \"::1\", key-file = \"k\", within = \"3s\" }\n";
+    fs::write(desk.path("hosts/paris/fenced.toml"), desk.read("hosts/paris/fenced.toml") + steps).unwrap();
+    let rome =
+        "[[member]]\nid = 4\nname = \"rome\"\nrole = \"site\"\naddress = \"127.0.0.1:4\"\n[ticket-defaults]";
+    desk.edit("formation.toml", "[ticket-defaults]", rome);
+    let (code, _, said) = desk.run(["bundle", "rome"]);
+    assert!(
+        code == Some(0) && ["`health-listen`", "`dns`", "has `paris`"].iter().all(|it| said.contains(it)),
+        "{said}"
+    );
+    assert!(
+        !(desk.read("hosts/rome/member.toml") + &desk.read("hosts/rome/fenced.toml")).contains("192.0.2.1")
+    );
+}

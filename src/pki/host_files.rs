@@ -1,0 +1,167 @@
+//! The configuration files of one host. A new member's are drafted from those of another member of its role.
+
+use std::path::PathBuf;
+
+use sitegate_config::{DEPUTY_FILE, FENCED_FILE, Local, MEMBER_FILE, Member, MemberName, Role};
+use sitegate_host::diagnostic::{Diagnostic, Source};
+use toml_edit::{DocumentMut, Item, TableLike};
+
+use super::error::PkiError;
+use crate::drafts::editable;
+
+/// In the directory of a site that is a Kubernetes cluster: the files of its nodes.
+pub(crate) const NODES_DIRECTORY: &str = "nodes";
+
+pub(super) struct HostFiles {
+    pub(super) member: Source,
+    pub(super) fenced: Option<Source>,
+    /// The nodes' files of a new site that takes after a Kubernetes cluster.
+    pub(super) nodes: Vec<Source>,
+    /// What somebody must correct in the drafts, because it belongs to the other member.
+    pub(super) doubts: Vec<String>,
+}
+
+impl HostFiles {
+    /// The files of the first of `places`, each of which is a member with its directory.
+    pub(super) fn of(places: &[(&Member, PathBuf)]) -> Result<Self, PkiError> {
+        let ((member, own), mut doubts) = (&places[0], Vec::new());
+        let find = |name: &str| {
+            let found = places.iter().find(|(_, directory)| directory.join(name).exists());
+            found
+                .map(|(model, directory)| Source::read(&directory.join(name)).map(|file| (*model, file)))
+                .transpose()
+        };
+        let text = match find(MEMBER_FILE)? {
+            Some((model, file)) if model.name == member.name => file.text().to_owned(),
+            Some((_, file)) => renamed(&file, &member.name, &mut doubts)?,
+            None => member_toml(&member.name),
+        };
+        let (mut fenced, mut nodes) = (None, Vec::new());
+        match if member.role == Role::Site { find(FENCED_FILE)? } else { None } {
+            Some((model, file)) if model.name != member.name => {
+                fenced = Some(Source::new(
+                    own.join(FENCED_FILE),
+                    adapted(&file, model, &member.name, &mut doubts)?,
+                ));
+                let theirs = file.file().with_file_name(NODES_DIRECTORY);
+                if theirs.is_dir() {
+                    let at = |name| own.join(NODES_DIRECTORY).join(name);
+                    let mut deputy =
+                        with_certificate_of(&Source::read(&theirs.join(DEPUTY_FILE))?, &member.name)?;
+                    let seat = toml_edit::Array::from_iter(member.addresses.iter().map(ToString::to_string));
+                    deputy["seat"] = toml_edit::value(seat);
+                    nodes.push(Source::new(at(DEPUTY_FILE), deputy.to_string()));
+                    nodes.push(Source::new(at(FENCED_FILE), Source::read(&theirs.join(FENCED_FILE))?.text()));
+                }
+            }
+            found => fenced = found.map(|(_, file)| file).or(fenced),
+        }
+        Ok(Self { member: Source::new(own.join(MEMBER_FILE), text), fenced, nodes, doubts })
+    }
+}
+
+/// The fenced.toml of `model` for the site `name`. A DNS step would point clients at the site that has just failed, so it is left out.
+fn adapted(
+    file: &Source,
+    model: &Member,
+    name: &MemberName,
+    doubts: &mut Vec<String>,
+) -> Result<String, PkiError> {
+    let mut document = editable(file)?;
+    if let Some(site) = document.get_mut("site") {
+        *site = toml_edit::value(name.as_str());
+    }
+    let resources = document.get_mut("resource").and_then(Item::as_table_like_mut);
+    for (ticket, resource) in resources.into_iter().flat_map(TableLike::iter_mut) {
+        if resource.as_table_like_mut().is_some_and(drop_dns) {
+            doubts.push(format!(
+                "the `dns` step of {} is left out of {FENCED_FILE}; add it with an address of {name}",
+                ticket.get()
+            ));
+        }
+    }
+    let text = document.to_string();
+    let theirs: Vec<String> =
+        model.addresses.iter().map(|it| it.host.to_string()).chain([model.name.to_string()]).collect();
+    // A fence agent would power the other site off, and report success.
+    let is_theirs = |word: &str| word == "agent" || theirs.iter().any(|it| it == word);
+    let lines = (1..).zip(text.lines()).filter(|(_, line)| !line.trim_start().starts_with('#'));
+    let found = lines.filter_map(|(number, line)| {
+        let word =
+            line.split(|c: char| !c.is_alphanumeric() && !".-".contains(c)).find(|word| is_theirs(word))?;
+        Some(format!(
+            "line {number} of {FENCED_FILE} has `{word}`; make it refer to {name}, not to {}",
+            model.name
+        ))
+    });
+    doubts.extend(found.take(DOUBTS_MAX));
+    Ok(text)
+}
+
+/// More lines would only hide the first ones.
+const DOUBTS_MAX: usize = 5;
+
+/// Returns whether the resource had a DNS step.
+fn drop_dns(resource: &mut dyn TableLike) -> bool {
+    let is_dns = |step: &dyn TableLike| step.get("start").is_some_and(|start| start.get("dns").is_some());
+    let mut found = is_dns(resource) && resource.remove("start").is_some();
+    let mut is_kept = |step: &dyn TableLike| {
+        found |= is_dns(step);
+        !is_dns(step)
+    };
+    match resource.get_mut("then") {
+        Some(Item::ArrayOfTables(steps)) => steps.retain(|step| is_kept(step)),
+        Some(Item::Value(toml_edit::Value::Array(steps))) => {
+            steps.retain(|step| step.as_inline_table().is_none_or(|step| is_kept(step)));
+        }
+        _ => {}
+    }
+    found
+}
+
+/// The member.toml of a new member.
+pub(crate) fn member_toml(name: &MemberName) -> String {
+    format!(
+        r#"# /etc/sitegate/member.toml: this host's own settings. After a change, run `sitegate check` and `sitegate reload`.
+
+# Which member of formation.toml this host is.
+name = "{name}"
+
+# Paths are relative to this file. Only the daemon may read the key.
+[tls]
+ca = "pki/ca.pem"
+cert = "pki/{name}.pem"
+key = "pki/{name}.key"
+# Revoked certificates, from `sitegate pki revoke`:
+# crl = "pki/crl.pem"
+
+# Sends an event when a ticket changes its holder, and when a problem begins or ends. Try it with `sitegate notify test`.
+# [notify]
+# webhook = "https://alerts.example.net/sitegate"
+"#
+    )
+}
+
+/// Another member's member.toml, without what belongs to that member alone.
+fn renamed(file: &Source, name: &MemberName, doubts: &mut Vec<String>) -> Result<String, PkiError> {
+    let local = Local::parse(file, None)?;
+    let mut document = with_certificate_of(file, name)?;
+    document["name"] = toml_edit::value(name.as_str());
+    document.remove("listen");
+    if local.health_listen.iter().any(|address| !address.ip().is_unspecified()) {
+        document.remove("health-listen");
+        doubts
+            .push(format!("`health-listen` is left out of {MEMBER_FILE}; add it with an address of {name}"));
+    }
+    Ok(document.to_string())
+}
+
+fn with_certificate_of(file: &Source, name: &MemberName) -> Result<DocumentMut, PkiError> {
+    let mut document = editable(file)?;
+    let tls = document.get_mut("tls").and_then(Item::as_table_like_mut);
+    let tls = tls.ok_or_else(|| Diagnostic::of_file(file.file(), "the table [tls] is missing"))?;
+    for (key, suffix) in [("cert", "pem"), ("key", "key")] {
+        *tls.entry(key).or_insert(Item::None) = toml_edit::value(format!("pki/{name}.{suffix}"));
+    }
+    Ok(document)
+}
