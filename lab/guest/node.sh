@@ -25,8 +25,8 @@ chmod 750 /run/crm
 ln -sfn /run /var/run
 hostname "$name"
 if id postgres >/dev/null 2>&1; then install -d -o postgres -g postgres /run/postgresql; fi
-cp "$lab/guest/ocf_writer.sh" /usr/lib/ocf/resource.d/lab/Writer
-cp "$lab/guest/fence_lab.sh" /usr/sbin/fence_lab
+cp "$lab/ocf_writer.sh" /usr/lib/ocf/resource.d/lab/Writer
+cp "$lab/fence_lab.sh" /usr/sbin/fence_lab
 cp "$lab/../../conf/pacemaker/site" /usr/lib/ocf/resource.d/sitegate/site
 {
     echo "totem {

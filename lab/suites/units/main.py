@@ -139,13 +139,6 @@ TARGET = "sitegate-ticket@app.target"
 AT_RECEIPT = """
 import json, socket, sys
 from pathlib import Path
-
-from lab import ROOT
-from lab.rig.call import calling
-from lab.rig.systemd import PATIENCE_S, Failed, Machine, loopback_up, mount_cgroups, until
-
-from lab.rig.call import calling
-from lab.rig.systemd import PATIENCE_S, Failed, Machine, loopback_up, mount_cgroups, until
 s = socket.socket(socket.AF_UNIX)
 s.connect("/run/sitegate-fenced/fenced.sock")
 s.sendall(b'{"op":"hello","watch":true}\\n')
