@@ -266,7 +266,7 @@ impl World {
     // What the members know.
 
     /// Who holds `ticket` by its own account.
-    fn holders(&self, ticket: &TicketName) -> Vec<(usize, Token)> {
+    pub(crate) fn holders(&self, ticket: &TicketName) -> Vec<(usize, Token)> {
         let holds =
             |i: usize| self.nodes[i].process.as_ref()?.member().holds(ticket).map(|(token, _)| (i, token));
         (0..self.nodes.len()).filter_map(holds).collect()

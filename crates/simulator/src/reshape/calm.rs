@@ -103,8 +103,10 @@ impl World {
     /// Removes a member that holds nothing and adds another, sometimes while the old one is dead.
     pub(crate) fn replace_member(&mut self) {
         let i = self.rng.index(self.nodes.len());
+        // A holder runs nothing while it waits for a ticket that it comes after.
+        let is_held = |ticket| self.holders(ticket).iter().any(|(holder, _)| *holder == i);
         let is_idle = self.nodes[i].fence.running.is_empty()
-            && !self.plan.tickets.iter().any(|ticket| self.fails_back(ticket));
+            && !self.plan.tickets.iter().any(|ticket| self.fails_back(ticket) || is_held(ticket));
         if self.nodes.len() < 3 || !is_idle {
             return;
         }
