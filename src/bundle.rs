@@ -193,7 +193,8 @@ impl Bundle {
             return Err(unusable(format!("a file is larger than {} MiB", FILE_BYTES_MAX >> 20)));
         }
         if let Some(text) = &self.formation_toml {
-            let formation = Formation::parse(&Source::new(FORMATION_FILE, text)).map_err(first_of)?;
+            let formation =
+                Formation::parse_candidate(&Source::new(FORMATION_FILE, text)).map_err(first_of)?;
             if formation.name != self.formation || formation.member(&self.member).is_none() {
                 return Err(unusable(format!("{FORMATION_FILE} does not list {}", self.owner())));
             }

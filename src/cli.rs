@@ -1,6 +1,5 @@
 //! The command line: arguments, and what each command does.
 
-use std::io;
 use std::process::ExitCode;
 
 use clap::CommandFactory;
@@ -10,7 +9,7 @@ use sitegate_host::errln;
 
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
-use crate::terminal::output::{self, Discarding};
+use crate::terminal::output;
 
 mod args;
 mod attest;
@@ -24,6 +23,7 @@ mod create;
 pub(crate) mod dashboard;
 mod drill;
 mod fence;
+mod gate;
 mod give;
 mod groups;
 mod health;
@@ -34,6 +34,7 @@ mod look;
 mod member;
 mod notify;
 mod pattern;
+mod pki;
 mod postgres;
 mod recover;
 mod reload;
@@ -42,6 +43,7 @@ mod run;
 mod site;
 mod status;
 mod text;
+mod ticket;
 mod tune;
 mod verdict;
 mod verify;
@@ -96,6 +98,9 @@ async fn carry_out(command: &Command) -> Result<(), Failure> {
         Command::Dashboard(args) => dashboard::run(args).await,
         Command::Report(args) => report::run(args).await,
         Command::Notify(command) => notify::run(command).await,
+        Command::Ticket(TicketCommand::Add(args)) => ticket::add(args).await,
+        Command::Ticket(TicketCommand::Remove(args)) => ticket::remove(args).await,
+        Command::Ticket(TicketCommand::EditSite(args)) => ticket::edit_site(args).await,
         Command::Ticket(TicketCommand::Forget(args)) => {
             let (request, wait) = about_ticket(Kind::Forget, args, None);
             give(request, wait).await
@@ -121,11 +126,7 @@ async fn carry_out(command: &Command) -> Result<(), Failure> {
         Command::Site(command) => site::run(command).await,
         Command::Verify(args) => verify::run(args),
         Command::Simulate(args) => crate::simulate::run(args),
-        Command::Pki(command) => Ok(crate::pki::run(
-            command,
-            &mut Discarding::new(io::stdout()),
-            &mut Discarding::new(io::stderr()),
-        )?),
+        Command::Pki(command) => pki::run(command),
         Command::Playground(args) => crate::playground::run(args).await,
         Command::PlaygroundWriter(command) => crate::playground::run_writer(command),
         Command::Completions { shell } => {

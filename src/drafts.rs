@@ -2,7 +2,7 @@
 
 use sitegate_check::check_sources;
 use sitegate_host::diagnostic::{ConfigError, Diagnostic, Source};
-use toml_edit::{DocumentMut, TomlError};
+use toml_edit::{DocumentMut, Item, TomlError, value};
 
 /// Fails with what the daemons would refuse in these files. The certificates that `member` names do not count: they may be on another
 /// host, or about to be replaced.
@@ -22,4 +22,14 @@ pub(crate) fn check(formation: &Source, member: &Source, fenced: Option<&Source>
 /// `file` for changes that keep its comments and layout.
 pub(crate) fn editable(file: &Source) -> Result<DocumentMut, ConfigError> {
     file.text().parse().map_err(|error: TomlError| Diagnostic::of_file(file.file(), error.message()).into())
+}
+
+/// The text of a member.toml that has a revocation list.
+pub(crate) fn with_crl(member: &Source) -> Result<String, ConfigError> {
+    let mut document = editable(member)?;
+    match document.get_mut("tls").and_then(Item::as_table_like_mut).filter(|tls| !tls.contains_key("crl")) {
+        Some(tls) => drop(tls.insert("crl", value("pki/crl.pem"))),
+        None => return Ok(member.text().to_owned()),
+    }
+    Ok(document.to_string())
 }

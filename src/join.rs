@@ -4,38 +4,39 @@
 //! interrupted `join` can be repeated.
 
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
-use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use sitegate_api::Client;
-use sitegate_backend::config::Config as FenceConfig;
-use sitegate_config::{Configuration, FENCED_FILE};
+use sitegate_config::Configuration;
 use sitegate_fence::backends::registry;
-use sitegate_host::diagnostic::Source;
 use sitegate_host::errln;
 use sitegate_member::daemon::init::init;
 
-use crate::api::place::{CONFIG_VARIABLE, SOCKET_VARIABLE};
 use crate::bundle::{Bundle, is_private};
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 use crate::{drafts, workload};
 
 mod args;
+mod edit;
 mod error;
 mod host;
 mod install;
 mod kill_is_enough;
+mod running;
 mod summary;
 mod units;
 mod wait;
+mod write;
 
 pub(crate) use args::JoinArgs;
 use args::Step;
+pub(crate) use edit::edit_site;
 use error::{REPEAT, failed};
 use install::Installation;
+use running::{only_added, refuse_unless_ready, reload};
 use summary::Summary;
+pub(crate) use write::Write;
 
 /// Sets this host up, and prints the progress and the result.
 ///
@@ -70,7 +71,7 @@ impl<'a> Join<'a> {
             let text = format!("only root can set up {}", args.config.display());
             return Err(Failure::new(Exit::Forbidden, text).hint("run the command as root"));
         }
-        let mut installation = Installation::plan(bundle, &args.config, args.overwrite)?;
+        let mut installation = Installation::plan(bundle, args)?;
         for unit in &args.kill_is_enough {
             installation.edit_fenced(|text| kill_is_enough::list(text, unit))?;
         }
@@ -144,8 +145,8 @@ impl<'a> Join<'a> {
         }
         if bundle.crl.is_some() && local.tls.crl.is_none() {
             self.report.warn(
-                "the bundle has a revocation list, but this member still admits revoked certificates; set \
-                 crl = \"pki/crl.pem\" under [tls] in member.toml, and repeat the command"
+                "the bundle has a revocation list, but this member still admits revoked certificates; repeat the \
+                 command with --use-crl, which sets `crl` in member.toml"
                     .to_owned(),
             );
         }
@@ -199,7 +200,7 @@ impl<'a> Join<'a> {
             return Err(Failure::new(Exit::Configuration, text).hint(REPEAT));
         }
         if self.report.reloaded {
-            self.reload()?;
+            reload(directory)?;
             errln!("reloaded the daemons");
         }
         if self.report.initialized {
@@ -208,22 +209,6 @@ impl<'a> Join<'a> {
             errln!("{}", init(&configuration).map_err(failed)?);
         }
         Ok(())
-    }
-
-    /// In a process of its own, because `reload` finds the daemons through the environment and prints its own result.
-    fn reload(&self) -> Result<(), Failure> {
-        let mut reload = Command::new(std::env::current_exe().map_err(failed)?);
-        reload.arg("reload").env(CONFIG_VARIABLE, &self.args.config).env_remove(SOCKET_VARIABLE);
-        let output = reload.stdin(Stdio::null()).output().map_err(failed)?;
-        if output.status.success() {
-            return Ok(());
-        }
-        let messages = [output.stdout, output.stderr].concat();
-        let text = format!(
-            "the files are installed, but `sitegate reload` fails:\n{}",
-            String::from_utf8_lossy(&messages)
-        );
-        Err(Failure::rendered(Exit::Failed, format!("error: {text}")))
     }
 
     async fn finish(mut self) -> Result<(), Failure> {
@@ -255,25 +240,4 @@ impl<'a> Join<'a> {
             args.json,
         )
     }
-}
-
-/// `fenced` with only the resources that the file in `directory` lacks.
-fn only_added(fenced: &FenceConfig, directory: &Path) -> FenceConfig {
-    let present = Source::read(&directory.join(FENCED_FILE))
-        .and_then(|file| sitegate_backend::config::parse(&file, &registry()));
-    let mut added = fenced.clone();
-    added
-        .resources
-        .retain(|name, _| present.as_ref().is_ok_and(|present| !present.resources.contains_key(name)));
-    added
-}
-
-/// Refuses to give the fence daemon a resource that it would stop while it runs, or could not fence.
-fn refuse_unless_ready(fenced: &FenceConfig, is_new: bool) -> Result<(), Failure> {
-    let obstacles = workload::obstacles(fenced, is_new);
-    if obstacles.is_empty() {
-        return Ok(());
-    }
-    let text = format!("this host is not ready; nothing was changed\n  {}", obstacles.join("\n  "));
-    Err(Failure::new(Exit::Refused, text).hint(REPEAT))
 }

@@ -15,6 +15,7 @@ mod playground;
 mod reference;
 mod roll;
 mod simulate;
+mod ssh;
 mod systemctl;
 mod terminal;
 mod workload;

@@ -22,6 +22,7 @@ mod show;
 mod values;
 
 pub use authority::Authority;
+pub(crate) use cli::Rollout;
 pub use cli::{InitArgs, IssueArgs, PkiCommand, RenewArgs, RevokeArgs, ShowArgs, run};
 pub use days::{CA_DAYS, DAYS_MAX, MEMBER_DAYS, PERSON_DAYS};
 pub use error::PkiError;

@@ -4,6 +4,7 @@ use std::error::Error as _;
 use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::StatusCode;
@@ -16,13 +17,20 @@ use sitegate_member::net::Resolver;
 use sitegate_member::tls::{Credentials, Service, call, explain, is_tls};
 use sitegate_site::seat::{SeatCallError, WayToSeat};
 use tokio::net::UnixStream;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
 
-use super::place::Place;
+use super::place::{Place, PlaceArgs};
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 
 /// How long a member may take to accept a connection. Looking up its name takes as long as the host's resolver allows.
 const CONNECT_MAX: Duration = Duration::from_secs(5);
+
+/// How long one of several addresses is tried alone.
+const HEAD_START: Duration = Duration::from_millis(250);
+/// How long a command may be held up by [`refresh`].
+const REFRESH_MAX: Duration = Duration::from_secs(3);
 
 /// What to do when either side does not accept the other's certificate.
 const OTHER_PKI: &str = "check your certificate and CA with `sitegate pki show`: they must come from the same \
@@ -36,7 +44,9 @@ pub(crate) fn client_of(place: Place) -> Client {
         Place::Here(socket, directory) => {
             Client::new(OwnSite { socket: usable(socket), directory, resolver })
         }
-        Place::Member(address, credentials) => Client::new(Remote { address, credentials, resolver }),
+        Place::Member(addresses, credentials) => {
+            Client::new(Remote { addresses, credentials: credentials.into(), resolver })
+        }
     };
     client.on_behalf_of(std::env::var("SUDO_USER").ok().filter(|user| !user.is_empty()))
 }
@@ -91,28 +101,62 @@ impl Connect for OwnSite {
 /// Any member, over TLS. Unlike [`Client::tls`], this tries the addresses of a name side by side, as the daemons do.
 #[derive(Debug)]
 struct Remote {
-    address: Address,
-    credentials: Box<Credentials>,
+    /// At least one.
+    addresses: Vec<Address>,
+    credentials: Arc<Credentials>,
     resolver: Resolver,
+}
+
+impl Remote {
+    /// The first connection to be made. Each address gets a head start on the next.
+    async fn open(&self) -> Result<Box<dyn Connection>, Failure> {
+        let mut calls = JoinSet::new();
+        for (rank, address) in (0..).zip(self.addresses.clone()) {
+            let (resolver, tls) = (self.resolver.clone(), self.credentials.client_to_any(Service::Api));
+            calls.spawn(async move {
+                sleep(HEAD_START * rank).await;
+                call(&resolver, &address, tls, CONNECT_MAX)
+                    .await
+                    .map_err(|error| not_connected_tls(&address, &error))
+            });
+        }
+        let mut failures = Vec::new();
+        while let Some(called) = calls.join_next().await {
+            match called.expect("a call does not panic") {
+                Ok(stream) => return Ok(Box::new(stream)),
+                Err(failure) => failures.push(failure),
+            }
+        }
+        if failures.len() > 1 && failures.iter().all(|failure| failure.exit == Exit::Unreachable) {
+            let causes: Vec<&str> = failures.iter().map(Failure::text).collect();
+            return Err(Failure::new(Exit::Unreachable, format!("no member answers: {}", causes.join("; ")))
+                .hint("check DNS and the firewall, or name another address with --member"));
+        }
+        Err(failures
+            .into_iter()
+            .min_by_key(|failure| failure.exit == Exit::Unreachable)
+            .expect("there is an address"))
+    }
 }
 
 impl Connect for Remote {
     fn connect(&self) -> Connecting<'_> {
-        Box::pin(async {
-            let called = call(
-                &self.resolver,
-                &self.address,
-                self.credentials.client_to_any(Service::Api),
-                CONNECT_MAX,
-            )
-            .await;
-            Ok(Box::new(called.map_err(|error| not_connected_tls(&self.address, &error))?)
-                as Box<dyn Connection>)
-        })
+        Box::pin(async { Ok(self.open().await?) })
     }
 
     fn name(&self) -> String {
-        self.address.to_string()
+        self.addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(" or ")
+    }
+}
+
+/// Asks for the configuration in force, so that what this machine remembers follows it. A failure only leaves that as it is.
+pub(crate) async fn refresh(place: &PlaceArgs) {
+    let is_remote = |found: &Place| matches!(found, Place::Member(..));
+    let found =
+        place.resolve().ok().filter(|found| is_remote(found) || place.own_setup_directory().is_some());
+    let Some(client) = found.map(client_of) else { return };
+    if let Ok(Ok(config)) = timeout(REFRESH_MAX, client.config(None)).await {
+        place.remember(&config);
     }
 }
 

@@ -1,13 +1,23 @@
 //! Which member a command talks to, and with which certificate.
 
 use std::path::{Path, PathBuf};
+use std::sync::Once;
+use std::time::SystemTime;
 
 use clap::Args;
-use sitegate_config::{Address, DIRECTORY_DEFAULT, FENCE_SOCKET_DEFAULT, Local, MEMBER_FILE, TlsFiles};
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject;
+use sitegate_api::ConfigText;
+use sitegate_config::{
+    Address, DIRECTORY_DEFAULT, FENCE_SOCKET_DEFAULT, FENCED_FILE, Local, MEMBER_FILE, MemberName, TlsFiles,
+};
 use sitegate_host::diagnostic::Source;
+use sitegate_host::errln;
 use sitegate_host::instance::default_path;
-use sitegate_member::tls::Credentials;
+use sitegate_member::tls::{Credentials, validity_of};
 
+use super::workstation;
+use crate::pki::SetupDirectory;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 
@@ -27,7 +37,7 @@ pub(crate) struct PlaceArgs {
     // Not clap's `env`: it would conflict with --member, which is to win over the environment.
     #[arg(long, value_name = "PATH", conflicts_with = "member")]
     socket: Option<PathBuf>,
-    /// Connect to this member over TLS, with an operator's or viewer's certificate
+    /// Connect to this member over TLS, with an operator's or viewer's certificate [default on a workstation: any member]
     #[arg(long, value_name = "HOST[:PORT]")]
     member: Option<Address>,
     /// Your certificate, for --member [default: the one in ~/.config/sitegate] [env: SITEGATE_CERT]
@@ -43,6 +53,12 @@ pub(crate) struct PlaceArgs {
     /// The configuration directory of an instance that was chosen explicitly; the environment does not override it.
     #[arg(skip)]
     instance: Option<PathBuf>,
+    /// The directory from `create` that the command has named.
+    #[arg(skip)]
+    pub(crate) setup: Option<PathBuf>,
+    /// A remembered member that is not to be asked.
+    #[arg(skip)]
+    pub(crate) avoided: Option<MemberName>,
 }
 
 /// Where to connect.
@@ -53,8 +69,8 @@ pub(crate) enum Place {
     /// To the member of this host: at its socket, or, if it runs on another node of its site, there. The second is the directory with its
     /// configuration.
     Here(PathBuf, PathBuf),
-    /// To any member, as the identity in the credentials.
-    Member(Address, Box<Credentials>),
+    /// To the first member that answers at these addresses, as the identity in the credentials.
+    Member(Vec<Address>, Box<Credentials>),
 }
 
 impl PlaceArgs {
@@ -80,14 +96,64 @@ impl PlaceArgs {
     /// # Errors
     /// With `--member`, if there is no usable certificate.
     pub(crate) fn resolve(&self) -> Result<Place, Failure> {
-        if let Some(address) = &self.member {
-            let files = self.tls_files()?;
-            return Ok(Place::Member(address.clone(), Box::new(Credentials::load(&files)?)));
+        if let Some(addresses) =
+            self.member.clone().map(|address| vec![address]).or_else(|| self.remembered())
+        {
+            return Ok(Place::Member(addresses, Box::new(load(&self.tls_files()?)?)));
         }
-        let named = || std::env::var_os(SOCKET_VARIABLE).filter(|path| !path.is_empty()).map(PathBuf::from);
-        let socket = self.socket.clone().or_else(|| named().filter(|_| self.instance.is_none()));
+        let socket = self.socket.clone().or_else(|| named_socket().filter(|_| self.instance.is_none()));
         let directory = self.directory();
         Ok(socket.map_or_else(|| Place::Here(configured_socket(&directory), directory), Place::Socket))
+    }
+
+    /// The same for a command whose result depends on the member that gets it.
+    ///
+    /// # Errors
+    /// As [`resolve`](Self::resolve), or if any remembered member might answer.
+    pub(crate) fn resolve_one(&self) -> Result<Place, Failure> {
+        if self.member.is_none() && self.remembered().is_some() {
+            return Err(Failure::new(
+                Exit::Usage,
+                "this command is about one member, and none runs on this host",
+            )
+            .hint("run it on that member's host, or name the member with --member"));
+        }
+        self.resolve()
+    }
+
+    /// The addresses of the formation that this machine remembers, if nothing else says where to connect.
+    fn remembered(&self) -> Option<Vec<Address>> {
+        if self.socket.is_some() || self.instance.is_some() || !is_workstation() {
+            return None;
+        }
+        let members = workstation::formation(self.setup_directory().as_ref())?.members;
+        let asked = members.into_iter().filter(|member| Some(&member.name) != self.avoided.as_ref());
+        Some(asked.flat_map(|member| member.addresses).collect()).filter(|all: &Vec<_>| !all.is_empty())
+    }
+
+    fn setup_directory(&self) -> Option<SetupDirectory> {
+        workstation::setup_directory(self.setup.as_deref())
+    }
+
+    /// The files with which this command proves itself to other members: the user's, or else those of the member on this host.
+    pub(crate) fn identity(&self) -> Option<TlsFiles> {
+        let is_remote = self.member.is_some() || self.remembered().is_some();
+        if is_remote { self.tls_files().ok() } else { configured(&self.directory()).map(|local| local.tls) }
+    }
+
+    /// The directory from `create`, if it is that of the formation that this command talks to.
+    pub(crate) fn own_setup_directory(&self) -> Option<SetupDirectory> {
+        let (directory, files) = (self.setup_directory()?, self.identity()?);
+        trusts(&files.ca, &directory).then_some(directory)
+    }
+
+    /// Brings what this machine remembers up to date with `config`.
+    pub(crate) fn remember(&self, config: &ConfigText) {
+        if let Some(directory) = self.own_setup_directory() {
+            workstation::follow(&directory, config);
+        } else if self.cert.is_none() && (self.member.is_some() || self.remembered().is_some()) {
+            workstation::keep_copy(&config.text);
+        }
     }
 
     /// The same for what concerns a host and not its site: never another node.
@@ -95,7 +161,7 @@ impl PlaceArgs {
     /// # Errors
     /// As [`resolve`](Self::resolve).
     pub(crate) fn resolve_here(&self) -> Result<Place, Failure> {
-        Ok(match self.resolve()? {
+        Ok(match self.resolve_one()? {
             Place::Here(socket, _) => Place::Socket(socket),
             other => other,
         })
@@ -104,12 +170,27 @@ impl PlaceArgs {
     fn tls_files(&self) -> Result<TlsFiles, Failure> {
         let cert = match &self.cert {
             Some(cert) => cert.clone(),
-            None => find_certificate(&own_directory()?)?,
+            None => self.usual_certificate()?,
         };
         let key = self.key.clone().unwrap_or_else(|| cert.with_extension("key"));
         let ca = self.ca.clone().unwrap_or_else(|| cert.with_file_name("ca.pem"));
         // What the other side's certificate is worth is for this formation's CA to say; its age is the members' own worry.
         Ok(TlsFiles { ca, cert, key, crl: None, strict_expiry: false })
+    }
+
+    /// The user's own, unless there is none or the remembered formation has another CA.
+    fn usual_certificate(&self) -> Result<PathBuf, Failure> {
+        let own = workstation::own_directory().ok_or_else(|| {
+            Failure::new(Exit::Usage, "--member needs a certificate, but HOME is not set")
+                .hint("pass a certificate with --cert")
+        });
+        let own = own.and_then(|directory| find_certificate(&directory));
+        let Some(directory) = self.setup_directory().filter(|it| it.operator_certificate().exists()) else {
+            return own;
+        };
+        let is_right =
+            |cert: &PathBuf| self.member.is_some() || trusts(&cert.with_file_name("ca.pem"), &directory);
+        Ok(own.ok().filter(is_right).unwrap_or_else(|| directory.operator_certificate()))
     }
 }
 
@@ -143,16 +224,42 @@ fn configured(directory: &Path) -> Option<Local> {
     Source::read(&directory.join(MEMBER_FILE)).and_then(|file| Local::parse(&file, None)).ok()
 }
 
-/// Where a person keeps their certificate directory.
-fn own_directory() -> Result<PathBuf, Failure> {
-    let from =
-        |variable: &str| std::env::var_os(variable).filter(|value| !value.is_empty()).map(PathBuf::from);
-    let base = from("XDG_CONFIG_HOME").or_else(|| from("HOME").map(|home| home.join(".config")));
-    let base = base.ok_or_else(|| {
-        Failure::new(Exit::Usage, "--member needs a certificate, but HOME is not set")
-            .hint("pass a certificate with --cert")
-    })?;
-    Ok(base.join("sitegate"))
+fn named_socket() -> Option<PathBuf> {
+    std::env::var_os(SOCKET_VARIABLE).filter(|path| !path.is_empty()).map(PathBuf::from)
+}
+
+/// Whether no member is set up on this machine, and the environment names none.
+pub(crate) fn is_workstation() -> bool {
+    let files =
+        [MEMBER_FILE, FENCED_FILE, SOCKET_DEFAULT].map(|name| Path::new(DIRECTORY_DEFAULT).join(name));
+    named_socket().is_none()
+        && std::env::var_os(CONFIG_VARIABLE).is_none()
+        && files.iter().all(|file| matches!(file.try_exists(), Ok(false)))
+}
+
+/// Whether the file `ca` has the CA of `directory`.
+fn trusts(ca: &Path, directory: &SetupDirectory) -> bool {
+    let read =
+        |file: &Path| CertificateDer::pem_file_iter(file).into_iter().flatten().flatten().collect::<Vec<_>>();
+    let trusted = read(ca);
+    [directory.pki().join("ca/ca.pem"), directory.operator_certificate().with_file_name("ca.pem")]
+        .iter()
+        .any(|file| read(file).iter().any(|theirs| trusted.contains(theirs)))
+}
+
+/// The members warn of their own certificates, but know nothing of a user's.
+fn load(files: &TlsFiles) -> Result<Credentials, Failure> {
+    static WARNED: Once = Once::new();
+    let (credentials, now) = (Credentials::load(files)?, SystemTime::now());
+    let validity = CertificateDer::from_pem_file(&files.cert).ok().and_then(|cert| validity_of(&cert).ok());
+    if let Some(days) = validity.filter(|it| it.is_due(now) && it.not_after > now).map(|it| it.days_left(now))
+    {
+        let file = files.cert.display();
+        WARNED.call_once(|| {
+            errln!("warning: {file} expires within {} days; renew it with `sitegate pki renew`", days + 1)
+        });
+    }
+    Ok(credentials)
 }
 
 fn find_certificate(directory: &Path) -> Result<PathBuf, Failure> {

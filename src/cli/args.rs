@@ -37,6 +37,7 @@ use super::run::{RunArgs, RunJoinedArgs};
 use super::site::SiteCommand;
 use super::status::StatusArgs;
 use super::text;
+use super::ticket::{AddTicketArgs, ChangeArgs, EditSiteArgs};
 use super::tune::TuneArgs;
 use super::verify::VerifyArgs;
 use crate::join::JoinArgs;
@@ -92,7 +93,7 @@ pub(crate) enum Command {
     /// The commands that change the desired state.
     #[command(flatten)]
     Control(ControlCommand),
-    /// Delete the state of tickets that are no longer configured
+    /// Add and remove tickets
     #[command(subcommand)]
     Ticket(TicketCommand),
     /// Get and set ticket attributes
@@ -288,6 +289,14 @@ pub(crate) struct AttestArgs {
 /// The commands of `sitegate ticket`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum TicketCommand {
+    /// Add a ticket, with its fence plan and timers
+    #[command(long_about = text::ADD_TICKET_ABOUT, after_long_help = text::ADD_TICKET)]
+    Add(AddTicketArgs),
+    /// Remove a revoked ticket from the formation and the sites
+    Remove(ChangeArgs),
+    /// Internal to --ssh: edits this site's files as standard input says
+    #[command(hide = true)]
+    EditSite(EditSiteArgs),
     /// Delete the state of a ticket that is no longer configured
     #[command(long_about = text::FORGET_ABOUT, after_long_help = text::FORGET)]
     Forget(TicketArgs),

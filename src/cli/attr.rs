@@ -175,6 +175,18 @@ struct Got<'a> {
 /// # Errors
 /// It was refused, nobody answers, or there is no such attribute.
 pub(crate) async fn run(command: &AttrCommand) -> Result<(), Failure> {
+    let about_one = match command {
+        AttrCommand::Set(SetArgs { write, .. }) | AttrCommand::Delete(write) => {
+            Some((&write.which, &write.how.wait.place))
+        }
+        AttrCommand::Get(args) => Some((&args.which, &args.place)),
+        AttrCommand::List(_) => None,
+    };
+    if let Some((_, place)) = about_one.filter(|(which, _)| which.site.is_none()) {
+        let with_hint =
+            |it: Failure| if it.exit == Exit::Usage { it.hint("name the site with --site") } else { it };
+        place.resolve_one().map_err(with_hint)?;
+    }
     match command {
         AttrCommand::Set(SetArgs { value, write }) => {
             give(request(Command::SetAttribute, write, Some(value)), &write.how.wait).await

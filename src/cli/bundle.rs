@@ -5,9 +5,12 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::{Value, json};
 use sitegate_config::MemberName;
+use sitegate_host::errln;
 use sitegate_host::text::one_line;
 
 use crate::pki::{HELM_UPGRADE, SetupDirectory, Written};
+use crate::ssh::args::SshArgs;
+use crate::ssh::bundles::{Purpose, install};
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{print, print_json};
 
@@ -20,13 +23,26 @@ pub(crate) struct BundleArgs {
     /// The directory that `sitegate create` wrote
     #[arg(long, value_name = "DIR", default_value = ".")]
     dir: PathBuf,
+    #[command(flatten)]
+    ssh: SshArgs,
     /// Print the result as JSON
     #[arg(long)]
     json: bool,
 }
 
 pub(super) fn run(args: &BundleArgs) -> Result<(), Failure> {
-    let bundles = SetupDirectory::new(&args.dir).write_bundles(&args.members)?;
+    let directory = SetupDirectory::new(&args.dir);
+    let bundles = directory.write_bundles(&args.members)?;
+    if directory.is_edited() == Some(true) {
+        let file = directory.formation_file();
+        errln!(
+            "note: if the formation runs, put your changes in force with `sitegate config apply {}`",
+            file.display()
+        );
+    }
+    if args.ssh.is_on() {
+        install(&args.ssh, &directory, &args.members, Purpose::Overwrite, false)?;
+    }
     if args.json {
         let changed = bundles.iter().any(|bundle| bundle.changed);
         return print_json(&json!({ "changed": changed, "bundles": bundles_json(&bundles) }));
@@ -36,6 +52,9 @@ pub(super) fn run(args: &BundleArgs) -> Result<(), Failure> {
         .any(Written::is_for_helm)
         .then_some(HELM_UPGRADE)
         .map(|it| format!("In a cluster, {it}.\n"));
+    if args.ssh.is_on() {
+        return print(&format!("The hosts have their files.\n{}", helm.unwrap_or_default()));
+    }
     print(&format!(
         "{}Run `sitegate join NAME.bundle` on each host, with --overwrite if it has joined before.\n{}",
         bundles_text(&bundles),

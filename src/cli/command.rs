@@ -1,6 +1,7 @@
 //! Requests that change the formation: sent under one number however often the connection drops, and followed until they take effect.
 
 use std::ops::ControlFlow;
+use std::path::Path;
 use std::time::Duration;
 
 use clap::Args;
@@ -10,6 +11,7 @@ use sitegate_api::{
     ApplyRequest, Client, Command, CommandRequest, Error, Lines, MembersRequest, Progress, RefusalCode,
     StatusQuery,
 };
+use sitegate_config::MemberName;
 use sitegate_host::diagnostic::Period;
 use sitegate_host::errln;
 use sitegate_host::few::few;
@@ -17,7 +19,7 @@ use sitegate_host::text::{one_line, printable};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout_at};
 
-use crate::api::client::client_of;
+use crate::api::client::{client_of, refresh};
 use crate::api::place::PlaceArgs;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
@@ -72,8 +74,15 @@ impl WaitArgs {
         Self { timeout, no_wait: false, json: false, place, is_quiet: false }
     }
 
+    /// The same, with the directory that the command names, and without asking a member that is about to leave.
+    pub(crate) fn around(&self, directory: Option<&Path>, leaving: Option<&MemberName>) -> Self {
+        let mut wait = self.clone();
+        (wait.place.setup, wait.place.avoided) = (directory.map(Path::to_owned), leaving.cloned());
+        wait
+    }
+
     /// Prints the last line of a command, unless it is printed as JSON already.
-    fn print(&self, result: &str) -> Result<(), Failure> {
+    pub(super) fn print(&self, result: &str) -> Result<(), Failure> {
         if self.json { Ok(()) } else { print(&format!("{}\n", one_line(result))) }
     }
 }
@@ -162,7 +171,11 @@ impl NewHost {
 impl Change {
     /// Like [`give`].
     pub(crate) async fn give(self, args: &WaitArgs) -> Result<(), Failure> {
-        args.print(&self.obtain(args).await.map_err(too_old)?.text)
+        // Before, so that a directory from an earlier release knows that its file is not edited.
+        refresh(&args.place).await;
+        let outcome = self.obtain(args).await.map_err(too_old)?;
+        refresh(&args.place).await;
+        args.print(&outcome.text)
     }
 
     /// Like [`give`](Self::give), for a change that needs a new host. Notifies `recorded` once the host can be set up.

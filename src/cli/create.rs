@@ -5,7 +5,6 @@ use std::io;
 use std::path::PathBuf;
 
 use serde_json::json;
-use sitegate_backend::drivers::kubernetes::{CANARY, is_label};
 use sitegate_check::Checked;
 use sitegate_config::{FENCED_FILE, MEMBER_FILE, Role, parse_ticket};
 use sitegate_host::diagnostic::{FILE_BYTES_MAX, Source};
@@ -14,7 +13,12 @@ use sitegate_host::few::few;
 use sitegate_host::text::one_line;
 
 use super::bundle::{bundles_json, bundles_text};
+use super::gate::fitted;
+use super::gate::tables::{MEMBERS_FOR_FAILOVER, check_label, described};
+use crate::api::place::is_workstation;
+use crate::api::workstation::remember;
 use crate::pki::{NODES_DIRECTORY, SetupDirectory, Written};
+use crate::ssh::bundles::{self, Purpose};
 use crate::terminal::ask::is_interactive;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
@@ -24,11 +28,10 @@ use crate::workload::Pace;
 mod args;
 mod draft;
 mod interview;
-mod timers;
 
 pub(crate) use args::CreateArgs;
 use draft::Draft;
-use interview::{Interview, MEMBERS_FOR_FAILOVER, missing};
+use interview::{Interview, missing};
 
 /// How many tickets the summary describes.
 const TICKETS_SHOWN_MAX: usize = 10;
@@ -41,24 +44,18 @@ const PORT_BESIDE_BOOTH: u16 = 9930;
 /// The arguments are incomplete or contradict each other, the directory holds other files, or it cannot be written.
 pub(super) fn run(args: &CreateArgs) -> Result<(), Failure> {
     let args = &completed(args.clone())?;
-    let (draft, formation, checked) = timers::fitted(args)?;
-    let name = draft.name;
+    let new = args.tickets.iter().zip(&args.workloads.0).collect();
+    let ((draft, formation), checked) = fitted(&args.timing, &new, |timers| {
+        let draft = Draft::new(args, timers);
+        draft.formation().map(|(text, checked)| ((draft, text), checked))
+    })?;
     if let Some(problem) = checked.problems.first() {
         return Err(Failure::new(Exit::Usage, problem));
     }
     let directory = SetupDirectory::new(&args.dir);
-    let mut files = vec![(directory.formation_file(), formation)];
-    for (member, role) in draft.members() {
-        let host = directory.host(&member.name)?;
-        files.push((host.join(MEMBER_FILE), draft.member_toml(member, role)));
-        files.extend((role == Role::Site).then(|| (host.join(FENCED_FILE), draft.fenced_toml())));
-        let on_nodes = draft.node_files(member).into_iter().filter(|_| role == Role::Site);
-        files.extend(on_nodes.map(|(name, text)| (host.join(NODES_DIRECTORY).join(name), text)));
-    }
-    let files = only_missing(files)?;
-    let is_new = directory.create(name, draft.members().map(|(member, _)| &member.name), &files)?;
-    let bundles = directory.write_bundles(&[])?;
-    let changed = is_new || !files.is_empty() || bundles.iter().any(|bundle| bundle.changed);
+    let (changed, bundles) =
+        if args.dry_run { rehearse(args, &draft, &formation)? } else { carry_out(args, &draft, &formation)? };
+    let name = draft.name;
 
     let mut warnings = checked.warnings.clone();
     if draft.is_manual() {
@@ -85,11 +82,75 @@ pub(super) fn run(args: &CreateArgs) -> Result<(), Failure> {
             "tickets": tickets.collect::<Vec<_>>(), "warnings": warnings,
         }))?;
     } else {
-        let result = if changed { "Created" } else { "Nothing was changed: this directory already holds" };
-        print(&format!("{result} formation {name}.\n\n{}", summary(&draft, &checked, &directory, &bundles)))?;
+        let result = match (changed, args.dry_run) {
+            (true, true) => "Dry run: would create",
+            (true, false) => "Created",
+            (false, _) => "Nothing was changed: this directory already holds",
+        };
+        let next = if args.dry_run { String::new() } else { next_steps(args, &draft, &directory, &bundles) };
+        print(&format!("{result} formation {name}.\n\n{}{next}", summary(&draft, &checked)))?;
     }
     warnings.iter().for_each(|warning| errln!("warning: {}", one_line(warning)));
     Ok(())
+}
+
+/// Returns whether anything has changed, and the bundles.
+fn carry_out(args: &CreateArgs, draft: &Draft<'_>, formation: &str) -> Result<(bool, Vec<Written>), Failure> {
+    let directory = SetupDirectory::new(&args.dir);
+    if args.ssh.is_on() && !directory.is_in_use() {
+        // A mistyped address should leave no files that the corrected command refuses.
+        rehearse(args, draft, formation)?;
+    }
+    let (changed, written) = write(&directory, draft, formation)?;
+    // A script that asks for JSON has its own idea of where commands go.
+    if let Some(Err(error)) = (!args.json && is_workstation()).then(|| remember(&directory)) {
+        errln!("note: outside this directory, commands need --member: {error}");
+    }
+    let has_joined = args.ssh.is_on() && bundles::install(&args.ssh, &directory, &[], Purpose::Join, false)?;
+    Ok((changed || has_joined, written))
+}
+
+/// The same, with whatever is missing in a temporary directory.
+fn rehearse(args: &CreateArgs, draft: &Draft<'_>, formation: &str) -> Result<(bool, Vec<Written>), Failure> {
+    let real = SetupDirectory::new(&args.dir);
+    let is_complete = missing_files(&real, draft, formation)?.is_empty()
+        && draft.members().all(|(member, _)| real.bundle_file(&member.name).exists());
+    let scratch =
+        tempfile::tempdir().map_err(|error| Failure::machine("create a temporary directory", &error))?;
+    let directory = if is_complete { real } else { SetupDirectory::new(scratch.path()) };
+    if !is_complete {
+        write(&directory, draft, formation)?;
+    }
+    let would_join = args.ssh.is_on() && bundles::install(&args.ssh, &directory, &[], Purpose::Join, true)?;
+    Ok((!is_complete || would_join, Vec::new()))
+}
+
+fn write(
+    directory: &SetupDirectory,
+    draft: &Draft<'_>,
+    formation: &str,
+) -> Result<(bool, Vec<Written>), Failure> {
+    let files = missing_files(directory, draft, formation)?;
+    let is_new = directory.create(draft.name, draft.members().map(|(member, _)| &member.name), &files)?;
+    let bundles = directory.write_bundles(&[])?;
+    directory.update_formation(formation)?;
+    Ok((is_new || !files.is_empty() || bundles.iter().any(|bundle| bundle.changed), bundles))
+}
+
+fn missing_files(
+    directory: &SetupDirectory,
+    draft: &Draft<'_>,
+    formation: &str,
+) -> Result<Vec<(PathBuf, String)>, Failure> {
+    let mut files = vec![(directory.formation_file(), formation.to_owned())];
+    for (member, role) in draft.members() {
+        let host = directory.host(&member.name)?;
+        files.push((host.join(MEMBER_FILE), draft.member_toml(member, role)));
+        files.extend((role == Role::Site).then(|| (host.join(FENCED_FILE), draft.fenced_toml())));
+        let on_nodes = draft.node_files(member).into_iter().filter(|_| role == Role::Site);
+        files.extend(on_nodes.map(|(name, text)| (host.join(NODES_DIRECTORY).join(name), text)));
+    }
+    only_missing(files)
 }
 
 /// `args` with the answers for what they lack.
@@ -138,19 +199,17 @@ fn completed(mut args: CreateArgs) -> Result<CreateArgs, Failure> {
 
 fn check_kubernetes(args: &CreateArgs) -> Result<(), Failure> {
     let in_pods = args.workloads.0.iter().filter(|workload| workload.kind.on_nodes.is_some()).count();
-    let refuse = |cause: String, hint| Err(Failure::new(Exit::Usage, cause).hint(hint));
-    match args.tickets.iter().find(|ticket| !is_label(ticket.as_str()) || ticket.as_str() == CANARY) {
-        _ if in_pods == 0 => Ok(()),
-        _ if in_pods < args.workloads.0.len() => refuse(
-            "a site that is a Kubernetes cluster can gate nothing but pods".to_owned(),
-            "give every ticket --kubernetes; for sites of different kinds, see docs/kubernetes.md",
-        ),
-        Some(ticket) => refuse(
-            format!("pods cannot name the ticket {ticket} in a label"),
-            "use letters, digits, `-`, `_` and `.`, with a letter or digit at each end",
-        ),
-        None => Ok(()),
+    if in_pods == 0 {
+        return Ok(());
     }
+    if in_pods < args.workloads.0.len() {
+        return Err(Failure::new(
+            Exit::Usage,
+            "a site that is a Kubernetes cluster can gate nothing but pods",
+        )
+        .hint("give every ticket --kubernetes; for sites of different kinds, see docs/kubernetes.md"));
+    }
+    args.tickets.iter().try_for_each(|ticket| check_label(ticket.as_str()))
 }
 
 /// Those of `files` that do not exist. Refuses if one exists with another text.
@@ -168,63 +227,53 @@ fn only_missing(files: Vec<(PathBuf, String)>) -> Result<Vec<(PathBuf, String)>,
         return Ok(missing);
     }
     Err(Failure::new(Exit::Refused, format!("other contents are already in {differing}; nothing was written")).hint(
-        "to change this formation, edit its files and run `sitegate bundle`; for a new one, choose another directory with --dir",
+        "to change this formation, use `sitegate ticket add`, `member add` or `config apply`; for a new one, choose another directory with --dir",
     ))
 }
 
-fn summary(draft: &Draft<'_>, checked: &Checked, directory: &SetupDirectory, bundles: &[Written]) -> String {
-    let shown = &draft.gates[..draft.gates.len().min(TICKETS_SHOWN_MAX)];
-    let seconds = |ms: u64| ms.div_ceil(1000);
+fn summary(draft: &Draft<'_>, checked: &Checked) -> String {
     let mut text = String::new();
-    for (kind, gate) in shown {
+    for (kind, gate) in draft.gates.iter().take(TICKETS_SHOWN_MAX) {
         let ticket = checked.tickets.iter().find(|ticket| ticket.name == gate.ticket);
-        let pods = if draft.has_nodes() { "its pods in the namespace " } else { "" };
-        let gates = if draft.observes() { "gates nothing, and has the timers for" } else { "gates" };
-        text += &format!("Ticket {} {gates} {pods}{}.\n", gate.ticket, gate.subject);
-        if let Some(ms) = ticket.and_then(|ticket| ticket.failover_last_ms).filter(|_| draft.observes()) {
-            text += &format!(
-                "  Failover  would be within {} s of losing a site; see `sitegate history` and `sitegate tune`\n",
-                seconds(ms)
-            );
-            continue;
-        }
-        text += &match ticket.and_then(|ticket| Some((ticket, ticket.failover_last_ms?))) {
-            None => "  Failover  only by an operator\n".to_owned(),
-            Some((ticket, failover_ms)) => format!(
-                "  Failover  within {} s of losing a site: a lease of {} s, then {} s for fencing\n  \
-                 Network   outages of up to {} s change nothing\n  \
-                 Health    the ticket moves when {} for {} s\n",
-                seconds(failover_ms),
-                seconds(ticket.expire_ms),
-                seconds(ticket.acquire_after_ms),
-                // It may begin just before one heartbeat and end just after another, and the connection may have to be made again.
-                ticket.expire_ms.saturating_sub(3 * draft.timers.heartbeat_ms().unwrap_or(1000)) / 1000,
-                if draft.has_nodes() { "the site has had no node" } else { "the service has been down" },
-                kind.failover_after.get().as_secs()
+        text += &match ticket.and_then(|ticket| ticket.failover_last_ms).filter(|_| draft.observes()) {
+            Some(ms) => format!(
+                "Ticket {} gates nothing, and has the timers for {}.\n  \
+                 Failover  would be within {} s of losing a site; see `sitegate history` and `sitegate tune`\n",
+                gate.ticket,
+                gate.subject,
+                ms.div_ceil(1000)
             ),
+            None => described(kind, gate, ticket, checked.heartbeat_ms),
         };
-        text += &format!(
-            "  Fencing   if a lost ticket is not fenced within {} s, the last level RESETS THE HOST\n",
-            gate.fence_within.get().as_secs_f64()
-        );
     }
-    if shown.len() < draft.gates.len() {
-        text += &format!("`sitegate check` shows the other {} tickets.\n", draft.gates.len() - shown.len());
+    if let Some(more) = draft.gates.len().checked_sub(TICKETS_SHOWN_MAX).filter(|more| *more > 0) {
+        text += &format!("`sitegate check` shows the other {more} tickets.\n");
     }
-    text += &format!(
+    text
+}
+
+fn next_steps(
+    args: &CreateArgs,
+    draft: &Draft<'_>,
+    directory: &SetupDirectory,
+    bundles: &[Written],
+) -> String {
+    let is_done = args.ssh.is_on() && !draft.has_nodes();
+    let mut text = format!(
         "\n{}{} holds the CA's key. No member needs it: keep it off them, and back it up.\n\nNext:\n",
-        bundles_text(bundles),
+        if is_done { String::new() } else { bundles_text(bundles) },
         one_line(&directory.pki().join("ca").to_string_lossy())
     );
-    for (kind, gate) in shown.iter().filter(|_| !draft.observes()) {
+    for (kind, gate) in draft.gates.iter().take(TICKETS_SHOWN_MAX).filter(|_| !draft.observes() && !is_done) {
         text += &format!("  at each site   {}\n", (kind.preparation)(gate));
     }
+    if draft.has_nodes() {
+        text += "  at each site   helm install sitegate ./charts/sitegate -f NAME.values.yaml\n";
+    }
+    if !args.ssh.is_on() {
+        let hosts = if draft.has_nodes() { "arbitrators " } else { "on each host" };
+        text += &format!("  {hosts}   sitegate join NAME.bundle\n");
+    }
     let (site, _) = draft.members().next().expect("a formation has a site");
-    text += if draft.has_nodes() {
-        "  at each site   helm install sitegate ./charts/sitegate -f NAME.values.yaml\n  \
-         arbitrators    sitegate join NAME.bundle\n"
-    } else {
-        "  on each host   sitegate join NAME.bundle\n"
-    };
-    text + &format!("  on any host    sitegate grant {} --site {}\n", shown[0].1.ticket, site.name)
+    text + &format!("  on any host    sitegate grant {} --site {}\n", draft.gates[0].1.ticket, site.name)
 }

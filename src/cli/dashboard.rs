@@ -72,7 +72,7 @@ fn members(place: &PlaceArgs) -> Result<Members, Failure> {
 fn with_given_certificate(place: PlaceArgs) -> Fallback {
     let connect = move |address: &str| {
         let Ok(Place::Member(_, credentials)) = place.resolve() else { return None };
-        Some(client_of(Place::Member(address.parse().ok()?, credentials)))
+        Some(client_of(Place::Member(vec![address.parse().ok()?], credentials)))
     };
     Fallback { addresses: Vec::new(), is_read_only: false, connect: Box::new(connect) }
 }
@@ -95,7 +95,7 @@ fn with_host_certificate(socket: &Path, directory: &Path) -> Option<Fallback> {
 /// Reads the files for every new client, so that a renewed certificate is used without a restart.
 pub(crate) fn with_certificate(files: TlsFiles) -> Fallback {
     let connect = move |address: &str| {
-        Some(client_of(Place::Member(address.parse().ok()?, Box::new(Credentials::load(&files).ok()?))))
+        Some(client_of(Place::Member(vec![address.parse().ok()?], Box::new(Credentials::load(&files).ok()?))))
     };
     Fallback { addresses: Vec::new(), is_read_only: false, connect: Box::new(connect) }
 }

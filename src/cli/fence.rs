@@ -139,7 +139,7 @@ async fn attest_nodes(args: &AttestNodesArgs) -> Result<(), Failure> {
 async fn status(args: &FenceArgs) -> Result<(), Failure> {
     let answer = match &args.fenced_socket {
         Some(path) => to_json(&ask(path, async |fenced| fenced.status().await).await?)?,
-        None => client_of(args.place.resolve()?).fence_status().json().await?,
+        None => client_of(args.place.resolve_one()?).fence_status().json().await?,
     };
     if args.json {
         return print_json(&answer);
@@ -156,7 +156,7 @@ async fn history(args: &FenceHistoryArgs) -> Result<(), Failure> {
         }
         None => {
             let query = HistoryQuery { ticket: args.ticket.as_ref().map(ToString::to_string), limit: None };
-            client_of(args.args.place.resolve()?).fence_history(&query).json().await?
+            client_of(args.args.place.resolve_one()?).fence_history(&query).json().await?
         }
     };
     let entries = answer["entries"].as_array().cloned().unwrap_or_default();

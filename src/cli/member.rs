@@ -1,16 +1,23 @@
 //! `sitegate member add`, `remove` and `replace`.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 use sitegate_api::{MembersChange, MembersRequest, StatusQuery};
 use sitegate_config::{Address, MemberName};
+use sitegate_host::diagnostic::Source;
 use sitegate_host::errln;
 use tokio::sync::mpsc;
 
 use super::command::{Change, HowArgs, NewHost, too_old};
 use crate::api::client::client_of;
+use crate::api::place::PlaceArgs;
+use crate::api::workstation::setup_directory;
 use crate::pki::SetupDirectory;
+use crate::ssh::args::SshArgs;
+use crate::ssh::bundles::{self, Purpose};
+use crate::ssh::{Host, checked};
+use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 
 /// `sitegate member add`.
@@ -35,9 +42,11 @@ pub(crate) struct HostArgs {
     /// The address of the new host; repeat the option for several
     #[arg(long, value_name = "HOST[:PORT]", required = true)]
     address: Vec<Address>,
-    /// Write the new host's bundle in this directory from `sitegate create` [default: the current directory, if it is one]
+    /// Write the new host's bundle in this directory from `sitegate create` [default: the current or the remembered one]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
+    #[command(flatten)]
+    ssh: SshArgs,
     #[command(flatten)]
     member: MemberArgs,
 }
@@ -64,7 +73,9 @@ pub(super) async fn add(args: &AddArgs) -> Result<(), Failure> {
 }
 
 pub(super) async fn remove(args: &MemberArgs) -> Result<(), Failure> {
-    Change::Members(args.request(MembersChange::Remove)).give(&args.how.wait).await
+    Change::Members(args.request(MembersChange::Remove))
+        .give(&args.how.wait.around(None, Some(&args.name)))
+        .await
 }
 
 pub(super) async fn replace(args: &HostArgs) -> Result<(), Failure> {
@@ -74,8 +85,14 @@ pub(super) async fn replace(args: &HostArgs) -> Result<(), Failure> {
 impl HostArgs {
     /// The bundle is written while the command waits, because the new host needs it to join.
     async fn give(&self, request: MembersRequest) -> Result<(), Failure> {
-        let (change, wait) = (Change::Members(request), &self.member.how.wait);
-        let directory = self.directory().await?;
+        let wait = &self.member.how.wait.around(self.dir.as_deref(), Some(&self.member.name));
+        let directory = self.directory(&wait.place).await?;
+        let hosts =
+            match directory.as_ref().filter(|it| self.ssh.is_on() && !it.is_cluster(&self.member.name)) {
+                Some(directory) => self.check_host(directory, request.role.as_ref(), &wait.place).await?,
+                None => Vec::new(),
+            };
+        let change = Change::Members(request);
         if self.member.dry_run {
             return change.give(wait).await;
         }
@@ -84,9 +101,9 @@ impl HostArgs {
         let bundle = async {
             match (is_recorded.recv().await, &directory) {
                 (None, _) => {}
-                (Some(()), Some(directory)) => self.write_bundle(directory).await?,
+                (Some(()), Some(directory)) => self.deliver(directory, &hosts, &wait.place).await?,
                 (Some(()), None) => errln!(
-                    "hint: for a bundle that `sitegate join` installs, repeat this command in the directory from `sitegate create`, with --member"
+                    "hint: for a bundle that `sitegate join` installs, repeat this command in the directory from `sitegate create`"
                 ),
             }
             Ok(())
@@ -95,16 +112,18 @@ impl HostArgs {
     }
 
     /// Where the bundle goes. Only a directory that was asked for has to be usable.
-    async fn directory(&self) -> Result<Option<SetupDirectory>, Failure> {
-        let directory = SetupDirectory::new(self.dir.as_deref().unwrap_or(Path::new(".")));
-        if self.dir.is_none() && !directory.is_in_use() {
-            return Ok(None);
-        }
-        let status = client_of(self.member.how.wait.place.resolve()?).status(&StatusQuery::first(1)).await?;
+    async fn directory(&self, place: &PlaceArgs) -> Result<Option<SetupDirectory>, Failure> {
+        let Some(directory) = setup_directory(self.dir.as_deref()) else {
+            let failure =
+                Failure::new(Exit::Usage, "--ssh needs the CA, to issue the new member's certificate")
+                    .hint("pass the directory that `sitegate create` wrote with --dir");
+            return if self.ssh.is_on() { Err(failure) } else { Ok(None) };
+        };
+        let status = client_of(place.resolve()?).status(&StatusQuery::first(1)).await?;
         let usable = directory.host(&self.member.name).and(directory.authority(&status.formation.parse()?));
         match usable {
             Ok(_) => Ok(Some(directory)),
-            Err(error) if self.dir.is_some() => Err(error.into()),
+            Err(error) if self.dir.is_some() || self.ssh.is_on() => Err(error.into()),
             Err(_) => {
                 errln!("note: no bundle is written, because the CA of {} is not in pki/ca", status.formation);
                 Ok(None)
@@ -112,22 +131,52 @@ impl HostArgs {
         }
     }
 
-    async fn write_bundle(&self, directory: &SetupDirectory) -> Result<(), Failure> {
+    /// Tries a bundle on the new host before the formation changes. A dry run issues no certificate, so it only logs in.
+    async fn check_host(
+        &self,
+        directory: &SetupDirectory,
+        role: Option<&sitegate_api::Role>,
+        place: &PlaceArgs,
+    ) -> Result<Vec<Host>, Failure> {
         let name = &self.member.name;
-        let config = client_of(self.member.how.wait.place.resolve()?).config(None).await.map_err(too_old)?;
+        let config = client_of(place.resolve()?).config(None).await.map_err(too_old)?;
+        let text = with_member(&config.text, name, role, &self.address).filter(|_| !self.member.dry_run);
+        let source = text.map(|text| Source::new(directory.formation_file(), text));
+        checked(&self.ssh, [(name, &self.address[..])], |host| {
+            let Some(source) = &source else { return Ok(()) };
+            let bundle = directory.render_bundles(source, std::slice::from_ref(name))?.remove(0);
+            if bundle.is_doubtful {
+                let files = directory.host(name)?;
+                return Err(Failure::new(
+                    Exit::Refused,
+                    format!("the files in {} need the corrections above", files.display()),
+                ));
+            }
+            host.try_bundle(&bundle.bytes, Purpose::Join).map(drop)
+        })
+    }
+
+    async fn deliver(
+        &self,
+        directory: &SetupDirectory,
+        hosts: &[Host],
+        place: &PlaceArgs,
+    ) -> Result<(), Failure> {
+        let name = &self.member.name;
+        let config = client_of(place.resolve()?).config(None).await.map_err(too_old)?;
         if directory.update_formation(&config.text)? {
             errln!("saved the configuration in force as {}", directory.formation_file().display());
         }
         let bundles = directory.write_bundles(std::slice::from_ref(name)).inspect_err(|_| {
             errln!("{name} is added, but its bundle cannot be written; correct this, and run `sitegate bundle {name}`:");
         })?;
-        for bundle in bundles {
+        for bundle in bundles.iter().filter(|_| hosts.is_empty()) {
             let path = bundle.path.display();
             errln!(
                 "{path} holds a private key (mode 0600); copy it to {name}, and run `sitegate join {name}.bundle` there"
             );
         }
-        Ok(())
+        hosts.iter().try_for_each(|host| host.install_bundle(&bundles::read(directory, host)?, Purpose::Join))
     }
 
     fn request(&self, change: MembersChange) -> MembersRequest {
@@ -145,4 +194,25 @@ impl MemberArgs {
             ..MembersRequest::new(change)
         }
     }
+}
+
+/// The formation's `text` as it will be, apart from the new member's id. `None` if the member to replace is unknown.
+fn with_member(
+    text: &str,
+    name: &MemberName,
+    role: Option<&sitegate_api::Role>,
+    addresses: &[Address],
+) -> Option<String> {
+    let mut file: toml::Table = text.parse().ok()?;
+    let members = file.get_mut("member")?.as_array_mut()?;
+    let has = |member: &toml::Value, key, value: toml::Value| member.get(key) == Some(&value);
+    if !members.iter().any(|member| has(member, "name", name.as_str().into())) {
+        let id = (1..).find(|id: &i64| !members.iter().any(|member| has(member, "id", (*id).into())))?;
+        let keys = [("id", id.into()), ("name", name.as_str().into()), ("role", role?.to_string().into())];
+        members.push(toml::Table::from_iter(keys.map(|(key, value)| (key.to_owned(), value))).into());
+    }
+    let member =
+        members.iter_mut().find(|member| has(member, "name", name.as_str().into()))?.as_table_mut()?;
+    member.insert("address".to_owned(), addresses.iter().map(ToString::to_string).collect::<Vec<_>>().into());
+    Some(file.to_string())
 }

@@ -41,7 +41,7 @@ pub(crate) struct TestArgs {
 /// # Errors
 /// The member has no receiver, or one of them failed.
 pub(crate) async fn run(NotifyCommand::Test(args): &NotifyCommand) -> Result<(), Failure> {
-    let test = match client_of(args.place.resolve()?).notify_test().await {
+    let test = match client_of(args.place.resolve_one()?).notify_test().await {
         Err(error) if error.is_not_found() => {
             let failure =
                 Failure::new(Exit::Refused, "this member's daemon is too old to send notifications");

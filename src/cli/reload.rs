@@ -53,7 +53,7 @@ pub(crate) struct ReloadArgs {
 /// # Errors
 /// A daemon refused or did not answer, or a change is not in force yet.
 pub(crate) async fn run(args: &ReloadArgs) -> Result<(), Failure> {
-    let is_here = matches!(args.place.resolve()?, Place::Here(..));
+    let is_here = matches!(args.place.resolve_one()?, Place::Here(..));
     if is_here {
         share_with_arbitrator(&args.place.directory());
     }

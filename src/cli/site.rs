@@ -68,7 +68,7 @@ pub(crate) async fn run(command: &SiteCommand) -> Result<(), Failure> {
 }
 
 async fn status(args: &SiteStatusArgs) -> Result<(), Failure> {
-    let status = seat::ask(&client_of(args.place.resolve()?)).await?;
+    let status = seat::ask(&client_of(args.place.resolve_one()?)).await?;
     if args.json {
         return print_json(&serde_json::json!(status.nodes));
     }

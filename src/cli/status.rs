@@ -15,7 +15,7 @@ use render::{Layout, render};
 pub(crate) use render::{learner, nodes, version};
 
 use super::pattern::{is_pattern, parse_pattern};
-use crate::api::client::client_of;
+use crate::api::client::{client_of, refresh};
 use crate::api::place::PlaceArgs;
 use crate::api::view::read;
 use crate::terminal::exit::Exit;
@@ -72,7 +72,12 @@ pub(crate) async fn run(args: &StatusArgs) -> Result<(), Failure> {
     let client = client_of(args.place.resolve()?);
     if !args.watch {
         let answer = fetch(&client, args).await?;
-        return if args.json { print_json(&answer) } else { print(&render(&read(&answer)?, &args.layout())) };
+        if args.json {
+            return print_json(&answer);
+        }
+        print(&render(&read(&answer)?, &args.layout()))?;
+        refresh(&args.place).await;
+        return Ok(());
     }
     tokio::select! {
         result = watch(&client, args) => result,
@@ -143,9 +148,8 @@ async fn selected(client: &Client, args: &StatusArgs) -> Result<Value, Failure> 
         Some(ticket) if args.holder.is_some() => {
             Err(Failure::new(Exit::Refused, format!("`{ticket}` has another holder, or does not exist")))
         }
-        Some(ticket) => Err(Failure::new(Exit::Refused, format!("there is no ticket `{ticket}`")).hint(
-            "`sitegate status --all` lists the tickets; a new ticket needs an entry in formation.toml and `sitegate config apply`",
-        )),
+        Some(ticket) => Err(Failure::new(Exit::Refused, format!("there is no ticket `{ticket}`"))
+            .hint("`sitegate status --all` lists the tickets; `sitegate ticket add` adds one")),
     }
 }
 

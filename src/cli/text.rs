@@ -156,6 +156,17 @@ even if all members restart.
 
 Exit codes: 0 the ticket is revoked, 1 refused, 3 no member answers, 4 timed out: the request may still take effect.";
 
+pub(crate) const ADD_TICKET_ABOUT: &str = "\
+Add a ticket, with its fence plan and timers
+
+Derives both from what the ticket gates, as `sitegate create` does. Each site needs the plan in its own files. With --ssh, the command \
+sets all sites up. Otherwise run it as root at each site: it names those that are left, and adds the ticket at the last one.";
+
+pub(crate) const ADD_TICKET: &str = "\
+Examples:
+  sitegate ticket add web --unit nginx.service --ssh
+  sitegate ticket add jobs --command '/usr/bin/worker' --failover-within 20s";
+
 pub(crate) const FORGET_ABOUT: &str = "\
 Delete the state of a ticket that is no longer configured
 
@@ -351,7 +362,7 @@ pub(crate) const CREATE: &str = "\
 Examples:
   sitegate create
   sitegate create acme --site paris=192.0.2.1 --site lyon=192.0.2.2 \\
-      --arbitrator tiebreak=192.0.2.3 --ticket db --unit mydb.service
+      --arbitrator tiebreak=192.0.2.3 --ticket db --unit mydb.service --ssh
   sitegate create acme --site paris=p1,p2 --site lyon=l1,l2 --arbitrator t=t1 \\
       --ticket db --pacemaker mydb --ticket web --pacemaker www
   sitegate create acme --site paris=p --site lyon=l --arbitrator t=t \\
@@ -400,7 +411,7 @@ waits until the member votes.";
 
 pub(crate) const ADD: &str = "\
 Examples:
-  sitegate member add rome --role site --address rome.example.net
+  sitegate member add rome --role site --address rome.example.net --ssh
   sitegate member add oslo --role arbitrator --address 192.0.2.7 --no-wait
 
 Exit codes: 0 the member votes, 1 refused, 3 no member answers, 4 timed out: repeat the command to wait again.";

@@ -33,6 +33,9 @@ pub(crate) struct JoinArgs {
     /// holds an address, a device or a container
     #[arg(long, value_name = "UNIT")]
     pub(super) kill_is_enough: Vec<String>,
+    /// Set `crl` in member.toml if it is not set, so that the bundle's revocation list applies
+    #[arg(long)]
+    pub(super) use_crl: bool,
     /// Do not reload daemons that are running
     #[arg(long)]
     pub(super) no_reload: bool,

@@ -1,8 +1,7 @@
 //! Which files of a bundle go where on this host, and whether they may.
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::os::unix::fs::{MetadataExt, chown};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
@@ -13,12 +12,14 @@ use sitegate_config::{
 };
 use sitegate_host::diagnostic::Source;
 use sitegate_host::durable::{self, DurableError};
-use sitegate_host::modes::{PRIVATE_FILE, PUBLIC_DIRECTORY, PUBLIC_FILE, ensure_directory};
 use sitegate_member::store;
 use sitegate_member::tls::{subject_of, validity_of};
 
+use super::args::JoinArgs;
 use super::error::{failed, refused};
+use super::write::Write;
 use crate::bundle::{self, Bundle};
+use crate::drafts;
 use crate::pki::with_newer_list;
 use crate::terminal::failure::Failure;
 
@@ -40,14 +41,6 @@ pub(super) struct Installation {
     writes: Vec<Write>,
 }
 
-struct Write {
-    path: PathBuf,
-    text: String,
-    /// What it replaces, if that is to be kept as `.old`.
-    previous: Option<String>,
-    is_private: bool,
-}
-
 /// Chooses between the host's configuration files and the bundle's.
 struct Choice<'a> {
     directory: &'a Path,
@@ -57,11 +50,12 @@ struct Choice<'a> {
 }
 
 impl Installation {
-    /// Compares `bundle` with what is in `directory`.
+    /// Compares `bundle` with what is on this host.
     ///
     /// # Errors
     /// The host belongs to another formation or member, or the resulting configuration is incomplete or invalid.
-    pub(super) fn plan(bundle: &Bundle, directory: &Path, overwrite: bool) -> Result<Self, Failure> {
+    pub(super) fn plan(bundle: &Bundle, args: &JoinArgs) -> Result<Self, Failure> {
+        let (directory, overwrite) = (&*args.config, args.overwrite);
         refuse_foreign_files(bundle, directory)?;
         let mut choice = Choice { directory, private: &bundle.private, writes: Vec::new(), kept: Vec::new() };
         let missing = |name: &str| {
@@ -71,7 +65,11 @@ impl Installation {
             )
         };
         let member_file = choice.choose(MEMBER_FILE, bundle.member_toml.as_ref(), overwrite)?;
-        let member_file = member_file.ok_or_else(|| missing(MEMBER_FILE))?;
+        let mut member_file = member_file.ok_or_else(|| missing(MEMBER_FILE))?;
+        if args.use_crl && bundle.crl.is_some() {
+            let text = drafts::with_crl(&member_file)?;
+            edit(&mut member_file, text, &mut choice.writes, &mut choice.kept);
+        }
         let unchecked = Local::parse(&member_file, None)?;
         refuse_foreign_state(bundle, &unchecked)?;
 
@@ -111,10 +109,10 @@ impl Installation {
     /// Changes the fenced.toml that the host will have.
     ///
     /// # Errors
-    /// The member is an arbitrator, or `edit` fails.
+    /// The member is an arbitrator, or `change` fails.
     pub(super) fn edit_fenced(
         &mut self,
-        edit: impl Fn(&str) -> Result<String, String>,
+        change: impl Fn(&str) -> Result<String, String>,
     ) -> Result<(), Failure> {
         let Some(file) = &mut self.fenced_file else {
             return Err(refused(
@@ -123,23 +121,8 @@ impl Installation {
             ));
         };
         let text =
-            edit(file.text()).map_err(|why| refused(why, "edit fenced.toml instead (docs/fencing.md)"))?;
-        let path = file.file().to_path_buf();
-        match self.writes.iter_mut().find(|write| write.path == path) {
-            Some(write) => write.text.clone_from(&text),
-            None if text == file.text() => return Ok(()),
-            None => {
-                self.kept.retain(|kept| *kept != path);
-                let previous = Some(file.text().to_owned());
-                self.writes.push(Write {
-                    path: path.clone(),
-                    text: text.clone(),
-                    previous,
-                    is_private: false,
-                });
-            }
-        }
-        *file = Source::new(path, text);
+            change(file.text()).map_err(|why| refused(why, "edit fenced.toml instead (docs/fencing.md)"))?;
+        edit(file, text, &mut self.writes, &mut self.kept);
         Ok(())
     }
 
@@ -157,25 +140,22 @@ impl Installation {
     }
 
     pub(super) fn write(&self) -> Result<(), DurableError> {
-        for Write { path, text, previous, is_private } in &self.writes {
-            if let Some(parent) = path.parent() {
-                ensure_directory(parent, PUBLIC_DIRECTORY).map_err(DurableError::on("create", parent))?;
-            }
-            let before = fs::metadata(path).ok();
-            // A group that the administrator has chosen keeps its access.
-            let (usual, kept) = if *is_private { (PRIVATE_FILE, 0o770) } else { (PUBLIC_FILE, 0o777) };
-            let mode = before.as_ref().map_or(usual, |before| before.mode() & kept);
-            if let Some(previous) = previous {
-                durable::write_with_mode(&path.with_added_extension("old"), previous.as_bytes(), mode)?;
-            }
-            durable::write_with_mode(path, text.as_bytes(), mode)?;
-            if let Some(before) = before {
-                chown(path, Some(before.uid()), Some(before.gid()))
-                    .map_err(DurableError::on("keep the owner of", path))?;
-            }
-        }
-        Ok(())
+        self.writes.iter().try_for_each(Write::carry_out)
     }
+}
+
+/// Gives `file` another `text` than the host's or the bundle's.
+fn edit(file: &mut Source, text: String, writes: &mut Vec<Write>, kept: &mut Vec<PathBuf>) {
+    let path = file.file().to_path_buf();
+    match writes.iter_mut().find(|write| write.path == path) {
+        Some(write) => write.text.clone_from(&text),
+        None if text == file.text() => return,
+        None => {
+            kept.retain(|kept| *kept != path);
+            writes.push(Write::over(file, text.clone()));
+        }
+    }
+    *file = Source::new(path, text);
 }
 
 impl Choice<'_> {
@@ -209,7 +189,8 @@ impl Choice<'_> {
 /// Whether the bundle's formation.toml may replace the host's: nothing is committed yet, or it means the same as what is.
 fn is_in_force(bundle: &Bundle, directory: &Path, committed: &Committed) -> bool {
     let is_same = || {
-        let offered = Formation::parse(&Source::new(FORMATION_FILE, bundle.formation_toml.as_ref()?)).ok()?;
+        let offered =
+            Formation::parse_candidate(&Source::new(FORMATION_FILE, bundle.formation_toml.as_ref()?)).ok()?;
         Some(
             Effective::of(Source::read(&directory.join(FORMATION_FILE)), committed).ok()?.formation
                 == offered,

@@ -18,6 +18,7 @@ use super::pack::{FormationCertificates, Pack, certificate_in, usual_days};
 use super::setup::SetupDirectory;
 use super::show::{self, rfc3339};
 use super::values::HELM_UPGRADE;
+use crate::ssh::args::SshArgs;
 
 /// The formation file that is used unless --formation names another.
 const FORMATION_DEFAULT: &str = "/etc/sitegate/formation.toml";
@@ -73,7 +74,7 @@ const RENEW_ABOUT: &str = "\
 Renew certificates, or change their host names
 
 Also generates a new key, unless you pass --keep-key. The previous files are kept with the suffix .old. For a member, \
-writes NAME.bundle next to the PKI directory: run `sitegate join` with it on the member's host. Connections are replaced one at a \
+writes NAME.bundle next to the PKI directory: run `sitegate join` with it on the member's host, or add --ssh. Connections are replaced one at a \
 time, and no ticket is lost.
 
 A member's certificate keeps its host names and IP addresses, unless --formation or --host replaces them. A certificate that \
@@ -87,8 +88,8 @@ Examples:
 const REVOKE_ABOUT: &str = "\
 Revoke certificates
 
-Adds the certificates to the CA's revocation list, ca/crl.pem. Members accept them until you copy the list to every member, \
-set `crl` under [tls] in member.toml, and run `sitegate reload`.";
+Adds the certificates to the CA's revocation list, ca/crl.pem. Members accept them until they have the list. Add --ssh, \
+or copy it to every member, set `crl` under [tls] in member.toml, and run `sitegate reload`.";
 
 const REVOKE_EXAMPLES: &str = "\
 Example:
@@ -209,6 +210,8 @@ pub struct RenewArgs {
     /// Keep the private key
     #[arg(long)]
     keep_key: bool,
+    #[command(flatten)]
+    ssh: SshArgs,
 }
 
 /// `sitegate pki revoke`.
@@ -219,6 +222,8 @@ pub struct RevokeArgs {
     /// The certificates or certificate directories to revoke
     #[arg(required = true, value_name = "CERT|DIR")]
     certificates: Vec<PathBuf>,
+    #[command(flatten)]
+    ssh: SshArgs,
 }
 
 /// `sitegate pki show`.
@@ -234,6 +239,37 @@ pub struct ShowArgs {
 
 fn days() -> clap::builder::RangedI64ValueParser<u32> {
     clap::value_parser!(u32).range(1..=i64::from(DAYS_MAX))
+}
+
+/// What a command with `--ssh` has to bring to the hosts.
+pub(crate) struct Rollout<'a> {
+    pub(crate) ssh: &'a SshArgs,
+    pub(crate) directory: SetupDirectory,
+    /// Those whose current certificate is renewed or revoked.
+    pub(crate) members: Vec<MemberName>,
+}
+
+impl PkiCommand {
+    /// `None` without `--ssh`.
+    pub(crate) fn rollout(&self) -> Option<Rollout<'_>> {
+        let (ssh, PkiDirectory { pki }, paths) = match self {
+            Self::Renew(args) => (&args.ssh, &args.directory, &args.packs),
+            Self::Revoke(args) => (&args.ssh, &args.directory, &args.certificates),
+            _ => return None,
+        };
+        let authority = Authority::load(pki).ok().filter(|_| ssh.is_on())?;
+        let member = |path: &PathBuf| {
+            let file = if path.is_dir() { certificate_in(path).ok()? } else { path.clone() };
+            let (Principal::Member(name), _) = authority.names_in(&file).ok()? else { return None };
+            let current = certificate_in(&pki.join(name.as_str())).ok()?;
+            (std::fs::read(file).ok()? == std::fs::read(current).ok()?).then_some(name)
+        };
+        Some(Rollout {
+            ssh,
+            directory: SetupDirectory::around(pki),
+            members: paths.iter().filter_map(member).collect(),
+        })
+    }
 }
 
 /// Does what `command` says. Results go to `out`, advice to `talk`.
@@ -333,7 +369,10 @@ fn renew(args: &RenewArgs, out: &mut dyn Write, talk: &mut dyn Write) -> Result<
         say_pack(out, &pack)?;
         note_if_without_hosts(&pack, talk)?;
         warn_if_cut_short(&authority, &pack, days, talk)?;
-        say(talk, &deliver(&authority, &pack, &args.directory.pki))?;
+        let advice = deliver(&authority, &pack, &args.directory.pki);
+        if !args.ssh.is_on() || !advice.contains("sitegate join") {
+            say(talk, &advice)?;
+        }
     }
     say(talk, "note: the previous files are kept as .old")
 }
@@ -369,7 +408,7 @@ fn deliver(authority: &Authority, pack: &Pack, pki: &Path) -> String {
 }
 
 fn read_formation(path: &Path) -> Result<Formation, PkiError> {
-    Ok(Formation::parse(&Source::read(&formation_file(path))?)?)
+    Ok(Formation::parse_candidate(&Source::read(&formation_file(path))?)?)
 }
 
 /// The addresses of the member `name` in the formation file at `path`.
@@ -419,9 +458,12 @@ fn revoke(args: &RevokeArgs, out: &mut dyn Write, talk: &mut dyn Write) -> Resul
         let how = if revoked.already { "was already revoked" } else { "is revoked" };
         say(out, &format!("{}: the certificate of {} {how}", revoked.list.display(), revoked.principal))?;
     }
+    if args.ssh.is_on() {
+        return Ok(());
+    }
     say(
         talk,
-        "hint: copy the list to every member, set `crl` under [tls] in member.toml, and run `sitegate reload`",
+        "hint: add --ssh, or copy the list to every member, set `crl` under [tls] in member.toml, and run `sitegate reload`",
     )
 }
 

@@ -29,11 +29,13 @@ use super::pack::{paths, place_of, usual_days};
 use crate::bundle::{Bundle, HOST_FILES, is_private};
 use crate::drafts;
 
+/// A copy of formation.toml as it was last seen in force.
+const IN_FORCE_FILE: &str = ".in-force.toml";
 /// The operator whom a new formation gets a certificate for.
 const OPERATOR: &str = "admin";
 
 /// The directory that `sitegate create` writes.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct SetupDirectory(PathBuf);
 
 /// A bundle in a [`SetupDirectory`].
@@ -52,10 +54,12 @@ impl Written {
 }
 
 /// A bundle that has passed its checks.
-struct Rendered {
+pub(crate) struct Rendered {
     member: MemberName,
     path: PathBuf,
-    bytes: Vec<u8>,
+    pub(crate) bytes: Vec<u8>,
+    /// Whether its files were just drafted, and need corrections.
+    pub(crate) is_doubtful: bool,
 }
 
 impl Rendered {
@@ -72,7 +76,7 @@ impl SetupDirectory {
     }
 
     /// The directory that contains `pki`.
-    pub(super) fn around(pki: &Path) -> Self {
+    pub(crate) fn around(pki: &Path) -> Self {
         Self::new(&pki.file_name().and(pki.parent()).map_or_else(|| pki.join(".."), Path::to_owned))
     }
 
@@ -87,6 +91,33 @@ impl SetupDirectory {
 
     pub(crate) fn pki(&self) -> PathBuf {
         self.0.join("pki")
+    }
+
+    /// Whether `member` is a Kubernetes cluster.
+    pub(crate) fn is_cluster(&self, member: &MemberName) -> bool {
+        self.host(member).is_ok_and(|host| host.join(NODES_DIRECTORY).is_dir())
+    }
+
+    pub(crate) fn bundle_file(&self, member: &MemberName) -> PathBuf {
+        self.0.join(format!("{member}.{}", if self.is_cluster(member) { "values.yaml" } else { "bundle" }))
+    }
+
+    /// The members and tickets of formation.toml.
+    pub(crate) fn formation(&self) -> Result<Formation, PkiError> {
+        Ok(Formation::parse_candidate(&Source::read(&self.formation_file())?)?)
+    }
+
+    /// The same as last seen in force, so that an edit does not keep commands from finding the members.
+    pub(crate) fn last_in_force(&self) -> Option<Formation> {
+        let copy =
+            Source::read(&self.0.join(IN_FORCE_FILE)).and_then(|file| Formation::parse_candidate(&file));
+        let mut formation = copy.ok().or_else(|| self.formation().ok())?;
+        // Before the first apply, addresses change by an edit.
+        let edited = self.formation().map(|it| it.members).unwrap_or_default();
+        let further: Vec<_> =
+            edited.into_iter().filter(|member| !formation.members.contains(member)).collect();
+        formation.members.extend(further);
+        Some(formation)
     }
 
     /// The directory with a member's own configuration files.
@@ -135,22 +166,53 @@ impl SetupDirectory {
         Ok(authority)
     }
 
-    /// Replaces formation.toml, and keeps a different one as `.old`. Returns whether it differed.
+    /// The certificate of the operator whom `create` has given one.
+    pub(crate) fn operator_certificate(&self) -> PathBuf {
+        self.pki().join(format!("operator-{OPERATOR}/{OPERATOR}.pem"))
+    }
+
+    /// Replaces formation.toml with the text in force, and keeps a different one as `.old`. Returns whether it differed.
     pub(crate) fn update_formation(&self, text: &str) -> Result<bool, PkiError> {
         let path = self.formation_file();
-        match Source::read(&path) {
-            Ok(file) if file.text() == text => return Ok(false),
-            Ok(_) => drop(files::keep_old(&path, Readers::All)?),
-            Err(_) => {}
+        let present = Source::read(&path).ok();
+        let differs = present.as_ref().is_none_or(|file| file.text() != text);
+        if differs && present.is_some() {
+            files::keep_old(&path, Readers::All)?;
         }
-        files::write(&path, text, Readers::All).map(|()| true)
+        if differs {
+            files::write(&path, text, Readers::All)?;
+        }
+        files::write_if_different(&self.0.join(IN_FORCE_FILE), text.as_bytes(), Readers::All).map(|_| differs)
+    }
+
+    /// Whether formation.toml has changed since it was last seen in force.
+    pub(crate) fn is_edited(&self) -> Option<bool> {
+        let text = |path: PathBuf| Source::read(&path).ok().map(|file| file.text().to_owned());
+        Some(text(self.0.join(IN_FORCE_FILE))? != text(self.formation_file())?)
     }
 
     /// Checks the files of `members`, or of all if there are none, and then writes their bundles. A new member gets a certificate,
     /// and the files of another member of its role.
     pub(crate) fn write_bundles(&self, members: &[MemberName]) -> Result<Vec<Written>, PkiError> {
-        let source = Source::read(&self.formation_file())?;
-        let formation = Formation::parse(&source)?;
+        self.write_bundles_with(&Source::read(&self.formation_file())?, members)
+    }
+
+    /// The same with `source` as formation.toml.
+    pub(crate) fn write_bundles_with(
+        &self,
+        source: &Source,
+        members: &[MemberName],
+    ) -> Result<Vec<Written>, PkiError> {
+        self.render_bundles(source, members)?.into_iter().map(Rendered::write).collect()
+    }
+
+    /// The same without writing the bundles themselves.
+    pub(crate) fn render_bundles(
+        &self,
+        source: &Source,
+        members: &[MemberName],
+    ) -> Result<Vec<Rendered>, PkiError> {
+        let formation = Formation::parse_candidate(source)?;
         if let Some(unknown) = members.iter().find(|name| formation.member(name).is_none()) {
             let hint = "after `sitegate member add`, save the output of `sitegate config show` in this file";
             return Err(Diagnostic::of_file(source.file(), format!("lists no member named {unknown}"))
@@ -162,7 +224,7 @@ impl SetupDirectory {
             formation.members.iter().filter(|member| members.is_empty() || members.contains(&member.name))
         {
             let host = self.host_files(&formation, member)?;
-            drafts::check(&source, &host.member, host.fenced.as_ref())?;
+            drafts::check(source, &host.member, host.fenced.as_ref())?;
             hosts.push((member, host));
         }
         let mut rendered = Vec::new();
@@ -185,9 +247,27 @@ impl SetupDirectory {
                 private: private_files(&self.host(&member.name)?),
                 ..certificates(&formation.name, &member.name, &pack, &self.pki())?
             };
-            rendered.push(self.render(&bundle)?);
+            rendered.push(Rendered { is_doubtful: !host.doubts.is_empty(), ..self.render(&bundle)? });
         }
-        rendered.into_iter().map(Rendered::write).collect()
+        Ok(rendered)
+    }
+
+    /// Writes the bundle of `member` with the current revocation list, which its member.toml then uses.
+    pub(crate) fn write_revocation(
+        &self,
+        formation: &FormationName,
+        member: &MemberName,
+    ) -> Result<Written, PkiError> {
+        if let Ok(file) = Source::read(&self.host(member)?.join(MEMBER_FILE)) {
+            let readers = if private_files(&self.host(member)?).contains(MEMBER_FILE) {
+                Readers::Owner
+            } else {
+                Readers::All
+            };
+            files::write_if_different(file.file(), drafts::with_crl(&file)?.as_bytes(), readers)?;
+        }
+        let pack = place_of(&self.pki(), &Principal::Member(member.clone()));
+        self.write_renewal(&self.authority(formation)?, member, &pack)
     }
 
     /// Writes the bundle for the renewed certificate in `pack`. It has the member's configuration too, if that is here and valid.
@@ -214,11 +294,11 @@ impl SetupDirectory {
 
     fn render(&self, bundle: &Bundle) -> Result<Rendered, PkiError> {
         let (member, nodes) = (&bundle.member, self.host(&bundle.member)?.join(NODES_DIRECTORY));
-        let path = self.0.join(format!("{member}.{}", if nodes.is_dir() { "values.yaml" } else { "bundle" }));
+        let path = self.bundle_file(member);
         bundle.verify().map_err(|error| Diagnostic::of_file(&path, error.to_string()))?;
         let bytes =
             if nodes.is_dir() { self.values(bundle, &nodes)?.into_bytes() } else { bundle.to_bytes() };
-        Ok(Rendered { member: member.clone(), path, bytes })
+        Ok(Rendered { member: member.clone(), path, bytes, is_doubtful: false })
     }
 
     fn values(&self, seat: &Bundle, nodes: &Path) -> Result<String, PkiError> {

@@ -2,6 +2,8 @@
 
 use std::io::{self, BufRead, IsTerminal, Write};
 
+use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
+
 use super::exit::Exit;
 use super::failure::Failure;
 
@@ -18,6 +20,24 @@ pub(crate) struct Questions {
 /// Whether there is a terminal to ask on.
 pub(crate) fn is_interactive() -> bool {
     io::stdin().is_terminal() && io::stderr().is_terminal()
+}
+
+/// Asks for a password, without echo.
+///
+/// # Errors
+/// The terminal fails.
+pub(crate) fn secret(question: &str) -> Result<String, Failure> {
+    let ask = || -> io::Result<String> {
+        let (stdin, mut answer) = (io::stdin(), String::new());
+        let before = tcgetattr(&stdin)?;
+        let mut quiet = before.clone();
+        quiet.local_modes = (quiet.local_modes - LocalModes::ECHO) | LocalModes::ECHONL;
+        tcsetattr(&stdin, OptionalActions::Flush, &quiet)?;
+        let read = write!(io::stderr(), "{question}").and_then(|()| stdin.read_line(&mut answer));
+        tcsetattr(&stdin, OptionalActions::Now, &before)?;
+        read.map(|_| answer.trim_end_matches('\n').to_owned())
+    };
+    ask().map_err(|error| Failure::machine("ask", &error))
 }
 
 impl Questions {

@@ -56,7 +56,7 @@ pub fn check_sources(
     member: Option<&Source>,
     fenced: Option<&Source>,
 ) -> Result<Checked, ConfigError> {
-    let formation = Formation::parse(formation)?;
+    let formation = Formation::parse_candidate(formation)?;
     let local = member.map(|file| Local::parse(file, Some(&formation))).transpose()?;
     let fence = fenced.map(parse_fenced).transpose()?;
     Ok(Host::new(&formation, local.as_ref(), fence.as_ref()).check())

@@ -7,32 +7,10 @@ use sitegate_config::{Address, DEPUTY_FILE, FENCED_FILE, FORMATION_FILE, Formati
 use sitegate_host::diagnostic::{ConfigError, Period, Source};
 
 use super::args::{CreateArgs, NewMember};
-use super::interview::MEMBERS_FOR_FAILOVER;
+use crate::cli::gate::tables::{self, MEMBERS_FOR_FAILOVER, RUN_IF_ALONE};
+use crate::cli::gate::{ACQUIRE_AFTER_MAX, Timers};
 use crate::pki::member_toml;
 use crate::workload::{Gate, Kind, Pace, kubernetes, quoted};
-
-/// The longest `acquire-after`. Every plan is measured against it.
-const ACQUIRE_AFTER_MAX: Period = Period::from_secs(24 * 3600);
-
-/// What the files of a draft depend on, beside the arguments.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Timers {
-    pub(super) pace: Pace,
-    pub(super) expire: Period,
-}
-
-impl Timers {
-    /// The heartbeat period in milliseconds, if the default is too long for the lease.
-    pub(super) fn heartbeat_ms(self) -> Option<u64> {
-        Some(self.expire.get().as_secs() * 100).filter(|ms| self.pace != Pace::Relaxed && *ms < 1000)
-    }
-
-    /// `acquire-after` for a plan that needs this much. Without a target, a small change of the plan needs no new timers.
-    fn acquire_after(self, least_ms: u64) -> Period {
-        let (headroom_ms, step_ms) = if self.pace == Pace::Relaxed { (2000, 5000) } else { (0, 1000) };
-        Period::from_millis((least_ms + headroom_ms).next_multiple_of(step_ms))
-    }
-}
 
 /// A formation that is not written yet.
 pub(super) struct Draft<'a> {
@@ -48,7 +26,7 @@ impl<'a> Draft<'a> {
         let name = args.name.as_ref().expect("the arguments are complete");
         let pairs = args.tickets.iter().zip(&args.workloads.0);
         let gates = pairs.map(|(ticket, workload)| {
-            (workload.kind, workload.gate(ticket.as_str(), args.fence_within, timers.pace))
+            (workload.kind, workload.gate(ticket.as_str(), args.timing.fence_within, timers.pace))
         });
         Self { name, args, timers, gates: gates.collect() }
     }
@@ -116,15 +94,16 @@ formation = "{}"
             self.timers.expire
         );
         if self.gates.iter().any(|(kind, _)| !kind.spans_nodes) {
-            text += "# While no other site could take over, the holder needs no quorum. If it fails then, run `sitegate attest-dead`.\n\
-                     without-quorum = \"run-if-alone\"\n";
+            text += RUN_IF_ALONE;
         }
         text + &self.tables("ticket", |kind, gate| {
-            format!(
-                "# How much longer the other sites wait, while the holder fences. It must cover the whole plan in fenced.toml.\n\
-                 acquire-after = \"{}\"\n",
-                acquire_after.get(gate.ticket).unwrap_or(&ACQUIRE_AFTER_MAX)
-            ) + &if self.observes() { "# Back to the preferred site, so that each of its outages counts.\nfailback = true\n".to_owned() } else { (kind.terms)() }
+            tables::acquire_after(*acquire_after.get(gate.ticket).unwrap_or(&ACQUIRE_AFTER_MAX))
+                + &if self.observes() {
+                    "# Back to the preferred site, so that each of its outages counts.\nfailback = true\n"
+                        .to_owned()
+                } else {
+                    (kind.terms)()
+                }
         })
     }
 
@@ -162,35 +141,10 @@ formation = "{}"
     fn plans(&self) -> String {
         let head = "# /etc/sitegate/fenced.toml: how this site starts, monitors, stops and fences each ticket's resources\n\
                     # (docs/fencing.md). After a change, run `sitegate check` and `sitegate reload`.\n";
-        let failover = |kind: &Kind| {
-            if self.is_manual() {
-                String::new()
-            } else {
-                format!(
-                    "# Hand the ticket to another site once `status` has found the service down for this long.\n\
-                 failover-after = \"{}\"\n",
-                    kind.failover_after
-                )
-            }
-        };
-        let is_tight = self.timers.pace == Pace::Tight;
-        let (kill, reboot) =
-            if is_tight { ("kill-within = \"200ms\"\n", ", within = \"1s\"") } else { ("", "") };
-        let (containment, last_level) = if self.has_nodes() {
-            ("containment = \"tree\"\n", String::new())
-        } else {
-            let comment = "# The last level resets this host, without stopping services or syncing disks.";
-            ("", format!("  {comment}\n  {{ driver = \"reboot\"{reboot} }},\n"))
-        };
-        let resource = |kind: &Kind, gate: &Gate<'_>| {
-            format!(
-                "{}{}# The plan: when the ticket is lost, these levels are tried in order until one succeeds.\n\
-                 fence = [\n{}{last_level}]\n",
-                (kind.hooks)(gate),
-                failover(kind),
-                (kind.level)(gate)
-            )
-        };
+        let kill = if self.timers.pace == Pace::Tight { "kill-within = \"200ms\"\n" } else { "" };
+        let containment = if self.has_nodes() { "containment = \"tree\"\n" } else { "" };
+        let resource =
+            |kind: &Kind, gate: &Gate<'_>| tables::resource(kind, gate, self.timers.pace, self.is_manual());
         format!("{head}{containment}{kill}{}", self.tables("resource", resource))
     }
 
@@ -206,11 +160,7 @@ formation = "{}"
     fn tables(&self, parent: &str, keys: impl Fn(&Kind, &Gate<'_>) -> String) -> String {
         let (mut text, mut commented) = (String::new(), BTreeSet::new());
         for (kind, gate) in &self.gates {
-            let is_bare = gate.ticket.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
-            text += &format!(
-                "\n[{parent}.{}]\n",
-                if is_bare { gate.ticket.to_owned() } else { quoted(gate.ticket) }
-            );
+            text += &tables::header(parent, gate.ticket);
             let is_first = commented.insert(kind.flag);
             text.extend(
                 keys(kind, gate)

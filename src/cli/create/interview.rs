@@ -7,14 +7,13 @@ use sitegate_host::diagnostic::Rejected;
 use sitegate_host::text::one_line;
 
 use super::args::{CreateArgs, NewMember};
+use crate::cli::gate::tables::MEMBERS_FOR_FAILOVER;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 use crate::workload::{KINDS, Workload};
 
 /// The longest line that a terminal delivers (termios(3)).
 const ANSWER_BYTES_MAX: u64 = 4096;
-/// The fewest members that can fail over by themselves.
-pub(super) const MEMBERS_FOR_FAILOVER: usize = 3;
 
 /// The arguments that `args` lack, as a user would write them.
 pub(super) fn missing(args: &CreateArgs) -> Vec<String> {

@@ -58,7 +58,7 @@ pub(super) async fn give(args: &GiveArgs) -> Result<(), Failure> {
 }
 
 async fn to(node: Option<&str>, args: &SeatArgs) -> Result<(), Failure> {
-    let client = client_of(args.place.resolve()?);
+    let client = client_of(args.place.resolve_one()?);
     let nodes = ask(&client).await?.nodes;
     let next = choose(&nodes, node)?.name.clone();
     if is_seat(&nodes, &next) {

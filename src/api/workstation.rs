@@ -1,0 +1,78 @@
+//! The formation that a machine without a member remembers.
+//!
+//! It is that of the current directory, if `create` wrote it. Otherwise it is `formation.toml` in the user's configuration: a link to the
+//! directory that `create` wrote last, or a copy for a user who has only a certificate.
+
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use sitegate_api::ConfigText;
+use sitegate_config::{FORMATION_FILE, Formation};
+use sitegate_host::diagnostic::Source;
+use sitegate_host::{durable, errln};
+
+use crate::pki::SetupDirectory;
+
+/// Where a user keeps their certificate, and the remembered formation.
+pub(crate) fn own_directory() -> Option<PathBuf> {
+    let from =
+        |variable: &str| std::env::var_os(variable).filter(|value| !value.is_empty()).map(PathBuf::from);
+    let base = from("XDG_CONFIG_HOME").or_else(|| from("HOME").map(|home| home.join(".config")));
+    base.map(|base| base.join("sitegate"))
+}
+
+/// The directory from `create` that commands use: the `given` one, the current one, or the remembered one.
+pub(crate) fn setup_directory(given: Option<&Path>) -> Option<SetupDirectory> {
+    let linked =
+        || Some(SetupDirectory::new(own_directory()?.join(FORMATION_FILE).read_link().ok()?.parent()?));
+    let current = || Some(SetupDirectory::new(Path::new("."))).filter(SetupDirectory::is_in_use);
+    given.map(SetupDirectory::new).or_else(current).or_else(|| linked().filter(SetupDirectory::is_in_use))
+}
+
+/// The formation of that directory, or else of the user's copy.
+pub(super) fn formation(directory: Option<&SetupDirectory>) -> Option<Formation> {
+    let copy =
+        || Formation::parse_candidate(&Source::read(&own_directory()?.join(FORMATION_FILE)).ok()?).ok();
+    directory.map_or_else(copy, SetupDirectory::last_in_force)
+}
+
+/// Makes `directory` the one that commands use elsewhere.
+pub(crate) fn remember(directory: &SetupDirectory) -> io::Result<()> {
+    let own = own_directory().ok_or_else(|| io::Error::other("HOME is not set"))?;
+    let (link, target) = (own.join(FORMATION_FILE), directory.formation_file().canonicalize()?);
+    if link.canonicalize().is_ok_and(|present| present == target) {
+        return Ok(());
+    }
+    fs::create_dir_all(own)?;
+    // If that fails, so does the next call.
+    let _ = fs::remove_file(&link);
+    std::os::unix::fs::symlink(target, link)
+}
+
+/// Keeps the user's copy, unless a link is in its place.
+pub(super) fn keep_copy(text: &str) {
+    let file = own_directory().map(|own| own.join(FORMATION_FILE));
+    let is_due =
+        |file: &PathBuf| !file.is_symlink() && fs::read_to_string(file).ok().as_deref() != Some(text);
+    // It is a convenience, and the user's configuration may be read-only.
+    let _ = file.filter(is_due).map(|file| durable::write_with_mode(&file, text.as_bytes(), 0o644));
+}
+
+/// Lets the directory's formation.toml follow `config`, unless the user has edited it.
+pub(super) fn follow(directory: &SetupDirectory, config: &ConfigText) {
+    let file = directory.formation_file();
+    let is_same = Source::read(&file).is_ok_and(|present| present.text() == config.text);
+    // Until the first apply, the member's text is only its own file, which may be the older one.
+    let is_newer = || {
+        let members =
+            Formation::parse_candidate(&Source::new(FORMATION_FILE, &*config.text)).ok().map(|it| it.members);
+        config.version > 0 || members != directory.formation().ok().map(|it| it.members)
+    };
+    if is_same || (directory.is_edited() == Some(false) && is_newer()) {
+        match directory.update_formation(&config.text) {
+            Ok(true) => errln!("saved the configuration in force as {}", file.display()),
+            Ok(false) => {}
+            Err(error) => errln!("warning: {} is out of date: {error}", file.display()),
+        }
+    }
+}

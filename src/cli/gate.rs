@@ -1,0 +1,8 @@
+//! What `create` and `ticket add` derive from a ticket's workload: its timers, and its tables in the three files.
+
+mod args;
+pub(super) mod tables;
+mod timers;
+
+pub(super) use args::{TimingArgs, Workloads};
+pub(super) use timers::{ACQUIRE_AFTER_MAX, Timers, fitted};

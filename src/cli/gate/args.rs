@@ -1,0 +1,61 @@
+//! The options that say what a ticket gates, and how soon it fails over.
+
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
+use sitegate_host::diagnostic::Period;
+
+use crate::workload::{KINDS, Workload};
+
+#[derive(Clone, Debug, Args)]
+pub(crate) struct TimingArgs {
+    /// The longest failover, from which the timers follow [default: 30s, except with --pacemaker or --kubernetes]
+    #[arg(long, value_name = "TIME")]
+    pub(crate) failover_within: Option<Period>,
+    /// Set the lease instead: how long the holder keeps a ticket without quorum
+    #[arg(long, value_name = "TIME", conflicts_with = "failover_within")]
+    pub(crate) expire: Option<Period>,
+    /// How long fencing may take before the host is reset [default: depends on what is gated]
+    #[arg(long, value_name = "TIME")]
+    pub(crate) fence_within: Option<Period>,
+}
+
+/// The flags of all [`KINDS`], in the order in which they were given.
+#[derive(Clone, Debug)]
+pub(crate) struct Workloads(pub(crate) Vec<Workload>);
+
+impl Args for Workloads {
+    fn augment_args(command: Command) -> Command {
+        command.args(KINDS.map(|kind| {
+            let flag = Arg::new(kind.flag).long(kind.flag).value_name(kind.value_name);
+            let flag = flag.action(ArgAction::Append).value_parser(kind.parse);
+            match kind.usual_subject {
+                Some(usual) => {
+                    let help = format!("Gate {} [default: {usual}]", kind.what);
+                    flag.num_args(0..=1).default_missing_value(usual).help(help)
+                }
+                None => flag.help(format!("Gate {}", kind.what)),
+            }
+        }))
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+impl FromArgMatches for Workloads {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let mut given = Vec::new();
+        for kind in KINDS {
+            let subjects = matches.get_many::<String>(kind.flag).into_iter().flatten().cloned();
+            let positions = matches.indices_of(kind.flag).into_iter().flatten();
+            given.extend(positions.zip(subjects.map(|subject| Workload { kind, subject })));
+        }
+        given.sort_by_key(|(position, _)| *position);
+        Ok(Self(given.into_iter().map(|(_, workload)| workload).collect()))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}

@@ -1,0 +1,93 @@
+//! The keys of a new ticket in the configuration files, and the same in words.
+
+use sitegate_backend::drivers::kubernetes::{CANARY, is_label};
+use sitegate_check::CheckedTicket;
+use sitegate_host::diagnostic::Period;
+
+use crate::terminal::exit::Exit;
+use crate::terminal::failure::Failure;
+use crate::workload::{Gate, Kind, Pace, quoted};
+
+/// The fewest members that can fail over by themselves.
+pub(crate) const MEMBERS_FOR_FAILOVER: usize = 3;
+
+pub(crate) const RUN_IF_ALONE: &str = "\
+# While no other site could take over, the holder needs no quorum. If it fails then, run `sitegate attest-dead`.
+without-quorum = \"run-if-alone\"\n";
+
+/// The head of the table `[parent.TICKET]`, after an empty line.
+pub(crate) fn header(parent: &str, ticket: &str) -> String {
+    let is_bare = ticket.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
+    format!("\n[{parent}.{}]\n", if is_bare { ticket.to_owned() } else { quoted(ticket) })
+}
+
+pub(crate) fn acquire_after(period: Period) -> String {
+    format!(
+        "# How much longer the other sites wait, while the holder fences. It must cover the whole plan in fenced.toml.\n\
+         acquire-after = \"{period}\"\n"
+    )
+}
+
+/// The keys of `[resource.TICKET]` in a site's fenced.toml.
+pub(crate) fn resource(kind: &Kind, gate: &Gate<'_>, pace: Pace, is_manual: bool) -> String {
+    let failover = (!is_manual).then(|| {
+        format!(
+            "# Hand the ticket to another site once `status` has found the service down for this long.\n\
+             failover-after = \"{}\"\n",
+            kind.failover_after
+        )
+    });
+    let last_level = kind.on_nodes.is_none().then(|| {
+        let within = if pace == Pace::Tight { ", within = \"1s\"" } else { "" };
+        format!("  # The last level resets this host, without stopping services or syncing disks.\n  {{ driver = \"reboot\"{within} }},\n")
+    });
+    format!(
+        "{}{}# The plan: when the ticket is lost, these levels are tried in order until one succeeds.\nfence = [\n{}{}]\n",
+        (kind.hooks)(gate),
+        failover.unwrap_or_default(),
+        (kind.level)(gate),
+        last_level.unwrap_or_default()
+    )
+}
+
+/// # Errors
+/// Pods cannot carry the name of `ticket`.
+pub(crate) fn check_label(ticket: &str) -> Result<(), Failure> {
+    if is_label(ticket) && ticket != CANARY {
+        return Ok(());
+    }
+    Err(Failure::new(Exit::Usage, format!("pods cannot name the ticket {ticket} in a label"))
+        .hint("use letters, digits, `-`, `_` and `.`, with a letter or digit at each end"))
+}
+
+/// What the ticket gates, and what its timers mean.
+pub(crate) fn described(
+    kind: &Kind,
+    gate: &Gate<'_>,
+    ticket: Option<&CheckedTicket>,
+    heartbeat_ms: u64,
+) -> String {
+    let (seconds, in_pods) = (|ms: u64| ms.div_ceil(1000), kind.on_nodes.is_some());
+    let timers = match ticket.and_then(|ticket| Some((ticket, ticket.failover_last_ms?))) {
+        None => "  Failover  only by an operator\n".to_owned(),
+        Some((ticket, failover_ms)) => format!(
+            "  Failover  within {} s of losing a site: a lease of {} s, then {} s for fencing\n  \
+             Network   outages of up to {} s change nothing\n  \
+             Health    the ticket moves when {} for {} s\n",
+            seconds(failover_ms),
+            seconds(ticket.expire_ms),
+            seconds(ticket.acquire_after_ms),
+            // It may begin just before one heartbeat and end just after another, and the connection may have to be made again.
+            ticket.expire_ms.saturating_sub(3 * heartbeat_ms) / 1000,
+            if in_pods { "the site has had no node" } else { "the service has been down" },
+            kind.failover_after.get().as_secs()
+        ),
+    };
+    format!(
+        "Ticket {} gates {}{}.\n{timers}  Fencing   if a lost ticket is not fenced within {} s, the last level RESETS THE HOST\n",
+        gate.ticket,
+        if in_pods { "its pods in the namespace " } else { "" },
+        gate.subject,
+        gate.fence_within.get().as_secs_f64()
+    )
+}

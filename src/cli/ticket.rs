@@ -1,0 +1,218 @@
+//! `sitegate ticket add` and `remove`.
+//!
+//! The formation's configuration names no program, so each site needs its own tables. They come first when a ticket is added, and go
+//! last when it is removed: every site can always fence every ticket.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use serde_json::json;
+use sitegate_api::{ApplyRequest, Command, CommandRequest, ConfigText, RefusalCode, StatusQuery, Wanted};
+use sitegate_config::{FORMATION_FILE, Formation, Member, parse_ticket};
+use sitegate_host::diagnostic::Source;
+use sitegate_host::errln;
+use sitegate_protocol::TicketName;
+
+use super::command::{Change, HowArgs, WaitArgs, obtain, too_old};
+use super::gate::tables::check_label;
+use super::gate::{TimingArgs, Workloads};
+use crate::api::client::client_of;
+use crate::api::place::directory;
+use crate::ssh::args::SshArgs;
+use crate::terminal::exit::Exit;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{print, print_json_line};
+use crate::workload::KINDS;
+
+mod draft;
+mod edit;
+mod sites;
+
+use draft::Base;
+use edit::{SiteEdit, without};
+use sites::{Sites, UNCHANGED};
+
+/// `sitegate ticket add`.
+#[derive(Debug, Args)]
+pub(crate) struct AddTicketArgs {
+    #[command(flatten)]
+    workloads: Workloads,
+    #[command(flatten)]
+    timing: TimingArgs,
+    #[command(flatten)]
+    change: ChangeArgs,
+}
+
+/// `sitegate ticket remove`, and what `add` shares with it.
+#[derive(Debug, Args)]
+pub(crate) struct ChangeArgs {
+    /// The ticket's name
+    #[arg(value_parser = parse_ticket)]
+    ticket: TicketName,
+    #[command(flatten)]
+    ssh: SshArgs,
+    /// Also edit the files in this directory from `sitegate create` [default: the current or the remembered one]
+    #[arg(long, value_name = "DIR")]
+    dir: Option<PathBuf>,
+    /// Check the sites and show the result, but change nothing
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    how: HowArgs,
+}
+
+/// `sitegate ticket edit-site`.
+#[derive(Debug, Args)]
+pub(crate) struct EditSiteArgs {
+    /// Only check
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// The configuration in force.
+struct InForce {
+    version: u64,
+    file: Source,
+    formation: Formation,
+}
+
+pub(super) async fn add(args: &AddTicketArgs) -> Result<(), Failure> {
+    let (change, name) = (&args.change, &args.change.ticket);
+    let [workload] = &args.workloads.0[..] else {
+        let flags = KINDS.map(|kind| format!("--{}", kind.flag)).join(", ");
+        return Err(Failure::new(Exit::Usage, format!("say what {name} gates, with one of {flags}")));
+    };
+    workload.kind.on_nodes.map_or(Ok(()), |_| check_label(name.as_str()))?;
+    let (wait, old) = change.begin().await?;
+    let mut sites = Sites::find(&old.formation, &wait.place)?;
+    let draft = Base { file: &old.file, formation: &old.formation, fenced: sites.any_fenced()? }.draft(
+        name,
+        workload,
+        &args.timing,
+    )?;
+    let edit = SiteEdit { ticket: name.to_string(), tables: Some(draft.tables) };
+    let is_new = !old.formation.tickets.contains_key(name);
+    let is_changed = sites.check(&edit, &change.ssh).await? || is_new;
+    if !wait.json {
+        print(&draft.summary)?;
+    }
+    if change.dry_run {
+        let result = if is_changed { "would be added" } else { "is set up already" };
+        return finish(&wait, &format!("dry run: {name} {result}; nothing was changed"), is_changed, &[]);
+    }
+    sites.edit(&edit).await?;
+    sites.write_bundles(&draft.formation);
+    let new = Formation::parse_candidate(&Source::new(FORMATION_FILE, &*draft.formation))?;
+    let mut lacking = sites.plans(&wait.place, name.as_str()).await;
+    lacking.retain(|(site, has)| *has != Some(true) && !new.tickets[name].never.contains(&site.name));
+    let (names, again) = (names(&lacking), "repeat this command there as root, or here with --ssh");
+    if is_new && lacking.iter().any(|(_, has)| has.is_some()) {
+        return finish(
+            &wait,
+            &format!("{name} is added once it is set up at {names} too: {again}"),
+            true,
+            &lacking,
+        );
+    }
+    if is_new {
+        change.apply(&wait, &old, draft.formation).await?;
+    }
+    if !lacking.is_empty() {
+        errln!("warning: {name} may not be set up at {names}: {again}");
+    }
+    let site = &new.tickets[name].order[0];
+    let result = match (is_new, is_changed) {
+        (true, _) => format!("{name} is added; start it with `sitegate grant {name} --site {site}`"),
+        (false, true) => format!("{name} is set up"),
+        (false, false) => format!("{name} is set up already; nothing was changed"),
+    };
+    finish(&wait, &result, is_changed, &lacking)
+}
+
+pub(super) async fn remove(args: &ChangeArgs) -> Result<(), Failure> {
+    let (name, (wait, old)) = (&args.ticket, args.begin().await?);
+    let is_listed = old.formation.tickets.contains_key(name);
+    let text = without(&old.file, "ticket", name.as_str())?;
+    Formation::parse_candidate(&Source::new(FORMATION_FILE, &*text))?;
+    let status = client_of(wait.place.resolve()?).status(&StatusQuery::matching(&[name.to_string()])).await?;
+    if is_listed
+        && status.tickets.iter().any(|ticket| ticket.holder.is_some() || ticket.wanted == Wanted::Managed)
+    {
+        return Err(Failure::new(Exit::Refused, format!("{name} is granted; nothing was changed"))
+            .hint(format!("stop it first, with `sitegate revoke {name}`")));
+    }
+    let (mut sites, edit) =
+        (Sites::find(&old.formation, &wait.place)?, SiteEdit { ticket: name.to_string(), tables: None });
+    let is_changed = sites.check(&edit, &args.ssh).await? || is_listed;
+    if args.dry_run {
+        let result = if is_changed { "would be removed" } else { "is removed already" };
+        return finish(&wait, &format!("dry run: {name} {result}; nothing was changed"), is_changed, &[]);
+    }
+    if is_listed {
+        args.apply(&wait, &old, text.clone()).await?;
+    }
+    let forget = CommandRequest {
+        ticket: Some(name.to_string()),
+        reason: args.how.reason.clone(),
+        ..CommandRequest::new(Command::Forget)
+    };
+    match obtain(forget, &wait).await {
+        Err(failure) if failure.code != Some(RefusalCode::NoSuchTicket) => return Err(failure),
+        _ => sites.edit(&edit).await?,
+    }
+    sites.write_bundles(&text);
+    let mut left = sites.plans(&wait.place, name.as_str()).await;
+    left.retain(|(_, has)| *has == Some(true));
+    let result = match (&left[..], is_changed) {
+        ([], true) => format!("{name} is removed"),
+        ([], false) => format!("there is no ticket {name}; nothing was changed"),
+        _ => format!(
+            "{name} is removed, but still set up at {}: repeat this command there as root, or here with --ssh",
+            names(&left)
+        ),
+    };
+    finish(&wait, &result, is_changed, &left)
+}
+
+/// A site's part of a command with `--ssh`.
+pub(super) async fn edit_site(args: &EditSiteArgs) -> Result<(), Failure> {
+    let edit: SiteEdit = serde_json::from_reader(std::io::stdin().lock())
+        .map_err(|error| Failure::new(Exit::Usage, format!("cannot read the change: {error}")))?;
+    let is_changed = edit.on_host(&directory(), args.dry_run).await?;
+    print(&format!("{}\n", if is_changed { "edited and reloaded" } else { UNCHANGED }))
+}
+
+impl ChangeArgs {
+    async fn begin(&self) -> Result<(WaitArgs, InForce), Failure> {
+        let wait = self.how.wait.around(self.dir.as_deref(), None);
+        let ConfigText { version, text } =
+            client_of(wait.place.resolve()?).config(None).await.map_err(too_old)?;
+        let file = Source::new(FORMATION_FILE, text);
+        Ok((wait, InForce { version, formation: Formation::parse_candidate(&file)?, file }))
+    }
+
+    async fn apply(&self, wait: &WaitArgs, old: &InForce, text: String) -> Result<(), Failure> {
+        let verb = if old.formation.tickets.contains_key(&self.ticket) { "remove" } else { "add" };
+        let reason = self.how.reason.clone().or_else(|| Some(format!("{verb} the ticket {}", self.ticket)));
+        let request =
+            ApplyRequest { text: Some(text), replaces: Some(old.version), reason, ..ApplyRequest::default() };
+        Change::Config(request).give(wait).await
+    }
+}
+
+fn names(sites: &[(&Member, Option<bool>)]) -> String {
+    sites.iter().map(|(site, _)| site.name.as_str()).collect::<Vec<_>>().join(", ")
+}
+
+fn finish(
+    wait: &WaitArgs,
+    text: &str,
+    changed: bool,
+    pending: &[(&Member, Option<bool>)],
+) -> Result<(), Failure> {
+    if !wait.json {
+        return wait.print(text);
+    }
+    let pending: Vec<&str> = pending.iter().map(|(site, _)| site.name.as_str()).collect();
+    print_json_line(&json!({ "event": "result", "text": text, "changed": changed, "pending": pending }))
+}

@@ -1,0 +1,134 @@
+//! The places at which one command can edit a site's files: this host, the directory from `create`, and hosts over ssh.
+
+use std::path::PathBuf;
+
+use sitegate_config::{FENCED_FILE, Formation, Member, MemberName};
+use sitegate_host::diagnostic::Source;
+use sitegate_host::errln;
+use sitegate_member::tls::Credentials;
+
+use super::edit::SiteEdit;
+use crate::api::client::client_of;
+use crate::api::place::{Place, PlaceArgs};
+use crate::pki::{HELM_UPGRADE, SetupDirectory};
+use crate::ssh::args::SshArgs;
+use crate::ssh::{self, Host};
+use crate::terminal::exit::Exit;
+use crate::terminal::failure::Failure;
+
+/// How `ticket edit-site` ends if it has nothing to do.
+pub(super) const UNCHANGED: &str = "up to date";
+
+pub(super) struct Sites<'a> {
+    formation: &'a Formation,
+    /// The configuration of this host, if it is a site.
+    here: Option<PathBuf>,
+    setup: Option<SetupDirectory>,
+    hosts: Vec<Host>,
+}
+
+impl<'a> Sites<'a> {
+    pub(super) fn find(formation: &'a Formation, place: &PlaceArgs) -> Result<Self, Failure> {
+        let here = match place.resolve()? {
+            Place::Here(_, directory) => {
+                Some(directory).filter(|directory| directory.join(FENCED_FILE).exists())
+            }
+            Place::Socket(_) | Place::Member(..) => None,
+        };
+        let setup = place.own_setup_directory();
+        if let Some(given) = place.setup.as_ref().filter(|_| setup.is_none()) {
+            let text = format!("{} is not the directory of formation {}", given.display(), formation.name);
+            return Err(
+                Failure::new(Exit::Usage, text).hint("pass the directory that `sitegate create` wrote")
+            );
+        }
+        Ok(Self { formation, here, setup, hosts: Vec::new() })
+    }
+
+    /// The fenced.toml of some site, or an empty one.
+    pub(super) fn any_fenced(&self) -> Result<Source, Failure> {
+        let file = self.here.clone().into_iter().chain(self.in_setup().map(|(_, host)| host)).next();
+        Ok(file.map_or_else(|| Ok(Source::new(FENCED_FILE, "")), |it| Source::read(&it.join(FENCED_FILE)))?)
+    }
+
+    /// Returns whether `edit` would change a file.
+    ///
+    /// # Errors
+    /// One of the places would refuse it.
+    pub(super) async fn check(&mut self, edit: &SiteEdit, ssh: &SshArgs) -> Result<bool, Failure> {
+        let mut is_changed = self.edit_locally(edit, true).await?;
+        if ssh.is_on() {
+            let is_host = |site: &&Member| !self.setup.as_ref().is_some_and(|it| it.is_cluster(&site.name));
+            let sites = self.formation.sites().filter(is_host).map(|site| (&site.name, &site.addresses[..]));
+            self.hosts = ssh::checked(ssh, sites, |host| {
+                let is_done = host.run("ticket edit-site --dry-run", &json(edit))?.out.ends_with(UNCHANGED);
+                host.tell(if is_done { UNCHANGED } else { "ready" });
+                is_changed |= !is_done;
+                Ok(())
+            })?;
+        }
+        Ok(is_changed)
+    }
+
+    pub(super) async fn edit(&self, edit: &SiteEdit) -> Result<(), Failure> {
+        for host in &self.hosts {
+            let said = host.run("ticket edit-site", &json(edit))?;
+            host.tell(&said.messages);
+            host.tell(said.out.lines().last().unwrap_or_default());
+        }
+        self.edit_locally(edit, false).await.map(drop)
+    }
+
+    /// Packs the directory's files again, with `formation` if that is not in force yet.
+    pub(super) fn write_bundles(&self, formation: &str) {
+        let Some(setup) = &self.setup else { return };
+        let sites: Vec<MemberName> = self.in_setup().map(|(site, _)| site.name.clone()).collect();
+        match setup.write_bundles_with(&Source::new(setup.formation_file(), formation), &sites) {
+            Ok(bundles) if bundles.iter().any(|it| it.changed && it.is_for_helm()) => {
+                errln!("hint: {HELM_UPGRADE}")
+            }
+            Ok(_) => {}
+            Err(error) => errln!("warning: the bundles are out of date: {error}"),
+        }
+    }
+
+    /// Each site, with whether its fence daemon has a plan for `ticket`; `None` if it does not answer.
+    pub(super) async fn plans(&self, place: &PlaceArgs, ticket: &str) -> Vec<(&'a Member, Option<bool>)> {
+        let mut found = Vec::new();
+        for site in self.formation.sites() {
+            let credentials = place.identity().and_then(|files| Credentials::load(&files).ok());
+            let status = match credentials {
+                Some(it) => {
+                    client_of(Place::Member(site.addresses.clone(), Box::new(it))).fence_status().await.ok()
+                }
+                None => None,
+            };
+            found.push((
+                site,
+                status.map(|it| it.resources.iter().any(|resource| resource.name.as_str() == ticket)),
+            ));
+        }
+        found
+    }
+
+    async fn edit_locally(&self, edit: &SiteEdit, dry_run: bool) -> Result<bool, Failure> {
+        let mut is_changed = match &self.here {
+            Some(directory) => edit.on_host(directory, dry_run).await?,
+            None => false,
+        };
+        for (_, host) in self.in_setup() {
+            is_changed |= edit.in_setup(&host, dry_run)?;
+        }
+        Ok(is_changed)
+    }
+
+    /// The sites that have files in the directory from `create`.
+    fn in_setup(&self) -> impl Iterator<Item = (&'a Member, PathBuf)> {
+        let host = |site: &'a Member| Some((site, self.setup.as_ref()?.host(&site.name).ok()?));
+        self.formation.sites().filter_map(host).filter(|(_, host)| host.join(FENCED_FILE).exists())
+    }
+}
+
+fn json(edit: &SiteEdit) -> Vec<u8> {
+    serde_json::to_vec(edit).expect("it has only strings")
+}

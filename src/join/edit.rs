@@ -1,0 +1,71 @@
+//! Changes the files of a site that has joined, with the checks and the reload of `join`.
+
+use std::path::Path;
+
+use sitegate_api::Client;
+use sitegate_backend::config::parse;
+use sitegate_config::{Local, Role};
+use sitegate_fence::backends::registry;
+use sitegate_host::diagnostic::Source;
+use sitegate_host::errln;
+
+use super::error::{REPEAT, failed};
+use super::running::{only_added, refuse_unless_ready, reload};
+use super::units;
+use super::write::Write;
+use crate::terminal::exit::Exit;
+use crate::terminal::failure::Failure;
+use crate::workload;
+
+/// Puts `member` and `fenced` in force in `directory`, or leaves the old files there. Returns whether they differ from those.
+///
+/// # Errors
+/// The host is not ready for a new resource, or its daemons refuse the files.
+pub(crate) async fn edit_site(
+    directory: &Path,
+    member: &Source,
+    fenced: &Source,
+    dry_run: bool,
+) -> Result<bool, Failure> {
+    let (local, resources) = (Local::parse(member, None)?, parse(fenced, &registry())?);
+    let mut writes = Vec::new();
+    for new in [member, fenced] {
+        let old = Source::read(new.file())?;
+        writes.extend((old.text() != new.text()).then(|| Write::over(&old, new.text().to_owned())));
+    }
+    refuse_unless_ready(&only_added(&resources, directory), true)?;
+    if dry_run {
+        return Ok(!writes.is_empty());
+    }
+    let is_running = Client::unix(&local.fence_socket).is_listening().await;
+    let before = workload::check_on_host(directory)?;
+    let put_in_force = || {
+        writes.iter().try_for_each(Write::carry_out).map_err(failed)?;
+        let checked = workload::check_on_host(directory)?;
+        if let Some(problem) = checked.problems.iter().find(|problem| !before.problems.contains(problem)) {
+            return Err(
+                Failure::new(Exit::Configuration, format!("{problem}; nothing was changed")).hint(REPEAT)
+            );
+        }
+        // The formation gets the ticket next.
+        let is_new =
+            |warning: &&String| !before.warnings.contains(warning) && !warning.contains("no ticket");
+        checked.warnings.iter().filter(is_new).for_each(|warning| errln!("warning: {warning}"));
+        // Also without a change: an earlier run may have been interrupted here.
+        if is_running { reload(directory) } else { Ok(()) }
+    };
+    if let Err(failure) = put_in_force() {
+        writes.iter().try_for_each(Write::undo).map_err(failed)?;
+        // One daemon may have taken the new files. The first failure is the one to report.
+        let _ = is_running.then(|| reload(directory));
+        return Err(failure
+            .maybe_hint(Some("the previous files are back; correct this, and repeat the command".into())));
+    }
+    let agents = workload::agents(&resources);
+    if is_running && !agents.is_empty() {
+        let units = units::to_start(directory, Role::Site, &agents, true)?;
+        let is_agent = |unit: &&String| agents.iter().any(|agent| unit.starts_with(agent));
+        units.iter().filter(is_agent).try_for_each(|unit| units::start(unit))?;
+    }
+    Ok(!writes.is_empty())
+}
