@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use clap::Args;
+use jiff::Timestamp;
 use serde::Serialize;
 use sitegate_api::postgres::{Database, InSync};
 use sitegate_api::{Problem, ProblemId, Status, StatusQuery};
@@ -11,7 +12,7 @@ use sitegate_host::diagnostic::Period;
 use sitegate_host::text::{one_line, shortened};
 use tokio::time::timeout;
 
-use super::verdict::{State, Verdict, counted, held, reachable};
+use super::verdict::{State, Verdict, counted, counts, held, next_act, reachable};
 use crate::api::client::client_of;
 use crate::api::place::PlaceArgs;
 use crate::terminal::exit::Exit;
@@ -20,7 +21,9 @@ use crate::terminal::output::{print, print_json_line};
 use crate::terminal::timeout::parse_timeout;
 
 /// The longest text before the performance data, in characters: the whole line fits the 1024 bytes of NRPE version 2.
-const TEXT_CHARS_MAX: usize = 400;
+const TEXT_CHARS_MAX: usize = 500;
+/// It leaves room for what follows the problem.
+const PROBLEM_CHARS_MAX: usize = 300;
 
 /// `sitegate health`.
 #[derive(Debug, Args)]
@@ -67,7 +70,17 @@ async fn fetch(args: &HealthArgs) -> Result<Status, Failure> {
     let client = client_of(args.place.resolve()?);
     let limit = args.timeout.get();
     let late = |_| Failure::new(Exit::Unreachable, format!("the member has not answered within {limit:?}"));
-    Ok(timeout(limit, client.status(&StatusQuery::first(1))).await.map_err(late)??)
+    let ask = async {
+        let status = client.status(&StatusQuery::first(1)).await?;
+        let lost =
+            status.members.iter().find(|it| !it.reachable && status.summary.held.contains_key(&it.name));
+        // For the time until the failover.
+        match lost.map(|holder| holder.name.clone()) {
+            None => Ok(status),
+            holder => client.status(&StatusQuery { holder, ..StatusQuery::first(1) }).await,
+        }
+    };
+    Ok(timeout(limit, ask).await.map_err(late)??)
 }
 
 /// The granted tickets whose service does not run. Of those that a site holds, only as many count as the problems name.
@@ -85,10 +98,15 @@ fn not_running(status: &Status, problems: &[Problem]) -> usize {
 impl Health {
     fn of(status: &Status) -> Self {
         let verdict = Verdict::of(status);
+        let next = next_act(status, Timestamp::now()).map(|act| format!("; next: {act}")).unwrap_or_default();
         let text = match &verdict.problems[..] {
-            [] => verdict.summary(status),
-            [only] => only.text.clone(),
-            [first, rest @ ..] => format!("{} (and {})", first.text, counted(rest.len(), "more problem")),
+            [] => counts(status),
+            [first, rest @ ..] => {
+                let more =
+                    (!rest.is_empty()).then(|| format!(" (and {})", counted(rest.len(), "more problem")));
+                let worst = shortened(&first.text, PROBLEM_CHARS_MAX);
+                format!("{worst}{}{next}; {}", more.unwrap_or_default(), counts(status))
+            }
         };
         let (tickets, members) = (status.summary.tickets, status.members.len());
         // label=value;warn;crit;min;max. A threshold of 0 alerts above 0.
@@ -101,6 +119,7 @@ impl Health {
             not_running(status, &verdict.problems),
             reachable(status),
         );
+        let running = status.summary.running.map(|count| format!(" tickets_running={count};;;0;{tickets}"));
         let (databases_text, databases_performance) = databases(&status.databases);
         let member = Some(status.member.clone());
         Self {
@@ -109,7 +128,7 @@ impl Health {
             member,
             problems: verdict.problems,
             databases: status.databases.clone(),
-            performance: Some(performance + &databases_performance),
+            performance: Some(performance + &databases_performance + &running.unwrap_or_default()),
         }
     }
 
@@ -165,7 +184,7 @@ mod tests {
         status.problems.as_mut().unwrap().push(worse);
         assert_eq!(
             Health::of(&status).line(),
-            "SITEGATE CRITICAL: db is down: a/b\\nc (and 1 more problem) | critical=1;;0;0 warnings=1;0;;0 tickets_held=1;;;0;2 \
+            "SITEGATE CRITICAL: db is down: a/b\\nc (and 1 more problem); 1 of 2 tickets held, 2 of 3 members reachable | critical=1;;0;0 warnings=1;0;;0 tickets_held=1;;;0;2 \
              tickets_not_running=0;;;0;2 members_reachable=2;;;0;3\n"
         );
     }

@@ -1,7 +1,9 @@
 //! Whether all is well: what `status` opens with, and what `health` prints.
 
+use jiff::Timestamp;
 use serde::Serialize;
 use sitegate_api::{FenceDaemon, Problem, ProblemId, Severity, Status, Vote};
+use sitegate_host::clock::length;
 
 /// The states of a monitoring plugin. Their numbers are its exit codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -51,21 +53,51 @@ impl Verdict {
         self.problems.len() - self.critical
     }
 
-    /// Without problems, what runs; else how many problems there are.
-    pub(super) fn summary(&self, status: &Status) -> String {
-        match (counted(self.critical, "critical problem"), counted(self.warnings(), "warning")) {
-            _ if self.problems.is_empty() => format!(
-                "{} of {} held, {} of {} reachable",
-                held(status),
-                counted(status.summary.tickets, "ticket"),
-                reachable(status),
-                counted(status.members.len(), "member")
-            ),
-            (_, warnings) if self.critical == 0 => warnings,
-            (critical, _) if self.warnings() == 0 => critical,
-            (critical, warnings) => format!("{critical} and {warnings}"),
-        }
+    /// The gist of the worst problem, or else what runs.
+    pub(super) fn headline(&self, status: &Status) -> String {
+        let Some(worst) = self.problems.first() else { return counts(status) };
+        let sentence = worst.text.split("; ").next().unwrap_or_default();
+        sentence
+            .split_once(": ")
+            .filter(|(gist, _)| gist.split(' ').count() > 2)
+            .map_or(sentence, |(gist, _)| gist)
+            .to_owned()
     }
+}
+
+/// How many tickets run, and how many members are reachable.
+pub(super) fn counts(status: &Status) -> String {
+    let (count, state) =
+        status.summary.running.map_or_else(|| (held(status), "held"), |running| (running, "running"));
+    let (tickets, members) =
+        (counted(status.summary.tickets, "ticket"), counted(status.members.len(), "member"));
+    format!("{count} of {tickets} {state}, {} of {members} reachable", reachable(status))
+}
+
+/// What sitegate will do next by itself about a ticket that is down, and how soon.
+pub(super) fn next_act(status: &Status, now: Timestamp) -> Option<String> {
+    let takeovers = status.tickets.iter().filter_map(|ticket| {
+        let forecast =
+            ticket.forecast.as_ref().filter(|forecast| forecast.holder_unreachable_ms.is_some())?;
+        let (successor, ms) = (forecast.successor.as_ref()?, forecast.within_ms?);
+        Some((ms, format!("{successor} takes {} over within {}", ticket.ticket, length(ms))))
+    });
+    let handovers = status.problems.iter().flatten().filter_map(|problem| {
+        let at: Timestamp = problem.handover_at.as_ref()?.parse().ok()?;
+        let ms = u64::try_from(at.as_millisecond() - now.as_millisecond())
+            .unwrap_or_default()
+            .next_multiple_of(1000);
+        let when = if ms == 0 { "now".to_owned() } else { format!("in about {}", length(ms)) };
+        Some((
+            ms,
+            format!(
+                "{} hands {} over or restarts it {when}",
+                problem.member.as_ref()?,
+                problem.ticket.as_ref()?
+            ),
+        ))
+    });
+    takeovers.chain(handovers).min().map(|(_, text)| text)
 }
 
 /// How many tickets have a holder.
@@ -97,6 +129,7 @@ fn infer_problems(status: &Status) -> Vec<Problem> {
             text,
             runbook,
             occurrence,
+            handover_at: None,
         });
     };
     let me = &status.member;
@@ -164,7 +197,7 @@ mod tests {
             let verdict = Verdict::of(&status);
             (
                 verdict.state,
-                verdict.problems.first().map_or_else(|| verdict.summary(&status), |first| first.text.clone()),
+                verdict.problems.first().map_or_else(|| counts(&status), |first| first.text.clone()),
             )
         };
         assert_eq!(verdict(|_| {}), (State::Ok, "1 of 2 tickets held, 3 of 3 members reachable".into()));

@@ -23,8 +23,8 @@ def run(programs: Path, pictures: Path | None) -> None:
         scene.grant("db", "paris")
         scene.grant("web", "paris")
         scene.page.goto(scene.start_dashboard())
-        steps = [healthy, pages_and_search, pause_and_standby, move, markup_stays_text, holder_dies, failover_ends, runbook,
-                 no_member_answers, dashboard_stops]
+        steps = [healthy, pages_and_search, pause_and_standby, move, markup_stays_text, service_dies, service_returns, holder_dies,
+                 failover_ends, runbook, no_member_answers, dashboard_stops]
         for step in steps:
             began = time.monotonic()
             step(scene)
@@ -120,6 +120,33 @@ def markup_stays_text(scene: Stage) -> None:
     expect(sheet.locator("dd", has_text=MARKUP)).to_have_text([MARKUP] * 2)
     expect(sheet.locator(".events")).to_contain_text(MARKUP)
     expect(page.locator("#injected, main img, dialog img")).to_have_count(0)
+
+
+def service_dies(scene: Stage) -> None:
+    """lyon holds web."""
+    page, file, dead = scene.page, scene.crowd.directory / "lyon/fenced.toml", scene.crowd.directory / "dead"
+    hooks = f"""start = {{ command = ["/bin/true"], within = "5s" }}
+status = {{ command = ["/bin/sh", "-c", "test ! -e {dead} || exit 3"], within = "5s" }}
+failover-after = "10m"
+"""
+    file.write_text(re.sub(r'(\[resource\."?web"?\]\n)', lambda found: found[1] + hooks, file.read_text()))
+    scene.crowd.run("sitegate", "reload", "--socket", scene.crowd.socket("lyon"))
+    for site in ("paris", "lyon"):
+        scene.crowd.wish("move", "web", "--to", site)
+    dead.touch()
+    expect(verdict(page)).to_have_text("Critical: lyon holds web, but its service is down")
+    expect(page.locator("#verdict")).to_contain_text("1 of 22 tickets running")
+    expect(page.get_by_role("timer")).to_contain_text("Handover or restart in about")
+    expect(page.locator("#timeline").get_by_role("button", name=re.compile("web was down at lyon .* until now"))).to_be_visible()
+    page.get_by_role("button", name="Runbook for service-down").press("Enter")
+    expect(page.locator("#sheet-body code", has_text="sitegate move web").first).to_be_visible()
+    page.keyboard.press("Escape")
+
+
+def service_returns(scene: Stage) -> None:
+    (scene.crowd.directory / "dead").unlink()
+    expect(verdict(scene.page)).to_have_text("Healthy")
+    expect(scene.page.locator("#history")).to_contain_text(re.compile(r"its service is down.*\(resolved after "))
 
 
 def holder_dies(scene: Stage) -> None:

@@ -82,6 +82,9 @@ pub struct Summary {
     /// members do not say.
     #[serde(default)]
     pub armed: usize,
+    /// How many run: their holder is reachable, and has started a service that is not known to be down. Older members do not say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub running: Option<usize>,
     /// How many nobody holds.
     pub free: usize,
     /// Of those, how many should be held.

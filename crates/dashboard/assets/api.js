@@ -2,12 +2,12 @@
 
 /**
  * @typedef {{id: string, severity: string, ticket: ?string, member: ?string, started_at: string, text: string, runbook: string,
- *   occurrence: string}} Problem
+ *   occurrence: string, handover_at?: string}} Problem
  * @typedef {{member: string, reachable: boolean, round_trip_ms: ?number}} Link
  * @typedef {{fence: string, links: Link[], standing: ?string, bar: ?string, fence_failing: number, refusal: ?string}} Report
  * @typedef {{name: string, role: string, membership: string, reachable: boolean, heard_ago_ms: ?number, quarantined: boolean,
  *   standby: ?string, version: ?string, report: ?Report}} Member
- * @typedef {{tickets: number, held: Record<string, number>, free: number, unserved: number, paused: number}} Summary
+ * @typedef {{tickets: number, held: Record<string, number>, running?: number, free: number, unserved: number, paused: number}} Summary
  * @typedef {{ticket: string, text: string}} Database
  * @typedef {{member: string, formation: string, version: string, warnings: string[], problems: ?Problem[], members: Member[],
  *   summary: Summary, databases?: Database[], config_version: number}} Status

@@ -1,6 +1,6 @@
 // One ticket in full: its explanation, its terms, its attributes and its history.
 
-import { empty, h, notice, state } from "./dom.js";
+import { empty, h, notice, prose, state } from "./dom.js";
 import { history } from "./history.js";
 import { condition, replication } from "./tickets.js";
 import { duration, seconds } from "./time.js";
@@ -30,11 +30,11 @@ export function details({ value, error, isStale, ageMs }, story, status) {
   const next = value.next.map(({ what, in_ms }) => (in_ms === null ? what : `In ${seconds(in_ms)}: ${what}`));
   return [
     isStale ? notice(`This information is ${seconds(ageMs)} old.`) : h("p", {}, state(...condition(ticket, status))),
-    h("p", {}, h("strong", {}, value.headline)),
+    h("p", {}, h("strong", {}, prose(value.headline))),
     h(
       "ul",
       { class: "sentences" },
-      [...value.reasons, ...next].map((sentence) => h("li", {}, sentence)),
+      [...value.reasons, ...next].map((sentence) => h("li", {}, prose(sentence))),
     ),
     h(
       "dl",

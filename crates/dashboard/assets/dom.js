@@ -101,6 +101,11 @@ export function state(tone, text) {
   return h("span", { class: `state ${tone}` }, icon(tone), h("span", {}, text));
 }
 
+/** A sentence of sitegate's, with its commands as code. @param {string} text @returns {Item[]} */
+export function prose(text) {
+  return text.split(/`([^`]+)`/).map((part, index) => (index % 2 === 0 ? part : h("code", {}, part)));
+}
+
 /** A line that qualifies a panel's data. @param {string} text */
 export function notice(text) {
   return h("p", { class: "notice" }, state("warning", text));

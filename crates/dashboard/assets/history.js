@@ -1,9 +1,9 @@
 // The history: the events of all members, newest first.
 
-import { action, empty, h, icon, notice } from "./dom.js";
-import { clock, withLocalTime } from "./time.js";
+import { action, empty, h, icon, notice, prose } from "./dom.js";
+import { clock, duration, withLocalTime } from "./time.js";
 
-/** @import { Feed, Story, StoryEvent } from "./api.js" */
+/** @import { Feed, Problem, Story, StoryEvent } from "./api.js" */
 /** @import { Child, Tone } from "./dom.js" */
 
 /** @param {StoryEvent} event @returns {Tone} */
@@ -14,14 +14,40 @@ function tone({ kind, problem }) {
   return ["problem-ended", "granted", "moved"].includes(kind) ? "ok" : "neutral";
 }
 
-/** @param {StoryEvent} event */
+/** Identifies an occurrence of a problem. @param {Problem} problem */
+const keyOf = ({ id, ticket, member, occurrence }) => `${id} ${ticket} ${member} ${occurrence}`;
+
+/**
+ * `events`, oldest first, with the end of each problem as `endedAt` of its beginning.
+ * @param {StoryEvent[]} events @returns {(StoryEvent & {endedAt?: number})[]}
+ */
+export function withEndsFolded(events) {
+  /** @type {Map<string, {endedAt?: number}[]>} */
+  const open = new Map();
+  return events.flatMap((event) => {
+    if (!event.problem) return [event];
+    const key = keyOf(event.problem);
+    const began = open.get(key) ?? [];
+    if (event.kind === "problem-began") {
+      const copy = { ...event, endedAt: undefined };
+      open.set(key, [...began, copy]);
+      return [copy];
+    }
+    for (const beginning of began) beginning.endedAt = Date.parse(event.at);
+    return open.delete(key) ? [] : [event];
+  });
+}
+
+/** @param {StoryEvent & {endedAt?: number}} event */
 function row(event) {
+  const text = withLocalTime(event.text, event.transfer?.silent_since);
+  const end = event.endedAt && ` (resolved after ${duration(Math.max(0, event.endedAt - Date.parse(event.at)))})`;
   return h(
     "li",
     { "data-key": event.id, class: event.transfer && "transfer" },
     h("time", { class: "quiet", datetime: event.at, title: event.at }, clock(Date.parse(event.at))),
     icon(tone(event)),
-    h("span", {}, withLocalTime(event.text, event.transfer?.silent_since)),
+    h("span", {}, event.problem ? prose(text) : text, end ? h("span", { class: "quiet" }, end) : null),
   );
 }
 
@@ -42,7 +68,7 @@ export function history({ value, error }, search, limit, single = []) {
   if (!value) return [failure || empty("Loading…")];
   const words = search.toLowerCase().split(/[\s*?]+/);
   const known = new Set(value.events.map((event) => event.id));
-  const events = [...value.events, ...single.filter((event) => !known.has(event.id))]
+  const events = [...withEndsFolded(value.events), ...single.filter((event) => !known.has(event.id))]
     .filter((event) => words.every((word) => event.text.toLowerCase().includes(word)))
     .reverse()
     .sort((a, b) => Date.parse(b.at) - Date.parse(a.at));

@@ -3,7 +3,7 @@
 import { Feed, StoryFeed } from "./api.js";
 import { askToConfirm } from "./command.js";
 import { details } from "./details.js";
-import { byId, empty, h, show } from "./dom.js";
+import { byId, empty, h, prose, show } from "./dom.js";
 import { history } from "./history.js";
 import { showMembers } from "./members.js";
 import { runbook } from "./runbook.js";
@@ -45,6 +45,8 @@ const view = {
   allProblems: false,
   member: "",
   segment: "",
+  /** The ticket of the problem whose runbook is open, if it has one. */
+  runbookTicket: "",
   /** What the sheet shows. @type {?{kind: "ticket" | "runbook", name: string}} */
   sheet: null,
   theme: "auto",
@@ -108,7 +110,8 @@ function render() {
   showMembers(status, view.member || status.member, canOperate);
   // While nothing is known, the timeline must not grow.
   const now = live ? now_ms : now_ms + overview.silentMs - overview.ageMs;
-  showTimeline(transfers, page.value?.tickets ?? [], status, { now, spanMs: 1000 * Number(span.value), selected: view.segment });
+  const range = { now, spanMs: 1000 * Number(span.value), selected: view.segment };
+  showTimeline(transfers, story.value?.events ?? [], page.value?.tickets ?? [], status, range);
   show("history", ...history(story, text, view.events, text ? transfers.value?.events : []));
   if (view.sheet?.kind === "ticket") show("sheet-body", ...details(explanation, ticketStory, status));
   if (view.sheet?.kind === "runbook") show("sheet-body", ...runbookSheet(view.sheet.name, status.problems ?? []));
@@ -116,11 +119,11 @@ function render() {
 
 /** @param {string} id @param {Problem[]} problems */
 function runbookSheet(id, problems) {
-  const current = problems.filter((problem) => problem.id === id);
+  const current = problems.filter((problem) => problem.id === id && (problem.ticket ?? "") === view.runbookTicket);
   const markdown = manual.value?.markdown;
   return [
-    h("p", {}, h("strong", {}, current[0]?.text ?? "This problem has ended.")),
-    markdown ? runbook(markdown) : manual.isPending && empty("Loading…"),
+    h("p", {}, h("strong", {}, prose(current[0]?.text ?? "This problem has ended."))),
+    markdown ? runbook(markdown, view.runbookTicket) : manual.isPending && empty("Loading…"),
     h("p", { class: "quiet" }, `In the manual: ${current[0]?.runbook ?? "docs/runbooks.md"}`),
   ];
 }
@@ -162,7 +165,11 @@ const ACTIONS = {
   standby: command("standby"),
   online: command("online"),
   details: (name) => openSheet("ticket", name, name),
-  runbook: (id) => openSheet("runbook", id, `Runbook: ${id}`),
+  runbook(subject) {
+    const [id, ticket] = subject.split(" ");
+    view.runbookTicket = ticket;
+    openSheet("runbook", id, `Runbook: ${id}`);
+  },
   help: () => byId("help", HTMLDialogElement).showModal(),
   close: (_, control) => control.closest("dialog")?.close(),
   problems: () => (view.allProblems = !view.allProblems),

@@ -49,9 +49,10 @@ function block(text) {
   );
 }
 
-/** @param {string} markdown */
-export function runbook(markdown) {
-  return markdown.split(/^ *```.*$/m).flatMap((part, index) =>
+/** @param {string} markdown @param {string} ticket takes the place of the manual's example in commands */
+export function runbook(markdown, ticket) {
+  const named = markdown.replace(/```[^]*?```|`[^`]+`/g, (code) => code.replace(/(?<![\w-])(db|TICKET)(?![\w-])/g, (word) => ticket || word));
+  return named.split(/^ *```.*$/m).flatMap((part, index) =>
     index % 2 === 1
       ? [h("pre", {}, part.replace(/^\n|\s+$/g, ""))]
       : part

@@ -1,6 +1,7 @@
 // Who held each ticket when, and the gaps in which it ran nowhere.
 
 import { action, byId, empty, h, notice, show, svg } from "./dom.js";
+import { withEndsFolded } from "./history.js";
 import { siteChip, siteColour } from "./members.js";
 import { condition, isStranded } from "./tickets.js";
 import { clock, duration, withLocalTime } from "./time.js";
@@ -52,10 +53,25 @@ function segments(ticket, events, status, knownSince, now) {
 }
 
 /**
- * @param {Feed<Story>} story @param {Ticket[]} tickets @param {Status} status
+ * The times in which the service was down, although a site held its ticket.
+ * @param {string} name @param {ReturnType<typeof withEndsFolded>} events @param {Status} status @param {number} now @returns {Segment[]}
+ */
+function outages(name, events, status, now) {
+  const past = events.flatMap(({ problem, endedAt }) => (problem && endedAt ? [{ problem, to: endedAt }] : []));
+  return [...past, ...(status.problems ?? []).map((problem) => ({ problem, to: now }))]
+    .filter(({ problem }) => problem.id === "service-down" && problem.ticket === name)
+    .map(({ problem, to }) => {
+      const from = Math.min(to, Date.parse(problem.started_at));
+      const text = `${name} was down at ${problem.member} for ${duration(to - from)} until ${to === now ? "now" : clock(to)}`;
+      return { key: `down ${problem.occurrence}`, kind: "gap", from, to, text };
+    });
+}
+
+/**
+ * @param {Feed<Story>} story the changes of holders @param {StoryEvent[]} recent all kinds of events @param {Ticket[]} tickets @param {Status} status
  * @param {{now: number, spanMs: number, selected: string}} view
  */
-export function showTimeline({ value, error }, tickets, status, { now, spanMs, selected }) {
+export function showTimeline({ value, error }, recent, tickets, status, { now, spanMs, selected }) {
   if (!value || tickets.length === 0)
     return show("timeline", empty(error ? "The timeline needs the history." : value ? "No tickets are listed." : "Loading…"));
   const transfers = tickets.map(({ ticket }) => value.events.filter((event) => event.ticket === ticket && event.transfer));
@@ -64,9 +80,12 @@ export function showTimeline({ value, error }, tickets, status, { now, spanMs, s
   const start = now - span;
   const knownSince = value.is_truncated ? Date.parse(value.events[0].at) : Math.min(start, first);
   const percent = (/** @type {number} */ time) => Math.min(100, Math.max(0, (100 * (time - start)) / span));
+  const problems = withEndsFolded(recent);
   const lanes = tickets.map((ticket, index) => ({
     name: ticket.ticket,
-    parts: segments(ticket, transfers[index], status, knownSince, now).filter((segment) => segment.to >= start),
+    parts: [...segments(ticket, transfers[index], status, knownSince, now), ...outages(ticket.ticket, problems, status, now)].filter(
+      (segment) => segment.to >= start,
+    ),
   }));
 
   const pixelsPerPercent = (0.8 * byId("timeline", Element).clientWidth) / 100;

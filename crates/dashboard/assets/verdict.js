@@ -1,6 +1,6 @@
 // The top of the page: whether all is well, the countdown of a failover, the problems, and where the data comes from.
 
-import { action, count, h, icon, notice, show, state, svg } from "./dom.js";
+import { action, count, h, icon, notice, prose, show, state, svg } from "./dom.js";
 import { countdown } from "./tickets.js";
 import { clock, seconds } from "./time.js";
 
@@ -32,6 +32,7 @@ export function showVerdict(overview, allProblems) {
       { class: `verdict ${tone}` },
       h("div", { class: "headline" }, icon(tone), h("div", {}, h("h2", {}, title), h("p", {}, detail))),
       live && live.stranded.length > 0 && failovers(live, ageMs),
+      live && handovers(live),
       value && problems(value.status, allProblems),
     ),
     live?.is_fallback && notice(fallback(live)),
@@ -41,20 +42,20 @@ export function showVerdict(overview, allProblems) {
 /** @param {Overview} overview @returns {Verdict} */
 function judge({ status, stranded }) {
   const { members, summary, problems } = status;
-  const held = summary.tickets - summary.free;
   const reachable = members.filter((member) => member.reachable).length;
+  const tickets = (summary.running ?? summary.tickets - summary.free).toLocaleString("en");
   const detail =
-    `${reachable} of ${count(members.length, "member")} reachable · ` +
-    `${held.toLocaleString("en")} of ${count(summary.tickets, "ticket")} held`;
+    `${tickets} of ${count(summary.tickets, "ticket")} ${summary.running === undefined ? "held" : "running"} · ` +
+    `${reachable} of ${count(members.length, "member")} reachable`;
+  const worst = gist(problems?.[0]?.text ?? status.warnings[0] ?? "");
   const critical = problems?.filter((problem) => problem.severity === "critical").length ?? 0;
   const warnings = (problems ?? status.warnings).length - critical;
   if (critical > 0 || stranded.length > 0) {
     const lost = [...new Set(stranded.map((ticket) => ticket.holder))];
-    const what =
-      lost.length > 0 ? `${lost.join(" and ")} ${lost.length > 1 ? "are" : "is"} unreachable` : count(critical + warnings, "problem");
+    const what = lost.length > 0 ? `${lost.join(" and ")} ${lost.length > 1 ? "are" : "is"} unreachable` : worst;
     return { tone: "critical", title: `Critical: ${what}`, detail };
   }
-  if (warnings > 0) return { tone: "warning", title: `Warning: ${count(warnings, "problem")}`, detail };
+  if (warnings > 0) return { tone: "warning", title: `Warning: ${worst}`, detail };
   if (problems === null) {
     return {
       tone: "neutral",
@@ -63,6 +64,13 @@ function judge({ status, stranded }) {
     };
   }
   return { tone: "ok", title: "Healthy", detail: `No problems · ${detail}` };
+}
+
+/** A problem without its causes and advice. @param {string} text */
+function gist(text) {
+  const [sentence] = text.replaceAll("`", "").split("; ");
+  const [first] = sentence.split(": ");
+  return first.split(" ").length > 2 ? first : sentence;
 }
 
 /** @param {Feed<Overview>} overview @returns {Verdict} */
@@ -118,14 +126,31 @@ function failover(ticket, ageMs) {
   const { ticket: name, holder, forecast } = ticket;
   const silentMs = (forecast?.holder_unreachable_ms ?? 0) + ageMs;
   const leftMs = forecast?.successor && forecast.within_ms !== null ? Math.max(0, forecast.within_ms - ageMs) : null;
-  const done = leftMs === null ? 0 : (100 * silentMs) / (silentMs + leftMs || 1);
+  const since = forecast ? `${holder} unreachable for ${seconds(silentMs)}` : `${holder} is unreachable`;
+  return timer(name, countdown(ticket, ageMs), silentMs, leftMs, since);
+}
+
+/** The countdowns of dead services. @param {Overview} overview */
+function handovers({ status, now_ms }) {
+  const rows = (status.problems ?? []).flatMap(({ ticket, member, started_at, handover_at }) => {
+    if (!ticket || !handover_at) return [];
+    const [downMs, leftMs] = [Math.max(0, now_ms - Date.parse(started_at)), Math.max(0, Date.parse(handover_at) - now_ms)];
+    const text = `Handover or restart ${leftMs > 0 ? `in about ${seconds(leftMs)}` : "now"}`;
+    return [timer(ticket, text, downMs, leftMs, `down at ${member} for ${seconds(downMs)}`)];
+  });
+  return rows.length > 0 && h("div", { class: "failovers", "data-key": "handovers" }, rows.slice(0, PROBLEMS_SHOWN));
+}
+
+/** @param {string} name @param {string} text @param {number} pastMs @param {?number} leftMs @param {string} since */
+function timer(name, text, pastMs, leftMs, since) {
+  const done = leftMs === null ? 0 : (100 * pastMs) / (pastMs + leftMs || 1);
   return h(
     "div",
     { class: "failover", "data-key": name },
     h("button", { class: "link name", ...action("details", name) }, name),
-    h("strong", { role: "timer" }, countdown(ticket, ageMs)),
+    h("strong", { role: "timer" }, text),
     leftMs !== null && svg("svg", { class: "bar", "aria-hidden": "true" }, svg("rect", { width: `${done.toFixed(1)}%`, height: "100%" })),
-    h("span", { class: "quiet" }, forecast ? `${holder} unreachable for ${seconds(silentMs)}` : `${holder} is unreachable`),
+    h("span", { class: "quiet" }, since),
   );
 }
 
@@ -146,13 +171,13 @@ function problems({ problems, warnings }, all) {
 }
 
 /** @param {Problem} problem */
-function problem({ id, severity, text, started_at, occurrence }) {
+function problem({ id, severity, ticket, text, started_at, occurrence }) {
   return h(
     "li",
     { "data-key": occurrence },
     severity === "critical" ? state("critical", "Critical") : state("warning", "Warning"),
-    h("span", {}, text),
+    h("span", {}, prose(text)),
     h("time", { class: "quiet", datetime: started_at }, `since ${clock(Date.parse(started_at))}`),
-    h("button", { "aria-label": `Runbook for ${id}`, ...action("runbook", id) }, "Runbook"),
+    h("button", { "aria-label": `Runbook for ${id}`, ...action("runbook", `${id} ${ticket ?? ""}`) }, "Runbook"),
   );
 }

@@ -8,6 +8,6 @@ SUITE = Suite(
     main.inside,
     main.SCENARIOS,
     [PACKAGE, STACK],
-    HOST_NEEDS | SSH_NEEDS,
+    HOST_NEEDS | SSH_NEEDS | {"sudo": "sudo"},
     [Ci("set-up", "install", "--scenarios quick --package {package}")],
 )

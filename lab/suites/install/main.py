@@ -17,6 +17,7 @@ from lab.rig.hosts import PATIENCE_S, WRITER, Host, Say, chosen, start
 from lab.rig.machine import until
 from lab.rig.network import Network
 from lab.rig.page import Page
+from lab.suites.install.workstation import day_two, lost_workstation
 from lab.suites.install.outages import Outages, put_state_on_a_disk
 from lab.suites.install.servers import Gated
 from lab.suites.pacemaker.stops import corosync_conf
@@ -29,30 +30,30 @@ PARIS = "root@paris#"
 
 
 def prepare(lab: InstallLab, changes: dict[str, str] | None) -> str:
-    """Up to `join`. Returns the output of `create`."""
+    """Without `--ssh`, up to `join`. Returns the output of `create`."""
     lab.follow(INSTALL, "dpkg --install")
-    created = lab.follow(INSTALL, CREATE, changes)
+    created = lab.follow(INSTALL, CREATE, {" --ssh": "", **(changes or {})})
     lab.follow(INSTALL, COPY)
     return created
 
 
-def five_commands(lab: InstallLab, changes: dict[str, str] | None) -> None:
-    commands = [command for has in (CREATE, JOIN, GRANT) for command in INSTALL.commands(has)]
-    if len(commands) != 5 or commands != Page(ROOT / "README.md").commands(CREATE):
-        raise RuntimeError("README.md and docs/install.md do not show the same five commands")
-    created = prepare(lab, changes)
-    lab.follow(INSTALL, JOIN)
+def two_commands(lab: InstallLab, changes: dict[str, str] | None) -> None:
+    commands = [command for has in (CREATE, GRANT) for command in INSTALL.commands(has)]
+    if len(commands) != 2 or commands != Page(ROOT / "README.md").commands(CREATE):
+        raise RuntimeError("README.md and docs/install.md do not show the same two commands")
+    lab.follow(INSTALL, "dpkg --install")
+    created = lab.follow(INSTALL, CREATE, changes)
     lab.follow(INSTALL, GRANT)
     lab.expect_failover(created)
 
 
 def verbatim(lab: InstallLab) -> None:
-    five_commands(lab, None)
+    two_commands(lab, None)
 
 
 def quick(lab: InstallLab) -> None:
     """With short timers."""
-    five_commands(lab, SHORT)
+    two_commands(lab, SHORT)
 
 
 def obstacles(lab: InstallLab) -> None:
@@ -112,7 +113,6 @@ def operations(lab: InstallLab) -> None:
     expect_days_left(lab, "paris", 1825)
     lab.do("$", "scp packages/sitegate_*.deb root@rome:sitegate.deb && ssh root@rome dpkg --install sitegate.deb")
     lab.follow(OPERATIONS, "member add rome")
-    lab.follow(OPERATIONS, "--overwrite")
     lab.do("$", "sed s/db/web/g hosts/paris/fenced.toml >web && cat web >>hosts/paris/fenced.toml && sitegate bundle paris")
     lab.do("$", "ssh root@paris sitegate join - --overwrite <paris.bundle", 1, "myweb.service is missing")
     lab.expect_healthy()
@@ -138,7 +138,7 @@ def expect_days_left(lab: InstallLab, name: str, days: int) -> None:
 def command(lab: InstallLab) -> None:
     """`--command` in place of the unit."""
     writer = "python3 -SEsB /srv/lab/writer.py /srv/lab/writes $SITEGATE_TICKET $SITEGATE_SITE $SITEGATE_TOKEN"
-    five_commands(lab, {UNIT: f"--command '{writer}' --expire 8s"})
+    two_commands(lab, {UNIT: f"--command '{writer}' --expire 8s"})
     lab.do(PARIS, "sitegate move db --to paris")
     lab.expect_at("paris")
 
@@ -207,13 +207,13 @@ def outages(lab: InstallLab) -> None:
 
 SCENARIOS: dict[str, Callable[[InstallLab], None]] = {
     scenario.__name__.replace("_", "-"): scenario
-    for scenario in (verbatim, quick, obstacles, operations, command, pacemaker, by_hand, outages)
+    for scenario in (verbatim, quick, obstacles, operations, command, pacemaker, by_hand, outages, day_two, lost_workstation)
 } | {server.package: partial(packaged, server) for server in SERVERS}
 
 
 def inside(options: Namespace, ground: Path, say: Say) -> dict[str, Any]:
     options.runs = 1
-    lab = InstallLab(options, ground, say, ["rome"] if options.scenarios == "operations" else [])
+    lab = InstallLab(options, ground, say, ["rome"] if options.scenarios in ("operations", "day-two") else [])
     return lab.play(InstallLab.boot, SCENARIOS, [] if any(server.package == options.scenarios for server in SERVERS) else ["db"])
 
 

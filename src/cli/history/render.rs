@@ -1,8 +1,11 @@
 //! Events as lines for people, in local time.
 
+use std::collections::BTreeMap;
+
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use sitegate_api::{Event, EventKind};
+use sitegate_host::clock::length;
 use sitegate_host::text::one_line;
 use sitegate_member::events::time;
 
@@ -26,12 +29,61 @@ pub(crate) fn line_in(event: &Event, zone: &TimeZone, is_exact: bool) -> String 
     one_line(&line).into_owned()
 }
 
+/// `events`, with the end of each problem told on the line of its beginning.
+pub(super) fn with_ends_folded(events: Vec<Event>) -> Vec<Event> {
+    let (mut kept, mut open) = (Vec::<Event>::new(), BTreeMap::<_, Vec<usize>>::new());
+    for event in events {
+        let key = event
+            .problem
+            .as_ref()
+            .map(|it| (it.id.to_string(), it.ticket.clone(), it.member.clone(), it.occurrence.clone()));
+        let began = match (&event.kind, key) {
+            (EventKind::ProblemEnded, Some(key)) => open.remove(&key),
+            (EventKind::ProblemBegan, Some(key)) => {
+                open.entry(key).or_default().push(kept.len());
+                None
+            }
+            _ => None,
+        };
+        for index in began.iter().flatten() {
+            let [from, to] = [&kept[*index], &event].map(|it| time::parse(&it.at).unwrap_or_default());
+            kept[*index].text += &format!(" (resolved after {})", length(to.saturating_sub(from)));
+        }
+        kept.extend(began.is_none().then_some(event));
+    }
+    kept
+}
+
 #[cfg(test)]
 mod tests {
     use jiff::tz::offset;
     use sitegate_api::Transfer;
 
     use super::*;
+
+    #[test]
+    fn an_end_is_folded_into_its_own_beginning() {
+        let event = |kind, second: u8, occurrence: &str| {
+            let problem = serde_json::json!({
+                "id": "service-down", "severity": "critical", "started_at": "", "text": "", "runbook": "", "occurrence": occurrence
+            });
+            let event = Event::new(
+                String::new(),
+                format!("2027-01-15T22:00:{second}.000Z"),
+                kind,
+                occurrence.to_owned(),
+            );
+            Event { problem: serde_json::from_value(problem).unwrap(), ..event }
+        };
+        let events = [
+            (EventKind::ProblemBegan, 10, "a"),
+            (EventKind::ProblemEnded, 11, "b"),
+            (EventKind::ProblemEnded, 30, "a"),
+        ];
+        let folded =
+            with_ends_folded(events.map(|(kind, second, occurrence)| event(kind, second, occurrence)).into());
+        assert!(folded.iter().map(|event| &event.text).eq(["a (resolved after 20 s)", "b"]), "{folded:?}");
+    }
 
     #[test]
     fn all_times_of_a_line_are_local_and_control_characters_are_escaped() {

@@ -9,7 +9,7 @@ use sitegate_api::{
 use sitegate_host::clock::length;
 use sitegate_host::text::one_line;
 
-use crate::cli::verdict::{State, Verdict};
+use crate::cli::verdict::{State, Verdict, counted, counts, next_act};
 use crate::terminal::style::Style;
 use crate::terminal::table::Table;
 
@@ -31,7 +31,12 @@ pub(super) struct Layout {
 pub(super) fn render(status: &Status, layout: &Layout) -> String {
     let verdict = Verdict::of(status);
     let word = coloured(verdict.state, verdict.state.word(), layout.style);
-    let mut text = format!("{word}: {}\n\n", layout.style.bold(&verdict.summary(status)));
+    let mut text = format!("{word}: {}\n", layout.style.bold(&one_line(&verdict.headline(status))));
+    if !verdict.problems.is_empty() {
+        text.push_str(&format!("{}, {}\n", counts(status), counted(verdict.problems.len(), "problem")));
+    }
+    text.extend(next_act(status, layout.now.timestamp()).map(|act| format!("Next: {}\n", one_line(&act))));
+    text.push('\n');
     let problems = problems(&verdict, layout);
     if !problems.is_empty() {
         text.push_str(&format!("{problems}\n"));
@@ -419,7 +424,8 @@ mod tests {
         assert_eq!(
             shown(|_| {}),
             "\
-WARNING: 1 warning
+WARNING: lyon is unreachable
+1 of 2 tickets held, 2 of 3 members reachable, 1 problem
 
 warning   lyon is unreachable
           since 21:30:41 (62 s ago); see docs/runbooks.md#member-unreachable
@@ -446,15 +452,43 @@ web/front  -       -      never granted  stopped; PAUSED; paris cannot take it: 
             answer["tickets"][0]["forecast"] =
                 json!({"holder_unreachable_ms": 62_000, "successor": "paris", "within_ms": 27_000});
         };
-        assert_has(&shown(lose), &["1 UNKNOWN", "  lyon unreachable for 62 s; failover to paris in 27 s\n"]);
+        assert_has(
+            &shown(lose),
+            &[
+                "\nNext: paris takes db over within 27 s\n",
+                "1 UNKNOWN",
+                "  lyon unreachable for 62 s; failover to paris in 27 s\n",
+            ],
+        );
         let older = shown(|answer| {
             lose(answer);
             (answer["problems"], answer["tickets"][0]["forecast"]) = (Value::Null, Value::Null);
             answer["warnings"] = json!(["the clock of lyon drifts"]);
         });
-        let opening = "CRITICAL: 1 critical problem and 1 warning\n\ncritical  lyon is unreachable, and holds 1 ticket\n\
+        let opening = "2 problems\n\ncritical  lyon is unreachable, and holds 1 ticket\n\
                        warning   the clock of lyon drifts\n\n";
         assert_has(&older, &[opening, "  lyon unreachable for 12 s; a takeover waits 4.9 s\n"]);
+    }
+
+    #[test]
+    fn a_dead_service_leads_with_what_runs_and_what_comes_next() {
+        let dead = shown(|answer| {
+            let started: Timestamp = answer["problems"][0]["started_at"].as_str().unwrap().parse().unwrap();
+            answer["summary"]["running"] = json!(0);
+            let changes = json!({
+                "id": "service-down", "severity": "critical", "ticket": "db", "member": "paris",
+                "text": "paris holds db, but its service is down: exit 3; more",
+                "handover_at": (started + std::time::Duration::from_secs(80)).to_string(),
+            });
+            changes
+                .as_object()
+                .unwrap()
+                .iter()
+                .for_each(|(key, value)| answer["problems"][0][key] = value.clone());
+        });
+        let opening = "CRITICAL: paris holds db, but its service is down\n0 of 2 tickets running, 2 of 3 members reachable, 1 problem\n\
+                       Next: paris hands db over or restarts it in about 18 s\n";
+        assert!(dead.starts_with(opening), "{dead}");
     }
 
     #[test]
@@ -467,7 +501,7 @@ web/front  -       -      never granted  stopped; PAUSED; paris cannot take it: 
         });
         let summary = "12000 tickets: 7 held by lyon (UNREACHABLE), 11990 held by paris, 2 NOT RUNNING, 1 stopped\n\
                        These need attention. To list others, add a pattern or --all.\n\nTICKET ";
-        assert_has(&many, &["WARNING: 5000 warnings\n", "\nand 4998 more; ", summary]);
+        assert_has(&many, &[", 5000 problems\n", "\nand 4998 more; ", summary]);
         assert!(many.lines().count() < 25, "{many}");
     }
 

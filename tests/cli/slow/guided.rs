@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use sitegate_test_support::formation::{Formation, free_address, member};
 use sitegate_test_support::wait::wait_for;
 
@@ -110,4 +110,96 @@ fn a_created_formation_runs_its_command_renews_a_certificate_and_grows() {
     fs::remove_file(worker).unwrap();
     formation
         .wait_until("lyon", "the failed health check", |status| status["tickets"][0]["service"] == "down");
+}
+
+/// `sitegate` on a machine without a member, in the test's directory or elsewhere.
+fn at_desk(formation: &Formation, is_elsewhere: bool, line: &str) -> (Option<i32>, String) {
+    let mut command = formation.command("", line);
+    command.env_remove("SITEGATE_CONFIG").env("XDG_CONFIG_HOME", formation.path("home"));
+    let output = if is_elsewhere { command.current_dir("/") } else { &mut command }.output().unwrap();
+    let said = String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).into_owned();
+    println!("desk$ sitegate {line}\n{said}");
+    (output.status.code(), said)
+}
+
+#[test]
+fn a_workstation_asks_any_member_and_its_files_follow() {
+    if std::path::Path::new("/etc/sitegate/member.toml").exists() {
+        return println!("skipped, because this machine is a member");
+    }
+    let mut formation = Formation::empty();
+    let addresses = [(); 3].map(|()| free_address());
+    let [paris, lyon, tiebreak] = &addresses;
+    let members = format!("--site paris={paris} --site lyon={lyon} --arbitrator tiebreak={tiebreak}");
+    assert_eq!(
+        at_desk(&formation, false, &format!("create acme {members} --ticket db --command /bin/true")).0,
+        Some(0)
+    );
+    let hosts = ["paris", "lyon", "tiebreak"];
+    hosts.iter().for_each(|host| confine(&formation, host, *host != "tiebreak"));
+    formation.ok("", "bundle");
+    hosts.iter().zip(&addresses).for_each(|(host, address)| join(&mut formation, host, address));
+    hosts.iter().for_each(|host| formation.wait_until_voting(host));
+
+    let file = |formation: &Formation| fs::read_to_string(formation.path("formation.toml")).unwrap();
+    formation.write("new.toml", &(file(&formation) + "# from a host\n"));
+    formation.ok("lyon", "config apply new.toml");
+    formation.kill("paris");
+    let (code, said) = at_desk(&formation, true, "status");
+    assert!(
+        code == Some(0) && said.contains("as seen by lyon") && file(&formation).ends_with("# from a host\n"),
+        "{said}"
+    );
+    formation.write("formation.toml", &(file(&formation) + "# not applied yet\n"));
+    assert_eq!(at_desk(&formation, true, "config rollback").0, Some(0));
+    assert!(file(&formation).ends_with("# not applied yet\n"));
+    assert_eq!(at_desk(&formation, true, "attr set db ready yes").0, Some(2));
+
+    formation.kill("lyon");
+    formation.kill("tiebreak");
+    let (code, said) = at_desk(&formation, true, "status");
+    assert!(code == Some(3) && said.contains("no member answers"), "{said}");
+}
+
+/// Gives the site a plan for guided/jobs, as `--ssh` does. The plan that `ticket add` writes would reset this machine, so only the lab
+/// lets daemons load it.
+fn set_up_harmlessly(formation: &Formation, site: &str) {
+    let resource = "start = { command = [\"/bin/true\", \"/bin/worker\"], within = \"5s\" }\nfence = []\nunfenced = true\n";
+    let edit = json!({ "ticket": "guided/jobs", "tables": { "subject": "/bin/worker", "resource": resource, "checks": "" } });
+    formation.write("edit.json", &edit.to_string());
+    let input = fs::File::open(formation.path("edit.json")).unwrap();
+    assert!(formation.command(site, "ticket edit-site").stdin(input).status().unwrap().success());
+}
+
+#[test]
+fn a_ticket_is_added_site_by_site_and_removed_again() {
+    let formation = Formation::start();
+    let (held, before) =
+        (formation.db("paris"), fs::read_to_string(formation.path("lyon/fenced.toml")).unwrap());
+    let add = "ticket add guided/jobs --command /bin/worker";
+    assert!(formation.ok("lyon", &format!("{add} --dry-run")).contains("would be added"));
+    assert_eq!(fs::read_to_string(formation.path("lyon/fenced.toml")).unwrap(), before);
+    set_up_harmlessly(&formation, "lyon");
+    let first = formation.ok("lyon", add);
+    assert!(
+        first.contains("within 30 s of losing a site") && first.contains("once it is set up at paris too"),
+        "{first}"
+    );
+    set_up_harmlessly(&formation, "paris");
+    assert!(formation.ok("paris", add).contains("guided/jobs is added; start it"));
+    assert!(!formation.ok("tiebreak", "config show").contains("/bin/worker"));
+    assert!(formation.ok("lyon", add).contains("nothing was changed"));
+    formation.fails(
+        "lyon",
+        "ticket add guided/jobs --command /bin/other",
+        1,
+        &["already gates something else"],
+    );
+
+    formation.fails("lyon", "ticket remove db", 1, &["sitegate revoke db"]);
+    assert!(formation.ok("lyon", "ticket remove guided/jobs").contains("still set up at paris"));
+    assert_eq!(formation.ok("paris", "ticket remove guided/jobs"), "guided/jobs is removed\n");
+    assert!(formation.ok("paris", "ticket remove guided/jobs").contains("nothing was changed"));
+    assert_eq!(fs::read_to_string(formation.path("lyon/fenced.toml")).unwrap().trim(), before.trim());
+    assert_eq!(formation.db("paris"), held);
 }

@@ -62,7 +62,7 @@ fn every_member_reports_a_dead_holder_and_then_the_failover() {
             host,
             "health",
             0,
-            &["SITEGATE OK: 1 of 2 tickets held", " | critical=0;"],
+            &["SITEGATE OK: 1 of 2 tickets running", " | critical=0;"],
         );
         assert_eq!(line.lines().count(), 1, "{line}");
         wait_for_output(
@@ -83,7 +83,13 @@ fn every_member_reports_a_dead_holder_and_then_the_failover() {
 
     formation.kill("paris");
     for host in ["lyon", "tiebreak"] {
-        wait_for_output(&formation, host, "health", 2, &["SITEGATE CRITICAL: ", "paris"]);
+        wait_for_output(
+            &formation,
+            host,
+            "health",
+            2,
+            &["SITEGATE CRITICAL: ", "next: lyon takes db over within", "0 of 2 tickets running"],
+        );
         wait_for_output(
             &formation,
             host,

@@ -12,6 +12,7 @@ use sitegate_fence_client::findings::Kind;
 use sitegate_fence_client::status::Resetting;
 use sitegate_fence_client::wire::{Activity, Name, Notice, Token};
 use sitegate_host::clock::boot_ns;
+use sitegate_host::handover;
 use sitegate_host::reload::period;
 use sitegate_host::text::shortened;
 use tokio::sync::oneshot;
@@ -220,14 +221,7 @@ impl Monitor {
 
 /// Why a service is down, and what may follow. The site acts on a failed start at once, and on a dead service `after` a time.
 fn with_forecast(why: &str, after: Option<&Duration>, plan: &Plan) -> String {
-    let next = after.map(|after| {
-        let when = if after.is_zero() {
-            "now".to_owned()
-        } else {
-            format!("after {} (failover-after)", period(after))
-        };
-        format!("; {when} the site hands the ticket over, or else restarts the service")
-    });
+    let next = after.copied().map(handover::clause);
     let reset = Resetting::of(plan.levels.len(), plan.certain()).map(|when| format!("; {when}"));
     let (next, reset) = (next.unwrap_or_default(), reset.unwrap_or_default());
     if next.is_empty() && reset.is_empty() {

@@ -144,7 +144,7 @@ impl Api {
             problems: Some(problems.to_vec()),
             members,
             nodes: nodes.unwrap_or_default(),
-            summary: summary(&observed.snapshot, names),
+            summary: summary(&observed.snapshot, names, self.monitor.running(&observed.snapshot)),
             databases: self.monitor.databases(),
             tickets: Vec::new(),
             more: None,
@@ -339,7 +339,7 @@ impl Api {
     }
 }
 
-fn summary(snapshot: &Snapshot, names: &Names) -> Summary {
+fn summary(snapshot: &Snapshot, names: &Names, running: Option<usize>) -> Summary {
     let Counts { holders, armed, paused, failing, .. } = &snapshot.counts;
     let held: BTreeMap<String, usize> = holders
         .iter()
@@ -354,6 +354,7 @@ fn summary(snapshot: &Snapshot, names: &Names) -> Summary {
         free: tickets - held.values().sum::<usize>(),
         held,
         armed: *armed,
+        running,
         unserved: snapshot.unserved(),
         paused: *paused,
         fence_failing: *failing,

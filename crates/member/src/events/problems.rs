@@ -38,7 +38,7 @@ pub(super) fn event(problem: Problem, has_ended: bool, at: String) -> Event {
 
 /// The journal's entry for `event`, if it is about a problem.
 pub(crate) fn draft(event: &Event) -> Option<Draft> {
-    let Problem { id, severity, ticket, member, started_at, text, runbook, occurrence } =
+    let Problem { id, severity, ticket, member, started_at, text, runbook, occurrence, .. } =
         event.problem.clone()?;
     let (id, severity) = (id.to_string(), severity.to_string());
     let detail = Detail { id, occurrence, runbook, severity, started_at, text };
@@ -54,5 +54,5 @@ pub(super) fn read(entry: &Entry, detail: Detail) -> Problem {
     let Detail { id, occurrence, runbook, severity, started_at, text } = detail;
     let (id, severity) = (id.as_str().into(), severity.as_str().into());
     let (ticket, member) = (entry.ticket.clone(), entry.member.clone());
-    Problem { id, severity, ticket, member, started_at, text, runbook, occurrence }
+    Problem { id, severity, ticket, member, started_at, text, runbook, occurrence, handover_at: None }
 }

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use sitegate_api::postgres::Database;
 use sitegate_api::{Bar, Problem, ProblemId, Severity, Standing};
 use sitegate_config::Configuration;
+use sitegate_host::handover;
 use sitegate_protocol::{Date, MemberId, Now, Settings, StandingView, TicketName};
 use tokio::sync::watch;
 
@@ -108,6 +109,8 @@ struct Memory {
     fence_lost: (u64, Option<Instant>),
     dns: Option<(Instant, (String, String))>,
     unused: (Weak<Configuration>, Vec<String>),
+    /// A snapshot position and an outlook's generation, and how many tickets ran then.
+    running: Option<((u64, u64), usize)>,
 }
 
 /// What the last survey has read.
@@ -132,6 +135,17 @@ impl Monitor {
         let earlier: Vec<Arc<Outlook>> =
             self.memory().outlooks.iter().map(|(_, it)| Arc::clone(it)).collect();
         earlier.into_iter().chain(self.outlook()).find(|outlook| outlook.generation == generation)
+    }
+
+    /// How many tickets run. Counting visits them all, so the result is kept until something changes.
+    pub(crate) fn running(&self, snapshot: &Snapshot) -> Option<usize> {
+        let outlook = self.outlook()?;
+        let (key, kept) = ((snapshot.position, outlook.generation), self.memory().running);
+        let count =
+            || snapshot.tickets.into_iter().filter(|(name, ticket)| outlook.runs(name, ticket)).count();
+        let running = kept.filter(|(of, _)| *of == key).map_or_else(count, |(_, running)| running);
+        self.memory().running = Some((key, running));
+        Some(running)
     }
 
     /// The PostgreSQL pairs of the last survey.
@@ -430,6 +444,12 @@ fn merged<'p>(
         text: problem.text.clone(),
         runbook: format!("docs/runbooks.md#{}", problem.id),
         occurrence: format!("{:016x}", problem.occurrence),
+        handover_at: handover::delay(&problem.text).filter(|_| problem.id == ProblemId::ServiceDown).map(
+            |after| {
+                timestamp(problem.started_ms.saturating_add(after.as_millis().try_into().unwrap_or(u64::MAX)))
+                    .to_string()
+            },
+        ),
     };
     all.into_iter().map(problem).collect()
 }

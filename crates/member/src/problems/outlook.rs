@@ -78,6 +78,14 @@ impl Outlook {
         reported.states.get(name).cloned()
     }
 
+    /// A holder of a release without reports gets the benefit of the doubt.
+    pub(super) fn runs(&self, name: &TicketName, ticket: &Ticket) -> bool {
+        let holder = ticket.view.ownership.held().and_then(|tenancy| self.prospects.member(tenancy.site));
+        holder.is_some_and(|it| {
+            it.is_reachable && (!it.reports || self.service(name, ticket) == Some(ServiceState::Running))
+        })
+    }
+
     /// Why the service is down at the holder, if it is.
     pub(crate) fn why_service_down(&self, name: &TicketName, ticket: &Ticket) -> Option<String> {
         let holder = ticket.view.ownership.held()?.site;

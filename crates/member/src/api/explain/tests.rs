@@ -53,6 +53,7 @@ fn a_healthy_ticket_has_a_forecast_and_no_alarm() {
 #[test]
 fn the_problems_of_the_ticket_come_first() {
     let problem = |id, ticket: Option<&str>, member: Option<&str>| Problem {
+        handover_at: None,
         id,
         severity: Severity::Critical,
         ticket: ticket.map(str::to_owned),
