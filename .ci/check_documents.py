@@ -7,7 +7,7 @@
 - what `docs/dev/protocol.md` quotes of golden traces stands in one;
 - global state is where `docs/dev/architecture.md` says, and what is said to read no clock reads none;
 - packages depend on each other as `docs/dev/architecture.md` shows;
-- the API's codes, kinds, routes and metrics are those of the code; a ticket's states are listed.
+- the API's codes, kinds and routes are those of the code; a ticket's states are listed.
 """
 
 import re
@@ -24,7 +24,6 @@ SOURCE = re.compile(r"`([\w./-]+\.(?:rs|py|sql))`|(?<![\w./-])((?:[\w-]+/)+[\w-]
 STATIC = re.compile(r"^\s*(?:pub(?:\([^)]*\))? )?static (?:mut )?[A-Z_]+", re.MULTILINE)
 CLOCK = re.compile(r"\b(?:Instant|SystemTime|Utc|Local)::now\b|\bclock_gettime\b")
 CLOCKLESS = ("crates/protocol/src", "crates/sans-io/src", "crates/deadman/src", "crates/types/src")
-METRICS = "crates/member/src/*metrics*.rs"
 PATH = re.compile(r"`([\w.-]+(?:/[\w.-]*)*(?:/|\.rs))`")
 
 
@@ -183,12 +182,6 @@ def words() -> list[str]:
     return [f"docs/api.md: the journal has no kind {kind}" for kind in listed - kinds]
 
 
-def metrics(text: str) -> set[str]:
-    """Names in a table of metrics; `…_x` has the beginning of the name before it, and is given as `_x`."""
-    rows = re.findall(r"^\| (`(?:sitegate_|…)[^|]*) \|", text, re.MULTILINE)
-    return {name.lstrip("…") for row in rows for name in re.findall(r"`([^`]+)`", row)}
-
-
 def listed() -> list[str]:
     """Each of these of the code has its place in a document."""
     def names(pattern: str, *paths: str) -> list[str]:
@@ -202,14 +195,6 @@ def listed() -> list[str]:
     for route in names(r'\.route\(\s*"([^"{]+)', "crates/member/src/*.rs", "crates/site/src/*.rs"):
         if f" {route}" not in api:
             wrong.append(f"docs/api.md: {route} is not listed")
-    made = names(r'(?:gauge|counter|family)\(\s*"([a-z_]+)"', METRICS)
-    known = metrics(api)
-    for name in made:
-        if f"sitegate_{name}" not in known and not any(name.endswith(end) for end in known if end.startswith("_")):
-            wrong.append(f"docs/api.md: the metric sitegate_{name} is not listed")
-    for name in known:
-        if name.startswith("sitegate_") and name.removeprefix("sitegate_") not in code(METRICS):
-            wrong.append(f"docs/api.md: there is no metric {name}")
     states = "".join(names(r"(?s)enum State \{(.*?)\n\}", "crates/protocol/src/*/ticket.rs"))
     for state in re.findall(r"^    ([A-Z]\w+)", states, re.MULTILINE):
         if f"| `{state}` |" not in protocol:

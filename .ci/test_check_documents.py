@@ -50,9 +50,6 @@ class Dependencies(unittest.TestCase):
 
 
 class Words(unittest.TestCase):
-    def test_metrics_are_read_with_shortened_names(self):
-        table = "| name | |\n| `sitegate_a_b`, `…_c` | by `peer` |\n| `socket` | no metric |\n"
-        self.assertEqual(documents.metrics(table), {"sitegate_a_b", "_c"})
 
     def test_an_item_ends_where_the_next_begins(self):
         self.assertEqual(documents.section("- a\n- **b** `x`\n  `y`\n- `z`\n", "**b**"), "- **b** `x`\n  `y`")

@@ -1,23 +1,8 @@
-//! The tables of the manual that come from the code. `UPDATE_GOLDEN=1` writes them.
+//! The manual's tables of keys and problems.
 
-use std::fs;
-
+use sitegate_api::ProblemId;
 use sitegate_host::keys::{Row, Trait};
-
-/// Asserts that `page` has this table between `<!-- NAME -->` and `<!-- end -->`.
-fn assert_table(page: &str, name: &str, heading: &[&str], rows: impl IntoIterator<Item = Vec<String>>) {
-    let path = format!("{}/docs/{page}", env!("CARGO_MANIFEST_DIR"));
-    let (text, begin) = (fs::read_to_string(&path).unwrap(), format!("<!-- {name} -->\n"));
-    let (before, rest) = text.split_once(&begin).unwrap_or_else(|| panic!("{page} lacks {begin}"));
-    let (old, after) = rest.split_once("<!-- end -->\n").unwrap();
-    let lines: String = rows.into_iter().map(|cells| ["| ", &cells.join(" | "), " |\n"].concat()).collect();
-    let new = format!("\n| {} |\n{}|\n{lines}\n", heading.join(" | "), "|---".repeat(heading.len()));
-    if std::env::var_os("UPDATE_GOLDEN").is_some() {
-        fs::write(path, format!("{before}{begin}{new}<!-- end -->\n{after}")).unwrap();
-    } else {
-        assert_eq!(old, new, "{page} is out of date; run the tests with UPDATE_GOLDEN=1");
-    }
-}
+use sitegate_test_support::manual::assert_table;
 
 #[test]
 fn the_manual_has_every_key() {
@@ -33,4 +18,10 @@ fn the_manual_has_every_key() {
             rows.into_iter().map(cells),
         );
     }
+}
+
+#[test]
+fn the_manual_has_every_problem() {
+    let row = |id: &&str| vec![format!("[`{id}`](#{id})"), ProblemId::from(*id).severity().to_string()];
+    assert_table("runbooks.md", "problems", &["Problem", "Usual severity"], ProblemId::KNOWN.iter().map(row));
 }

@@ -54,7 +54,7 @@ use crate::terminal::exit::Exit;
     about = "Run each service at only one site, with automatic failover",
     long_about = text::ABOUT,
     after_long_help = text::with_exit_codes(text::EXAMPLES),
-    after_help = "`sitegate --help` shows examples and exit codes.\n`sitegate COMMAND --help` explains a command.",
+    after_help = "`sitegate --help` lists all commands, with examples and exit codes.\n`sitegate COMMAND --help` explains a command.",
     subcommand_required = true,
     arg_required_else_help = true,
     max_term_width = 100
@@ -340,7 +340,8 @@ impl Cli {
         const CHARS_MAX: usize = 4000;
         // clap exits with 2 by itself, which is ours too.
         const { assert!(Exit::Usage.code() == 2) };
-        let mut program = grouped(Self::command()).version(version);
+        let mut program =
+            grouped(Self::command(), args_os().nth(1).is_none_or(|first| first == "-h")).version(version);
         let parsed = program
             .try_get_matches_from_mut(args_os())
             .and_then(|mut matches| Self::from_arg_matches_mut(&mut matches));
@@ -364,6 +365,8 @@ impl Cli {
 
 #[cfg(test)]
 mod tests {
+    use sitegate_test_support::manual::assert_table;
+
     use super::*;
 
     #[test]
@@ -383,13 +386,27 @@ mod tests {
         assert_eq!(visible, listed);
     }
 
-    /// Every command with its full path, but for those that are hidden.
-    fn commands(of: &clap::Command, path: &str, found: &mut Vec<String>) {
+    /// A row for every command below `of`, with its required arguments.
+    fn rows(of: &clap::Command, path: &str, found: &mut Vec<Vec<String>>) {
         for command in of.get_subcommands().filter(|command| !command.is_hide_set()) {
             let path = format!("{path} {}", command.get_name());
-            commands(command, &path, found);
+            rows(command, &path, found);
+            let shown = command.get_arguments().filter(|it| it.is_positional() || it.is_required_set());
+            let words = shown.map(|it| {
+                let value = it
+                    .get_value_names()
+                    .map_or_else(|| it.get_id().as_str().to_uppercase(), |names| names[0].to_string());
+                match it.get_long() {
+                    Some(flag) => format!(" --{flag} {value}"),
+                    None if it.is_required_set() => format!(" {}", value.replace('|', " or ")),
+                    None => format!(" [{value}]"),
+                }
+            });
             if command.get_subcommands().next().is_none() {
-                found.push(path);
+                found.push(vec![
+                    format!("`{path}{}`", words.collect::<String>()),
+                    command.get_about().unwrap().to_string(),
+                ]);
             }
         }
     }
@@ -420,12 +437,8 @@ mod tests {
 
     #[test]
     fn every_command_stands_in_the_manual() {
-        let manual = include_str!("../../docs/cli.md");
         let mut found = Vec::new();
-        commands(&Cli::command(), "sitegate", &mut found);
-        assert!(found.len() > 20, "{found:?}");
-        for path in found {
-            assert!(manual.contains(&format!("`{path}")), "docs/cli.md lacks `{path}`");
-        }
+        rows(&Cli::command(), "sitegate", &mut found);
+        assert_table("cli.md", "commands", &["Command", "Purpose"], found);
     }
 }

@@ -15,17 +15,37 @@ const GROUPS: [(&str, &[&str]); 6] = [
     ("Other commands", &["playground", "simulate", "verify", "completions", HELP]),
 ];
 
+/// What `-h` lists.
+const EVERYDAY: [(&str, &[&str]); 1] = [(
+    "Everyday commands",
+    &[
+        "status",
+        "explain",
+        "history",
+        "dashboard",
+        "grant",
+        "move",
+        "revoke",
+        "standby",
+        "online",
+        "create",
+        "ticket",
+        "member",
+    ],
+)];
+
 /// The command that clap adds by itself.
 const HELP: &str = "help";
 
-/// `program`, with its commands listed in groups.
-pub(super) fn grouped(program: Command) -> Command {
+/// `program`, with its commands listed in groups, or with only the everyday ones.
+pub(super) fn grouped(program: Command, is_brief: bool) -> Command {
+    let groups = if is_brief { &EVERYDAY[..] } else { &GROUPS };
     let (header, literal) = (*program.get_styles().get_header(), *program.get_styles().get_literal());
-    let width = GROUPS.iter().flat_map(|(_, names)| *names).map(|name| name.len()).max().unwrap_or_default();
+    let width = groups.iter().flat_map(|(_, names)| *names).map(|name| name.len()).max().unwrap_or_default();
     let mut listing = String::new();
-    for (heading, names) in GROUPS {
+    for (heading, names) in groups {
         listing += &format!("{header}{heading}:{header:#}\n");
-        for name in names {
+        for name in *names {
             let about = program.find_subcommand(name).and_then(Command::get_about);
             let about = about.map_or_else(|| "Print the help of a command".to_owned(), ToString::to_string);
             listing +=

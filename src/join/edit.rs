@@ -48,8 +48,7 @@ pub(crate) async fn edit_site(
             );
         }
         // The formation gets the ticket next.
-        let is_new =
-            |warning: &&String| !before.warnings.contains(warning) && !warning.contains("no ticket");
+        let is_new = |warning: &&String| !before.warnings.contains(warning) && !warning.contains("no ticket");
         checked.warnings.iter().filter(is_new).for_each(|warning| errln!("warning: {warning}"));
         // Also without a change: an earlier run may have been interrupted here.
         if is_running { reload(directory) } else { Ok(()) }

@@ -77,18 +77,20 @@ fn a_wrong_command_line_is_2() {
         &["status", "--consistent"],
         &["status", "--every", "1s"],
         &["status", "--socket", "/s", "--member", "paris"],
-        &["revoke", "db", "--timeout", "5"],
+        &["revoke", "db", "--timeout", "soon"],
         &["playground", "--scenario", "none"],
         &["attest-dead", "lyon"],
     ] {
         failure(line, 2);
     }
-    assert!(failure(&["revoke", "db", "--timeout", "5"], 2).contains("hint: write \"5s\""));
+    assert!(failure(&["drill", "db", "--within", "5"], 2).contains("hint: write \"5s\""));
 }
 
 #[test]
 fn help_lists_the_commands_in_groups() {
-    for arguments in [&["--help"][..], &["-h"], &["help"]] {
+    let brief = stdout(&sitegate(&["-h"]));
+    assert!(brief.contains("\n  move  ") && !brief.contains("attest-dead"), "{brief}");
+    for arguments in [&["--help"][..], &["help"]] {
         let help = stdout(&sitegate(arguments));
         assert!(
             help.contains("\nMonitoring commands:\n  status  ") && help.contains("\nOptions:\n"),
@@ -96,7 +98,7 @@ fn help_lists_the_commands_in_groups() {
         );
         assert_eq!(help.matches("\n  attest-dead ").count(), 1, "{help}");
     }
-    assert!(failure(&[], 2).contains("Ticket commands:"));
+    assert!(failure(&[], 2).contains("\n  move  "));
     assert_eq!(stdout(&sitegate(&["help", "move"])), stdout(&sitegate(&["move", "--help"])));
 }
 

@@ -10,6 +10,7 @@
 pub mod fence_site;
 pub mod formation;
 pub mod http;
+pub mod manual;
 pub mod port;
 pub mod process;
 pub mod programs;

@@ -11,6 +11,7 @@ use sitegate_api::{
     Standing, StatusQuery, TicketMetricsQuery, Wanted, WatchQuery,
 };
 use sitegate_test_support::formation::Formation;
+use sitegate_test_support::wait::wait_for;
 
 fn viewer(formation: &Formation) -> Client {
     formation.ok("", "pki issue --viewer grafana");
@@ -98,4 +99,28 @@ async fn the_open_connections_of_a_removed_member_end() {
     formation.ok("paris", "member remove tiebreak");
     let ended = async { while let Ok(Some(_)) = watch.next().await {} };
     tokio::time::timeout(std::time::Duration::from_secs(30), ended).await.unwrap();
+}
+
+#[test]
+fn the_manual_has_every_metric() {
+    let formation = Formation::start();
+    let page = wait_for("a round trip", || {
+        Some(formation.metrics("paris")).filter(|page| page.contains("round_trip_seconds_sum"))
+    });
+    let after = |prefix: String| {
+        page.lines().find_map(|line| line.strip_prefix(&prefix)).unwrap_or_default().to_owned()
+    };
+    let rows =
+        page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' ')).map(|(name, kind)| {
+            let sample = after(format!("{name}{}{{", if kind == "histogram" { "_sum" } else { "" }));
+            let labels = sample.split(',').filter_map(|pair| Some(format!("`{}`", pair.split_once('=')?.0)));
+            let labels = labels.filter(|_| name != "sitegate_problem_info").collect::<Vec<_>>().join(", ");
+            vec![format!("`{name}`"), kind.to_owned(), labels, after(format!("# HELP {name} "))]
+        });
+    sitegate_test_support::manual::assert_table(
+        "api.md",
+        "metrics",
+        &["Name", "Type", "Labels", "Meaning"],
+        rows,
+    );
 }
