@@ -32,9 +32,16 @@ pub(crate) struct Workload {
 
 impl Workload {
     /// The workload under `ticket`. `fence_within` replaces the kind's usual limit.
-    pub(crate) fn gate<'a>(&'a self, ticket: &'a str, fence_within: Option<Period>, pace: Pace) -> Gate<'a> {
+    pub(crate) fn gate<'a>(
+        &'a self,
+        ticket: &'a str,
+        fence_within: Option<Period>,
+        pace: Pace,
+        is_manual: bool,
+    ) -> Gate<'a> {
         Gate {
             ticket,
+            is_manual,
             subject: &self.subject,
             fence_within: fence_within.unwrap_or((self.kind.fence_within)(pace)),
         }

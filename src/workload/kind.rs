@@ -63,6 +63,7 @@ pub(crate) struct Gate<'a> {
     pub(crate) ticket: &'a str,
     pub(crate) subject: &'a str,
     pub(crate) fence_within: Period,
+    pub(crate) is_manual: bool,
 }
 
 /// `text` as a TOML string.

@@ -32,6 +32,8 @@ const HOOKS: &str = r#"# The pods run on the nodes, and nodes/fenced.toml says h
 start = { nodes = true, within = "30s" }
 stop = { nodes = true, within = "50s" }
 status = { nodes = true, within = "5s" }
+# The service also counts as down while its pods stay gated, or no scheduler looks at them.
+then = [{ status = { command = ["/usr/sbin/sitegate-controller", "status"], within = "5s" } }]
 "#;
 
 const CHECKS: &str = r#"# The site takes the ticket only while its pods could start.
@@ -40,9 +42,10 @@ before-acquire = { command = ["/usr/sbin/sitegate-controller", "ready"], within 
 
 fn level(gate: &Gate<'_>) -> String {
     let first_ms = u64::try_from(gate.fence_within.get().as_millis()).unwrap_or(u64::MAX);
+    let silence = if gate.is_manual { "" } else { "trust-silence = true, " };
     format!(
         r#"  # Waits for the receipts of all enrolled nodes. A node whose plan is longer than this makes up for it with earlier deadlines.
-  {{ driver = "nodes", at-least = 0, within = "{}" }},
+  {{ driver = "nodes", at-least = 0, {silence}within = "{}" }},
 "#,
         Period::from_millis(first_ms.saturating_add(REST_OF_PLAN_MS))
     )

@@ -517,3 +517,11 @@ fn a_new_site_gets_nothing_that_belongs_to_another() {
         !(desk.read("hosts/rome/member.toml") + &desk.read("hosts/rome/fenced.toml")).contains("192.0.2.1")
     );
 }
+
+#[test]
+fn a_ticket_that_needs_proof_cannot_trust_a_silent_node() {
+    let desk = Desk::new();
+    desk.ok(&format!("create acme {MEMBERS} --ticket shop --kubernetes shop"));
+    desk.edit("formation.toml", "[ticket.shop]", "[ticket.shop]\ntakeover = \"confirmed\"");
+    desk.refuses("bundle", 5, "remove `trust-silence`");
+}

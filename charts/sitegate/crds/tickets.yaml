@@ -17,6 +17,7 @@ spec:
         - {name: Token, type: string, jsonPath: .status.token}
         - {name: Here, type: boolean, jsonPath: .status.heldHere}
         - {name: Seen, type: date, jsonPath: .status.lastSeen}
+        - {name: Valid-Until, type: string, jsonPath: .status.validUntil}
       schema:
         openAPIV3Schema:
           description: What this cluster's seat knows of a ticket. Changing or deleting the object has no effect; use the command sitegate.
@@ -29,4 +30,5 @@ spec:
                 holder: {type: string, description: The site that holds the ticket. Empty if none does.}
                 token: {type: string, description: The token of the last lease.}
                 heldHere: {type: boolean, description: Whether this cluster is the holder.}
-                lastSeen: {type: string, format: date-time, description: When the seat last said so. It does every minute.}
+                lastSeen: {type: string, format: date-time, description: When the seat last said so. It does every 20 s.}
+                validUntil: {type: string, format: date-time, description: "After this time the seat is down, and the rest is stale."}

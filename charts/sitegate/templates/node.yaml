@@ -1,6 +1,8 @@
 {{- $generated := .Values.generated }}
 {{- $_ := required "pass the SITE.values.yaml that `sitegate create --kubernetes` has written, with -f" $generated.site }}
-{{- $config := dict "component" "node" "namespace" .Release.Namespace "files" $generated.nodeFiles }}
+{{- $config := dict "component" "node" "namespace" .Release.Namespace "files" $generated.nodeFiles "site" $generated.site "existing" .Values.existingSecret }}
+{{- /* `--reuse-values` keeps the values of a chart that had no such keys. */}}
+{{- $node := merge (deepCopy .Values.node) (hasKey .Values.node "tolerations" | ternary dict (dict "tolerations" (list (dict "operator" "Exists")) "priorityClassName" "system-node-critical")) }}
 {{- include "sitegate.secret" $config }}
 ---
 apiVersion: storage.k8s.io/v1
@@ -29,21 +31,21 @@ spec:
   template:
     metadata:
       labels: {{- include "sitegate.labels" "node" | nindent 8 }}
+        {{- include "sitegate.pairs" $node.podLabels | indent 8 }}
       annotations:
+        {{- include "sitegate.pairs" $node.podAnnotations | indent 8 }}
+        sitegate.internal/runtime-classes: {{ .Values.runtimeClasses | default list | join "," | quote }}
         sitegate.internal/files: {{ toJson $generated.nodeFiles | sha256sum }}
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      priorityClassName: system-node-critical
       # Deadlines depend on neither the pod network nor the cluster's DNS.
       hostNetwork: true
       dnsPolicy: Default
       # In a pod's own PID namespace, a reboot would end only the pod.
       hostPID: {{ $generated.reboots | default false }}
       terminationGracePeriodSeconds: 40
-      nodeSelector: {{ toJson .Values.node.nodeSelector }}
-      tolerations:
-        - operator: Exists
+      {{- include "sitegate.placement" $node | nindent 6 }}
       imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
       containers:
         - name: node

@@ -12,6 +12,10 @@ spec:
       expression: object.metadata.?labels['sitegate.internal/ticket']
     - name: volumes
       expression: object.spec.?volumes.orValue([]).filter(it, it.?csi.driver.orValue('') == 'ticket.sitegate.internal')
+    - name: tickets
+      expression: {{ merge (dict "sitegate-canary" (list .Release.Namespace)) (.Values.generated.tickets | default dict) | toJson | quote }}
+    - name: isNew
+      expression: variables.label.hasValue() && request.operation == 'CREATE'
     - name: containers
       expression: >-
         [object.spec.containers, object.spec.?initContainers.orValue([]), object.spec.?ephemeralContainers.orValue([])]
@@ -26,6 +30,18 @@ spec:
       expression: >-
         !variables.label.hasValue() || size(variables.volumes) == 1 && variables.volumes.all(it,
         it.csi.?readOnly.orValue(false) && it.csi.?volumeAttributes['ticket'].orValue('') == variables.label.value())
+    # These would wait for ever.
+    - message: a pod with the scheduling gate sitegate.internal/ticket needs the label of the same name
+      expression: >-
+        variables.label.hasValue() || request.operation != 'CREATE'
+        || !object.spec.?schedulingGates.orValue([]).exists(it, it.name == 'sitegate.internal/ticket')
+    - messageExpression: "'this cluster has no ticket ' + variables.label.value() + ' for the namespace ' + request.namespace"
+      expression: >-
+        !variables.isNew || variables.label.value() in variables.tickets && request.namespace in variables.tickets[variables.label.value()]
+    # Only `sitegate fence test --kubernetes` shows whether the fence reaches the containers of a runtime.
+    - message: a pod with a ticket may use only the default runtime, or one in the chart's runtimeClasses
+      expression: >-
+        !variables.isNew || object.spec.?runtimeClassName.orValue('') in {{ prepend (.Values.runtimeClasses | default list) "" | toJson }}
     # A container without the mount would be killed, and kubelet would start it again. So would one with a subPath, which is a mount of its own.
     - message: every container must mount the ticket volume, and without a subPath
       expression: >-
@@ -52,7 +68,23 @@ spec:
         request.operation == 'DELETE' || [object.metadata.labels == oldObject.metadata.labels,
         object.spec.containers == oldObject.spec.containers,
         object.spec.?initContainers.orValue([]) == oldObject.spec.?initContainers.orValue([])].all(same, same)
-{{- range list "sitegate-pods" "sitegate-controller" }}
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: sitegate-jobs
+  labels: {{- include "sitegate.labels" "policy" | nindent 4 }}
+spec:
+  matchConstraints:
+    resourceRules:
+      - {apiGroups: [batch], apiVersions: [v1], operations: [DELETE], resources: [jobs]}
+  matchConditions:
+    - name: controller
+      expression: request.userInfo.username == 'system:serviceaccount:{{ .Release.Namespace }}:sitegate-controller'
+  validations:
+    - message: sitegate's controller may delete only Jobs whose pods name a ticket
+      expression: "'sitegate.internal/ticket' in oldObject.spec.template.metadata.?labels.orValue({})"
+{{- range list "sitegate-pods" "sitegate-controller" "sitegate-jobs" }}
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

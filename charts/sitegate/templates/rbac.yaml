@@ -25,6 +25,7 @@ metadata:
   labels: {{- include "sitegate.labels" "seat" | nindent 4 }}
 rules:
   - {apiGroups: [sitegate.internal], resources: [tickets, tickets/status], verbs: [list, create, patch, delete]}
+  - {apiGroups: [""], resources: [nodes], verbs: [get{{ if .Values.controller.attestDeletedNodes }}, list, watch{{ end }}]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -42,7 +43,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 {{ include "sitegate.binding" (dict "role" "sitegate-events" "namespace" "default" "own" $own) }}
 ---
-# Bound only in the tickets' namespaces. The policy sitegate-controller narrows it to pods that name a ticket.
+# Bound only in the tickets' namespaces. The policy sitegate-controller narrows it to pods and Jobs that name a ticket.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -50,7 +51,25 @@ metadata:
   labels: {{- include "sitegate.labels" "seat" | nindent 4 }}
 rules:
   - {apiGroups: [""], resources: [pods], verbs: [list, watch, patch, delete]}
-  - {apiGroups: [apps], resources: [statefulsets], verbs: [get]}
+  - {apiGroups: [apps], resources: [statefulsets, replicasets], verbs: [get]}
+  - {apiGroups: [batch], resources: [cronjobs], verbs: [get]}
+  - {apiGroups: [batch], resources: [jobs], verbs: [get, delete]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: sitegate-seat
+  labels: {{- include "sitegate.labels" "seat" | nindent 4 }}
+rules:
+  - {apiGroups: [""], resources: [pods], resourceNames: [sitegate-0], verbs: [get]}
+  - {apiGroups: [""], resources: [configmaps], resourceNames: [sitegate-had-store], verbs: [get]}
+  - {apiGroups: [""], resources: [configmaps], verbs: [create]}
+  - {apiGroups: [apps], resources: [statefulsets], resourceNames: [sitegate], verbs: [get]}
+  - {apiGroups: [apps], resources: [statefulsets/scale], resourceNames: [sitegate], verbs: [patch]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+{{ include "sitegate.binding" (dict "role" "sitegate-seat" "namespace" $own "own" $own) }}
 {{- $namespaces := list }}
 {{- range .Values.generated.tickets }}
 {{- $namespaces = concat $namespaces . | uniq }}

@@ -31,6 +31,9 @@ pub struct Checked {
     pub problems: Vec<String>,
     /// What deserves a look.
     pub warnings: Vec<String>,
+    /// Those of the problems with which a site must not run at all, because its receipts would be untrue.
+    #[serde(skip)]
+    pub untimed_silence: Vec<String>,
 }
 
 /// One ticket.

@@ -11,10 +11,12 @@ use std::time::Duration;
 
 use sitegate_backend::Registry;
 use sitegate_backend::config::Config as FenceConfig;
+use sitegate_backend::drivers::nodes::Nodes;
 use sitegate_backend::drivers::registry;
 use sitegate_config::timing::{FencingBudget, RenewalBudget};
 use sitegate_config::{
     Configuration, FENCED_FILE, FORMATION_FILE, Formation, FormationDigest, Local, Role, Takeover, Terms,
+    WithoutQuorum,
 };
 use sitegate_fence_client::wire::Name;
 use sitegate_host::diagnostic::{ConfigError, Source};
@@ -138,6 +140,7 @@ impl<'a> Host<'a> {
             tickets: formation.tickets.iter().map(|(name, terms)| self.ticket(name, terms)).collect(),
             problems: Vec::new(),
             warnings: self.shape_warnings(),
+            untimed_silence: self.untimed_silence(),
         };
         self.check_fencing(&mut checked);
         if let Some(fence) = self.fence {
@@ -199,6 +202,26 @@ impl<'a> Host<'a> {
         })
     }
 
+    /// Only a takeover that waits by the clock trusts a silent node anyway.
+    fn untimed_silence(&self) -> Vec<String> {
+        let resources = self.fence.into_iter().flat_map(|fence| &fence.resources);
+        let is_timed = |terms: &Terms| {
+            terms.takeover == Takeover::Timed
+                && terms.manual.is_none()
+                && terms.without_quorum == WithoutQuorum::Stop
+        };
+        let wrong = resources.filter(|(name, resource)| {
+            Nodes::is_silence_trusted(resource.plan.drivers())
+                && self.formation.tickets.get(*name).is_some_and(|it| !is_timed(it))
+        });
+        let problem = |name| {
+            format!(
+                "ticket {name}: its takeover needs proof, so remove `trust-silence` from its plan in {FENCED_FILE}"
+            )
+        };
+        wrong.map(|(name, _)| problem(name)).collect()
+    }
+
     fn lacks_plan(&self, ticket: &Name, terms: &Terms) -> bool {
         let is_excluded = self.local.is_some_and(|local| terms.never.contains(&local.name));
         !is_excluded && self.fence.is_some_and(|fence| !fence.resources.contains_key(ticket))
@@ -229,6 +252,7 @@ impl<'a> Host<'a> {
                 "ticket {name}: {FENCED_FILE} has no [resource.{name}], so this site cannot fence the ticket and will never acquire it"
             ));
         }
+        checked.problems.extend(checked.untimed_silence.iter().cloned());
         for name in fence.resources.keys() {
             if !self.formation.tickets.contains_key(name) {
                 let warning =

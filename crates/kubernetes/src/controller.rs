@@ -1,31 +1,27 @@
 //! `sitegate-controller`: removes the scheduling gates of pods whose ticket runs here, deletes those of ended tenures, and mirrors tickets.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
-use std::path::PathBuf;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::time::Duration;
 
-use clap::Parser;
+use clap::{Args, Parser};
 use tokio::sync::watch;
-use tokio::time::sleep;
 use tracing::info;
 
 use crate::program::{self, Fatal, termination};
 
+mod deleted_nodes;
+mod hooks;
 mod mirror;
 mod pods;
+mod revisions;
+mod seat;
 mod tenures;
 mod trouble;
 
 use tenures::Tickets;
-use trouble::{Trouble, request};
-
-/// Touched while the API server answers, in a directory that the seat's containers share.
-const READY_FILE: &str = "/run/sitegate-controller/ready";
-const ASK_EVERY: Duration = Duration::from_secs(2);
-const READY_FOR: Duration = Duration::from_secs(7);
 
 /// Lets the pods of a ticket start while this site holds it, and shows tickets as Kubernetes objects
 #[derive(Debug, Parser)]
@@ -33,60 +29,78 @@ const READY_FOR: Duration = Duration::from_secs(7);
 enum Arguments {
     /// Run the controller
     Run {
-        /// A JSON object with each ticket's list of namespaces
-        tickets: PathBuf,
-        /// The socket of sitegated
-        #[arg(long, value_name = "PATH", default_value = "/run/sitegate/sitegate.sock")]
-        socket: PathBuf,
+        #[command(flatten)]
+        site: Site,
+        /// Attest a silent node dead once its Node is deleted, at the fence daemon with this socket
+        #[arg(long, value_name = "PATH")]
+        attest_deleted_nodes: Option<PathBuf>,
     },
-    /// Exit with 0 if the controller runs and reaches the API server; the `before-acquire` check
+    /// Exit with 0 if the controller could start pods; the `before-acquire` check
     Ready,
+    /// Exit with 3 if the ticket's pods do not start; a `status` hook
+    Status,
+    /// Create the member's store, unless this installation has had one
+    Init,
+    /// Hand the tickets over, unless the seat is only being restarted; the controller's preStop hook
+    Leave(Site),
+    /// Wait for `leave`; the other containers' preStop hook
+    AwaitLeave,
+    /// Stop the seat before the chart is uninstalled
+    Retire,
+}
+
+#[derive(Debug, Args)]
+struct Site {
+    /// A JSON object with each ticket's list of namespaces
+    tickets: PathBuf,
+    /// The socket of sitegated
+    #[arg(long, value_name = "PATH", default_value = "/run/sitegate/sitegate.sock")]
+    socket: PathBuf,
+}
+
+impl Site {
+    fn open(&self) -> Result<(Tickets, sitegate_api::Client), Fatal> {
+        let text = fs::read(&self.tickets)
+            .map_err(|error| format!("cannot read {}: {error}", self.tickets.display()))?;
+        Ok((serde_json::from_slice(&text)?, sitegate_api::Client::unix(&self.socket)))
+    }
 }
 
 /// Does what the command line says. `version` is for `--version`.
 #[must_use]
 pub fn main(version: &'static str) -> ExitCode {
     program::main(version, async |arguments| match arguments {
-        Arguments::Run { tickets, socket } => {
-            let text =
-                fs::read(&tickets).map_err(|error| format!("cannot read {}: {error}", tickets.display()))?;
-            run(Arc::new(serde_json::from_slice(&text)?), sitegate_api::Client::unix(socket)).await
+        Arguments::Run { site, attest_deleted_nodes } => run(&site, attest_deleted_nodes.as_deref()).await,
+        Arguments::Ready => hooks::ready(),
+        Arguments::Status => hooks::status(),
+        Arguments::Init => seat::init(),
+        Arguments::Leave(site) => {
+            let (tickets, member) = site.open()?;
+            seat::leave(&tickets, &member).await
         }
-        Arguments::Ready => {
-            let age = fs::metadata(READY_FILE)
-                .and_then(|file| file.modified())
-                .ok()
-                .and_then(|at| at.elapsed().ok());
-            let why = "the controller is down or cannot reach the API server, so no pod could start";
-            age.filter(|age| *age < READY_FOR).map(drop).ok_or_else(|| why.into())
-        }
+        Arguments::AwaitLeave => seat::await_leave().await,
+        Arguments::Retire => seat::retire().await,
     })
 }
 
-async fn run(tickets: Arc<Tickets>, member: sitegate_api::Client) -> Result<(), Fatal> {
+async fn run(site: &Site, fence_socket: Option<&Path>) -> Result<(), Fatal> {
     let (mut terminated, cluster) = (termination()?, kube::Client::try_default().await?);
-    let (known, tenures) = watch::channel(None);
+    let (tickets, member) = site.open()?;
+    let (tickets, (known, tenures)) = (Arc::new(tickets), watch::channel(None));
     let namespaces: BTreeSet<&String> = tickets.values().flatten().collect();
     for namespace in namespaces {
         tokio::spawn(pods::tend(cluster.clone(), namespace.clone(), Arc::clone(&tickets), tenures.clone()));
+    }
+    tokio::spawn(seat::note_store(cluster.clone()));
+    if let Some(socket) = fence_socket {
+        tokio::spawn(deleted_nodes::attest(cluster.clone(), socket.to_owned()));
     }
     info!(tickets = tickets.len(), "the controller has started");
     tokio::select! {
         _ = terminated.recv() => {}
         () = tenures::follow(&member, known) => {}
         () = mirror::keep(&cluster, &member, &tickets) => {}
-        () = report_ready(&cluster) => {}
+        () = hooks::keep_ready(&cluster, &tickets) => {}
     }
     Ok(())
-}
-
-async fn report_ready(cluster: &kube::Client) {
-    let mut trouble = Trouble::new("cannot reach the API server");
-    loop {
-        let reached = request(cluster.apiserver_version()).await;
-        trouble.note(
-            reached.and_then(|_| Ok(File::create(READY_FILE)?.set_modified(std::time::SystemTime::now())?)),
-        );
-        sleep(ASK_EVERY).await;
-    }
 }

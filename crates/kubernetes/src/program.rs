@@ -12,6 +12,11 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 /// Why a program ends. It is only ever printed.
 pub(crate) type Fatal = Box<dyn Error + Send + Sync>;
 
+/// Ends a `status` hook with the code for a service that does not run.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct NotRunning(pub(crate) &'static str);
+
 /// Parses the command line, and runs `work` with a log and a runtime.
 pub(crate) fn main<A: Parser>(
     version: &'static str,
@@ -30,7 +35,7 @@ pub(crate) fn main<A: Parser>(
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             errln!("error: {}", with_causes(&*error));
-            ExitCode::FAILURE
+            if error.is::<NotRunning>() { ExitCode::from(3) } else { ExitCode::FAILURE }
         }
     }
 }

@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep};
 use crate::error::Error;
 use crate::fence::fence;
 use crate::groups::Groups;
+use crate::mounts::{await_unmounted, first_mounted};
 use crate::volumes::{Volumes, pod_of};
 
 /// How often `stop` looks whether the pods have ended.
@@ -47,8 +48,10 @@ impl Backend for KubernetesBackend {
             shut.map_err(BackendError::other)?;
             loop {
                 let (hook, ticket) = (hook.clone(), attempt.resource.clone());
-                let left = aside(move || populated(&hook, &ticket)).await?;
-                if left.is_empty() {
+                let (left, mounted) =
+                    aside(move || Ok((populated(&hook, &ticket)?, first_mounted(&hook.unmounted)?))).await?;
+                // Kubelet needs a moment to unmount. A mount that stays is left to the fence.
+                if left.is_empty() && (mounted.is_none() || Instant::now() >= until) {
                     return Ok(());
                 } else if Instant::now() >= until {
                     return Err(BackendError::other(Error::Survivors(few(left.iter()))));
@@ -69,7 +72,9 @@ impl Backend for KubernetesBackend {
     fn fence(&self, level: &Kubernetes, attempt: Attempt, _machine: &mut dyn Machine) -> Outcome<String> {
         let (level, until) = (level.clone(), report_by(attempt.within).into_std());
         let fencing = aside(move || {
-            fence(&volumes(&level), || Groups::find(&level.cgroup_dir), &attempt.resource, until)
+            let count =
+                fence(&volumes(&level), || Groups::find(&level.cgroup_dir), &attempt.resource, until)?;
+            await_unmounted(&level.unmounted, until).map(|()| count)
         });
         Box::pin(async {
             Ok(format!(
@@ -81,7 +86,8 @@ impl Backend for KubernetesBackend {
 
     fn test(&self, level: &Kubernetes, attempt: Attempt) -> BoxFuture<Found> {
         let level = level.clone();
-        let testing = aside(move || populated(&level, &attempt.resource));
+        let testing =
+            aside(move || first_mounted(&level.unmounted).and_then(|_| populated(&level, &attempt.resource)));
         Box::pin(async {
             found(
                 testing

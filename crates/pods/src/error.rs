@@ -28,6 +28,12 @@ pub enum Error {
     /// The kernel is too old.
     #[error("control groups have no cgroup.kill here: Linux 5.14 or later is needed")]
     NoKill,
+    /// The kernel may still write to this volume.
+    #[error("{0} is still mounted on the node")]
+    Mounted(String),
+    /// Process 1 is the pod's own.
+    #[error("`unmounted` needs a node pod with hostPID, which it has only if a plan has a `reboot` level")]
+    NoHostProcesses,
     /// These pods, by UID, are not empty.
     #[error("processes are left in the pods {0}")]
     Survivors(String),

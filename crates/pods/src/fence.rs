@@ -24,6 +24,8 @@ pub fn fence(
     if !planted!(KilledBeforeShut) {
         volumes.shut(ticket)?;
     }
+    // Its failure must not spare a pod either.
+    let voided = volumes.void(ticket);
     let mut left: Vec<String> = volumes.of_pods(ticket)?.iter().map(|volume| pod_of(volume)).collect();
     let (count, groups) = (left.len(), groups()?);
     while !left.is_empty() {
@@ -35,7 +37,7 @@ pub fn fence(
             return Err(failure.unwrap_or_else(|| Error::Survivors(few(left.iter()))));
         }
     }
-    volumes.shut(ticket).map(|()| count)
+    volumes.shut(ticket).and(voided).map(|()| count)
 }
 
 #[cfg(test)]
@@ -76,6 +78,19 @@ mod tests {
             fs::write(pod.join("cgroup.events"), "populated 0\n").unwrap();
             assert_eq!((token, fencing.join().unwrap().unwrap()), (None, 1));
         });
+    }
+
+    #[test]
+    fn a_volume_that_a_runtime_has_opened_is_deleted_and_its_files_stay() {
+        let root = tempfile::tempdir().unwrap();
+        let (volumes, ticket) = node(root.path(), 1);
+        let volume = volumes.open_path(&ticket, Token(7)).join("0");
+        fs::write(volume.join("token"), "7").unwrap();
+        let opened = fs::File::open(&volume).unwrap();
+        fence(&volumes, || Groups::around(root.path(), "own"), &ticket, Instant::now()).unwrap();
+        assert_eq!(rustix::fs::fstat(opened).unwrap().st_nlink, 0);
+        volumes.open(&ticket, Token(7)).unwrap();
+        assert_eq!(fs::read_to_string(volume.join("token")).unwrap(), "7");
     }
 
     #[test]

@@ -9,6 +9,7 @@ mod error;
 mod fence;
 mod files;
 pub mod groups;
+mod mounts;
 pub mod volumes;
 
 pub use backend::KubernetesBackend;

@@ -3,6 +3,7 @@
 //! ```text
 //! open/TICKET/TOKEN/POD/   a pod's volume while the tenure stands on this node
 //! shut/TICKET/TOKEN/POD/   the same afterwards, until the pod's control group is gone
+//! spare/TICKET/            a volume while it is replaced
 //! wanted/TICKET/POD        a pod has asked for the volume
 //! ```
 //!
@@ -12,8 +13,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 use sitegate_fence_client::wire::{Name, Token};
-use sitegate_host::modes::{PUBLIC_DIRECTORY, ensure_directory};
+use sitegate_host::modes::{PUBLIC_DIRECTORY, create_directory, ensure_directory};
 
 use crate::error::Error;
 use crate::files::{if_there, names_in};
@@ -58,6 +60,31 @@ impl Volumes {
         for token in names_in(&open)? {
             create(&shut)?;
             if_there(fs::rename(open.join(&token), shut.join(&token))).map_err(Error::file("shut", &open))?;
+        }
+        Ok(())
+    }
+
+    /// Replaces each shut volume with a copy, and deletes the original. crun opens the mounts of a container with a user namespace
+    /// before it joins the pod's control group, and no rename stops it then. But the kernel attaches no directory that is deleted.
+    pub(crate) fn void(&self, ticket: &Name) -> Result<(), Error> {
+        let (shut, spare) = (self.path("shut", ticket), self.path("spare", ticket));
+        create(&self.0.join("spare"))?;
+        let replace = |volume: &Path| {
+            if_there(fs::remove_dir_all(&spare))?;
+            create_directory(&spare, PUBLIC_DIRECTORY)?;
+            for file in fs::read_dir(volume)? {
+                let file = file?;
+                fs::copy(file.path(), spare.join(file.file_name()))?;
+            }
+            // The note that the pod exists is never missing.
+            renameat_with(CWD, &spare, CWD, volume, RenameFlags::EXCHANGE)?;
+            fs::remove_dir_all(&spare)
+        };
+        for volume in self.of_pods(ticket)?.iter().filter(|volume| volume.starts_with(&shut)) {
+            // A volume goes only after its pod's control group.
+            replace(volume).or_else(|error| {
+                if volume.exists() { Err(Error::file("replace", volume)(error)) } else { Ok(()) }
+            })?;
         }
         Ok(())
     }

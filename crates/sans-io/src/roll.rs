@@ -23,6 +23,8 @@ const HORIZON_MAX: Span = Span::from_secs(600);
 pub struct Roll {
     stored: StoredRoll,
     contacts: BTreeMap<Node, Contact>,
+    /// When each enrolled node last got an answer.
+    answered: BTreeMap<Node, Now>,
     opened: Now,
     /// Whether the roll is known to be the newest, or to be lost.
     is_proven: bool,
@@ -52,7 +54,8 @@ impl Roll {
         let missing = StoredRoll { is_lost: !planted!(LostRollTrusted), ..StoredRoll::default() };
         let stored = stored.unwrap_or(missing);
         let is_proven = proof.is_some() || planted!(UnprovenRollTrusted);
-        let mut roll = Self { stored, contacts: BTreeMap::new(), opened: now, is_proven };
+        let mut roll =
+            Self { stored, contacts: BTreeMap::new(), answered: BTreeMap::new(), opened: now, is_proven };
         roll.compare(proof.unwrap_or(0));
         roll
     }
@@ -136,7 +139,45 @@ impl Roll {
         let enrolled = self.stored.enrolled.keys().filter_map(|ticket| {
             self.enrolment(ticket, node).map(|enrolment| (ticket.clone(), enrolment.token))
         });
-        Some(Answer { version: self.stored.version, tenures, enrolled: enrolled.collect() })
+        let enrolled: BTreeMap<Name, Token> = enrolled.collect();
+        if enrolled.is_empty() {
+            self.answered.remove(node);
+        } else {
+            self.answered.insert(node.clone(), now);
+        }
+        Some(Answer { version: self.stored.version, tenures, enrolled })
+    }
+
+    /// The nodes whose last lease and plan have certainly ended. A timed takeover trusts as much.
+    #[must_use]
+    pub fn lapsed(&self, now: Now) -> Vec<Node> {
+        let horizon = self.stored.horizon;
+        // The margin is for the drift between the clocks of seat and node.
+        let is_over = |node: &Node| {
+            now.certainly_past(
+                self.answered.get(node).copied().unwrap_or(self.opened),
+                horizon.plus(horizon.divided(16)),
+            )
+        };
+        let is_bounded = Span::ZERO < horizon && horizon < HORIZON_MAX && self.is_settled(now);
+        self.silent(now).into_iter().filter(|node| is_bounded && is_over(node)).collect()
+    }
+
+    /// Ends the enrolments of the [`lapsed`](Self::lapsed) nodes for `ticket`, and returns those nodes.
+    pub fn trust_silence(&mut self, now: Now, ticket: &Name) -> Vec<Node> {
+        let mut lapsed = self.lapsed(now);
+        lapsed.retain(|node| self.enrolment(ticket, node).is_some());
+        self.strike(ticket, |enrolment| lapsed.contains(&enrolment.node));
+        self.forget_answers(&lapsed);
+        lapsed
+    }
+
+    fn forget_answers(&mut self, nodes: &[Node]) {
+        for node in nodes {
+            if !self.stored.enrolled.values().flatten().any(|enrolment| enrolment.node == *node) {
+                self.answered.remove(node);
+            }
+        }
     }
 
     fn enrolment(&self, ticket: &Name, node: &Node) -> Option<&Enrolment> {
@@ -182,6 +223,7 @@ impl Roll {
         for ticket in self.stored.enrolled.keys().cloned().collect::<Vec<_>>() {
             self.strike(&ticket, |enrolment| dead.contains(&enrolment.node));
         }
+        self.forget_answers(&dead);
         self.is_proven |= is_whole;
         if is_whole && self.stored.is_lost {
             self.stored.is_lost = false;
@@ -249,5 +291,37 @@ impl Roll {
     #[must_use]
     pub fn is_stopping(&self, now: Now, ticket: &Name) -> bool {
         self.enrolled(ticket).iter().any(|enrolment| !self.is_silent(now, &enrolment.node))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use sitegate_types::{Boot, Raw};
+
+    use super::*;
+
+    #[test]
+    fn silence_counts_only_after_the_lease_and_plan_of_the_last_answer() {
+        let at =
+            |seconds: u64| Now { boot: Boot(seconds * 1_000_000_000), raw: Raw(seconds * 1_000_000_000) };
+        let (db, web) = (Name::new("db").unwrap(), Name::new("web").unwrap());
+        let tenure = Tenure {
+            token: Token(7),
+            is_open: true,
+            left: Span::from_secs(10),
+            fence_within: Span::from_secs(10),
+        };
+        let node = Node { name: "a".into(), identity: 1 };
+        let tickets = [&db, &web].map(|ticket| (ticket.clone(), Standing::Enrol(Token(7)))).into();
+        let report = Report { node: node.clone(), seen: 0, tickets, leaves: false };
+        let mut roll = Roll::open(at(0), Some(StoredRoll::default()), Some(0));
+        roll.hear(at(100), &report, [(db.clone(), tenure), (web.clone(), tenure)].into(), |_| true).unwrap();
+        assert!(roll.trust_silence(at(120), &db).is_empty() && roll.is_blocked(at(120), &db));
+        assert_eq!(roll.trust_silence(at(125), &db), [node]);
+        assert!(roll.unproven(at(125), &db).is_none() && roll.is_blocked(at(125), &web));
+
+        // A restarted seat does not know when it last answered.
+        let mut roll = Roll::open(at(200), Some(roll.stored().clone()), Some(0));
+        assert!(roll.trust_silence(at(220), &web).is_empty() && roll.trust_silence(at(225), &web).len() == 1);
     }
 }

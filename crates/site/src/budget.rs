@@ -57,6 +57,7 @@ pub fn check(
             Strictness::Strict => diagnostics.add(Diagnostic::of_file(&fenced, cause).hint(hint)),
         }
     }
+    checked.untimed_silence.iter().for_each(|cause| diagnostics.add(Diagnostic::of_file(&fenced, cause)));
     warnings.extend(checked.warnings);
     diagnostics.finish(Some(warnings))
 }

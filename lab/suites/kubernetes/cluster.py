@@ -125,7 +125,8 @@ class Cluster:
             f"kube-apiserver --etcd-servers=http://127.0.0.1:2379 --advertise-address={address(control.place)} --secure-port=443"
             f" --cert-dir={self.directory} --token-auth-file=/etc/kubernetes/users.csv --authorization-mode=Node,RBAC"
             f" --service-cluster-ip-range={SERVICE_ADDRESS}/24 --service-account-issuer=https://kubernetes.default.svc"
-            f" --service-account-key-file={key} --service-account-signing-key-file={key} --kubelet-preferred-address-types=InternalIP",
+            f" --service-account-key-file={key} --service-account-signing-key-file={key} --kubelet-preferred-address-types=InternalIP"
+            " --feature-gates=MutatingAdmissionPolicy=true --runtime-config=admissionregistration.k8s.io/v1beta1=true",
             "KillSignal=SIGKILL\n",
         )
         common = "--kubeconfig=/etc/kubernetes/admin.conf --leader-elect=false --secure-port=0"
@@ -154,6 +155,9 @@ cni.bin_dir = "{TOOLS}/cni"
 [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc]
 runtime_type = "io.containerd.runc.v2"
 options.SystemdCgroup = {json.dumps(cgroup_driver == "systemd")}
+# With the systemd driver, its containers stray from their pod's slice.
+[plugins."io.containerd.grpc.v1.cri".containerd.runtimes.plain]
+runtime_type = "io.containerd.runc.v2"
 """,
         )
         kubelet = {

@@ -75,7 +75,7 @@ class KubernetesLab(InstallLab):
             text = path.read_text()
             if table := re.search(r"^\[(ticket|resource)\.shop\]\n(?:(?!\[).*\n)*", text, re.MULTILINE):
                 more = 'takeover = "confirmed"\n' * (path.name == "formation.toml")
-                text += "\n" + table[0].replace(".shop]", ".ledger]") + more
+                text += "\n" + table[0].replace(".shop]", ".ledger]").replace("trust-silence = true, ", "") + more
             path.write_text(text.replace("[ticket-defaults]\n", "[ticket-defaults]\ntakeover-limit = 1000\n"))
         self.do("$", "sitegate bundle && scp tiebreak.bundle root@tiebreak:")
 

@@ -7,11 +7,12 @@ from pathlib import Path
 from typing import Any
 
 from lab.rig.hosts import Say, chosen, start
+from lab.suites.kubernetes import life
 from lab.suites.kubernetes import load as kubernetes_load
 from lab.suites.kubernetes import scenarios as kubernetes_scenarios
 from lab.suites.kubernetes.lab import KubernetesLab
 
-SCENARIOS = {**kubernetes_scenarios.SCENARIOS, **kubernetes_load.SCENARIOS}
+SCENARIOS = {**kubernetes_scenarios.SCENARIOS, **life.SCENARIOS, **kubernetes_load.SCENARIOS}
 
 
 def play(scenario: Callable[[KubernetesLab], None], lab: KubernetesLab) -> None:

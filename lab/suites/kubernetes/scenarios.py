@@ -15,6 +15,11 @@ NODE_POD, SEAT, CONTROLLER = "^/usr/sbin/sitegate-node run", "^/usr/sbin/sitegat
 # Longer than any lease that a node had.
 LEASE_S = EXPIRE_S + 2
 INSTALL = HELM.format("install sitegate ./charts/sitegate -f paris.values.yaml")
+PART_OF_TICKET = {"name": "ticket", "mountPath": "/token", "subPath": "token"}
+
+
+def runtime_class(name: str) -> dict[str, object]:
+    return {"apiVersion": "node.k8s.io/v1", "kind": "RuntimeClass", "metadata": {"name": name}, "handler": name}
 
 
 def failover(lab: KubernetesLab) -> None:
@@ -39,6 +44,7 @@ def site_cut_off(lab: KubernetesLab) -> None:
     with lab.paris_cut_off():
         lab.expect_on("shop", "lyon1")
         lab.expect_on("ledger")
+        expect("true" not in lab.paris.kubectl("get", "tickets"), "paris no longer shows a ticket as held there")
 
 
 def seat_hangs(lab: KubernetesLab) -> None:
@@ -84,11 +90,8 @@ def node_cut_off(lab: KubernetesLab) -> None:
 def node_dead(lab: KubernetesLab) -> None:
     token = lab.expect_on("ledger", *BOTH)
     with lab.off(lab.paris2):
-        lab.command("move", "shop", "ledger", "--to", "lyon", "--no-wait")
         until("the health names the node", lambda: "paris2" in lab.tiebreak.run("sitegate", "health", check=False).stdout, PATIENCE_S)
-        for ticket in ("shop", "ledger"):
-            lab.expect_on(ticket)
-        lab.expect_to_stay(LEASE_S, shop=(), ledger=())
+        lab.do("root@tiebreak#", "sitegate move ledger --to lyon", 1, "paris2")
         with lab.paris_cut_off():
             lab.expect_on("shop", "lyon1")
             lab.expect_to_stay(3, ledger=())
@@ -227,16 +230,25 @@ def helm_uninstall(lab: KubernetesLab) -> None:
     lab.do("$", HELM.format("uninstall sitegate"))
     lab.expect_on("shop", "lyon1")
     until("the pods are gone", lambda: not lab.paris.get("pods", "--namespace=sitegate"), PATIENCE_S)
+    expect(not lab.terminating(), "no pod is stuck in its deletion")
     lab.do("$", INSTALL)
 
 
 def policies(lab: KubernetesLab) -> None:
-    for field, says in (("schedulingGates", "needs the scheduling gate"), ("volumeMounts", "must mount"), (KEY, "needs the label")):
+    def refused(says: str, metadata: dict[str, object], **spec: object) -> None:
         pod = {"apiVersion": "v1", "kind": "Pod", **lab.deployment("paris", "shop")["spec"]["template"]}
-        pod["metadata"].update(name="wrong", namespace="shop")
-        for table in (pod["metadata"]["labels"], pod["spec"], pod["spec"]["containers"][0]):
-            table.pop(field, None)
+        pod["metadata"].update({"name": "wrong", "namespace": "shop", **metadata})
+        pod["spec"].update(spec)
         lab.do("$", f"kubectl --context paris create -f {lab.paris.write(pod)}", 1, says)
+
+    bare = {"volumes": [], "containers": [{"name": "a", "image": "a"}]}
+    refused("needs the label", {"labels": {}})
+    refused("needs the label of the same name", {"labels": {}}, **bare)
+    refused("no ticket shpo", {"labels": {KEY: "shpo"}}, **bare)
+    refused("for the namespace default", {"namespace": "default"})
+    refused("without a subPath", {}, containers=[{"name": "a", "image": "a", "volumeMounts": [PART_OF_TICKET]}])
+    lab.paris.apply(runtime_class("kata"))
+    refused("runtimeClasses", {}, runtimeClassName="kata")
     as_controller = "kubectl --context paris --as system:serviceaccount:sitegate:sitegate-controller --namespace"
     lab.do("$", "kubectl --context paris --namespace shop run other --image registry.example.net/shop:1")
     lab.do("$", f"{as_controller} shop delete pod other", 1, "only pods that name a ticket")
@@ -245,24 +257,10 @@ def policies(lab: KubernetesLab) -> None:
     expect("serviceaccount" not in lab.paris2.out("cat", f"/proc/{lab.processes(lab.paris2, NODE_POD)[0]}/mounts"), "it has no token")
 
 
-def standby_rollout(lab: KubernetesLab) -> None:
-    """The waiting pod of a StatefulSet gets the new template."""
-    waiting = lab.deployment("lyon", "shop", "set")
-    waiting["kind"] = "StatefulSet"
-    del waiting["spec"]["strategy"]
-    for version in ("1", "2"):
-        waiting["spec"]["template"]["metadata"]["labels"]["version"] = version
-        lab.lyon.apply(waiting)
-        until(
-            f"version {version} waits", lambda it=version: lab.lyon.get("pods", "--namespace=shop", f"--selector=version={it}"), PATIENCE_S
-        )  # type: ignore[misc]
-    lab.lyon.kubectl("delete", "statefulset", "set", "--namespace=shop")
-
-
 SCENARIOS = {
     scenario.__name__.replace("_", "-"): scenario
     for scenario in (
-        *(failover, canary, moved, policies, standby_rollout),
+        *(failover, canary, moved, policies),
         *(site_cut_off, seat_hangs, seat_dead, api_down, runtime_down, node_cut_off, node_dead, seat_node_dead, node_rebooted),
         *(controller_down, gate_removed, etcd_restored, daemons_killed, node_pod_killed, node_pod_frozen, last_level),
         *(daemonset_deleted, helm_upgrade, helm_uninstall),

@@ -24,9 +24,10 @@ impl<'a> Draft<'a> {
     /// `args` must be complete.
     pub(super) fn new(args: &'a CreateArgs, timers: Timers) -> Self {
         let name = args.name.as_ref().expect("the arguments are complete");
+        let is_manual = args.sites.len() + args.arbitrators.len() < MEMBERS_FOR_FAILOVER;
         let pairs = args.tickets.iter().zip(&args.workloads.0);
         let gates = pairs.map(|(ticket, workload)| {
-            (workload.kind, workload.gate(ticket.as_str(), args.timing.fence_within, timers.pace))
+            (workload.kind, workload.gate(ticket.as_str(), args.timing.fence_within, timers.pace, is_manual))
         });
         Self { name, args, timers, gates: gates.collect() }
     }
@@ -39,7 +40,7 @@ impl<'a> Draft<'a> {
 
     /// With two members, a lease would end whenever either fails.
     pub(super) fn is_manual(&self) -> bool {
-        self.members().count() < MEMBERS_FOR_FAILOVER
+        self.gates.iter().any(|(_, gate)| gate.is_manual)
     }
 
     /// formation.toml, and what its timers mean.
@@ -143,8 +144,7 @@ formation = "{}"
                     # (docs/fencing.md). After a change, run `sitegate check` and `sitegate reload`.\n";
         let kill = if self.timers.pace == Pace::Tight { "kill-within = \"200ms\"\n" } else { "" };
         let containment = if self.has_nodes() { "containment = \"tree\"\n" } else { "" };
-        let resource =
-            |kind: &Kind, gate: &Gate<'_>| tables::resource(kind, gate, self.timers.pace, self.is_manual());
+        let resource = |kind: &Kind, gate: &Gate<'_>| tables::resource(kind, gate, self.timers.pace);
         format!("{head}{containment}{kill}{}", self.tables("resource", resource))
     }
 

@@ -26,6 +26,8 @@ struct NodePod<'a> {
     namespace: &'a str,
     node: &'a str,
     spec: &'a Value,
+    /// The runtime classes that the chart admits, with commas.
+    classes: &'a str,
 }
 
 pub(super) fn run(as_json: bool) -> Result<(), Failure> {
@@ -69,13 +71,30 @@ pub(super) fn run(as_json: bool) -> Result<(), Failure> {
 impl<'a> NodePod<'a> {
     fn of(pod: &'a Value) -> Option<Self> {
         let (name, namespace) = (pod["metadata"]["name"].as_str()?, pod["metadata"]["namespace"].as_str()?);
-        Some(Self { name, namespace, node: pod["spec"]["nodeName"].as_str()?, spec: &pod["spec"] })
+        let classes =
+            pod["metadata"]["annotations"]["sitegate.internal/runtime-classes"].as_str().unwrap_or_default();
+        Some(Self { name, namespace, node: pod["spec"]["nodeName"].as_str()?, spec: &pod["spec"], classes })
     }
 
+    /// With the default runtime, and with each class that can run on this node.
     fn test(&self) -> Result<String, String> {
+        let mut proof = self.test_class(None)?;
+        let labels = get(&["node", self.node])?["metadata"]["labels"].take();
+        for class in self.classes.split(',').filter(|class| !class.is_empty()) {
+            let selector = get(&["runtimeclass", class])?["scheduling"]["nodeSelector"].take();
+            if selector.as_object().into_iter().flatten().all(|(key, value)| labels[key] == *value) {
+                self.test_class(Some(class))
+                    .map_err(|why| format!("with the runtime class {class}, {why}"))?;
+                proof += &format!("; likewise with {class}");
+            }
+        }
+        Ok(proof)
+    }
+
+    fn test_class(&self, class: Option<&str>) -> Result<String, String> {
         self.delete_canary()?;
         self.step("start")?;
-        self.kubectl(&["create", "--filename=-"], &self.canary().to_string())?;
+        self.kubectl(&["create", "--filename=-"], &self.canary(class).to_string())?;
         let ungate = r#"[{"op": "remove", "path": "/spec/schedulingGates"}]"#;
         self.kubectl(&["patch", "pod", &self.canary_name(), "--type=json", "--patch", ungate], "")?;
         let running = |container: &Value| container["state"]["running"].is_object();
@@ -88,9 +107,10 @@ impl<'a> NodePod<'a> {
                 Some("CreateContainerError" | "RunContainerError")
             )
         };
-        let last = self.wait_for("kubelet has not tried to restart the canary", |it| {
-            has_restarted(it) || was_refused(it)
-        })?;
+        let last = self
+            .wait_for("the canary has outlived its fence, or kubelet has not tried to restart it", |it| {
+                has_restarted(it) || was_refused(it)
+            })?;
         if has_restarted(&last) {
             return Err("the canary was killed, and kubelet has started it again".to_owned());
         }
@@ -126,7 +146,7 @@ impl<'a> NodePod<'a> {
     }
 
     /// It has the image of the node pod, and like that one it is bound to the node by its affinity.
-    fn canary(&self) -> Value {
+    fn canary(&self, class: Option<&str>) -> Value {
         let Self { spec, .. } = self;
         json!({
             "apiVersion": "v1", "kind": "Pod",
@@ -134,7 +154,7 @@ impl<'a> NodePod<'a> {
             "spec": {
                 "schedulingGates": [{ "name": TICKET_KEY }],
                 "affinity": spec["affinity"], "tolerations": spec["tolerations"], "imagePullSecrets": spec["imagePullSecrets"],
-                "automountServiceAccountToken": false,
+                "automountServiceAccountToken": false, "runtimeClassName": class,
                 "securityContext": { "runAsUser": 65534, "runAsNonRoot": true, "seccompProfile": { "type": "RuntimeDefault" } },
                 "containers": [{
                     "name": "canary", "image": spec["containers"][0]["image"], "command": [PROGRAM, "canary", "sing"],

@@ -29,8 +29,8 @@ pub(crate) fn acquire_after(period: Period) -> String {
 }
 
 /// The keys of `[resource.TICKET]` in a site's fenced.toml.
-pub(crate) fn resource(kind: &Kind, gate: &Gate<'_>, pace: Pace, is_manual: bool) -> String {
-    let failover = (!is_manual).then(|| {
+pub(crate) fn resource(kind: &Kind, gate: &Gate<'_>, pace: Pace) -> String {
+    let failover = (!gate.is_manual).then(|| {
         format!(
             "# Hand the ticket to another site once `status` has found the service down for this long.\n\
              failover-after = \"{}\"\n",

@@ -55,8 +55,8 @@ impl Base<'_> {
         let default = |key| document.get("ticket-defaults").and_then(|defaults| defaults.get(key));
         let is_manual = self.formation.members.len() < MEMBERS_FOR_FAILOVER
             || default("manual").and_then(toml_edit::Item::as_bool) == Some(true);
-        let gate = workload.gate(name, fence_within, timers.pace);
-        let resource = tables::resource(kind, &gate, timers.pace, is_manual);
+        let gate = workload.gate(name, fence_within, timers.pace, is_manual);
+        let resource = tables::resource(kind, &gate, timers.pace);
         // A repeated command may find the tables, and must come to the same result.
         let replaced = |file: &Source, parent, keys: &str| {
             with(&Source::new(file.file(), without(file, parent, name)?), parent, name, keys)

@@ -31,6 +31,8 @@ pub struct Kubernetes {
     pub directory: PathBuf,
     /// The node's `/sys/fs/cgroup`.
     pub cgroup_dir: PathBuf,
+    /// The level succeeds only once the node has nothing mounted in these directories.
+    pub unmounted: Vec<PathBuf>,
 }
 
 impl Default for Kubernetes {
@@ -39,6 +41,7 @@ impl Default for Kubernetes {
             namespaces: Vec::new(),
             directory: DIRECTORY_DEFAULT.into(),
             cgroup_dir: CGROUP_DIR_DEFAULT.into(),
+            unmounted: Vec::new(),
         }
     }
 }
@@ -46,8 +49,8 @@ impl Default for Kubernetes {
 impl Settings for Kubernetes {
     const DESCRIPTOR: Descriptor = Descriptor {
         hook: Some(HookSyntax { key: "kubernetes", example: "true" }),
-        public_keys: "kubernetes namespaces directory cgroup-dir",
-        ..Descriptor::new("kubernetes", &["namespaces", "directory", "cgroup-dir"])
+        public_keys: "kubernetes namespaces directory cgroup-dir unmounted",
+        ..Descriptor::new("kubernetes", &["namespaces", "directory", "cgroup-dir", "unmounted"])
     };
 
     fn level(keys: &mut Keys<'_>, within: Option<Duration>) -> Result<(Self, Duration), Reported> {
@@ -60,6 +63,16 @@ impl Settings for Kubernetes {
             level.namespaces.push(parse_namespace(written.get_ref()).map_err(|why| {
                 keys.problem(written.span(), why.cause(), why.advice().unwrap_or_default())
             })?);
+        }
+        for written in keys.list::<PathBuf>("unmounted")?.map(Spanned::into_inner).unwrap_or_default() {
+            if !written.get_ref().is_absolute() {
+                return Err(keys.problem(
+                    written.span(),
+                    "the path is not absolute",
+                    "write it as the node sees it",
+                ));
+            }
+            level.unmounted.push(written.into_inner());
         }
         level.directory = keys.path("directory")?.unwrap_or(level.directory);
         level.cgroup_dir = keys.path("cgroup-dir")?.unwrap_or(level.cgroup_dir);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sitegate_backend::config::Config;
+use sitegate_backend::drivers::nodes::Nodes;
 use sitegate_backend::{BoxFuture, leases, on_thread};
 use sitegate_deadman::State;
 use sitegate_fence_client::findings::Kind;
@@ -104,8 +105,27 @@ impl SeatRoll {
         })
     }
 
+    fn trust_silence(&self, config: &Config) {
+        let now = leases::now();
+        if self.roll.borrow().lapsed(now).is_empty() {
+            return;
+        }
+        for (ticket, _) in
+            config.resources.iter().filter(|(_, it)| Nodes::is_silence_trusted(it.plan.drivers()))
+        {
+            self.roll.send_if_modified(|roll| {
+                let nodes = roll.trust_silence(now, ticket);
+                for node in &nodes {
+                    warn!(%ticket, node = node.name, "a node has been silent for its lease and plan, and counts as fenced");
+                }
+                !nodes.is_empty()
+            });
+        }
+    }
+
     /// Reports what would keep the site from giving a receipt.
     pub(super) fn review(&self, config: &Config, findings: &mut Findings) {
+        self.trust_silence(config);
         let roll = self.roll.borrow();
         let is_lost = roll.stored().is_lost && config.resources.values().any(|it| it.plan.waits_for_nodes());
         let lost = self.disk.borrow().failure.clone().or_else(|| is_lost.then(|| nodes::LOST.to_owned()));

@@ -11,7 +11,7 @@ use kube::api::{
 };
 use serde::Serialize;
 use serde_json::json;
-use sitegate_api::{StatusQuery, TicketStatus};
+use sitegate_api::{LocalState, StatusQuery, TicketStatus};
 use sitegate_backend::drivers::kubernetes::DOMAIN;
 use tokio::time::{Instant, sleep};
 
@@ -21,7 +21,9 @@ use crate::program::Fatal;
 
 const ASK_EVERY: Duration = Duration::from_millis(500);
 /// How often `lastSeen` is written while nothing else changes.
-const REFRESH_EVERY: Duration = Duration::from_secs(60);
+const REFRESH_EVERY: Duration = Duration::from_secs(20);
+/// How long a status counts, if the seat does not write it again.
+const VALID_FOR: Duration = Duration::from_secs(45);
 const MANAGER: &str = "sitegate-controller";
 /// Kubernetes keeps the events of objects without a namespace there.
 const EVENTS_NAMESPACE: &str = "default";
@@ -39,7 +41,9 @@ struct Shown {
 
 impl Shown {
     fn of(ticket: &TicketStatus, site: &str) -> Self {
-        let holder = ticket.holder.clone().unwrap_or_default();
+        // A site that is cut off does not learn who has followed it.
+        let is_held = ticket.local.as_ref().is_some_and(|local| local.state == LocalState::Held);
+        let holder = ticket.holder.clone().filter(|holder| holder != site || is_held).unwrap_or_default();
         Self {
             ticket: ticket.ticket.clone(),
             token: ticket.token.to_string(),
@@ -92,9 +96,11 @@ impl Mirror {
         let uid = request(self.objects.patch(&name, &parameters, &Patch::Apply(&object))).await?.metadata.uid;
         object["status"] = serde_json::to_value(&shown)?;
         object["status"]["lastSeen"] = json!(now);
-        request(self.objects.patch_status(&name, &parameters, &Patch::Apply(&object))).await?;
+        object["status"]["validUntil"] = json!((Timestamp::now() + VALID_FOR).strftime("%FT%TZ").to_string());
+        // Helm never upgrades a definition. Unlike an apply, a merge drops the fields that an older one lacks.
+        request(self.objects.patch_status(&name, &PatchParams::default(), &Patch::Merge(&object))).await?;
         let (reason, message) = match &*shown.holder {
-            "" => ("Released", format!("no site holds {}", shown.ticket)),
+            "" => ("Released", format!("no site is known to hold {}", shown.ticket)),
             holder => ("Acquired", format!("{holder} holds {}, with token {}", shown.ticket, shown.token)),
         };
         self.written.insert(shown.ticket.clone(), (shown, Instant::now()));

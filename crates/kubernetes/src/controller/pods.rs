@@ -1,4 +1,4 @@
-//! The pods of one namespace that name a ticket. Only pods are written to, never what has created them.
+//! The pods of one namespace that name a ticket. Their Deployments and StatefulSets are never written to.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{FutureExt, StreamExt, stream};
-use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DeleteParams, Patch, PatchParams, Preconditions};
 use kube::runtime::watcher::{self, Event, watcher};
@@ -15,19 +14,26 @@ use serde_json::json;
 use sitegate_backend::drivers::kubernetes::TICKET_KEY;
 use sitegate_fence_client::wire::Token;
 use tokio::sync::watch;
-use tokio::time::{MissedTickBehavior, interval, sleep};
-use tracing::info;
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
+use tracing::{info, warn};
 
+use super::hooks::{Stuck, report_stuck};
+use super::revisions::{self, Outdated, Owner};
 use super::tenures::{Tenure, Tenures, Tickets};
 use super::trouble::{Trouble, request};
 use crate::program::Fatal;
 
 /// The annotation from which a pod can take `SITEGATE_TOKEN`.
 const TOKEN_KEY: &str = "sitegate.internal/token";
-/// How often failed requests are repeated, and waiting pods are compared with their StatefulSets.
+/// How often failed requests are repeated, and waiting pods are compared with their owners.
 const REVIEW_EVERY: Duration = Duration::from_secs(3);
 /// A short pause: when the API server returns, a ticket may be waiting for its pods.
 const WATCH_AGAIN_AFTER: Duration = Duration::from_millis(500);
+/// For so long after a tenure has begun, only the newest version of a Deployment starts. Then a rollout is stuck, and the old one is
+/// better than none.
+const NEWEST_FIRST_FOR: Duration = Duration::from_secs(60);
+/// How long the pods of a tenure may take to reach the scheduler.
+const STUCK_AFTER: Duration = Duration::from_secs(10);
 const REQUESTS_AT_ONCE: usize = 16;
 
 /// What matters of a pod that has neither finished nor been deleted.
@@ -37,8 +43,9 @@ struct Known {
     ticket: String,
     is_gated: bool,
     token: Option<String>,
-    /// Its StatefulSet, and the revision that it was made from.
-    revision: Option<(String, String)>,
+    /// Whether a scheduler has placed it, or has tried to.
+    is_seen: bool,
+    owner: Option<Owner>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,15 +61,15 @@ impl Known {
             return None;
         }
         let mut gates = pod.spec.iter().flat_map(|spec| spec.scheduling_gates.iter().flatten());
-        let set = pod.owner_references().iter().find(|owner| owner.kind == "StatefulSet");
+        let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
         Some(Self {
             uid: pod.uid()?,
             ticket: pod.labels().get(TICKET_KEY)?.clone(),
             is_gated: gates.any(|gate| gate.name == TICKET_KEY),
             token: pod.annotations().get(TOKEN_KEY).cloned(),
-            revision: set
-                .map(|set| set.name.clone())
-                .zip(pod.labels().get("controller-revision-hash").cloned()),
+            is_seen: conditions
+                .any(|it| it.type_ == "PodScheduled" && it.reason.as_deref() != Some("SchedulingGated")),
+            owner: Owner::of(pod),
         })
     }
 
@@ -77,28 +84,39 @@ impl Known {
     }
 }
 
+/// What is known of one namespace.
+#[derive(Default)]
+struct Namespace {
+    pods: BTreeMap<String, Known>,
+    /// The pods of a list that is still being read. Until it is complete, the old ones are the better guess.
+    listed: BTreeMap<String, Known>,
+    outdated: Outdated,
+    /// The token of each open tenure, and since when it is known.
+    opened: BTreeMap<String, (Token, Instant)>,
+    /// Since when no pod of an open tenure has reached the scheduler.
+    waiting: BTreeMap<String, Instant>,
+}
+
 pub(super) async fn tend(
     cluster: kube::Client,
-    namespace: String,
+    name: String,
     tickets: Arc<Tickets>,
     mut tenures: watch::Receiver<Tenures>,
 ) {
-    let (api, sets) =
-        (Api::<Pod>::namespaced(cluster.clone(), &namespace), Api::namespaced(cluster, &namespace));
+    let api = Api::<Pod>::namespaced(cluster.clone(), &name);
     let mut events = pin!(watcher(api.clone(), watcher::Config::default().labels(TICKET_KEY)));
-    let (mut pods, mut reviews) = (BTreeMap::<String, Known>::new(), interval(REVIEW_EVERY));
+    let (mut known, mut reviews) = (Namespace::default(), interval(REVIEW_EVERY));
     reviews.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut watching, mut writing) =
         (Trouble::new("cannot watch pods"), Trouble::new("cannot update a pod"));
     // The pods that were written to since the last review. The watch may not show that yet.
     let mut handled = BTreeSet::new();
     loop {
-        let mut outdated = BTreeSet::new();
         tokio::select! {
             Some(event) = events.next() => {
                 let mut next = Some(event);
                 while let Some(event) = watching.note(next.take().transpose().map_err(Fatal::from)).flatten() {
-                    apply(&mut pods, event);
+                    known.apply(event);
                     next = events.next().now_or_never().flatten();
                 }
                 if watching.last.is_some() {
@@ -108,57 +126,75 @@ pub(super) async fn tend(
             Ok(()) = tenures.changed() => handled.clear(),
             _ = reviews.tick() => {
                 handled.clear();
-                outdated = writing.note(find_outdated(&sets, &pods).await).unwrap_or_default();
+                report_stuck(&name, &known.stuck()).unwrap_or_else(|error| warn!("cannot tell the seat about pods: {error}"));
+                let owners = known.pods.values().filter(|pod| pod.is_gated).filter_map(|pod| pod.owner.as_ref()).collect();
+                known.outdated = writing.note(revisions::review(&cluster, &name, owners).await).unwrap_or_default();
             }
         }
+        let Some(mut here) = tenures.borrow().clone() else { continue };
+        here.retain(|ticket, _| tickets.get(ticket).is_some_and(|allowed| allowed.contains(&name)));
+        known.note(&here);
         let action = |(name, pod): (&String, &Known)| {
-            tickets.get(&pod.ticket).filter(|allowed| allowed.contains(&namespace))?;
-            let tenure = *tenures.borrow().as_ref()?.get(&pod.ticket)?;
-            let action = pod.action(tenure).or_else(|| outdated.contains(name).then_some(Action::Delete))?;
+            let action = known.action(pod, *here.get(&pod.ticket)?)?;
             handled
                 .insert(pod.uid.clone())
                 .then(|| carry_out(api.clone(), name.clone(), pod.uid.clone(), action))
         };
-        let actions: Vec<_> = pods.iter().filter_map(action).collect();
+        let actions: Vec<_> = known.pods.iter().filter_map(action).collect();
+        known.outdated.replaceable.clear();
         for done in stream::iter(actions).buffer_unordered(REQUESTS_AT_ONCE).collect::<Vec<_>>().await {
             writing.note(done);
         }
     }
 }
 
-fn apply(pods: &mut BTreeMap<String, Known>, event: Event<Pod>) {
-    match event {
-        Event::Init => pods.clear(),
-        Event::Apply(pod) | Event::InitApply(pod) => drop(match Known::of(&pod) {
-            Some(known) => pods.insert(pod.name_any(), known),
-            None => pods.remove(&pod.name_any()),
-        }),
-        Event::Delete(pod) => drop(pods.remove(&pod.name_any())),
-        Event::InitDone => {}
-    }
-}
-
-/// A StatefulSet replaces a pod only once that is ready, which a gated one never is. Left alone, its old version would start at a failover.
-async fn find_outdated(
-    sets: &Api<StatefulSet>,
-    pods: &BTreeMap<String, Known>,
-) -> Result<BTreeSet<String>, Fatal> {
-    let (mut newest, mut outdated) = (BTreeMap::new(), BTreeSet::new());
-    for (name, pod) in pods.iter().filter(|(_, pod)| pod.is_gated) {
-        let Some((set, revision)) = &pod.revision else { continue };
-        if !newest.contains_key(set) {
-            newest.insert(set, request(sets.get_opt(set)).await?.and_then(rolled_out_revision));
+impl Namespace {
+    fn apply(&mut self, event: Event<Pod>) {
+        match event {
+            Event::Init => self.listed.clear(),
+            Event::InitApply(pod) => self.listed.extend(Known::of(&pod).map(|known| (pod.name_any(), known))),
+            Event::InitDone => self.pods = std::mem::take(&mut self.listed),
+            Event::Apply(pod) => drop(match Known::of(&pod) {
+                Some(known) => self.pods.insert(pod.name_any(), known),
+                None => self.pods.remove(&pod.name_any()),
+            }),
+            Event::Delete(pod) => drop(self.pods.remove(&pod.name_any())),
         }
-        outdated.extend(newest[set].as_ref().filter(|newest| *newest != revision).map(|_| name.clone()));
     }
-    Ok(outdated)
-}
 
-/// The revision that all pods of `set` are to have, unless its owner stages the rollout.
-fn rolled_out_revision(set: StatefulSet) -> Option<String> {
-    let strategy = set.spec?.update_strategy?;
-    let is_staged = strategy.rolling_update.and_then(|update| update.partition).is_none_or(|first| first > 0);
-    set.status?.update_revision.filter(|_| !is_staged)
+    fn note(&mut self, tenures: &BTreeMap<String, Tenure>) {
+        self.opened.retain(|ticket, (token, _)| tenures.get(ticket) == Some(&Tenure::Open(*token)));
+        for (ticket, tenure) in tenures {
+            if let Tenure::Open(token) = tenure {
+                self.opened.entry(ticket.clone()).or_insert_with(|| (*token, Instant::now()));
+            }
+        }
+    }
+
+    fn action(&self, pod: &Known, tenure: Tenure) -> Option<Action> {
+        let is_among = |owners: &BTreeSet<Owner>| {
+            pod.is_gated && pod.owner.as_ref().is_some_and(|it| owners.contains(it))
+        };
+        let is_new =
+            self.opened.get(&pod.ticket).is_some_and(|(_, since)| since.elapsed() < NEWEST_FIRST_FOR);
+        if is_among(&self.outdated.replaceable) {
+            return Some(Action::Delete);
+        }
+        pod.action(tenure).filter(|_| !(is_new && is_among(&self.outdated.superseded)))
+    }
+
+    fn stuck(&mut self) -> Stuck {
+        let mut stuck = Stuck::new();
+        for pod in self.pods.values().filter(|pod| self.opened.contains_key(&pod.ticket)) {
+            *stuck.entry(pod.ticket.clone()).or_insert(true) &= !pod.is_seen;
+        }
+        self.waiting.retain(|ticket, _| stuck.get(ticket) == Some(&true));
+        for (ticket, is_stuck) in stuck.iter_mut().filter(|(_, is_stuck)| **is_stuck) {
+            *is_stuck =
+                self.waiting.entry(ticket.clone()).or_insert_with(Instant::now).elapsed() >= STUCK_AFTER;
+        }
+        stuck
+    }
 }
 
 /// The UID keeps either from hitting a later pod of the same name.

@@ -1,4 +1,4 @@
-//! The six gRPC calls that kubelet makes for an inline volume, on one socket in its plugin directory.
+//! The gRPC calls that kubelet makes for an inline volume, and CSI's Identity service, on one socket in its plugin directory.
 //!
 //! The messages have only the fields that are used. Their numbers are from the CSI specification 1.x, and from kubelet's
 //! `pluginregistration/v1`.
@@ -46,6 +46,14 @@ struct RegistrationStatus {
     plugin_registered: bool,
     #[prost(string, tag = "2")]
     error: String,
+}
+
+#[derive(Message)]
+struct Identity {
+    #[prost(string, tag = "1")]
+    name: String,
+    #[prost(string, tag = "2")]
+    vendor_version: String,
 }
 
 #[derive(Message)]
@@ -99,6 +107,9 @@ fn routes(publisher: &Arc<Publisher>) -> Router {
         let supported_versions = vec!["1.0.0".to_owned()];
         Ok(PluginInfo { kind: "CSIPlugin".to_owned(), name: CSI_DRIVER.to_owned(), supported_versions })
     };
+    let identity = async |()| {
+        Ok(Identity { name: CSI_DRIVER.to_owned(), vendor_version: env!("CARGO_PKG_VERSION").to_owned() })
+    };
     let registered = async |status: RegistrationStatus| {
         if status.plugin_registered {
             info!("kubelet has registered the ticket volume");
@@ -127,6 +138,9 @@ fn routes(publisher: &Arc<Publisher>) -> Router {
     Router::new()
         .route("/pluginregistration.Registration/GetInfo", unary(plugin))
         .route("/pluginregistration.Registration/NotifyRegistrationStatus", unary(registered))
+        .route("/csi.v1.Identity/GetPluginInfo", unary(identity))
+        .route("/csi.v1.Identity/GetPluginCapabilities", unary(async |()| Ok(())))
+        .route("/csi.v1.Identity/Probe", unary(async |()| Ok(())))
         .route("/csi.v1.Node/NodeGetInfo", unary(async |()| Ok(NodeInfo { node_id: host_name() })))
         .route("/csi.v1.Node/NodeGetCapabilities", unary(async |()| Ok(())))
         .route("/csi.v1.Node/NodePublishVolume", unary(publish))

@@ -1,0 +1,104 @@
+//! What the seat's hooks ask of the controller. They run in other containers, so it answers through files in a shared directory.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use k8s_openapi::api::authorization::v1::SelfSubjectAccessReview;
+use k8s_openapi::api::core::v1::Pod;
+use kube::Api;
+use kube::api::{ListParams, PostParams};
+use serde_json::json;
+use sitegate_backend::drivers::kubernetes::TICKET_KEY;
+use sitegate_host::causes::with_causes;
+use sitegate_host::durable::replace_with_mode;
+use sitegate_host::modes::PUBLIC_FILE;
+use tokio::time::sleep;
+
+use super::tenures::Tickets;
+use super::trouble::{Trouble, request};
+use crate::program::{Fatal, NotRunning};
+
+pub(super) const SHARED: &str = "/run/sitegate-controller";
+/// For each ticket whose pods could not start, why. It is written again after each look.
+const OBSTACLES: &str = "obstacles.json";
+const LOOK_EVERY: Duration = Duration::from_secs(2);
+const VALID_FOR: Duration = Duration::from_secs(7);
+
+/// Of one namespace: for each ticket that runs here and has pods, whether all of them are stuck.
+pub(super) type Stuck = BTreeMap<String, bool>;
+
+fn shared(name: &str) -> PathBuf {
+    Path::new(SHARED).join(name)
+}
+
+fn asked_ticket() -> String {
+    std::env::var("SITEGATE_TICKET").unwrap_or_default()
+}
+
+pub(super) fn ready() -> Result<(), Fatal> {
+    let age = fs::metadata(shared(OBSTACLES))
+        .and_then(|file| file.modified())
+        .ok()
+        .and_then(|at| at.elapsed().ok());
+    age.filter(|age| *age < VALID_FOR)
+        .ok_or("the controller is down or cannot reach the API server, so no pod could start")?;
+    let mut obstacles: BTreeMap<String, String> = serde_json::from_slice(&fs::read(shared(OBSTACLES))?)?;
+    obstacles.remove(&asked_ticket()).map_or(Ok(()), |why| Err(format!("no pod could start: {why}").into()))
+}
+
+/// Without a token, the fence daemon looks for something that runs without its ticket, and nothing runs at the seat.
+pub(super) fn status() -> Result<(), Fatal> {
+    if std::env::var("SITEGATE_TOKEN").ok().is_none_or(|token| token == "0") {
+        return Err(NotRunning("this site does not hold the ticket").into());
+    }
+    let files = fs::read_dir(SHARED)?
+        .flatten()
+        .map(|entry| entry.path())
+        .filter(|it| it.extension() == Some("stuck".as_ref()));
+    let read =
+        |file: PathBuf| serde_json::from_slice::<Stuck>(&fs::read(file).ok()?).ok()?.remove(&asked_ticket());
+    match files.filter_map(read).min() {
+        Some(true) => {
+            Err(NotRunning("its pods stay gated or unscheduled; check the API server and the scheduler")
+                .into())
+        }
+        _ => Ok(()),
+    }
+}
+
+pub(super) fn report_stuck(namespace: &str, stuck: &Stuck) -> Result<(), Fatal> {
+    Ok(replace_with_mode(&shared(&format!("{namespace}.stuck")), &serde_json::to_vec(stuck)?, PUBLIC_FILE)?)
+}
+
+pub(super) async fn keep_ready(cluster: &kube::Client, tickets: &Tickets) {
+    let mut trouble = Trouble::new("cannot tell the seat whether pods could start");
+    loop {
+        let mut broken = BTreeMap::new();
+        for namespace in tickets.values().flatten().collect::<BTreeSet<_>>() {
+            broken
+                .extend(probe(cluster, namespace).await.err().map(|error| (namespace, with_causes(&*error))));
+        }
+        let obstacles: BTreeMap<&String, &String> = tickets
+            .iter()
+            .filter_map(|(ticket, its)| Some((ticket, its.iter().find_map(|it| broken.get(it))?)))
+            .collect();
+        let write =
+            || Ok(replace_with_mode(&shared(OBSTACLES), &serde_json::to_vec(&obstacles)?, PUBLIC_FILE)?);
+        trouble.note(write());
+        sleep(LOOK_EVERY).await;
+    }
+}
+
+/// A list without a version needs etcd's quorum, which the API server's own version does not.
+async fn probe(cluster: &kube::Client, namespace: &str) -> Result<(), Fatal> {
+    let pods = Api::<Pod>::namespaced(cluster.clone(), namespace);
+    request(pods.list_metadata(&ListParams::default().labels(TICKET_KEY).limit(1))).await?;
+    let review: SelfSubjectAccessReview = serde_json::from_value(json!({
+        "metadata": {}, "spec": { "resourceAttributes": { "namespace": namespace, "verb": "patch", "resource": "pods" } },
+    }))?;
+    let answer = request(Api::all(cluster.clone()).create(&PostParams::default(), &review)).await?;
+    let allowed = answer.status.filter(|status| status.allowed);
+    allowed.map(drop).ok_or_else(|| format!("the controller may not change pods in {namespace}").into())
+}
