@@ -256,7 +256,7 @@ fn load(files: &TlsFiles) -> Result<Credentials, Failure> {
     {
         let file = files.cert.display();
         WARNED.call_once(|| {
-            errln!("warning: {file} expires within {} days; renew it with `sitegate pki renew`", days + 1)
+            errln!("warning: {file} expires within {} days; renew it with `sitegate pki renew`", days + 1);
         });
     }
     Ok(credentials)

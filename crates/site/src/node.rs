@@ -239,7 +239,7 @@ impl Task {
             };
             match order {
                 NodeRequest::Extend(deadline) => {
-                    deadlines.entry(deadline).or_default().push((resource, token))
+                    deadlines.entry(deadline).or_default().push((resource, token));
                 }
                 NodeRequest::Arm(deadline) => client.send_arm_again((resource, token, deadline), then),
                 NodeRequest::Start => client.send(&Request::Start { resource, token }, then),

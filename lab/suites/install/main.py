@@ -17,9 +17,9 @@ from lab.rig.hosts import PATIENCE_S, WRITER, Host, Say, chosen, start
 from lab.rig.machine import until
 from lab.rig.network import Network
 from lab.rig.page import Page
-from lab.suites.install.workstation import day_two, lost_workstation
 from lab.suites.install.outages import Outages, put_state_on_a_disk
 from lab.suites.install.servers import Gated
+from lab.suites.install.workstation import day_two, lost_workstation
 from lab.suites.pacemaker.stops import corosync_conf
 from lab.suites.systemd.cases import SERVERS, Server
 

@@ -194,7 +194,8 @@ def label_alone(lab: KubernetesLab) -> None:
     for site in lab.clusters:
         lab.do("$", f"helm --kube-context {site} install foreign ./foreign -f foreign/gate.yaml --namespace shop")
     lab.paris.kubectl("wait", "pod/foreign", "--namespace=shop", "--for=condition=Ready", "--timeout=60s")
-    token = lab.paris.kubectl("exec", "foreign", "--namespace=shop", "--container=sidecar", "--", "/bin/busybox", "cat", "/run/ticket/token")
+    sidecar = ("foreign", "--namespace=shop", "--container=sidecar")
+    token = lab.paris.kubectl("exec", *sidecar, "--", "/bin/busybox", "cat", "/run/ticket/token")
     expect(int(token) == lab.expect_on("shop", *BOTH), "the sidecar has the token")
     expect("SchedulingGated" in lab.lyon.kubectl("get", "pod", "foreign", "--namespace=shop"), "it waits at lyon")
     for site in lab.clusters:

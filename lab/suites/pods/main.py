@@ -55,7 +55,7 @@ def container(node: Host, volume: str, pod: str, wrapper: str = "") -> Callable[
         "root": {"path": "root"},
         "process": {"cwd": "/", "env": ["PATH=/usr/bin"], "args": ["sh", "-c", WRITER.format(pod=pod)]},
         "mounts": [{"destination": "/dev", "type": "tmpfs", "source": "tmpfs"}]
-        + [{"destination": target, "source": source, "type": "bind", "options": ["rbind", "rprivate"]} for target, source in shared.items()],
+        + [{"destination": to, "source": source, "type": "bind", "options": ["rbind", "rprivate"]} for to, source in shared.items()],
         "linux": {**linux, "uidMappings": ids, "gidMappings": ids},
     }
     targets = " ".join(f"root{target}" for target in ["/dev", *shared])

@@ -85,7 +85,7 @@ impl<'a> Sites<'a> {
         let sites: Vec<MemberName> = self.in_setup().map(|(site, _)| site.name.clone()).collect();
         match setup.write_bundles_with(&Source::new(setup.formation_file(), formation), &sites) {
             Ok(bundles) if bundles.iter().any(|it| it.changed && it.is_for_helm()) => {
-                errln!("hint: {HELM_UPGRADE}")
+                errln!("hint: {HELM_UPGRADE}");
             }
             Ok(_) => {}
             Err(error) => errln!("warning: the bundles are out of date: {error}"),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::apps::v1::{ReplicaSet, StatefulSet};
-use k8s_openapi::api::batch::v1::{CronJob, CronJobSpec, Job, JobSpec};
+use k8s_openapi::api::batch::v1::{CronJob, Job, JobSpec};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::DeleteParams;
 use kube::{Api, ResourceExt};
@@ -103,10 +103,7 @@ async fn review_job(cluster: &kube::Client, namespace: &str, name: &str) -> Resu
         request(Api::<CronJob>::namespaced(cluster.clone(), namespace).get_opt(&owner.name)).await?;
     let version =
         |spec: JobSpec| spec.template.spec.map(|pod| (pod.containers, pod.init_containers, pod.volumes));
-    let current = schedule
-        .and_then(|it| Option::from(it.spec))
-        .and_then(|it: CronJobSpec| it.job_template.spec)
-        .and_then(version);
+    let current = schedule.and_then(|it| it.spec?.job_template.spec).and_then(version);
     if current.is_some() && current != job.spec.and_then(version) {
         request(jobs.delete(name, &DeleteParams::background())).await?;
         info!(job = name, "deleted a waiting Job of an old revision");

@@ -155,6 +155,21 @@ impl RefusedCommand<'_> {
         matches!(self.command, Command::GrantUnasked(..) | Command::RevokeAt(..))
     }
 
+    fn hint_when_claimed(&self, holder: MemberId) -> String {
+        let (ticket, site, holder) = (self.ticket(), self.site(), self.names.name(holder));
+        match self.command {
+            Command::RevokeAt(..) => {
+                format!("{site} does not hold {ticket}; `sitegate revoke {ticket}` revokes it at every site")
+            }
+            Command::Revoke(_) | Command::Forget(_) => format!(
+                "{holder} holds {ticket} as a manual ticket: revoke it there; `sitegate config apply` gives all members the same formation.toml"
+            ),
+            _ => format!(
+                "revoke it first: `sitegate revoke {ticket}`; if {holder} is dead, `--force` takes the ticket without asking"
+            ),
+        }
+    }
+
     fn hint(&self, refusal: &CommandRefusal) -> String {
         let (ticket, site) = (self.ticket(), self.site());
         match refusal {
@@ -165,21 +180,7 @@ impl RefusedCommand<'_> {
                 "`sitegate status --all` lists the tickets; a new ticket needs [ticket.{ticket}] in formation.toml and `sitegate config apply`"
             ),
             CommandRefusal::NotASite(_) => "name a site: arbitrators never hold tickets".into(),
-            CommandRefusal::ClaimedBy(_) if matches!(self.command, Command::RevokeAt(..)) => {
-                format!("{site} does not hold {ticket}; `sitegate revoke {ticket}` revokes it at every site")
-            }
-            CommandRefusal::ClaimedBy(holder)
-                if matches!(self.command, Command::Revoke(_) | Command::Forget(_)) =>
-            {
-                format!(
-                    "{} holds {ticket} as a manual ticket: revoke it there; `sitegate config apply` gives all members the same formation.toml",
-                    self.names.name(*holder)
-                )
-            }
-            CommandRefusal::ClaimedBy(holder) => format!(
-                "revoke it first: `sitegate revoke {ticket}`; if {} is dead, `--force` takes the ticket without asking",
-                self.names.name(*holder)
-            ),
+            CommandRefusal::ClaimedBy(holder) => self.hint_when_claimed(*holder),
             CommandRefusal::Unanswered(id) => format!(
                 "if you have verified that {ticket} is not running at {}, `--force` takes the ticket without asking",
                 self.names.name(*id)

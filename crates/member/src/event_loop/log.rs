@@ -86,7 +86,7 @@ fn say(draft: &Draft, text: &str) {
         }
         // A read, which monitoring may repeat all day.
         Content::Command(Command { ref command, .. }) if command == "inspect" => {
-            debug!(ticket, kind, "{}", text)
+            debug!(ticket, kind, "{}", text);
         }
         _ => info!(ticket, kind, "{}", text),
     }

@@ -174,7 +174,7 @@ impl Surveyor<'_> {
                     let symptom =
                         of_lease(ProblemId::TicketNotRunning, text, name, ticket).of_member(tenancy.site);
                     Symptom { scope: Scope::Reported, ..symptom.after(FREE_GRACE) }
-                })
+                });
             }
             _ if !is_stopped => {}
             Some(tenancy) if ticket.needs_confirmation() => found.unconfirmed.add(|| {

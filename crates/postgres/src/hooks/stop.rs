@@ -69,7 +69,7 @@ pub(crate) async fn stop(data_dir: &Path, within: Duration) -> Result<String> {
             // The shutdown ends with a kill anyway.
             let _ = processes::signal(sender, Signal::TERM);
         }
-        std::future::pending().await
+        std::future::pending::<()>().await;
     };
     tokio::select! {
         stopped = server.shut_down(if sending.is_ok() { within / 4 } else { ANSWER_WITHIN.min(within / 4) }) => stopped?,
