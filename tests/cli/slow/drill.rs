@@ -1,6 +1,7 @@
 //! `sitegate drill` and `tune` against real daemons.
 
 use sitegate_test_support::formation::{Formation, Setup};
+use sitegate_test_support::wait::wait_for;
 
 fn formation() -> Formation {
     let resources = "[resource.db]\nfence = [{ driver = \"command\", command = [\"/bin/true\"], within = \"300ms\" }]\nlast-level-may-fail = true\n";
@@ -15,9 +16,16 @@ fn formation() -> Formation {
 fn a_drill_fails_over_moves_back_and_is_remembered() {
     let formation = formation();
     formation.fails("lyon", "drill db --yes", 1, &["fence plan of paris", "nothing was changed"]);
-    formation.fails("paris", "drill db", 2, &["--yes"]);
-    let drilled = formation.run("paris", "drill db --yes --within 1s");
-    for line in ["paris fenced db", "lyon acquired db", "db runs at lyon", "FAILED: the ", "recovered in "] {
+    let unconfirmed = wait_for("a healthy formation", || {
+        Some(formation.run("paris", "drill db")).filter(|ended| !ended.err.contains("not healthy"))
+    });
+    assert!(unconfirmed.code == Some(2) && unconfirmed.err.contains("--yes"), "{unconfirmed:?}");
+    // On a busy machine a late heartbeat bars the drill, or cancels it before anything is fenced.
+    let drilled = wait_for("a drill that fences", || {
+        Some(formation.run("paris", "drill db --yes --within 1s"))
+            .filter(|ended| ended.out.contains("paris fenced db"))
+    });
+    for line in ["lyon acquired db", "db runs at lyon", "FAILED: the ", "recovered in "] {
         assert!(drilled.out.contains(line) && drilled.code != Some(0), "{line}: {drilled:?}");
     }
     assert_eq!(formation.db("paris").0, "paris");
