@@ -148,7 +148,10 @@ async fn control(command: &ControlCommand) -> Result<(), Failure> {
             let (request, wait) = about_ticket(Kind::Move, &args.ticket, Some(&args.to));
             return give::run(request, &args.give, wait).await;
         }
-        ControlCommand::Revoke(args) => about_ticket(Kind::Revoke, &args.ticket, args.site.as_ref()),
+        ControlCommand::Revoke(args) => {
+            let (request, wait) = about_ticket(Kind::Revoke, &args.ticket, args.site.as_ref());
+            (CommandRequest { token: args.token, no_stop: args.no_stop, ..request }, wait)
+        }
         ControlCommand::Pause(args) => about_ticket(Kind::Pause, args, None),
         ControlCommand::Resume(args) => about_ticket(Kind::Resume, args, None),
         ControlCommand::Standby(args) => about_site(Kind::Standby, &args.site, args.keep),

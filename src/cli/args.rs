@@ -220,6 +220,12 @@ pub(crate) struct RevokeArgs {
     /// For a manual ticket that several sites hold: the site that gives the ticket up
     #[arg(long)]
     pub(crate) site: Option<MemberName>,
+    /// Refuse unless this is the ticket's newest token
+    #[arg(long, conflicts_with = "site")]
+    pub(crate) token: Option<u64>,
+    /// Fence at once, without the `stop` hook; the plan may then reset the holder
+    #[arg(long, conflicts_with = "site")]
+    pub(crate) no_stop: bool,
     #[command(flatten)]
     pub(crate) ticket: TicketArgs,
 }

@@ -362,6 +362,8 @@ impl Running {
         let mut lines = lines.map_err(|error| {
             if error.is_unknown_field(&["token", "if_version"]) {
                 older_release("conditional writes")
+            } else if error.is_unknown_field(&["no_stop"]) {
+                older_release("--no-stop")
             } else {
                 error.into()
             }

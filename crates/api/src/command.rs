@@ -31,6 +31,9 @@ pub struct CommandRequest {
     /// For `grant` of a manual ticket: do not ask the other sites whether they hold the ticket.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
+    /// For `revoke`: the holder fences without its `stop` hook. An older member refuses the request.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_stop: bool,
     /// For `grant` and `move`: report what would happen, and change nothing. An older member refuses the request.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub dry_run: bool,
@@ -40,7 +43,7 @@ pub struct CommandRequest {
     /// The value of that attribute.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,
-    /// For attributes: write only if this is the ticket's newest token. An older member refuses the request.
+    /// For attributes, `revoke` and `attest-dead`: only if this is the ticket's newest token. An older member refuses the request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<u64>,
     /// For attributes: write only if the ticket's attributes at the site have this version. An older member refuses the request.
@@ -69,6 +72,7 @@ impl CommandRequest {
             member: None,
             keep: false,
             force: false,
+            no_stop: false,
             dry_run: false,
             attribute: None,
             value: None,
@@ -83,7 +87,8 @@ impl CommandRequest {
     /// Whether this is a write of an attribute with a condition.
     #[must_use]
     pub const fn is_conditional(&self) -> bool {
-        (self.token.is_some() && !matches!(self.command, Command::AttestDead)) || self.if_version.is_some()
+        (self.token.is_some() && !matches!(self.command, Command::AttestDead | Command::Revoke))
+            || self.if_version.is_some()
     }
 }
 
@@ -176,6 +181,9 @@ pub enum Progress {
         /// Only for conditional writes of attributes: the version that the write has made.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         version: Option<u64>,
+        /// Only for the revoke of one ticket: why it is certain that its resources have stopped.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        proof: Option<crate::FreeReason>,
     },
     /// The command was not carried out. The last line.
     Refused {
@@ -200,7 +208,7 @@ impl Progress {
     /// A [`Done`](Self::Done) with no other field set.
     #[must_use]
     pub const fn done(text: String) -> Self {
-        Self::Done { text, holder: None, token: None, formation: None, version: None }
+        Self::Done { text, holder: None, token: None, formation: None, version: None, proof: None }
     }
 
     /// Turns [`Refused`](Self::Refused) into the refusal of one `ticket` of several. Other lines stay as they are.

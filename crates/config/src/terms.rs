@@ -44,8 +44,10 @@ pub struct Terms {
     pub failback: bool,
     /// How many takeovers in a row, after loss or failed checks, happen before the ticket fails over no more.
     pub takeover_limit: NonZeroU32,
-    /// Sites that never hold it.
+    /// Sites that never hold it. With `only`, these are all the others.
     pub never: Vec<MemberName>,
+    /// The one site that may hold it, whichever sites are added.
+    pub only: Option<MemberName>,
     /// What must be said about the ticket at a site that would hold it.
     pub prerequisites: Vec<Prerequisite>,
     /// The tickets that it depends on.
@@ -121,6 +123,7 @@ pub(super) struct TermsEntry {
     failback: Option<bool>,
     takeover_limit: Option<NonZeroU32>,
     never: Option<List<MemberName>>,
+    only: Option<Spanned<MemberName>>,
     prerequisites: Option<List<WrittenPrerequisite>>,
     manual: Option<Spanned<bool>>,
     granted_twice: Option<Spanned<GrantedTwice>>,
@@ -164,7 +167,9 @@ impl TermsEntry {
         }
         let order = self.order.as_ref().or(defaults.order.as_ref());
         let order = order.map(|order| setting.order(order, diagnostics)).unwrap_or_default();
-        let never = self.never(defaults, setting, diagnostics);
+        let (never, only) = self.placement(defaults, setting, diagnostics);
+        let order =
+            only.clone().filter(|only| setting.sites().contains(only)).map_or(order, |only| vec![only]);
         let takeover = self.takeover.or(defaults.takeover).unwrap_or_default();
         let without_quorum = self.without_quorum.as_ref().or(defaults.without_quorum.as_ref());
         if let Some(run) =
@@ -185,6 +190,7 @@ impl TermsEntry {
             failback: self.failback.or(defaults.failback).unwrap_or(false),
             takeover_limit: self.takeover_limit(defaults),
             never,
+            only,
             prerequisites: self.prerequisites(defaults, setting.source, diagnostics),
             needs: Needs::default(),
             manual: None,
@@ -232,7 +238,7 @@ impl TermsEntry {
             );
             diagnostics.add(Diagnostic::at(setting.source, at, cause).hint(hint));
         }
-        let never = self.never(defaults, setting, diagnostics);
+        let (never, only) = self.placement(defaults, setting, diagnostics);
         let is_excluded = |site: &MemberName| never.contains(site) || led.never.contains(site);
         if setting.origin != Origin::Stored
             && !led.never.is_empty()
@@ -244,6 +250,7 @@ impl TermsEntry {
         Terms {
             takeover_limit: self.takeover_limit(defaults),
             never,
+            only,
             prerequisites: self.prerequisites(defaults, setting.source, diagnostics),
             ..led.clone()
         }
@@ -270,14 +277,27 @@ impl TermsEntry {
         self.takeover_limit.or(defaults.takeover_limit).unwrap_or(TAKEOVER_LIMIT_DEFAULT)
     }
 
-    fn never(
+    /// `never` and `only`. A ticket that has either takes neither from the defaults.
+    fn placement(
         &self,
         defaults: &Self,
         setting: &Setting<'_>,
         diagnostics: &mut Diagnostics,
-    ) -> Vec<MemberName> {
-        let never = self.never.as_ref().or(defaults.never.as_ref());
-        never.map(|never| setting.never(never, diagnostics)).unwrap_or_default()
+    ) -> (Vec<MemberName>, Option<MemberName>) {
+        let entry = if self.never.is_some() || self.only.is_some() { self } else { defaults };
+        let Some(only) = &entry.only else {
+            return (entry.never.as_ref().map(|it| setting.never(it, diagnostics)).unwrap_or_default(), None);
+        };
+        if let Some(never) = &entry.never {
+            let cause = "`only` excludes every other site already";
+            diagnostics.add(Diagnostic::at(setting.source, never.span(), cause).hint("remove `never`"));
+        }
+        // A recovery may have removed the site.
+        if setting.origin != Origin::Stored {
+            setting.sites_once(std::slice::from_ref(only), "only", diagnostics);
+        }
+        let others = setting.sites().into_iter().filter(|site| site != only.get_ref());
+        (others.collect(), Some(only.get_ref().clone()))
     }
 
     fn prerequisites(
@@ -309,6 +329,7 @@ impl TermsEntry {
             ("order", self.order.as_deref().map(Spanned::span)),
             ("without-quorum", self.without_quorum.as_ref().map(Spanned::span)),
             ("never", self.never.as_deref().map(Spanned::span)),
+            ("only", self.only.as_ref().map(Spanned::span)),
         ];
         for (key, at) in written.into_iter().filter_map(|(key, at)| Some((key, at?))) {
             let cause =
@@ -328,6 +349,7 @@ impl TermsEntry {
             failback: false,
             takeover_limit: TAKEOVER_LIMIT_DEFAULT,
             never: Vec::new(),
+            only: None,
             prerequisites: self.prerequisites(defaults, setting.source, diagnostics),
             needs: Needs::default(),
             manual: Some(twice.map_or(GrantedTwice::default(), |twice| *twice.get_ref())),

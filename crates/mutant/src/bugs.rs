@@ -74,6 +74,9 @@ mutants! {
         LoneHolderReadmitted = "lone-holder-readmitted": "the receipt of a reinstalled site ends what its old host runs alone";
         DrillNeverEnds = "drill-never-ends": "a holder waits for ever for a successor in a drill";
         AttestsLaterToken = "attests-later-token": "an attestation for one token covers a later tenure";
+        RevokesLaterToken = "revokes-later-token": "a revoke for one token ends a later tenure";
+        StopAwaited = "stop-awaited": "a revoke without a stop waits for the stop hook that runs already";
+        StopSkippedAgain = "stop-skipped-again": "a plain revoke skips the stop hook because one before the last grant did";
         RestOutlastsCheck = "rest-outlasts-check": "a site rests for all of check-hold, although its check passes again";
         RestBounces = "rest-bounces": "a check that always passes lets a ticket bounce until it is paused";
         RestingNeverTakes = "resting-never-takes": "a resting site leaves a ticket that no other site takes";

@@ -55,6 +55,17 @@ pub enum Command {
     Configure(Arc<Draft>),
     /// Reads a ticket's attributes at a site from a majority.
     ReadAttributes(TicketName, MemberId),
+    /// A revoke on further terms, as a fence agent gives it. Not for manual tickets.
+    RevokeWith(TicketName, Revocation),
+}
+
+/// The terms of [`Command::RevokeWith`]. The default is a plain revoke.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Revocation {
+    /// Refuse unless this is the ticket's newest token.
+    pub token: Option<Token>,
+    /// The holder fences without its `stop` hook.
+    pub skips_stop: bool,
 }
 
 impl Command {
@@ -73,6 +84,7 @@ impl Command {
             | Self::RevokeAt(ticket, _)
             | Self::Move(ticket, _)
             | Self::Revoke(ticket)
+            | Self::RevokeWith(ticket, _)
             | Self::Forget(ticket)
             | Self::Pause(ticket)
             | Self::Resume(ticket)

@@ -55,7 +55,7 @@ pub use attributes::{
     Prerequisite, Unfit, Writers,
 };
 pub use author::Author;
-pub use command::{Caller, Command, CommandId, CommandRefusal, Done, Errand, Reply};
+pub use command::{Caller, Command, CommandId, CommandRefusal, Done, Errand, Reply, Revocation};
 pub use dependencies::{Cycle, Dependencies, Needs};
 pub use durable::{Durable, Duty, Own, Record, Slot, Store};
 pub use event::{CheckId, CheckResult, Effects, Event, Fatal};

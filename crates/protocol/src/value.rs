@@ -167,7 +167,7 @@ pub struct Intent {
     pub version: u64,
     /// Whether anybody should hold it, and who rather.
     pub wanted: Wanted,
-    /// The holder of a token up to this one gives it up.
+    /// The holder of a token up to this one gives it up. While the ticket is revoked, see [`Self::skips_stop`].
     pub vacate: Option<Token>,
     /// An operator vouches that nothing runs under a token up to this one.
     pub attested: Option<Token>,
@@ -201,6 +201,29 @@ impl Intent {
     #[must_use]
     pub fn gives(&self, site: MemberId, last: Token) -> bool {
         matches!(self.wanted, Wanted::Given { to, after } if to == site && after >= last)
+    }
+
+    /// A revoke ends every tenure anyway, so `vacate` is free to carry this token, which no tenure has. To earlier releases, it is a
+    /// plain revoke.
+    const NO_STOP: Option<Token> = Some(Token(0));
+
+    /// Whether the ticket is revoked, and its holder is to fence without its `stop` hook.
+    #[must_use]
+    pub fn skips_stop(&self) -> bool {
+        self.wanted == Wanted::Revoked && self.vacate == Self::NO_STOP
+    }
+
+    /// The token up to which holders give the ticket up.
+    #[must_use]
+    pub fn vacated(&self) -> Option<Token> {
+        self.vacate.filter(|_| self.vacate != Self::NO_STOP)
+    }
+
+    /// The same after a revoke. A plain one does not bring back the `stop` hook that an earlier one has skipped.
+    pub(crate) fn revoked(&self, skips_stop: bool) -> Self {
+        let kept = if planted!(StopSkippedAgain) { self.vacate } else { self.vacated() };
+        let vacate = if skips_stop || self.skips_stop() { Self::NO_STOP } else { kept };
+        Self { wanted: Wanted::Revoked, vacate, ..self.clone() }
     }
 
     /// Whether `token` is attested dead.

@@ -14,8 +14,8 @@ use sitegate_config::{check_assignment, parse_attribute, parse_ticket};
 use sitegate_host::clock::unix_ms;
 use sitegate_host::diagnostic::Rejected;
 use sitegate_protocol::{
-    Caller, Change, Command, CommandId, Date, Done, MemberId, OnlyIf, Reply, Role, StandbyMode, TicketName,
-    Token,
+    Caller, Change, Command, CommandId, Date, Done, MemberId, OnlyIf, Reply, Revocation, Role, StandbyMode,
+    TicketName, Token,
 };
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until, timeout, timeout_at};
@@ -167,6 +167,15 @@ fn parse(asked: &CommandRequest, names: &Names, at: Date) -> Result<Command, Api
     };
     let site = || site(asked.site.as_deref().ok_or_else(|| missing(&asked.command, "site"))?, names);
     match &asked.command {
+        Kind::Revoke if asked.token.is_some() || asked.no_stop => {
+            if asked.site.is_some() || (asked.token.is_some() && !asked.tickets.is_empty()) {
+                let error = "`token` is for a single `ticket`, and neither it nor `no_stop` goes with `site`";
+                return Err(ApiError::bad_request(error, SEE_MANUAL));
+            }
+            let revocation = Revocation { token: asked.token.map(Token), skips_stop: asked.no_stop };
+            Ok(Command::RevokeWith(ticket()?, revocation))
+        }
+        _ if asked.no_stop => Err(ApiError::bad_request("`no_stop` is only for `revoke`", SEE_MANUAL)),
         Kind::Grant if asked.force => Ok(Command::GrantUnasked(ticket()?, site()?)),
         Kind::Grant => Ok(Command::Grant(ticket()?, site()?)),
         Kind::Revoke if asked.site.is_some() => Ok(Command::RevokeAt(ticket()?, site()?)),

@@ -1,7 +1,9 @@
 //! Why a command was refused, and what to do instead.
 
 use sitegate_api::{Progress, RefusalCode};
-use sitegate_protocol::{Attributes, Command, CommandRefusal, MemberId, OnlyIf, Refusal, TicketName};
+use sitegate_protocol::{
+    Attributes, Command, CommandRefusal, MemberId, OnlyIf, Refusal, Revocation, TicketName,
+};
 
 use super::conditions::lack;
 use crate::state::settings::Names;
@@ -121,6 +123,9 @@ impl RefusedCommand<'_> {
             CommandRefusal::Unanswered(id) => {
                 format!("{} has not confirmed that it does not hold {ticket}", name(id))
             }
+            CommandRefusal::Manual if matches!(self.command, Command::RevokeWith(..)) => {
+                format!("{ticket} is a manual ticket, for which `--token` and `--no-stop` do not apply")
+            }
             CommandRefusal::Manual => {
                 format!("{ticket} is a manual ticket: it can only be granted, moved and revoked")
             }
@@ -236,15 +241,19 @@ impl RefusedCommand<'_> {
             CommandRefusal::Follows(leader, _) => {
                 format!("run `sitegate move {leader} --to {site}`, and {ticket} follows")
             }
-            CommandRefusal::Excluded(_) => "the ticket's `never` in formation.toml excludes the site".into(),
+            CommandRefusal::Excluded(_) => {
+                "the ticket's `never` or `only` in formation.toml excludes the site".into()
+            }
             CommandRefusal::Unmet(id, unmet, _) => format!(
                 "once the prerequisite is met, set the attribute: `sitegate attr set {ticket} {} VALUE --site {}`",
                 unmet.name,
                 self.names.name(*id)
             ),
             CommandRefusal::NoSuchAttribute => format!("`sitegate attr list {ticket}` lists the attributes"),
-            CommandRefusal::StaleToken(_) if matches!(self.command, Command::AttestDead(..)) => {
-                format!("the site has acquired {ticket} again since, so it may be alive")
+            CommandRefusal::StaleToken(_)
+                if matches!(self.command, Command::AttestDead(..) | Command::RevokeWith(..)) =>
+            {
+                format!("{ticket} has been acquired again since, so its holder may be alive")
             }
             CommandRefusal::StaleToken(_) => {
                 format!("the lease with that token has ended, so stop acting as the holder of {ticket}")
@@ -265,7 +274,9 @@ impl RefusedCommand<'_> {
     const fn only_if(&self) -> OnlyIf {
         match self.command {
             Command::Attribute(_, _, change) => change.only_if,
-            Command::AttestDead(_, _, token) => OnlyIf { token: *token, ..OnlyIf::NONE },
+            Command::AttestDead(_, _, token) | Command::RevokeWith(_, Revocation { token, .. }) => {
+                OnlyIf { token: *token, ..OnlyIf::NONE }
+            }
             _ => OnlyIf::NONE,
         }
     }

@@ -108,7 +108,7 @@ pub(super) fn ticket_status(name: &TicketName, ticket: &Ticket, context: &Contex
     }
 }
 
-const fn proof(ownership: &Ownership) -> Option<sitegate_api::FreeReason> {
+pub(super) const fn proof(ownership: &Ownership) -> Option<sitegate_api::FreeReason> {
     match ownership {
         Ownership::Held(_) => None,
         Ownership::Free { proof, .. } => Some(match proof {

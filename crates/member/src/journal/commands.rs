@@ -41,6 +41,11 @@ fn parts(command: &Command, names: &Names) -> (&'static str, Option<String>, Opt
             ("revoke", ticket(t), member(site), format!("revoke {t} at {}", names.name(*site)))
         }
         Command::Revoke(t) => ("revoke", ticket(t), None, format!("revoke {t}")),
+        Command::RevokeWith(t, revocation) => {
+            let token = revocation.token.map(|token| format!(" (token {token})")).unwrap_or_default();
+            let how = if revocation.skips_stop { " without its stop hook" } else { "" };
+            ("revoke", ticket(t), None, format!("revoke {t}{token}{how}"))
+        }
         Command::Forget(t) => ("revoke", ticket(t), None, format!("revoke and forget {t}")),
         Command::Move(t, site) => {
             ("move", ticket(t), member(site), format!("move {t} to {}", names.name(*site)))

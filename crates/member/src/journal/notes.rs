@@ -132,7 +132,7 @@ fn intent_detail(intent: &Intent, names: &Names) -> IntentDetail {
         wanted: Some(wanted),
         preferred: preferred.map(|site| names.name(site)),
         paused: intent.paused,
-        vacate: intent.vacate,
+        vacate: intent.vacated(),
         attested: intent.attested,
         by: intent.author.who.clone(),
         via: intent.author.via.map(|via| names.name(via)),
@@ -279,7 +279,10 @@ fn intent(ticket: &TicketName, intent: &Intent, names: &Names) -> String {
     if intent.paused {
         text.push_str("; paused");
     }
-    if let Some(token) = intent.vacate {
+    if intent.skips_stop() {
+        text.push_str("; to be fenced without its stop hook");
+    }
+    if let Some(token) = intent.vacated() {
         text.push_str(&format!("; to be released up to token {token}"));
     }
     if let Some(token) = intent.attested {

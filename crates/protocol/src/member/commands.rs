@@ -21,7 +21,7 @@ use super::leases::related;
 use super::leases::ticket::{Locals, State};
 use super::membership::identity::{self, Readmission};
 use crate::author::Author;
-use crate::command::{Caller, Command, CommandId, CommandRefusal, Done, Reply};
+use crate::command::{Caller, Command, CommandId, CommandRefusal, Done, Reply, Revocation};
 use crate::ids::{Epoch, MemberId, Nonce, TicketName, Token};
 use crate::key::Key;
 use crate::membership::Membership;
@@ -69,6 +69,10 @@ impl Commands {
         command: Command,
         caller: Caller,
     ) -> Result<(), CommandRefusal> {
+        let (command, revocation) = match command {
+            Command::RevokeWith(ticket, revocation) => (Command::Revoke(ticket), revocation),
+            other => (other, Revocation::default()),
+        };
         let readmission = self.check(cx, now, &command)?;
         let request = cx.request_id();
         let vouched = vouched_tenures(cx, &command);
@@ -99,6 +103,7 @@ impl Commands {
             | Command::GrantUnasked(ticket, _)
             | Command::RevokeAt(ticket, _)
             | Command::Revoke(ticket)
+            | Command::RevokeWith(ticket, _)
             | Command::Pause(ticket)
             | Command::Resume(ticket)
             | Command::Inspect(ticket) => Stage::Writing(BTreeSet::from([Key::Intent(ticket.clone())])),
@@ -110,6 +115,7 @@ impl Commands {
         let pending = Pending {
             replaced,
             command,
+            revocation,
             caller,
             stage,
             seen,
@@ -155,6 +161,7 @@ impl Commands {
             Command::Members(_) | Command::Configure(_) => (None, None),
             Command::Forget(ticket) if cx.has_site_registers(ticket) => return Ok(None),
             Command::Revoke(t)
+            | Command::RevokeWith(t, _)
             | Command::Forget(t)
             | Command::Pause(t)
             | Command::Resume(t)

@@ -26,7 +26,7 @@ pub(crate) struct Wishes {
     /// When a command about a ticket last ended.
     ended: BTreeMap<TicketName, Time>,
     /// Tenures that were reported as held, until the next command about their ticket.
-    pub(super) held: BTreeMap<TicketName, Token>,
+    pub(crate) held: BTreeMap<TicketName, Token>,
     /// Sites that were reported to have given a manual ticket up, until the next command about it.
     pub(super) given_up: BTreeMap<TicketName, MemberId>,
 }

@@ -1,7 +1,8 @@
 //! What administrators do: member lists, timers and plans, commands that time out, `init` everywhere, `forget`.
 
 use sitegate_protocol::{
-    ATTRIBUTE_REGISTERS_MAX, Change, CommandRefusal, Date, Done, Duty, Register, Span, TicketName,
+    ATTRIBUTE_REGISTERS_MAX, Change, CommandRefusal, Date, Done, Duty, FreeReason, Ownership, Register,
+    Revocation, Span, TicketName, Token,
 };
 
 use super::*;
@@ -104,6 +105,46 @@ fn a_grant_does_not_report_the_lease_that_a_revoke_is_ending() {
     s.run(15 * SECOND);
     let new = s.token(PARIS).filter(|new| Some(*new) > old).expect("paris holds it again");
     assert_eq!(s.answer(grant), Some(&Reply::Done(Done::Held(id_of(PARIS), new))));
+}
+
+fn revoke_with(token: Option<Token>, skips_stop: bool) -> Command {
+    Command::RevokeWith(db(), Revocation { token, skips_stop })
+}
+
+#[test]
+fn a_revoke_for_one_token_spares_a_later_tenure() {
+    let mut s = Stage::held();
+    let old = s.token(PARIS);
+    s.finish(LYON, revoke_with(old, false));
+    s.grant();
+    let new = s.token(PARIS).expect("paris holds it again");
+    for (token, refusal) in
+        [(old, CommandRefusal::StaleToken(new)), (Some(Token(new.0 + 1)), CommandRefusal::UnknownToken)]
+    {
+        let late = s.ask(LYON, revoke_with(token, true));
+        s.run(3 * SECOND);
+        assert_eq!((s.answer(late), s.runs_at(PARIS)), (Some(&Reply::Refused(refusal)), true));
+    }
+}
+
+#[test]
+fn a_revoke_without_a_stop_waits_for_no_stop_hook() {
+    for is_stopping in [false, true] {
+        let mut s = Stage::held();
+        s.world.plan.faults.stop_max = 100_000 * SECOND;
+        if is_stopping {
+            s.ask(LYON, Command::Move(db(), id_of(LYON)));
+            s.wait_for(SECOND, "paris stops it", |s| s.state(PARIS) == "stopping");
+        }
+        let revoke = s.ask(LYON, revoke_with(None, true));
+        s.run(5 * SECOND);
+        let is_fenced = |it: &Ownership| matches!(it, Ownership::Free { proof: FreeReason::Receipt, .. });
+        assert!(matches!(s.answer(revoke), Some(Reply::Done(Done::Free(it))) if is_fenced(it)));
+        s.grant();
+        s.ask(LYON, Command::Revoke(db()));
+        s.run(5 * SECOND);
+        assert_eq!(s.state(PARIS), "stopping", "the next revoke runs the hook again");
+    }
 }
 
 #[test]

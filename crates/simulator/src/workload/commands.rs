@@ -2,7 +2,7 @@
 
 use sitegate_protocol::{
     Caller, Change, Command, CommandId, CommandRefusal, Date, Done, Event, Key, MemberId, OnlyIf, Ownership,
-    Register, Reply, Role, StandbyMode, TicketName, Value, Wanted,
+    Register, Reply, Revocation, Role, StandbyMode, TicketName, Value, Wanted,
 };
 
 use crate::clock::{MS, SECOND};
@@ -62,7 +62,7 @@ impl World {
             Command::Grant(ticket, _) | Command::GrantUnasked(ticket, _) => Command::Revoke(ticket),
             Command::Move(ticket, _) if self.rng.percent(50) => Command::Revoke(ticket),
             Command::Move(ticket, _) => Command::Move(ticket, *self.rng.pick(&sites)),
-            Command::Revoke(ticket) | Command::Forget(ticket) => {
+            Command::Revoke(ticket) | Command::RevokeWith(ticket, _) | Command::Forget(ticket) => {
                 Command::Grant(ticket, *self.rng.pick(&sites))
             }
             Command::RevokeAt(ticket, site) => Command::Grant(ticket, site),
@@ -143,7 +143,11 @@ impl World {
         let site = *self.rng.pick(&sites);
         match self.rng.range(0, 100) {
             0..40 => Command::Grant(ticket, site),
-            40..52 => Command::Revoke(ticket),
+            40..49 => Command::Revoke(ticket),
+            49..52 => {
+                let token = self.checks.wishes.held.get(&ticket).copied();
+                Command::RevokeWith(ticket, Revocation { token, skips_stop: true })
+            }
             52..55 => Command::Forget(ticket),
             55..70 => Command::Move(ticket, site),
             70..74 => Command::Pause(ticket),
@@ -171,6 +175,7 @@ impl World {
             Command::Move(ticket, site) if self.plan.settings.is_manual(ticket) => {
                 Command::Grant(ticket.clone(), *site)
             }
+            Command::RevokeWith(ticket, _) => Command::Revoke(ticket.clone()),
             _ => command.clone(),
         };
         self.checks.wishes.given(&wish, self.time);

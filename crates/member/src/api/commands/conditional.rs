@@ -17,7 +17,7 @@ const CONNECTED_WITHIN: Duration = Duration::from_secs(5);
 /// Refuses conditions where they would be ignored or meaningless.
 pub(super) fn check(asked: &CommandRequest) -> Result<(), ApiError> {
     if !matches!(asked.command, Command::SetAttribute | Command::DeleteAttribute) {
-        let error = "`token` and `if_version` are only for `set-attribute` and `delete-attribute`";
+        let error = "this command takes neither `token` nor `if_version`";
         return Err(ApiError::bad_request(error, "leave them out"));
     }
     if !asked.tickets.is_empty() {

@@ -10,6 +10,7 @@ use sitegate_protocol::{Change, Command, Done, MemberId, StandbyMode, TicketName
 
 use crate::api::explain;
 use crate::api::state::{Api, Observed};
+use crate::api::ticket::proof;
 use crate::state::settings::Names;
 use crate::state::snapshot::{Ticket, Tickets};
 
@@ -45,7 +46,7 @@ pub(super) fn waits_for(api: &Api, command: &Command, recorded: bool, observed: 
         |ticket| leaving.map(|site| format!("waiting for {} to stop and fence {ticket}", names.name(site)));
     let obstacle = majority.or_else(|| match command {
         Command::Move(ticket, site) if leaving.is_some_and(|holder| holder != *site) => stops(ticket),
-        Command::Revoke(ticket) if leaving.is_some() => stops(ticket),
+        Command::Revoke(ticket) | Command::RevokeWith(ticket, _) if leaving.is_some() => stops(ticket),
         Command::Move(ticket, site) if !recorded => {
             Some(format!("asking {} whether it can take {ticket}", names.name(*site)))
         }
@@ -61,6 +62,7 @@ pub(super) fn waits_for(api: &Api, command: &Command, recorded: bool, observed: 
         Command::Grant(ticket, _)
         | Command::Move(ticket, _)
         | Command::Revoke(ticket)
+        | Command::RevokeWith(ticket, _)
         | Command::Forget(ticket)
         | Command::Pause(ticket)
         | Command::Resume(ticket)
@@ -101,7 +103,7 @@ pub(super) fn out_of_time(command: &Command, recorded: bool, what: &str) -> Prog
     let noun = match command {
         Command::Grant(..) | Command::GrantUnasked(..) => "grant",
         Command::Move(..) => "move",
-        Command::Revoke(_) | Command::RevokeAt(..) => "revoke",
+        Command::Revoke(_) | Command::RevokeWith(..) | Command::RevokeAt(..) => "revoke",
         _ => "request",
     };
     let outlook = if recorded {
@@ -141,7 +143,7 @@ pub(super) fn many(
         ),
         (Command::RevokeAt(_, site), _) => format!("{} has given up {tickets}", names.name(*site)),
         (Command::Forget(_), _) => format!("{tickets} {are} forgotten"),
-        (Command::Revoke(_), _) => format!("{tickets} {are} revoked and stopped"),
+        (Command::Revoke(_) | Command::RevokeWith(..), _) => format!("{tickets} {are} revoked and stopped"),
         (Command::Pause(_), _) => format!("{tickets} {are} paused"),
         (Command::Resume(_), _) => format!("{tickets} {are} resumed"),
         (Command::Attribute(_, site, Change { name, value, .. }), _) => {
@@ -154,7 +156,14 @@ pub(super) fn many(
         _ => format!("the command is done for {tickets}"),
     };
     if refused == 0 {
-        return Progress::Done { text: holds, holder, token: None, formation: None, version: None };
+        return Progress::Done {
+            text: holds,
+            holder,
+            token: None,
+            formation: None,
+            version: None,
+            proof: None,
+        };
     }
     let all = done + refused;
     let text = match done {
@@ -218,7 +227,11 @@ pub(super) fn done(
         }
     };
     let version = if let Done::Written(version) = done { Some(*version) } else { None };
-    Progress::Done { text, holder, token, formation: None, version }
+    let proof = match (command, done) {
+        (Command::Revoke(_) | Command::RevokeWith(..), Done::Free(ownership)) => proof(ownership),
+        _ => None,
+    };
+    Progress::Done { text, holder, token, formation: None, version, proof }
 }
 
 fn desired_state(command: &Command, request: u64, tickets: Option<&Tickets>, names: &Names) -> String {
@@ -255,6 +268,7 @@ fn desired_state(command: &Command, request: u64, tickets: Option<&Tickets>, nam
         | Command::GrantUnasked(..)
         | Command::RevokeAt(..)
         | Command::Revoke(_)
+        | Command::RevokeWith(..)
         | Command::Forget(_)
         | Command::Move(..)
         | Command::Readmit(_)

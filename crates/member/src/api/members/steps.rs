@@ -95,7 +95,9 @@ impl Series {
             return Ok(());
         }
         let text = format!("only {} may hold {stranded}", self.api.shared.names.name(leaving));
-        Err(Stop::refused(RefusalCode::LastSite, text, "change `never` with `sitegate config apply` first"))
+        let hint =
+            "first change `never` or `only` with `sitegate config apply`, or run `sitegate ticket remove`";
+        Err(Stop::refused(RefusalCode::LastSite, text, hint))
     }
 
     /// A member that has removed itself cannot carry out further steps.
@@ -269,7 +271,14 @@ impl Series {
         let text = format!("{prefix}{result}; {}", tolerance(voters.len(), down));
         let survives = survives(voters.len()).saturating_sub(down.len());
         let outcome = Outcome { survives, voters, config_version: self.api.config_version() };
-        Progress::Done { text, holder: None, token: None, formation: Some(Box::new(outcome)), version: None }
+        Progress::Done {
+            text,
+            holder: None,
+            token: None,
+            formation: Some(Box::new(outcome)),
+            version: None,
+            proof: None,
+        }
     }
 }
 

@@ -1,10 +1,12 @@
 //! The intent that each command asks for, or why the command is refused.
 
+use core::cmp::Ordering;
+
 use sitegate_mutant::planted;
 
 use super::pending::Pending;
 use crate::attributes::Occasion;
-use crate::command::{Command, CommandRefusal};
+use crate::command::{Command, CommandRefusal, Revocation};
 use crate::ids::{MemberId, TicketName};
 use crate::member::conditions;
 use crate::member::context::Context;
@@ -55,10 +57,17 @@ pub(super) fn next_intent(
                 _ => Ok(given),
             }
         }
-        Command::Revoke(_) => Ok(Intent { wanted: Wanted::Revoked, ..current.clone() }),
+        Command::Revoke(_) | Command::RevokeWith(..) => {
+            let Revocation { token, skips_stop } = pending.revocation;
+            match token.filter(|_| !planted!(RevokesLaterToken)).map(|token| token.cmp(&ownership.token())) {
+                Some(Ordering::Less) => Err(CommandRefusal::StaleToken(ownership.token())),
+                Some(Ordering::Greater) => Err(CommandRefusal::UnknownToken),
+                Some(Ordering::Equal) | None => Ok(current.revoked(skips_stop)),
+            }
+        }
         Command::Forget(_) => {
             let paused = current.paused && planted!(ForgetOnlyRevokes);
-            Ok(Intent { wanted: Wanted::Revoked, paused, ..current.clone() })
+            Ok(Intent { paused, ..current.revoked(false) })
         }
         Command::Move(ticket, site) => {
             if current.paused {

@@ -5,7 +5,7 @@ use alloc::sync::Arc;
 
 use sitegate_types::{Boot, Now, Span};
 
-use crate::command::{Caller, Command, CommandRefusal, Reply};
+use crate::command::{Caller, Command, CommandRefusal, Reply, Revocation};
 use crate::ids::{TicketName, Token};
 use crate::key::Key;
 use crate::member::membership::identity::Readmission;
@@ -17,7 +17,9 @@ use crate::value::Intent;
 /// A command that is under way.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Pending {
+    /// A revoke is always [`Command::Revoke`] here, and has its terms in `revocation`.
     pub(super) command: Command,
+    pub(super) revocation: Revocation,
     pub(super) caller: Caller,
     pub(super) stage: Stage,
     /// What a majority knew of the ownership when the wish was written.

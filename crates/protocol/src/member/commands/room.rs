@@ -21,6 +21,7 @@ pub(crate) fn check(cx: &Context, command: &Command) -> Result<(), CommandRefusa
         Command::Grant(ticket, _)
         | Command::Move(ticket, _)
         | Command::Revoke(ticket)
+        | Command::RevokeWith(ticket, _)
         | Command::Forget(ticket)
         | Command::Pause(ticket)
         | Command::Resume(ticket)

@@ -99,6 +99,9 @@ impl Site<'_> {
                 if stage == Stage::Draining {
                     return self.stop_after_followers(ticket, tenure, why);
                 }
+                if stage == Stage::Stopping && self.skips_stop(ticket) && !planted!(StopAwaited) {
+                    return self.fence_leaving(ticket, tenure, why);
+                }
                 State::Leaving(tenure, why, stage)
             }
             State::Fencing { .. } => state,
@@ -168,8 +171,15 @@ impl Site<'_> {
         if !self.related.followers_stopped && !planted!(StoppedBeforeFollowers) {
             return State::Leaving(tenure, why, Stage::Draining);
         }
+        if self.skips_stop(ticket) {
+            return self.fence_leaving(ticket, tenure, why);
+        }
         self.cx.order(Order::Stop(ticket.clone(), tenure.terms.token), None);
         State::Leaving(tenure, why, Stage::Stopping)
+    }
+
+    fn skips_stop(&self, ticket: &TicketName) -> bool {
+        self.cx.intent(ticket).is_some_and(Intent::skips_stop)
     }
 
     /// The tenure is over for good: whatever arrives later revives nothing.

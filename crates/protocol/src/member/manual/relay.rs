@@ -93,6 +93,7 @@ impl Relay {
             | Command::RevokeAt(ticket, site)
             | Command::Move(ticket, site) => (ticket, Some(*site)),
             Command::Revoke(ticket)
+            | Command::RevokeWith(ticket, _)
             | Command::Pause(ticket)
             | Command::Resume(ticket)
             | Command::Inspect(ticket)
