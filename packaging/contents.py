@@ -96,8 +96,15 @@ def add_site(release: Release, programs: Path, tree: Path) -> None:
     run("sh", ROOT / "conf/template-units.sh", tree / UNITS)
     install(tree / UNITS / "pacemaker.service.d", "conf/pacemaker/sitegate.conf")
     add_agent(release, tree, "sitegate", "conf/pacemaker/site")
+    add_alias(release, programs, tree, "fence_sitegate")
     install(tree / "usr/share/sitegate/postgresql", "conf/postgresql/*")
     man.install(release, tree, man.of_reference("fenced.toml"))
+
+
+def add_alias(release: Release, programs: Path, tree: Path, name: str) -> None:
+    """Another program that `sitegate` is when it is called so."""
+    (tree / "usr/sbin" / name).symlink_to("sitegate")
+    man.install(release, tree, man.of_program(programs / "sitegate", name))
 
 
 def add_agent(release: Release, tree: Path, provider: str, file: str) -> None:
@@ -108,8 +115,7 @@ def add_agent(release: Release, tree: Path, provider: str, file: str) -> None:
 def stage_booth(release: Release, programs: Path, tree: Path) -> None:
     (tree / "usr/sbin").mkdir(parents=True)
     for name in BOOTH_NAMES:
-        (tree / "usr/sbin" / name).symlink_to("sitegate")
-        man.install(release, tree, man.of_program(programs / "sitegate", name))
+        add_alias(release, programs, tree, name)
     man.install(release, tree, man.of_reference("booth.toml"))
     add_agent(release, tree, "pacemaker", "conf/booth/booth-site")
     add_agent(release, tree, "booth", "conf/booth/geostore")

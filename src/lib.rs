@@ -7,6 +7,7 @@ mod as_booth;
 mod bundle;
 pub mod cli;
 mod drafts;
+mod fence_agent;
 mod join;
 mod keys;
 pub mod pki;
@@ -20,10 +21,13 @@ mod systemctl;
 mod terminal;
 mod workload;
 
-/// Runs the program: as `sitegate`, or as the one of booth's that it is called. `version` is for `--version`.
+/// Runs the program: as `sitegate`, or as the fence agent or the one of booth's that it is called. `version` is for `--version`.
 #[must_use]
 pub fn main(version: &'static str) -> ExitCode {
     let arguments: Vec<_> = std::env::args_os().collect();
+    if arguments.first().is_some_and(|name| fence_agent::is_called(name.as_ref())) {
+        return fence_agent::main(version, arguments);
+    }
     let program = arguments.first().and_then(|name| as_booth::Program::called(name.as_ref()));
     program.map_or_else(|| cli::main(version), |program| program.run(arguments))
 }

@@ -6,6 +6,7 @@ mod config;
 mod dashboard;
 mod dependencies;
 mod drill;
+mod fence_agent;
 mod guided;
 mod history;
 mod members;

@@ -41,7 +41,9 @@ pub use local::{
     Notify, SocketGroup, Target, TlsFiles, Url, Webhook, attribute_socket,
 };
 pub use member::{MEMBERS_MAX, MEMBERS_MIN, Member, Role};
-pub use names::{FormationName, MemberName, NAME_LENGTH_MAX, PersonName, parse_attribute, parse_ticket};
+pub use names::{
+    FormationName, MemberName, NAME_LENGTH_MAX, PersonName, node_ticket, parse_attribute, parse_ticket,
+};
 pub use sitegate_host::log::{Log, LogFormat};
 pub use terms::{GrantedTwice, Takeover, Terms, WithoutQuorum};
 

@@ -129,6 +129,12 @@ impl<'de> Deserialize<'de> for WrittenTicket {
     }
 }
 
+/// The name of the ticket under which `site` is a node of a cluster (docs/clusters.md).
+#[must_use]
+pub fn node_ticket(site: &str) -> String {
+    format!("node/{site}")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,0 +1,157 @@
+//! The nodes that the agent can fence, and which of them its caller means.
+
+use std::collections::BTreeMap;
+use std::process::Command;
+use std::time::Duration;
+
+use sitegate_api::{Client, Role, StatusQuery, TicketStatus, Wanted};
+use sitegate_config::{Address, node_ticket};
+use sitegate_host::text::one_line;
+
+use super::args::Args;
+use crate::api::client::client_of;
+use crate::api::place::PlaceArgs;
+use crate::terminal::exit::Exit;
+use crate::terminal::failure::Failure;
+
+/// A site that has a node ticket.
+pub(super) struct Node {
+    pub(super) id: u8,
+    pub(super) name: String,
+    pub(super) ticket: String,
+    /// The hosts of its addresses.
+    hosts: Vec<String>,
+    /// Its `expire` and `acquire-after`.
+    pub(super) lease: Duration,
+}
+
+pub(super) struct Nodes {
+    pub(super) client: Client,
+    /// The member that the agent talks to.
+    pub(super) me: String,
+    pub(super) my_id: u8,
+    /// By member id.
+    pub(super) all: Vec<Node>,
+}
+
+impl Nodes {
+    pub(super) async fn ask(args: &Args) -> Result<Self, Failure> {
+        let client = client_of(
+            args.socket.clone().map_or_else(PlaceArgs::default, PlaceArgs::at_socket).resolve_here()?,
+        );
+        let mut status = client.status_all_pages(&StatusQuery::matching(&[node_ticket("*")])).await?;
+        status.members.sort_by_key(|member| member.id);
+        let all = status.members.iter().filter(|member| member.role == Role::Site).filter_map(|site| {
+            let ticket = node_ticket(&site.name);
+            let terms = status.tickets.iter().find(|it| it.ticket == ticket && it.listed)?;
+            let addresses = site.addresses.iter().filter_map(|text| text.parse::<Address>().ok());
+            Some(Node {
+                id: site.id,
+                name: site.name.clone(),
+                ticket,
+                hosts: addresses.map(|address| address.host.to_string()).collect(),
+                lease: Duration::from_millis(terms.expire_ms + terms.acquire_after_ms),
+            })
+        });
+        let all: Vec<Node> = all.collect();
+        if all.is_empty() {
+            return Err(refusal("the formation has no node tickets".into(), "see docs/clusters.md"));
+        }
+        let my_id = status.members.iter().find(|it| it.name == status.member).map_or(0, |me| me.id);
+        Ok(Self { client, me: status.member, my_id, all })
+    }
+
+    /// What a quorum knows of `ticket`.
+    pub(super) async fn read(&self, ticket: &str) -> Result<TicketStatus, Failure> {
+        let query = StatusQuery { consistent: Some(ticket.to_owned()), ..StatusQuery::default() };
+        let found = self.client.status(&query).await.map_err(|error| passing(&error))?.tickets.pop();
+        found.ok_or_else(|| passing(&format!("the member's reply lacks {ticket}")))
+    }
+
+    /// This node's own ticket, unless the node is fenced, or about to be.
+    pub(super) async fn own_lease(&self) -> Result<TicketStatus, Failure> {
+        let (me, name) = (&self.me, node_ticket(&self.me));
+        if self.all.iter().any(|node| node.name == *me) {
+            let own = self.read(&name).await?;
+            if own.wanted == Wanted::Managed && own.holder.as_ref() == Some(me) {
+                return Ok(own);
+            }
+        }
+        let text = format!("{name} is revoked or not held, so {me} fences nobody");
+        Err(refusal(text, &format!("see `sitegate explain {name}`")))
+    }
+
+    /// The node that `args` name. A guess could fence the wrong one, and report success.
+    pub(super) fn target(&self, args: &Args) -> Result<&Node, Failure> {
+        let names = match (&args.plug, args.node) {
+            (Some(plug), _) => vec![plug.clone()],
+            (None, Some(id)) => names_in_corosync(id)?,
+            (None, None) => return Err(refusal("no node is named".into(), "give `plug`")),
+        };
+        let is_named = |node: &&Node| names.contains(&node.name);
+        let has_address = |node: &&Node| node.hosts.iter().any(|host| names.contains(host));
+        let mut found: Vec<&Node> = self.all.iter().filter(is_named).collect();
+        if found.is_empty() {
+            found.extend(self.all.iter().filter(has_address));
+        }
+        if let [node] = found[..] {
+            return Ok(node);
+        }
+        let known: Vec<&str> = self.all.iter().map(|node| node.name.as_str()).collect();
+        Err(refusal(
+            format!(
+                "`{}` names none of the nodes {}, or several",
+                one_line(&names.join("`, `")),
+                known.join(", ")
+            ),
+            "name the sites like the nodes, or map them with `pcmk_host_map`, or with `plug=` in dlm.conf",
+        ))
+    }
+}
+
+/// A failure that another attempt would meet again.
+pub(super) fn refusal(text: String, hint: &str) -> Failure {
+    Failure::new(Exit::Refused, text).hint(hint)
+}
+
+/// A failure that may pass.
+pub(super) fn passing(why: &impl ToString) -> Failure {
+    Failure::new(Exit::Unreachable, why.to_string())
+}
+
+/// The name and the addresses of corosync's node `id`.
+fn names_in_corosync(id: u32) -> Result<Vec<String>, Failure> {
+    // Callers have systemd's PATH, or none.
+    let listed = Command::new("/usr/sbin/corosync-cmapctl").arg("nodelist.node").output();
+    let listed = listed.map_err(|error| Failure::machine("run corosync-cmapctl", &error))?;
+    let names = names_in(&String::from_utf8_lossy(&listed.stdout), id);
+    if names.is_empty() {
+        return Err(refusal(format!("corosync lists no node {id}"), "see `corosync-cmapctl nodelist`"));
+    }
+    Ok(names)
+}
+
+/// `listed` has lines such as `nodelist.node.0.name (str) = a`.
+fn names_in(listed: &str, id: u32) -> Vec<String> {
+    let entries = listed.lines().filter_map(|line| {
+        let (key, value) = line.strip_prefix("nodelist.node.")?.split_once(" = ")?;
+        Some((key.split(' ').next()?.split_once('.')?, value))
+    });
+    let entries: BTreeMap<(&str, &str), &str> = entries.collect();
+    let is_meant = |index| entries.get(&(index, "nodeid")).is_some_and(|value| value.parse() == Ok(id));
+    let names = entries
+        .iter()
+        .filter(|((index, key), _)| is_meant(*index) && (*key == "name" || key.ends_with("_addr")));
+    names.map(|(_, value)| (*value).to_owned()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_node_id_is_not_taken_for_a_position_in_the_list() {
+        let listed = "nodelist.node.0.name (str) = a\nnodelist.node.0.nodeid (u32) = 2\nnodelist.node.0.ring0_addr (str) = 192.0.2.1\n\
+                      nodelist.node.1.name (str) = b\nnodelist.node.1.nodeid (u32) = 1\n";
+        assert_eq!(super::names_in(listed, 2), ["a", "192.0.2.1"]);
+        assert!(super::names_in(listed, 3).is_empty());
+    }
+}

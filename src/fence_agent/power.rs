@@ -1,0 +1,137 @@
+//! `off`, `on` and `status` in terms of a node's ticket.
+
+use std::time::Duration;
+
+use sitegate_api::{Command, CommandRequest, FreeReason, Progress, RefusalCode, Wanted};
+use sitegate_host::diagnostic::Period;
+use sitegate_host::errln;
+use tokio::time::{sleep, timeout};
+
+use super::args::Args;
+use super::condemn::condemn;
+use super::nodes::{Node, Nodes, passing, refusal};
+use crate::terminal::exit::Exit;
+use crate::terminal::failure::Failure;
+
+const TRY_AGAIN_AFTER: Duration = Duration::from_millis(500);
+const GRANT_WITHIN: Duration = Duration::from_secs(10);
+/// On top of two leases: one to overrule a dead winner, and the victim's.
+const MARGIN: Duration = Duration::from_secs(30);
+
+/// A node that has never held its ticket may run all the same, if somebody has started it by hand.
+fn is_proof(proof: Option<&FreeReason>) -> bool {
+    matches!(proof, Some(FreeReason::Receipt | FreeReason::Waited | FreeReason::Attested))
+}
+
+fn unproven(node: &Node) -> Failure {
+    let Node { name, ticket, .. } = node;
+    let hint =
+        format!("make sure that {name} is off or restarted, and run `sitegate grant {ticket} --site {name}`");
+    refusal(format!("{name} has not run under {ticket}, so nothing proves that it has stopped"), &hint)
+}
+
+pub(super) async fn is_off(nodes: &Nodes, node: &Node) -> Result<bool, Failure> {
+    let ticket = nodes.read(&node.ticket).await?;
+    Ok(ticket.wanted == Wanted::Revoked && is_proof(ticket.proof.as_ref()))
+}
+
+/// Ends the tenure that `node` has now, and says how it has ended.
+pub(super) async fn off(nodes: &Nodes, node: &Node, args: &Args) -> Result<String, Failure> {
+    let limit = args.timeout.map_or(2 * node.lease + MARGIN, Period::get) + args.delay;
+    let (mut token, mut obstacle) = (None, "the fence is under way".to_owned());
+    let attempts = async {
+        loop {
+            match attempt(nodes, node, args.delay, &mut token).await {
+                Err(failure) if failure.exit == Exit::Unreachable => {
+                    if failure.text() != obstacle {
+                        errln!("{}; retrying", failure.text());
+                        failure.text().clone_into(&mut obstacle);
+                    }
+                    sleep(TRY_AGAIN_AFTER).await;
+                }
+                result => return result,
+            }
+        }
+    };
+    let result = timeout(limit, attempts).await;
+    result.unwrap_or_else(|_elapsed| {
+        Err(Failure::timed_out(limit, &obstacle).hint(format!("see `sitegate explain {}`", node.ticket)))
+    })
+}
+
+/// `known` is the token that the first attempt has found.
+async fn attempt(
+    nodes: &Nodes,
+    node: &Node,
+    delay: Duration,
+    known: &mut Option<u64>,
+) -> Result<String, Failure> {
+    let token = if let Some(token) = *known {
+        token
+    } else {
+        let token = *known.insert(nodes.read(&node.ticket).await?.token);
+        sleep(delay).await;
+        token
+    };
+    if token == 0 {
+        return Err(unproven(node));
+    }
+    if node.name != nodes.me {
+        condemn(nodes, node, token).await?;
+    }
+    let revoke =
+        CommandRequest { token: Some(token), no_stop: true, ..request(nodes, node, Command::Revoke) };
+    match follow(nodes, &revoke, |_| false).await? {
+        Progress::Done { proof: Some(proof), .. } if is_proof(Some(&proof)) => {
+            Ok(format!("is off (token {token}, proof: {proof})"))
+        }
+        Progress::Done { .. } => Err(unproven(node)),
+        // A site acquires its ticket again only after its receipt.
+        Progress::Refused { code: RefusalCode::StaleToken, .. } => {
+            Ok(format!("has fenced itself (token {token}), and has started again since"))
+        }
+        Progress::Refused { code: RefusalCode::Manual, text, hint } => Err(refusal(text, &hint)),
+        other => Err(passing(&text_of(other))),
+    }
+}
+
+/// A grant that waits would wait for the node to boot.
+pub(super) async fn on(nodes: &Nodes, node: &Node) -> Result<(), Failure> {
+    let grant = CommandRequest { site: Some(node.name.clone()), ..request(nodes, node, Command::Grant) };
+    let answer = timeout(GRANT_WITHIN, follow(nodes, &grant, |line| *line == Progress::Recorded)).await;
+    match answer
+        .map_err(|_elapsed| Failure::timed_out(GRANT_WITHIN, "no quorum has recorded the grant"))??
+    {
+        Progress::Recorded | Progress::Done { .. } => Ok(()),
+        other => Err(refusal(text_of(other), &format!("see `sitegate explain {}`", node.ticket))),
+    }
+}
+
+fn request(nodes: &Nodes, node: &Node, command: Command) -> CommandRequest {
+    let reason = format!("fence_sitegate at {}", nodes.me);
+    CommandRequest { ticket: Some(node.ticket.clone()), reason: Some(reason), ..CommandRequest::new(command) }
+}
+
+/// The last line of the answer, or the first that `is_enough`.
+async fn follow(
+    nodes: &Nodes,
+    request: &CommandRequest,
+    is_enough: fn(&Progress) -> bool,
+) -> Result<Progress, Failure> {
+    let mut lines = nodes.client.command(request).await.map_err(|error| passing(&error))?;
+    while let Some(line) = lines.next().await.map_err(|error| passing(&error))? {
+        if is_enough(&line)
+            || matches!(line, Progress::Done { .. } | Progress::Refused { .. } | Progress::Timeout { .. })
+        {
+            return Ok(line);
+        }
+    }
+    Err(passing(&"the member closed the connection"))
+}
+
+fn text_of(last: Progress) -> String {
+    match last {
+        Progress::Refused { text, .. } | Progress::Timeout { text } => text,
+        _ => "the member's answer is not understood".to_owned(),
+    }
+}
