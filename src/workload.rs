@@ -12,6 +12,7 @@ use sitegate_host::diagnostic::{ConfigError, Period};
 mod command;
 mod kind;
 pub(crate) mod kubernetes;
+pub(crate) mod node;
 mod pacemaker;
 mod postgres;
 mod unit;

@@ -28,6 +28,7 @@ use crate::workload::Pace;
 mod args;
 mod draft;
 mod interview;
+mod node_tickets;
 
 pub(crate) use args::CreateArgs;
 use draft::Draft;
@@ -146,7 +147,7 @@ fn missing_files(
     for (member, role) in draft.members() {
         let host = directory.host(&member.name)?;
         files.push((host.join(MEMBER_FILE), draft.member_toml(member, role)));
-        files.extend((role == Role::Site).then(|| (host.join(FENCED_FILE), draft.fenced_toml())));
+        files.extend((role == Role::Site).then(|| (host.join(FENCED_FILE), draft.fenced_toml(Some(member)))));
         let on_nodes = draft.node_files(member).into_iter().filter(|_| role == Role::Site);
         files.extend(on_nodes.map(|(name, text)| (host.join(NODES_DIRECTORY).join(name), text)));
     }
@@ -155,6 +156,9 @@ fn missing_files(
 
 /// `args` with the answers for what they lack.
 fn completed(mut args: CreateArgs) -> Result<CreateArgs, Failure> {
+    if let Some(unit) = args.node_tickets.clone() {
+        return node_tickets::completed(args, &unit);
+    }
     if is_interactive() {
         Interview { from: io::stdin().lock(), to: io::stderr() }.complete(&mut args)?;
     }
@@ -232,6 +236,9 @@ fn only_missing(files: Vec<(PathBuf, String)>) -> Result<Vec<(PathBuf, String)>,
 }
 
 fn summary(draft: &Draft<'_>, checked: &Checked) -> String {
+    if draft.has_node_tickets() {
+        return node_tickets::summary(&draft.gates[0].1, checked);
+    }
     let mut text = String::new();
     for (kind, gate) in draft.gates.iter().take(TICKETS_SHOWN_MAX) {
         let ticket = checked.tickets.iter().find(|ticket| ticket.name == gate.ticket);
@@ -264,7 +271,8 @@ fn next_steps(
         if is_done { String::new() } else { bundles_text(bundles) },
         one_line(&directory.pki().join("ca").to_string_lossy())
     );
-    for (kind, gate) in draft.gates.iter().take(TICKETS_SHOWN_MAX).filter(|_| !draft.observes() && !is_done) {
+    let shown = if draft.has_node_tickets() { 1 } else { TICKETS_SHOWN_MAX };
+    for (kind, gate) in draft.gates.iter().take(shown).filter(|_| !draft.observes() && !is_done) {
         text += &format!("  at each site   {}\n", (kind.preparation)(gate));
     }
     if draft.has_nodes() {
@@ -274,6 +282,9 @@ fn next_steps(
         let hosts = if draft.has_nodes() { "arbitrators " } else { "on each host" };
         text += &format!("  {hosts}   sitegate join NAME.bundle\n");
     }
-    let (site, _) = draft.members().next().expect("a formation has a site");
-    text + &format!("  on any host    sitegate grant {} --site {}\n", draft.gates[0].1.ticket, site.name)
+    let grants = if draft.has_node_tickets() { args.sites.len() } else { 1 };
+    for ((_, gate), site) in draft.gates.iter().zip(&args.sites).take(grants) {
+        text += &format!("  on any host    sitegate grant {} --site {}\n", gate.ticket, site.name);
+    }
+    text
 }

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use sitegate_config::{DEPUTY_FILE, FENCED_FILE, Local, MEMBER_FILE, Member, MemberName, Role};
+use sitegate_config::{DEPUTY_FILE, FENCED_FILE, Local, MEMBER_FILE, Member, MemberName, Role, node_ticket};
 use sitegate_host::diagnostic::{Diagnostic, Source};
 use toml_edit::{DocumentMut, Item, TableLike};
 
@@ -70,6 +70,11 @@ fn adapted(
     let mut document = editable(file)?;
     if let Some(site) = document.get_mut("site") {
         *site = toml_edit::value(name.as_str());
+    }
+    if let Some(resources) = document.get_mut("resource").and_then(Item::as_table_like_mut)
+        && let Some(plan) = resources.remove(&node_ticket(model.name.as_str()))
+    {
+        resources.insert(&node_ticket(name.as_str()), plan);
     }
     let resources = document.get_mut("resource").and_then(Item::as_table_like_mut);
     for (ticket, resource) in resources.into_iter().flat_map(TableLike::iter_mut) {

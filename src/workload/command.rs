@@ -16,7 +16,7 @@ pub(super) const KIND: Kind = Kind {
     fence_within: kill_within,
     spans_nodes: false,
     // Nothing restarts the command.
-    failover_after: Period::from_secs(1),
+    failover_after: Some(Period::from_secs(1)),
     terms: String::new,
     hooks,
     level,

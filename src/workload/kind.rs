@@ -4,7 +4,7 @@ use sitegate_backend::config::Config as FenceConfig;
 use sitegate_host::diagnostic::{Period, Rejected};
 
 /// Time for systemd or Pacemaker to restart a service.
-pub(super) const FAILOVER_AFTER: Period = Period::from_secs(30);
+pub(super) const FAILOVER_AFTER: Option<Period> = Some(Period::from_secs(30));
 
 /// How soon a failover has to end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,8 +35,8 @@ pub(crate) struct Kind {
     pub(crate) fence_within: fn(Pace) -> Period,
     /// Whether a site has several nodes. Its lease must then outlast a move of the active one, and it never runs alone.
     pub(crate) spans_nodes: bool,
-    /// How long the service may be down before its site gives the ticket up.
-    pub(crate) failover_after: Period,
+    /// How long the service may be down before its site gives the ticket up; `None` if no other site could take it.
+    pub(crate) failover_after: Option<Period>,
     /// Further keys of `[ticket.TICKET]` in formation.toml, with comments; may be empty.
     pub(crate) terms: fn() -> String,
     /// The keys `start`, `stop` and `status` of `[resource.TICKET]` in fenced.toml, with comments.

@@ -13,7 +13,7 @@ pub(super) const KIND: Kind = Kind {
     fence_within: kill_within,
     spans_nodes: false,
     // Nothing else restarts the server, so this only has to outlast a short stall.
-    failover_after: Period::from_secs(10),
+    failover_after: Some(Period::from_secs(10)),
     terms: || {
         format!(
             "# Only a standby that has every acknowledged commit takes over by itself.\nprerequisites = [{}]\n",

@@ -278,6 +278,26 @@ fn each_ticket_gets_timers_that_cover_its_own_plan() {
 }
 
 #[test]
+fn each_node_gets_a_ticket_and_only_its_own_plan() {
+    let desk = Desk::new();
+    let create = |members: &str| format!("create acme {members} --node-tickets pacemaker");
+    desk.refuses(&create("--site a=a --site b=b"), 2, "add --arbitrator");
+    desk.refuses(&format!("{} --unit nginx", create(MEMBERS)), 2, "no --unit");
+    let (code, said, warnings) = desk.run(create(MEMBERS).split(' '));
+    assert_eq!((code, warnings.as_str()), (Some(0), ""));
+    assert!(said.contains("RESETS ITSELF") && said.contains("grant node/lyon --site lyon"), "{said}");
+    assert!(desk.read("formation.toml").contains("only = \"lyon\""));
+    add_rome(&desk);
+    for site in ["paris", "lyon", "rome"] {
+        let plans = desk.read(&format!("hosts/{site}/fenced.toml"));
+        assert!(
+            plans.contains(&format!("node/{site}")) && plans.matches("[resource").count() == 1,
+            "{plans}"
+        );
+    }
+}
+
+#[test]
 fn two_members_get_manual_tickets() {
     let desk = Desk::new();
     let created = desk.json(

@@ -28,6 +28,7 @@ use sitegate_member::tls::{MemberTls, Standing};
 
 mod checked;
 mod files;
+mod node_tickets;
 mod postgres;
 mod render;
 
@@ -94,6 +95,7 @@ pub fn check_on_host(
         checked.warnings.retain(|warning| !unusable.contains(warning));
         checked.problems.extend(unusable);
         checked.problems.extend(fence.findings(source.file()).errors.iter().map(render::in_one_line));
+        node_tickets::check_corosync(&files.formation, &mut checked);
         workloads(fence, &mut checked);
     }
     checked.warnings.extend(fence.warnings(source.file()));
@@ -146,6 +148,7 @@ impl<'a> Host<'a> {
         if let Some(fence) = self.fence {
             postgres::check(formation, self.local, fence, &mut checked);
         }
+        node_tickets::check(formation, self.fence, &mut checked);
         checked.warnings.extend(self.program_warnings());
         let group = self.local.and_then(|local| local.socket_group.as_ref());
         checked.warnings.extend(group.and_then(|group| group.id().err()).map(|error| error.to_string()));

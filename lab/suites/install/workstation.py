@@ -57,9 +57,10 @@ def day_two(lab: InstallLab) -> None:
     expect_all_ok(lab, names, "2 of 2 tickets running, 4 of 4")
     lab.do("$", "sitegate move web --to rome --wait-started && sitegate config show | cmp - formation.toml")
 
-    lab.do("$", "sitegate pki issue --operator alice && sitegate pki renew pki/operator-alice --days 1")
+    (_, issue), (_, revoke) = OPERATIONS.commands("pki revoke")
+    lab.do("$", f"{issue} && sitegate pki renew pki/operator-alice --days 1")
     lab.do("$", "sitegate status --cert pki/operator-alice/alice.pem")
-    lab.follow(OPERATIONS, "pki revoke")
+    lab.do("$", revoke)
     for name in names:
         lab.do("$", f"sitegate status --member {name} --cert pki/operator-alice/alice.pem", 6)
     lab.do("$", "sitegate pki renew pki/paris pki/tiebreak --ssh", says="tiebreak: reloaded")

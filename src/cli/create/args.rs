@@ -10,6 +10,7 @@ use sitegate_protocol::TicketName;
 
 use crate::cli::gate::{TimingArgs, Workloads};
 use crate::ssh::args::SshArgs;
+use crate::workload::node;
 
 /// `sitegate create`.
 #[derive(Clone, Debug, Args)]
@@ -27,6 +28,9 @@ pub(crate) struct CreateArgs {
     pub(super) tickets: Vec<TicketName>,
     #[command(flatten)]
     pub(super) workloads: Workloads,
+    /// Make each site a node of one cluster, which runs this unit only under its own ticket, for `fence_sitegate`
+    #[arg(long, value_name = "UNIT", value_parser = node::KIND.parse, conflicts_with_all = ["tickets", "observe"])]
+    pub(super) node_tickets: Option<String>,
     #[command(flatten)]
     pub(super) timing: TimingArgs,
     /// Start and stop nothing: only record the failovers that would have happened, under the ticket TICKET.shadow

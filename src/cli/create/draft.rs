@@ -3,14 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use sitegate_check::{Checked, check_sources};
-use sitegate_config::{Address, DEPUTY_FILE, FENCED_FILE, FORMATION_FILE, FormationName, PORT_DEFAULT, Role};
+use sitegate_config::{
+    Address, DEPUTY_FILE, FENCED_FILE, FORMATION_FILE, FormationName, PORT_DEFAULT, Role, node_ticket,
+};
 use sitegate_host::diagnostic::{ConfigError, Period, Source};
 
 use super::args::{CreateArgs, NewMember};
 use crate::cli::gate::tables::{self, MEMBERS_FOR_FAILOVER, RUN_IF_ALONE};
 use crate::cli::gate::{ACQUIRE_AFTER_MAX, Timers};
 use crate::pki::member_toml;
-use crate::workload::{Gate, Kind, Pace, kubernetes, quoted};
+use crate::workload::{Gate, Kind, Pace, kubernetes, node, quoted};
 
 /// A formation that is not written yet.
 pub(super) struct Draft<'a> {
@@ -48,7 +50,7 @@ impl<'a> Draft<'a> {
         let check = |text: &str, fenced: String| {
             check_sources(&Source::new(FORMATION_FILE, text), None, Some(&Source::new(FENCED_FILE, fenced)))
         };
-        let measured = check(&self.formation_toml(&BTreeMap::new()), self.plans())?;
+        let measured = check(&self.formation_toml(&BTreeMap::new()), self.plans(None))?;
         let acquire_after = measured.tickets.iter().filter_map(|ticket| {
             Some((
                 ticket.name.as_str(),
@@ -56,7 +58,7 @@ impl<'a> Draft<'a> {
             ))
         });
         let text = self.formation_toml(&acquire_after.collect());
-        check(&text, self.fenced_toml()).map(|checked| (text, checked))
+        check(&text, self.fenced_toml(None)).map(|checked| (text, checked))
     }
 
     fn formation_toml(&self, acquire_after: &BTreeMap<&str, Period>) -> String {
@@ -91,9 +93,14 @@ formation = "{}"
             self.args.sites.iter().map(|site| quoted(site.name.as_str())).collect::<Vec<_>>().join(", ");
         text += &format!(
             "# The lease: a site that has no quorum for this long loses its tickets and fences their resources.\n\
-             expire = \"{}\"\n# The takeover order, preferred site first.\norder = [{order}]\n",
+             expire = \"{}\"\n",
             self.timers.expire
         );
+        text += &if self.has_node_tickets() {
+            node::TERMS.to_owned()
+        } else {
+            format!("# The takeover order, preferred site first.\norder = [{order}]\n")
+        };
         if self.gates.iter().any(|(kind, _)| !kind.spans_nodes) {
             text += RUN_IF_ALONE;
         }
@@ -102,10 +109,22 @@ formation = "{}"
                 + &if self.observes() {
                     "# Back to the preferred site, so that each of its outages counts.\nfailback = true\n"
                         .to_owned()
+                } else if let Some(site) = self.only_site(gate) {
+                    format!("only = \"{}\"\n", site.name)
                 } else {
                     (kind.terms)()
                 }
         })
+    }
+
+    pub(super) fn has_node_tickets(&self) -> bool {
+        self.args.node_tickets.is_some()
+    }
+
+    /// The node that a node ticket is for.
+    fn only_site(&self, gate: &Gate<'_>) -> Option<&NewMember> {
+        let mut nodes = self.args.sites.iter().filter(|_| self.has_node_tickets());
+        nodes.find(|site| node_ticket(site.name.as_str()) == gate.ticket)
     }
 
     /// Whether the sites are Kubernetes clusters.
@@ -129,9 +148,10 @@ formation = "{}"
         self.args.observe
     }
 
-    pub(super) fn fenced_toml(&self) -> String {
+    /// Of `site`, or with the plans of all sites.
+    pub(super) fn fenced_toml(&self, site: Option<&NewMember>) -> String {
         if !self.observes() {
-            return self.plans();
+            return self.plans(site);
         }
         // A `status` hook would find the service that another arbiter runs, and fence it.
         let head = "# /etc/sitegate/fenced.toml: these tickets only observe, so nothing is started, checked or fenced.\n";
@@ -139,13 +159,17 @@ formation = "{}"
     }
 
     /// The fenced.toml that gates the workloads.
-    fn plans(&self) -> String {
+    fn plans(&self, site: Option<&NewMember>) -> String {
         let head = "# /etc/sitegate/fenced.toml: how this site starts, monitors, stops and fences each ticket's resources\n\
                     # (docs/fencing.md). After a change, run `sitegate check` and `sitegate reload`.\n";
         let kill = if self.timers.pace == Pace::Tight { "kill-within = \"200ms\"\n" } else { "" };
         let containment = if self.has_nodes() { "containment = \"tree\"\n" } else { "" };
         let resource = |kind: &Kind, gate: &Gate<'_>| tables::resource(kind, gate, self.timers.pace);
-        format!("{head}{containment}{kill}{}", self.tables("resource", resource))
+        let watchdog = if self.has_node_tickets() { node::WATCHDOG } else { "" };
+        let is_here = |gate: &Gate<'_>| {
+            self.only_site(gate).zip(site).is_none_or(|(only, site)| only.name == site.name)
+        };
+        format!("{head}{containment}{kill}{watchdog}{}", self.tables_of(is_here, "resource", resource))
     }
 
     pub(super) fn member_toml(&self, member: &NewMember, role: Role) -> String {
@@ -158,8 +182,17 @@ formation = "{}"
 
     /// A table `[parent.TICKET]` for each ticket. Only the first of each kind keeps its comments.
     fn tables(&self, parent: &str, keys: impl Fn(&Kind, &Gate<'_>) -> String) -> String {
+        self.tables_of(|_| true, parent, keys)
+    }
+
+    fn tables_of(
+        &self,
+        is_meant: impl Fn(&Gate<'_>) -> bool,
+        parent: &str,
+        keys: impl Fn(&Kind, &Gate<'_>) -> String,
+    ) -> String {
         let (mut text, mut commented) = (String::new(), BTreeSet::new());
-        for (kind, gate) in &self.gates {
+        for (kind, gate) in self.gates.iter().filter(|(_, gate)| is_meant(gate)) {
             text += &tables::header(parent, gate.ticket);
             let is_first = commented.insert(kind.flag);
             text.extend(

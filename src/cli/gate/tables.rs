@@ -30,11 +30,10 @@ pub(crate) fn acquire_after(period: Period) -> String {
 
 /// The keys of `[resource.TICKET]` in a site's fenced.toml.
 pub(crate) fn resource(kind: &Kind, gate: &Gate<'_>, pace: Pace) -> String {
-    let failover = (!gate.is_manual).then(|| {
+    let failover = kind.failover_after.filter(|_| !gate.is_manual).map(|after| {
         format!(
             "# Hand the ticket to another site once `status` has found the service down for this long.\n\
-             failover-after = \"{}\"\n",
-            kind.failover_after
+             failover-after = \"{after}\"\n"
         )
     });
     let last_level = kind.on_nodes.is_none().then(|| {
@@ -80,7 +79,7 @@ pub(crate) fn described(
             // It may begin just before one heartbeat and end just after another, and the connection may have to be made again.
             ticket.expire_ms.saturating_sub(3 * heartbeat_ms) / 1000,
             if in_pods { "the site has had no node" } else { "the service has been down" },
-            kind.failover_after.get().as_secs()
+            kind.failover_after.map_or(0, |after| after.get().as_secs())
         ),
     };
     format!(
