@@ -95,6 +95,11 @@ impl FenceFindings {
         self.next_update = Instant::now() + UPDATE_GAP;
     }
 
+    /// Whether the `status` hook finds the service of `ticket` down.
+    pub(super) fn is_down(&self, ticket: &TicketName) -> bool {
+        self.current.borrow().found.contains_key(&(Kind::ServiceDown, Some(ticket.clone())))
+    }
+
     /// The findings in the words of `site`.
     pub(super) fn problems(&self, site: &str) -> Vec<Finding> {
         let current = self.current.borrow();

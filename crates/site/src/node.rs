@@ -29,6 +29,7 @@ pub(crate) mod config;
 mod error;
 mod line;
 
+use crate::findings::FenceFindings;
 use config::NodeConfig;
 use error::NodeError;
 use line::Line;
@@ -90,6 +91,7 @@ struct Task {
     deputy: Deputy,
     line: Line,
     fenced: Option<Client>,
+    findings: FenceFindings,
     /// An order has ended, so there may be a next step or a receipt.
     ended: Arc<Notify>,
 }
@@ -104,11 +106,13 @@ enum Next {
 
 impl Task {
     fn new(node: Node, config: NodeConfig, line: Line) -> Self {
-        Self { deputy: Deputy::new(node), config, line, fenced: None, ended: Arc::default() }
+        let (deputy, findings) = (Deputy::new(node), FenceFindings::new());
+        Self { deputy, config, line, fenced: None, findings, ended: Arc::default() }
     }
 
     async fn serve(&mut self, node: &Node) -> Result<(), NodeError> {
         info!(node = node.name, "asking the seat for deadlines");
+        self.findings.follow(self.config.fence_socket.clone());
         let mut trouble = Repeats::default();
         let mut hangups = signal(SignalKind::hangup()).map_err(NodeError::Signals)?;
         loop {
@@ -207,6 +211,14 @@ impl Task {
             let asked = leases::now();
             let mut report = self.deputy.report(asked, &locals);
             report.leaves = leaves;
+            for (ticket, standing) in &mut report.tickets {
+                // To the seat, `Started` means that the service runs here.
+                if let Standing::Started(token) = *standing
+                    && self.findings.is_down(ticket)
+                {
+                    *standing = Standing::Armed(token);
+                }
+            }
             let answered = self.line.ask(&report).await?;
             let drift = Drift::from_ppm(answered.drift_ppm).ok_or(NodeError::Drift)?;
             let orders = self.deputy.answered((asked, &report), answered.answer, drift, &locals);

@@ -28,7 +28,9 @@ fn start_node(fixture: &Fixture, node: &str) -> [Process; 2] {
     let (running, seat) = (fixture.of(node, "running"), seat_address(fixture));
     fs::create_dir_all(fixture.of(node, "")).unwrap();
     let resource = format!(
-        "[resource.db]\nlast-level-may-fail = true\nstart = {{ command = [\"/bin/touch\", {running:?}], within = \"5s\" }}\n\
+        "monitor-every = \"500ms\"\n[resource.db]\nlast-level-may-fail = true\n\
+         start = {{ command = [\"/bin/touch\", {running:?}], within = \"5s\" }}\n\
+         status = {{ command = [\"/bin/sh\", \"-c\", \"test -e $0 || exit 3\", {running:?}], within = \"5s\" }}\n\
          fence = [{{ driver = \"command\", command = [\"/bin/rm\", \"-f\", {running:?}], within = \"1s\" }}]\n"
     );
     fs::write(fixture.of(node, "fenced.toml"), format!("{DIRECTORIES}{resource}")).unwrap();
@@ -46,7 +48,8 @@ fn runs(fixture: &Fixture, node: &str) -> bool {
 
 fn seat_plan(within: &str) -> String {
     format!(
-        "{DIRECTORIES}[resource.db]\nstart = {{ nodes = true, within = \"30s\" }}\n\
+        "{DIRECTORIES}monitor-every = \"500ms\"\n[resource.db]\nstart = {{ nodes = true, within = \"30s\" }}\n\
+         status = {{ nodes = true, within = \"5s\" }}\n\
          fence = [{{ driver = \"nodes\", at-least = 2, within = \"{within}\" }}]\n"
     )
 }
@@ -81,6 +84,13 @@ fn a_reload_with_a_wrong_file_changes_nothing_on_a_node() {
         wait_for(said, || fixture.log("one").contains(said).then_some(()));
     }
     assert!(runs(&fixture, "one"));
+}
+
+#[test]
+fn a_service_that_dies_on_a_node_is_a_problem_of_the_site() {
+    let (fixture, _daemons, _nodes) = running();
+    fs::remove_file(fixture.of("one", "running")).unwrap();
+    fixture.wait_for_log("paris", &["service-down", "runs on 1 nodes, and needs 2"]);
 }
 
 #[test]

@@ -119,7 +119,7 @@ fn not_running(roll: &Roll, now: Now, ticket: &Name, token: Token, at_least: usi
     if roll.in_contact(now).next().is_none() {
         return Some("no node is in contact with the seat".to_owned());
     }
-    (started < at_least).then(|| format!("it has started on {started} nodes, and needs {at_least}"))
+    (started < at_least).then(|| format!("it runs on {started} nodes, and needs {at_least}"))
 }
 
 /// What is wrong if enrolled nodes are silent.
