@@ -174,7 +174,9 @@ impl From<Error> for Failure {
             },
             // In TLS 1.3 a certificate is refused after the handshake, with the first answer.
             Error::Closed { member, source } => {
-                match source.source().and_then(|cause| cause.downcast_ref()).filter(|cause| is_tls(cause)) {
+                // One level deeper if the alert has come before the request was sent.
+                let causes = std::iter::successors(source.source(), |cause| (*cause).source());
+                match causes.filter_map(|cause| cause.downcast_ref()).find(|cause| is_tls(cause)) {
                     Some(alert) => {
                         let text =
                             format!("the member at {member} closed the connection: {}", explain(alert));
