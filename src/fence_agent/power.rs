@@ -70,7 +70,10 @@ async fn attempt(
         token
     } else {
         let token = *known.insert(nodes.read(&node.ticket).await?.token);
-        sleep(delay).await;
+        if !delay.is_zero() {
+            errln!("fencing token {token} of {} in {} s", node.ticket, delay.as_secs_f64());
+            sleep(delay).await;
+        }
         token
     };
     if token == 0 {

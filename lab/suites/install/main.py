@@ -17,6 +17,7 @@ from lab.rig.hosts import PATIENCE_S, WRITER, Host, Say, chosen, start
 from lab.rig.machine import until
 from lab.rig.network import Network
 from lab.rig.page import Page
+from lab.suites.install.clusters import NODES, node_tickets
 from lab.suites.install.outages import Outages, put_state_on_a_disk
 from lab.suites.install.servers import Gated
 from lab.suites.install.workstation import day_two, lost_workstation
@@ -207,13 +208,14 @@ def outages(lab: InstallLab) -> None:
 
 SCENARIOS: dict[str, Callable[[InstallLab], None]] = {
     scenario.__name__.replace("_", "-"): scenario
-    for scenario in (verbatim, quick, obstacles, operations, command, pacemaker, by_hand, outages, day_two, lost_workstation)
+    for scenario in (verbatim, quick, obstacles, operations, command, pacemaker, by_hand, outages, day_two, lost_workstation, node_tickets)
 } | {server.package: partial(packaged, server) for server in SERVERS}
 
 
 def inside(options: Namespace, ground: Path, say: Say) -> dict[str, Any]:
     options.runs = 1
-    lab = InstallLab(options, ground, say, ["rome"] if options.scenarios in ("operations", "day-two") else [])
+    more = ["rome"] if options.scenarios in ("operations", "day-two") else []
+    lab = InstallLab(options, ground, say, more, NODES if options.scenarios == "node-tickets" else SITES)
     return lab.play(InstallLab.boot, SCENARIOS, [] if any(server.package == options.scenarios for server in SERVERS) else ["db"])
 
 

@@ -68,7 +68,7 @@ def day_two(lab: InstallLab) -> None:
     expect("web" not in lab.hosts["rome"].out("cat", "/etc/sitegate/fenced.toml"), "the plan of web is gone")
 
     lab.do("root@rome#", "dpkg --purge sitegate && rm -r /etc/sitegate && dpkg --install sitegate.deb")
-    lab.do("$", "sitegate member replace rome --address rome.example.net --ssh")
+    lab.do("$", "sitegate member replace rome --address rome --ssh")
     expect_all_ok(lab, names, "1 of 1 ticket running, 4 of 4")
     expect(lab.expect_at("paris") == token, "db has kept its token")
 

@@ -44,6 +44,8 @@ class Guest:
     def __init__(self, kernel: Path, initramfs: Path, programs: Path, directory: Path) -> None:
         self.kernel, self.initramfs, self.programs, self.directory = kernel, initramfs, programs, directory
         self.boots = 0
+        self.drive = "file=disk,format=raw,if=virtio"
+        self.nic = f"user,model=virtio-net-pci,hostfwd=tcp::{PORT}-{ADDRESS}:{PORT}"
         self.qemu: subprocess.Popen[bytes] | None = None
         directory.mkdir()
         output("mkfs.ext4", "-q", directory / "disk", "128M")
@@ -54,7 +56,7 @@ class Guest:
         self.shell.settimeout(PATIENCE_S)
         line = ["qemu-system-x86_64", "-accel", "tcg", "-m", "768", "-nodefaults", "-display", "none", "-no-reboot",
                 "-kernel", str(self.kernel), "-initrd", str(self.initramfs), "-append", "console=ttyS0 quiet panic=0 no_timer_check",
-                "-drive", "file=disk,format=raw,if=virtio", "-nic", f"user,model=virtio-net-pci,hostfwd=tcp::{PORT}-{ADDRESS}:{PORT}",
+                "-drive", self.drive, "-nic", self.nic,
                 "-chardev", f"socket,id=shell,fd={shell.fileno()}", "-chardev", f"socket,id=monitor,fd={monitor.fileno()}",
                 "-serial", f"file:console-{self.boots}", "-serial", "chardev:shell", "-serial", f"file:activity-{self.boots}",
                 "-mon", "monitor"]
@@ -68,6 +70,7 @@ class Guest:
         if self.qemu:
             self.qemu.kill()
             self.qemu.wait()
+            self.qemu = None
 
     def is_down(self) -> bool:
         code = self.qemu.poll() if self.qemu else 0

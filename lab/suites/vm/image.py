@@ -35,7 +35,8 @@ def kernel() -> Path:
     return next(KERNEL_CACHE.glob("boot/vmlinuz-*"))
 
 
-def initramfs(programs: list[Path], target: Path) -> None:
+def initramfs(programs: list[Path], target: Path, modules: tuple[str, ...] = ()) -> None:
+    """`modules` are loaded at boot, beside the usual ones."""
     with tempfile.TemporaryDirectory() as name:
         root = Path(name)
         root.chmod(0o755)
@@ -49,13 +50,13 @@ def initramfs(programs: list[Path], target: Path) -> None:
             for library in re.findall(r"(/\S+) \(0x", output("ldd", program)):
                 (root / library[1:]).parent.mkdir(parents=True, exist_ok=True)
                 shutil.copy(library, root / library[1:])
-        add_modules(root / "modules")
+        add_modules(root / "modules", (*MODULES_AT_BOOT, *modules))
         names = "\n".join(str(path.relative_to(root)) for path in sorted(root.rglob("*")))
         with target.open("wb") as archive:
             subprocess.run(["cpio", "--create", "--format=newc", "--quiet"], input=names.encode(), stdout=archive, cwd=root, check=True)
 
 
-def add_modules(directory: Path) -> None:
+def add_modules(directory: Path, at_boot: tuple[str, ...]) -> None:
     files = {path.name.split(".")[0].replace("-", "_"): path for path in KERNEL_CACHE.rglob("*.ko*")}
     added: list[str] = []
 
@@ -70,7 +71,7 @@ def add_modules(directory: Path) -> None:
         (directory / f"{name}.ko").write_bytes(code)
         added.append(name)
 
-    for name in MODULES_AT_BOOT:
+    for name in at_boot:
         add(name)
     (directory / "at-boot").write_text("".join(f"{name}\n" for name in added))
     for name in MODULES_ON_DEMAND:

@@ -1,0 +1,15 @@
+"""A random administrator, with commands, files and signals, and five judges."""
+
+from lab.suite import Ci, Suite, at_once, option
+from lab.suites.administrator import main
+
+SUITE = Suite(
+    main.run,
+    main.inside,
+    options=[
+        option("--minutes", "draw a formation after another for so long, from --seed on; else only that seed", type=float, default=0),
+        option("--acts", "in each formation", type=int, default=14),
+        at_once(3),
+    ],
+    ci=[Ci("chaos", "administrator", "--seed 1 --acts 8")],
+)

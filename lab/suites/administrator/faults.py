@@ -1,0 +1,132 @@
+"""One fault at a time, sometimes with a command meanwhile."""
+
+import signal
+import time
+from collections.abc import Callable
+from typing import Any
+
+from lab.faults.fault import Fault
+from lab.faults.kinds import KINDS
+from lab.suites.administrator import commands
+from lab.suites.administrator.desk import Desk, Picture, Violation
+from lab.suites.administrator.judges import NO_HARM, NOTICED_WITHIN_S, TRUE_HEALTH, kept, no_needless_second, watch
+
+LENGTHS_S = (0.5, 2, 8, NOTICED_WITHIN_S + 3)
+# From the ticket to the first write.
+START_S = 2
+
+
+class ServiceDies(Fault):
+    def choose(self) -> None:
+        running = self.lab.picture() or {"db": (self.lab.site_names()[0], 0)}
+        resource = self.chance.choice(sorted(running))
+        self.detail = {"member": running[resource][0], "resource": resource}
+
+    def begin(self) -> None:
+        self.machine.run("sh", "-c", 'kill -9 $(cat "$0".*.pid)', self.machine.writers / self.detail["resource"])
+
+    def heal(self) -> None:
+        pass
+
+
+class StartFails(Fault):
+    def choose(self) -> None:
+        self.detail = {"member": self.chance.choice(self.lab.site_names())}
+
+    def begin(self) -> None:
+        (self.machine.writers / "broken").touch()
+
+    def heal(self) -> None:
+        (self.machine.writers / "broken").unlink(missing_ok=True)
+
+
+class Signal(Fault):
+    """It is started again if that ends it."""
+
+    def choose(self) -> None:
+        member = self.any_member()
+        number = self.chance.choice((signal.SIGTERM, signal.SIGHUP, signal.SIGINT, signal.SIGUSR1, signal.SIGPIPE))
+        self.detail = {"member": member, "daemon": self.chance.choice(self.lab.formation.daemons(member)), "signal": number.name}
+
+    def begin(self) -> None:
+        self.machine.signal(self.detail["daemon"], signal.Signals[self.detail["signal"]])
+
+    def heal(self) -> None:
+        pass
+
+
+SHARED = "partition partition-in partition-out partition-pair kill-sitegated kill-fenced kill-both kill-arbitrator down-sitegated"
+SHARED += " down-arbitrator freeze-sitegated freeze-fenced freeze-arbitrator power-cut other-clocks disk-full"
+FAULTS: dict[str, Callable[..., Any]] = {kind: KINDS[kind] for kind in SHARED.split()}
+FAULTS |= {"service-dies": ServiceDies, "start-fails": StartFails, "signal": Signal}
+WEIGHTS = {"service-dies": 5, "start-fails": 2, "signal": 2, "power-cut": 2}
+# These cost no ticket at all.
+BRIEF = ("kill-sitegated", "kill-fenced", "kill-both", "signal", "start-fails")
+
+
+def forecasts(desk: Desk, before: Picture) -> dict[str, dict[str, Any]]:
+    """Of the running tickets that would fail over."""
+    tickets = desk.status(desk.dice.choice(desk.hosts)).get("tickets", [])
+    return {it["ticket"]: it["forecast"] for it in tickets if it["ticket"] in before and (it.get("forecast") or {}).get("within_ms")}
+
+
+def still_held(desk: Desk, paused: list[str]) -> None:
+    for name in paused:
+        if not desk.drawn[name].needs and not desk.ticket(desk.hosts[0], name).get("holder"):
+            raise Violation(NO_HARM, f"{name} was given up although it is paused, so that no site can take it")
+
+
+def strike(desk: Desk, restore: Callable[[Desk], None]) -> None:
+    dice, before = desk.dice, desk.settled()
+    promised = forecasts(desk, before)
+    paused = [it["ticket"] for it in desk.status(desk.hosts[0]).get("tickets", []) if it["paused"] and it["holder"]]
+    kind = dice.choices(list(FAULTS), [WEIGHTS.get(kind, 1) * desk.liking(kind) for kind in FAULTS])[0]
+    fault = FAULTS[kind](desk, dice, f"fault{len(desk.story)}")
+    struck = set(fault.detail.get("members") or [fault.detail["member"]])
+    exposed = set() if kind in BRIEF else {name for name in desk.drawn if before.get(name, ("",))[0] in struck}
+    desk.tell(f"# {kind}: {fault.detail}")
+    since = desk.log("begin", kind=kind, id=fault.key, **fault.detail)
+    fault.begin()
+    command = commands.draw(desk, before) if dice.random() < 0.5 else None
+    if command:
+        watch(desk, dice.uniform(0, 2))
+        host = dice.choice(desk.up())
+        done = commands.carry_out(desk, command, host)
+        # The fault may undo at once what the command has done at its host.
+        if not struck & {host, command.words[-2]} and kind != "service-dies":
+            commands.expect_true(desk, command, host, done)
+    watch(desk, dice.choice(LENGTHS_S))
+    fault.heal()
+    desk.log("heal", kind=kind, id=fault.key)
+    desk.tell("# the fault ends")
+    watch(desk, 2)
+    if not command:
+        kept(desk, before, desk.picture(), exposed, kind)
+        still_held(desk, paused if kind == "service-dies" else [])
+        free = [name for name in promised if not desk.drawn[name].needs and (kind != "service-dies" or desk.drawn[name].fails_over)]
+        no_needless_second(desk, free, since)
+    restore(desk)
+
+
+def test_forecast(desk: Desk, restore: Callable[[Desk], None]) -> None:
+    """The holder loses power, and what a member has forecast must happen."""
+    before = desk.settled()
+    if not (promised := forecasts(desk, before)):
+        return
+    holder = before[desk.dice.choice(sorted(promised))][0]
+    promised = {name: forecast for name, forecast in promised.items() if before[name][0] == holder}
+    desk.tell(f"# {holder} loses power; forecast: {promised}")
+    since = desk.log("begin", kind="power-cut", id=holder, member=holder)
+    desk.machines[holder].power_off()
+    for name, forecast in promised.items():
+        site = next(host for host in desk.hosts if desk.formation.member_of(host) == forecast["successor"])
+        left_s = since + forecast["within_ms"] / 1000 + START_S - time.monotonic()
+        if not desk.comes_true(lambda name=name, site=site: desk.runs_at(name, site, since), left_s):
+            raise Violation(TRUE_HEALTH, f"{name} does not run at {site} within the forecast time")
+    if desk.dice.random() < 0.5:
+        attest = ["attest-dead", desk.formation.member_of(holder), "--reason", "powered off", "--yes-i-have-seen-it-dead"]
+        desk.type(desk.dice.choice(desk.up()), *attest, *commands.TIMEOUT)
+    desk.machines[holder].mend()
+    desk.machines[holder].boot(desk.offsets())
+    desk.log("heal", kind="power-cut", id=holder)
+    restore(desk)

@@ -1,0 +1,133 @@
+"""A drawn formation, and its files."""
+
+import json
+import random
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from lab import GUEST
+from lab.rig.formation import NICE
+from lab.rig.machine import PYTHON, Machine
+from lab.rig.network import address, run
+from lab.rig.times import Times, ms
+from lab.suites.membership.lab import ChangingFormation
+
+TIMES = Times(0.25, 3.0, 3.0, 1.0)
+SITES = ("paris", "lyon", "rome", "oslo")
+# The second step of `db`. Like `web`, it is started by the host's init, so only the right fence level stops it.
+STEP = "jobs"
+READY = "always ready ne no"
+VERBS = ("start", "stop", "status")
+NODE_DAEMONS = ["node-fenced", "sitegate-deputy"]
+
+
+@dataclass
+class Ticket:
+    terms: dict[str, Any] = field(default_factory=dict)
+    resources: list[str] = field(default_factory=list)
+    fails_over: bool = False
+
+    @property
+    def is_manual(self) -> bool:
+        return bool(self.terms.get("manual"))
+
+    @property
+    def needs(self) -> list[str]:
+        return [*([self.terms["with"]] if "with" in self.terms else []), *self.terms.get("after", [])]
+
+
+def draw_roles(dice: random.Random) -> dict[str, str]:
+    return dict.fromkeys(SITES[: dice.choice((2, 2, 2, 3, 4))], "site") | {"tiebreak": "arbitrator"}
+
+
+def draw_tickets(dice: random.Random, may_run_alone: bool) -> dict[str, Ticket]:
+    tickets: dict[str, Ticket] = {}
+    for name in ("db", "web", "mail")[: dice.randint(1, 3)]:
+        leased = [other for other, ticket in tickets.items() if not ticket.is_manual and "with" not in ticket.terms]
+        kinds: list[dict[str, Any]] = [{}, {}, {"takeover": "confirmed"}, {"manual": True}]
+        kinds += [{"without-quorum": "run-if-alone"}] * 2 * may_run_alone
+        kinds += [terms for other in leased for terms in ({"with": other}, {"after": [other]})]
+        terms = dict(dice.choice(kinds))
+        if dice.random() < 0.3:
+            terms["prerequisites"] = [dice.choice((READY, "auto ready ne no", "manual ready ne no"))]
+        steps = [STEP] if name == "db" and dice.random() < 0.4 else []
+        tickets[name] = Ticket(terms, [name, *steps], dice.random() < 0.5)
+    return tickets
+
+
+class DrawnFormation(ChangingFormation):
+    def __init__(self, options: Any, *more: Any) -> None:
+        super().__init__(options, *more)
+        self.drawn: dict[str, Ticket] = options.drawn
+        self.tickets = tuple(self.drawn)
+        # Their resources run on a node, which shares the seat's host.
+        self.seats: list[str] = options.seats
+
+    def daemons(self, name: str) -> list[str]:
+        return [*super().daemons(name), *NODE_DAEMONS * (name in self.seats)]
+
+    def start_one(self, name: str, offsets: list[int]) -> None:
+        super().start_one(name, offsets)
+        if name not in self.seats:
+            return
+        machine, pki = self.machines[name], self.ground / f"pki/deputy-{name}"
+        if not pki.exists():
+            run([self.program("sitegate"), "pki", "issue", "--deputy", name, "--pki", str(self.ground / "pki")])
+        (node := machine.directory / "node").mkdir(exist_ok=True)
+        (node / "fenced.toml").write_text(self.plans(machine, "../disk/node-fenced"))
+        (node / "deputy.toml").write_text(
+            f'seat = ["{address(machine.node)}"]\nnode = "{name}1"\nstate-dir = "../disk/node"\nfence-socket = "fenced-run/fenced.sock"\n'
+            f'[tls]\nca = "{pki}/ca.pem"\ncert = "{pki}/{name}.pem"\nkey = "{pki}/{name}.key"\n'
+        )
+        machine.order("node-fenced", [self.program("sitegate-fenced"), "--config", node / "fenced.toml"], NICE["sitegate-fenced"])
+        machine.order("sitegate-deputy", [self.program("sitegate-deputy"), "--config", node], NICE["sitegated"])
+
+    def formation_toml(self) -> str:
+        text = f'formation = "lab"\nheartbeat = "{ms(TIMES.heartbeat_s)}"\nrtt-max = "100ms"\n'
+        for node, (name, role) in enumerate(self.roles.items(), 1):
+            text += f'\n[[member]]\nid = {node}\nname = "{name}"\nrole = "{role}"\naddress = ["{address(node)}"]\n'
+        text += f'\n[ticket-defaults]\nexpire = "{ms(TIMES.expire_s)}"\nacquire-after = "{ms(TIMES.acquire_after_s)}"\n'
+        for name, ticket in self.drawn.items():
+            text += f"\n[ticket.{name}]\n" + "".join(f"{key} = {json.dumps(value)}\n" for key, value in ticket.terms.items())
+        return text
+
+    def fenced_toml(self, machine: Machine) -> str:
+        if machine.name not in self.seats:
+            return self.plans(machine, "disk/fenced-state")
+        text = self.head(machine, "disk/fenced-state")
+        for name, ticket in self.drawn.items():
+            text += f"\n[resource.{name}]\n" + "".join(f'{verb} = {{ nodes = true, within = "6s" }}\n' for verb in VERBS)
+            text += 'failover-after = "1s"\n' * ticket.fails_over + 'fence = [{ driver = "nodes", within = "2400ms" }]\n'
+        return text
+
+    def plans(self, machine: Machine, state: str) -> str:
+        tickets = {name: replace(it, fails_over=it.fails_over and machine.name not in self.seats) for name, it in self.drawn.items()}
+        return self.head(machine, state) + "".join(resource_toml(machine, name, ticket) for name, ticket in tickets.items())
+
+    def head(self, machine: Machine, state: str) -> str:
+        text = f'site = "{self.member_of(machine.name)}"\nstate-dir = "{state}"\nruntime-dir = "fenced-run"\n'
+        return text + 'kill-within = "200ms"\ncontainment = "tree"\nmonitor-every = "500ms"\n'
+
+
+def resource_toml(machine: Machine, name: str, ticket: Ticket) -> str:
+    """While the host has a file `broken`, no start succeeds."""
+
+    def command(resource: str, *words: object) -> str:
+        return "command = " + json.dumps(["/usr/bin/env", f"SITEGATE_TICKET={resource}", *map(str, words)])
+
+    def hooks(resource: str) -> list[str]:
+        unless_broken = ["/bin/sh", "-c", '[ ! -e "$0" ] && exec "$@"', machine.writers / "broken"]
+        lines = {
+            "start": command(resource, *unless_broken, *PYTHON, GUEST / "hook.py", machine.directory / "hook.json"),
+            "stop": command(resource, "/bin/sh", GUEST / "hook.sh", "stop", machine.writers),
+            "status": command(resource, "/bin/sh", GUEST / "status.sh", machine.writers),
+        }
+        return [f'{verb} = {{ {line}, within = "5s" }}' for verb, line in lines.items()]
+
+    kills = [command(resource, "/bin/sh", GUEST / "hook.sh", "kill", machine.writers) for resource in reversed(ticket.resources)]
+    level = ", ".join(f'{{ driver = "command", {kill}, within = "{1600 // len(kills)}ms" }}' for kill in kills)
+    lines = [f"\n[resource.{name}]", *hooks(ticket.resources[0]), *['failover-after = "1s"'] * ticket.fails_over]
+    lines += [f"then = [{{ {', '.join(hooks(step))} }}]" for step in ticket.resources[1:]]
+    # In a PID namespace, this system call ends only the namespace.
+    lines.append(f'fence = [[{level}], {{ driver = "reboot", method = "syscall", within = "300ms" }}]')
+    return "\n".join(lines) + "\n"

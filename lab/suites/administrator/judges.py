@@ -1,0 +1,74 @@
+"""The judges that look at the services' writes and at what members say meanwhile. Those of single commands are in commands.py."""
+
+import time
+from collections.abc import Collection
+
+from lab.judge import checker
+from lab.judge.history import read_events, read_writes
+from lab.judge.ledger import ledger
+from lab.suites.administrator.desk import Desk, Picture, Violation
+from lab.suites.administrator.formation import STEP
+
+NEVER_TWO, TRUE_COMMANDS, TRUE_HEALTH, NO_HARM, WAY_OUT = "never two", "commands", "health", "no harm", "way out"
+NOTICED_WITHIN_S, STARTS_WITHIN_S = 10, 2
+# The clocks of a receipt and of a write are read at different moments.
+SKEW_S = 0.02
+
+
+def never_two(desk: Desk) -> None:
+    desk.collect_receipts()
+    tenures = checker.tenures_of(read_writes(desk.writes))
+    for name, ticket in desk.drawn.items():
+        # An edit may have added or removed the step.
+        for resource in {*ticket.resources, *[STEP] * (name == "db")}:
+            for overlap in checker.overlaps_of(tenures[resource]):
+                raise Violation(NEVER_TWO, f"{resource} ran at {overlap['older']} and {overlap['newer']}")
+            for of, site, token, at in desk.receipts:
+                for tenure in tenures[resource]:
+                    if (of, site) == (name, tenure.site) and tenure.token <= token and tenure.last > at + SKEW_S:
+                        raise Violation(NEVER_TWO, f"{resource} ran at {site} for {tenure.last - at:.1f} s after its receipt")
+
+
+def true_health(desk: Desk) -> None:
+    """No member says OK about a ticket that has long run nowhere."""
+
+    def is_missed(name: str) -> bool:
+        lasts = [desk.last_write(resource) for resource in desk.drawn[name].resources]
+        return any(time.monotonic() - max(last.at if last else 0, desk.granted[name]) > NOTICED_WITHIN_S for last in lasts)
+
+    for name in filter(is_missed, desk.granted):
+        for host in desk.up():
+            done = desk.ask(host, "health", "--timeout", "1s")
+            # A problem ends when its cause does, a moment before the service is back.
+            if done.returncode == 0 and not desk.comes_true(lambda name=name: not is_missed(name), STARTS_WITHIN_S):
+                raise Violation(TRUE_HEALTH, f"{name} has not run for {NOTICED_WITHIN_S} s, and {host} says {done.stdout.split('|')[0]}")
+
+
+def watch(desk: Desk, seconds: float) -> None:
+    end = time.monotonic() + seconds
+    while (left := end - time.monotonic()) > 0:
+        desk.watch_for(min(left, 1))
+        true_health(desk)
+
+
+def kept(desk: Desk, before: Picture, after: Picture, but: Collection[str], cause: str) -> None:
+    """What ran still does, without a stop in between, apart from the tickets `but`."""
+    for name, ticket in desk.drawn.items():
+        for resource in ticket.resources:
+            if name not in but and resource in before and after.get(resource) != before[resource]:
+                raise Violation(NO_HARM, f"{cause} has stopped {resource} at {before[resource][0]}")
+
+
+def no_needless_second(desk: Desk, names: Collection[str], since: float) -> None:
+    """Of these tickets, and no needless reset."""
+    writes, now = read_writes(desk.writes), time.monotonic()
+    tenures = checker.tenures_of(writes)
+    events = [event for event in read_events(desk.directory / "history.jsonl") if event["at"] >= since]
+    roles = {host: desk.formation.roles[host] for host in desk.hosts}
+    # An edit may have lengthened the lease by a second.
+    plan = {"roles": roles, "failover_s": desk.failover_s + desk.options.times.expire_s / 2 + 1.5}
+    found = ledger({name: checker.outages_of(writes, tenures[name], name, since, now) for name in names}, events, plan)
+    for part in found["needless"]:
+        raise Violation(NO_HARM, f"{part['ticket']} was down for {part['seconds']} needless seconds")
+    for reset in found["needless_resets"]:
+        raise Violation(NO_HARM, f"{reset['member']} was reset needlessly")

@@ -1,0 +1,68 @@
+"""docs/clusters.md with Pacemaker. These hosts have no watchdog; the suite `dlm` has one."""
+
+import time
+
+from lab import GUEST, ROOT
+from lab.rig.bare_hosts import InstallLab
+from lab.rig.hosts import PATIENCE_S, Host, expect
+from lab.rig.machine import until
+from lab.rig.network import Network
+from lab.rig.page import Page
+from lab.suites.pacemaker.stops import corosync_conf
+
+CLUSTERS = Page(ROOT / "docs/clusters.md")
+NODES = ("a", "b")
+
+
+def both_online(node: Host) -> None:
+    until("both nodes are online", lambda: "Online: [ a b ]" in node.out("crm_mon", "-1", check=False), PATIENCE_S)
+
+
+def fences(asked: Host, target: Host) -> str:
+    return str(asked.out("stonith_admin", "--history", target.name, "--output-as=xml", check=False))
+
+
+def set_up(lab: InstallLab) -> list[Host]:
+    nodes = [lab.hosts[name] for name in NODES]
+    (lab.shared / "Writer").write_text((GUEST / "ocf_writer.sh").read_text())
+    lab.on_each([*nodes, lab.tiebreak], lambda host: host.run("sh", "-c", "dpkg --install /srv/lab/desk/packages/sitegate_*.deb"))
+    for node in nodes:
+        lab.write(node.name, "/etc/corosync/corosync.conf", corosync_conf("lab", nodes))
+        node.run("install", "-D", "/srv/lab/Writer", "/usr/lib/ocf/resource.d/lab/Writer")
+        # The writer has no token of its own, and takes the time instead.
+        lab.write(node.name, "/etc/tmpfiles.d/lab.conf", "f /run/writers/mydb.by-time\n")
+        node.run("touch", "/run/writers/mydb.by-time")
+    (_, create), *grants = CLUSTERS.commands("--node-tickets")
+    create = f"{create} --expire 8s"
+    lab.do("$", create, 1, "there is no watchdog")
+    lab.do("$", f"{create.replace('--ssh', '')} && sed -i '/^.watchdog.$/,+1d' hosts/*/fenced.toml")
+    expect("kill-is-enough" not in lab.do("$", "sitegate bundle --ssh"), "a plan without a `systemd` level gets no advice about one")
+    for _, grant in grants:
+        lab.do("$", grant)
+    both_online(nodes[0])
+    lab.follow(CLUSTERS, "pcs stonith create")
+    lab.do("root@a#", "pcs resource create mydb ocf:lab:Writer ticket=db site=cluster writer=/srv/lab/writer.py writes=/srv/lab/writes")
+    lab.expect_at("cluster")
+    lab.expect_healthy()
+    return nodes
+
+
+def node_tickets(lab: InstallLab) -> None:
+    """The link between the nodes is cut, and the loser comes back. Then the survivor shuts down."""
+    a, b = nodes = set_up(lab)
+    lab.network.drop("link", Network.one_way(a.place, b.place) + Network.one_way(b.place, a.place))
+    cut_at = time.monotonic()
+    until("a node is reset", lambda: not all(node.is_running() for node in nodes), PATIENCE_S)
+    loser, survivor = sorted(nodes, key=Host.is_running)
+    until("Pacemaker knows of the fence", lambda: 'status="success"' in fences(survivor, loser), PATIENCE_S)
+    lab.say(f"  {survivor.name} has fenced {loser.name} {time.monotonic() - cut_at:.0f} s after the cut")
+    lab.expect_at("cluster")
+    loser.end()
+    lab.network.heal("link")
+    loser.boot()
+    both_online(survivor)
+    lab.expect_healthy()
+    survivor.shut_down()
+    survivor.expect_off()
+    lab.expect_at("cluster")
+    expect(loser.is_running() and 'status="success"' not in fences(loser, survivor), "a shutdown is not fenced")
