@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use sitegate_backend::config::Config as FenceConfig;
 use sitegate_config::FENCED_FILE;
 use sitegate_fence::backends::registry;
+use sitegate_fence::watchdog::device::describe;
 use sitegate_host::diagnostic::Source;
 
 use super::error::{REPEAT, failed};
@@ -43,7 +44,9 @@ pub(super) fn only_added(fenced: &FenceConfig, directory: &Path) -> FenceConfig 
 
 /// Refuses to give the fence daemon a resource that it would stop while it runs, or could not fence.
 pub(super) fn refuse_unless_ready(fenced: &FenceConfig, is_new: bool) -> Result<(), Failure> {
-    let obstacles = workload::obstacles(fenced, is_new);
+    let mut obstacles = workload::obstacles(fenced, is_new);
+    let watchdog = fenced.watchdog.as_ref().and_then(|watchdog| describe(&watchdog.device).err());
+    obstacles.extend(watchdog.map(|error| error.to_string()));
     if obstacles.is_empty() {
         return Ok(());
     }

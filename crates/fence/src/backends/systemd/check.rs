@@ -1,6 +1,6 @@
 //! Whether systemd's version is supported, and whether the units that a configuration names are there, and run only with their tickets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::thread;
 use std::time::Duration;
@@ -39,19 +39,21 @@ pub(super) fn warnings(usages: &[Usage<'_, Systemd>]) -> Vec<String> {
     })
 }
 
-/// One call for each unit of each resource, with the `kill-is-enough` of the unit's first level.
-fn calls(usages: &[Usage<'_, Systemd>]) -> Vec<Call> {
+/// One call for each unit of each resource, with the `kill-is-enough` of the unit's first level, and whether the resource has
+/// a `systemd` level.
+fn calls(usages: &[Usage<'_, Systemd>]) -> Vec<(Call, bool)> {
     let (levels, hooks): (Vec<_>, Vec<_>) = usages.iter().partition(|usage| usage.level_within.is_some());
     let mut calls = BTreeMap::new();
+    let fenced: BTreeSet<_> = levels.iter().map(|usage: &&Usage<'_, Systemd>| usage.resource).collect();
     for Usage { resource, settings, .. } in levels.into_iter().chain(hooks) {
-        calls
-            .entry((resource, &settings.unit))
-            .or_insert_with(|| Call::new(Verb::Test, resource, settings, WITHIN));
+        calls.entry((resource, &settings.unit)).or_insert_with(|| {
+            (Call::new(Verb::Test, resource, settings, WITHIN), fenced.contains(resource))
+        });
     }
     calls.into_values().collect()
 }
 
-fn ask(calls: &[Call]) -> Vec<String> {
+fn ask(calls: &[(Call, bool)]) -> Vec<String> {
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => return vec![format!("systemd units were not checked: {error}")],
@@ -64,7 +66,7 @@ fn ask(calls: &[Call]) -> Vec<String> {
             Ok(version) => version::warning_of(&version),
             Err(why) => Some(format!("cannot read systemd's version: {why}")),
         }));
-        for call in calls {
+        for (call, has_level) in calls {
             let forecast = match forecast(call, Path::new(ticket::DIRECTORY), until).await {
                 Ok(forecast) => forecast,
                 Err(why) => {
@@ -72,11 +74,14 @@ fn ask(calls: &[Call]) -> Vec<String> {
                     return warnings;
                 }
             };
-            let errors =
-                forecast.errors.into_iter().map(|why| format!("a `systemd` level would fail: {why}"));
-            warnings.extend(
-                errors.chain(forecast.warnings).map(|what| format!("resource {}: {what}", call.resource)),
-            );
+            let found = if *has_level {
+                let errors =
+                    forecast.errors.into_iter().map(|why| format!("a `systemd` level would fail: {why}"));
+                errors.chain(forecast.warnings).collect()
+            } else {
+                forecast.of_starts()
+            };
+            warnings.extend(found.into_iter().map(|what| format!("resource {}: {what}", call.resource)));
         }
         warnings
     })

@@ -67,22 +67,28 @@ pub(super) fn errors(snapshot @ Snapshot { found, table, .. }: &Snapshot) -> Vec
     unknown(snapshot, false).into_iter().chain(skipped).chain(lazy).collect()
 }
 
-/// What may let a unit run without its ticket, or make the level fail in some cases.
-pub(super) fn warnings(snapshot @ Snapshot { root, found, table }: &Snapshot) -> Vec<String> {
+/// What may let a unit run without its ticket, or keep it from starting.
+pub(super) fn of_starts(Snapshot { root, found, table }: &Snapshot) -> Vec<String> {
     let otherwise = found.started_otherwise(table).into_iter().map(|(unit, by)| {
         let by = by.join(", ");
         format!("{unit} is started by {by} too, so it can run without its ticket, for example at boot: run systemctl disable on it")
     });
-    let units = || found.all.iter().map(|name| &table[name]);
-    let masked = joined(root, units(), &table[root]).filter(|unit| unit.load == "masked");
+    let units = found.all.iter().map(|name| &table[name]);
+    let masked = joined(root, units, &table[root]).filter(|unit| unit.load == "masked");
     let masked = masked.map(|unit| format!("{} is masked, so the ticket does not start it", unit.id));
+    otherwise.chain(masked).collect()
+}
+
+/// The same, and what may make the level fail in some cases.
+pub(super) fn warnings(snapshot @ Snapshot { root, found, table }: &Snapshot) -> Vec<String> {
     let mounts = own_mounts(snapshot).filter(|mount| !mount.teardown.kill_is_enough).map(|Unit { id, .. }| {
         format!(
             "{root} mounts {id}, which stays mounted when the ticket leaves, so a shared disk would be mounted at two sites: \
              if it is shared, add PartOf={root} to the [Unit] section of {id}; if it is local, list it in the level's `kill-is-enough`"
         )
     });
-    otherwise.chain(masked).chain(mounts).chain(units().flat_map(of_service)).collect()
+    let of_services = found.all.iter().flat_map(|name| of_service(&table[name]));
+    of_starts(snapshot).into_iter().chain(mounts).chain(of_services).collect()
 }
 
 /// The mounts that only the ticket's units ask for, and that do not belong.

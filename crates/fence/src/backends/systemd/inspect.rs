@@ -58,6 +58,13 @@ pub(super) struct Forecast {
     pub(super) warnings: Vec<String>,
 }
 
+impl Forecast {
+    /// The warnings that hold even if no level fences the unit.
+    pub(super) fn of_starts(&self) -> Vec<String> {
+        defects::of_starts(&self.snapshot)
+    }
+}
+
 /// # Errors
 /// Why systemd or the ledger cannot be read.
 pub(super) async fn forecast(call: &Call, tickets: &Path, until: Instant) -> Result<Forecast, SystemdError> {
