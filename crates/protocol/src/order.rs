@@ -51,6 +51,8 @@ pub enum FenceReason {
     Attested,
     /// The health check failed.
     Unhealthy,
+    /// The ticket is revoked, and the `stop` hook is skipped.
+    Revoked,
 }
 
 /// What the fence daemon says.

@@ -7,6 +7,7 @@ use sitegate_protocol::{FenceReason, FenceReport};
 pub(super) fn reason(reason: FenceReason) -> wire::Reason {
     let word = match reason {
         FenceReason::Release => "release",
+        FenceReason::Revoked => "revoked",
         FenceReason::Lost => "lost",
         FenceReason::Unknown => "unknown",
         FenceReason::Attested => "attested",

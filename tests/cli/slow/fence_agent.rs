@@ -66,6 +66,8 @@ fn it_follows_the_fence_agent_api() {
         expect(&formation, "action=off port=lyon", 0, "proof: receipt");
         expect(&formation, "action=status nodename=lyon", 2, "Status: OFF");
     }
+    // After a reset for a `release`, the node would stay out.
+    assert!(formation.ok("lyon", "fence history node/lyon --json").contains(r#""revoked""#));
     expect(&formation, "action=on plug=lyon", 0, "lyon may start");
     let old = wait_for("lyon to start", || {
         Some(ticket(&formation, "lyon")).filter(|it| it["holder"] == "lyon")?["token"].as_u64()

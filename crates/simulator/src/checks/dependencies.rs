@@ -29,7 +29,8 @@ impl World {
 
     /// I18: a site that stops a ticket of its own accord has fenced its followers.
     pub(super) fn check_stop(&mut self, i: usize, order: &Order) {
-        let (Order::Stop(ticket, _) | Order::Fence(ticket, _, FenceReason::Release | FenceReason::Unhealthy)) =
+        let (Order::Stop(ticket, _)
+        | Order::Fence(ticket, _, FenceReason::Release | FenceReason::Unhealthy | FenceReason::Revoked)) =
             order
         else {
             return;

@@ -178,6 +178,11 @@ impl Site<'_> {
         State::Leaving(tenure, why, Stage::Stopping)
     }
 
+    /// A reset after a release counts as a failed stop, and keeps the site from the ticket. A node that was fenced must come back.
+    fn release_reason(&self, ticket: &TicketName) -> FenceReason {
+        if self.skips_stop(ticket) { FenceReason::Revoked } else { FenceReason::Release }
+    }
+
     fn skips_stop(&self, ticket: &TicketName) -> bool {
         self.cx.intent(ticket).is_some_and(Intent::skips_stop)
     }
@@ -965,7 +970,7 @@ impl Site<'_> {
         deadlines::leave_cohort(self.cx, ticket, &mut tenure);
         let reason = match why {
             GiveUp::Unhealthy => FenceReason::Unhealthy,
-            _ => FenceReason::Release,
+            _ => self.release_reason(ticket),
         };
         self.cx.order(Order::Fence(ticket.clone(), tenure.terms.token, reason), None);
         if planted!(ReleasesUnfenced) {
@@ -1326,7 +1331,10 @@ impl Site<'_> {
                 if stage != Stage::Draining && report.and_then(|r| r.fencing) >= Some(tenure.terms.token) =>
             {
                 // The plan that was ordered goes on; ordering it again joins it.
-                self.cx.order(Order::Fence(ticket.clone(), tenure.terms.token, FenceReason::Release), None);
+                self.cx.order(
+                    Order::Fence(ticket.clone(), tenure.terms.token, self.release_reason(ticket)),
+                    None,
+                );
                 State::Leaving(tenure, why, Stage::Fencing)
             }
             State::Leaving(tenure, why, stage) => {
@@ -1336,7 +1344,7 @@ impl Site<'_> {
                 let again = match stage {
                     Stage::Draining => None,
                     Stage::Stopping => Some(Order::Stop(ticket.clone(), token)),
-                    Stage::Fencing => Some(Order::Fence(ticket.clone(), token, FenceReason::Release)),
+                    Stage::Fencing => Some(Order::Fence(ticket.clone(), token, self.release_reason(ticket))),
                 };
                 if let Some(again) = again.filter(|_| matches!(state, State::Leaving(..))) {
                     self.cx.order(again, None);
