@@ -14,7 +14,7 @@ from lab.suite import Say, Verdict
 from lab.suites.administrator import commands, edits, faults, judges, members, tickets
 from lab.suites.administrator.desk import Desk, Violation
 from lab.suites.administrator.formation import TIMES, draw_roles, draw_tickets
-from lab.suites.administrator.remedies import grant_somewhere, restore
+from lab.suites.administrator.remedies import grant_somewhere, let_sites_take, restore
 
 SHOWN_MAX = 25
 
@@ -33,6 +33,7 @@ def change_members(desk: Desk) -> None:
 def add_ticket(desk: Desk) -> None:
     if desk.options.is_new and not desk.formation.seats:
         restore(desk)
+        let_sites_take(desk, desk.hosts[0], {})
         tickets.add_and_remove(desk)
 
 

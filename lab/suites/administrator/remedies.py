@@ -108,7 +108,7 @@ REMEDIES: dict[str, Remedy] = {
     "roll-incomplete": attest_nodes,
     "auto-paused": resume,
     "near-auto-pause": resume,
-    "no-failover-target": let_sites_take,
+    "no-failover-target": start_again,
     "member-not-voting": readmit,
     "cannot-acquire": test_plans,
     "fence-test-failed": test_plans,
