@@ -2,6 +2,7 @@
 //!
 //! A standby starts without an upstream, and gets one only after its history has been compared with the primary's.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use sitegate_api::Wanted;
@@ -211,6 +212,14 @@ impl<'a> Standby<'a> {
         )))
     }
 
+    /// Such a server can neither start nor be rewound. After a clone or a rewind, it starts from its `backup_label` instead.
+    fn lacks_own_checkpoint(&self, control: &Control) -> Result<bool> {
+        let (directory, segment) =
+            (self.server.data_dir(), control.field::<String>("Latest checkpoint's REDO WAL file")?);
+        let is_missing = |path: PathBuf| path.try_exists().is_ok_and(|exists| !exists);
+        Ok(is_missing(directory.join("backup_label")) && is_missing(directory.join("pg_wal").join(segment)))
+    }
+
     fn streaming(&self) -> Finding {
         let (problem, pending_restart) = (self.settings.problem(), self.settings.pending_restart.clone());
         Finding { problem, pending_restart, is_readable: true, ..Finding::new(ServerRole::Standby) }
@@ -398,6 +407,12 @@ impl<'a> Standby<'a> {
         }
         if server.is_restored() || local.as_ref().is_ok_and(|receiving| receiving.has_target) {
             return self.drop_target().await.map(|()| None);
+        }
+        if matches!(local, Err(Error::NotRunning))
+            && self.starts.attempts > 2
+            && self.lacks_own_checkpoint(&control)?
+        {
+            return Ok(Some(Remedy::ReplaceDiverged));
         }
         let lineage = server.lineage(&control, local.as_ref().ok().map(|receiving| receiving.replayed))?;
         match lineage.relation_to(&primary.lineage) {

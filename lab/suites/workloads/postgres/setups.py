@@ -209,7 +209,7 @@ def own_archives(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
 
 
 def rewind_without_wal(lab: PostgresLab, primary: Host, standby: Host) -> Figures:
-    """The former primary lacks the segment with the last common checkpoint, so `pg_rewind` fails."""
+    """The former primary has lost its WAL, so it can neither start nor be rewound."""
     clones = lab.logged(primary, CLONED)
     primary.run("systemctl", "disable", "sitegate-postgres")
     diverge(lab, primary, standby)
