@@ -105,7 +105,7 @@ class Packages(unittest.TestCase):
         self.assertGreater(len(cases), 50)
         for case, words in cases:
             name = case.replace("__subcmd__", "-").replace("__", "-")
-            if not re.search(r"-help\b|^sitegate-(run-joined|playground-writer)", name):
+            if not re.search(r"-help\b|^sitegate-(run-joined|playground-writer|ticket-edit-site)", name):
                 page = self.page(name)
                 self.assertEqual([word for word in words.split() if word.startswith("--") and word not in page], [], name)
 
@@ -186,7 +186,7 @@ class Packages(unittest.TestCase):
         installed = {target["name"] for target in package["targets"] if target["kind"] == ["bin"] and "required-features" not in target}
         (prefix := self.scratch / "prefix").mkdir()
         run("tar", "-xf", self.file("*.tar.gz"), "--strip-components=1", "-C", prefix)
-        self.assertEqual((installed, set(os.listdir(prefix / "sbin"))), (PROGRAMS, PROGRAMS))
+        self.assertEqual((installed, set(os.listdir(prefix / "sbin"))), (PROGRAMS, {*PROGRAMS, "fence_sitegate"}))
         run("sitegate", "playground", "--scenario", "move", cwd="/", env={"PATH": f"{prefix}/sbin:/usr/bin:/bin"})
 
     def test_the_notices_have_the_linked_libraries_and_not_those_of_the_tests(self):

@@ -222,7 +222,11 @@ def everything(formation: Formation, programs: Path) -> set[str]:
     return facts
 
 
+# Changed on purpose, and in the changelog. It only affects the files of a new formation.
+CHANGED = {"`sitegate create` has --expire with default 60s"}
+
+
 def expect_kept(old: set[str], new: set[str]) -> None:
-    lost = sorted(old - new)
+    lost = sorted(old - new - CHANGED)
     listed = "".join(f"\n    {fact}" for fact in lost[:20])
     expect(not lost, f"{len(lost)} of {len(old)} facts of the last release no longer hold:{listed}")
