@@ -40,12 +40,14 @@ const HAS_LEFT: &str = r#"[ "$(systemctl show --value -p ActiveState "$1")" = in
 
 fn hooks(gate: &Gate<'_>) -> String {
     let unit = quoted(gate.subject);
+    // At a shutdown, systemd would stop Pacemaker only after the hand-over, which waits for this hook.
+    let mode = if gate.subject == "pacemaker.service" { " --job-mode=ignore-dependencies" } else { "" };
     format!(
         r#"# Leaves a marker ($0), and starts the cluster software ($1).
 start = {{ within = "5m", command = ["/bin/sh", "-ec", ': >"$0"; systemctl start "$1"', "{MARKER}", {unit}] }}
 # Before a revoke, a standby or a shutdown. It removes the marker only if the node has left the cluster cleanly.
 stop = {{ within = "30m", command = ["/bin/sh", "-ec", '''
-  systemctl stop "$1"
+  systemctl stop{mode} "$1"
   {HAS_LEFT}
   rm -f "$0"
 ''', "{MARKER}", {unit}] }}
