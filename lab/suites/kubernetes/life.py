@@ -52,7 +52,7 @@ def second_runtime(lab: KubernetesLab) -> None:
         stray["spec"]["template"]["spec"]["runtimeClassName"] = "plain"
         lab.lyon.apply(stray)
         lab.command("move", "ledger", "--to", "lyon")
-        find = ["sh", "-c", "cat /sys/fs/cgroup/unified/system.slice/containerd.service/kubepods*/cgroup.procs"]
+        find = ["sh", "-c", "grep -l slice:cri-containerd: /proc/[0-9]*/cgroup"]
         until("its containers run astray", lambda: len(lab.lyon.nodes[0].out(*find, check=False).split()) >= 4, PATIENCE_S)
         with lab.stopped([lab.lyon.control], "kube-apiserver"), lab.cut(lab.lyon.nodes, [*lab.paris.nodes, lab.tiebreak]):
             lab.expect_on("ledger")
@@ -202,10 +202,29 @@ def label_alone(lab: KubernetesLab) -> None:
         lab.do("$", f"helm --kube-context {site} uninstall foreign --namespace shop")
 
 
+def replace_pods(lab: KubernetesLab) -> None:
+    """The old ones need the plugin to end, and the new ones to start."""
+    lab.paris.kubectl("delete", "pods", "--namespace=shop", "--selector=app=shop", "--timeout=60s")
+    lab.expect_on("shop", *BOTH)
+
+
+def socket_deleted(lab: KubernetesLab) -> None:
+    """Something else deletes the socket by which kubelet knows the plugin."""
+    lab.paris2.run("sh", "-c", "rm /var/lib/kubelet/plugins_registry/*sitegate*")
+    replace_pods(lab)
+
+
+def kubelet_restarted(lab: KubernetesLab) -> None:
+    """It has to find the running pods' volumes again."""
+    lab.paris2.run("systemctl", "restart", "kubelet")
+    lab.expect_to_stay(5, shop=BOTH)
+    replace_pods(lab)
+
+
 SCENARIOS = {
     scenario.__name__.replace("_", "-"): scenario
     for scenario in (
         *(label_alone, second_runtime, shared_disk, node_vanishes, nodes_replaced),
-        *(etcd_down, scheduler_down, standby_rollout, bad_upgrade, existing_secret),
+        *(etcd_down, scheduler_down, standby_rollout, bad_upgrade, existing_secret, socket_deleted, kubelet_restarted),
     )
 }

@@ -4,7 +4,7 @@
 //! `pluginregistration/v1`.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -82,10 +82,18 @@ struct UnpublishRequest {
 pub(super) async fn serve(settings: Settings, kubelet_dir: PathBuf) -> Result<(), Fatal> {
     let (mut terminated, socket) = (termination()?, kubelet_dir.join(SOCKET));
     let publisher = Arc::new(Publisher { settings, pods_dir: kubelet_dir.join("pods") });
-    // A plugin that was killed has left one.
-    let _ = std::fs::remove_file(&socket);
-    let listener = modes::listen(&socket, PRIVATE_FILE)
-        .map_err(|error| format!("cannot listen on {}: {error}", socket.display()))?;
+    let serving = async {
+        loop {
+            // A plugin that was killed has left one.
+            let _ = std::fs::remove_file(&socket);
+            let listener = modes::listen(&socket, PRIVATE_FILE)
+                .map_err(|error| format!("cannot listen on {}: {error}", socket.display()))?;
+            tokio::select! {
+                served = axum::serve(listener, routes(&publisher)) => return served.map_err(Fatal::from),
+                () = deleted(&socket) => warn!("{} was deleted; registering again", socket.display()),
+            }
+        }
+    };
     let sweep = async {
         loop {
             tokio::time::sleep(SWEEP_EVERY).await;
@@ -95,11 +103,17 @@ pub(super) async fn serve(settings: Settings, kubelet_dir: PathBuf) -> Result<()
         }
     };
     tokio::select! {
-        served = axum::serve(listener, routes(&publisher)) => served?,
+        served = serving => served?,
         () = sweep => {}
         _ = terminated.recv() => {}
     }
     Ok(std::fs::remove_file(socket)?)
+}
+
+async fn deleted(socket: &Path) {
+    while socket.exists() {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
 }
 
 fn routes(publisher: &Arc<Publisher>) -> Router {
