@@ -64,8 +64,8 @@ def edit_formation(desk: Desk) -> None:
         ]
     )
     edit, what = with_key(table, key, value), f"[{table}] {key} = {value}"
-    moves = {name, *desk.followers(name), *desk.drawn[name].needs} if key in ("never", "prerequisites") else set()
-    if moves or key == "with" or dice.random() < 0.6:
+    moves = {name, *desk.followers(name), *desk.drawn[name].needs} if key in ("never", "prerequisites", "with") else set()
+    if moves or dice.random() < 0.6:
         apply(desk, edit, what)
     else:
         for host in dice.sample(desk.hosts, dice.randint(1, len(desk.hosts))):
@@ -94,6 +94,17 @@ def read_leaders(desk: Desk, host: str) -> None:
         if name in desk.drawn:
             desk.drawn[name].terms.pop("with", None)
             desk.drawn[name].terms |= {"with": terms["with"]} if "with" in terms else {}
+
+
+def true_tolerance(desk: Desk, down: str) -> None:
+    """What an `apply` says that the formation survives, while one member has long been down."""
+    host = desk.dice.choice([host for host in desk.up() if host != down])
+    file = desk.machines[host].directory / "new.toml"
+    file.write_text(desk.ask(host, "config", "show").stdout + "# a comment\n")
+    said = desk.type(host, "config", "apply", file, "--dry-run", *TIMEOUT).stdout
+    spare = len(desk.hosts) - 1 - (len(desk.hosts) // 2 + 1)
+    if (found := re.search(r"survives the loss of (\d+)", said)) and int(found[1]) > spare:
+        raise Violation(TRUE_COMMANDS, f"`config apply` says that the formation {found[0]}, but {down} is down already")
 
 
 def roll_back(desk: Desk) -> None:

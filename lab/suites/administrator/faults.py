@@ -7,7 +7,7 @@ from typing import Any
 
 from lab.faults.fault import Fault
 from lab.faults.kinds import KINDS
-from lab.suites.administrator import commands
+from lab.suites.administrator import commands, edits
 from lab.suites.administrator.desk import Desk, Picture, Violation
 from lab.suites.administrator.judges import NO_HARM, NOTICED_WITHIN_S, TRUE_HEALTH, kept, no_needless_second, watch
 
@@ -60,6 +60,7 @@ SHARED += " down-arbitrator freeze-sitegated freeze-fenced freeze-arbitrator pow
 FAULTS: dict[str, Callable[..., Any]] = {kind: KINDS[kind] for kind in SHARED.split()}
 FAULTS |= {"service-dies": ServiceDies, "start-fails": StartFails, "signal": Signal}
 WEIGHTS = {"service-dies": 5, "start-fails": 2, "signal": 2, "power-cut": 2}
+DOWN = ("down-sitegated", "down-arbitrator", "power-cut")
 # These cost no ticket at all.
 BRIEF = ("kill-sitegated", "kill-fenced", "kill-both", "signal", "start-fails")
 
@@ -95,7 +96,9 @@ def strike(desk: Desk, restore: Callable[[Desk], None]) -> None:
         # The fault may undo at once what the command has done at its host.
         if not struck & {host, command.words[-2]} and kind != "service-dies":
             commands.expect_true(desk, command, host, done)
-    watch(desk, dice.choice(LENGTHS_S))
+    watch(desk, length_s := dice.choice(LENGTHS_S))
+    if kind in DOWN and length_s > NOTICED_WITHIN_S / 2:
+        edits.true_tolerance(desk, fault.detail["member"])
     fault.heal()
     desk.log("heal", kind=kind, id=fault.key)
     desk.tell("# the fault ends")
