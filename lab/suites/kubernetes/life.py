@@ -111,7 +111,8 @@ def nodes_replaced(lab: KubernetesLab) -> None:
     """Draining a node keeps the ticket. Draining the seat's hands it over, and waits for no lease."""
     began, token = boot_time(), lab.expect_on("ledger", *BOTH)
     replace(lab, lab.paris2)
-    expect(lab.expect_on("ledger", *BOTH, within_s=2 * PATIENCE_S) == token, "the ticket has stayed")
+    expect(lab.expect_on("ledger", "paris1") == token, "the ticket has stayed")
+    lab.expect_healthy()
     replace(lab, lab.paris1)
     lab.paris.kubectl("label", "node", "paris1", "sitegate.internal/seat=true")
     for ticket in ("shop", "ledger"):

@@ -127,7 +127,7 @@ pub(super) async fn tend(
             _ = reviews.tick() => {
                 handled.clear();
                 report_stuck(&name, &known.stuck()).unwrap_or_else(|error| warn!("cannot tell the seat about pods: {error}"));
-                let owners = known.pods.values().filter(|pod| pod.is_gated).filter_map(|pod| pod.owner.as_ref()).collect();
+                let owners = known.owners();
                 known.outdated = writing.note(revisions::review(&cluster, &name, owners).await).unwrap_or_default();
             }
         }
@@ -181,6 +181,17 @@ impl Namespace {
             return Some(Action::Delete);
         }
         pod.action(tenure).filter(|_| !(is_new && is_among(&self.outdated.superseded)))
+    }
+
+    /// Those of the waiting pods. While one of them is a `ReplicaSet`, all of those count: the newest may have no pod that waits.
+    fn owners(&self) -> BTreeSet<&Owner> {
+        let owned = || self.pods.values().filter_map(|pod| Some((pod.is_gated, pod.owner.as_ref()?)));
+        let is_set = |owner: &Owner| matches!(owner, Owner::ReplicaSet(_));
+        let has_waiting_set = owned().any(|(is_gated, owner)| is_gated && is_set(owner));
+        owned()
+            .filter(|(is_gated, owner)| *is_gated || (has_waiting_set && is_set(owner)))
+            .map(|(_, owner)| owner)
+            .collect()
     }
 
     fn stuck(&mut self) -> Stuck {
