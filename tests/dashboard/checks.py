@@ -24,7 +24,7 @@ def run(programs: Path, pictures: Path | None) -> None:
         scene.grant("web", "paris")
         scene.page.goto(scene.start_dashboard())
         steps = [healthy, pages_and_search, pause_and_standby, move, markup_stays_text, service_dies, service_returns, holder_dies,
-                 failover_ends, runbook, no_member_answers, dashboard_stops]
+                 failover_ends, runbook, quorum_lost, no_member_answers, dashboard_stops]
         for step in steps:
             began = time.monotonic()
             step(scene)
@@ -173,6 +173,12 @@ def runbook(scene: Stage) -> None:
     page = scene.page
     page.get_by_role("button", name="Runbook for quorum-at-risk").press("Enter")
     expect(page.get_by_role("dialog", name="Runbook: quorum-at-risk").locator("#sheet-body > div").first).to_be_visible()
+
+
+def quorum_lost(scene: Stage) -> None:
+    scene.crowd.end(["tiebreak"])
+    expect(verdict(scene.page)).to_contain_text("Critical: lyon has lost quorum")
+    expect(scene.page.locator("#verdict")).to_contain_text("0 of 22 tickets running")
 
 
 def no_member_answers(scene: Stage) -> None:

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::formation::Outcome;
 use crate::open_enum::open_enum;
+use crate::status::FreeReason;
 
 /// The body of `POST /v1/commands`. Unset fields are not sent, because an older member refuses the fields that it does not know.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -183,7 +184,7 @@ pub enum Progress {
         version: Option<u64>,
         /// Only for the revoke of one ticket: why it is certain that its resources have stopped.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        proof: Option<crate::FreeReason>,
+        proof: Option<FreeReason>,
     },
     /// The command was not carried out. The last line.
     Refused {

@@ -37,6 +37,17 @@ def put(guest: Guest, path: str, data: bytes, mode: str = "644") -> None:
     guest.run(f"mkdir -p {Path(path).parent}; echo {base64.b64encode(data).decode()} | base64 -d >{path}; chmod {mode} {path}")
 
 
+def wait_for_quorum(guest: Guest) -> None:
+    wait_for("dlm_controld", lambda: guest.attempt("sleep 1; dlm_tool status | grep -q 'quorate 1'")[0] == 0)
+
+
+def ask_for_lock(guest: Guest) -> None:
+    if guest.attempt("pidof dlm_lock")[0] != 0:
+        asked = len(guest.activity("waits"))
+        guest.run("dlm_lock >/dev/ttyS2 2>/dev/console 3>&- & true")
+        wait_for("the lockspace", lambda: len(guest.activity("waits")) > asked)
+
+
 class Cluster:
     def __init__(self, programs: Path, directory: Path) -> None:
         self.programs, self.directory, self.desk = programs, directory, directory / "desk"
@@ -57,7 +68,7 @@ class Cluster:
         output("ip", "address", "add", f"{ADDRESSES['tiebreak']}/24", "dev", "br0")
         output("ip", "link", "set", "br0", "up")
         members = [f"--{'site' if len(name) == 1 else 'arbitrator'}={name}={ADDRESSES[name]}" for name in ("a", "b", "tiebreak")]
-        create = ["create", "lab", *members, "--node-tickets", "dlm", "--expire", "12s", "--json", "--dir", self.desk]
+        create = ["create", "lab", *members, "--node-tickets", "dlm", "--expire", "12s", "--json", "--dir", str(self.desk)]
         output(self.programs / "sitegate", *create)
         (own := self.directory / "tiebreak").mkdir()
         (own / "pki").symlink_to(self.desk / "pki/tiebreak")
@@ -116,13 +127,9 @@ class Cluster:
         self.heal()
         for name in self.down():
             self.boot(name)
-        for guest in self.guests.values():
-            wait_for("dlm_controld", lambda guest=guest: guest.attempt("sleep 1; dlm_tool status | grep -q 'quorate 1'")[0] == 0)
-        for guest in self.guests.values():
-            if guest.attempt("pidof dlm_lock")[0] != 0:
-                asked = len(guest.activity("waits"))
-                guest.run("dlm_lock >/dev/ttyS2 2>/dev/console 3>&- & true")
-                wait_for("the lockspace", lambda guest=guest, asked=asked: len(guest.activity("waits")) > asked)
+        for step in (wait_for_quorum, ask_for_lock):
+            for guest in self.guests.values():
+                step(guest)
         self.next_user()
 
     def down(self) -> list[str]:
@@ -170,7 +177,8 @@ class Cluster:
     def overlaps(self) -> list[str]:
         """Two users would take turns in the record. One change of hands takes seconds."""
         changes = [(at, name) for (_, last), (at, name) in itertools.pairwise(self.uses) if name != last]
-        return [f"{one} and {other} used the lock together" for (at, one), (then, other) in itertools.pairwise(changes) if then - at < 2][:1]
+        turns = ((one, other) for (at, one), (then, other) in itertools.pairwise(changes) if then - at < 2)
+        return [f"{one} and {other} used the lock together" for one, other in itertools.islice(turns, 1)]
 
     def save_logs(self) -> None:
         for guest in (guest for guest in self.guests.values() if not guest.is_down()):

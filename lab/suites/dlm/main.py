@@ -12,7 +12,7 @@ from pathlib import Path
 from lab import GUEST
 from lab.rig.call import OWN_PROCESSES, calling
 from lab.rig.hosts import chosen
-from lab.suite import Say
+from lab.suite import Say, Verdict
 from lab.suites.dlm.cluster import Cluster
 from lab.suites.dlm.stories import STORIES
 from lab.suites.vm import image
@@ -36,7 +36,7 @@ def run(options: Namespace, directory: Path, _spawn: object, wait: Callable[...,
     ended = wait([subprocess.Popen(line, stdin=subprocess.PIPE, start_new_session=True)], 1)
     (directory / "initramfs").unlink()
     file = directory / "verdict.json"
-    verdict = json.loads(file.read_text()) if file.exists() else {"ok": False, "why": [ended or "no verdict"]}
+    verdict: Verdict = json.loads(file.read_text()) if file.exists() else {"ok": False, "why": [ended or "no verdict"]}
     print(json.dumps(verdict) if options.json else "\n".join(["ok" if verdict["ok"] else "NOT OK", *verdict["why"]]))
     return 0 if verdict["ok"] else 1
 
