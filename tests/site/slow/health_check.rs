@@ -50,11 +50,11 @@ fn it_passes_from_the_end_of_the_start_to_the_beginning_of_the_stop() {
     let _fenced = SITES.map(|site| fixture.start_fenced(site));
     let _sites = SITES.map(|site| fixture.start(site));
     fixture.wait_for_log("paris", &["health-listen", "in use"]);
+    SITES.iter().for_each(|site| fixture.wait_until_voting(site));
     let is_reported = || fixture.get("paris", "/v1/problems").json().to_string().contains("`health-listen`");
     wait_for("the problem", || is_reported().then_some(()));
     drop(squatter);
     wait_for("the end of the problem", || (!is_reported()).then_some(()));
-    SITES.iter().for_each(|site| fixture.wait_until_voting(site));
     wait_for("the fence daemon", || {
         (fixture.get("paris", "/v1/status").json()["fence"] == "up").then_some(())
     });
