@@ -11,7 +11,8 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from lab.rig.booth import USER, tickets_in
+from lab.guest.cluster import tickets_in
+from lab.rig.booth import USER
 from lab.rig.crowd import ANSWER_S_MAX, START_S_MAX, resident_mib
 from lab.bench.grants import median_ms
 from lab.rig.machine import until
