@@ -97,6 +97,9 @@ def node_dead(lab: KubernetesLab) -> None:
             lab.expect_to_stay(3, ledger=())
         expect(not lab.receipts.has("paris", "ledger", token), "paris has no receipt")
         lab.follow(NODES, "attest-nodes paris2")
+        # Either site may be the first to take it.
+        move = ("sitegate", "move", "ledger", "--to", "lyon")
+        until("a move succeeds", lambda: lab.tiebreak.run(*move, check=False).returncode == 0, PATIENCE_S)
         lab.expect_on("ledger", "lyon1")
 
 
