@@ -100,7 +100,10 @@ def node_vanishes(lab: KubernetesLab) -> None:
 def replace(lab: KubernetesLab, node: ClusterHost) -> None:
     """The new machine has the old one's name and images, and only the seat's volume."""
     lab.paris.kubectl("drain", node.name, "--ignore-daemonsets", "--delete-emptydir-data", "--timeout=80s")
-    until("the node is off the roll", lambda: not list(node.path("/run/sitegate-node/open").glob("*/*")), PATIENCE_S)
+    until("the node has shut its volumes", lambda: not list(node.path("/run/sitegate-node/open").glob("*/*")), PATIENCE_S)
+    # The seat's container has the roll, unless the seat has just been evicted.
+    listed = ("sh", "-c", f"grep -qs {node.name} /proc/[0-9]*/root/var/lib/sitegate-fenced/roll")
+    until("the node is off the roll", lambda: lab.paris1.run(*listed, check=False).returncode, PATIENCE_S)
     with lab.off(node):
         lab.paris.kubectl("delete", "node", node.name)
         subprocess.run(["rm", "-rf", node.disk / "upper/var/lib/sitegate-node"], check=True)

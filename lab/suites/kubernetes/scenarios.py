@@ -221,12 +221,14 @@ def helm_upgrade(lab: KubernetesLab) -> None:
         found = lab.paris.get("pods", f"--namespace={namespace}")
         return {json.dumps([pod["metadata"]["uid"], [it.get("containerID") for it in pod["status"]["containerStatuses"]]]) for pod in found}
 
+    # Those of an earlier scenario may still be ending or starting.
+    until("the pods are steady", lambda: not lab.terminating() and "null" not in str(pods("shop")), PATIENCE_S)
     own, gated = pods("sitegate"), pods("shop")
     lab.do("$", "echo '# Changed.' | tee -a hosts/paris/member.toml hosts/paris/nodes/fenced.toml")
     lab.follow(MANUAL, "paris upgrade")
     until("all pods are new", lambda: len(now := pods("sitegate")) == len(own) and not now & own, PATIENCE_S)
     lab.expect_to_stay(LEASE_S, shop=BOTH, ledger=BOTH)
-    expect(pods("shop") == gated, "the gated containers are the same")
+    expect(pods("shop") == gated, f"the gated containers are the same: {pods('shop') ^ gated}")
 
 
 def helm_uninstall(lab: KubernetesLab) -> None:
