@@ -62,7 +62,12 @@ pub fn check_sources(
     let formation = Formation::parse_candidate(formation)?;
     let local = member.map(|file| Local::parse(file, Some(&formation))).transpose()?;
     let fence = fenced.map(parse_fenced).transpose()?;
-    Ok(Host::new(&formation, local.as_ref(), fence.as_ref()).check())
+    let mut checked = Host::new(&formation, local.as_ref(), fence.as_ref()).check();
+    // The files may be for another host, and a workstation need not have every package.
+    checked.warnings.retain(|warning| {
+        !(warning.contains(": /usr/sbin/sitegate-") && warning.contains(" does not exist"))
+    });
+    Ok(checked)
 }
 
 /// The same of what a daemon has loaded from there.
