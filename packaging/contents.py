@@ -97,6 +97,9 @@ def add_site(release: Release, programs: Path, tree: Path) -> None:
     install(tree / UNITS / "pacemaker.service.d", "conf/pacemaker/sitegate.conf")
     add_agent(release, tree, "sitegate", "conf/pacemaker/site")
     add_alias(release, programs, tree, "fence_sitegate")
+    install(tree / "usr/sbin", "conf/patroni/sitegate-patroni", mode=0o755)
+    man.install(release, tree, man.of_program(tree / "usr/sbin/sitegate-patroni", "sitegate-patroni"))
+    install(tree / "usr/share/sitegate", "conf/rabbitmq/follow-chair", mode=0o755)
     install(tree / "usr/share/sitegate/postgresql", "conf/postgresql/*")
     man.install(release, tree, man.of_reference("fenced.toml"))
 

@@ -30,7 +30,7 @@ def build(release: Release, trees: Trees, work: Path) -> Iterator[Path]:
         fields = {"Depends": f"{libraries(tree, work)}, {SYSUSERS}, procps", "Conflicts": other, "Replaces": other}
         if name == "sitegate":
             fields["Recommends"] = "default-dbus-system-bus | dbus-system-bus | dbus"
-            fields["Suggests"] = "pacemaker, resource-agents, fence-agents, prometheus, prometheus-alertmanager"
+            fields["Suggests"] = "pacemaker, resource-agents, fence-agents, python3, python3-yaml, prometheus, prometheus-alertmanager"
         yield package(release, tree, release.version, run("dpkg", "--print-architecture").strip(), fields)
 
     tree = work / "sitegate-booth"

@@ -152,21 +152,10 @@ impl Bundle {
             (FENCED_FILE, self.fenced_toml.as_deref()),
         ];
         let files = texts.map(|(name, text)| (name.to_owned(), text)).into_iter().chain(self.pki_files());
-        let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
-        for (name, text) in files.filter_map(|(name, text)| Some((name, text?))) {
-            let mut header = tar::Header::new_ustar();
-            header.set_size(text.len() as u64);
-            header.set_mode(if name == key || self.private.contains(&*name) {
-                PRIVATE_FILE
-            } else {
-                PUBLIC_FILE
-            });
-            header.set_mtime(MTIME);
-            header.set_uid(0);
-            header.set_gid(0);
-            archive.append_data(&mut header, name, text.as_bytes()).expect("names are short and relative");
-        }
-        archive.into_inner().and_then(GzEncoder::finish).expect("writing to memory succeeds")
+        archive(files.filter_map(|(name, text)| {
+            let is_private = name == key || self.private.contains(&*name);
+            Some((name, text?, is_private))
+        }))
     }
 
     /// The certificates and the key, by their paths.
@@ -232,6 +221,21 @@ impl Bundle {
                 })
         })
     }
+}
+
+/// A tar.gz of files, each with its name, its text and whether it is private.
+pub(crate) fn archive<'t>(files: impl Iterator<Item = (String, &'t str, bool)>) -> Vec<u8> {
+    let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
+    for (name, text, is_private) in files {
+        let mut header = tar::Header::new_ustar();
+        header.set_size(text.len() as u64);
+        header.set_mode(if is_private { PRIVATE_FILE } else { PUBLIC_FILE });
+        header.set_mtime(MTIME);
+        header.set_uid(0);
+        header.set_gid(0);
+        archive.append_data(&mut header, name, text.as_bytes()).expect("names are short and relative");
+    }
+    archive.into_inner().and_then(GzEncoder::finish).expect("writing to memory succeeds")
 }
 
 /// What is beyond the limit is cut off, and then shows as damage.

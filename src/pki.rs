@@ -26,7 +26,7 @@ pub(crate) use cli::Rollout;
 pub use cli::{InitArgs, IssueArgs, PkiCommand, RenewArgs, RevokeArgs, ShowArgs, run};
 pub use days::{CA_DAYS, DAYS_MAX, MEMBER_DAYS, PERSON_DAYS};
 pub use error::PkiError;
-pub(crate) use host_files::{NODES_DIRECTORY, member_toml};
+pub(crate) use host_files::{NODES_DIRECTORY, PATRONI_DIRECTORY, member_toml};
 pub use hosts::Hosts;
 pub use pack::{FormationCertificates, Pack};
 pub(crate) use revoke::with_newer_list;

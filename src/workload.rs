@@ -14,7 +14,9 @@ mod kind;
 pub(crate) mod kubernetes;
 pub(crate) mod node;
 mod pacemaker;
+pub(crate) mod patroni;
 mod postgres;
+mod seat;
 mod unit;
 
 pub(crate) use kind::{Gate, Kind, Pace, quoted};
@@ -22,6 +24,13 @@ pub(crate) use kind::{Gate, Kind, Pace, quoted};
 /// Every kind, in the order of the help.
 pub(crate) const KINDS: [&Kind; 5] =
     [&unit::KIND, &pacemaker::KIND, &command::KIND, &postgres::KIND, &kubernetes::KIND];
+
+impl Kind {
+    /// Whether its sites are Kubernetes clusters.
+    pub(crate) fn is_in_pods(&self) -> bool {
+        self.flag == kubernetes::KIND.flag
+    }
+}
 
 /// What a ticket gates.
 #[derive(Clone, Debug)]

@@ -186,7 +186,7 @@ class Packages(unittest.TestCase):
         installed = {target["name"] for target in package["targets"] if target["kind"] == ["bin"] and "required-features" not in target}
         (prefix := self.scratch / "prefix").mkdir()
         run("tar", "-xf", self.file("*.tar.gz"), "--strip-components=1", "-C", prefix)
-        self.assertEqual((installed, set(os.listdir(prefix / "sbin"))), (PROGRAMS, {*PROGRAMS, "fence_sitegate"}))
+        self.assertEqual((installed, set(os.listdir(prefix / "sbin"))), (PROGRAMS, {*PROGRAMS, "fence_sitegate", "sitegate-patroni"}))
         run("sitegate", "playground", "--scenario", "move", cwd="/", env={"PATH": f"{prefix}/sbin:/usr/bin:/bin"})
 
     def test_the_notices_have_the_linked_libraries_and_not_those_of_the_tests(self):

@@ -10,6 +10,8 @@
 %global use_source_date_epoch_as_buildtime 1
 %global clamp_mtime_to_source_date_epoch 1
 
+# Only the scripts for Patroni and RabbitMQ need Python.
+%global __requires_exclude ^/usr/bin/python3$
 Name: @name
 Version: @version
 Release: 1

@@ -17,7 +17,7 @@ use super::gate::fitted;
 use super::gate::tables::{MEMBERS_FOR_FAILOVER, check_label, described};
 use crate::api::place::is_workstation;
 use crate::api::workstation::remember;
-use crate::pki::{NODES_DIRECTORY, SetupDirectory, Written};
+use crate::pki::{SetupDirectory, Written};
 use crate::ssh::bundles::{self, Purpose};
 use crate::terminal::ask::is_interactive;
 use crate::terminal::exit::Exit;
@@ -29,6 +29,7 @@ mod args;
 mod draft;
 mod interview;
 mod node_tickets;
+mod patroni;
 
 pub(crate) use args::CreateArgs;
 use draft::Draft;
@@ -65,6 +66,9 @@ pub(super) fn run(args: &CreateArgs) -> Result<(), Failure> {
             "two members cannot fail over automatically, so the tickets are manual; add --arbitrator"
                 .to_owned(),
         );
+    }
+    if args.patroni.is_some() {
+        warnings.push("replication between the clusters is asynchronous, so a failover loses the commits that the standby lacks".to_owned());
     }
     if draft.timers.pace == Pace::Tight && !draft.observes() {
         warnings.push(
@@ -149,8 +153,12 @@ fn missing_files(
         files.push((host.join(MEMBER_FILE), draft.member_toml(member, role)));
         files.extend((role == Role::Site).then(|| (host.join(FENCED_FILE), draft.fenced_toml(Some(member)))));
         let on_nodes = draft.node_files(member).into_iter().filter(|_| role == Role::Site);
-        files.extend(on_nodes.map(|(name, text)| (host.join(NODES_DIRECTORY).join(name), text)));
+        files.extend(on_nodes.map(|(name, text)| (host.join(name), text)));
     }
+    // The user completes this file, so it may differ.
+    let settings =
+        draft.patroni_conf().map(|(name, text)| (directory.formation_file().with_file_name(name), text));
+    files.extend(settings.filter(|(path, _)| !path.exists()));
     only_missing(files)
 }
 
@@ -158,6 +166,9 @@ fn missing_files(
 fn completed(mut args: CreateArgs) -> Result<CreateArgs, Failure> {
     if let Some(unit) = args.node_tickets.clone() {
         return node_tickets::completed(args, &unit);
+    }
+    if let Some(file) = args.patroni.clone() {
+        patroni::complete(&mut args, file)?;
     }
     if is_interactive() {
         Interview { from: io::stdin().lock(), to: io::stderr() }.complete(&mut args)?;
@@ -202,7 +213,7 @@ fn completed(mut args: CreateArgs) -> Result<CreateArgs, Failure> {
 }
 
 fn check_kubernetes(args: &CreateArgs) -> Result<(), Failure> {
-    let in_pods = args.workloads.0.iter().filter(|workload| workload.kind.on_nodes.is_some()).count();
+    let in_pods = args.workloads.0.iter().filter(|workload| workload.kind.is_in_pods()).count();
     if in_pods == 0 {
         return Ok(());
     }
@@ -265,7 +276,7 @@ fn next_steps(
     directory: &SetupDirectory,
     bundles: &[Written],
 ) -> String {
-    let is_done = args.ssh.is_on() && !draft.has_nodes();
+    let is_done = args.ssh.is_on() && !draft.is_in_pods() && args.patroni.is_none();
     let mut text = format!(
         "\n{}{} holds the CA's key. No member needs it: keep it off them, and back it up.\n\nNext:\n",
         if is_done { String::new() } else { bundles_text(bundles) },
@@ -275,11 +286,11 @@ fn next_steps(
     for (kind, gate) in draft.gates.iter().take(shown).filter(|_| !draft.observes() && !is_done) {
         text += &format!("  at each site   {}\n", (kind.preparation)(gate));
     }
-    if draft.has_nodes() {
+    if draft.is_in_pods() {
         text += "  at each site   helm install sitegate ./charts/sitegate -f NAME.values.yaml\n";
     }
     if !args.ssh.is_on() {
-        let hosts = if draft.has_nodes() { "arbitrators " } else { "on each host" };
+        let hosts = if draft.is_in_pods() { "arbitrators " } else { "on each host" };
         text += &format!("  {hosts}   sitegate join NAME.bundle\n");
     }
     let grants = if draft.has_node_tickets() { args.sites.len() } else { 1 };

@@ -369,6 +369,8 @@ Examples:
       --ticket db --postgres /var/lib/postgresql/15/main
   sitegate create acme --site a=a --site b=b --arbitrator t=t \\
       --node-tickets pacemaker.service
+  sitegate create acme --site paris=p --site lyon=l --arbitrator t=t \\
+      --ticket db --patroni /etc/patroni/config.yml
 
 Exit codes: 0 created, 1 the directory holds another configuration, 2 missing or invalid arguments.";
 

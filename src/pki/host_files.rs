@@ -11,11 +11,13 @@ use crate::drafts::editable;
 
 /// In the directory of a site that is a Kubernetes cluster: the files of its nodes.
 pub(crate) const NODES_DIRECTORY: &str = "nodes";
+/// The same for the database hosts of a site with a Patroni cluster.
+pub(crate) const PATRONI_DIRECTORY: &str = "patroni";
 
 pub(super) struct HostFiles {
     pub(super) member: Source,
     pub(super) fenced: Option<Source>,
-    /// The nodes' files of a new site that takes after a Kubernetes cluster.
+    /// The nodes' files of a new site that takes after a site with nodes.
     pub(super) nodes: Vec<Source>,
     /// What somebody must correct in the drafts, because it belongs to the other member.
     pub(super) doubts: Vec<String>,
@@ -43,9 +45,10 @@ impl HostFiles {
                     own.join(FENCED_FILE),
                     adapted(&file, model, &member.name, &mut doubts)?,
                 ));
-                let theirs = file.file().with_file_name(NODES_DIRECTORY);
-                if theirs.is_dir() {
-                    let at = |name| own.join(NODES_DIRECTORY).join(name);
+                let kinds =
+                    [NODES_DIRECTORY, PATRONI_DIRECTORY].map(|it| (it, file.file().with_file_name(it)));
+                if let Some((directory, theirs)) = kinds.into_iter().find(|(_, theirs)| theirs.is_dir()) {
+                    let at = |name| own.join(directory).join(name);
                     let mut deputy =
                         with_certificate_of(&Source::read(&theirs.join(DEPUTY_FILE))?, &member.name)?;
                     let seat = toml_edit::Array::from_iter(member.addresses.iter().map(ToString::to_string));

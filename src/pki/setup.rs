@@ -4,8 +4,9 @@
 //! formation.toml
 //! hosts/NAME/member.toml, hosts/NAME/fenced.toml
 //! hosts/NAME/nodes/fenced.toml, hosts/NAME/nodes/deputy.toml   only for a Kubernetes cluster
+//! hosts/NAME/patroni/, with the same two, and patroni.conf     only for Patroni
 //! pki/
-//! NAME.bundle, or NAME.values.yaml for a cluster
+//! NAME.bundle, or NAME.values.yaml for a cluster; NAME.patroni.tar.gz for the database hosts
 //! ```
 
 use std::collections::BTreeSet;
@@ -21,12 +22,13 @@ use sitegate_host::errln;
 use sitegate_member::tls::Principal;
 
 use super::authority::Authority;
+use super::days::MEMBER_DAYS;
 use super::error::PkiError;
 use super::files::{self, Readers};
-use super::host_files::{HostFiles, NODES_DIRECTORY};
+use super::host_files::{HostFiles, NODES_DIRECTORY, PATRONI_DIRECTORY};
 use super::hosts::Hosts;
 use super::pack::{paths, place_of, usual_days};
-use crate::bundle::{Bundle, HOST_FILES, is_private};
+use crate::bundle::{Bundle, HOST_FILES, archive, is_private};
 use crate::drafts;
 
 /// A copy of formation.toml as it was last seen in force.
@@ -203,7 +205,46 @@ impl SetupDirectory {
         source: &Source,
         members: &[MemberName],
     ) -> Result<Vec<Written>, PkiError> {
-        self.render_bundles(source, members)?.into_iter().map(Rendered::write).collect()
+        let mut rendered = self.render_bundles(source, members)?;
+        let formation = Formation::parse_candidate(source)?.name;
+        for site in rendered.iter().map(|it| it.member.clone()).collect::<Vec<_>>() {
+            rendered.extend(self.patroni_archive(&formation, site)?);
+        }
+        rendered.into_iter().map(Rendered::write).collect()
+    }
+
+    /// What the database hosts of `site` have in /etc/sitegate, if it has any. They ask for the holder as a viewer.
+    fn patroni_archive(
+        &self,
+        formation: &FormationName,
+        site: MemberName,
+    ) -> Result<Option<Rendered>, PkiError> {
+        let directory = self.host(&site)?.join(PATRONI_DIRECTORY);
+        if !directory.is_dir() {
+            return Ok(None);
+        }
+        let (fenced, deputy) =
+            (Source::read(&directory.join(FENCED_FILE))?, Source::read(&directory.join(DEPUTY_FILE))?);
+        sitegate_site::check_deputy_file(&deputy)?;
+        sitegate_backend::config::parse(&fenced, &sitegate_backend::drivers::registry())?;
+        let viewer = Principal::Viewer(site.as_str().parse().expect("a member's name is also a person's"));
+        if !place_of(&self.pki(), &viewer).exists() {
+            self.authority(formation)?.make_pack(&self.pki(), &viewer, Hosts::default(), MEMBER_DAYS)?;
+        }
+        let pack = |principal| {
+            let pack = self.issue_if_missing(formation, &principal, Hosts::default())?;
+            certificates(formation, &site, &pack, &self.pki())
+        };
+        let (own, viewer) = (pack(Principal::Deputy(site.clone()))?, pack(viewer)?);
+        let viewer = viewer.pki_files().map(|(name, text)| (name.replacen("pki/", "viewer/", 1), text));
+        let texts = [(FENCED_FILE, &fenced), (DEPUTY_FILE, &deputy)]
+            .map(|(name, file)| (name.to_owned(), Some(file.text())));
+        let files = texts.into_iter().chain(own.pki_files()).chain(viewer).filter_map(|(name, text)| {
+            let is_key = Path::new(&name).extension().is_some_and(|extension| extension == "key");
+            Some((name, text?, is_key))
+        });
+        let (bytes, path) = (archive(files), self.0.join(format!("{site}.patroni.tar.gz")));
+        Ok(Some(Rendered { member: site, path, bytes, is_doubtful: false }))
     }
 
     /// The same without writing the bundles themselves.

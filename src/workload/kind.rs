@@ -53,7 +53,7 @@ pub(crate) struct Kind {
     pub(crate) agent: Option<&'static str>,
     /// The flag's value if it is left out; `None` if it is required. Several tickets may then have the same.
     pub(crate) usual_subject: Option<&'static str>,
-    /// For a site that is a Kubernetes cluster: the keys of `[resource.TICKET]` on its nodes, which have the `reboot` level instead.
+    /// For a site that is a seat with nodes: the keys of `[resource.TICKET]` on its nodes, which have the `reboot` level instead.
     pub(crate) on_nodes: Option<fn(&Gate<'_>) -> String>,
 }
 

@@ -5,9 +5,7 @@ use sitegate_config::MemberName;
 use sitegate_host::diagnostic::Period;
 
 use super::kind::{FAILOVER_AFTER, Gate, Kind, quoted};
-
-/// What a node's plan takes beyond its first level: the `reboot` level and three kills.
-const REST_OF_PLAN_MS: u64 = 6500;
+use super::seat;
 
 pub(super) const KIND: Kind = Kind {
     flag: "kubernetes",
@@ -19,7 +17,7 @@ pub(super) const KIND: Kind = Kind {
     failover_after: FAILOVER_AFTER,
     terms: String::new,
     hooks: |_| HOOKS.to_owned(),
-    level,
+    level: |gate| seat::level(gate, 0),
     checks: |_| CHECKS.to_owned(),
     preparation: |gate| format!("create the namespace {}, and follow docs/kubernetes.md", gate.subject),
     obstacles: |_, _| Vec::new(),
@@ -39,17 +37,6 @@ then = [{ status = { command = ["/usr/sbin/sitegate-controller", "status"], with
 const CHECKS: &str = r#"# The site takes the ticket only while its pods could start.
 before-acquire = { command = ["/usr/sbin/sitegate-controller", "ready"], within = "5s" }
 "#;
-
-fn level(gate: &Gate<'_>) -> String {
-    let first_ms = u64::try_from(gate.fence_within.get().as_millis()).unwrap_or(u64::MAX);
-    let silence = if gate.is_manual { "" } else { "trust-silence = true, " };
-    format!(
-        r#"  # Waits for the receipts of all enrolled nodes. A node whose plan is longer than this makes up for it with earlier deadlines.
-  {{ driver = "nodes", at-least = 0, {silence}within = "{}" }},
-"#,
-        Period::from_millis(first_ms.saturating_add(REST_OF_PLAN_MS))
-    )
-}
 
 fn on_nodes(Gate { subject, fence_within, .. }: &Gate<'_>) -> String {
     format!(
@@ -94,10 +81,7 @@ fence-socket = "{DIRECTORY_DEFAULT}/fenced/fenced.sock"
 # A node enrols only for the tickets of its pods.
 wanted-dir = "{DIRECTORY_DEFAULT}/wanted"
 
-[tls]
-ca = "pki/ca.pem"
-cert = "pki/{site}.pem"
-key = "pki/{site}.key"
-"#
+{}"#,
+        seat::deputy_tls(site)
     )
 }

@@ -298,6 +298,24 @@ fn each_node_gets_a_ticket_and_only_its_own_plan() {
 }
 
 #[test]
+fn patroni_gets_seats_and_an_archive_for_each_sites_database_hosts() {
+    let desk = Desk::new();
+    let create = format!("create acme {MEMBERS} --ticket db --patroni /etc/patroni/config.yml");
+    desk.refuses(&format!("{create} --ticket web --unit nginx"), 2, "takes one ticket");
+    desk.refuses(&create.replace("/etc/patroni/", ""), 2, "absolute path");
+    let created = desk.json(&create);
+    let warnings = created["warnings"].as_array().unwrap();
+    assert!(warnings.len() == 1 && warnings[0].to_string().contains("a failover loses"), "{created}");
+    assert!(created["bundles"].to_string().contains("lyon.patroni.tar.gz"), "{created}");
+    assert!(desk.read("patroni.conf").contains("[hosts]\nparis =\nlyon =\n\n"));
+    assert!(desk.read("hosts/lyon/patroni/fenced.toml").contains("driver = \"reboot\""));
+    assert!(!desk.read("hosts/lyon/fenced.toml").contains("reboot"));
+    assert_eq!(desk.json(&create)["changed"], false);
+    add_rome(&desk);
+    assert!(desk.read("hosts/rome/patroni/deputy.toml").contains("pki/rome.key"));
+}
+
+#[test]
 fn two_members_get_manual_tickets() {
     let desk = Desk::new();
     let created = desk.json(

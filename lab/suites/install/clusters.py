@@ -12,6 +12,7 @@ from lab.suites.pacemaker.stops import corosync_conf
 
 CLUSTERS = Page(ROOT / "docs/clusters.md")
 NODES = ("a", "b")
+NO_WATCHDOG = "sed -i '/^.watchdog.$/,+1d' hosts/*/fenced.toml"
 
 
 def both_online(node: Host) -> None:
@@ -32,10 +33,10 @@ def set_up(lab: InstallLab) -> list[Host]:
         # The writer has no token of its own, and takes the time instead.
         lab.write(node.name, "/etc/tmpfiles.d/lab.conf", "f /run/writers/mydb.by-time\n")
         node.run("touch", "/run/writers/mydb.by-time")
-    (_, create), *grants = CLUSTERS.commands("--node-tickets")
+    (_, create), *grants = CLUSTERS.commands("--node-tickets pacemaker")
     create = f"{create} --expire 8s"
     lab.do("$", create, 1, "there is no watchdog")
-    lab.do("$", f"{create.replace('--ssh', '')} && sed -i '/^.watchdog.$/,+1d' hosts/*/fenced.toml")
+    lab.do("$", f"{create.replace('--ssh', '')} && {NO_WATCHDOG}")
     expect("kill-is-enough" not in lab.do("$", "sitegate bundle --ssh"), "a plan without a `systemd` level gets no advice about one")
     for _, grant in grants:
         lab.do("$", grant)

@@ -15,7 +15,7 @@ SUITE = Suite(
         FAULTS,
         PACKAGE,
         path("--postgres", "run the PostgreSQL in PATH/bin instead of Debian's"),
-        path("--patroni", "the program for `beside-patroni` and `availability`"),
+        path("--patroni", "the program for `beside-patroni`, `availability` and `patroni-…`"),
     ],
     HOST_NEEDS | SSH_NEEDS | SERVERS,
     [Ci("workloads", "workloads", "--runs 1 --scenarios move,with-move --package {package}")],

@@ -10,7 +10,7 @@ use sitegate_protocol::TicketName;
 
 use crate::cli::gate::{TimingArgs, Workloads};
 use crate::ssh::args::SshArgs;
-use crate::workload::node;
+use crate::workload::{node, patroni};
 
 /// `sitegate create`.
 #[derive(Clone, Debug, Args)]
@@ -31,6 +31,9 @@ pub(crate) struct CreateArgs {
     /// Make each site a node of one cluster, which runs this unit only under its own ticket, for `fence_sitegate`
     #[arg(long, value_name = "UNIT", value_parser = node::KIND.parse, conflicts_with_all = ["tickets", "observe"])]
     pub(super) node_tickets: Option<String>,
+    /// Gate a Patroni cluster at each site, by its configuration file; the sites' addresses are those of their seats
+    #[arg(long, value_name = "FILE", value_parser = patroni::KIND.parse, conflicts_with_all = ["node_tickets", "observe"])]
+    pub(super) patroni: Option<String>,
     #[command(flatten)]
     pub(super) timing: TimingArgs,
     /// Start and stop nothing: only record the failovers that would have happened, under the ticket TICKET.shadow

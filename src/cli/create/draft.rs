@@ -1,6 +1,7 @@
 //! The configuration files of a new formation, and the timers that follow from its fence plans.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 
 use sitegate_check::{Checked, check_sources};
 use sitegate_config::{
@@ -11,8 +12,8 @@ use sitegate_host::diagnostic::{ConfigError, Period, Source};
 use super::args::{CreateArgs, NewMember};
 use crate::cli::gate::tables::{self, MEMBERS_FOR_FAILOVER, RUN_IF_ALONE};
 use crate::cli::gate::{ACQUIRE_AFTER_MAX, Timers};
-use crate::pki::member_toml;
-use crate::workload::{Gate, Kind, Pace, kubernetes, node, quoted};
+use crate::pki::{NODES_DIRECTORY, PATRONI_DIRECTORY, member_toml};
+use crate::workload::{Gate, Kind, Pace, kubernetes, node, patroni, quoted};
 
 /// A formation that is not written yet.
 pub(super) struct Draft<'a> {
@@ -128,19 +129,36 @@ formation = "{}"
     }
 
     /// Whether the sites are Kubernetes clusters.
-    pub(super) fn has_nodes(&self) -> bool {
-        self.gates.iter().any(|(kind, _)| kind.on_nodes.is_some())
+    pub(super) fn is_in_pods(&self) -> bool {
+        self.gates.iter().any(|(kind, _)| kind.is_in_pods())
     }
 
-    /// The files of a site's nodes, if it has any.
-    pub(super) fn node_files(&self, site: &NewMember) -> Vec<(&'static str, String)> {
+    /// The files of a site's nodes, if it has any, by their paths in the site's directory.
+    pub(super) fn node_files(&self, site: &NewMember) -> Vec<(PathBuf, String)> {
         let resources =
             self.tables("resource", |kind, gate| kind.on_nodes.map(|keys| keys(gate)).unwrap_or_default());
-        let files = [
-            (FENCED_FILE, kubernetes::nodes_fenced_toml(&resources)),
-            (DEPUTY_FILE, kubernetes::deputy_toml(&site.name, &listed(&site.addresses))),
-        ];
-        files.into_iter().filter(|_| self.has_nodes()).collect()
+        let (name, seat) = (&site.name, listed(&site.addresses));
+        let (directory, fenced, deputy) = if self.is_in_pods() {
+            (NODES_DIRECTORY, kubernetes::nodes_fenced_toml(&resources), kubernetes::deputy_toml(name, &seat))
+        } else if self.args.patroni.is_some() {
+            (PATRONI_DIRECTORY, patroni::nodes_fenced_toml(&resources), patroni::deputy_toml(name, &seat))
+        } else {
+            return Vec::new();
+        };
+        [(FENCED_FILE, fenced), (DEPUTY_FILE, deputy)]
+            .map(|(file, text)| (Path::new(directory).join(file), text))
+            .into()
+    }
+
+    /// The name and the text of the settings of `sitegate-patroni`.
+    pub(super) fn patroni_conf(&self) -> Option<(&'static str, String)> {
+        let members = self
+            .members()
+            .map(|(member, role)| (&member.name, member.addresses[0].to_string(), role == Role::Site));
+        self.args
+            .patroni
+            .as_ref()
+            .map(|_| (patroni::SETTINGS_FILE, patroni::settings(&self.gates[0].1, members)))
     }
 
     /// Whether its tickets gate nothing.
@@ -163,7 +181,7 @@ formation = "{}"
         let head = "# /etc/sitegate/fenced.toml: how this site starts, monitors, stops and fences each ticket's resources\n\
                     # (docs/fencing.md). After a change, run `sitegate check` and `sitegate reload`.\n";
         let kill = if self.timers.pace == Pace::Tight { "kill-within = \"200ms\"\n" } else { "" };
-        let containment = if self.has_nodes() { "containment = \"tree\"\n" } else { "" };
+        let containment = if self.is_in_pods() { "containment = \"tree\"\n" } else { "" };
         let resource = |kind: &Kind, gate: &Gate<'_>| tables::resource(kind, gate, self.timers.pace);
         let watchdog = if self.has_node_tickets() { node::WATCHDOG } else { "" };
         let is_here = |gate: &Gate<'_>| {

@@ -66,7 +66,7 @@ pub(crate) fn described(
     ticket: Option<&CheckedTicket>,
     heartbeat_ms: u64,
 ) -> String {
-    let (seconds, in_pods) = (|ms: u64| ms.div_ceil(1000), kind.on_nodes.is_some());
+    let (seconds, in_pods) = (|ms: u64| ms.div_ceil(1000), kind.is_in_pods());
     let timers = match ticket.and_then(|ticket| Some((ticket, ticket.failover_last_ms?))) {
         None => "  Failover  only by an operator\n".to_owned(),
         Some((ticket, failover_ms)) => format!(
