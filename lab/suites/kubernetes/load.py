@@ -34,10 +34,10 @@ def container_start(lab: KubernetesLab) -> None:
             ask(fenced, op="arm", deadline={clock: now + PATIENCE_S * 10**9 for clock, now in status["now"].items()}, **tenure)
             ask(fenced, op="start", **tenure)
             name = f"{node.name}-{tenure['token']}"
-            pod["metadata"].update(name=name, namespace="shop")
+            pod["metadata"].update(name=name, namespace="sitegate")
             uid = cluster.kubectl("create", f"--filename={cluster.write(pod)}", "--output=jsonpath={.metadata.uid}")
             cluster.kubectl(
-                "patch", "pod", name, "--namespace=shop", "--type=json", '--patch=[{"op":"remove","path":"/spec/schedulingGates"}]'
+                "patch", "pod", name, "--namespace=sitegate", "--type=json", '--patch=[{"op":"remove","path":"/spec/schedulingGates"}]'
             )
             group = node.cgroup / (
                 f"kubepods/besteffort/pod{uid}"
@@ -53,7 +53,7 @@ def container_start(lab: KubernetesLab) -> None:
             had_written.append(has_written)
             # Whatever the machine's speed, the fences cover the whole start, and a quarter of them come after it.
             window_s *= 1.1 ** (-3 if has_written else 1)
-            cluster.kubectl("delete", "pod", name, "--namespace=shop", "--wait=false")
+            cluster.kubectl("delete", "pod", name, "--namespace=sitegate", "--wait=false")
 
     lab.on_each(nodes, aim)  # type: ignore[arg-type]
     lab.note("fences_at_a_start", len(had_written))
