@@ -156,6 +156,7 @@ class PairLab(InstallLab):
         self.expect_writes(site)
         pause_s = self.client.pause(began)
         self.network.heal("fault")
+        self.do("$", "sitegate resume db")
         self.on_each([host for host in self.hosts.values() if not host.is_running()], Host.boot)
         self.settle(site)
         commits = list(self.client.commits())
