@@ -1,6 +1,6 @@
 """docs/install.md on bare hosts, from the packages to a failover."""
 
-from lab.suite import HOST_NEEDS, PACKAGE, SSH_NEEDS, STACK, Ci, Suite
+from lab.suite import CLUSTER_NEEDS, HOST_NEEDS, PACKAGE, SSH_NEEDS, STACK, Ci, Suite
 from lab.suites.install import main
 
 SUITE = Suite(
@@ -8,6 +8,9 @@ SUITE = Suite(
     main.inside,
     main.SCENARIOS,
     [PACKAGE, STACK],
-    HOST_NEEDS | SSH_NEEDS | {"sudo": "sudo"},
-    [Ci("set-up", "install", "--scenarios quick --package {package}")],
+    HOST_NEEDS | SSH_NEEDS | CLUSTER_NEEDS | {"sudo": "sudo", "pcs": "pcs"},
+    [
+        Ci("set-up", "install", "--scenarios quick --package {package}"),
+        Ci("set-up", "node-tickets", "--scenarios node-tickets --package {package}"),
+    ],
 )
