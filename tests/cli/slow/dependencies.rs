@@ -83,3 +83,18 @@ fn tickets_start_and_stop_in_order_and_say_what_they_wait_for() {
     let tickets: Vec<&str> = hooks.lines().filter_map(|line| line.split(' ').nth(1)).collect();
     assert_eq!(tickets, ["db", "web", "app"]);
 }
+
+#[test]
+fn no_takeover_is_forecast_for_a_ticket_that_would_wait_for_one_that_stays_behind() {
+    let formation = formation();
+    formation.ok("paris", "grant web --site paris");
+    wait_for_output(&formation, "lyon", "status web", 0, &["lyon takes over"]);
+    formation.ok("paris", "pause db");
+    wait_for_output(
+        &formation,
+        "lyon",
+        "status web",
+        0,
+        &["starts only after db, which would not fail over"],
+    );
+}

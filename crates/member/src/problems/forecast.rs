@@ -1,5 +1,6 @@
 //! Which site would take a ticket over, or why none would.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use sitegate_api::{Forecast, ProblemId, Standby, Vote};
@@ -11,6 +12,9 @@ use sitegate_protocol::{
 use super::members::Seen;
 use crate::state::snapshot::{Snapshot, Ticket};
 use crate::wire::Runs;
+
+/// How many tickets of `after` one forecast looks at, so that long chains cost little.
+const AWAITED_MAX: usize = 64;
 
 /// All that a forecast depends on, apart from the ticket. It changes seldom.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -100,6 +104,8 @@ pub(super) enum Obstacle {
     TakeoverLimit,
     /// The new site would wait for this ticket of `after`, which no site is going to start.
     Awaits(TicketName),
+    /// The same of a ticket that is lost with the holder, and would not fail over.
+    AwaitsLost(TicketName),
     /// This site would take over once the loss is confirmed.
     Unconfirmed(MemberId),
 }
@@ -232,13 +238,30 @@ impl Prospects {
                 if is_leased { !it.is_granted() || is_parked(it) } else { it.view.ownership.held().is_none() }
             })
         };
-        let awaited = self.settings.dependencies.needs(name).after.iter().find(is_out);
-        Some(match (self.predict(name, ticket)?, awaited) {
-            (Prediction::Successor(..), Some(needed)) => {
-                Prediction::Blocked(Obstacle::Awaits(needed.clone()))
+        let awaited = self.settings.dependencies.needs(name).after.iter().find(is_out).cloned();
+        let prediction = self.predict(name, ticket)?;
+        if matches!(prediction, Prediction::Blocked(_)) {
+            return Some(prediction);
+        }
+        let lost = || self.lost_with(snapshot, name, ticket).map(Obstacle::AwaitsLost);
+        Some(awaited.map(Obstacle::Awaits).or_else(lost).map_or(prediction, Prediction::Blocked))
+    }
+
+    /// A ticket that `name` starts after, directly or not, that has the same holder and would not fail over.
+    fn lost_with(&self, snapshot: &Snapshot, name: &TicketName, ticket: &Ticket) -> Option<TicketName> {
+        let after = |name| &self.settings.dependencies.needs(name).after;
+        let (mut open, mut seen): (Vec<_>, _) = (after(name).iter().collect(), BTreeSet::new());
+        while let Some(needed) = open.pop().filter(|_| seen.len() < AWAITED_MAX) {
+            let is_beside = |it: &&Arc<Ticket>| snapshot.holder(it) == snapshot.holder(ticket);
+            let Some(found) = snapshot.tickets.get(needed).filter(is_beside) else { continue };
+            if !matches!(self.predict(needed, found), Some(Prediction::Successor(..))) {
+                return Some(needed.clone());
             }
-            (prediction, _) => prediction,
-        })
+            if seen.insert(needed) {
+                open.extend(after(needed));
+            }
+        }
+        None
     }
 
     fn successor(
@@ -402,6 +425,9 @@ impl Prospects {
                 )
             }
             Obstacle::Awaits(needed) => format!("it starts only after {needed}, which is revoked or paused"),
+            Obstacle::AwaitsLost(needed) => {
+                format!("it starts only after {needed}, which would not fail over")
+            }
             Obstacle::NoOtherSite => "no other site may hold the ticket".into(),
             Obstacle::Hindered(sites) => self.describe_hindered(sites),
             Obstacle::TakeoverLimit => "the ticket has reached its `takeover-limit`".into(),
