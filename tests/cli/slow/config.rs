@@ -202,6 +202,11 @@ fn a_text_that_leaves_a_held_ticket_no_site_is_refused_and_one_that_moves_it_say
     }
     assert_eq!(formation.db("paris"), held);
     formation.write("new.toml", &format!("{first}never = \"paris\"\n"));
+    formation.ok("lyon", "standby lyon");
+    formation.fails("lyon", APPLY, 1, &["would stop", "db at paris", "--force"]);
+    formation.ok("lyon", "online lyon");
+    formation
+        .wait_until("lyon", "a successor", |status| status["tickets"][0]["forecast"]["successor"] == "lyon");
     let applied = formation.run("lyon", APPLY);
     assert!(
         applied.code == Some(0) && applied.err.contains("moves to another site: db at paris"),

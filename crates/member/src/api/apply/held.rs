@@ -4,11 +4,12 @@ use sitegate_api::RefusalCode;
 use sitegate_config::{Formation, Member};
 use sitegate_host::clock::unix_ms;
 use sitegate_host::few::few;
-use sitegate_protocol::{Date, Occasion, TicketName};
+use sitegate_protocol::{Date, Occasion, StandbyMode, TicketName};
 
 use super::Candidate;
 use crate::api::series::{Series, Stop};
 use crate::api::state::Observed;
+use crate::problems::Outlook;
 use crate::state::snapshot::{Snapshot, Ticket};
 
 /// Why a holder would stop a ticket.
@@ -31,9 +32,11 @@ impl Candidate {
     /// tickets that would move.
     pub(super) async fn spares_held_tickets(&self, series: &Series, observed: &Observed) -> Result<(), Stop> {
         let configuration = series.api.shared.configuration.get();
+        let outlook = series.api.monitor.outlook();
         let [before, after] = [&configuration.formation, &self.formation].map(|formation| Rules {
             formation,
             snapshot: &observed.snapshot,
+            outlook: outlook.as_deref(),
             today: Date(unix_ms()),
         });
         let (mut moved, mut stopped) = (Vec::new(), Vec::new());
@@ -79,6 +82,7 @@ impl Candidate {
 struct Rules<'r> {
     formation: &'r Formation,
     snapshot: &'r Snapshot,
+    outlook: Option<&'r Outlook>,
     today: Date,
 }
 
@@ -104,10 +108,16 @@ impl Rules<'_> {
         .find_map(|(holds, cause)| holds.then_some(cause))
     }
 
-    /// Whether any site may take the ticket over.
+    /// Whether any site may take the ticket over, and could do so now.
     fn has_site(&self, name: &TicketName, ticket: &Ticket) -> bool {
         let is_leased = self.formation.tickets.get(name).is_some_and(|terms| terms.manual.is_none());
-        let may = |site| self.evicts(site, name, Occasion::Takeover).is_none();
+        let is_able = |site| {
+            self.snapshot.view.standby.get(&site).is_none_or(|mode| *mode == StandbyMode::Online)
+                && self.outlook.is_none_or(|outlook| outlook.why_all_refused(site).is_none())
+        };
+        let may = |site: &Member| {
+            is_able(site.member_id()) && self.evicts(site, name, Occasion::Takeover).is_none()
+        };
         is_leased && !ticket.is_paused() && self.formation.sites().any(may)
     }
 }
