@@ -254,7 +254,8 @@ class PostgresLab(InstallLab):
             is_reported = servers == {site: ("primary" if site == primary else "standby", "yes") for site in SITES}
             if not (primary and is_reported and status["tickets"][0]["service"] == "running"):
                 return False
-            sql = "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming' AND reply_time > now() - interval '2 s'"
+            streams = f"client_addr = '{address(self.other(self.hosts[primary]).place)}' AND state = 'streaming'"
+            sql = f"SELECT count(*) FROM pg_stat_replication WHERE {streams} AND reply_time > now() - interval '2 s'"
             return bool(self.psql(self.hosts[primary], sql).stdout == "1\n")
 
         try:
