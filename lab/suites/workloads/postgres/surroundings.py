@@ -13,6 +13,7 @@ from lab.suites.workloads.postgres.setups import OVERFLOW, as_postgres, decoding
 
 Surrounding = Callable[[PostgresLab], AbstractContextManager[object]]
 CONNECTIONS_MAX = 30
+SPACE = "/var/lib/postgresql/busy"
 
 
 def at_desk(lab: PostgresLab, name: str, script: str) -> AbstractContextManager[None]:
@@ -35,10 +36,9 @@ def admit_desk(lab: PostgresLab) -> None:
 
 @contextlib.contextmanager
 def tablespace(lab: PostgresLab) -> Iterator[None]:
-    space = "/var/lib/postgresql/busy"
     for host in lab.sites:
-        host.run(*as_postgres(lab, f"mkdir -p -m 700 {space}"))
-    lab.sql(lab.heal()[0], f"CREATE TABLESPACE busy LOCATION '{space}'", "CREATE TABLE busy (n int) TABLESPACE busy")
+        host.run(*as_postgres(lab, f"mkdir -p -m 700 {SPACE}"))
+    lab.sql(lab.heal()[0], f"CREATE TABLESPACE busy LOCATION '{SPACE}'", "CREATE TABLE busy (n int) TABLESPACE busy")
     with at_desk(lab, "tablespace", repeated("psql -qc 'INSERT INTO busy SELECT generate_series(1, 100)'")):
         yield
     lab.sql(lab.heal()[0], "DROP TABLE busy", "DROP TABLESPACE busy")
@@ -53,7 +53,7 @@ def archive(lab: PostgresLab) -> Iterator[None]:
 
 @contextlib.contextmanager
 def extra_replica(lab: PostgresLab) -> Iterator[None]:
-    clone = "rm -rf /tmp/replica; pg_basebackup -c fast -D /tmp/replica; cd /tmp/replica; touch standby.signal postgresql.conf"
+    clone = f"rm -rf /tmp/replica {SPACE}; pg_basebackup -c fast -D /tmp/replica; cd /tmp/replica; touch standby.signal postgresql.conf"
     own = "echo \"primary_conninfo = 'host=$PGHOST application_name=reports'\" >postgresql.auto.conf; echo local all all peer >pg_hba.conf"
     with at_desk(lab, "replica", f"{clone}; {own}; exec postgres -D . -k /tmp -h ''"):
         streams = "SELECT 1 FROM pg_stat_replication WHERE application_name = 'reports'"
