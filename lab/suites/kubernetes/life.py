@@ -8,16 +8,18 @@ from collections.abc import Iterator
 from itertools import pairwise
 from typing import Any
 
+from lab import ROOT
 from lab.rig.hosts import PATIENCE_S, expect
 from lab.rig.machine import until
 from lab.suites.kubernetes.cluster import ClusterHost
-from lab.suites.kubernetes.lab import EXPIRE_S, KEY, MANUAL, KubernetesLab
+from lab.suites.kubernetes.lab import EXPIRE_S, HELM, KEY, MANUAL, KubernetesLab
 from lab.suites.kubernetes.receipts import boot_time
 from lab.suites.kubernetes.scenarios import BOTH, runtime_class
 
 UPGRADE = "helm --kube-context {0} upgrade sitegate ./charts/sitegate -f {0}.values.yaml --namespace sitegate "
 # The lease and the default plan, with the margins of both.
 FAILOVER_S = EXPIRE_S + 20
+LAST_RELEASE = "46394347"
 SEAT = "app.kubernetes.io/component=seat"
 FOREIGN_POD = """kind: Pod
 apiVersion: v1
@@ -225,10 +227,25 @@ def kubelet_restarted(lab: KubernetesLab) -> None:
     replace_pods(lab)
 
 
+def last_chart(lab: KubernetesLab) -> None:
+    """A release of the last chart, with today's programs, is upgraded under its tickets. This needs the project's history."""
+    old = lab.shared / "desk/last.tar"
+    subprocess.run(["git", "-C", ROOT, "archive", "--prefix=last/", f"--output={old}", f"{LAST_RELEASE}:charts/sitegate"], check=True)
+    tag = lab.paris.kubectl("get", "pod/sitegate-0", "--namespace=sitegate", "--output=jsonpath={.spec.containers[0].image}").split(":")[-1]
+    lab.do("$", HELM.format("uninstall sitegate"))
+    until("the pods are gone", lambda: not lab.paris.get("pods", "--namespace=sitegate"), PATIENCE_S)
+    lab.do("$", "tar -xf last.tar && " + HELM.format(f"install sitegate ./last -f paris.values.yaml --set image.tag={tag}"))
+    lab.bring_home()
+    token = lab.expect_on("shop", *BOTH)
+    lab.do("$", f"{UPGRADE.format('paris')} --wait")
+    lab.expect_to_stay(FAILOVER_S, shop=BOTH, ledger=BOTH)
+    expect(lab.expect_on("shop", *BOTH) == token, "the ticket has stayed")
+
+
 SCENARIOS = {
     scenario.__name__.replace("_", "-"): scenario
     for scenario in (
-        *(label_alone, second_runtime, shared_disk, node_vanishes, nodes_replaced),
+        *(label_alone, second_runtime, shared_disk, node_vanishes, nodes_replaced, last_chart),
         *(etcd_down, scheduler_down, standby_rollout, bad_upgrade, existing_secret, socket_deleted, kubelet_restarted),
     )
 }
