@@ -72,7 +72,8 @@ def edit_formation(desk: Desk) -> None:
             put_in_force(desk, host, "formation.toml", edit, what)
     after = desk.settled(2.5)
     kept(desk, before, after, moves, f"the edit {what}")
-    if lost := sorted(before.keys() - after.keys()):
+    # The site that a ticket moves to may have fewer steps.
+    if lost := sorted(before.keys() & desk.drawn.keys() - after.keys()):
         raise Violation(NO_HARM, f"after the edit {what}, {lost[0]} runs nowhere")
 
 
@@ -111,7 +112,7 @@ def roll_back(desk: Desk) -> None:
     before = desk.settled()
     desk.type(host := desk.dice.choice(desk.hosts), "config", "rollback", *TIMEOUT)
     read_leaders(desk, host)
-    if lost := sorted(before.keys() - desk.settled(2.5).keys()):
+    if lost := sorted(before.keys() & desk.drawn.keys() - desk.settled(2.5).keys()):
         raise Violation(NO_HARM, f"after a rollback, {lost[0]} runs nowhere")
 
 
