@@ -106,6 +106,7 @@ REMEDIES: dict[str, Remedy] = {
     "service-down": move_away,
     "takeover-unconfirmed": attest,
     "roll-incomplete": attest_nodes,
+    "fencing-fails": attest_nodes,
     "auto-paused": resume,
     "near-auto-pause": resume,
     "no-failover-target": start_again,
