@@ -102,6 +102,8 @@ class Patroni:
         self.client.end()
         self.boot()
         for host in self.lab.sites:
+            # A clean stop of a synchronous primary can wait for minutes.
+            host.run("systemctl", "kill", "--signal=KILL", "lab-patroni", check=False)
             host.run("sh", "-c", "systemctl disable --now lab-patroni && rm -r /var/lib/postgresql/patroni")
             host.run("systemctl", "enable", "--now", "sitegate-postgres")
         for host in [*self.lab.sites, self.lab.tiebreak]:
