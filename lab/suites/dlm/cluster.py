@@ -154,7 +154,9 @@ class Cluster:
     def record(self) -> None:
         counts: dict[tuple[str, int], int] = {}
         while True:
-            for name, guest in list(self.guests.items()):
+            # After a clean shutdown, one look can find the last uses of one node and the first of the next.
+            last = self.uses[-1][1] if self.uses else ""
+            for name, guest in sorted(self.guests.items(), key=lambda item: item[0] != last):
                 with contextlib.suppress(FileNotFoundError):
                     boot, count = (name, guest.boots), len(guest.activity("uses"))
                     if count > counts.get(boot, 0):
