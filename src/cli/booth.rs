@@ -13,6 +13,7 @@ use sitegate_host::diagnostic::{Period, Rejected, Source};
 use sitegate_host::modes::{PUBLIC_DIRECTORY, create_directory};
 use sitegate_host::{durable, errln};
 
+use crate::api::place::CONFIG_VARIABLE;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::print;
@@ -78,7 +79,7 @@ pub(crate) struct ImportArgs {
 #[derive(Debug, Args)]
 pub(crate) struct ExportArgs {
     /// The directory with formation.toml, and member.toml if there is one
-    #[arg(value_name = "DIR", default_value = DIRECTORY_DEFAULT)]
+    #[arg(value_name = "DIR", default_value = DIRECTORY_DEFAULT, env = CONFIG_VARIABLE, hide_env_values = true)]
     directory: PathBuf,
 }
 

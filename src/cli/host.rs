@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use sitegate_config::DIRECTORY_DEFAULT;
 
+use crate::api::place::CONFIG_VARIABLE;
 use crate::terminal::exit::Exit;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{print, print_json};
@@ -14,7 +15,7 @@ use crate::workload::check_on_host;
 #[derive(Debug, Args)]
 pub(crate) struct CheckArgs {
     /// The directory with formation.toml, member.toml and fenced.toml, or one such file
-    #[arg(value_name = "PATH", default_value = DIRECTORY_DEFAULT)]
+    #[arg(value_name = "PATH", default_value = DIRECTORY_DEFAULT, env = CONFIG_VARIABLE, hide_env_values = true)]
     directory: PathBuf,
     /// Print the results as JSON
     #[arg(long)]

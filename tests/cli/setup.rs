@@ -316,6 +316,14 @@ fn patroni_gets_seats_and_an_archive_for_each_sites_database_hosts() {
 }
 
 #[test]
+fn commands_that_read_a_hosts_files_follow_the_environment() {
+    let desk = Desk::new();
+    for line in ["check", "export booth"] {
+        desk.refuses(line, 5, &desk.path("host").to_string_lossy());
+    }
+}
+
+#[test]
 fn two_members_get_manual_tickets() {
     let desk = Desk::new();
     let created = desk.json(
