@@ -34,7 +34,7 @@ def put_in_force(desk: Desk, host: str, file: str, edit: Edit, what: str) -> boo
     desk.tell(f"root@{host}# $EDITOR {file}  # {what}")
     if desk.dice.random() < 0.7:
         is_taken = desk.type(host, "reload").returncode == 0
-    elif is_taken := desk.type(host, "check").returncode == 0:
+    elif is_taken := desk.type(host, "check", path.parent).returncode == 0:
         for daemon in reversed(desk.formation.daemons(host)):
             desk.tell(f"root@{host}# systemctl restart {daemon}")
             desk.machines[host].signal(daemon, signal.SIGTERM)

@@ -1,5 +1,6 @@
 """What docs/runbooks.md says to do about each problem, and the judge that it leads to OK."""
 
+import re
 import time
 from collections.abc import Callable
 from typing import Any
@@ -47,6 +48,10 @@ def grant_somewhere(desk: Desk, host: str, name: str, verb: str = "grant", but: 
 
 
 def start_again(desk: Desk, host: str, problem: Problem) -> None:
+    if problem["id"] == "ticket-not-running" and "`never`" in problem["text"]:
+        file = desk.machines[host].directory / "new.toml"
+        file.write_text(re.sub(r"(?m)^never = .*\n", "", desk.ask(host, "config", "show").stdout))
+        do(desk, host, "config", "apply", file)
     let_sites_take(desk, host, problem)
     for name in tickets_of(desk, problem):
         for needed in desk.drawn[name].needs:
