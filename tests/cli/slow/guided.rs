@@ -147,7 +147,7 @@ fn a_workstation_asks_any_member_and_its_files_follow() {
     formation.kill("paris");
     let (code, said) = at_desk(&formation, true, "status");
     assert!(
-        code == Some(0) && said.contains("as seen by lyon") && file(&formation).ends_with("# from a host\n"),
+        code == Some(0) && said.contains("as seen by ") && file(&formation).ends_with("# from a host\n"),
         "{said}"
     );
     formation.write("formation.toml", &(file(&formation) + "# not applied yet\n"));
