@@ -144,7 +144,8 @@ impl Host {
 
     /// Fences the leased resources, and waits for the receipts.
     pub(super) async fn fence(&self, armed: &Armed, until: Instant) -> Result<(), Failure> {
-        let until = until.min(Instant::now() + 2 * self.fenced.over_within());
+        // Twice a short plan would leave no time for the pause before a second round.
+        let until = until.min(Instant::now() + 2 * self.fenced.over_within() + ANSWER_WITHIN);
         self.for_each(armed, until, |client, name, token| async move {
             client.fence(name, token, Reason::new("release").expect("a word is a reason")).await.map(drop)
         })
