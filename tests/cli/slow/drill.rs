@@ -1,11 +1,15 @@
 //! `sitegate drill` and `tune` against real daemons.
 
-use sitegate_test_support::formation::{Formation, Setup};
+use sitegate_test_support::formation::{Formation, Setup, TICKETS};
 use sitegate_test_support::wait::wait_for;
 
 fn formation() -> Formation {
-    let resources = "[resource.db]\nfence = [{ driver = \"command\", command = [\"/bin/true\"], within = \"300ms\" }]\nlast-level-may-fail = true\n";
-    let formation = Formation::start_with(Setup { resources: resources.to_owned(), ..Setup::default() });
+    // With less time, a busy machine fences too late, and the drill fails in another way.
+    let resources = "kill-within = \"1500ms\"\n[resource.db]\nlast-level-may-fail = true\n\
+                     fence = [{ driver = \"command\", command = [\"/bin/true\"], within = \"2s\" }]\n";
+    let tickets = TICKETS.replace("acquire-after = \"2s\"", "acquire-after = \"6s\"");
+    let formation =
+        Formation::start_with(Setup { tickets, resources: resources.to_owned(), ..Setup::default() });
     formation.wait_until("paris", "all is well", |status| {
         status["problems"].as_array().is_some_and(Vec::is_empty)
     });

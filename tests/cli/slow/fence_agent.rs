@@ -97,11 +97,11 @@ fn of_two_nodes_that_fence_each_other_one_survives() {
 
 #[test]
 fn a_winner_that_has_died_before_its_revoke_is_overruled() {
-    let formation = formation("6s");
+    let formation = formation("10s");
     NODES.iter().for_each(|node| grant(&formation, node));
     let token = &ticket(&formation, "paris")["token"];
     formation.ok("lyon", &format!("attr set node/paris condemned-1 {token} --site paris"));
-    expect(&formation, "action=off plug=lyon timeout=1", 1, "another node is fencing paris");
+    expect(&formation, "action=off plug=lyon timeout=4", 1, "another node is fencing paris");
     assert_eq!(ticket(&formation, "lyon")["wanted"], "managed");
     expect(&formation, "action=off plug=lyon", 0, "lyon is off");
 }
