@@ -664,7 +664,7 @@ impl Member {
         }
         self.value_chosen(now, key, &value);
         if let Aim::Command(id) | Aim::Grant(id) = aim {
-            self.commands.written(&mut self.cx, now, id, key);
+            self.commands.written(&mut self.cx, now, id, key, &value);
         }
     }
 

@@ -547,7 +547,7 @@ impl Commands {
     }
 
     /// A wish of a command is chosen: what remains is to see it come true.
-    pub(super) fn written(&mut self, cx: &mut Context, now: Now, id: CommandId, key: &Key) {
+    pub(super) fn written(&mut self, cx: &mut Context, now: Now, id: CommandId, key: &Key, value: &Value) {
         if let Some(Pending { readmission: Some(readmission), .. }) = self.pending.get(&id)
             && !identity::is_readmitted(cx, readmission)
         {
@@ -564,7 +564,7 @@ impl Commands {
         }
         let tickets = match &pending.command {
             Command::Configure(draft) if *key == Revision::CURRENT => {
-                let reply = Self::reply_to_draft(cx, draft);
+                let reply = Self::reply_to_draft(draft, value);
                 return self.answer(cx, id, reply);
             }
             Command::Configure(_) => {
@@ -759,11 +759,10 @@ impl Commands {
         }
     }
 
-    /// The answer to a command with `draft`, whose round about the version in force has just ended.
-    fn reply_to_draft(cx: &Context, draft: &Draft) -> Reply {
-        let ours = cx
-            .revision()
-            .filter(|current| current.version == draft.replaces + 1 && current.text == draft.text);
+    /// The answer to a command with `draft`, whose round about the version in force has `chosen` this. The member's own register
+    /// cannot tell: a rival may be proposing the same version again.
+    fn reply_to_draft(draft: &Draft, chosen: &Value) -> Reply {
+        let ours = chosen.revision().filter(|it| it.version == draft.replaces + 1 && it.text == draft.text);
         ours.map_or(Reply::Refused(CommandRefusal::Overruled), |current| {
             Reply::Done(Done::Configured(current.version))
         })

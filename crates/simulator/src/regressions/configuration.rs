@@ -25,6 +25,26 @@ fn of_two_texts_that_are_applied_at_once_one_is_overruled() {
 }
 
 #[test]
+fn a_text_is_reported_as_applied_while_its_rival_completes_it() {
+    for later in 0..30 {
+        let mut s = Stage::held();
+        s.lose(|from, to, body| match body {
+            Body::Accept { key: Key::Configuration(_), .. } => (from, to) == (LYON, PARIS),
+            body => matches!(body, Body::Chosen { key: Key::Configuration(_), .. }),
+        });
+        let (first, second) = (s.world.configure(LYON), s.world.configure(PARIS));
+        let first = s.ask(LYON, first);
+        s.run(12 * MS);
+        s.slow_disk(TIEBREAK, 30 * MS);
+        s.run(later * MS);
+        let second = s.ask(PARIS, second);
+        s.run(3 * SECOND);
+        assert_eq!(s.answer(first), Some(&Reply::Done(Done::Configured(1))), "{later} ms later");
+        assert_eq!(s.answer(second), Some(&Reply::Refused(CommandRefusal::Overruled)), "{later} ms later");
+    }
+}
+
+#[test]
 fn a_member_that_was_down_gets_the_configuration_and_its_history() {
     let mut s = Stage::held();
     s.world.power_off(TIEBREAK);
