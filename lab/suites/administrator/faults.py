@@ -123,7 +123,9 @@ def test_forecast(desk: Desk, restore: Callable[[Desk], None]) -> None:
     desk.machines[holder].power_off()
     for name, forecast in promised.items():
         site = next(host for host in desk.hosts if desk.formation.member_of(host) == forecast["successor"])
-        left_s = since + forecast["within_ms"] / 1000 + START_S - time.monotonic()
+        # A forecast leaves out the wait for other tickets, as docs/dependencies.md says.
+        needed_s = desk.failover_s if desk.drawn[name].needs else 0
+        left_s = since + forecast["within_ms"] / 1000 + needed_s + START_S - time.monotonic()
         if not desk.comes_true(lambda name=name, site=site: desk.runs_at(name, site, since), left_s):
             raise Violation(TRUE_HEALTH, f"{name} does not run at {site} within the forecast time")
     if desk.dice.random() < 0.5:

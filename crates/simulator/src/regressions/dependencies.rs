@@ -1,7 +1,7 @@
 //! Tickets that are held with another, or start after another.
 
 use sitegate_protocol::{
-    CommandRefusal, Dependencies, Done, Needs, Note, Refusal, Settings, StandbyMode, TicketName,
+    CommandRefusal, Dependencies, Done, Needs, Note, Refusal, Settings, Span, StandbyMode, TicketName,
 };
 
 use super::*;
@@ -198,4 +198,23 @@ fn the_answer_of_a_lost_site_does_not_count_at_the_takeover() {
     assert!(!s.runs_at(LYON));
     s.finish(TIEBREAK, Command::Resume(db()));
     s.wait_for(2 * SECOND, "app runs at lyon", |s| runs(s, LYON, &app()));
+}
+
+#[test]
+fn the_best_site_takes_over_whenever_the_needed_ticket_starts_and_wherever() {
+    const ROME: usize = 3;
+    for (db_goes_to, later) in [LYON, ROME].into_iter().flat_map(|i| (0..16).map(move |later| (i, later))) {
+        let mut plan = formation(after_db());
+        let clocks = plan.members[LYON].clocks;
+        plan.members.push(MemberPlan { id: id_of(ROME), role: Role::Site, clocks });
+        plan.settings.members.insert(id_of(ROME), Role::Site);
+        let needed = Arc::make_mut(plan.settings.tickets.get_mut(&db()).unwrap());
+        needed.order = vec![id_of(PARIS), id_of(db_goes_to)];
+        needed.expire = Span::from_millis(4200 + 100 * later);
+        plan.editions = vec![plan.settings.tickets.clone()];
+        let mut s = running_with(plan, PARIS);
+        s.world.power_off(PARIS);
+        s.run(15 * SECOND);
+        assert!(runs(&s, LYON, &app()), "db went to {db_goes_to} in round {later}");
+    }
 }

@@ -371,7 +371,12 @@ impl Site<'_> {
         let rank = self.cx.settings.candidate_rank(ticket, preferred, self.cx.me(), local.resting.is_some());
         // A follower has no other candidate than the site of its leader.
         let rank = if self.related.leader.is_some() || local.lapsed { 0 } else { rank };
-        if self.is_hindered(now, ticket, local, rank, soonest) || self.is_delayed(now, local, rank, soonest) {
+        // All ranks begin to look at `after` together, so that all of them wait for it, or none.
+        let first = if self.cx.settings.dependencies.needs(ticket).after.is_empty() { rank } else { 0 };
+        if self.is_hindered(now, ticket, local, first, soonest)
+            || self.is_delayed(now, local, rank, soonest)
+            || (first != rank && self.is_hindered(now, ticket, local, rank, soonest))
+        {
             return self.withdraw(ticket);
         }
         if readiness::is_ready(self.cx, now, ticket, local, soonest) {
@@ -389,11 +394,17 @@ impl Site<'_> {
     fn is_delayed(&mut self, now: Now, local: &mut Local, rank: u8, soonest: &mut Soonest) -> bool {
         match (self.related.consult(soonest), local.delay) {
             (Started::No, _) => local.delay = Delay::Waiting,
-            (Started::Yes, Delay::Waiting) => local.delay = Delay::Ended(now.boot),
-            (Started::Unknown, _) => return true,
-            (Started::Yes, _) => {}
+            (Started::Unknown, Delay::None) => local.delay = Delay::Asking(now.boot),
+            (Started::Unknown, Delay::Ended(_)) => return true,
+            (Started::Yes, Delay::Asking(since))
+                if now.boot < since.plus(self.cx.settings.timing.retry()) =>
+            {
+                local.delay = Delay::None;
+            }
+            (Started::Yes, Delay::Waiting | Delay::Asking(_)) => local.delay = Delay::Ended(now.boot),
+            (Started::Yes | Started::Unknown, _) => {}
         }
-        let Delay::Ended(at) = local.delay else { return local.delay == Delay::Waiting };
+        let Delay::Ended(at) = local.delay else { return local.delay != Delay::None };
         let until = at.plus(self.cx.settings.step().times(u64::from(rank)));
         if now.boot < until {
             soonest.boot(until);

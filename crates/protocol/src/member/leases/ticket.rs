@@ -106,6 +106,8 @@ pub(crate) enum Stage {
 pub(crate) enum Delay {
     #[default]
     None,
+    /// An answer that takes longer than a round trip was a wait.
+    Asking(Boot),
     Waiting,
     Ended(Boot),
 }
