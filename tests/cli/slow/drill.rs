@@ -34,8 +34,10 @@ fn a_drill_fails_over_moves_back_and_is_remembered() {
     }
     assert_eq!(formation.db("paris").0, "paris");
     assert_eq!(formation.status("paris")["tickets"][0]["takeovers"], 0);
-    let history = formation.ok("tiebreak", "history db");
-    assert!(history.contains("failed over paris → lyon: a drill at paris"), "{history}");
+    wait_for("the history to have the downtime", || {
+        let history = formation.ok("tiebreak", "history db");
+        history.contains("failed over paris → lyon: a drill at paris; down for").then_some(())
+    });
     assert!(formation.ok("lyon", "explain db").contains("db drill FAILED: "));
     assert!(formation.metrics("paris").contains("sitegate_drills_failed_total 1"));
     assert!(formation.ok("lyon", "tune db").contains("Fences after a lost lease: 1."));
