@@ -1,4 +1,4 @@
-"""docs/clusters.md with Pacemaker. These hosts have no watchdog; the suite `dlm` has one."""
+"""docs/clusters.md with Pacemaker. These hosts have no watchdog; the suite `clusters` has one."""
 
 import time
 

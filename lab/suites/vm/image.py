@@ -6,6 +6,7 @@ import shutil
 import struct
 import subprocess
 import tempfile
+from collections.abc import Iterable
 from pathlib import Path
 
 from lab import GUEST, ROOT
@@ -35,8 +36,8 @@ def kernel() -> Path:
     return next(KERNEL_CACHE.glob("boot/vmlinuz-*"))
 
 
-def initramfs(programs: list[Path], target: Path, modules: tuple[str, ...] = ()) -> None:
-    """`modules` are loaded at boot, beside the usual ones."""
+def initramfs(programs: list[Path], target: Path, modules: tuple[str, ...] = (), trees: Iterable[Path] = ()) -> None:
+    """`modules` are loaded at boot, beside the usual ones. `trees` keep their paths."""
     with tempfile.TemporaryDirectory() as name:
         root = Path(name)
         root.chmod(0o755)
@@ -50,6 +51,8 @@ def initramfs(programs: list[Path], target: Path, modules: tuple[str, ...] = ())
             for library in re.findall(r"(/\S+) \(0x", output("ldd", program)):
                 (root / library[1:]).parent.mkdir(parents=True, exist_ok=True)
                 shutil.copy(library, root / library[1:])
+        for tree in trees:
+            shutil.copytree(tree, root / tree.relative_to("/"))
         add_modules(root / "modules", (*MODULES_AT_BOOT, *modules))
         names = "\n".join(str(path.relative_to(root)) for path in sorted(root.rglob("*")))
         with target.open("wb") as archive:

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from lab import GUEST
+from lab.suites.clusters.software import SOFTWARE
 from lab.suites.vm import image
 from lab.suites.vm.guest import Guest, Wrong, expect, wait_for
 from lab.suites.vm.image import output
@@ -19,10 +20,8 @@ ADDRESSES = {"a": "192.0.2.1", "b": "192.0.2.2", "c": "192.0.2.3", "tiebreak": "
 # They differ from the ids of the members, so that an agent that confuses the two fences the wrong node.
 COROSYNC_IDS = {"a": 2, "b": 1, "c": 3}
 PREPARE = """ip link set lo up; ip address add {address}/24 dev eth0; ip link set eth0 up; hostname {name}
-mkdir -p /dev/shm /usr/sbin /var/log /var/lib/corosync /etc/corosync /etc/dlm; ln -s /run /var/run; ln -s /dev /dev/misc
-mount -t configfs config /sys/kernel/config; echo root:x:0:0::/:/bin/sh >/etc/passwd
+mkdir -p /dev/shm /usr/sbin /var/log /var/lib/corosync; ln -s /run /var/run; echo root:x:0:0::/:/bin/sh >/etc/passwd
 ln -s /usr/bin/sitegate /usr/sbin/fence_sitegate; ln -s /usr/bin/corosync-cmapctl /usr/sbin/"""
-DLM_CONF = "protocol=tcp\nfence_all /usr/sbin/fence_sitegate\n"
 
 
 def corosync_conf(names: list[str]) -> str:
@@ -37,19 +36,9 @@ def put(guest: Guest, path: str, data: bytes, mode: str = "644") -> None:
     guest.run(f"mkdir -p {Path(path).parent}; echo {base64.b64encode(data).decode()} | base64 -d >{path}; chmod {mode} {path}")
 
 
-def wait_for_quorum(guest: Guest) -> None:
-    wait_for("dlm_controld", lambda: guest.attempt("sleep 1; dlm_tool status | grep -q 'quorate 1'")[0] == 0)
-
-
-def ask_for_lock(guest: Guest) -> None:
-    if guest.attempt("pidof dlm_lock")[0] != 0:
-        asked = len(guest.activity("waits"))
-        guest.run("dlm_lock >/dev/ttyS2 2>/dev/console 3>&- & true")
-        wait_for("the lockspace", lambda: len(guest.activity("waits")) > asked)
-
-
 class Cluster:
-    def __init__(self, programs: Path, directory: Path) -> None:
+    def __init__(self, programs: Path, directory: Path, software: str) -> None:
+        self.unit, self.software = f"{software}.service", SOFTWARE[software]
         self.programs, self.directory, self.desk = programs, directory, directory / "desk"
         self.guests: dict[str, Guest] = {}
         # When which node was seen to use the lock.
@@ -68,7 +57,7 @@ class Cluster:
         output("ip", "address", "add", f"{ADDRESSES['tiebreak']}/24", "dev", "br0")
         output("ip", "link", "set", "br0", "up")
         members = [f"--{'site' if len(name) == 1 else 'arbitrator'}={name}={ADDRESSES[name]}" for name in ("a", "b", "tiebreak")]
-        create = ["create", "lab", *members, "--node-tickets", "dlm", "--expire", "12s", "--json", "--dir", str(self.desk)]
+        create = ["create", "lab", *members, "--node-tickets", self.unit, "--expire", "12s", "--json", "--dir", str(self.desk)]
         output(self.programs / "sitegate", *create)
         (own := self.directory / "tiebreak").mkdir()
         (own / "pki").symlink_to(self.desk / "pki/tiebreak")
@@ -102,21 +91,21 @@ class Cluster:
     def boot(self, name: str) -> None:
         guest = self.guests[name]
         guest.boot()
-        guest.run(PREPARE.format(name=name, address=ADDRESSES[name]).replace("\n", "; "))
+        guest.run(f"{PREPARE.format(name=name, address=ADDRESSES[name])}; {self.software.prepare}".replace("\n", "; "))
         # Without systemd, the hook `status` has to be a command.
-        fenced = self.host_file(name, "fenced.toml").replace('unit = "dlm.service"', 'command = ["/usr/bin/systemctl", "is-active"]')
+        fenced = self.host_file(name, "fenced.toml").replace(f'unit = "{self.unit}"', 'command = ["/usr/bin/systemctl", "is-active"]')
         files = {
             "sitegate/formation.toml": (self.desk / "formation.toml").read_text(),
             "sitegate/member.toml": self.host_file(name, "member.toml"),
             "sitegate/fenced.toml": fenced,
             "corosync/corosync.conf": corosync_conf(list(self.guests)),
-            "dlm/dlm.conf": DLM_CONF,
         }
         for path, text in files.items():
             put(guest, f"/etc/{path}", text.encode())
         for file in (self.desk / "pki" / name).iterdir():
             put(guest, f"/etc/sitegate/pki/{file.name}", file.read_bytes(), "600")
-        put(guest, "/usr/bin/systemctl", (GUEST / "dlm_systemctl.sh").read_bytes(), "755")
+        for path, text in {**self.software.files, "/usr/bin/systemctl": (GUEST / "vm_systemctl.sh").read_text()}.items():
+            put(guest, path, text.encode(), "755")
         if guest.boots == 1:
             guest.run("sitegate init; sync")
         guest.start_fenced()
@@ -127,9 +116,7 @@ class Cluster:
         self.heal()
         for name in self.down():
             self.boot(name)
-        for step in (wait_for_quorum, ask_for_lock):
-            for guest in self.guests.values():
-                step(guest)
+        self.software.gather(list(self.guests.values()))
         self.next_user()
 
     def down(self) -> list[str]:
@@ -185,4 +172,4 @@ class Cluster:
     def save_logs(self) -> None:
         for guest in (guest for guest in self.guests.values() if not guest.is_down()):
             with contextlib.suppress(Wrong, TimeoutError):
-                (guest.directory / "dlm.log").write_text(guest.attempt("cat /run/dlm.log; sitegate status")[1])
+                (guest.directory / "cluster.log").write_text(guest.attempt("tail -n 1500 /run/cluster.log; sitegate status")[1])

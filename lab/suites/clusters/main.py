@@ -1,7 +1,6 @@
 """The stories follow each other in one cluster, whose network and processes are the run's own."""
 
 import json
-import shutil
 import subprocess
 import sys
 import time
@@ -9,16 +8,14 @@ from argparse import Namespace
 from collections.abc import Callable
 from pathlib import Path
 
-from lab import GUEST
 from lab.rig.call import OWN_PROCESSES, calling
 from lab.rig.hosts import chosen
 from lab.suite import Say, Verdict
-from lab.suites.dlm.cluster import Cluster
-from lab.suites.dlm.stories import STORIES
+from lab.suites.clusters.cluster import Cluster
+from lab.suites.clusters.software import SOFTWARE
+from lab.suites.clusters.stories import STORIES
 from lab.suites.vm import image
 from lab.suites.vm.guest import Wrong
-
-TOOLS = ("corosync", "corosync-cmapctl", "corosync-cfgtool", "dlm_controld", "dlm_tool")
 
 
 def run(options: Namespace, directory: Path, _spawn: object, wait: Callable[..., str | None], say: Say) -> int:
@@ -27,12 +24,10 @@ def run(options: Namespace, directory: Path, _spawn: object, wait: Callable[...,
     directory, programs = directory.resolve(), options.programs.resolve()
     say(f"stories: {', '.join(names)}, in {directory}")
     image.kernel()
-    image.output("gcc", "-O1", "-o", directory / "dlm_lock", GUEST / "dlm_lock.c", "-ldlm_lt")
     own = [programs / name for name in ("sitegate", "sitegated", "sitegate-fenced")]
-    tools = [Path(shutil.which(name) or name) for name in TOOLS]
-    image.initramfs([*own, *tools, directory / "dlm_lock"], directory / "initramfs", ("i6300esb", "dlm"))
+    SOFTWARE[options.software].initramfs(own, directory / "initramfs")
     # The emulated watchdog counts real time, so a guest that is starved of CPU is reset.
-    line = ["unshare", "--net", *OWN_PROCESSES, "nice", "-n", "-10", *calling(play, programs, directory, ",".join(names))]
+    line = ["unshare", "--net", *OWN_PROCESSES, "nice", "-n", "-10", *calling(play, programs, directory, options.software, ",".join(names))]
     ended = wait([subprocess.Popen(line, stdin=subprocess.PIPE, start_new_session=True)], 1)
     (directory / "initramfs").unlink()
     file = directory / "verdict.json"
@@ -41,8 +36,8 @@ def run(options: Namespace, directory: Path, _spawn: object, wait: Callable[...,
     return 0 if verdict["ok"] else 1
 
 
-def play(programs: Path, directory: Path, names: str) -> None:
-    cluster, why = Cluster(programs, directory), []
+def play(programs: Path, directory: Path, software: str, names: str) -> None:
+    cluster, why = Cluster(programs, directory, software), []
     try:
         cluster.start()
         for name in names.split(","):

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from lab.suites.dlm.cluster import ADDRESSES, Cluster, corosync_conf, put
+from lab.suites.clusters.cluster import ADDRESSES, Cluster, corosync_conf, put
 from lab.suites.vm.guest import expect, wait_for
 
 LINK_CUTS = 5
@@ -25,8 +25,8 @@ def hung(cluster: Cluster) -> str:
 
 
 def corosync_dies(cluster: Cluster) -> str:
-    """The victim gets the revoke, while its lockspace lives on in the kernel."""
-    cluster.guests[user := cluster.next_user()].send("killall -KILL corosync dlm_controld")
+    """The victim gets the revoke, while its lockspace or its resource lives on."""
+    cluster.guests[user := cluster.next_user()].send(f"killall -KILL corosync {cluster.software.daemon}")
     return cluster.expect_takeover(user)
 
 
