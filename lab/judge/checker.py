@@ -107,6 +107,12 @@ def outages_of(writes, tenures, ticket, begin, end):
             and pause.end - pause.begin > (STEADY_S if is_within_tenure(pause) else PAUSE_S)]
 
 
+def needless_of(downtime):
+    """What the ledger has found, in words."""
+    return [f"{part['ticket']} was down for {part['seconds']} needless seconds at {part['at']} s" for part in downtime.get("needless", [])] \
+        + [f"{reset['member']} was reset needlessly at {reset['at']} s" for reset in downtime.get("needless_resets", [])]
+
+
 def judge(writes, events, tickets, bound_s):
     """The verdict on a run, as a dictionary that JSON can hold."""
     tenures = tenures_of(writes)
@@ -127,11 +133,9 @@ def judge(writes, events, tickets, bound_s):
     asked = sum(was_asked_for(newer, moves) for _, newer in changes)
     plan = next((event for event in events if event["event"] == "plan" and "roles" in event), None)
     downtime = ledger({t: outages_of(writes, tenures[t], t, begin, end) for t in tickets}, events, plan) if plan else {}
-    needless = [f"{part['ticket']} was down for {part['seconds']} needless seconds at {part['at']} s" for part in downtime.get("needless", [])] \
-        + [f"{reset['member']} was reset needlessly at {reset['at']} s" for reset in downtime.get("needless_resets", [])]
     why = ([f"{len(overlaps)} overlaps in the shared file"] if overlaps else []) \
         + ([f"{len(doubles)} looks at the process table found writers of two sites"] if doubles else []) \
-        + ([f"{len(tokens)} tokens did not grow"] if tokens else []) + hung + needless \
+        + ([f"{len(tokens)} tokens did not grow"] if tokens else []) + hung + needless_of(downtime) \
         + [f"the lab failed: {event['what']}" for event in events if event["event"] == "failed"] \
         + ([] if faults or not any(e["event"] == "plan" and e["faults"] for e in events) else ["no fault was begun"]) \
         + [f"{ticket} was never written" for ticket in tickets if not tenures[ticket]]

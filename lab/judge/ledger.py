@@ -1,7 +1,8 @@
 """The ledger of downtime: each second in which a granted ticket runs nowhere is charged to a fault or a command, or is needless.
 
 A fault is charged with what follows its beginning, up to the failover time. While no site could run the ticket,
-it is also charged with that time, and with the failover time after it. A reset is needless unless a fault has struck that host.
+it is also charged with that time, and with the failover time after it. A ticket with confirmed takeover may wait for any fault to end.
+A reset is needless unless a fault has struck that host.
 """
 
 import itertools
@@ -53,7 +54,7 @@ def excuses(events: Sequence[Event], plan: Event, ticket: str) -> Iterator[Span]
     moments = sorted({at for span, _ in faults for at in (span.begin, span.end)})
     for begin, end in itertools.pairwise(moments):
         present = [fault for span, fault in faults if span.begin <= begin < span.end]
-        if not could_run(present, plan["roles"]):
+        if not could_run(present, plan["roles"]) or (present and ticket in plan.get("confirmed", ())):
             yield Span(begin, end + allowed_s, present[-1]["kind"])
     for event in events:
         if event["event"] in ("move", "revoke") and event["ticket"] == ticket:
@@ -81,7 +82,7 @@ def needless_resets(events: Sequence[Event], plan: Event) -> Iterator[Event]:
 
 
 def ledger(outages: Mapping[str, Sequence[Span]], events: Sequence[Event], plan: Event) -> dict[str, Any]:
-    """`plan` has the `roles` of the members, and the formation's `failover_s`."""
+    """`plan` has the `roles` of the members, the formation's `failover_s`, and may list the `confirmed` tickets."""
     charged: Counter[str] = Counter()
     needless: list[dict[str, Any]] = []
     for ticket, spans in outages.items():

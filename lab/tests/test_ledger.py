@@ -35,6 +35,11 @@ class Ledger(unittest.TestCase):
         for ticket, expected in (("db", 0), ("web", 3)):
             self.assertEqual(needless_s((100, 103), {"at": 100, "event": "move", "ticket": ticket}), expected)
 
+    def test_only_a_confirmed_ticket_may_wait_for_the_fault_to_end(self):
+        outages = {ticket: [Span(100, 215)] for ticket in ("db", "web")}
+        found = ledger(outages, fault(100, 200, member="paris"), {**PLAN, "confirmed": ["db"]})
+        self.assertEqual({part["ticket"]: part["seconds"] for part in found["needless"]}, {"db": 5, "web": 105})
+
     def test_a_reset_needs_a_fault_at_that_host(self):
         resets = [{"at": at, "event": "reset", "member": member} for at, member in ((105, "paris"), (105, "lyon"), (300, "paris"))]
         self.assertEqual(ledger({}, [*fault(100, 200, member="paris"), *resets], PLAN)["needless_resets"], resets[1:])

@@ -18,6 +18,7 @@ from lab.rig.machine import until
 from lab.rig.network import Network
 from lab.rig.page import Page
 from lab.suites.kubernetes.cluster import Cluster, ClusterHost, build_images
+from lab.suites.kubernetes.downtime import TICKETS, Downtime
 from lab.suites.kubernetes.receipts import NODE_SOCKET, SEAT_SOCKET, Receipts, boot_time
 
 MANUAL = Page(ROOT / "docs/kubernetes.md")
@@ -38,7 +39,7 @@ class KubernetesLab(InstallLab):
         self.paris, self.lyon = Cluster(self, "paris", "cgroupfs"), Cluster(self, "lyon", "systemd")
         self.clusters = {"paris": self.paris, "lyon": self.lyon}
         self.paris1, self.paris2 = self.paris.nodes
-        self.receipts = Receipts()
+        self.receipts, self.downtime = Receipts(), Downtime()
         self.figures: dict[str, list[object]] = {}
 
     def set_up(self) -> None:
@@ -64,7 +65,7 @@ class KubernetesLab(InstallLab):
         (self.shared / "desk/shop.yaml").write_text(shop)
         # The first application gives the pods what the lab's writer needs. The manual's leaves those fields alone.
         for site, cluster in self.clusters.items():
-            for ticket in ("shop", "ledger"):
+            for ticket in TICKETS:
                 cluster.kubectl("create", f"--filename={cluster.write(self.deployment(site, ticket))}")
         self.follow(MANUAL, "grant shop")
         self.command("grant", "ledger", "--site", "paris")
@@ -98,7 +99,23 @@ class KubernetesLab(InstallLab):
         return deployment
 
     def command(self, *arguments: str) -> None:
+        self.downtime.command(arguments, boot_time())
         self.tiebreak.run("sitegate", *arguments)
+
+    def bring(self, ticket: str, site: str) -> None:
+        """Repeats `move` until it succeeds."""
+
+        def has_moved() -> bool:
+            began, was_there = boot_time(), self.ticket(ticket).get("holder") == site
+            code: int = self.tiebreak.run("sitegate", "move", ticket, "--to", site, check=False).returncode
+            if code == 0 and not was_there:
+                self.downtime.command(["move", ticket], began)
+            return code == 0
+
+        until(f"{ticket} moves to {site}", has_moved, 2 * PATIENCE_S)
+
+    def ticket(self, name: str) -> dict[str, Any]:
+        return dict(json.loads(self.tiebreak.out("sitegate", "status", name, "--json", check=False))["tickets"][0])
 
     def note(self, name: str, value: float) -> None:
         self.figures.setdefault(name, []).append(round(value, 3))
@@ -133,13 +150,9 @@ class KubernetesLab(InstallLab):
 
     def bring_home(self) -> None:
         """Every scenario begins with both tickets on both nodes of paris, and a healthy formation."""
-        for ticket in ("shop", "ledger"):
-
-            def is_home(ticket: str = ticket) -> bool:
-                return bool(self.tiebreak.run("sitegate", "move", ticket, "--to", "paris", check=False).returncode == 0)
-
-            until(f"{ticket} moves to paris", is_home, 2 * PATIENCE_S)
-        for ticket in ("shop", "ledger"):
+        for ticket in TICKETS:
+            self.bring(ticket, "paris")
+        for ticket in TICKETS:
             self.expect_on(ticket, "paris1", "paris2", within_s=2 * PATIENCE_S)
         until("no pod is stuck in its deletion", lambda: not self.terminating(), 2 * PATIENCE_S)
         self.expect_healthy()
@@ -151,11 +164,12 @@ class KubernetesLab(InstallLab):
     # Faults.
 
     @contextlib.contextmanager
-    def cut(self, these: Sequence[Host], those: Sequence[Host]) -> Iterator[None]:
+    def cut(self, these: Sequence[ClusterHost], those: Sequence[Host]) -> Iterator[None]:
         pairs = [(one.place, other.place) for one in these for other in those]
         self.network.drop("cut", [rule for one, other in pairs for rule in Network.one_way(one, other) + Network.one_way(other, one)])
         try:
-            yield
+            with self.downtime.fault("cut", these[0].site):
+                yield
         finally:
             self.network.heal("cut")
 
@@ -195,14 +209,14 @@ class KubernetesLab(InstallLab):
             for host in hosts:
                 host.run("systemctl", "start", *units)
 
-    @staticmethod
     @contextlib.contextmanager
-    def off(node: ClusterHost) -> Iterator[None]:
-        node.end()
-        try:
-            yield
-        finally:
-            node.boot()
+    def off(self, node: ClusterHost) -> Iterator[None]:
+        with self.downtime.fault("node-off", node.site):
+            node.end()
+            try:
+                yield
+            finally:
+                node.boot()
 
     def save_logs(self) -> None:
         for host in self.hosts.values():

@@ -14,7 +14,7 @@ from lab.rig.machine import until
 from lab.suites.kubernetes.cluster import ClusterHost
 from lab.suites.kubernetes.lab import EXPIRE_S, HELM, KEY, MANUAL, KubernetesLab
 from lab.suites.kubernetes.receipts import boot_time
-from lab.suites.kubernetes.scenarios import BOTH, runtime_class
+from lab.suites.kubernetes.scenarios import BOTH, runtime_class, uninstall
 
 UPGRADE = "helm --kube-context {0} upgrade sitegate ./charts/sitegate -f {0}.values.yaml --namespace sitegate "
 # The lease and the default plan, with the margins of both.
@@ -118,7 +118,8 @@ def nodes_replaced(lab: KubernetesLab) -> None:
     replace(lab, lab.paris2)
     expect(lab.expect_on("ledger", "paris1") == token, "the ticket has stayed")
     lab.expect_healthy()
-    replace(lab, lab.paris1)
+    with lab.downtime.fault("seat-drained", "paris"):
+        replace(lab, lab.paris1)
     lab.paris.kubectl("label", "node", "paris1", "sitegate.internal/seat=true")
     for ticket in ("shop", "ledger"):
         lab.expect_on(ticket, "lyon1")
@@ -210,7 +211,8 @@ def label_alone(lab: KubernetesLab) -> None:
 
 def replace_pods(lab: KubernetesLab) -> None:
     """The old ones need the plugin to end, and the new ones to start."""
-    lab.paris.kubectl("delete", "pods", "--namespace=shop", "--selector=app=shop", "--timeout=60s")
+    with lab.downtime.fault("deletion", "paris"):
+        lab.paris.kubectl("delete", "pods", "--namespace=shop", "--selector=app=shop", "--timeout=60s")
     lab.expect_on("shop", *BOTH)
 
 
@@ -232,7 +234,7 @@ def last_chart(lab: KubernetesLab) -> None:
     old = lab.shared / "desk/last.tar"
     subprocess.run(["git", "-C", ROOT, "archive", "--prefix=last/", f"--output={old}", f"{LAST_RELEASE}:charts/sitegate"], check=True)
     tag = lab.paris.kubectl("get", "pod/sitegate-0", "--namespace=sitegate", "--output=jsonpath={.spec.containers[0].image}").split(":")[-1]
-    lab.do("$", HELM.format("uninstall sitegate"))
+    uninstall(lab)
     until("the pods are gone", lambda: not lab.paris.get("pods", "--namespace=sitegate"), PATIENCE_S)
     lab.do("$", "tar -xf last.tar && " + HELM.format(f"install sitegate ./last -f paris.values.yaml --set image.tag={tag}"))
     lab.bring_home()

@@ -24,7 +24,8 @@ def runtime_class(name: str) -> dict[str, object]:
 
 def failover(lab: KubernetesLab) -> None:
     """The manual's."""
-    lab.follow(MANUAL, "nft delete")
+    with lab.downtime.fault("cut", "paris"):
+        lab.follow(MANUAL, "nft delete")
     lab.expect_on("shop", "lyon1")
     until("an event names lyon", lambda: "lyon" in lab.lyon.kubectl("describe", "ticket", "shop").partition("Events:")[2], PATIENCE_S)
 
@@ -48,13 +49,13 @@ def site_cut_off(lab: KubernetesLab) -> None:
 
 
 def seat_hangs(lab: KubernetesLab) -> None:
-    with lab.frozen(lab.container_group(lab.paris1, SEAT).parent):
+    with lab.downtime.fault("seat-hangs", "paris"), lab.frozen(lab.container_group(lab.paris1, SEAT).parent):
         lab.expect_on("shop", "lyon1")
         lab.expect_on("ledger")
 
 
 def seat_dead(lab: KubernetesLab) -> None:
-    with lab.stopped([lab.paris1], "kubelet"):
+    with lab.downtime.fault("seat-dead", "paris"), lab.stopped([lab.paris1], "kubelet"):
         (lab.container_group(lab.paris1, SEAT).parent / "cgroup.kill").write_text("1")
         lab.expect_on("shop", "lyon1")
         lab.expect_on("ledger")
@@ -98,8 +99,7 @@ def node_dead(lab: KubernetesLab) -> None:
         expect(not lab.receipts.has("paris", "ledger", token), "paris has no receipt")
         lab.follow(NODES, "attest-nodes paris2")
         # Either site may be the first to take it.
-        move = ("sitegate", "move", "ledger", "--to", "lyon")
-        until("a move succeeds", lambda: lab.tiebreak.run(*move, check=False).returncode == 0, PATIENCE_S)
+        lab.bring("ledger", "lyon")
         lab.expect_on("ledger", "lyon1")
 
 
@@ -173,14 +173,14 @@ def daemons_killed(lab: KubernetesLab) -> None:
 
 def node_pod_killed(lab: KubernetesLab) -> None:
     """As a whole, and kubelet does not bring it back. Without a watchdog the pods write on, and a confirmed takeover waits."""
-    with lab.stopped([lab.paris2], "kubelet"):
+    with lab.downtime.fault("node-pod-dead", "paris"), lab.stopped([lab.paris2], "kubelet"):
         (lab.container_group(lab.paris2, NODE_POD) / "cgroup.kill").write_text("1")
         expect_no_receipt(lab)
     lab.expect_on("ledger", "lyon1")
 
 
 def node_pod_frozen(lab: KubernetesLab) -> None:
-    with lab.frozen(lab.container_group(lab.paris2, NODE_POD)):
+    with lab.downtime.fault("node-pod-hangs", "paris"), lab.frozen(lab.container_group(lab.paris2, NODE_POD)):
         expect_no_receipt(lab)
     lab.expect_on("ledger", "lyon1")
 
@@ -207,7 +207,8 @@ def last_level(lab: KubernetesLab) -> None:
 
 
 def daemonset_deleted(lab: KubernetesLab) -> None:
-    lab.paris.kubectl("delete", "daemonset", "sitegate-node", "--namespace=sitegate")
+    with lab.downtime.fault("deletion", "paris"):
+        lab.paris.kubectl("delete", "daemonset", "sitegate-node", "--namespace=sitegate")
     lab.expect_on("shop", within_s=EXPIRE_S)
     for ticket in ("shop", "ledger"):
         lab.expect_on(ticket, "lyon1")
@@ -231,8 +232,13 @@ def helm_upgrade(lab: KubernetesLab) -> None:
     expect(pods("shop") == gated, f"the gated containers are the same: {pods('shop') ^ gated}")
 
 
+def uninstall(lab: KubernetesLab) -> None:
+    with lab.downtime.fault("deletion", "paris"):
+        lab.do("$", HELM.format("uninstall sitegate"))
+
+
 def helm_uninstall(lab: KubernetesLab) -> None:
-    lab.do("$", HELM.format("uninstall sitegate"))
+    uninstall(lab)
     lab.expect_on("shop", "lyon1")
     until("the pods are gone", lambda: not lab.paris.get("pods", "--namespace=sitegate"), PATIENCE_S)
     expect(not lab.terminating(), "no pod is stuck in its deletion")
