@@ -56,6 +56,24 @@ fn checked(files: &[(&str, &str)]) -> Checked {
 }
 
 #[test]
+fn both_daemons_must_name_the_same_fence_socket() {
+    let fenced = format!("runtime-dir = \"real/fenced\"\n{FENCED}");
+    for (line, is_other) in [
+        ("", true),
+        ("fence-socket = \"real/fenced.sock\"", true),
+        ("fence-socket = \"real/fenced/fenced.sock\"", false),
+        ("fence-socket = \"./link/fenced/fenced.sock\"", false),
+    ] {
+        let member = format!("{line}\n{MEMBER}");
+        let host = host(&[("formation.toml", FORMATION), ("member.toml", &member), ("fenced.toml", &fenced)]);
+        fs::create_dir(host.path().join("real")).unwrap();
+        std::os::unix::fs::symlink("real", host.path().join("link")).unwrap();
+        let problems = check_on_host(host.path(), &registry(), |_, _| {}).unwrap().problems;
+        assert_eq!(problems.iter().any(|it| it.contains("`fence-socket`")), is_other, "{line}: {problems:?}");
+    }
+}
+
+#[test]
 fn shows_the_numbers() {
     let all = [("formation.toml", FORMATION), ("member.toml", MEMBER), ("fenced.toml", FENCED)];
     let checked = checked(&all);

@@ -15,8 +15,8 @@ use sitegate_backend::drivers::nodes::Nodes;
 use sitegate_backend::drivers::registry;
 use sitegate_config::timing::{FencingBudget, RenewalBudget};
 use sitegate_config::{
-    Configuration, FENCED_FILE, FORMATION_FILE, Formation, FormationDigest, Local, Role, Takeover, Terms,
-    WithoutQuorum,
+    Configuration, FENCED_FILE, FORMATION_FILE, Formation, FormationDigest, Local, MEMBER_FILE, Role,
+    Takeover, Terms, WithoutQuorum,
 };
 use sitegate_fence_client::wire::Name;
 use sitegate_host::diagnostic::{ConfigError, Source};
@@ -94,7 +94,10 @@ pub fn check_on_host(
     let mut checked = check_files(&files);
     let Some((fence, source)) = &files.fence else { return Ok(checked) };
     checked.problems.extend(check_kernel().err().map(|error| error.to_string()));
-    if files.local.as_ref().is_some_and(is_installed) {
+    if let Some(local) = files.local.as_ref().filter(|local| is_installed(local)) {
+        if files.formation.members.iter().any(|it| it.name == local.name && it.role == Role::Site) {
+            checked.problems.extend(other_socket(local, fence));
+        }
         // What `sitegate-fenced --check` and its reload refuse.
         let unusable: BTreeSet<String> = unusable_programs(fence).collect();
         checked.warnings.retain(|warning| !unusable.contains(warning));
@@ -111,6 +114,22 @@ pub fn check_on_host(
 /// certificates mean nothing.
 fn is_installed(Local { tls, .. }: &Local) -> bool {
     [&tls.ca, &tls.cert, &tls.key].into_iter().all(|file| File::open(file).is_ok())
+}
+
+/// The problem if `sitegated` would look for the fence daemon where that does not listen.
+fn other_socket(local: &Local, fence: &FenceConfig) -> Option<String> {
+    // The daemons may never have run, so that only the beginning of a path exists.
+    let resolved = |path: &Path| {
+        let path = std::path::absolute(path).ok()?;
+        path.ancestors().find_map(|it| Some(it.canonicalize().ok()?.join(path.strip_prefix(it).ok()?)))
+    };
+    (resolved(&local.fence_socket) != resolved(&fence.socket)).then(|| {
+        format!(
+            "sitegate-fenced would listen at {}, but sitegated would look for it at {}: set `fence-socket` in {MEMBER_FILE}",
+            fence.socket.display(),
+            local.fence_socket.display()
+        )
+    })
 }
 
 fn unusable_programs(fence: &FenceConfig) -> impl Iterator<Item = String> {
