@@ -169,6 +169,34 @@ async fn a_new_step_does_not_start_before_its_plan_is_in_force() {
 }
 
 #[tokio::test]
+async fn a_new_step_is_not_checked_before_it_could_have_started() {
+    for restarts in [false, true] {
+        let mut site = Site::new();
+        site.configure(&with_addresses(&site, &["a"], "60s"));
+        drop(site.running(Token(1)).await);
+        let check = site.script("check", "test -e $D/b || touch $D/too-early");
+        let status = format!("status = {{ command = [\"{check}\"], within = \"60s\" }}\n");
+        site.configure(&(with_addresses(&site, &["a", "b"], "60s") + &status));
+        let (client, mut events) = if restarts {
+            assert!(site.terminate().success());
+            site.up().await
+        } else {
+            let said = site.reload().await;
+            assert!(said.contains("revoke it and grant it again"), "{said}");
+            site.connect().await
+        };
+        client.stop(db(), Token(1)).await.unwrap().unwrap();
+        client.start(db(), Token(1)).await.unwrap().unwrap();
+        assert!(!site.path("b").exists() && !site.path("too-early").exists());
+        client.fence(db(), Token(1), revoked()).await.unwrap();
+        reloaded(&mut events).await;
+        client.arm(db(), Token(2), ahead(FAR_MS), Incarnation(1)).await.unwrap();
+        client.start(db(), Token(2)).await.unwrap().unwrap();
+        assert!(site.path("b").exists());
+    }
+}
+
+#[tokio::test]
 async fn a_longer_plan_waits_for_the_end_of_the_tenure_and_a_shorter_one_does_not() {
     let mut site = Site::new();
     site.configure(&table(&site, "db", "first", "60s"));

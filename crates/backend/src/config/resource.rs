@@ -78,12 +78,22 @@ impl Resource {
         })
     }
 
+    /// Whether `new` both starts and checks something more, so that it would find a healthy service down.
+    fn would_fail_status_of(&self, new: &Self) -> bool {
+        let known = self.status.as_deref().map_or(&[][..], Hook::parts);
+        let mut checks = new.status.iter().flat_map(|status| status.parts());
+        new.steps().any(|step| !self.steps().any(|old| old == step))
+            && checks.any(|check| !known.iter().any(|old| old.driver == check.driver))
+    }
+
     /// Whether `new` must wait until what runs under this definition has been fenced. A node that misses a shorter plan of its seat keeps
     /// a deadline that assumes the longer one.
     #[must_use]
     pub fn must_outlast(&self, new: &Self) -> bool {
         let within = |resource: &Self| resource.plan.levels_within(Duration::ZERO);
-        self.orphaned_by(new).is_some() || self.plan.waits_for_nodes() && within(new) < within(self)
+        self.orphaned_by(new).is_some()
+            || self.would_fail_status_of(new)
+            || self.plan.waits_for_nodes() && within(new) < within(self)
     }
 
     /// The drivers that start something.
