@@ -400,6 +400,7 @@ impl Memory {
             host: &inputs.host,
             lately,
             here: &survey.here,
+            leased: &survey.leased,
             needs_quorum: &survey.needs_quorum,
             now,
         };

@@ -69,7 +69,9 @@ pub(super) struct Own<'o> {
     pub(super) lately: &'o Lately,
     /// The tickets that may run here.
     pub(super) here: &'o TicketSample,
-    /// Those of them that it does not renew by itself.
+    /// Those of them that are not manual.
+    pub(super) leased: &'o TicketSample,
+    /// Those leases that it does not renew by itself.
     pub(super) needs_quorum: &'o TicketSample,
     pub(super) now: SystemTime,
 }
@@ -110,7 +112,7 @@ impl Own<'_> {
     }
 
     fn renewals(&self) -> Option<Symptom> {
-        let lost = if self.view.bar == Some(Bar::Fence) { self.here } else { self.needs_quorum };
+        let lost = if self.view.bar == Some(Bar::Fence) { self.leased } else { self.needs_quorum };
         let why = match self.view.bar.filter(|_| lost.count > 0)? {
             Bar::Disk => "its disk does not commit in time",
             Bar::Fence => "its fence daemon does not answer",

@@ -31,7 +31,9 @@ pub(super) struct Survey {
     pub(super) held: BTreeMap<MemberId, Holdings>,
     /// The tickets that may run at this site.
     pub(super) here: TicketSample,
-    /// Those of them that this site does not renew by itself.
+    /// Those of them that are not manual.
+    pub(super) leased: TicketSample,
+    /// Those leases that this site does not renew by itself.
     pub(super) needs_quorum: TicketSample,
     pub(super) services: Runs<ServiceState>,
     pub(super) refusals: Runs<Refusal>,
@@ -108,6 +110,9 @@ impl Surveyor<'_> {
         }
         if ticket.may_run_here() {
             survey.here.add(name);
+        }
+        if ticket.may_run_here() && !settings.is_manual(name) {
+            survey.leased.add(name);
             if !ticket.view.local.as_ref().is_some_and(|local| local.renews_itself) {
                 survey.needs_quorum.add(name);
             }

@@ -11,7 +11,7 @@ use sitegate_api::{
 use sitegate_protocol::{
     Asked, Attribute, Attributes, Author, Bar, Claim, Comparison, Conditions, Date, Dependencies, GuardView,
     Intent, LocalView, MemberId, Needs, Nonce, Ownership, Prerequisite, Settings, Span, StandingView,
-    Takeover, Takeovers, Tenancy, TicketName, TicketView, Token, Wanted,
+    Takeover, Takeovers, Tenancy, TicketName, TicketView, Token, Twice, Wanted,
 };
 
 use super::{Host, Inputs, Monitor, Sighting};
@@ -534,4 +534,17 @@ fn a_ticket_that_starts_after_a_revoked_one_has_no_successor() {
     assert_eq!(world.after(8), ["no-failover-target"; 3]);
     let Forecast { successor, obstacle, .. } = world.forecast(LYON);
     assert!(successor.is_none() && obstacle.unwrap().contains("only after disk"));
+}
+
+#[test]
+fn a_manual_ticket_needs_no_renewals() {
+    for (bar, manual) in
+        [(Bar::Unheard, None), (Bar::Unheard, Some(Twice::Alarm)), (Bar::Fence, Some(Twice::Alarm))]
+    {
+        let mut world = World::new();
+        let paris = &mut world.nodes[PARIS];
+        Arc::make_mut(Arc::make_mut(&mut paris.settings).tickets.get_mut(&db()).unwrap()).manual = manual;
+        paris.snapshot.view.bar = Some(bar);
+        assert_eq!(world.after(8)[PARIS].contains("renewals-suspended"), manual.is_none(), "{bar:?}");
+    }
 }
