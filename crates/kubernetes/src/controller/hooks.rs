@@ -26,7 +26,7 @@ const OBSTACLES: &str = "obstacles.json";
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 const VALID_FOR: Duration = Duration::from_secs(7);
 
-/// Of one namespace: for each ticket that runs here and has pods, whether all of them are stuck.
+/// Of one namespace: for each ticket that has pods, whether all of them are stuck, before the scheduler or after their tenure.
 pub(super) type Stuck = BTreeMap<String, bool>;
 
 fn shared(name: &str) -> PathBuf {
@@ -45,7 +45,10 @@ pub(super) fn ready() -> Result<(), Fatal> {
     age.filter(|age| *age < VALID_FOR)
         .ok_or("the controller is down or cannot reach the API server, so no pod could start")?;
     let mut obstacles: BTreeMap<String, String> = serde_json::from_slice(&fs::read(shared(OBSTACLES))?)?;
-    obstacles.remove(&asked_ticket()).map_or(Ok(()), |why| Err(format!("no pod could start: {why}").into()))
+    let stuck = is_stuck()?
+        .then(|| "the old pods are not replaced yet; check their nodes and the control plane".into());
+    let obstacle = obstacles.remove(&asked_ticket()).or(stuck);
+    obstacle.map_or(Ok(()), |why| Err(format!("no pod could start: {why}").into()))
 }
 
 /// Without a token, the fence daemon looks for something that runs without its ticket, and nothing runs at the seat.
@@ -53,19 +56,23 @@ pub(super) fn status() -> Result<(), Fatal> {
     if std::env::var("SITEGATE_TOKEN").ok().is_none_or(|token| token == "0") {
         return Err(NotRunning("this site does not hold the ticket").into());
     }
+    if is_stuck()? {
+        return Err(
+            NotRunning("its pods stay gated or unscheduled; check the API server and the scheduler").into()
+        );
+    }
+    Ok(())
+}
+
+/// Whether that holds in every namespace in which the ticket has pods.
+fn is_stuck() -> Result<bool, Fatal> {
     let files = fs::read_dir(SHARED)?
         .flatten()
         .map(|entry| entry.path())
         .filter(|it| it.extension() == Some("stuck".as_ref()));
     let read =
         |file: PathBuf| serde_json::from_slice::<Stuck>(&fs::read(file).ok()?).ok()?.remove(&asked_ticket());
-    match files.filter_map(read).min() {
-        Some(true) => {
-            Err(NotRunning("its pods stay gated or unscheduled; check the API server and the scheduler")
-                .into())
-        }
-        _ => Ok(()),
-    }
+    Ok(files.filter_map(read).min() == Some(true))
 }
 
 pub(super) fn report_stuck(namespace: &str, stuck: &Stuck) -> Result<(), Fatal> {

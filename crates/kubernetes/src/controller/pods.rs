@@ -32,16 +32,17 @@ const WATCH_AGAIN_AFTER: Duration = Duration::from_millis(500);
 /// For so long after a tenure has begun, only the newest version of a Deployment starts. Then a rollout is stuck, and the old one is
 /// better than none.
 const NEWEST_FIRST_FOR: Duration = Duration::from_secs(60);
-/// How long the pods of a tenure may take to reach the scheduler.
+/// How long the pods of a tenure may take to reach the scheduler, and to be replaced after it.
 const STUCK_AFTER: Duration = Duration::from_secs(10);
 const REQUESTS_AT_ONCE: usize = 16;
 
-/// What matters of a pod that has neither finished nor been deleted.
+/// What matters of a pod that has not finished.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Known {
     uid: String,
     ticket: String,
     is_gated: bool,
+    is_deleted: bool,
     token: Option<String>,
     /// Whether a scheduler has placed it, or has tried to.
     is_seen: bool,
@@ -57,7 +58,7 @@ enum Action {
 impl Known {
     fn of(pod: &Pod) -> Option<Self> {
         let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
-        if pod.metadata.deletion_timestamp.is_some() || matches!(phase, Some("Succeeded" | "Failed")) {
+        if matches!(phase, Some("Succeeded" | "Failed")) {
             return None;
         }
         let mut gates = pod.spec.iter().flat_map(|spec| spec.scheduling_gates.iter().flatten());
@@ -66,6 +67,7 @@ impl Known {
             uid: pod.uid()?,
             ticket: pod.labels().get(TICKET_KEY)?.clone(),
             is_gated: gates.any(|gate| gate.name == TICKET_KEY),
+            is_deleted: pod.metadata.deletion_timestamp.is_some(),
             token: pod.annotations().get(TOKEN_KEY).cloned(),
             is_seen: conditions
                 .any(|it| it.type_ == "PodScheduled" && it.reason.as_deref() != Some("SchedulingGated")),
@@ -93,8 +95,10 @@ struct Namespace {
     outdated: Outdated,
     /// The token of each open tenure, and since when it is known.
     opened: BTreeMap<String, (Token, Instant)>,
-    /// Since when no pod of an open tenure has reached the scheduler.
-    waiting: BTreeMap<String, Instant>,
+    /// The tickets whose tenure is over.
+    over: BTreeSet<String>,
+    /// Since when no pod of a ticket has reached the scheduler, or, if its tenure is over, waits for the next one.
+    waiting: BTreeMap<(String, bool), Instant>,
 }
 
 pub(super) async fn tend(
@@ -164,6 +168,8 @@ impl Namespace {
 
     fn note(&mut self, tenures: &BTreeMap<String, Tenure>) {
         self.opened.retain(|ticket, (token, _)| tenures.get(ticket) == Some(&Tenure::Open(*token)));
+        self.over =
+            tenures.iter().filter(|(_, it)| **it == Tenure::Over).map(|(ticket, _)| ticket.clone()).collect();
         for (ticket, tenure) in tenures {
             if let Tenure::Open(token) = tenure {
                 self.opened.entry(ticket.clone()).or_insert_with(|| (*token, Instant::now()));
@@ -177,6 +183,9 @@ impl Namespace {
         };
         let is_new =
             self.opened.get(&pod.ticket).is_some_and(|(_, since)| since.elapsed() < NEWEST_FIRST_FOR);
+        if pod.is_deleted {
+            return None;
+        }
         if is_among(&self.outdated.replaceable) {
             return Some(Action::Delete);
         }
@@ -185,7 +194,12 @@ impl Namespace {
 
     /// Those of the waiting pods. While one of them is a `ReplicaSet`, all of those count: the newest may have no pod that waits.
     fn owners(&self) -> BTreeSet<&Owner> {
-        let owned = || self.pods.values().filter_map(|pod| Some((pod.is_gated, pod.owner.as_ref()?)));
+        let owned = || {
+            self.pods
+                .values()
+                .filter(|pod| !pod.is_deleted)
+                .filter_map(|pod| Some((pod.is_gated, pod.owner.as_ref()?)))
+        };
         let is_set = |owner: &Owner| matches!(owner, Owner::ReplicaSet(_));
         let has_waiting_set = owned().any(|(is_gated, owner)| is_gated && is_set(owner));
         owned()
@@ -196,13 +210,22 @@ impl Namespace {
 
     fn stuck(&mut self) -> Stuck {
         let mut stuck = Stuck::new();
-        for pod in self.pods.values().filter(|pod| self.opened.contains_key(&pod.ticket)) {
-            *stuck.entry(pod.ticket.clone()).or_insert(true) &= !pod.is_seen;
+        for pod in self.pods.values() {
+            let is_well = if self.over.contains(&pod.ticket) {
+                pod.is_gated && !pod.is_deleted
+            } else if self.opened.contains_key(&pod.ticket) && !pod.is_deleted {
+                pod.is_seen
+            } else {
+                continue;
+            };
+            *stuck.entry(pod.ticket.clone()).or_insert(true) &= !is_well;
         }
-        self.waiting.retain(|ticket, _| stuck.get(ticket) == Some(&true));
+        let before = std::mem::take(&mut self.waiting);
         for (ticket, is_stuck) in stuck.iter_mut().filter(|(_, is_stuck)| **is_stuck) {
-            *is_stuck =
-                self.waiting.entry(ticket.clone()).or_insert_with(Instant::now).elapsed() >= STUCK_AFTER;
+            let key = (ticket.clone(), self.over.contains(ticket));
+            let since = before.get(&key).copied().unwrap_or_else(Instant::now);
+            self.waiting.insert(key, since);
+            *is_stuck = since.elapsed() >= STUCK_AFTER;
         }
         stuck
     }
@@ -246,5 +269,23 @@ mod tests {
         for token in [Some("6"), None] {
             assert_eq!(actions(pod(false, token)), [Some(Action::Delete), Some(Action::Delete), None]);
         }
+    }
+
+    #[test]
+    fn a_ticket_whose_old_pods_are_not_replaced_is_stuck() {
+        let old = Known { ticket: "shop".into(), is_deleted: true, ..Known::default() };
+        let mut known = Namespace { pods: [("old".into(), old.clone())].into(), ..Namespace::default() };
+        let mut later = |tenure, pods: &[Known]| {
+            known.pods.extend(pods.iter().map(|pod| ("new".into(), pod.clone())));
+            known.note(&[("shop".into(), tenure)].into());
+            let at_first = known.stuck().remove("shop");
+            known.waiting.values_mut().for_each(|since| *since -= STUCK_AFTER);
+            (at_first, known.stuck().remove("shop"))
+        };
+        assert_eq!(later(Tenure::Open(Token(7)), &[]), (None, None));
+        assert_eq!(later(Tenure::Over, &[]), (Some(false), Some(true)));
+        let new = Known { is_gated: true, is_deleted: false, ..old };
+        assert_eq!(later(Tenure::Open(Token(8)), &[new]), (Some(false), Some(true)));
+        assert_eq!(later(Tenure::Over, &[]), (Some(false), Some(false)));
     }
 }
