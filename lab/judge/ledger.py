@@ -1,8 +1,8 @@
 """The ledger of downtime: each second in which a granted ticket runs nowhere is charged to a fault or a command, or is needless.
 
-A fault is charged with what follows its beginning, up to the failover time. While no site could run the ticket,
-it is also charged with that time, and with the failover time after it. A ticket with confirmed takeover may wait for any fault to end.
-A reset is needless unless a fault has struck that host.
+A fault is charged with what follows its beginning, up to the failover time, and `noticed_s` more if it has that. While no site could
+run the ticket, it is also charged with that time, and with the failover time after it. A ticket with confirmed takeover may wait for
+any fault to end. A reset is needless unless a fault has struck that host.
 """
 
 import itertools
@@ -50,7 +50,7 @@ def could_run(faults: Iterable[Event], roles: Mapping[str, str]) -> bool:
 
 def excuses(events: Sequence[Event], plan: Event, ticket: str) -> Iterator[Span]:
     allowed_s, faults = plan["failover_s"] + START_S, list(faults_of(events))
-    yield from (Span(span.begin, span.begin + allowed_s, span.cause) for span, _ in faults)
+    yield from (Span(span.begin, span.begin + allowed_s + fault.get("noticed_s", 0), span.cause) for span, fault in faults)
     moments = sorted({at for span, _ in faults for at in (span.begin, span.end)})
     for begin, end in itertools.pairwise(moments):
         present = [fault for span, fault in faults if span.begin <= begin < span.end]

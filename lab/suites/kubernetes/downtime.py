@@ -18,15 +18,15 @@ POD_START_S = 5
 class Downtime:
     def __init__(self) -> None:
         self.events: list[dict[str, Any]] = []
-        self.began = self.failover_s = 0.0
+        self.began = self.ended = self.failover_s = 0.0
 
     def begin(self, failover_s: float) -> None:
         self.began, self.failover_s = boot_time(), failover_s
 
     @contextlib.contextmanager
-    def fault(self, kind: str, site: str) -> Iterator[None]:
+    def fault(self, kind: str, site: str, noticed_s: float = 0) -> Iterator[None]:
         key = len(self.events)
-        self.events.append({"event": "begin", "at": boot_time(), "id": key, "kind": kind, "member": site})
+        self.events.append({"event": "begin", "at": boot_time(), "id": key, "kind": kind, "member": site, "noticed_s": noticed_s})
         try:
             yield
         finally:
@@ -35,8 +35,9 @@ class Downtime:
     def command(self, words: Sequence[str], at: float) -> None:
         self.events += [{"event": words[0], "at": at, "ticket": ticket} for ticket in TICKETS if ticket in words]
 
-    def judge(self, writes: list[Write], end: float) -> dict[str, Any]:
+    def judge(self, writes: list[Write]) -> dict[str, Any]:
+        """Until the end of the last scenario that has passed."""
         tenures = checker.tenures_of(writes)
-        outages = {ticket: checker.outages_of(writes, tenures[ticket], ticket, self.began, end) for ticket in TICKETS}
+        outages = {ticket: checker.outages_of(writes, tenures[ticket], ticket, self.began, self.ended) for ticket in TICKETS}
         plan = {"roles": ROLES, "failover_s": self.failover_s + POD_START_S, "confirmed": ["ledger"]}
         return {**ledger(outages, self.events, plan), "failover_s": self.failover_s, "events": self.events}

@@ -14,7 +14,7 @@ from lab.rig.machine import until
 from lab.suites.kubernetes.cluster import ClusterHost
 from lab.suites.kubernetes.lab import EXPIRE_S, HELM, KEY, MANUAL, KubernetesLab
 from lab.suites.kubernetes.receipts import boot_time
-from lab.suites.kubernetes.scenarios import BOTH, runtime_class, uninstall
+from lab.suites.kubernetes.scenarios import BOTH, FAILOVER_AFTER_S, runtime_class, uninstall
 
 UPGRADE = "helm --kube-context {0} upgrade sitegate ./charts/sitegate -f {0}.values.yaml --namespace sitegate "
 # The lease and the default plan, with the margins of both.
@@ -58,6 +58,8 @@ def second_runtime(lab: KubernetesLab) -> None:
         until("its containers run astray", lambda: len(lab.lyon.nodes[0].out(*find, check=False).split()) >= 4, PATIENCE_S)
         with lab.stopped([lab.lyon.control], "kube-apiserver"), lab.cut(lab.lyon.nodes, [*lab.paris.nodes, lab.tiebreak]):
             lab.expect_on("ledger")
+        # Paris has taken it, unless the API server was back first.
+        lab.bring("ledger", "lyon")
         lab.expect_on("ledger", "lyon1", within_s=2 * PATIENCE_S)
         lab.lyon.kubectl("delete", "deployment", "stray", "--namespace=shop")
 
@@ -139,7 +141,7 @@ def etcd_down(lab: KubernetesLab) -> None:
 
 
 def scheduler_down(lab: KubernetesLab) -> None:
-    with lab.stopped([lab.lyon.control], "kube-scheduler"):
+    with lab.downtime.fault("scheduler-down", "lyon", FAILOVER_AFTER_S), lab.stopped([lab.lyon.control], "kube-scheduler"):
         lab.command("move", "shop", "--to", "lyon")
         until("the health says so", lambda: "stay gated or unscheduled" in health(lab), PATIENCE_S)
         lab.expect_on("shop", *BOTH)

@@ -22,6 +22,7 @@ SCENARIOS = {**kubernetes_scenarios.SCENARIOS, **life.SCENARIOS, **kubernetes_lo
 def play(scenario: Callable[[KubernetesLab], None], lab: KubernetesLab) -> None:
     scenario(lab)
     lab.bring_home()
+    lab.downtime.ended = boot_time()
 
 
 def set_up(lab: KubernetesLab) -> None:
@@ -34,7 +35,7 @@ def inside(options: Namespace, ground: Path, say: Say) -> dict[str, Any]:
     lab = KubernetesLab(options, ground, say)
     verdict = lab.play(set_up, {name: partial(play, scenario) for name, scenario in SCENARIOS.items()}, TICKETS)
     late, why = lab.late_writes(), verdict["why"]
-    downtime = lab.downtime.judge(read_writes(lab.writes), boot_time()) if lab.downtime.began else {"needless": []}
+    downtime = lab.downtime.judge(read_writes(lab.writes)) if lab.downtime.ended else {}
     why += late + checker.needless_of(downtime)
     counts = {"receipts": len(lab.receipts.all), "writes_after_receipts": len(late)}
     return {**verdict, **counts, "ok": not why, "why": why, "downtime": downtime, "figures": lab.figures}

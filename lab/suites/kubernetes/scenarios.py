@@ -14,6 +14,8 @@ BOTH = ("paris1", "paris2")
 NODE_POD, SEAT, CONTROLLER = "^/usr/sbin/sitegate-node run", "^/usr/sbin/sitegated", "^/usr/sbin/sitegate-controller run"
 # Longer than any lease that a node had.
 LEASE_S = EXPIRE_S + 2
+# What `create` writes.
+FAILOVER_AFTER_S = 30
 INSTALL = HELM.format("install sitegate ./charts/sitegate -f paris.values.yaml")
 PART_OF_TICKET = {"name": "ticket", "mountPath": "/token", "subPath": "token"}
 
@@ -207,7 +209,7 @@ def last_level(lab: KubernetesLab) -> None:
 
 
 def daemonset_deleted(lab: KubernetesLab) -> None:
-    with lab.downtime.fault("deletion", "paris"):
+    with lab.downtime.fault("deletion", "paris", noticed_s=FAILOVER_AFTER_S):
         lab.paris.kubectl("delete", "daemonset", "sitegate-node", "--namespace=sitegate")
     lab.expect_on("shop", within_s=EXPIRE_S)
     for ticket in ("shop", "ledger"):
