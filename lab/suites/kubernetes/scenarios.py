@@ -72,6 +72,8 @@ def api_down(lab: KubernetesLab) -> None:
         refused = lab.tiebreak.run("sitegate", "move", "shop", "--to", "paris", "--timeout", "10s", check=False)
         expect(refused.returncode != 0, "paris takes no ticket")
         lab.expect_on("shop", "lyon1")
+    # Its cache may lag for a minute, and it would then put both new pods on one node.
+    lab.paris.control.run("systemctl", "restart", "kube-scheduler")
 
 
 def runtime_down(lab: KubernetesLab) -> None:
