@@ -30,7 +30,9 @@ def container_start(lab: KubernetesLab) -> None:
         for _ in range(lab.options.faults // len(nodes) + (nodes.index(node) < lab.options.faults % len(nodes))):
             status = ask(fenced, op="status")
             receipt = next(it["receipt"] for it in status["resources"] if it["name"] == CANARY)
-            tenure = {"resource": CANARY, "token": receipt["token"] + 1 if receipt else 1}
+            # A node that was replaced has forgotten its receipts, but the judge has not.
+            seen = [it.token for it in list(lab.receipts.all) if (it.node, it.ticket) == (node.place, CANARY)]
+            tenure = {"resource": CANARY, "token": max([receipt["token"] if receipt else 0, *seen]) + 1}
             ask(fenced, op="arm", deadline={clock: now + PATIENCE_S * 10**9 for clock, now in status["now"].items()}, **tenure)
             ask(fenced, op="start", **tenure)
             name = f"{node.name}-{tenure['token']}"
