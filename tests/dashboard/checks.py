@@ -129,10 +129,11 @@ def service_dies(scene: Stage) -> None:
 status = {{ command = ["/bin/sh", "-c", "test ! -e {dead} || exit 3"], within = "5s" }}
 failover-after = "10m"
 """
+    # New hooks come into force only while the ticket is elsewhere.
+    scene.crowd.wish("move", "web", "--to", "paris")
     file.write_text(re.sub(r'(\[resource\."?web"?\]\n)', lambda found: found[1] + hooks, file.read_text()))
     scene.crowd.run("sitegate", "reload", "--socket", scene.crowd.socket("lyon"))
-    for site in ("paris", "lyon"):
-        scene.crowd.wish("move", "web", "--to", site)
+    scene.crowd.wish("move", "web", "--to", "lyon")
     dead.touch()
     expect(verdict(page)).to_have_text("Critical: lyon holds web, but its service is down")
     expect(page.locator("#verdict")).to_contain_text("1 of 22 tickets running")
