@@ -88,8 +88,10 @@ async fn run(site: &Site, fence_socket: Option<&Path>) -> Result<(), Fatal> {
     let (tickets, member) = site.open()?;
     let (tickets, (known, tenures)) = (Arc::new(tickets), watch::channel(None));
     let namespaces: BTreeSet<&String> = tickets.values().flatten().collect();
+    let (failed, outage) = watch::channel(None);
     for namespace in namespaces {
-        tokio::spawn(pods::tend(cluster.clone(), namespace.clone(), Arc::clone(&tickets), tenures.clone()));
+        let (cluster, tickets) = (cluster.clone(), Arc::clone(&tickets));
+        tokio::spawn(pods::tend(cluster, namespace.clone(), tickets, tenures.clone(), outage.clone()));
     }
     tokio::spawn(seat::note_store(cluster.clone()));
     if let Some(socket) = fence_socket {
@@ -100,7 +102,7 @@ async fn run(site: &Site, fence_socket: Option<&Path>) -> Result<(), Fatal> {
         _ = terminated.recv() => {}
         () = tenures::follow(&member, known) => {}
         () = mirror::keep(&cluster, &member, &tickets) => {}
-        () = hooks::keep_ready(&cluster, &tickets) => {}
+        () = hooks::keep_ready(&cluster, &tickets, failed) => {}
     }
     Ok(())
 }

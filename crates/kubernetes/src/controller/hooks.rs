@@ -14,7 +14,8 @@ use sitegate_backend::drivers::kubernetes::TICKET_KEY;
 use sitegate_host::causes::with_causes;
 use sitegate_host::durable::replace_with_mode;
 use sitegate_host::modes::PUBLIC_FILE;
-use tokio::time::sleep;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
 
 use super::tenures::Tickets;
 use super::trouble::{Trouble, request};
@@ -28,6 +29,9 @@ const VALID_FOR: Duration = Duration::from_secs(7);
 
 /// Of one namespace: for each ticket that has pods, whether all of them are stuck, before the scheduler or after their tenure.
 pub(super) type Stuck = BTreeMap<String, bool>;
+
+/// When a request to the API server last failed.
+pub(super) type Outage = Option<Instant>;
 
 fn shared(name: &str) -> PathBuf {
     Path::new(SHARED).join(name)
@@ -79,13 +83,16 @@ pub(super) fn report_stuck(namespace: &str, stuck: &Stuck) -> Result<(), Fatal> 
     Ok(replace_with_mode(&shared(&format!("{namespace}.stuck")), &serde_json::to_vec(stuck)?, PUBLIC_FILE)?)
 }
 
-pub(super) async fn keep_ready(cluster: &kube::Client, tickets: &Tickets) {
+pub(super) async fn keep_ready(cluster: &kube::Client, tickets: &Tickets, outage: watch::Sender<Outage>) {
     let mut trouble = Trouble::new("cannot tell the seat whether pods could start");
     loop {
         let mut broken = BTreeMap::new();
         for namespace in tickets.values().flatten().collect::<BTreeSet<_>>() {
             broken
                 .extend(probe(cluster, namespace).await.err().map(|error| (namespace, with_causes(&*error))));
+        }
+        if !broken.is_empty() {
+            outage.send_replace(Some(Instant::now()));
         }
         let obstacles: BTreeMap<&String, &String> = tickets
             .iter()

@@ -15,9 +15,9 @@ use sitegate_backend::drivers::kubernetes::TICKET_KEY;
 use sitegate_fence_client::wire::Token;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
-use tracing::{info, warn};
+use tracing::info;
 
-use super::hooks::{Stuck, report_stuck};
+use super::hooks::{Outage, Stuck, report_stuck};
 use super::revisions::{self, Outdated, Owner};
 use super::tenures::{Tenure, Tenures, Tickets};
 use super::trouble::{Trouble, request};
@@ -34,6 +34,8 @@ const WATCH_AGAIN_AFTER: Duration = Duration::from_millis(500);
 const NEWEST_FIRST_FOR: Duration = Duration::from_secs(60);
 /// How long the pods of a tenure may take to reach the scheduler, and to be replaced after it.
 const STUCK_AFTER: Duration = Duration::from_secs(10);
+/// For so long after an outage of the API server, the kubelets and the control plane may still be backing off.
+const CATCH_UP_FOR: Duration = Duration::from_secs(60);
 const REQUESTS_AT_ONCE: usize = 16;
 
 /// What matters of a pod that has not finished.
@@ -106,6 +108,7 @@ pub(super) async fn tend(
     name: String,
     tickets: Arc<Tickets>,
     mut tenures: watch::Receiver<Tenures>,
+    mut outage: watch::Receiver<Outage>,
 ) {
     let api = Api::<Pod>::namespaced(cluster.clone(), &name);
     let mut events = pin!(watcher(api.clone(), watcher::Config::default().labels(TICKET_KEY)));
@@ -115,6 +118,7 @@ pub(super) async fn tend(
         (Trouble::new("cannot watch pods"), Trouble::new("cannot update a pod"));
     // The pods that were written to since the last review. The watch may not show that yet.
     let mut handled = BTreeSet::new();
+    let (mut reporting, mut reported) = (Trouble::new("cannot tell the seat about pods"), None);
     loop {
         tokio::select! {
             Some(event) = events.next() => {
@@ -128,16 +132,23 @@ pub(super) async fn tend(
                 }
             }
             Ok(()) = tenures.changed() => handled.clear(),
+            Ok(()) = outage.changed() => {}
             _ = reviews.tick() => {
                 handled.clear();
-                report_stuck(&name, &known.stuck()).unwrap_or_else(|error| warn!("cannot tell the seat about pods: {error}"));
                 let owners = known.owners();
                 known.outdated = writing.note(revisions::review(&cluster, &name, owners).await).unwrap_or_default();
             }
         }
-        let Some(mut here) = tenures.borrow().clone() else { continue };
-        here.retain(|ticket, _| tickets.get(ticket).is_some_and(|allowed| allowed.contains(&name)));
-        known.note(&here);
+        let mut here = tenures.borrow().clone();
+        if let Some(here) = &mut here {
+            here.retain(|ticket, _| tickets.get(ticket).is_some_and(|allowed| allowed.contains(&name)));
+            known.note(here);
+        }
+        let stuck = known.stuck(*outage.borrow());
+        if reported.as_ref() != Some(&stuck) {
+            reported = reporting.note(report_stuck(&name, &stuck).map(|()| stuck));
+        }
+        let Some(here) = here else { continue };
         let action = |(name, pod): (&String, &Known)| {
             let action = known.action(pod, *here.get(&pod.ticket)?)?;
             handled
@@ -208,7 +219,8 @@ impl Namespace {
             .collect()
     }
 
-    fn stuck(&mut self) -> Stuck {
+    fn stuck(&mut self, outage: Outage) -> Stuck {
+        let is_catching_up = outage.is_some_and(|at| at.elapsed() < CATCH_UP_FOR);
         let mut stuck = Stuck::new();
         for pod in self.pods.values() {
             let is_well = if self.over.contains(&pod.ticket) {
@@ -222,10 +234,11 @@ impl Namespace {
         }
         let before = std::mem::take(&mut self.waiting);
         for (ticket, is_stuck) in stuck.iter_mut().filter(|(_, is_stuck)| **is_stuck) {
-            let key = (ticket.clone(), self.over.contains(ticket));
+            let is_over = self.over.contains(ticket);
+            let key = (ticket.clone(), is_over);
             let since = before.get(&key).copied().unwrap_or_else(Instant::now);
             self.waiting.insert(key, since);
-            *is_stuck = since.elapsed() >= STUCK_AFTER;
+            *is_stuck = since.elapsed() >= STUCK_AFTER || is_over && is_catching_up;
         }
         stuck
     }
@@ -278,14 +291,28 @@ mod tests {
         let mut later = |tenure, pods: &[Known]| {
             known.pods.extend(pods.iter().map(|pod| ("new".into(), pod.clone())));
             known.note(&[("shop".into(), tenure)].into());
-            let at_first = known.stuck().remove("shop");
+            let at_first = known.stuck(None).remove("shop");
             known.waiting.values_mut().for_each(|since| *since -= STUCK_AFTER);
-            (at_first, known.stuck().remove("shop"))
+            (at_first, known.stuck(None).remove("shop"))
         };
         assert_eq!(later(Tenure::Open(Token(7)), &[]), (None, None));
         assert_eq!(later(Tenure::Over, &[]), (Some(false), Some(true)));
         let new = Known { is_gated: true, is_deleted: false, ..old };
         assert_eq!(later(Tenure::Open(Token(8)), &[new]), (Some(false), Some(true)));
         assert_eq!(later(Tenure::Over, &[]), (Some(false), Some(false)));
+    }
+
+    #[test]
+    fn after_an_outage_old_pods_get_no_time_but_new_ones_do() {
+        let is_stuck = |tenure, is_gated, ago| {
+            let pod = Known { ticket: "shop".into(), is_gated, ..Known::default() };
+            let mut known = Namespace { pods: [("pod".into(), pod)].into(), ..Namespace::default() };
+            known.note(&[("shop".into(), tenure)].into());
+            known.stuck(Instant::now().checked_sub(ago))["shop"]
+        };
+        assert!(is_stuck(Tenure::Over, false, Duration::ZERO));
+        assert!(!is_stuck(Tenure::Over, false, CATCH_UP_FOR));
+        assert!(!is_stuck(Tenure::Over, true, Duration::ZERO));
+        assert!(!is_stuck(Tenure::Open(Token(7)), true, Duration::ZERO));
     }
 }
