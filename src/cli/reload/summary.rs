@@ -35,22 +35,32 @@ pub(super) struct Daemon {
     reason: Option<String>,
     #[serde(skip)]
     exit: Option<Exit>,
+    #[serde(skip)]
+    waits_for_leases: bool,
 }
 
 impl Daemon {
     fn new(daemon: &'static str, result: &'static str, reason: Option<String>, exit: Option<Exit>) -> Self {
-        Self { daemon, result, changes: Vec::new(), pending: Vec::new(), reason, exit }
+        Self {
+            daemon,
+            result,
+            changes: Vec::new(),
+            pending: Vec::new(),
+            reason,
+            exit,
+            waits_for_leases: false,
+        }
     }
 
     pub(super) fn of(name: &'static str, outcome: Outcome) -> Self {
         match outcome {
-            Outcome::Reloaded(Accepted { changes, pending, .. }) => {
+            Outcome::Reloaded(Accepted { changes, pending, waits_for_leases }) => {
                 let (result, exit) = match (changes.is_empty(), pending.is_empty()) {
                     (_, false) => ("pending", Some(Exit::Unfinished)),
                     (false, true) => ("reloaded", None),
                     (true, true) => ("unchanged", None),
                 };
-                Self { changes, pending, ..Self::new(name, result, None, exit) }
+                Self { changes, pending, waits_for_leases, ..Self::new(name, result, None, exit) }
             }
             Outcome::Refused { why } => Self::new(name, "refused", Some(why), Some(Exit::Configuration)),
             Outcome::Forbidden { why } => Self::new(name, "refused", Some(why), Some(Exit::Forbidden)),
@@ -117,14 +127,19 @@ impl Summary {
         failed.sort_by_key(|daemon| daemon.exit == Some(Exit::Unfinished));
         let Some(exit) = failed.first().and_then(|daemon| daemon.exit) else { return Ok(()) };
         let mut messages: Vec<String> = Vec::new();
-        for Daemon { daemon, reason, result, .. } in failed {
+        for Daemon { daemon, reason, result, waits_for_leases, .. } in failed {
             let message = match reason {
                 Some(reason) if reason.starts_with("error: ") => reason.trim_end().to_owned(),
                 Some(reason) => format!("error: {daemon}: {reason}"),
-                None if *result == "pending" => format!(
-                    "error: some changes of {daemon} are not in force yet\nhint: for a longer fence plan, raise acquire-after for \
-                     the whole formation with `sitegate config apply`, then run `sitegate reload` here again"
-                ),
+                None if *result == "pending" => {
+                    let hint = if *waits_for_leases {
+                        "for a longer fence plan, raise acquire-after for the whole formation with `sitegate config apply`, then run \
+                         `sitegate reload` here again"
+                    } else {
+                        "each pending change says what it waits for"
+                    };
+                    format!("error: some changes of {daemon} are not in force yet\nhint: {hint}")
+                }
                 None => format!("error: {daemon} is not running"),
             };
             // Daemons that read the same files find the same mistakes.
@@ -137,7 +152,7 @@ impl Summary {
 
     fn text(&self) -> String {
         let mut lines = String::new();
-        for Daemon { daemon, result, changes, pending, reason, exit } in &self.daemons {
+        for Daemon { daemon, result, changes, pending, reason, exit, .. } in &self.daemons {
             let result = match *result {
                 "refused" => "refused; the old configuration stays in force".to_owned(),
                 "pending" => "reloaded, but not all changes are in force".to_owned(),

@@ -46,6 +46,20 @@ fn one_reload_changes_plan_and_acquire_after_in_either_direction() {
 }
 
 #[test]
+fn a_reload_does_not_wait_for_leases_when_only_a_fence_can_help() {
+    let (fixture, _fence_daemons, _sites) = started(&["paris"]);
+    assert_eq!(fixture.grant("paris")["event"], "done");
+    fixture.wait_until_held("paris");
+    let file = fixture.of("paris", "fenced.toml");
+    let text = std::fs::read_to_string(&file).unwrap();
+    std::fs::write(file, text.replace("start = { command = [", "start = { command = [\"/usr/bin/env\", "))
+        .unwrap();
+    let (code, said) = fixture.reload_host("paris");
+    assert!(code == Some(4) && said.contains("revoke it and grant it again"), "{said}");
+    assert!(!said.contains("acquire-after"), "{said}");
+}
+
+#[test]
 fn a_reload_refuses_what_check_refuses_and_quotes_no_command() {
     let (fixture, _fence_daemons, _sites) = started(&["paris"]);
     let refused = |cause: &str| {

@@ -167,15 +167,13 @@ impl Plans {
             }
             Pending::Steps(mut resource) => {
                 let keeps = bound.admits(&self.config, &resource.plan, 0);
-                let is_fencing =
-                    pump.view(name).is_some_and(|view| matches!(view.state, State::Fencing { .. }));
                 let Some(current) = self.config.resources.get_mut(name) else { return Ok(()) };
                 let (old, new) = (current.plan.within(kill_within), resource.plan.within(kill_within));
                 let is_no_longer = new <= old || is_removed(&current.plan);
                 let armed_too = is_no_longer || allowed.is_some_and(|allowed| new <= *allowed);
                 // Replacing a plan whose levels have all failed matters more than any time limit.
                 if !is_unarmed(pump, name) && current.must_outlast(&resource)
-                    || !(keeps || is_no_longer || is_fencing)
+                    || !(keeps || is_no_longer || is_fencing(pump, name))
                     || current.plan != resource.plan
                         && pump.reschedule(name, &resource.plan.schedule(kill_within), armed_too).is_err()
                 {
@@ -234,7 +232,15 @@ impl Plans {
                 }
             }
         }
-        let waits_for_leases = self.deferred.values().any(|deferred| !matches!(deferred, Pending::Gone));
+        let waits_for_leases = self.deferred.iter().any(|(name, deferred)| match deferred {
+            Pending::New(_) => true,
+            Pending::Steps(new) => {
+                is_unarmed(pump, name)
+                    || is_fencing(pump, name)
+                    || !config.resources.get(name).is_some_and(|old| old.must_outlast(new))
+            }
+            Pending::Gone => false,
+        });
         Accepted { changes: changes.finish(), pending: pending.finish(), waits_for_leases }
     }
 
@@ -291,6 +297,10 @@ pub(super) enum Pending {
     /// Its hooks and its plan.
     Steps(Box<Resource>),
     Gone,
+}
+
+fn is_fencing(pump: &Pump, name: &Name) -> bool {
+    pump.view(name).is_some_and(|view| matches!(view.state, State::Fencing { .. }))
 }
 
 /// Adds the differences between the hooks and plans of two versions of a resource.
