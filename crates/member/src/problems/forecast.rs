@@ -231,13 +231,7 @@ impl Prospects {
         name: &TicketName,
         ticket: &Ticket,
     ) -> Option<Prediction> {
-        let is_out = |needed: &&TicketName| {
-            let is_parked = |it: &Ticket| it.is_paused() && it.view.ownership.held().is_none();
-            let is_leased = !self.settings.is_manual(needed);
-            snapshot.tickets.get(*needed).is_none_or(|it| {
-                if is_leased { !it.is_granted() || is_parked(it) } else { it.view.ownership.held().is_none() }
-            })
-        };
+        let is_out = |needed: &&TicketName| snapshot.is_out(needed, self.settings.is_manual(needed));
         let awaited = self.settings.dependencies.needs(name).after.iter().find(is_out).cloned();
         let prediction = self.predict(name, ticket)?;
         if matches!(prediction, Prediction::Blocked(_)) {

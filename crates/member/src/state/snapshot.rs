@@ -118,6 +118,15 @@ impl Snapshot {
         ticket.view.ownership.held().map(|tenancy| tenancy.site).filter(|site| self.is_retired(*site))
     }
 
+    /// Whether no site is going to start `ticket` unless an operator acts.
+    #[must_use]
+    pub fn is_out(&self, ticket: &TicketName, is_manual: bool) -> bool {
+        self.tickets.get(ticket).is_none_or(|it| {
+            let is_free = it.view.ownership.held().is_none();
+            if is_manual { is_free } else { !it.is_granted() || is_free && it.is_paused() }
+        })
+    }
+
     /// Whether `member` was removed from the formation.
     #[must_use]
     pub fn is_retired(&self, member: MemberId) -> bool {

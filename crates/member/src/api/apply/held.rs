@@ -52,8 +52,14 @@ impl Candidate {
             };
             let Some(cause) = cause else { continue };
             let moves = !matches!(cause, Cause::Dropped | Cause::Manual) && after.has_site(name, ticket);
-            if moves { &mut moved } else { &mut stopped }
-                .push(format!("{name} at {} ({cause})", holder.name));
+            let what = format!("{name} at {} ({cause}", holder.name);
+            match (moves, after.awaited(name)) {
+                (true, None) => moved.push(format!("{what})")),
+                (true, Some(needed)) => {
+                    stopped.push(format!("{what}, and another site would wait for {needed})"))
+                }
+                (false, _) => stopped.push(format!("{what})")),
+            }
         }
         if !stopped.is_empty() {
             let text = format!(
@@ -106,6 +112,12 @@ impl Rules<'_> {
         ]
         .into_iter()
         .find_map(|(holds, cause)| holds.then_some(cause))
+    }
+
+    /// A ticket of `after` that no site is going to start. None of those is manual.
+    fn awaited(&self, name: &TicketName) -> Option<&TicketName> {
+        let after = &self.formation.tickets.get(name)?.needs.after;
+        after.iter().find(|needed| self.snapshot.is_out(needed, false))
     }
 
     /// Whether any site may take the ticket over, and could do so now.
