@@ -56,7 +56,7 @@ impl Candidate {
             match (moves, after.awaited(name)) {
                 (true, None) => moved.push(format!("{what})")),
                 (true, Some(needed)) => {
-                    stopped.push(format!("{what}, and another site would wait for {needed})"))
+                    stopped.push(format!("{what}, and another site would wait for {needed})"));
                 }
                 (false, _) => stopped.push(format!("{what})")),
             }
