@@ -61,6 +61,15 @@ fn tickets_start_and_stop_in_order_and_say_what_they_wait_for() {
 
     formation.ok("lyon", "revoke db");
     expect_hooks(&formation, &["stop app lyon", "stop db lyon"]);
+    let dry_run = "grant web --site lyon --dry-run";
+    wait_for_output(&formation, "lyon", dry_run, 1, &["a ticket that it depends on has not started"]);
+    wait_for_output(
+        &formation,
+        "lyon",
+        "grant web db --site lyon --dry-run",
+        0,
+        &["lyon would hold 2 tickets"],
+    );
     let _grant = formation.spawn("lyon", "grant web --site lyon");
     for ticket in ["app", "web"] {
         let waits = format!("{ticket} waits for db, which is not granted.");

@@ -70,10 +70,17 @@ fn predict(
     let (mut routes, mut refusals) = (BTreeMap::new(), Vec::new());
     let outlook = api.monitor.outlook();
     let relations = Relations::of(api, observed, &settings, outlook.as_deref());
+    let requested: BTreeSet<&TicketName> = commands.iter().map(|(ticket, _)| ticket).collect();
+    // No ticket depends on a manual one.
+    let is_out = |needed| !requested.contains(needed) && observed.snapshot.is_out(needed, false);
     for (ticket, command) in commands {
+        let needs = settings.dependencies.needs(ticket);
         let route = rules.route(command).and_then(|route| match command {
             // The new site declines a move that would stop the service with no start in sight.
             Command::Move(_, site) if route != Route::Stays && awaits_start(&relations, &rules, ticket) => {
+                Err(CommandRefusal::Unwilling(*site, Refusal::Dependency))
+            }
+            Command::Grant(_, site) if route != Route::Stays && needs.all().any(is_out) => {
                 Err(CommandRefusal::Unwilling(*site, Refusal::Dependency))
             }
             _ => Ok(route),
