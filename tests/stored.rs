@@ -34,7 +34,7 @@ impl Release {
             Self(directory)
         };
         let all: Vec<Self> = stored.map(|entry| copy_of(entry.unwrap().path())).collect();
-        assert!(all.len() >= 3, "a release is missing");
+        assert!(all.len() >= 4, "a release is missing");
         all
     }
 

@@ -14,7 +14,7 @@ use sitegate_fence_client::gate::{Refused, TokenGate};
 use sitegate_fence_client::request::{self, FromDaemon, Reply, Request};
 use sitegate_fence_client::status::{
     Deadlines, Extended, FencePhase, Found, HistoryEntry, Joined, NotExtended, PlanStatus, ResourceState,
-    ResourceStatus, Status, TestedLevel, TestedResource, Watched,
+    ResourceStatus, Resetting, Status, TestedLevel, TestedResource, Watched,
 };
 use sitegate_fence_client::wire::{
     Activity, Boot, CohortId, Deadline, Extension, Incarnation, Name, NameError, Notice, Now, Proof, Raw,
@@ -119,6 +119,8 @@ fn status(status: Status) {
     } = status;
     for ResourceStatus { name, cohort, state, receipt, plan } in resources {
         let PlanStatus { levels, within_ms, within_all_ms, certain, starts, stops } = plan;
+        // It is `non_exhaustive`.
+        let _: bool = matches!(Resetting::of(levels.len(), certain), Some(Resetting::AfterFailure | Resetting::Always));
         match state {
             ResourceState::Unarmed => {}
             ResourceState::Arming { token } => {}
@@ -210,6 +212,11 @@ async fn problems(socket: &Path, status: &Status) -> Outcome {
         Kind::AnnouncementFails,
         Kind::NodeSilent,
         Kind::RollLost,
+        Kind::ResetHost,
+        Kind::CannotPublish,
+        Kind::NoReceipt,
+        Kind::ResetDue,
+        Kind::WasReset,
         Kind::Unknown,
     ];
     let finding = Finding::new(String::new(), Some(Token(257)));

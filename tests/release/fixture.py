@@ -4,6 +4,7 @@ import functools
 import json
 import shutil
 import signal
+import subprocess
 import time
 from pathlib import Path
 
@@ -19,6 +20,7 @@ KEPT = (
     "tiebreak.bundle",
     "seat/fenced.toml",
     "seat/fence-state/roll",
+    "reset/fence-state/resets.json",
 )
 
 
@@ -36,6 +38,7 @@ def write(formation: Formation, destination: Path) -> None:
     formation.end()
     write_bundle(formation)
     write_roll(formation)
+    write_resets(formation)
     for name in KEPT:
         source, kept = formation.directory / name, destination / name
         kept.parent.mkdir(parents=True, exist_ok=True)
@@ -72,6 +75,26 @@ def write_roll(formation: Formation) -> None:
     report = {"node": {"name": "paris1", "identity": 7}, "seen": 0, "leaves": False, "tickets": {"web": {"enrol": 257}}}
     formation.wait("the node is enrolled", lambda: ask(op="report", **report).get("enrolled"))
     formation.end(how=signal.SIGKILL)
+
+
+def write_resets(formation: Formation) -> None:
+    """The record of a failed stop that has reset its host. The host is a PID namespace, so the reset ends only the fence daemon."""
+    (formation.directory / "reset").mkdir()
+    file = formation.directory / "reset/fenced.toml"
+    file.write_text(
+        'state-dir = "fence-state"\nruntime-dir = "fence-run"\ncontainment = "tree"\n[resource.web]\n'
+        'fence = [{ driver = "command", command = ["/bin/false"], within = "5s" }, { driver = "reboot", method = "syscall" }]\n'
+    )
+    host = ["unshare", "--map-root-user", "--pid", "--fork", "--kill-child", "--mount-proc"]
+    daemon = subprocess.Popen([*host, formation.programs / "sitegate-fenced", "--config", file], stderr=subprocess.DEVNULL)
+    try:
+        ask = functools.partial(formation.ask_fence_daemon, "reset")
+        formation.wait("the fence daemon answers", lambda: ask(op="status"))
+        ask(op="arm", resource="web", token=257, deadline={clock: ns + 60 * 10**9 for clock, ns in ask(op="status")["now"].items()})
+        ask(op="fence", resource="web", token=257, reason="release")
+    finally:
+        daemon.kill()
+        daemon.wait()
 
 
 def last_entry_ns(formation: Formation) -> int:

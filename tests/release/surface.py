@@ -35,6 +35,8 @@ COMMANDS = (
     "move paused --to lyon",
     "resume paused",
     "grant revoked --site paris",
+    "revoke revoked --token 1",
+    "revoke revoked --no-stop",
     "revoke revoked",
     f"grant {MANUAL} --site paris --wait-commit",
     "attr set db replica current",
@@ -65,6 +67,7 @@ QUESTIONS = (
     "history --limit 1000",
     "attr list db",
     "attr get db replica --consistent",
+    "health",
     "member list",
     "config show",
     "config history",
@@ -222,11 +225,7 @@ def everything(formation: Formation, programs: Path) -> set[str]:
     return facts
 
 
-# Changed on purpose, and in the changelog. It only affects the files of a new formation.
-CHANGED = {"`sitegate create` has --expire with default 60s"}
-
-
 def expect_kept(old: set[str], new: set[str]) -> None:
-    lost = sorted(old - new - CHANGED)
+    lost = sorted(old - new)
     listed = "".join(f"\n    {fact}" for fact in lost[:20])
     expect(not lost, f"{len(lost)} of {len(old)} facts of the last release no longer hold:{listed}")

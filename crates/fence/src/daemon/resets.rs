@@ -162,6 +162,15 @@ impl Resets {
 mod tests {
     use super::*;
 
+    #[test]
+    fn the_file_of_release_b4542231_opens() {
+        let stored = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/stored/b4542231/reset/fence-state");
+        let resets = Resets::load(Path::new(stored), "a later boot", &mut Findings::default());
+        let web = Name::new("web").unwrap();
+        assert!(resets.bars(&web));
+        assert!(resets.remark(&web, Token(257)).unwrap().contains("level 1 of the fence plan failed"));
+    }
+
     #[tokio::test]
     async fn only_a_reset_after_a_failed_voluntary_stop_bars_the_ticket() {
         let db = Name::new("db").unwrap();
