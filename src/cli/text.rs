@@ -142,7 +142,7 @@ pub(crate) const REVOKE_ABOUT: &str = "\
 Revoke a ticket and stop its resources
 
 The holder runs its `stop` hook, runs its fence plan to make sure that nothing is left, and releases the ticket. An \
-unreachable holder fences itself when its lease expires, and the command waits that long.";
+unreachable holder fences itself when its lease expires, and the command waits that long. One that needs no quorum keeps running.";
 
 pub(crate) const REVOKE: &str = "\
 Examples:
@@ -260,7 +260,7 @@ Examples:
       --reason \"power cut off by the PDU\"
 
 Asks for confirmation twice on a terminal. A `confirmed` takeover from a dead site needs this command; a `timed` takeover \
-only gets faster.
+only gets faster. A holder that runs alone, or has a manual ticket, does not stop by itself: silence alone proves nothing.
 
 Exit codes: 0 other sites may take the tickets, 1 refused or not confirmed, 3 no member answers, 4 timed out: the request \
 may still take effect.";
@@ -277,7 +277,7 @@ Example:
 
 Needs the votes of more than half of all members, without the readmitted one: both others of three, or all three others of \
 four. A formation of two cannot readmit. The member votes again once it has recovered the state of its peers and all earlier \
-leases have expired.
+leases have expired. If the lost host has a manual ticket or runs one alone, `sitegate attest-dead` must come first.
 
 Exit codes: 0 the member is readmitted, 1 refused, 3 no member answers, 4 timed out: the request may still take effect.";
 

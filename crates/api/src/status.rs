@@ -234,6 +234,9 @@ pub struct TicketStatus {
     pub takeovers: u32,
     /// When another site may take the ticket over.
     pub takeover: Takeover,
+    /// Whether the holder may keep running without a quorum, however long it is silent: no lease ends that by expiring.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_deadline: bool,
     /// The length of the lease.
     pub expire_ms: u64,
     /// How long other sites wait after the lease has expired, so that the holder can fence.

@@ -92,6 +92,7 @@ pub(crate) fn ticket_status(name: &str) -> TicketStatus {
         proof: None,
         takeovers: 0,
         takeover: sitegate_api::Takeover::Timed,
+        no_deadline: false,
         expire_ms: 3000,
         acquire_after_ms: 2000,
         chosen: true,
@@ -173,6 +174,7 @@ pub(crate) fn tenancy() -> Tenancy {
         expire: Span::from_secs(60),
         acquire_after: Span::from_secs(45),
         takeover: Takeover::Timed,
+        has_deadline: true,
         takeovers: Takeovers::NONE,
     }
 }

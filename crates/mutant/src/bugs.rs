@@ -71,6 +71,9 @@ mutants! {
         SelfRenewsAfterTimedAccept = "self-renews-after-timed-accept": "a holder renews by itself until `timed` is chosen";
         SelfRenewsAfterRestart = "self-renews-after-restart": "a holder that has resumed renews by itself, whatever it has chosen";
         SeatSelfRenews = "seat-self-renews": "a site of several nodes renews by itself";
+        SelfRenewsUnrecorded = "self-renews-unrecorded": "a holder renews by itself under a `confirmed` lease that states a deadline";
+        ManualHolderReplaced = "manual-holder-replaced": "a reinstalled site withdraws the claim of a manual ticket that its old host may run";
+        AttestedClaimKept = "attested-claim-kept": "an attestation of a manual ticket stays in force although its holder is back";
         LoneHolderReadmitted = "lone-holder-readmitted": "the receipt of a reinstalled site ends what its old host runs alone";
         DrillNeverEnds = "drill-never-ends": "a holder waits for ever for a successor in a drill";
         AttestsLaterToken = "attests-later-token": "an attestation for one token covers a later tenure";

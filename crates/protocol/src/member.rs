@@ -5,6 +5,7 @@ mod conditions;
 mod consensus;
 mod context;
 mod leases;
+mod lost_hosts;
 mod manual;
 mod membership;
 mod memory;
@@ -568,7 +569,7 @@ impl Member {
             }
             Key::Intent(ticket) => {
                 let ownership = promises.found_related(&self.cx, &Key::Ownership(ticket.clone()));
-                let intent = self.commands.intent(&mut self.cx, round.aim, &found, &ownership);
+                let intent = self.commands.intent(&mut self.cx, ticket, round.aim, &found, &ownership);
                 intent.map(|intent| Value::Intent(Arc::new(intent)))
             }
             Key::Standby(_) => self.commands.standby(&self.cx, round.aim, &found).map(Value::Standby),
@@ -1507,6 +1508,12 @@ impl Member {
             round: status::round(&self.proposer, ticket).map(Box::new),
             claims: Vec::new(),
         }
+    }
+
+    /// A ticket that the host of `site` may run however long it is silent, and that therefore stands in the way of a readmission.
+    #[must_use]
+    pub fn outlasting_silence(&self, site: MemberId) -> Option<TicketName> {
+        lost_hosts::ticket_at(&self.cx, site)
     }
 
     /// The tenure of `ticket` that this member guards or guarded last, and when it was renewed last: what its guard counts

@@ -3,7 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{Incarnation, MemberId, Token};
+use crate::value::Intent;
 use sitegate_types::Span;
+
+mod encoding;
 
 /// Who holds a ticket.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -62,6 +65,7 @@ impl Ownership {
 /// The terms of a tenure. They travel in the value, so that members whose files disagree cannot disagree about a
 /// running lease.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(from = "encoding::Tenancy", into = "encoding::Tenancy")]
 pub struct Tenancy {
     /// The holder.
     pub site: MemberId,
@@ -75,6 +79,9 @@ pub struct Tenancy {
     pub acquire_after: Span,
     /// When others may take it over.
     pub takeover: Takeover,
+    /// Whether the holder stops when it gets no renewals. If not, it may run for any length of time without a quorum. A `Timed` lease
+    /// always has a deadline, and a manual ticket never has one.
+    pub has_deadline: bool,
     /// Takeovers so far.
     pub takeovers: Takeovers,
 }
@@ -84,6 +91,13 @@ impl Tenancy {
     #[must_use]
     pub const fn lease(&self) -> Span {
         self.expire.plus(self.acquire_after)
+    }
+
+    /// Whether the holder's host may run the ticket however long it has been silent. Only that host's receipt or an attestation ends
+    /// this: no wait does, and no receipt of another installation.
+    #[must_use]
+    pub fn may_outlast_silence(&self, intent: Option<&Intent>) -> bool {
+        !self.has_deadline && !intent.is_some_and(|intent| intent.attests(self.token))
     }
 }
 

@@ -139,15 +139,6 @@ pub enum WithoutQuorum {
     Run,
 }
 
-impl TicketSettings {
-    /// Whether a holder under `tenancy` may renew it by itself, also if the configuration has changed since.
-    #[must_use]
-    pub fn may_run_alone(&self, tenancy: &Tenancy) -> bool {
-        tenancy.takeover == Takeover::Confirmed
-            && (self.takeover == Takeover::Timed || self.without_quorum != WithoutQuorum::Stop)
-    }
-}
-
 /// What happens when two sites hold a manual ticket at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Twice {

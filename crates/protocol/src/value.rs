@@ -75,6 +75,7 @@ impl Claim {
             expire: Span::ZERO,
             acquire_after: Span::ZERO,
             takeover: Takeover::Timed,
+            has_deadline: false,
             takeovers: Takeovers::NONE,
         }
     }

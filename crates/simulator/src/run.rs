@@ -272,32 +272,26 @@ impl World {
             if standing == StandingView::Quarantined {
                 let member = self.nodes[i].id;
                 let via = (i + 1) % self.nodes.len();
-                self.attest_lone_holder(via, i);
+                for _ in 0..=self.plan.tickets.len() {
+                    if self.attest_lost_host(via, i) {
+                        self.wait(10 * SECOND);
+                    }
+                }
                 self.command(via, Command::Readmit(member));
             }
         }
     }
 
-    /// The lost host of `i` may have run tickets alone. The operator makes sure that it does not, and says so.
-    fn attest_lone_holder(&mut self, via: usize, i: usize) {
-        let (site, Some(process)) = (self.nodes[i].id, &self.nodes[via].process) else { return };
-        let may_run = |ticket: &&TicketName| {
-            let (view, terms) =
-                (process.member().ticket_view(ticket), self.plan.settings.tickets.get(ticket));
-            let held = view.ownership.held().filter(|tenancy| tenancy.site == site);
-            held.zip(terms).is_some_and(|(tenancy, terms)| terms.may_run_alone(tenancy))
-        };
-        let tickets: Vec<_> = self.plan.tickets.iter().filter(may_run).cloned().collect();
-        if tickets.is_empty() {
-            return;
+    /// The lost host of `i` may have run tickets without a deadline. The operator makes sure that it does not, and says so. True if
+    /// there was such a ticket.
+    pub(crate) fn attest_lost_host(&mut self, via: usize, i: usize) -> bool {
+        let (site, Some(process)) = (self.nodes[i].id, &self.nodes[via].process) else { return false };
+        let Some(ticket) = process.member().outlasting_silence(site) else { return false };
+        let command = Command::AttestDead(site, Some(ticket), None);
+        if !self.workload.open.values().any(|(open, ..)| *open == command) {
+            self.command(via, command);
         }
-        self.power_off(i);
-        for ticket in tickets {
-            self.command(via, Command::AttestDead(site, Some(ticket), None));
-        }
-        self.wait(20 * SECOND);
-        self.boot(i);
-        self.wait(20 * SECOND);
+        true
     }
 
     fn command_all(&mut self) {

@@ -374,7 +374,7 @@ fn ticket_notes(ticket: &TicketStatus, me: &str) -> Vec<String> {
     }
     // A candidate stays parked after the holder has renewed its lease again.
     let is_renewed = ticket.forecast.as_ref().is_some_and(|it| it.holder_unreachable_ms.is_none());
-    if !ticket.parked.is_empty() && !is_renewed {
+    if !ticket.parked.is_empty() && !is_renewed && !ticket.no_deadline {
         notes.push(format!("{} waiting for the lease to expire", ticket.parked.join(", ")));
     }
     if ticket.round.as_ref().is_some_and(|round| round.aim != Aim::Renew) {

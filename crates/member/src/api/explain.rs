@@ -262,6 +262,7 @@ impl Explainer {
             self.about_this_member(),
             self.about_waits(),
             active.map(|_| self.about_local()).unwrap_or_default(),
+            self.status.no_deadline.then(|| self.about_holder()).unwrap_or_default(),
             self.about_round(),
             self.about_lease(),
             self.about_preferred(),
@@ -334,12 +335,17 @@ impl Explainer {
     }
 
     fn about_holder(&self) -> Vec<String> {
-        let TicketStatus { ticket, holder, takeover, proof, .. } = &self.status;
+        let TicketStatus { ticket, holder, takeover, proof, no_deadline, .. } = &self.status;
         let lost =
             holder.as_ref().filter(|holder| !self.is_reachable(holder) && *takeover == Takeover::Confirmed);
         let confirmed = lost.map(|holder| {
+            let why = if *no_deadline {
+                format!("{holder} needs no quorum for {ticket}, and may still run it")
+            } else {
+                "Takeover is `confirmed`".to_owned()
+            };
             format!(
-                "Takeover is `confirmed`: no site takes {ticket} over without a fence receipt from {holder} or \
+                "{why}: no site takes {ticket} over without a fence receipt from {holder} or \
                  `sitegate attest-dead {holder}`."
             )
         });
@@ -403,6 +409,9 @@ impl Explainer {
 
     /// The holder's lease, if a takeover waits for it. A lease that is being renewed is no news.
     fn about_lease(&self) -> Vec<String> {
+        if self.status.no_deadline {
+            return Vec::new();
+        }
         let TicketStatus { ticket, holder, guard_remaining_ms, parked, .. } = &self.status;
         let is_renewed = holder.as_ref().is_some_and(|holder| self.is_reachable(holder));
         let holder = holder.as_deref().unwrap_or("the last holder");
@@ -416,7 +425,7 @@ impl Explainer {
     fn about_round(&self) -> Vec<String> {
         let Some(round) = &self.status.round else { return Vec::new() };
         let (ticket, me) = (&self.status.ticket, &self.me);
-        let waits = round.leased.iter().map(|leased| {
+        let waits = round.leased.iter().filter(|_| !self.status.no_deadline).map(|leased| {
             let left = length(leased.remaining_ms);
             format!(
                 "{} waits {left} for the lease of {} to expire before voting for {me}.",
@@ -440,6 +449,9 @@ impl Explainer {
         let what = match (holder, wanted) {
             (Some(holder), Wanted::Revoked) if self.is_reachable(holder) => {
                 format!("{holder} stops and fences {ticket}, then releases the ticket.")
+            }
+            (Some(holder), Wanted::Revoked) if self.status.no_deadline => {
+                format!("{holder} may keep running {ticket} until it is reachable again.")
             }
             (Some(holder), Wanted::Revoked) => format!("{holder} fences {ticket} when its lease expires."),
             (Some(_), _) if self.ending().is_some() => {

@@ -11,6 +11,7 @@ use axum::response::Response;
 use sitegate_api::{MembersChange, MembersRequest, Progress, RefusalCode, Wanted};
 use sitegate_config::{Address, MemberName};
 use sitegate_host::diagnostic::Rejected;
+use sitegate_host::few::few;
 use sitegate_protocol::{Ballot, MemberChange, MemberId, MemberStatus, Membership, Profile, Role};
 
 use super::commands::{caller, no_such_member};
@@ -200,6 +201,7 @@ async fn replace(series: &Series, old: MemberId, profile: Profile, dry_run: bool
 async fn recover(series: &Series, dead: BTreeSet<MemberId>, dry_run: bool) -> Result<Progress, Stop> {
     series.may_change(&dead).await?;
     let before = series.api.look().await?;
+    warn_of_holders_without_deadline(series, &before, &dead).await;
     let after = series.change(MemberChange::Recover(dead.clone()), Step::only(dry_run)).await?;
     let dead = dead.iter().map(|member| obstacles::name(*member, &after)).collect::<Vec<_>>().join(", ");
     if dry_run {
@@ -212,6 +214,23 @@ async fn recover(series: &Series, dead: BTreeSet<MemberId>, dry_run: bool) -> Re
                   Restore redundancy with `sitegate member add`";
     series.note(advice).await;
     series.done(&format!("the formation continues without {dead}"), voters(&after), false).await
+}
+
+/// A recovery waits for the longest lease, which does not stop these holders.
+async fn warn_of_holders_without_deadline(series: &Series, observed: &Observed, dead: &BTreeSet<MemberId>) {
+    for site in dead {
+        let tickets = observed.snapshot.tickets.into_iter();
+        let held =
+            tickets.filter(|(_, ticket)| ticket.holders_without_deadline().any(|holder| holder == *site));
+        let held: Vec<_> = held.map(|(name, _)| name).collect();
+        if !held.is_empty() {
+            let (site, held) = (series.api.shared.names.name(*site), few(held.iter()));
+            let warning = format!(
+                "WARNING: {site} needs no quorum for {held}, and may still run it: no wait stops that. Make sure that {site} is off"
+            );
+            series.note(warning).await;
+        }
+    }
 }
 
 /// What the survivors know of each ticket. Only the state from `before` the recovery has the lost sites' manual tickets.

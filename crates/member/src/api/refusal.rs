@@ -220,8 +220,8 @@ impl RefusedCommand<'_> {
                     .into()
             }
             CommandRefusal::Heard(_) => "power it off or disconnect it first, then repeat the command".into(),
-            CommandRefusal::RunsAlone(..) => {
-                "make sure that it is off, run `sitegate attest-dead`, and repeat the command".into()
+            CommandRefusal::RunsAlone(_, id) => {
+                format!("{}, and repeat the command", attest_advice(&self.names.name(*id)))
             }
             CommandRefusal::NothingHeld(_) => "`sitegate status` shows the holders".into(),
             CommandRefusal::Overruled => "`sitegate history` shows the other command".into(),
@@ -330,6 +330,11 @@ fn unwilling_hint(why: Refusal, site: &str, ticket: &str) -> String {
             format!("`sitegate explain {ticket}` shows which prerequisite {site} does not meet")
         }
     }
+}
+
+/// How to attest `site` dead, as a clause.
+pub(super) fn attest_advice(site: &str) -> String {
+    format!("make sure that the lost host is off, run `sitegate attest-dead {site} --reason TEXT`")
 }
 
 #[cfg(test)]

@@ -65,6 +65,7 @@ pub(super) fn ticket_status(name: &TicketName, ticket: &Ticket, context: &Contex
             Takeover::Timed => sitegate_api::Takeover::Timed,
             Takeover::Confirmed => sitegate_api::Takeover::Confirmed,
         },
+        no_deadline: ticket.has_no_deadline(),
         expire_ms: expire.as_millis(),
         acquire_after_ms: acquire_after.as_millis(),
         chosen: view.chosen,

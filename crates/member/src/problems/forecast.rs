@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use sitegate_api::{Forecast, ProblemId, Standby, Vote};
 use sitegate_protocol::{
-    Applicant, Date, MemberId, Now, Occasion, Refusal, Settings, Span, Takeover, Tenancy, TicketName,
-    TicketSettings, Unfit, WithoutQuorum,
+    Applicant, Date, MemberId, Now, Occasion, Refusal, Settings, Span, Tenancy, TicketName, TicketSettings,
+    Unfit,
 };
 
 use super::members::Seen;
@@ -310,14 +310,6 @@ impl Prospects {
         }
     }
 
-    /// Whether the holder has had its lease made `confirmed`, because nobody could take over.
-    pub(super) fn runs_alone(&self, name: &TicketName, ticket: &Ticket) -> bool {
-        let is_timed = |terms: &Arc<TicketSettings>| {
-            (terms.takeover, terms.without_quorum) == (Takeover::Timed, WithoutQuorum::RunIfAlone)
-        };
-        ticket.needs_confirmation() && self.settings.tickets.get(name).is_some_and(is_timed)
-    }
-
     /// The voters other than `holder` whose votes `site` could not get.
     fn voters_beyond_reach(&self, site: MemberId, holder: MemberId) -> impl Iterator<Item = MemberId> {
         let unreached = self.member(site).map_or(&[][..], |site| &site.unreached);
@@ -379,7 +371,7 @@ impl Prospects {
             successor: None,
             within_ms: None,
             obstacle: None,
-            running_alone: self.runs_alone(name, ticket),
+            running_alone: ticket.has_no_deadline(),
         };
         match self.predict_in(snapshot, name, ticket)? {
             Prediction::Blocked(obstacle) => forecast.obstacle = Some(self.describe(&obstacle, holder.id)),
@@ -426,7 +418,7 @@ impl Prospects {
             Obstacle::Hindered(sites) => self.describe_hindered(sites),
             Obstacle::TakeoverLimit => "the ticket has reached its `takeover-limit`".into(),
             Obstacle::Unconfirmed(site) => format!(
-                "takeover is `confirmed`, so {} waits for a fence receipt or `sitegate attest-dead {holder}`",
+                "takeover is `confirmed`, so {} waits while {holder} may still run it: for a fence receipt, or `sitegate attest-dead {holder}`",
                 self.name(*site)
             ),
         }

@@ -184,10 +184,12 @@ impl Surveyor<'_> {
             _ if !is_stopped => {}
             Some(tenancy) if ticket.needs_confirmation() => found.unconfirmed.add(|| {
                 let holder = self.prospects.name(tenancy.site);
-                let why = if self.prospects.runs_alone(name, ticket) {
+                let why = if ticket.has_no_deadline() {
                     format!("{holder} is unreachable, and may still run it alone")
                 } else {
-                    format!("the lease of {holder} has expired, and takeover is `confirmed`")
+                    format!(
+                        "the lease of {holder} has expired, but it may still run there if fencing has failed"
+                    )
                 };
                 let text = format!(
                     "no site takes {name} over: {why}; once you are sure that \

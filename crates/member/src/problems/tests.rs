@@ -385,6 +385,18 @@ fn a_confirmed_takeover_waits_once_the_lease_has_expired() {
     assert_eq!(world.after(15)[LYON], "holder-unreachable takeover-unconfirmed quorum-at-risk");
 }
 
+/// The formation's configuration has `timed` and `without-quorum = "stop"` throughout.
+#[test]
+fn the_tenancy_alone_says_whether_a_holder_runs_without_a_deadline() {
+    for has_deadline in [true, false] {
+        let mut world = World::new();
+        world.put(&held(Tenancy { takeover: Takeover::Confirmed, has_deadline, ..example::tenancy() }));
+        world.dead = Some(PARIS);
+        world.after(75);
+        assert_eq!(world.forecast(LYON).running_alone, !has_deadline);
+    }
+}
+
 #[test]
 fn an_isolated_member_has_lost_quorum_and_its_return_alarms_nobody() {
     let mut world = World::new();

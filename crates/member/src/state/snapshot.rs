@@ -261,6 +261,20 @@ impl Ticket {
             .is_some_and(|it| it.takeover == Takeover::Confirmed && !is_attested(it.token))
     }
 
+    /// The sites that may keep running it without a quorum, however long they are silent.
+    pub fn holders_without_deadline(&self) -> impl Iterator<Item = MemberId> {
+        let claims = self.view.claims.iter().map(|(site, claim)| claim.tenancy(*site));
+        let lease = self.view.ownership.held().filter(|_| self.view.claims.is_empty()).cloned();
+        let intent = self.view.intent.as_deref();
+        claims.chain(lease).filter(move |it| it.may_outlast_silence(intent)).map(|it| it.site)
+    }
+
+    /// Whether it has such a holder.
+    #[must_use]
+    pub fn has_no_deadline(&self) -> bool {
+        self.holders_without_deadline().next().is_some()
+    }
+
     /// Whether new tenures are held off.
     #[must_use]
     pub fn is_paused(&self) -> bool {

@@ -54,6 +54,7 @@ fn held() -> Value {
         expire: Span::from_secs(60),
         acquire_after: Span::from_secs(45),
         takeover: Takeover::Confirmed,
+        has_deadline: false,
         takeovers: Takeovers { count: 2, under: 5 },
     }))
 }

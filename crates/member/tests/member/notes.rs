@@ -108,6 +108,7 @@ fn held() -> Ownership {
         expire: Span::from_secs(60),
         acquire_after: Span::from_secs(45),
         takeover: Takeover::Timed,
+        has_deadline: true,
         takeovers: Takeovers { count: 2, under: 5 },
     })
 }

@@ -422,6 +422,7 @@ impl Commands {
     pub(super) fn intent(
         &mut self,
         cx: &mut Context,
+        ticket: &TicketName,
         aim: Aim,
         found: &Found,
         ownership: &Found,
@@ -451,7 +452,9 @@ impl Commands {
                     ..by_sitegate(current, "fails back to the preferred site")
                 })
             }
-            (Aim::Command(id) | Aim::Grant(id), current) => self.command_intent(cx, id, current, held),
+            (Aim::Command(id) | Aim::Grant(id), current) => {
+                self.command_intent(cx, id, ticket, current, held)
+            }
             _ => None,
         }
     }
@@ -460,6 +463,7 @@ impl Commands {
         &mut self,
         cx: &mut Context,
         id: CommandId,
+        ticket: &TicketName,
         current: Option<Intent>,
         held: Ownership,
     ) -> Option<Intent> {
@@ -468,11 +472,11 @@ impl Commands {
         let caller = &pending.caller;
         let written = caller.request != 0 && current.request == caller.request;
         // Of many tickets of a dead site one may have become free meanwhile: there is nothing left to vouch for.
-        let over = pending.vouched.len() > 1 && !held.held().is_some_and(|t| pending.vouches_for(t));
+        let over = pending.vouched.len() > 1 && pending.attests(cx, ticket, &held).is_none();
         let next = if written || over || matches!(pending.command, Command::Inspect(_)) {
             Ok(current)
         } else {
-            next_intent(cx, pending, &current, &held).map(|changed| Intent {
+            next_intent(cx, pending, ticket, &current, &held).map(|changed| Intent {
                 version: current.version + 1,
                 author: Author { who: Author::shorten(&caller.who), via: Some(cx.me()) },
                 reason: Author::shorten(&caller.reason),
@@ -807,7 +811,10 @@ impl Commands {
 fn vouched_tenures(cx: &Context, command: &Command) -> BTreeMap<TicketName, Token> {
     let Command::AttestDead(site, ticket, _) = command else { return BTreeMap::new() };
     let tickets = cx.known_tickets().into_iter().filter(|t| ticket.as_ref().is_none_or(|w| w == t));
-    let held = |t: &TicketName| cx.ownership(t).held().filter(|h| h.site == *site).map(|h| h.token);
+    let held = |t: &TicketName| match cx.ownership(t).held() {
+        Some(tenancy) => (tenancy.site == *site).then_some(tenancy.token),
+        None => cx.claim(t, *site).filter(|claim| claim.held).map(|claim| claim.token),
+    };
     tickets.filter_map(|t| held(&t).map(|token| (t, token))).collect()
 }
 

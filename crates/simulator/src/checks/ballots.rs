@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, Range};
 
 use sitegate_protocol::{
-    Ballot, CommandId, Durable, Epoch, Key, OnlyIf, Record, Register, Table, Takeover, TicketName, Token,
-    Value,
+    Ballot, CommandId, Durable, Epoch, Identity, Key, OnlyIf, Record, Register, Table, Takeover, TicketName,
+    Token, Value,
 };
 
 use super::voters::{Machines, Voters};
@@ -22,6 +22,8 @@ pub(super) struct Proposals {
     values: Table<Key, BTreeMap<Ballot, Value>>,
     /// The terms of each tenure: the least A, and `Timed` if that was ever proposed.
     terms: Table<(TicketName, Token), (Time, Takeover)>,
+    /// The installation that has proposed each value without a deadline, or claimed a manual ticket.
+    hosts: Table<(Key, Ballot), Identity>,
     /// Tenures that were freed, and by which proof.
     freed: BTreeSet<(TicketName, Token, String)>,
 }

@@ -1,7 +1,7 @@
 //! A holder that nobody could take over from needs no quorum.
 
 use sitegate_protocol::{
-    Body, Command, CommandRefusal, Identity, Key, Ownership, Reply, StandbyMode, Takeover, Value,
+    Body, Command, CommandRefusal, Identity, Key, Ownership, Reply, Settings, StandbyMode, Takeover, Value,
     WithoutQuorum,
 };
 
@@ -33,6 +33,14 @@ impl Stage {
             s.ownership(TIEBREAK).held().is_some_and(|it| it.takeover == takeover)
         });
         self.run(100 * MS);
+    }
+
+    /// Site `i` loses power, and comes back with an empty store.
+    pub(super) fn reinstall(&mut self, i: usize) {
+        self.world.power_off(i);
+        self.world.nodes[i].disk = Disk::new(Identity(99));
+        self.world.boot(i);
+        self.run(5 * SECOND);
     }
 
     /// Paris keeps its token through `fault`.
@@ -142,16 +150,53 @@ fn a_lone_holder_is_readmitted_only_after_an_attestation() {
     let mut s = Stage::running_at(PARIS, run_if_alone());
     s.finish(TIEBREAK, Command::Pause(db()));
     s.expect_takeover(Takeover::Confirmed);
-    s.world.power_off(PARIS);
-    s.world.nodes[PARIS].disk = Disk::new(Identity(99));
-    s.world.boot(PARIS);
-    s.run(5 * SECOND);
+    s.reinstall(PARIS);
     assert_eq!(
         s.finish(LYON, Command::Readmit(member(1))),
         Reply::Refused(CommandRefusal::RunsAlone(db(), member(1)))
     );
     s.finish(LYON, Command::AttestDead(member(1), None, None));
     assert!(matches!(s.finish(LYON, Command::Readmit(member(1))), Reply::Done(_)));
+}
+
+fn by_hand(without_quorum: WithoutQuorum) -> Plan {
+    with_ticket(|ticket| (ticket.takeover, ticket.without_quorum) = (Takeover::Confirmed, without_quorum))
+}
+
+/// The holder never sees the other members' new files.
+#[test]
+fn the_tenancy_decides_on_a_readmission_whatever_the_configuration_says() {
+    for (held_by, configured) in
+        [(WithoutQuorum::Run, WithoutQuorum::Stop), (WithoutQuorum::Stop, WithoutQuorum::Run)]
+    {
+        let mut s = Stage::running_at(PARIS, by_hand(held_by));
+        s.reinstall(PARIS);
+        for i in [LYON, TIEBREAK] {
+            let settings = Settings {
+                tickets: by_hand(configured).settings.tickets,
+                ..s.world.nodes[i].settings.clone()
+            };
+            s.world.reload_with(i, settings);
+        }
+        let is_refused = matches!(s.finish(LYON, Command::Readmit(member(1))), Reply::Refused(_));
+        assert_eq!(is_refused, held_by == WithoutQuorum::Run);
+    }
+}
+
+/// I23.
+#[test]
+fn a_confirmed_holder_needs_its_quorum_until_the_others_know_that_it_has_no_deadline() {
+    let mut s = Stage::running_at(PARIS, by_hand(WithoutQuorum::RunIfAlone));
+    s.isolate(PARIS, 30 * SECOND);
+    s.wait_for(6 * SECOND, "paris stops", |s| !s.runs_at(PARIS));
+
+    let mut s = Stage::running_at(PARIS, by_hand(WithoutQuorum::RunIfAlone));
+    s.finish(TIEBREAK, Command::Pause(db()));
+    s.wait_for(2 * SECOND, "the terms change", |s| {
+        s.ownership(LYON).held().is_some_and(|it| !it.has_deadline)
+    });
+    s.run(100 * MS);
+    s.expect_no_stop(|s| s.isolate(PARIS, 20 * SECOND));
 }
 
 /// The member that takes the command has missed that paris is alone.
@@ -167,10 +212,7 @@ fn a_reinstalled_site_does_not_release_what_its_old_host_may_run_alone() {
     });
     s.finish(TIEBREAK, Command::Pause(db()));
     s.expect_takeover(Takeover::Confirmed);
-    s.world.power_off(PARIS);
-    s.world.nodes[PARIS].disk = Disk::new(Identity(99));
-    s.world.boot(PARIS);
-    s.run(5 * SECOND);
+    s.reinstall(PARIS);
     assert!(matches!(s.finish(LYON, Command::Readmit(member(1))), Reply::Done(_)));
     s.run(30 * SECOND);
     assert!(s.votes(PARIS) && s.ownership(TIEBREAK).held().is_some());

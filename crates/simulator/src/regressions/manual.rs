@@ -1,7 +1,7 @@
 //! Manual tickets: who may take one, and what becomes of two at once.
 
 use sitegate_deadman::RunId;
-use sitegate_protocol::{Body, Command, CommandRefusal, Done, Identity, Note, Ownership, Reply, Twice};
+use sitegate_protocol::{Body, Command, CommandRefusal, Done, Identity, Key, Note, Ownership, Reply, Twice};
 
 use super::*;
 use crate::fenced::Fencing;
@@ -178,9 +178,59 @@ fn a_readmitted_site_does_not_take_a_manual_ticket_whose_release_was_lost() {
     s.run(8 * SECOND);
     s.world.boot(PARIS);
     s.run(3 * SECOND);
+    let refusal = Reply::Refused(CommandRefusal::RunsAlone(db(), id_of(PARIS)));
+    assert_eq!(s.finish(TIEBREAK, Command::Readmit(id_of(PARIS))), refusal);
+    s.finish(TIEBREAK, Command::AttestDead(id_of(PARIS), Some(db()), None));
     s.ask(TIEBREAK, Command::Readmit(id_of(PARIS)));
     s.run(15 * SECOND);
     assert!(s.votes(PARIS) && !s.runs_at(PARIS) && shown(&s, LYON).is_empty());
+}
+
+/// I24. The member that takes the readmission has missed the claim.
+#[test]
+fn a_reinstalled_site_does_not_release_the_manual_ticket_of_its_old_host() {
+    let mut s = Stage::born_with(manual());
+    s.lose(|_, to, body| to == TIEBREAK && matches!(body, Body::Chosen { key: Key::Claim(..), .. }));
+    s.finish(PARIS, takes(PARIS));
+    s.reinstall(PARIS);
+    assert!(matches!(s.finish(TIEBREAK, Command::Readmit(id_of(PARIS))), Reply::Done(_)));
+    s.run(15 * SECOND);
+    assert!(s.votes(PARIS) && shown(&s, LYON) == [id_of(PARIS)]);
+    for command in [takes(LYON), takes(PARIS), Command::RevokeAt(db(), id_of(PARIS)), Command::Revoke(db())] {
+        assert!(matches!(s.finish(LYON, command.clone()), Reply::Refused(_)), "{command:?}");
+    }
+    s.finish(LYON, Command::GrantUnasked(db(), id_of(LYON)));
+    s.run(5 * SECOND);
+    assert!(s.runs_at(LYON) && shown(&s, LYON) == [id_of(LYON)]);
+}
+
+#[test]
+fn a_manual_holder_that_returns_keeps_running_and_needs_a_new_attestation() {
+    let mut s = Stage::born_with(manual());
+    s.finish(PARIS, takes(PARIS));
+    s.run(SECOND);
+    let token = s.ticket(LYON).ownership.token();
+    let attest = |s: &mut Stage| {
+        s.run(SECOND);
+        let reply = s.finish(LYON, Command::AttestDead(id_of(PARIS), None, None));
+        assert!(matches!(reply, Reply::Done(_)), "{reply:?}");
+    };
+    s.world.power_off(PARIS);
+    attest(&mut s);
+    s.world.boot(PARIS);
+    s.wait_for(15 * SECOND, "paris runs db again", |s| s.runs_at(PARIS));
+    assert!(s.ticket(PARIS).ownership.token() > token);
+
+    s.isolate(PARIS, 8 * SECOND);
+    let token = s.ticket(PARIS).ownership.token();
+    attest(&mut s);
+    s.run(20 * SECOND);
+    assert!(s.runs_at(PARIS) && s.ticket(PARIS).ownership.token() == token);
+    s.reinstall(PARIS);
+    assert!(matches!(
+        s.finish(LYON, Command::Readmit(id_of(PARIS))),
+        Reply::Refused(CommandRefusal::RunsAlone(..))
+    ));
 }
 
 /// `manual` was taken out of lyon's file, and not yet out of that of paris.

@@ -64,6 +64,9 @@ impl World {
             .newest
             .as_ref()
             .is_some_and(|all| all.status(id) == Some(MemberStatus::Leaving));
+        if standing == Some(StandingView::Quarantined) && self.attest_lost_host(via, i) {
+            return;
+        }
         let command = match &self.plan.manual {
             _ if self.checks.members.current_id(&self.nodes, i).is_none() => self.add(i),
             _ if self.is_voter(i) && standing == Some(StandingView::Quarantined) => Command::Readmit(id),

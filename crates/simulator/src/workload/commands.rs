@@ -2,7 +2,7 @@
 
 use sitegate_protocol::{
     Caller, Change, Command, CommandId, CommandRefusal, Date, Done, Event, Key, MemberId, OnlyIf, Ownership,
-    Register, Reply, Revocation, Role, StandbyMode, TicketName, Value, Wanted,
+    Register, Reply, Revocation, Role, StandbyMode, StandingView, TicketName, Value, Wanted,
 };
 
 use crate::clock::{MS, SECOND};
@@ -196,13 +196,17 @@ impl World {
     fn is_honest(&mut self, command: &Command) -> bool {
         let Command::AttestDead(site, Some(ticket), _) = command else { return true };
         let Some(i) = self.nodes.iter().position(|n| n.id == *site) else { return false };
-        if self.nodes[i].up {
+        // A machine whose disk was wiped has lost power before, and stands for a new host.
+        let standing = self.nodes[i].process.as_ref().map(|process| process.member().view().standing);
+        if self.nodes[i].up && standing != Some(StandingView::Quarantined) {
             return false;
         }
+        let keys = [Key::Ownership(ticket.clone()), Key::Claim(ticket.clone(), *site)];
         let held =
-            self.nodes.iter().filter_map(|n| n.disk.durable.registers.get(&Key::Ownership(ticket.clone())));
+            self.nodes.iter().flat_map(|n| keys.iter().filter_map(|key| n.disk.durable.registers.get(key)));
         let tokens = held.filter_map(|r: &Register| match r.accepted().map(|a| &a.value) {
             Some(Value::Ownership(Ownership::Held(t))) if t.site == *site => Some(t.token),
+            Some(Value::Claim(claim)) if claim.held => Some(claim.token),
             _ => None,
         });
         if let Some(newest) = tokens.max() {

@@ -39,10 +39,17 @@ impl Candidate {
             outlook: outlook.as_deref(),
             today: Date(unix_ms()),
         });
-        let (mut moved, mut stopped) = (Vec::new(), Vec::new());
+        let members = series.api.members(observed);
+        let is_silent =
+            |site: &Member| members.iter().any(|it| it.id == site.member_id().get() && !it.reachable);
+        let (mut moved, mut stopped, mut unaffected) = (Vec::new(), Vec::new(), Vec::new());
         for (name, old) in &before.formation.tickets {
             let Some(ticket) = observed.snapshot.tickets.get(name) else { continue };
             let Some(holder) = before.holder(name) else { continue };
+            let runs_on = ticket.has_no_deadline() && is_silent(holder);
+            if runs_on && after.formation.tickets.get(name) != Some(old) {
+                unaffected.push(format!("{name} at {}", holder.name));
+            }
             let cause = match after.formation.tickets.get(name) {
                 None => Some(Cause::Dropped),
                 Some(new) if new.manual.is_some() != old.manual.is_some() => Some(Cause::Manual),
@@ -54,12 +61,19 @@ impl Candidate {
             let moves = !matches!(cause, Cause::Dropped | Cause::Manual) && after.has_site(name, ticket);
             let what = format!("{name} at {} ({cause}", holder.name);
             match (moves, after.awaited(name)) {
+                (true, None) if runs_on => {}
                 (true, None) => moved.push(format!("{what})")),
                 (true, Some(needed)) => {
                     stopped.push(format!("{what}, and another site would wait for {needed})"));
                 }
                 (false, _) => stopped.push(format!("{what})")),
             }
+        }
+        if !unaffected.is_empty() {
+            let held = few(unaffected.iter());
+            series
+                .note(format!("these tickets may keep running under the old configuration until their holders are reachable, because they need no quorum: {held}"))
+                .await;
         }
         if !stopped.is_empty() {
             let text = format!(

@@ -55,9 +55,10 @@ pub(super) fn waits_for(api: &Api, command: &Command, recorded: bool, observed: 
                 && holder(ticket, &observed.snapshot.tickets) == Some(*site) =>
         {
             let site = names.name(*site);
-            Some(format!(
-                "{site} holds {ticket}, but does not answer; waiting for {site} to return or for its lease to expire"
-            ))
+            let has_no_deadline =
+                observed.snapshot.tickets.get(ticket).is_some_and(|it| it.has_no_deadline());
+            let or = if has_no_deadline { "" } else { " or for its lease to expire" };
+            Some(format!("{site} holds {ticket}, but does not answer; waiting for {site} to return{or}"))
         }
         Command::Grant(ticket, _)
         | Command::Move(ticket, _)
@@ -287,11 +288,16 @@ fn attested(site: MemberId, request: u64, tickets: Option<&Tickets>, names: &Nam
     };
     let what: Vec<String> =
         tickets.into_iter().flatten().filter_map(|(name, ticket)| wrote(name, ticket)).collect();
-    let site = names.name(site);
-    if what.is_empty() {
-        return format!("{site} is attested dead");
-    }
-    format!("{site} is attested dead for {}", few(what.iter()))
+    let is_claimed =
+        |(_, ticket): (_, &std::sync::Arc<Ticket>)| ticket.view.claims.iter().any(|(by, _)| *by == site);
+    let has_claims = tickets.into_iter().flatten().any(is_claimed);
+    let manual = if has_claims {
+        "; until it is readmitted or removed, its manual tickets need `sitegate grant --force`"
+    } else {
+        ""
+    };
+    let what = if what.is_empty() { String::new() } else { format!(" for {}", few(what.iter())) };
+    format!("{} is attested dead{what}{manual}", names.name(site))
 }
 
 #[cfg(test)]

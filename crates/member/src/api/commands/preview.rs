@@ -213,7 +213,10 @@ impl Preview<'_> {
                     "{} is unreachable, so {site} would wait for proof that {what} has stopped.",
                     names.name(from)
                 ),
-                format!("until {0} returns, or you run `sitegate attest-dead {0}`", names.name(from)),
+                format!(
+                    "until {0} returns, or you run `sitegate attest-dead {0}`; make sure first that it is off, because it may still run {what}",
+                    names.name(from)
+                ),
             ),
         };
         self.notes.extend([steps, format!("Expected downtime: {downtime}.")]);

@@ -129,6 +129,18 @@ fn confirmed_takeover_names_the_way_out() {
 }
 
 #[test]
+fn nothing_waits_for_the_lease_of_a_holder_without_a_deadline() {
+    let (_, reasons, next) = explained(|explainer| {
+        explainer.members[0].reachable = false;
+        let status = &mut explainer.status;
+        (status.takeover, status.no_deadline, status.wanted) = (Takeover::Confirmed, true, Wanted::Revoked);
+        status.guard_remaining_ms = Some(5000);
+    });
+    assert!(reasons.contains("may still run it") && !reasons.contains("expire"), "{reasons}");
+    assert_eq!(next[0].what, "paris may keep running db until it is reachable again.");
+}
+
+#[test]
 fn without_a_majority_it_says_so() {
     let (_, reasons, _) = explained(|explainer| {
         explainer.members[0].reachable = false;

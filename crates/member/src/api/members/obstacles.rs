@@ -9,6 +9,7 @@ use sitegate_protocol::{
     majority,
 };
 
+use crate::api::refusal::attest_advice;
 use crate::api::state::{Api, Observed};
 
 /// How many of so many voters may be lost without losing the quorum.
@@ -201,12 +202,12 @@ impl<'a> Blocked<'a> {
             (true, true) => {
                 format!("run `sitegate move {ticket} --to SITE` or `sitegate revoke {ticket}` first")
             }
-            (false, false) => format!(
-                "wait for the failover, or run `sitegate attest-dead {name}` if you know that it is dead"
-            ),
-            (false, true) => format!(
-                "if you know that {name} is dead, run `sitegate grant {ticket} --site SITE --force` first"
-            ),
+            (false, _)
+                if self.observed.snapshot.tickets.get(ticket).is_some_and(|it| it.has_no_deadline()) =>
+            {
+                format!("{name} needs no quorum for {ticket}, and may still run it: {}", attest_advice(&name))
+            }
+            (false, _) => format!("wait for the failover, or {}", attest_advice(&name)),
         }
     }
 

@@ -17,6 +17,7 @@ use crate::value::{Intent, StandbyMode, Wanted};
 pub(super) fn next_intent(
     cx: &Context,
     pending: &Pending,
+    ticket: &TicketName,
     current: &Intent,
     ownership: &Ownership,
 ) -> Result<Intent, CommandRefusal> {
@@ -94,7 +95,7 @@ pub(super) fn next_intent(
             if cx.is_heard_since(*site, pending.given) {
                 return Err(CommandRefusal::Heard(*site));
             }
-            let dead = held.filter(|t| t.site == *site && pending.vouches_for(t)).map(|t| t.token);
+            let dead = pending.attests(cx, ticket, ownership);
             if dead.is_none() {
                 return Err(CommandRefusal::NothingHeld(*site));
             }

@@ -8,9 +8,11 @@ use sitegate_types::{Boot, Now, Span};
 use crate::command::{Caller, Command, CommandRefusal, Reply, Revocation};
 use crate::ids::{TicketName, Token};
 use crate::key::Key;
+use crate::member::context::Context;
+use crate::member::lost_hosts;
 use crate::member::membership::identity::Readmission;
 use crate::message::RequestId;
-use crate::ownership::{Ownership, Tenancy};
+use crate::ownership::Ownership;
 use crate::revision::Revision;
 use crate::value::Intent;
 
@@ -66,9 +68,16 @@ pub(super) struct Question {
 }
 
 impl Pending {
-    /// Whether an operator vouches that nothing runs under this tenure.
-    pub(super) fn vouches_for(&self, tenancy: &Tenancy) -> bool {
-        self.vouched.values().any(|token| *token == tenancy.token)
+    /// The token up to which this command attests `ticket`, whose register holds `ownership`. `None` if the tenure or claim that the
+    /// operator has vouched for is over.
+    pub(super) fn attests(&self, cx: &Context, ticket: &TicketName, ownership: &Ownership) -> Option<Token> {
+        let Command::AttestDead(site, ..) = self.command else { return None };
+        let vouched = *self.vouched.get(ticket)?;
+        if let Some(tenancy) = ownership.held() {
+            return (tenancy.site == site && tenancy.token == vouched).then_some(vouched);
+        }
+        let claim = cx.claim(ticket, site)?;
+        (claim.held && claim.token == vouched).then(|| lost_hosts::claim_version(cx, ticket, site))
     }
 
     /// The answer if it must end early because of `why`. A conditional write that was proposed may have been chosen.

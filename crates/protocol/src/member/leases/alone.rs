@@ -10,7 +10,7 @@ use super::absences::Absence;
 use super::deadlines;
 use super::tenure::Tenure;
 use crate::attributes::Occasion;
-use crate::ids::{Epoch, MemberId, TicketName};
+use crate::ids::{MemberId, TicketName};
 use crate::member::conditions;
 use crate::member::context::Context;
 use crate::message::{Body, RequestId};
@@ -74,15 +74,16 @@ pub(crate) fn step(
     }
     since.filter(|at| now.boot < *at).into_iter().for_each(|at| soonest.boot(at));
     tenure.is_alone = since.is_some_and(|at| now.boot >= at);
-    // Until `timed` can be proposed, nobody takes over, however many sites are back.
-    let is_timed = cx.settings.tickets.get(ticket).is_some_and(|terms| terms.takeover == Takeover::Timed);
-    let may = match policy {
-        WithoutQuorum::Stop => false,
-        WithoutQuorum::RunIfAlone => is_timed || tenure.is_alone,
-        WithoutQuorum::Run => true,
-    };
-    let is_confirmed = tenure.is_confirmed || (tenure.is_alone && planted!(SelfRenewsUnchosen));
-    renew_itself(cx, ticket, tenure, may && is_confirmed);
+    // Until a deadline can be proposed, nobody takes over, however many sites are back.
+    let is_agreed = tenure.has_waived_deadline
+        || (tenure.is_alone && planted!(SelfRenewsUnchosen))
+        || (tenure.terms.takeover == Takeover::Confirmed && planted!(SelfRenewsUnrecorded));
+    renew_itself(cx, ticket, tenure, policy != WithoutQuorum::Stop && is_agreed);
+}
+
+/// Whether this site proposes its tenure of `ticket` with a deadline.
+pub(crate) fn needs_deadline(cx: &Context, ticket: &TicketName, is_alone: bool) -> bool {
+    !is_alone && cx.settings.without_quorum(ticket) != WithoutQuorum::Run
 }
 
 /// From when on the holder counts as alone, if nothing changes. A follower goes by the ticket that decides its site.
@@ -110,10 +111,10 @@ fn alone_from(
     is_alone.then(|| tenure.alone_from.unwrap_or(now.boot.plus(tenure.expire)))
 }
 
-/// The holder is about to propose `tenancy`. Whoever finds it `Timed` counts on the deadlines having ended, also if it is never chosen.
+/// The holder is about to propose `tenancy`. Whoever finds a deadline in it relies on that, also if it is never chosen.
 pub(crate) fn before_proposal(cx: &mut Context, ticket: &TicketName, tenure: &mut Tenure, tenancy: &Tenancy) {
-    if tenancy.takeover == Takeover::Timed && !planted!(SelfRenewsAfterTimedAccept) {
-        tenure.is_confirmed = false;
+    if tenancy.has_deadline && !planted!(SelfRenewsAfterTimedAccept) {
+        tenure.has_waived_deadline = false;
         renew_itself(cx, ticket, tenure, false);
     }
 }
@@ -126,18 +127,4 @@ fn renew_itself(cx: &mut Context, ticket: &TicketName, tenure: &mut Tenure, does
     if does {
         cx.pulse.get_or_insert(tenure.since);
     }
-}
-
-/// Whether a lost host may still run `ticket` under `tenancy`: only an attestation ends that, and no receipt of a new installation.
-pub(crate) fn needs_attestation(cx: &Context, ticket: &TicketName, tenancy: &Tenancy) -> bool {
-    cx.settings.tickets.get(ticket).is_some_and(|terms| terms.may_run_alone(tenancy))
-        && !cx.intent(ticket).is_some_and(|intent| intent.attests(tenancy.token))
-        && !planted!(LoneHolderReadmitted)
-}
-
-/// The same for a tenure of this site's earlier identity.
-pub(crate) fn is_predecessors(cx: &Context, ticket: &TicketName, tenancy: &Tenancy) -> bool {
-    tenancy.site == cx.me()
-        && Epoch::of(tenancy.incarnation) < Epoch::of(cx.life.incarnation)
-        && needs_attestation(cx, ticket, tenancy)
 }

@@ -56,7 +56,9 @@ pub(crate) fn step(
         return;
     }
     let is_on_course = match &local.state {
-        State::Held(tenure) => tenure.progress == Progress::Running && !tenure.is_confirmed,
+        State::Held(tenure) => {
+            tenure.progress == Progress::Running && tenure.terms.takeover == Takeover::Timed
+        }
         State::Fencing { .. } | State::Stopped { .. } => true,
         _ => false,
     };

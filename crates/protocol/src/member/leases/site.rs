@@ -27,6 +27,7 @@ use crate::member::consensus::proposer::Proposer;
 use crate::member::consensus::round::{Aim, Found, Knowledge, Phase, Round};
 use crate::member::consensus::votes::Votes;
 use crate::member::context::Context;
+use crate::member::lost_hosts;
 use crate::membership::MemberStatus;
 use crate::message::{Body, RequestId};
 use crate::note::{Bar, GiveUp, Note};
@@ -145,8 +146,9 @@ impl Site<'_> {
         soonest: &mut Soonest,
     ) -> State {
         let me = self.cx.me();
-        let is_own =
-            |t: &Tenancy| t.site == me && t.token == token && !alone::is_predecessors(self.cx, ticket, t);
+        let is_own = |t: &Tenancy| {
+            t.site == me && t.token == token && !lost_hosts::is_predecessors_lease(self.cx, ticket, t)
+        };
         if !self.cx.ownership(ticket).held().is_some_and(is_own) {
             self.end_own_round(ticket);
             soonest.boot(now.boot);
@@ -227,7 +229,12 @@ impl Site<'_> {
         if let Some(state) = self.take_up_report(now, ticket, local) {
             return self.next_state(now, ticket, state, local, soonest);
         }
-        if self.cx.ownership(ticket).held().is_some_and(|t| alone::is_predecessors(self.cx, ticket, t)) {
+        if self
+            .cx
+            .ownership(ticket)
+            .held()
+            .is_some_and(|t| lost_hosts::is_predecessors_lease(self.cx, ticket, t))
+        {
             self.end_own_round(ticket);
             return State::Idle;
         }
@@ -632,7 +639,9 @@ impl Site<'_> {
         let mode = mode.filter(|_| !planted!(StandbyIgnored));
         match round.aim {
             // Committed again, so that this site knows it too and waits.
-            _ if found.held().is_some_and(|t| alone::is_predecessors(self.cx, ticket, t)) => Some(found),
+            _ if found.held().is_some_and(|t| lost_hosts::is_predecessors_lease(self.cx, ticket, t)) => {
+                Some(found)
+            }
             Aim::Acquire if self.catches_up(now, &known.configuration) => None,
             Aim::Acquire if mode.unwrap_or(StandbyMode::Online) == StandbyMode::Online => {
                 let said = known.attributes.accepted.as_ref().and_then(|a| a.value.attributes());
@@ -699,7 +708,12 @@ impl Site<'_> {
         if local.receipt >= Some(ballot.token()) && !planted!(ReceiptsIgnored) {
             return None; // the fence daemon would refuse this token
         }
-        let (acquire_after, takeover) = self.cx.settings.takeover_terms(ticket, None)?;
+        if intent.attests(ballot.token()) {
+            // The ticket was a manual one, and this site has missed the claim that is attested.
+            self.proposer.saw(&Key::Ownership(ticket.clone()), Ballot::of(intent.attested?));
+            return None;
+        }
+        let (acquire_after, takeover, has_deadline) = self.next_terms(ticket, None, false)?;
         let again = planted!(TokenUsedAgain);
         let token = if again { found.token().max(Ballot::ZERO.token()) } else { ballot.token() };
         Some(Ownership::Held(Tenancy {
@@ -709,6 +723,7 @@ impl Site<'_> {
             expire: settings.expire,
             acquire_after,
             takeover,
+            has_deadline,
             takeovers,
         }))
     }
@@ -771,23 +786,30 @@ impl Site<'_> {
             State::Held(tenure) => deadlines::may_propose(self.cx, ticket, tenure, *expire),
             _ => false,
         });
-        let (acquire_after, takeover) = self
-            .next_terms(ticket, tenancy, local.state.tenure().is_some_and(|tenure| tenure.is_alone))
-            .unwrap_or((tenancy.acquire_after, tenancy.takeover));
+        let (acquire_after, takeover, has_deadline) = self
+            .next_terms(ticket, Some(tenancy), local.state.tenure().is_some_and(|tenure| tenure.is_alone))
+            .unwrap_or((tenancy.acquire_after, tenancy.takeover, tenancy.has_deadline));
         Some(Ownership::Held(Tenancy {
             incarnation: self.cx.life.incarnation,
             expire: expire.unwrap_or(tenancy.expire),
             acquire_after,
             takeover,
+            has_deadline,
             takeovers,
             ..tenancy.clone()
         }))
     }
 
-    /// The `acquire-after` and `takeover` with which a `running` lease should go on.
-    fn next_terms(&self, ticket: &TicketName, running: &Tenancy, is_alone: bool) -> Option<(Span, Takeover)> {
-        let (acquire_after, takeover) = self.cx.settings.takeover_terms(ticket, Some(running))?;
-        Some((acquire_after, if is_alone { Takeover::Confirmed } else { takeover }))
+    /// The `acquire_after`, `takeover` and `has_deadline` of a new lease, or with which a `running` one should go on.
+    fn next_terms(
+        &self,
+        ticket: &TicketName,
+        running: Option<&Tenancy>,
+        is_alone: bool,
+    ) -> Option<(Span, Takeover, bool)> {
+        let (acquire_after, takeover) = self.cx.settings.takeover_terms(ticket, running)?;
+        let has_deadline = alone::needs_deadline(self.cx, ticket, is_alone);
+        Some((acquire_after, if has_deadline { takeover } else { Takeover::Confirmed }, has_deadline))
     }
 
     fn release(
@@ -869,7 +891,7 @@ impl Site<'_> {
     ) -> State {
         let token = terms.token;
         let mut tenure = Box::new(Tenure::begin(terms, ballot, votes, local.failback_at, now));
-        tenure.is_confirmed |= ballot.token() != token && planted!(SelfRenewsAfterRestart);
+        tenure.has_waived_deadline |= ballot.token() != token && planted!(SelfRenewsAfterRestart);
         let Some(deadline) = deadlines::lease_end(self.cx, ticket, &tenure) else {
             // A majority has just voted; without one there is no lease to speak of.
             return State::Fencing { token, reason: FenceReason::Unknown };
@@ -1153,7 +1175,9 @@ impl Site<'_> {
             tenure.count_with(expire, now);
         }
         let terms = &tenure.terms;
-        if self.next_terms(ticket, terms, tenure.is_alone)? != (terms.acquire_after, terms.takeover) {
+        if self.next_terms(ticket, Some(terms), tenure.is_alone)?
+            != (terms.acquire_after, terms.takeover, terms.has_deadline)
+        {
             return Some(Aim::Renew);
         }
         // Going back to a longer E takes a new ballot too: some acceptors may have voted for the shorter one.

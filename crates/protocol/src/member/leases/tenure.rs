@@ -9,7 +9,7 @@ use super::countdown::Countdown;
 use crate::ids::{Ballot, CohortId, MemberId};
 use crate::member::consensus::votes::Votes;
 use crate::message::RequestId;
-use crate::ownership::{Takeover, Tenancy};
+use crate::ownership::Tenancy;
 
 /// A ticket held so long has settled: its takeovers are forgiven.
 pub(crate) const FORGIVEN_AFTER: Span = Span::from_secs(3600);
@@ -34,8 +34,8 @@ pub(crate) struct Tenure {
     /// From when on no other site could take over for long enough, if nothing changes; and whether that time has come.
     pub(crate) alone_from: Option<Boot>,
     pub(crate) is_alone: bool,
-    /// Whether this process has chosen `Confirmed`, and has not proposed `Timed` since.
-    pub(crate) is_confirmed: bool,
+    /// Whether this process has chosen terms without a deadline, and has proposed none with a deadline since.
+    pub(crate) has_waived_deadline: bool,
     /// Whether its deadlines need no acks.
     pub(crate) renews_itself: bool,
     /// Whether a drill has given up the support for `ballot`, so that no answer extends it.
@@ -95,7 +95,7 @@ impl Tenure {
         Self {
             alone_from: None,
             is_alone: false,
-            is_confirmed: terms.takeover == Takeover::Confirmed,
+            has_waived_deadline: !terms.has_deadline,
             renews_itself: false,
             is_forgone: false,
             terms,
@@ -149,7 +149,7 @@ impl Tenure {
         now: Now,
     ) {
         self.count_with(configured.map_or(terms.expire, |expire| expire.min(terms.expire)), now);
-        self.is_confirmed = terms.takeover == Takeover::Confirmed;
+        self.has_waived_deadline = !terms.has_deadline;
         self.terms = terms;
         self.ballot = ballot;
         self.votes = Some(Box::new(votes));

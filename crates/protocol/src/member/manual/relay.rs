@@ -96,10 +96,9 @@ impl Relay {
             | Command::RevokeWith(ticket, _)
             | Command::Pause(ticket)
             | Command::Resume(ticket)
-            | Command::Inspect(ticket)
-            | Command::AttestDead(_, Some(ticket), _) => (ticket, None),
+            | Command::Inspect(ticket) => (ticket, None),
             Command::Standby(..)
-            | Command::AttestDead(_, None, _)
+            | Command::AttestDead(..)
             | Command::Readmit(_)
             | Command::Forget(_)
             | Command::Members(_)

@@ -15,6 +15,7 @@ use crate::member::context::Context;
 use crate::member::leases::readiness;
 use crate::member::leases::tenure::START_AGAIN;
 use crate::member::leases::ticket::{Local, Readiness, State};
+use crate::member::lost_hosts;
 use crate::message::{Body, RequestId};
 use crate::note::{GiveUp, Note};
 use crate::order::{FenceEvent, FenceReason, FenceReport, Order};
@@ -79,13 +80,17 @@ impl ManualSite<'_> {
         soonest
     }
 
-    /// Claims the ticket again if this site has outlasted a later holder, or if a claim of a forgotten life has come back.
+    /// Claims the ticket again if this site has outlasted a later holder or an attestation, or if the claim is that of a forgotten life.
     fn reaffirm(&mut self, ticket: &TicketName, token: Token) {
         let (claim, own) = (Claim { token, held: true }, claims::own_ballot(self.cx, ticket));
         let claims = self.cx.settings.sites().filter_map(|site| self.cx.claim(ticket, site));
         let outlasted = claims.filter(|other| !other.held).any(|other| other.token > own.token());
-        if outlasted || self.cx.claim(ticket, self.cx.me()) != Some(&claim) {
-            let ballot = claims::next_ballot(self.cx, ticket, token);
+        let attested = self.cx.intent(ticket).and_then(|intent| intent.attested);
+        let attested = attested.filter(|attested| own.token() <= *attested && !planted!(AttestedClaimKept));
+        let is_current =
+            claims::is_of_this_store(self.cx, ticket) && self.cx.claim(ticket, self.cx.me()) == Some(&claim);
+        if outlasted || attested.is_some() || !is_current {
+            let ballot = claims::next_ballot(self.cx, ticket, attested.unwrap_or_default().max(token));
             claims::publish(self.cx, ticket, ballot, claim);
         }
     }
@@ -131,6 +136,8 @@ impl ManualSite<'_> {
             let token = claim.unwrap_or_default();
             self.cx.note(Note::Resumed(ticket.clone(), token));
             self.arm(now, ticket, local, token);
+        } else if armed.is_none() && lost_hosts::is_predecessors_claim(self.cx, ticket) {
+            // A fence here would prove nothing about the host that has made the claim.
         } else if let Some(token) = armed.or(claim).filter(|token| local.receipt < Some(*token)) {
             self.fence(ticket, local, token, FenceReason::Unknown, again);
         } else if claim.is_some() && !again {
@@ -282,8 +289,9 @@ impl ManualSite<'_> {
 
     /// Says that this site does not hold it any more.
     fn disclaim(&mut self, now: Now, ticket: &TicketName) {
-        let me = self.cx.me();
-        if let Some(claim) = self.cx.claim(ticket, me).copied().filter(|claim| claim.held) {
+        let is_own = !lost_hosts::is_predecessors_claim(self.cx, ticket);
+        if let Some(claim) = self.cx.claim(ticket, self.cx.me()).copied().filter(|claim| claim.held && is_own)
+        {
             let ballot = claims::next_ballot(self.cx, ticket, claim.token);
             claims::publish(self.cx, ticket, ballot, Claim { held: false, ..claim });
             self.cx.drive_soon(now, ticket);
@@ -349,7 +357,8 @@ impl ManualSite<'_> {
         let refusal = self.refusal(now, ticket, local);
         let holder = || self.cx.claimants(ticket).find(|(site, _)| *site != me).map(|(site, _)| site);
         let elsewhere = || holder().filter(|_| !unasked).map(CommandRefusal::ClaimedBy);
-        if let Some(refusal) = refusal.or_else(elsewhere) {
+        let lost_host = || self.lost_host(ticket).filter(|_| !unasked);
+        if let Some(refusal) = refusal.or_else(elsewhere).or_else(lost_host) {
             return self.answer_caller(local, caller, Reply::Refused(refusal));
         }
         let manual = &mut local.manual;
@@ -372,6 +381,12 @@ impl ManualSite<'_> {
         }
     }
 
+    /// The refusal of a command while an earlier installation of this site may still run the ticket.
+    fn lost_host(&self, ticket: &TicketName) -> Option<CommandRefusal> {
+        lost_hosts::is_predecessors_claim(self.cx, ticket)
+            .then(|| CommandRefusal::RunsAlone(ticket.clone(), self.cx.me()))
+    }
+
     /// Why this site would not take it.
     fn refusal(&self, now: Now, ticket: &TicketName, local: &Local) -> Option<CommandRefusal> {
         let me = self.cx.me();
@@ -387,6 +402,9 @@ impl ManualSite<'_> {
 
     /// Gives the ticket up.
     fn revoke(&mut self, now: Now, ticket: &TicketName, local: &mut Local, caller: Requester) {
+        if let Some(refusal) = self.lost_host(ticket) {
+            return self.answer_caller(local, caller, Reply::Refused(refusal));
+        }
         let me = self.cx.me();
         match local.manual.stage {
             ManualStage::Arming(token) | ManualStage::Held(token) | ManualStage::Restarting(token) => {

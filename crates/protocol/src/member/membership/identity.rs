@@ -8,10 +8,10 @@ use sitegate_types::{Now, Span};
 use crate::command::CommandRefusal;
 use crate::durable::Duty;
 use crate::frame::Header;
-use crate::ids::{Ballot, Identity, MemberId, Nonce, TicketName};
+use crate::ids::{Ballot, Identity, MemberId, Nonce};
 use crate::key::Key;
 use crate::member::context::Context;
-use crate::member::leases::alone;
+use crate::member::lost_hosts;
 use crate::member::peers::UnknownIdentity;
 use crate::member::standing::Standing;
 use crate::membership::{Identities, MemberStatus};
@@ -103,13 +103,8 @@ pub(crate) fn readmission_of(
     let formation = cx.memory.own().formation.as_ref().ok_or_else(none)?;
     let replaces = *formation.of.get(&member).ok_or_else(none)?;
     let identity = newcomer(cx, now, member)?;
-    let runs_alone = |ticket: &&TicketName| {
-        cx.ownership(ticket)
-            .held()
-            .is_some_and(|tenancy| tenancy.site == member && alone::needs_attestation(cx, ticket, tenancy))
-    };
-    match cx.settings.tickets.keys().find(runs_alone) {
-        Some(ticket) => Err(CommandRefusal::RunsAlone(ticket.clone(), member)),
+    match lost_hosts::ticket_at(cx, member) {
+        Some(ticket) => Err(CommandRefusal::RunsAlone(ticket, member)),
         None => Ok(Readmission { member, identity, replaces }),
     }
 }

@@ -13,6 +13,7 @@ use crate::key::Key;
 use crate::member::consensus::acceptor::Acceptor;
 use crate::member::context::Context;
 use crate::member::leases::ticket::Locals;
+use crate::member::lost_hosts;
 use crate::member::peers::Peer;
 use crate::membership::Obstacle;
 use crate::message::{Body, Report};
@@ -199,10 +200,8 @@ fn may_run_at(
     value: &Value,
     is_guarded: impl Fn() -> bool,
 ) -> Option<MemberId> {
-    if let (Key::Claim(_, site), Value::Claim(claim)) = (key, value) {
-        let mut others = cx.settings.sites().filter_map(|other| cx.claim(ticket, other));
-        let forced_away = others.any(|other| other.token > claim.token);
-        return (claim.held && !forced_away).then_some(*site);
+    if let Key::Claim(_, site) = key {
+        return lost_hosts::has_open_claim(cx, ticket, *site).then_some(*site);
     }
     let tenancy = value.ownership()?.held()?;
     let attested = cx.intent(ticket).is_some_and(|intent| intent.attests(tenancy.token));

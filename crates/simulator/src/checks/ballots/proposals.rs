@@ -1,4 +1,4 @@
-//! I4 (one value per ballot), I8, I10: what is proposed.
+//! I4 (one value per ballot), I8, I10, I24: what is proposed.
 
 use sitegate_protocol::{Ballot, FreeReason, Key, Ownership, Takeover, TicketName, Token, Value};
 
@@ -10,6 +10,7 @@ impl World {
         let values = self.checks.proposals.values.or_default(key.clone());
         let Some(known) = values.get(&ballot) else {
             values.insert(ballot, value.clone());
+            self.check_installation(key, ballot, value);
             return true;
         };
         if known != value {
@@ -17,6 +18,42 @@ impl World {
             self.checks.violate("I4", self.time, what);
         }
         false
+    }
+
+    /// I24: only the installation that holds a ticket without a deadline releases it, unless an operator has overruled it.
+    fn check_installation(&mut self, key: &Key, ballot: Ballot, value: &Value) {
+        let (Some(ticket), Some(node)) = (key.ticket(), self.nodes.iter().find(|node| ballot.is_of(node.id)))
+        else {
+            return;
+        };
+        let (site, identity) = (node.id, node.disk.durable.own.identity);
+        let released = match value {
+            Value::Ownership(Ownership::Free { last_token, proof: FreeReason::Receipt, .. }) => *last_token,
+            Value::Claim(claim) if !claim.held => claim.token,
+            Value::Claim(_) => {
+                self.checks.proposals.hosts.insert((key.clone(), ballot), identity);
+                return;
+            }
+            Value::Ownership(Ownership::Held(tenancy)) if !tenancy.has_deadline && tenancy.site == site => {
+                if tenancy.incarnation.0 >> 32 == node.disk.durable.own.incarnation.0 >> 32 {
+                    self.checks.proposals.hosts.insert((key.clone(), ballot), identity);
+                }
+                return;
+            }
+            _ => return,
+        };
+        let proposals = &self.checks.proposals;
+        let is_settled =
+            |at: &Ballot| matches!(key, Key::Claim(..)) || self.checks.choices.may_be_chosen(key, *at);
+        let before = proposals.newest_first(key).map(|(at, _)| at).find(|at| *at < ballot && is_settled(at));
+        let holder = before.and_then(|at| proposals.hosts.get(&(key.clone(), at)));
+        let is_overruled = self.is_attested(ticket, released) || self.checks.unasked.contains(ticket);
+        if Ballot::of(released).is_of(site) && holder.is_some_and(|it| *it != identity) && !is_overruled {
+            let what = format!(
+                "a new installation of {site:?} releases {ticket} of {released}, which the old one may run"
+            );
+            self.checks.violate("I24", self.time, what);
+        }
     }
 
     pub(crate) fn check_proposed(&mut self, i: usize, key: &Key, ballot: Ballot, value: &Value) {

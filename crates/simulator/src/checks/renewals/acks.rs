@@ -181,7 +181,7 @@ impl World {
         self.checks.renewals.sites[i].leases[t] = Some(justified);
     }
 
-    /// I23: a site of one node has chosen `Confirmed` at `ballot`, and has not proposed `Timed` since. A new life has a new ballot.
+    /// I23: a site of one node has chosen terms without a deadline at `ballot`, and has proposed none with one since. A new life has a new ballot.
     fn may_renew_itself(&self, i: usize, t: usize, ballot: Ballot) -> bool {
         let runs = self
             .plan
@@ -198,7 +198,7 @@ impl World {
         runs && !self.plan.faults.disks
             && own
                 .filter_map(|(_, value)| value.ownership()?.held())
-                .all(|tenancy| tenancy.takeover == Takeover::Confirmed)
+                .all(|tenancy| tenancy.takeover == Takeover::Confirmed && !tenancy.has_deadline)
     }
 
     /// How many voters there are in the epoch of `i`.
