@@ -54,6 +54,7 @@ AT_BOOT = "systemctl add-wants multi-user.target "
 SLOWLY = "/bin/sh -c 'sleep 0.4; {delete}'"
 ONESHOT = "Type=oneshot\nRemainAfterExit=yes\nExecStart={add}\n"
 FORKING = "Type=forking\nExecStart=/bin/sh -c '{add}; {daemon} &'\nExecStop=/bin/sh -c 'sleep 0.4; kill -9 $MAINPID; {delete}'\n"
+PRIVATE_TMP = "PrivateTmp=yes\nExecStartPre={add}\nExecStart={daemon}\n"
 PLAIN = "[Service]\nExecStart={daemon}\n"
 FAILED = "until systemctl is-failed {name}; do sleep 0.05; done"
 CRASH = "systemctl kill --kill-who=main -s KILL {name}; " + FAILED
@@ -129,6 +130,15 @@ PROVEN = [
     Case("crashed-as-user", warns="crashes", held=CRASH, units=service(
         "User=nobody\nWorkingDirectory=-/usr\nEnvironment=WHO=nobody\nExecStartPre=+{add}\nExecStart={daemon}\n"
         "ExecStop=/bin/sh -c 'test $(id -un)$PWD$SITEGATE_TOKEN = $WHO/usr1'\nExecStop=+{delete}\n")),
+    Case("crashed-directories", warns="crashes", held=CRASH, units=service(
+        "CacheDirectory={name}\nRuntimeDirectory={name}\nRuntimeDirectoryPreserve=yes\nUMask=027\nProtectSystem=strict\nProtectHome=yes\n"
+        "ExecStartPre=/bin/sh -c '{add}; echo $INVOCATION_ID >$RUNTIME_DIRECTORY/run'\nExecStart={daemon}\n"
+        "ExecStop=/bin/sh -ec 'test $CACHE_DIRECTORY$(umask)$EXIT_STATUS = /var/cache/{name}0027KILL; test ! -w /etc; "
+        "grep -qx $INVOCATION_ID $RUNTIME_DIRECTORY/run; {delete}'\n")),
+    Case("crashed-privileged", warns="crashes", held=CRASH, units=service(
+        "User=nobody\nPermissionsStartOnly=yes\nExecStartPre={add}\nExecStart={daemon}\nExecStop=-{delete}\n")),
+    Case("private-tmp", service(PRIVATE_TMP + "ExecStop={delete}\n"), warns="cannot reproduce PrivateTmp="),
+    Case("crashed-private-tmp", service(PRIVATE_TMP + "ExecStopPost={delete}\n"), held=CRASH),
     Case("start-failed", service(ONESHOT + "ExecStart=/bin/false\nExecStop={delete}\n"), starts=False, held=FAILED),
     Case("start-hangs", service(ONESHOT + "ExecStart=-/bin/sleep 100\nExecStop={delete}\n"), starts=False, slow=True),
     Case("check-failed", service("ExecStartPre=/bin/false\n" + ONESHOT + "ExecStop={delete}\n"), starts=False, runs=False),
@@ -147,6 +157,10 @@ UNPROVEN = [
     Case("stop-times-out", service(ONESHOT + "TimeoutStopSec=300ms\nExecStop=-/bin/sleep 100\n"), fails="did not stop cleanly"),
     Case("crashed-stop-fails", service("ExecStartPre={add}\nExecStart={daemon}\nExecStop=/bin/kill $MAINPID\n"), held=CRASH,
          fails="/bin/kill exited with code 1", warns="crashes"),
+    Case("crashed-tmp-is-gone", service(PRIVATE_TMP + "ExecStop={delete}\n"), held=CRASH,
+         fails="cannot reproduce PrivateTmp=", warns="cannot reproduce PrivateTmp="),
+    Case("crashed-unknown", service("StandardInputText=x\nExecStartPre={add}\nExecStart={daemon}\nExecStop={delete}\n"), held=CRASH,
+         fails="cannot reproduce StandardInputText=", warns="cannot reproduce StandardInputText="),
     Case("second-check-failed", service("ExecStartPre={add}\nExecStartPre=/bin/false\nExecStart={daemon}\nExecStop=/bin/false\n"),
          starts=False, held=FAILED, fails="/bin/false exited with code 1", warns="crashes"),
     Case("collected", {"{name}.service": "[Unit]\nCollectMode=inactive-or-failed\n[Service]\n" + ONESHOT + "ExecStop=/bin/false\n"},

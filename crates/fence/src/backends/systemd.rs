@@ -25,6 +25,7 @@ mod shutdown;
 mod skipped;
 mod start;
 mod stop;
+mod surroundings;
 mod teardown;
 mod ticket;
 mod version;

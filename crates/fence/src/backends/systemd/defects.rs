@@ -104,6 +104,14 @@ pub(super) fn own_mounts(Snapshot { found, table, .. }: &Snapshot) -> impl Itera
         .filter(is_own)
 }
 
+/// The warning for a service whose skipped stop commands cannot be run, for the reason `why`.
+pub(super) fn irreproducible(Unit { id, .. }: &Unit, why: &str) -> String {
+    format!(
+        "if {id} crashes or fails to start, systemd skips its ExecStop=, and {why}; the level then fails, and a `reboot` level resets \
+         this host: move the command to ExecStopPost=, which systemd always runs; or, {IF_ENOUGH}"
+    )
+}
+
 fn of_service(Unit { id, teardown, .. }: &Unit) -> Vec<String> {
     let mut warnings = Vec::new();
     if kind(id) != "service" {

@@ -5,12 +5,12 @@ use std::path::Path;
 use tokio::time::{Instant, timeout_at};
 
 use super::call::Call;
-use super::defects;
 use super::error::SystemdError;
 use super::groups::populated;
 use super::ledger::Ledger;
 use super::manager::Manager;
 use super::members::{Snapshot, Unit};
+use super::{defects, skipped};
 
 /// What of it runs or is about to, if anything does.
 ///
@@ -71,9 +71,19 @@ pub(super) async fn forecast(call: &Call, tickets: &Path, until: Instant) -> Res
     let mut ledger = Ledger::load(tickets, &call.resource)?;
     let snapshot = snapshot(call, &ledger, until).await?;
     let mut errors = defects::errors(&snapshot);
+    let mut warnings = defects::warnings(&snapshot);
+    for (unit, why) in timeout_at(until, irreproducible(call, &snapshot, &ledger))
+        .await
+        .unwrap_or(Err(SystemdError::Silent))?
+    {
+        if unit.is_down() && ledger.is_due(&unit.id, unit) {
+            errors.push(format!("{} has failed, systemd skipped its ExecStop=, and {why}", unit.id));
+        } else {
+            warnings.push(defects::irreproducible(unit, &why));
+        }
+    }
     errors.extend(unproven(&snapshot, &mut ledger, true));
     errors.extend(snapshot.table.values().find_map(|unit| runs(unit).err()).map(|error| error.to_string()));
-    let mut warnings = defects::warnings(&snapshot);
     let strangers = call
         .kill_is_enough
         .iter()
@@ -84,6 +94,22 @@ pub(super) async fn forecast(call: &Call, tickets: &Path, until: Instant) -> Res
             .map(|unit| format!("`kill-is-enough` lists {unit}, which does not belong to {}", call.unit)),
     );
     Ok(Forecast { snapshot, errors, warnings })
+}
+
+/// The services whose stop commands a fence may have to run and could not, each with the reason.
+async fn irreproducible<'a>(
+    call: &Call,
+    Snapshot { found, table, .. }: &'a Snapshot,
+    ledger: &Ledger,
+) -> Result<Vec<(&'a Unit, String)>, SystemdError> {
+    let may_be_due = |unit: &&Unit| {
+        unit.teardown.depends_on_skippable() || unit.is_down() && ledger.is_due(&unit.id, unit)
+    };
+    let (manager, mut all) = (Manager::connect(call).await?, Vec::new());
+    for unit in found.all.iter().map(|name| &table[name]).filter(may_be_due) {
+        all.extend(skipped::reproducible(&manager.properties(&unit.id).await?).err().map(|why| (unit, why)));
+    }
+    Ok(all)
 }
 
 /// What a fence would stop and kill.

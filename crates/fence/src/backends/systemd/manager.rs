@@ -18,6 +18,7 @@ use super::teardown::Teardown;
 const DESTINATION: &str = "org.freedesktop.systemd1";
 const PATH: &str = "/org/freedesktop/systemd1";
 const INTERFACE: &str = "org.freedesktop.systemd1.Manager";
+const SERVICE: &str = "org.freedesktop.systemd1.Service";
 const PROPERTIES: &str = "org.freedesktop.DBus.Properties";
 /// A job that is queued gives way to this one.
 const REPLACE: &str = "replace";
@@ -65,15 +66,29 @@ impl<'a> Manager<'a> {
 
     /// The properties of a unit, also of one that does not exist.
     pub(super) async fn properties(&self, name: &str) -> Result<Properties, SystemdError> {
+        // Of all its interfaces: the control group is a service's or a mount's.
+        let answer = self.read(name, "GetAll", &("",)).await?;
+        Ok(Properties(answer.body().deserialize().map_err(|error| SystemdError::call(name, error))?))
+    }
+
+    /// Whether a service has `PermissionsStartOnly=yes`. The setting is deprecated, so `GetAll` hides it.
+    pub(super) async fn stops_with_privileges(&self, name: &str) -> Result<bool, SystemdError> {
+        let answer = self.read(name, "Get", &(SERVICE, "PermissionsStartOnly")).await?;
+        let value: OwnedVariant =
+            answer.body().deserialize().map_err(|error| SystemdError::call(name, error))?;
+        bool::try_from(&*value).map_err(|error| SystemdError::call(name, error))
+    }
+
+    async fn read<B>(&self, name: &str, method: &str, body: &B) -> Result<Message, SystemdError>
+    where
+        B: serde::Serialize + zbus::DynamicType,
+    {
         let loaded = self.ask("LoadUnit", &(name,)).await?;
         let path: OwnedObjectPath =
             loaded.body().deserialize().map_err(|error| SystemdError::call(name, error))?;
-        // Of all its interfaces: the control group is a service's or a mount's.
-        let all = ("",);
         let answer =
-            self.connection.call_method(Some(DESTINATION), &path, Some(PROPERTIES), "GetAll", &all).await;
-        let answer = answer.map_err(|error| SystemdError::call(name, in_words(&error)))?;
-        Ok(Properties(answer.body().deserialize().map_err(|error| SystemdError::call(name, error))?))
+            self.connection.call_method(Some(DESTINATION), &path, Some(PROPERTIES), method, body).await;
+        answer.map_err(|error| SystemdError::call(name, in_words(&error)))
     }
 
     /// What systemd says of a unit, also of one that does not exist.
@@ -123,7 +138,7 @@ impl<'a> Manager<'a> {
     pub(super) async fn start_transient(
         &self,
         name: &str,
-        settings: &[(&str, Variant<'_>)],
+        settings: &[(String, Variant<'_>)],
     ) -> Result<(), SystemdError> {
         let others: &[(&str, &[(&str, Variant<'_>)])] = &[];
         self.ask("StartTransientUnit", &(name, REPLACE, settings, others)).await.map(drop)

@@ -17,6 +17,12 @@ const STOPS: [&str; 5] = ["RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf", 
 const START_COMMANDS: [&str; 4] = ["ExecStartPre", "ExecStart", "ExecStartPost", "ExecReload"];
 /// `CLD_EXITED` of waitid(2): the process was not ended by a signal.
 const EXITED: i32 = 1;
+/// `CLD_KILLED` and `CLD_DUMPED`.
+const KILLED: i32 = 2;
+const DUMPED: i32 = 3;
+/// The names of signals, by number (signal(7)).
+const SIGNALS: &str = "0 HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT CHLD CONT STOP TSTP TTIN TTOU URG XCPU \
+                       XFSZ VTALRM PROF WINCH IO PWR SYS";
 
 /// The flag for the prefix `-`.
 pub(super) const IGNORE_FAILURE: &str = "ignore-failure";
@@ -137,16 +143,40 @@ impl Properties {
         elements(self.get(&format!("{setting}Ex")).or_else(|| self.get(setting))?)?.map(read).collect()
     }
 
-    /// A property, unless it is missing, empty or false.
-    pub(super) fn if_set(&self, name: &str) -> Option<&Variant<'static>> {
-        self.get(name).filter(|value| match value {
-            Variant::Bool(is_set) => *is_set,
-            Variant::Array(array) => !array.is_empty(),
-            other => text(other).is_none_or(|text| !text.is_empty()),
-        })
+    /// Whether a setting has an effect; `None` if it has no property, or one whose default cannot be told from its type.
+    pub(super) fn is_on(&self, name: &str) -> Option<bool> {
+        match self.get(name)? {
+            Variant::Bool(is_set) => Some(*is_set),
+            Variant::Array(array) => Some(!array.is_empty()),
+            other => text(other).map(|text| !matches!(text.as_str(), "" | "no" | "default" | "all" | "null")),
+        }
     }
 
-    fn get(&self, name: &str) -> Option<&Variant<'static>> {
+    /// The unit's file and its drop-ins.
+    pub(super) fn files(&self) -> impl Iterator<Item = String> {
+        self.text("FragmentPath").into_iter().chain(self.names(&["DropInPaths"]))
+    }
+
+    /// The ID of its last run, as in `$INVOCATION_ID`.
+    pub(super) fn invocation(&self) -> Option<String> {
+        let digits = |byte: &Variant<'_>| u8::try_from(byte).ok().map(|byte| format!("{byte:02x}"));
+        elements(self.get("InvocationID")?)?.map(digits).collect()
+    }
+
+    /// How its main process ended, as in `$EXIT_CODE` and `$EXIT_STATUS`.
+    pub(super) fn main_exit(&self) -> Option<(&'static str, String)> {
+        let number = |name| i32::try_from(self.get(name)?).ok();
+        let status = number("ExecMainStatus")?;
+        let signal = || SIGNALS.split(' ').nth(usize::try_from(status).ok()?).map(str::to_owned);
+        match number("ExecMainCode")? {
+            EXITED => Some(("exited", status.to_string())),
+            KILLED => Some(("killed", signal()?)),
+            DUMPED => Some(("dumped", signal()?)),
+            _ => None,
+        }
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<&Variant<'static>> {
         self.0.get(name).map(|value| &**value)
     }
 

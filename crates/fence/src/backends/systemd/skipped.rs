@@ -1,7 +1,7 @@
 //! Runs the stop commands that systemd has skipped after a crash or a failed start.
 //!
-//! systemd cannot be asked to run them, so they become the `ExecStart=` of a transient unit with the service's user, environment and
-//! directories. `$MAINPID` is not set there.
+//! systemd cannot be asked to run them, so they become the `ExecStart=` of a transient unit with the service's [`surroundings`]. If
+//! those cannot be reproduced, nothing runs.
 
 use std::collections::BTreeSet;
 
@@ -11,30 +11,20 @@ use super::error::SystemdError;
 use super::manager::Manager;
 use super::members::Unit;
 use super::properties::{CommandLine, IGNORE_FAILURE, Properties};
+use super::surroundings::{self, Setting};
 use super::teardown::Outcome;
 
-/// Settings that decide what a command acts on.
-const SURROUNDINGS: [&str; 10] = [
-    "Environment",
-    "EnvironmentFiles",
-    "PassEnvironment",
-    "ExecSearchPath",
-    "RootDirectory",
-    "RootImage",
-    "NetworkNamespacePath",
-    "PrivateNetwork",
-    "AmbientCapabilities",
-    "SuccessExitStatus",
-];
-/// Settings that `PermissionsStartOnly=` takes away from stop commands.
-const PERMISSIONS: [&str; 4] = ["User", "Group", "SupplementaryGroups", "DynamicUser"];
+/// The flag for the prefix `+`, which does for one command what `PermissionsStartOnly=` does for all stop commands.
+const PRIVILEGED: &str = "privileged";
+/// The flags for `!` and `!!`, which cannot be combined with it.
+const LESS_PRIVILEGED: [&str; 2] = ["no-setuid", "ambient"];
 
 /// How far the stop commands of a unit have come.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Progress {
     Running,
     Succeeded,
-    /// Which one has failed, and how.
+    /// Which one has failed and how, or why none can run.
     Failed(String),
 }
 
@@ -50,7 +40,12 @@ impl Skipped {
         let helper = properties.unit().ok_or_else(|| SystemdError::call(&name, "it is not a unit"))?;
         if !helper.is_loaded() && helper.is_down() {
             let original = manager.properties(&unit.id).await?;
-            let settings = settings(unit, &original)
+            let keys = match reproducible(&original) {
+                Ok(keys) => keys,
+                Err(why) => return Ok(Progress::Failed(format!("systemd skipped its ExecStop=, and {why}"))),
+            };
+            let is_privileged = manager.stops_with_privileges(&unit.id).await?;
+            let settings = settings(unit, &original, &keys, is_privileged)
                 .ok_or_else(|| SystemdError::call(&unit.id, "cannot read its stop commands"))?;
             manager.start_transient(&name, &settings).await?;
             self.0.insert(name);
@@ -68,14 +63,42 @@ impl Skipped {
     }
 }
 
+/// The keys that the files of a service set.
+///
+/// # Errors
+/// Why its stop commands cannot run in another unit.
+pub(super) fn reproducible(service: &Properties) -> Result<BTreeSet<String>, String> {
+    let mut keys = BTreeSet::new();
+    for path in service.files() {
+        let file = std::fs::read(&path)
+            .map_err(|error| format!("sitegate cannot run that command without reading {path}: {error}"))?;
+        keys.extend(surroundings::keys(&String::from_utf8_lossy(&file)));
+    }
+    let obstacles = Vec::from_iter(surroundings::obstacles(service, &keys));
+    if obstacles.is_empty() {
+        return Ok(keys);
+    }
+    Err(format!("sitegate does not run that command, because it cannot reproduce {}=", obstacles.join("=, ")))
+}
+
 /// The settings of the unit that runs the unrecorded stop commands of `unit`.
-fn settings(unit: &Unit, original: &Properties) -> Option<Vec<(&'static str, Variant<'static>)>> {
+fn settings(
+    unit: &Unit,
+    original: &Properties,
+    keys: &BTreeSet<String>,
+    is_privileged: bool,
+) -> Option<Vec<Setting>> {
     let lines =
         original.command_lines("ExecStop")?.into_iter().chain(original.command_lines("ExecStopPost")?);
     let due =
         lines.zip(&unit.teardown.commands).filter(|(_, command)| command.outcome == Outcome::Unrecorded);
-    let mut settings = vec![
-        commands(due.map(|(line, _)| line).collect()),
+    let mut due: Vec<CommandLine> = due.map(|(line, _)| line).collect();
+    for (_, _, flags) in due.iter_mut().filter(|_| is_privileged) {
+        flags.retain(|flag| flag != PRIVILEGED && !LESS_PRIVILEGED.contains(&flag.as_str()));
+        flags.push(PRIVILEGED.to_owned());
+    }
+    let own = [
+        commands(due),
         ("Description", format!("Stop commands of {}", unit.id).into()),
         ("Type", "oneshot".into()),
         // Otherwise systemd would forget a success at once.
@@ -84,20 +107,10 @@ fn settings(unit: &Unit, original: &Properties) -> Option<Vec<(&'static str, Var
         ("DefaultDependencies", false.into()),
         // A new start waits for it.
         ("Before", vec![unit.id.clone()].into()),
-        ("TimeoutStartUSec", original.if_set("TimeoutStopUSec")?.try_clone().ok()?),
+        ("TimeoutStartUSec", original.get("TimeoutStopUSec")?.try_clone().ok()?),
     ];
-    let permissions = PERMISSIONS.iter().filter(|_| original.if_set("PermissionsStartOnly").is_none());
-    for name in SURROUNDINGS.iter().chain(permissions) {
-        if let Some(value) = original.if_set(name) {
-            settings.push((name, value.try_clone().ok()?));
-        }
-    }
-    // systemd shows the prefix `-` as `!`. A directory in `RuntimeDirectory=` is gone by now, and then the command has to fail.
-    if let Some(directory) = original.text("WorkingDirectory").filter(|directory| !directory.is_empty()) {
-        let optional = directory.strip_prefix('!').map(|rest| format!("-{rest}"));
-        settings.push(("WorkingDirectory", optional.unwrap_or(directory).into()));
-    }
-    Some(settings)
+    let own = own.into_iter().map(|(name, value)| (name.to_owned(), value));
+    Some(own.chain(surroundings::settings(original, keys)?).collect())
 }
 
 /// `ExecStartEx` is new in systemd 243, which is also the first to show other prefixes than `-`.
