@@ -235,6 +235,7 @@ fn trial(
         leases: dir.join("leases"),
         kill_within: Duration::from_secs(20),
         places: programs::Places::default(),
+        accounts: programs::Accounts::load(&dir),
     };
     let agent = Agent {
         name: agent.to_owned(),

@@ -9,10 +9,11 @@ use sitegate_backend::leases::Published;
 use sitegate_deadman::{Lease, Leases};
 use sitegate_fence_client::status::ResourceState;
 use sitegate_fence_client::wire::{Activity, Boot, Deadline, Incarnation, Notice, Raw, Token};
+use sitegate_host::cgroup::Cgroup;
 use sitegate_host::clock::boot_id;
 
 use crate::contained;
-use crate::site::{FAR_MS, Site, ahead, db, eventually, is_alive, next, revoked, signal};
+use crate::site::{FAR_MS, Site, ahead, db, eventually, extend, is_alive, next, receipt, revoked, signal};
 
 contained! {
     async fn output_is_logged_again_after_a_restart(site) {
@@ -25,6 +26,25 @@ contained! {
         let _connected = site.up().await;
         eventually("its output is logged", || site.text("log").contains("still serving")).await;
         site.logged("was not running is lost, for: db").await;
+    }
+
+    async fn a_service_that_leaves_its_control_group_and_environment_is_killed(site) {
+        let mut site = site;
+        // As `su -` does. Without control groups there is none to leave.
+        let own = Cgroup::own().filter(|_| site.containment() == "cgroup");
+        let leave = own.map(|own| format!("echo $$ > {}/cgroup.procs", own.path().display())).unwrap_or_default();
+        let service = site.script("service", &format!("{leave}\necho $$ > $D/pid; exec /bin/sleep 600"));
+        site.configure_db(&format!("rm -f $D/pid; env -i setsid {service} &\nuntil [ -s $D/pid ]; do sleep 0.01; done"), "exit 0", "exit 0");
+        drop(site.running(Token(1)).await);
+        site.crash();
+        let (client, mut events) = site.up().await;
+        extend(&client, Token(1), 100).await;
+        receipt(&mut events).await;
+        assert!(!is_alive(site.pid("pid").unwrap()), "at the deadline");
+        client.arm(db(), Token(2), ahead(FAR_MS), Incarnation(1)).await.unwrap();
+        client.start(db(), Token(2)).await.unwrap().unwrap();
+        client.fence(db(), Token(2), revoked()).await.unwrap();
+        assert!(!is_alive(site.pid("pid").unwrap()), "on request");
     }
 
     async fn a_start_that_fails_leaves_nothing_running(site) {
@@ -188,7 +208,8 @@ async fn a_keeper_starts_nothing_without_a_lease() {
         let mut command = Command::new(env!("CARGO_BIN_EXE_sitegate-fenced"));
         command.args(["keeper", "db", "--token", &token.to_string(), "--leases"]).arg(site.path("leases"));
         command.args(["--stay", "--", &hook]);
-        String::from_utf8(command.output().unwrap().stdout).unwrap()
+        let report = String::from_utf8(command.output().unwrap().stdout).unwrap();
+        report.split_inclusive('\n').next().unwrap().to_owned()
     };
     assert_eq!(keeper(Token(5)), "refused the ticket is no longer armed\n");
     let lease = |ns: u64| {

@@ -39,6 +39,6 @@ pub use program::BoxFuture;
 pub use registry::Registry;
 pub use sequence::{STEPS_MAX, Step};
 pub use settings::{Descriptor, Effect, HookSyntax, Reach, Settings};
-pub use thread::on_thread;
+pub use thread::{off_loop, on_thread};
 pub use value::Table;
 pub use verb::{ENDED, NOT_RUNNING, Verb, report_by};

@@ -16,3 +16,14 @@ pub fn on_thread<T: Send + 'static>(
     thread::Builder::new().name(name.to_owned()).spawn(thread)?;
     Ok(result)
 }
+
+/// Does `work` on a thread called `name`, and waits for its result.
+///
+/// # Errors
+/// If the thread cannot be started, or panics.
+pub async fn off_loop<T: Send + 'static>(
+    name: &str,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> io::Result<T> {
+    on_thread(name, work)?.await.map_err(io::Error::other)
+}

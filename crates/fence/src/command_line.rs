@@ -66,6 +66,7 @@ pub fn main(version: &'static str) -> ExitCode {
     let mut words = std::env::args_os().skip(1);
     match words.next().as_deref().and_then(OsStr::to_str) {
         Some(keeper::SUBCOMMAND) => return keeper::run(words),
+        Some(keeper::LAUNCH) => return keeper::launch(words),
         Some(dns::SUBCOMMAND) => return dns::run(words),
         Some(systemd::SUBCOMMAND) => return systemd::run(words),
         Some(while_armed::SUBCOMMAND) => return while_armed::run(words),

@@ -1,19 +1,19 @@
 //! The keeper: a small process between the daemon and each program it runs, `sitegate-fenced keeper …`.
 //!
-//! It is what makes everything that starts resources run under the daemon (docs/guarantees.md, "The fence daemon") while the
-//! daemon itself is away: it goes into the control group, adopts whatever the program leaves running (it is a subreaper, see
-//! prctl(2)), so that this stays its descendant, and reads the program's output, so that no pipe breaks, however often the daemon
-//! is restarted. Between going in and starting the program it looks whether the lease still stands: a keeper that was frozen
-//! before that look finds the lease withdrawn, one frozen after it is killed by the fence.
+//! It adopts whatever the program leaves running (it is a subreaper, see prctl(2)), and reads the program's output, so that no pipe
+//! breaks, however often the daemon is restarted.
+//!
+//! It never enters the program's control group. `su -` moves a service into a login session's group and clears its environment, and
+//! then only its descent from the keeper shows whose it is. So the keeper has to survive the kill of the group.
 
 use std::ffi::{CStr, OsString};
 use std::io::{self, PipeReader, Read, Write};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
-use std::path::PathBuf;
+use std::path::Path;
 use std::process::{Child, Command, ExitCode, ExitStatus, Stdio};
 use std::sync::mpsc;
+use std::thread;
 use std::time::Duration;
-use std::{fs, thread};
 
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
@@ -23,24 +23,25 @@ use rustix::process::{
     set_child_subreaper, wait, waitid,
 };
 use rustix::time::Timespec;
-use sitegate_backend::leases::may_exec;
-use sitegate_host::causes::with_causes;
+use sitegate_backend::program::OWN_PROGRAM;
 use sitegate_host::cgroup::Cgroup;
 use sitegate_host::process;
-use sitegate_host::spawn::{start_as, why_not_started};
-use sitegate_host::user::User;
 
 mod fate;
 mod invocation;
+mod launch;
 
 pub use fate::Fate;
 pub use invocation::{Invocation, Lease};
+pub use launch::SUBCOMMAND as LAUNCH;
 
 /// The hidden subcommand.
 pub const SUBCOMMAND: &str = "keeper";
 
 /// What keepers are called in process lists.
 pub(crate) const PROCESS_NAME: &CStr = c"fenced-keeper";
+/// The control group of the keepers that stay, beside those of the resources. No resource has such a file name.
+const GROUP: &str = "%keepers";
 /// How long the daemon may leave a full pipe unread before output is dropped. A program must not stall because
 /// somebody froze the daemon.
 const UNREAD_MAX: Timespec = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
@@ -51,71 +52,61 @@ const LAST_OUTPUT: Duration = Duration::from_millis(200);
 /// program went, and stays until nothing of it is left.
 #[must_use]
 pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
-    let Some(invocation) = Invocation::from_arguments(arguments) else {
-        eprintln!("sitegate-fenced keeper: this subcommand is for internal use");
-        return ExitCode::from(2);
-    };
-    // It was started as /proc/self/exe, and would be listed as `exe`.
-    let _ = rustix::thread::set_name(PROCESS_NAME);
-    match begin(&invocation) {
-        Ok((child, output)) => {
-            keep(child, output, invocation.stay);
-            ExitCode::SUCCESS
+    with_invocation(arguments, |invocation| {
+        // It was started as /proc/self/exe, and would be listed as `exe`.
+        let _ = rustix::thread::set_name(PROCESS_NAME);
+        match begin(invocation) {
+            Ok((child, output)) => {
+                keep(child, output, invocation.stay);
+                ExitCode::SUCCESS
+            }
+            Err(report) => {
+                tell(&report);
+                ExitCode::FAILURE
+            }
         }
-        Err(report) => {
-            tell(&report);
-            ExitCode::FAILURE
-        }
-    }
+    })
 }
 
-/// Goes where it belongs, makes sure that the program may still be started, and starts it.
+/// Becomes the program of the invocation that the arguments after [`LAUNCH`] give. Returns only if that fails.
+#[must_use]
+pub fn launch(arguments: impl Iterator<Item = OsString>) -> ExitCode {
+    with_invocation(arguments, launch::launch)
+}
+
+fn with_invocation(
+    arguments: impl Iterator<Item = OsString>,
+    act: impl FnOnce(&Invocation) -> ExitCode,
+) -> ExitCode {
+    let Some(invocation) = Invocation::from_arguments(arguments) else {
+        eprintln!("sitegate-fenced: this subcommand is for internal use");
+        return ExitCode::from(2);
+    };
+    act(&invocation)
+}
+
+/// Starts the child that becomes the program. If that fails, the child reports it before the keeper does.
 fn begin(invocation: &Invocation) -> Result<(Child, PipeReader), Fate> {
-    let not_started =
-        |what: &str, error: &dyn std::fmt::Display| Fate::NotStarted(format!("{what}: {error}"));
-    set_child_subreaper(Some(getpid())).map_err(|e| not_started("cannot become a subreaper", &e))?;
-    if let Some(cgroup) = &invocation.cgroup {
-        let joined = Cgroup::at(cgroup).join();
-        joined
-            .map_err(|e| not_started(&format!("cannot join the control group {}", cgroup.display()), &e))?;
+    set_child_subreaper(Some(getpid())).map_err(|e| Fate::not_started("cannot become a subreaper", &e))?;
+    let (output, stderr) = io::pipe().map_err(|e| Fate::not_started("cannot create a pipe", &e))?;
+    let mut command = Command::new(OWN_PROGRAM);
+    command.arg0("sitegate-fenced").arg(LAUNCH).args(invocation.arguments()).process_group(0);
+    command.stdin(if invocation.input { Stdio::inherit() } else { Stdio::null() }).stderr(stderr);
+    let child = command.spawn().map_err(|e| Fate::not_started("cannot start a process", &e))?;
+    if invocation.stay {
+        // It can do its work in the daemon's group too, but systemd would report it as left over at each restart.
+        let _ = stand_aside(invocation, getpid().as_raw_pid());
     }
-    let user = invocation.user.as_deref().map(User::find_usable).transpose();
-    let user = user.map_err(|error| Fate::NotStarted(error.to_string()))?;
-    if let Some(Lease { leases, resource, token }) = &invocation.lease {
-        // From here to the program's death, a fence finds us.
-        may_exec(leases, resource, *token).map_err(|why| Fate::Refused(why.to_string()))?;
-    }
-    let (output, stdout) = io::pipe().map_err(|e| not_started("cannot create a pipe", &e))?;
-    let stderr = stdout.try_clone().map_err(|e| not_started("cannot create a pipe", &e))?;
-    user.iter().for_each(|user| user.share(&stdout));
-    let program = PathBuf::from(&invocation.argv[0]);
-    let mut command = Command::new(&program);
-    command.args(&invocation.argv[1..]).process_group(0);
-    let stdin = if invocation.input { Stdio::inherit() } else { Stdio::null() };
-    command.stdin(stdin).stdout(stdout).stderr(stderr);
-    let mut spawn = || start_as(user.as_ref(), &mut command);
-    let spawned = if invocation.stay { as_usual_priority(spawn) } else { spawn() };
-    let child = spawned.map_err(|e| Fate::NotStarted(with_causes(&why_not_started(&program, e))))?;
     Ok((child, output))
 }
 
-/// What is started to stay gets none of the daemon's protection from the kernel's out-of-memory killer, and not its
-/// priority; the keeper takes these back where it may.
-fn as_usual_priority<T>(spawn: impl FnOnce() -> T) -> T {
-    const OOM: &str = "/proc/self/oom_score_adj";
-    let protection = fs::read_to_string(OOM).unwrap_or_default();
-    let nice = rustix::process::getpriority_process(None).unwrap_or(0);
-    // Giving up an advantage is always allowed; where there was none, nothing changes.
-    if protection.trim_start().starts_with('-') {
-        let _ = fs::write(OOM, "0");
-    }
-    if nice < 0 {
-        let _ = rustix::process::setpriority_process(None, 0);
-    }
-    let spawned = spawn();
-    let _ = fs::write(OOM, protection.trim());
-    let _ = rustix::process::setpriority_process(None, nice);
-    spawned
+/// Moves `pid`, the keeper of a start, into a control group that no fence kills.
+pub(crate) fn stand_aside(invocation: &Invocation, pid: i32) -> io::Result<()> {
+    let Some(parent) = invocation.cgroup.as_deref().and_then(Path::parent).and_then(Path::parent) else {
+        return Ok(());
+    };
+    let group = Cgroup::at(parent).child(GROUP);
+    group.create().and_then(|()| group.take_in(pid))
 }
 
 /// Waits for the program, tells how it ended, and sees to what it left behind.

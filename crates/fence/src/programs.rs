@@ -1,6 +1,7 @@
 //! Running the programs of resources: `start`, `stop`, and the levels of plans.
 
 use std::collections::BTreeMap;
+use std::error::Error;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::time::Duration;
@@ -20,6 +21,7 @@ use tokio::time::{Instant, timeout};
 use crate::containment::{Contained, Containment, StartError};
 use crate::keeper::{Fate, Invocation, Lease};
 
+mod accounts;
 mod adoption;
 mod ending;
 mod inherited;
@@ -30,6 +32,7 @@ use adoption::Adoption;
 use ending::Ending;
 use output::Output;
 
+pub use accounts::Accounts;
 pub(crate) use inherited::follow_inherited;
 pub use places::Places;
 
@@ -44,10 +47,14 @@ pub struct Programs {
     pub kill_within: Duration,
     /// Where `start` and `stop` run.
     pub places: Places,
+    /// Whom they run as.
+    pub accounts: Accounts,
 }
 
 /// How long the last words of a `start` that failed may take to arrive, while what it left running holds the pipe.
 const LAST_OUTPUT: Duration = Duration::from_millis(100);
+/// How long a `start` waits for the name service before it takes the account as last known.
+const FRESH_ACCOUNT: Duration = Duration::from_secs(1);
 /// The longest report of a keeper, in bytes: a sentence with a path or two.
 const REPORT_BYTES_MAX: u64 = 16 * 1024;
 
@@ -77,17 +84,22 @@ impl Programs {
             // must not run beside this one.
             self.kill(&run.resource, &role).await.map_err(ProgramError::EarlierRun)?;
         }
+        let began = Instant::now();
+        let user = tokio::select! {
+            biased;
+            user = self.account(run) => user.map_err(ProgramError::NotContained)?,
+            _ = &mut cancel => return Err(ProgramError::NotContained(StartError::GivenUp.into())),
+        };
         let invocation = Invocation {
             resource: run.resource.clone(),
             lease: self.lease(run),
             cgroup: None,
             stay: run.role.stays(),
-            user: run.user.clone(),
+            user,
             input: run.input.has_bytes(),
             argv: run.command.iter().map(Into::into).collect(),
         };
         let stdin = run.input.stdin().map_err(ProgramError::Input)?;
-        let began = Instant::now();
         let started = self
             .containment
             .run(invocation, run.role, run.within, environment(run), stdin, &mut cancel)
@@ -108,6 +120,13 @@ impl Programs {
             return Err(ProgramError::Survivors { failure, left });
         }
         outcome
+    }
+
+    /// The account of the program's user, for its keeper. Only a start asks the name service about a user that is known.
+    async fn account(&self, run: &Run) -> Result<Option<String>, Box<dyn Error + Send + Sync>> {
+        let Some(name) = &run.user else { return Ok(None) };
+        let patience = if run.role.stays() { FRESH_ACCOUNT.min(run.within / 4) } else { Duration::ZERO };
+        Ok(Some(serde_json::to_string(&self.accounts.get(name, patience, run.within).await?)?))
     }
 
     fn lease(&self, run: &Run) -> Option<Lease> {

@@ -199,7 +199,7 @@ impl Running {
 ///
 /// # Errors
 /// Those of [`User::spawn`].
-pub fn start_as(user: Option<&User>, command: &mut Command) -> io::Result<Child> {
+fn start_as(user: Option<&User>, command: &mut Command) -> io::Result<Child> {
     match user {
         Some(user) => user.spawn(command),
         None => command.spawn(),

@@ -7,15 +7,18 @@ use std::path::PathBuf;
 use std::process::{Child, Command};
 use std::thread;
 
-use rustix::process::{Gid, geteuid};
-use rustix::thread::{CapabilitySet, capabilities, set_capabilities, set_thread_groups, set_thread_res_gid};
+use rustix::process::{Gid, Uid, geteuid};
+use rustix::thread::{
+    CapabilitySet, capabilities, set_capabilities, set_thread_groups, set_thread_res_gid, set_thread_res_uid,
+};
+use serde::{Deserialize, Serialize};
 use uzers::os::unix::UserExt;
 
 /// Variables that describe the daemon's own session, which another user cannot use.
 const SESSION_VARIABLES: [&str; 2] = ["XDG_RUNTIME_DIR", "DBUS_SESSION_BUS_ADDRESS"];
 
 /// An account of this host.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct User {
     /// The login name.
     pub name: String,
@@ -67,8 +70,15 @@ impl User {
     /// # Errors
     /// [`UserError`].
     pub fn find_usable(written: &str) -> Result<Self, UserError> {
-        let user = Self::find(written)?;
-        if user.is_own() || geteuid().is_root() { Ok(user) } else { Err(UserError::NotRoot(user.name)) }
+        Self::find(written)?.usable()
+    }
+
+    /// The same user, if this process can start programs as that user.
+    ///
+    /// # Errors
+    /// [`UserError::NotRoot`].
+    pub fn usable(self) -> Result<Self, UserError> {
+        if self.is_own() || geteuid().is_root() { Ok(self) } else { Err(UserError::NotRoot(self.name)) }
     }
 
     /// Gives the user a pipe, so that a script can open it again as `/dev/stderr`. Writing to it works either way.
@@ -81,12 +91,9 @@ impl User {
     /// # Errors
     /// Those of [`Command::spawn`], and of changing the ids.
     pub fn spawn(&self, command: &mut Command) -> io::Result<Child> {
-        command.env("HOME", &self.home).env("USER", &self.name).env("LOGNAME", &self.name);
+        self.set_variables(command);
         if self.is_own() {
             return command.spawn();
-        }
-        for name in SESSION_VARIABLES {
-            command.env_remove(name);
         }
         // `Command` cannot set supplementary groups. Linux keeps credentials per thread, so the child inherits them from a thread
         // that is made for it. That thread keeps its user id, or the user could signal this process through it.
@@ -97,6 +104,27 @@ impl User {
             })?;
             spawning.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         })
+    }
+
+    /// Becomes the user for good, and gives `command` the user's variables. For a process without other threads that is about to exec.
+    ///
+    /// # Errors
+    /// Those of changing the ids.
+    pub fn assume(&self, command: &mut Command) -> io::Result<()> {
+        self.set_variables(command);
+        if self.is_own() {
+            return Ok(());
+        }
+        self.take_groups()?;
+        let uid = Uid::from_raw(self.uid);
+        Ok(set_thread_res_uid(uid, uid, uid)?)
+    }
+
+    fn set_variables(&self, command: &mut Command) {
+        command.env("HOME", &self.home).env("USER", &self.name).env("LOGNAME", &self.name);
+        for name in SESSION_VARIABLES.iter().filter(|_| !self.is_own()) {
+            command.env_remove(name);
+        }
     }
 
     fn is_own(&self) -> bool {

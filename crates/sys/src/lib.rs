@@ -3,8 +3,13 @@
 //! This is the only `unsafe` code of the project.
 #![allow(unsafe_code)]
 
-use std::ffi::c_int;
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::ffi::{CString, OsStr, OsString, c_char, c_int};
 use std::os::fd::AsFd;
+use std::os::unix::ffi::OsStrExt;
+use std::process::Command;
+use std::{iter, ptr};
 
 use rustix::io;
 use rustix::ioctl::{Getter, Opcode, Updater, ioctl, opcode};
@@ -57,4 +62,38 @@ pub fn trim_heap() {
     unsafe {
         libc::malloc_trim(0);
     }
+}
+
+/// Replaces this process by the program of `command`, with its arguments and variables, and with stdout on stderr.
+///
+/// `CommandExt::exec` hands a file that the kernel cannot run to the shell, where an empty one would succeed.
+///
+/// # Errors
+/// Those of `execve(2)`.
+pub fn exec(command: &Command) -> std::io::Result<Infallible> {
+    let mut variables: BTreeMap<OsString, OsString> = std::env::vars_os().collect();
+    for (name, value) in command.get_envs() {
+        match value {
+            Some(value) => variables.insert(name.into(), value.into()),
+            None => variables.remove(name),
+        };
+    }
+    let assign =
+        |(name, value): (&OsString, &OsString)| CString::new([name.as_bytes(), value.as_bytes()].join(&b'='));
+    let variables = variables.iter().map(assign).collect::<Result<Vec<_>, _>>()?;
+    let words = iter::once(command.get_program()).chain(command.get_args());
+    let words = words.map(OsStr::as_bytes).map(CString::new).collect::<Result<Vec<_>, _>>()?;
+    let list = |texts: &[CString]| -> Vec<*const c_char> {
+        texts.iter().map(|text| text.as_ptr()).chain([ptr::null()]).collect()
+    };
+    let (argv, envp) = (list(&words), list(&variables));
+    // SAFETY: both lists end with a null pointer, and their strings outlive the call. Descriptor 1 stays open, and SIGPIPE, which Rust
+    // ignores, gets no handler.
+    unsafe {
+        libc::signal(libc::SIGPIPE, libc::SIG_DFL);
+        if libc::dup2(libc::STDERR_FILENO, libc::STDOUT_FILENO) >= 0 {
+            libc::execve(argv[0], argv.as_ptr(), envp.as_ptr());
+        }
+    }
+    Err(std::io::Error::last_os_error())
 }

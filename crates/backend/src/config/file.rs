@@ -195,7 +195,19 @@ impl Config {
         self.resources.values().map(|r| r.plan.levels_within(self.kill_within)).max().unwrap_or_default()
     }
 
-    /// The programs that could not be run as things stand on this machine, with the resource they are for.
+    /// The users that its programs run as.
+    #[must_use]
+    pub fn users(&self) -> BTreeSet<String> {
+        self.resources
+            .values()
+            .flat_map(Resource::drivers)
+            .filter_map(|it| it.user())
+            .map(str::to_owned)
+            .collect()
+    }
+
+    /// The programs that could not be run as things stand on this machine, with the resource they are for. Blocks as long as their
+    /// file systems and the name service do.
     #[must_use]
     pub fn unusable_programs(&self) -> Vec<(Name, SpawnError)> {
         let (mut unusable, mut users) = (Vec::new(), BTreeMap::new());

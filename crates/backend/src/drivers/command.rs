@@ -6,11 +6,12 @@ use std::time::{Duration, Instant};
 use sitegate_fence_client::status::Found;
 use sitegate_host::diagnostic::Spanned;
 use sitegate_host::spawn::inspect;
+use tokio::time::timeout;
 
 use crate::program::Exited;
 use crate::{
     Attempt, Backend, BackendError, BoxFuture, Descriptor, Health, HookSyntax, Keys, Machine, Outcome,
-    Presence, Reach, Reported, Settings, Verb,
+    Presence, Reach, Reported, Settings, Verb, off_loop,
 };
 
 /// The program of a hook or level.
@@ -176,9 +177,12 @@ impl Backend for CommandBackend {
             let Some(check) = check else {
                 let what =
                     format!("{program} is executable, but was not run: give the level a `check` to test it");
-                return match inspect(program.as_ref()) {
-                    Ok(()) => Found::Untested { what },
-                    Err(error) => Found::Failed { why: error.to_string() },
+                let looking = off_loop("inspect", move || inspect(program.as_ref()));
+                return match timeout(attempt.within, looking).await {
+                    Ok(Ok(Ok(()))) => Found::Untested { what },
+                    Ok(Ok(Err(error))) => Found::Failed { why: error.to_string() },
+                    Ok(Err(error)) => Found::Failed { why: format!("cannot look for the program: {error}") },
+                    Err(_) => Found::Failed { why: "the program's file system hangs".to_owned() },
                 };
             };
             match attempt.succeed(check.clone(), check[0].clone()).await {

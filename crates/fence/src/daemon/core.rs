@@ -972,6 +972,7 @@ impl Core {
     fn resources_changed(&mut self) {
         self.reconcile_findings();
         raise_open_files(&self.plans.config);
+        self.runs.programs.accounts.refresh(self.plans.config.users());
         self.clusters.set_tickets(&self.plans.config);
     }
 

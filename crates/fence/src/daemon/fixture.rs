@@ -39,7 +39,7 @@ use super::site_name::SiteName;
 use super::status_checks::StatusChecks;
 use crate::containment::Containment;
 use crate::journal::Journal;
-use crate::programs::{Places, Programs};
+use crate::programs::{Accounts, Places, Programs};
 use crate::publisher::Publisher;
 use crate::reboot::Restarter;
 use crate::records::Records;
@@ -61,7 +61,13 @@ pub(super) fn core(dir: &Path, text: &str, restarter: Restarter) -> (Core, mpsc:
         notify: Arc::new(|_| {}),
     };
     let clusters = Clusters::join(&config.backends, &setup);
-    let programs = Programs { containment, leases, kill_within, places: Places::default() };
+    let programs = Programs {
+        containment,
+        leases,
+        kill_within,
+        places: Places::default(),
+        accounts: Accounts::load(dir),
+    };
     let (done, ends) = mpsc::channel(COMPLETIONS_MAX);
     let mut findings = Findings::default();
     let core = Core {

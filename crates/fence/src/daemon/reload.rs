@@ -164,6 +164,9 @@ fn read(path: &Path, backends: &Registry) -> Result<Config, ReloadError> {
 pub(super) fn look_for_findings(config: &Config, path: &Path) {
     let (config, path) = (config.clone(), path.to_path_buf());
     let looking = on_thread("findings", move || {
+        for (resource, problem) in config.unusable_programs() {
+            warn!(ticket = %resource, "{}", with_causes(&problem));
+        }
         let Findings { errors, warnings } = config.findings(&path);
         errors.into_iter().chain(warnings).map(unquoted).for_each(|finding| warn!("{finding}"));
     });

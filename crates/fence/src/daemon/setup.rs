@@ -45,7 +45,7 @@ use super::status_checks::StatusChecks;
 use crate::containment::{Containment, ContainmentError};
 use crate::guard::LOCK_FILE;
 use crate::journal::{self, Journal, Loaded};
-use crate::programs::{Places, Programs};
+use crate::programs::{Accounts, Places, Programs};
 use crate::publisher::Publisher;
 use crate::reboot::{Restarter, restart_machine};
 use crate::records::Records;
@@ -66,9 +66,6 @@ pub(super) fn set_up(
     correct_modes(&config);
     for backend in config.backends.entries().filter(|backend| config.uses(backend.descriptor().name)) {
         backend.prepare();
-    }
-    for (resource, problem) in config.unusable_programs() {
-        warn!(ticket = %resource, "{}", with_causes(&problem));
     }
     let boot_id = boot_id().map_err(DaemonError::machine("read the boot id"))?;
     let mut role = NodeRole::read(&config.runtime_dir, &config.state_dir, &config.roster)?;
@@ -104,7 +101,9 @@ pub(super) fn set_up(
 
     raise_open_files(config);
     let (kill_within, places) = (for_sweeper(config.kill_within), Places::default());
-    let programs = Programs { containment, leases: leases_file.clone(), kill_within, places };
+    let accounts = Accounts::load(&config.state_dir);
+    accounts.refresh(config.users());
+    let programs = Programs { containment, leases: leases_file.clone(), kill_within, places, accounts };
     crate::programs::follow_inherited(programs.containment.clone());
     let thread = || DaemonError::machine("start a thread");
     let store = Store::start(journal).map_err(thread())?;

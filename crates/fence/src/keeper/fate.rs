@@ -16,6 +16,10 @@ pub enum Fate {
 }
 
 impl Fate {
+    pub(super) fn not_started(what: &str, error: &dyn fmt::Display) -> Self {
+        Self::NotStarted(format!("{what}: {error}"))
+    }
+
     /// From the line that `Display` writes.
     #[must_use]
     pub fn parse(line: &str) -> Option<Self> {

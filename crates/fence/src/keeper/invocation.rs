@@ -12,13 +12,13 @@ pub struct Invocation {
     pub resource: Name,
     /// The lease that has to stand when the program is started, if it needs one.
     pub lease: Option<Lease>,
-    /// The control group to join first.
+    /// The control group that the program runs in.
     pub cgroup: Option<PathBuf>,
     /// Whether what the program leaves running is kept (`start`) rather than killed (everything else).
     pub stay: bool,
     /// Whether the program reads what the keeper was given on stdin; else it finds nothing there.
     pub input: bool,
-    /// The user that the program runs as, unless that is the keeper's own.
+    /// The user that the program runs as, unless that is the keeper's own: the account as JSON. Keepers of 0.2.0 have a name here.
     pub user: Option<String>,
     /// The program and its arguments; never empty.
     pub argv: Vec<OsString>,

@@ -13,7 +13,7 @@ use rustix::fs::{Mode, OFlags, open};
 use rustix::io::Errno;
 use rustix::process::geteuid;
 use sitegate_backend::leases::may_exec;
-use sitegate_backend::on_thread;
+use sitegate_backend::off_loop;
 use sitegate_backend::program::AdoptError;
 use sitegate_host::process::{self, Process, Stat};
 use tracing::info;
@@ -34,8 +34,7 @@ pub(super) struct Adoption {
 impl Adoption {
     /// Works on a thread, because the file and /proc may hang.
     pub(super) async fn run(self) -> Result<usize, AdoptError> {
-        let adopting = on_thread("adopt", move || self.adopt()).map_err(AdoptError::Unfinished)?;
-        adopting.await.map_err(|error| AdoptError::Unfinished(io::Error::other(error)))?
+        off_loop("adopt", move || self.adopt()).await.map_err(AdoptError::Unfinished)?
     }
 
     fn adopt(&self) -> Result<usize, AdoptError> {

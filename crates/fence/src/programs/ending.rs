@@ -10,7 +10,7 @@ use crate::keeper::Fate;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Ending {
     Reported(Fate),
-    /// The keeper was killed: by a fence, mostly.
+    /// The keeper was killed.
     Died,
     Overrun(Duration),
     Cancelled,

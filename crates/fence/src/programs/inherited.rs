@@ -13,6 +13,7 @@ use rustix::fs::OFlags;
 use rustix::process::geteuid;
 use sitegate_backend::on_thread;
 use sitegate_backend::program::Role;
+use sitegate_host::cgroup::Cgroup;
 use sitegate_host::few::few;
 use sitegate_host::output::Collector;
 use sitegate_host::process::{self, Environment, Process};
@@ -21,7 +22,7 @@ use tokio::net::unix::pipe;
 use tracing::warn;
 
 use crate::containment::Containment;
-use crate::keeper::{Invocation, PROCESS_NAME};
+use crate::keeper::{Invocation, PROCESS_NAME, stand_aside};
 
 /// Logs that output from now on. Searches on a thread, because reading /proc can hang.
 pub(crate) fn follow_inherited(containment: Containment) {
@@ -62,7 +63,18 @@ fn inherited(containment: &Containment) -> io::Result<Vec<(Invocation, io::Resul
         others.filter_map(|stat| Some((start_invocation(stat.process, containment)?, stat.process.pid)));
     let nonblocking = OFlags::NONBLOCK.bits().cast_signed();
     let open = |pid| File::options().read(true).custom_flags(nonblocking).open(format!("/proc/{pid}/fd/2"));
-    Ok(keepers.map(|(invocation, pid)| (invocation, open(pid))).collect())
+    let keepers: Vec<(Invocation, i32)> = keepers.collect();
+    // Those of 0.2.0 are in their resource's control group, and would be killed before what has left it is found.
+    for (invocation, pid) in keepers.iter().filter(|(invocation, pid)| is_inside(invocation, *pid)) {
+        if let Err(error) = stand_aside(invocation, *pid) {
+            warn!(ticket = %invocation.resource, "a fence would miss processes that have left their control group: {error}");
+        }
+    }
+    Ok(keepers.into_iter().map(|(invocation, pid)| (invocation, open(pid))).collect())
+}
+
+fn is_inside(invocation: &Invocation, pid: i32) -> bool {
+    invocation.cgroup.as_ref().is_some_and(|group| Cgroup::at(group).pids().contains(&pid))
 }
 
 /// Any user can give a process a keeper's name and mark, so its owner counts too.

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use sitegate_backend::drivers::agent::Agent;
+use sitegate_backend::off_loop;
 use sitegate_backend::on_thread;
 use sitegate_backend::program::{Environment, Exited, Input, ProgramError, Role, Run, Runner};
 use sitegate_fence_client::wire::{Name, Token};
@@ -204,7 +205,9 @@ impl AgentRuns {
         plug: Option<&str>,
         within: Duration,
     ) -> Result<Exited, ProgramError> {
-        let program = self.agent.program().display().to_string();
+        let agent = Arc::clone(&self.agent);
+        let program = off_loop("agent", move || agent.program().display().to_string()).await;
+        let program = program.map_err(|error| ProgramError::NotContained(error.into()))?;
         let part = self.parts.fetch_add(1, Ordering::Relaxed);
         let Case { resource, token, run, environment } = self.case.clone();
         let run = Run {

@@ -1,0 +1,70 @@
+//! The keeper's child, which goes where the program belongs and then becomes it.
+//!
+//! It checks the lease after it has joined the control group: a child that was frozen before that check finds the lease withdrawn, and
+//! one that was frozen after it is killed by the fence.
+
+use std::convert::Infallible;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::fd::AsFd;
+use std::path::Path;
+use std::process::{Command, ExitCode};
+
+use rustix::process::{getpriority_process, setpriority_process};
+use sitegate_backend::leases::may_exec;
+use sitegate_host::causes::with_causes;
+use sitegate_host::cgroup::Cgroup;
+use sitegate_host::spawn::why_not_started;
+use sitegate_host::user::User;
+
+use super::{Fate, Invocation, Lease};
+
+/// The hidden subcommand.
+pub const SUBCOMMAND: &str = "launch";
+
+/// Returns only if the program was not started, after reporting why on stdout. The program's output goes to stderr.
+pub(super) fn launch(invocation: &Invocation) -> ExitCode {
+    // This copy is closed by a successful exec, and outlives a failed one.
+    if let Ok(report) = io::stdout().as_fd().try_clone_to_owned() {
+        let Err(fate) = exec(invocation);
+        let _ = File::from(report).write_all(format!("{fate}\n").as_bytes());
+    }
+    // What a shell exits with if it cannot run a program.
+    ExitCode::from(126)
+}
+
+fn exec(invocation: &Invocation) -> Result<Infallible, Fate> {
+    if let Some(cgroup) = &invocation.cgroup {
+        let what = || format!("cannot join the control group {}", cgroup.display());
+        Cgroup::at(cgroup).join().map_err(|error| Fate::not_started(&what(), &error))?;
+    }
+    let user = invocation.user.as_deref().map(serde_json::from_str::<User>).transpose();
+    let user = user.map_err(|error| Fate::not_started("cannot read its user", &error))?;
+    if let Some(Lease { leases, resource, token }) = &invocation.lease {
+        may_exec(leases, resource, *token).map_err(|why| Fate::Refused(why.to_string()))?;
+    }
+    if invocation.stay {
+        drop_priority();
+    }
+    let program = Path::new(&invocation.argv[0]);
+    let mut command = Command::new(program);
+    command.args(&invocation.argv[1..]);
+    if let Some(user) = user {
+        user.share(io::stderr());
+        user.assume(&mut command).map_err(|error| Fate::not_started("cannot change to its user", &error))?;
+    }
+    sitegate_sys::exec(&command)
+        .map_err(|error| Fate::NotStarted(with_causes(&why_not_started(program, error))))
+}
+
+/// What is started to stay gets neither the daemon's priority nor its protection from the out-of-memory killer.
+fn drop_priority() {
+    const OOM: &str = "/proc/self/oom_score_adj";
+    // Giving up an advantage is always allowed.
+    if fs::read_to_string(OOM).is_ok_and(|score| score.trim_start().starts_with('-')) {
+        let _ = fs::write(OOM, "0");
+    }
+    if getpriority_process(None).is_ok_and(|nice| nice < 0) {
+        let _ = setpriority_process(None, 0);
+    }
+}
