@@ -9,6 +9,7 @@ use sitegate_api::{
     StartsQuery, Status, StatusQuery, Takeover, TicketStatus,
 };
 use sitegate_config::parse_ticket;
+use sitegate_fence_client::wire::Reason;
 use sitegate_host::clock::length;
 use sitegate_host::diagnostic::Period;
 use sitegate_host::errln;
@@ -91,8 +92,10 @@ pub(super) async fn run(args: &DrillArgs) -> Result<(), Failure> {
             return Err(Failure::new(Exit::Interrupted, "the drill is cancelled").hint("`sitegate status` shows where the ticket runs"));
         }
     };
-    let fault =
-        watched.or(drill.failed_level().await?).or_else(|| times.lateness(drill.bound_ms, args.within));
+    let faults: Vec<String> = drill.failed_fence().await?.into_iter().chain(watched).collect();
+    let fault = (!faults.is_empty())
+        .then(|| faults.join("; "))
+        .or_else(|| times.lateness(drill.bound_ms, args.within));
     let text = times.result(fault.as_deref());
     drill
         .tell(DrillStep::Report {
@@ -225,6 +228,11 @@ impl<'a> Drill<'a> {
                 times.fenced = Some(mark(format!("{holder} fenced {name}"))?);
             }
             match ticket.holder {
+                Some(_) if is_same && ticket.takeover == Takeover::Confirmed && !local.drill => {
+                    return Ok(Some(format!(
+                        "the drill is cancelled, and {holder} keeps {name} until it has stopped"
+                    )));
+                }
                 Some(_) if is_same || !ticket.chosen => {}
                 Some(site) if site != *holder => break site,
                 Some(_) => return Ok(Some(format!("no site took over, so {holder} took {name} back"))),
@@ -243,14 +251,19 @@ impl<'a> Drill<'a> {
         Ok(None)
     }
 
-    /// The first level of the fence plan that failed.
-    async fn failed_level(&self) -> Result<Option<String>, Failure> {
-        let query = HistoryQuery { ticket: Some(self.args.ticket.to_string()), limit: None };
+    /// The first sign that the fence plan does not work.
+    async fn failed_fence(&self) -> Result<Option<String>, Failure> {
+        let name = &self.args.ticket;
+        let query = HistoryQuery { ticket: Some(name.to_string()), limit: None };
         let entries = self.client.history(&query).await?.entries;
-        let failed = entries
-            .into_iter()
-            .find(|entry| entry.kind == "fence-level-failed" && entry.detail["token"] == self.token);
-        Ok(failed.map(|entry| entry.text))
+        let mut own = entries.into_iter().filter(|entry| entry.detail["token"] == self.token);
+        Ok(own.find_map(|entry| match entry.kind.as_str() {
+            "fence-level-failed" => Some(entry.text),
+            "fencing" if entry.text.ends_with(Reason::stray().as_str()) => {
+                Some(format!("the fence plan reported success, but `status` showed that {name} still ran"))
+            }
+            _ => None,
+        }))
     }
 
     fn move_request(&self, site: &str) -> (CommandRequest, WaitArgs) {

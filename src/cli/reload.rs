@@ -9,7 +9,7 @@ use std::time::Duration;
 use clap::Args;
 use sitegate_api::{Call, Client, Error, ReloadAnswer};
 use sitegate_config::timing::FencingBudget;
-use sitegate_config::{Configuration, Takeover};
+use sitegate_config::{Configuration, Takeover, parse_ticket};
 use sitegate_fence_client::Client as Fenced;
 use sitegate_fence_client::status::{ResourceState, Status};
 use sitegate_host::causes::with_causes;
@@ -18,6 +18,7 @@ use sitegate_host::errln;
 use sitegate_host::reload::{Accepted, DEPUTY_SOCKET, Outcome, Request, ask};
 use sitegate_host::text::one_line;
 use sitegate_member::daemon::service_user::ServiceUser;
+use sitegate_protocol::TicketName;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::api::client::client_of;
@@ -44,8 +45,18 @@ pub(crate) struct ReloadArgs {
     /// How long to wait for running leases to cover a longer fence plan
     #[arg(long, value_name = "TIME", default_value = "15s", value_parser = parse_timeout)]
     timeout: Period,
+    /// Put this ticket's new hooks and plan in force while it runs. Only if the new plan stops all that the old hooks have started
+    #[arg(long, value_name = "TICKET", value_parser = parse_ticket)]
+    replace_plan: Vec<TicketName>,
     #[command(flatten)]
     place: PlaceArgs,
+}
+
+impl ReloadArgs {
+    fn for_fence_daemon(&self) -> Request {
+        let tickets: Vec<String> = self.replace_plan.iter().map(ToString::to_string).collect();
+        if tickets.is_empty() { Request::Reload {} } else { Request::ReplacePlans { tickets } }
+    }
 }
 
 /// Reloads the daemons, and reports on each.
@@ -59,9 +70,13 @@ pub(crate) async fn run(args: &ReloadArgs) -> Result<(), Failure> {
     }
     let member = client_of(args.place.resolve_here()?);
     let mut summary = Summary::default();
-    match member.reload_fence_daemon().await.map_err(Failure::from) {
+    let fence = match args.for_fence_daemon() {
+        Request::ReplacePlans { tickets } => member.replace_fence_plans(&tickets),
+        _ => member.reload_fence_daemon(),
+    };
+    match fence.await.map_err(Failure::from) {
         Ok(fence) => through_member(&member, fence, args, &mut summary).await?,
-        Err(failure) if failure.is_not_found => beside_member(&member, is_here, &mut summary).await,
+        Err(failure) if failure.is_not_found => beside_member(&member, is_here, args, &mut summary).await,
         Err(failure) if is_here && failure.exit == Exit::Unreachable && !member.is_listening().await => {
             without_member(failure, args, &mut summary).await?;
         }
@@ -108,13 +123,13 @@ async fn relayed(call: Call<'_, Outcome>) -> Outcome {
 }
 
 /// The member is an arbitrator, or a `sitegated` of a release that passes nothing on.
-async fn beside_member(member: &Client, is_here: bool, summary: &mut Summary) {
+async fn beside_member(member: &Client, is_here: bool, args: &ReloadArgs, summary: &mut Summary) {
     if member.fence_deadlines().await.is_err_and(|error| error.is_not_found()) {
         reload_member(member, "sitegate-arbitrator", summary).await;
         return;
     }
     let fence = if is_here {
-        Daemon::of(FENCE_DAEMON, ask(&fence_socket(), &Request::Reload {}).await)
+        Daemon::of(FENCE_DAEMON, ask(&fence_socket(), &args.for_fence_daemon()).await)
     } else {
         let why =
             "sitegated is too old to pass the request on; run `systemctl reload sitegate-fenced` on its host";
@@ -144,7 +159,7 @@ async fn without_member(failure: Failure, args: &ReloadArgs, summary: &mut Summa
         Ok(checked) if !checked.is_good() => Outcome::Refused {
             why: format!("error: {}\nhint: `sitegate check` lists all problems", checked.problems[0]),
         },
-        _ => ask(&fence_socket, &Request::Reload {}).await,
+        _ => ask(&fence_socket, &args.for_fence_daemon()).await,
     };
     if deputy == Outcome::NotRunning && (fence == Outcome::NotRunning || !fence_socket.exists()) {
         return Err(failure);

@@ -294,6 +294,11 @@ impl Client {
         self.reloading("/v1/fence/reload")
     }
 
+    /// `POST /v1/fence/replace-plans`: reloads, and does not defer the new steps of `tickets` until their next fence.
+    pub fn replace_fence_plans(&self, tickets: &[String]) -> Call<'_, reload::Outcome> {
+        self.call(Request::post("/v1/fence/replace-plans", &tickets).within(SLOW_REPLY_WITHIN))
+    }
+
     /// `POST /v1/fence/allow`: puts the deferred fence plans in force that fit the running leases.
     pub fn allow_fence_plans(&self) -> Call<'_, reload::Outcome> {
         self.reloading("/v1/fence/allow")

@@ -138,6 +138,10 @@ open_enum! {
         PostgresDegraded = "postgres-degraded",
         /// A node on a site's roll is silent, or the roll is lost: the site can give no receipt.
         RollIncomplete = "roll-incomplete",
+        /// A site runs with a configuration that `sitegate check` calls an error.
+        ConfigError = "config-error",
+        /// The fence plan in force for a held ticket is an old one that can no longer run.
+        PlanBroken = "plan-broken",
     }
 }
 
@@ -156,6 +160,8 @@ impl ProblemId {
             | Self::TakeoverUnconfirmed
             | Self::ServiceDown
             | Self::AutoPaused
+            | Self::ConfigError
+            | Self::PlanBroken
             | Self::RenewalsSuspended => Severity::Critical,
             _ => Severity::Warning,
         }

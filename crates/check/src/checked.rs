@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde::Serialize;
+use sitegate_protocol::TicketName;
 
 /// A configuration that could be loaded. In JSON with the names of the fields; times are in milliseconds.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -31,9 +32,18 @@ pub struct Checked {
     pub problems: Vec<String>,
     /// What deserves a look.
     pub warnings: Vec<String>,
-    /// Those of the problems with which a site must not run at all, because its receipts would be untrue.
+    /// Those of the problems that would make a receipt untrue, each with its ticket.
     #[serde(skip)]
-    pub untimed_silence: Vec<String>,
+    pub voiding: Vec<(TicketName, String)>,
+}
+
+impl Checked {
+    /// Adds a problem that voids this site's proof that `ticket` has stopped.
+    pub(crate) fn void(&mut self, ticket: &TicketName, cause: &str) {
+        let problem = format!("ticket {ticket}: {cause}");
+        self.voiding.push((ticket.clone(), problem.clone()));
+        self.problems.push(problem);
+    }
 }
 
 /// One ticket.

@@ -70,12 +70,28 @@ pub fn check_sources(
     Ok(checked)
 }
 
-/// The same of what a daemon has loaded from there.
-pub fn check_loaded(directory: &Path, configuration: &Configuration) -> Result<Checked, ConfigError> {
+/// The same of what a daemon has loaded from there. Without `looks_at_host` the warnings are incomplete, but no program or user is
+/// looked up, which may hang.
+pub fn check_loaded(
+    directory: &Path,
+    configuration: &Configuration,
+    looks_at_host: bool,
+) -> Result<Checked, ConfigError> {
     let Configuration { formation, local, .. } = configuration;
     let fence = read_if_there(&directory.join(FENCED_FILE))?;
     let fence = fence.as_ref().map(parse_fenced).transpose()?;
-    Ok(Host::new(formation, Some(local), fence.as_ref()).check())
+    let host = Host::new(formation, Some(local), fence.as_ref());
+    let mut checked = host.judge();
+    if looks_at_host {
+        host.add_program_warnings(&mut checked);
+        // The daemon has loaded its certificates, and refuses wrong ones itself.
+        let problems = std::mem::take(&mut checked.problems);
+        host.check_certificates(&mut checked);
+        checked.problems = problems;
+    }
+    checked.problems.extend(fence.and_then(|fence| other_socket(local, &fence)));
+    node_tickets::check_corosync(formation, &mut checked);
+    Ok(checked)
 }
 
 fn parse_fenced(source: &Source) -> Result<FenceConfig, ConfigError> {
@@ -152,6 +168,14 @@ impl<'a> Host<'a> {
     }
 
     fn check(&self) -> Checked {
+        let mut checked = self.judge();
+        self.add_program_warnings(&mut checked);
+        self.check_certificates(&mut checked);
+        checked
+    }
+
+    /// What follows from the files alone.
+    fn judge(&self) -> Checked {
         let formation = self.formation;
         let mut checked = Checked {
             formation: formation.name.to_string(),
@@ -166,18 +190,20 @@ impl<'a> Host<'a> {
             tickets: formation.tickets.iter().map(|(name, terms)| self.ticket(name, terms)).collect(),
             problems: Vec::new(),
             warnings: self.shape_warnings(),
-            untimed_silence: self.untimed_silence(),
+            voiding: Vec::new(),
         };
         self.check_fencing(&mut checked);
         if let Some(fence) = self.fence {
             postgres::check(formation, self.local, fence, &mut checked);
         }
         node_tickets::check(formation, self.fence, &mut checked);
+        checked
+    }
+
+    fn add_program_warnings(&self, checked: &mut Checked) {
         checked.warnings.extend(self.program_warnings());
         let group = self.local.and_then(|local| local.socket_group.as_ref());
         checked.warnings.extend(group.and_then(|group| group.id().err()).map(|error| error.to_string()));
-        self.check_certificates(&mut checked);
-        checked
     }
 
     fn ticket(&self, name: &Name, terms: &Terms) -> CheckedTicket {
@@ -230,7 +256,7 @@ impl<'a> Host<'a> {
     }
 
     /// Only a takeover that waits by the clock trusts a silent node anyway.
-    fn untimed_silence(&self) -> Vec<String> {
+    fn check_silence(&self, checked: &mut Checked) {
         let resources = self.fence.into_iter().flat_map(|fence| &fence.resources);
         let is_timed = |terms: &Terms| {
             terms.takeover == Takeover::Timed
@@ -241,12 +267,14 @@ impl<'a> Host<'a> {
             Nodes::is_silence_trusted(resource.plan.drivers())
                 && self.formation.tickets.get(*name).is_some_and(|it| !is_timed(it))
         });
-        let problem = |name| {
-            format!(
-                "ticket {name}: its takeover needs proof, so remove `trust-silence` from its plan in {FENCED_FILE}"
-            )
-        };
-        wrong.map(|(name, _)| problem(name)).collect()
+        for (name, _) in wrong {
+            checked.void(
+                name,
+                &format!(
+                    "its takeover needs proof, so remove `trust-silence` from its plan in {FENCED_FILE}"
+                ),
+            );
+        }
     }
 
     fn lacks_plan(&self, ticket: &Name, terms: &Terms) -> bool {
@@ -279,7 +307,7 @@ impl<'a> Host<'a> {
                 "ticket {name}: {FENCED_FILE} has no [resource.{name}], so this site cannot fence the ticket and will never acquire it"
             ));
         }
-        checked.problems.extend(checked.untimed_silence.iter().cloned());
+        self.check_silence(checked);
         for name in fence.resources.keys() {
             if !self.formation.tickets.contains_key(name) {
                 let warning =

@@ -41,9 +41,10 @@ pub(crate) fn check(formation: &Formation, fence: Option<&FenceConfig>, checked:
             ),
         ];
         let said = |(holds, text): (bool, &str)| holds.then(|| format!("ticket {name}: {text}"));
-        checked
-            .problems
-            .extend(problems.into_iter().chain(resource.into_iter().flat_map(of_plan)).filter_map(said));
+        checked.problems.extend(problems.into_iter().filter_map(said));
+        for (_, cause) in resource.into_iter().flat_map(of_plan).filter(|(holds, _)| *holds) {
+            checked.void(name, cause);
+        }
         checked.warnings.extend(warnings.into_iter().filter_map(said));
     }
     if nodes > 0 && formation.members.len() != nodes + usize::from(nodes.is_multiple_of(2)) {

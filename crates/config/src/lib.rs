@@ -78,17 +78,8 @@ pub fn committed_of(member_file: &Source) -> Result<Committed, ConfigError> {
         .map_or_else(|_| Ok(Committed::default()), |local| Committed::read(&local.state_dir))
 }
 
-/// Whether a mistake with which the daemon can still run is an error.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Strictness {
-    /// At a start it is a warning: the formation needs this member's vote.
-    Lenient,
-    /// For the daemon's `check` and a reload it is an error, as it is for `sitegate check`.
-    Strict,
-}
-
 /// Checks what else a configuration from this directory has to agree with. Returns warnings.
-pub type HostCheck = fn(&Path, &Configuration, Strictness) -> Result<Vec<String>, ConfigError>;
+pub type HostCheck = fn(&Path, &Configuration) -> Result<Vec<String>, ConfigError>;
 
 /// The formation in force and this host's own file, checked against each other.
 #[derive(Debug, Clone, PartialEq, Eq)]

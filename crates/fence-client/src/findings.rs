@@ -62,6 +62,10 @@ pub enum Kind {
     ResetDue,
     /// A fence of the resource under this token has reset the host. It is history, and no problem.
     WasReset,
+    /// The daemon has started with a file that a reload would refuse.
+    ConfigError,
+    /// The plan in force is an old one whose programs are gone, so a fence would fail or reset the host.
+    PlanBroken,
     /// A kind that this release does not know.
     #[serde(other)]
     Unknown,

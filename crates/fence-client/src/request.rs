@@ -11,7 +11,8 @@ use crate::wire::{Deadline, Extension, Incarnation, Name, Notice, Reason, Receip
 
 /// The version of this protocol, sent in the answer to `hello`. It grows with every change, and the daemon goes on serving
 /// the clients of earlier versions. Version 2 added `reload`, `allow`, `findings`, and the requests of a seat and its deputies.
-pub const PROTOCOL_VERSION: u32 = 2;
+/// Version 3 added `replace-plans`.
+pub const PROTOCOL_VERSION: u32 = 3;
 
 /// The longest line the daemon accepts, in bytes: an `extend` of ten thousand resources with the longest names fits.
 pub const LINE_BYTES_MAX: usize = 2 * 1024 * 1024;

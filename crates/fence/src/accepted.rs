@@ -15,6 +15,7 @@ use sitegate_host::input::read_at_most;
 use sitegate_host::instance::default_path;
 use sitegate_host::modes::PRIVATE_FILE;
 
+use crate::daemon::Definition;
 use crate::journal;
 use crate::watchdog::record::Record;
 
@@ -29,10 +30,25 @@ pub(crate) fn keep(runtime_dir: &Path, text: &str) -> Result<(), DurableError> {
 /// What was in force before the file `path` was edited, if something is armed or being fenced.
 #[must_use]
 pub fn in_force(path: &Path, backends: &Registry) -> Option<Config> {
-    let text = durable::read(&runtime_dir(path).join(FILE_NAME)).ok()??;
+    if_needed(path, text_of_this_boot(path)?, backends)
+}
+
+/// The same, also after a reboot.
+pub(crate) fn last_good(path: &Path, backends: &Registry) -> Option<Config> {
+    if_needed(path, last_text(path)?, backends)
+}
+
+fn text_of_this_boot(path: &Path) -> Option<String> {
+    String::from_utf8(durable::read(&runtime_dir(path).join(FILE_NAME)).ok()??).ok()
+}
+
+fn last_text(path: &Path) -> Option<String> {
+    text_of_this_boot(path).or_else(|| Some(Definition::read(&LastUsed::read(path)?.state_dir?).ok()??.text))
+}
+
+fn if_needed(path: &Path, text: String, backends: &Registry) -> Option<Config> {
     // Under the name of the file itself, whose directory relative paths are taken from.
-    let config = parse(&Source::new(path, String::from_utf8(text).ok()?), backends).ok()?;
-    is_needed(&config).then_some(config)
+    parse(&Source::new(path, text), backends).ok().filter(is_needed)
 }
 
 fn is_needed(config: &Config) -> bool {
@@ -54,12 +70,15 @@ struct Named {
     runtime_dir: PathBuf,
 }
 
-/// The runtime directory that the daemon of a file has used last. It is kept beside that file, the one place that no edit can move.
+/// The directories that the daemon of a file has used last. They are kept beside that file, the one place that no edit can move.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct LastUsed {
     /// A copy of the directory that the file is in belongs to another daemon.
     file: PathBuf,
     runtime_dir: PathBuf,
+    /// 0.2.0 did not note it.
+    #[serde(default)]
+    state_dir: Option<PathBuf>,
 }
 
 impl LastUsed {
@@ -73,9 +92,10 @@ impl LastUsed {
     }
 }
 
-/// Notes that the daemon of the file `path` uses `runtime_dir`.
-pub(crate) fn note_runtime_dir(path: &Path, runtime_dir: &Path) -> io::Result<()> {
-    let now = LastUsed { file: absolute(path)?, runtime_dir: absolute(runtime_dir)? };
+/// Notes that the daemon of the file `path` uses the directories of `config`.
+pub(crate) fn note_directories(path: &Path, config: &Config) -> io::Result<()> {
+    let (runtime_dir, state_dir) = (absolute(&config.runtime_dir)?, Some(absolute(&config.state_dir)?));
+    let now = LastUsed { file: absolute(path)?, runtime_dir, state_dir };
     if LastUsed::read(path).as_ref() == Some(&now) {
         return Ok(());
     }
@@ -87,11 +107,9 @@ pub(crate) fn note_runtime_dir(path: &Path, runtime_dir: &Path) -> io::Result<()
 pub(crate) fn left_behind(config: &Config, path: &Path) -> Option<Config> {
     let places =
         |config: &Config| [&config.state_dir, &config.runtime_dir].map(|dir| dir.canonicalize().ok());
-    let text = durable::read(&runtime_dir(path).join(FILE_NAME)).ok()??;
     // Parsing takes a while with many resources.
-    (text != config.text.as_bytes())
-        .then(|| in_force(path, &config.backends))?
-        .filter(|before| places(before) != places(config))
+    let text = last_text(path).filter(|text| *text != config.text)?;
+    if_needed(path, text, &config.backends).filter(|before| places(before) != places(config))
 }
 
 /// The runtime directory that was used last, or else the one that the file names. The file may be wrong, so only that line counts.

@@ -130,7 +130,7 @@ fn serve(path: &Path) -> ExitCode {
             Some(before) => (before, Some(MOVED.to_owned())),
             None => (config, None),
         },
-        Err(error) => match accepted::in_force(path, &backends) {
+        Err(error) => match accepted::last_good(path, &backends) {
             Some(config) => (config, Some(error.to_string())),
             None => {
                 errln!("{error}");

@@ -1,6 +1,8 @@
 //! The thread that writes the journal. Disks hang; fencing must not wait for them.
 
+use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use std::{io, thread};
 
@@ -9,6 +11,7 @@ use sitegate_host::causes::with_causes;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tracing::warn;
 
+use crate::daemon::Definition;
 use crate::journal::Journal;
 
 /// Takes saves in order and tells what became of them.
@@ -21,11 +24,15 @@ use crate::journal::Journal;
 #[derive(Debug)]
 pub struct Store {
     saves: mpsc::Sender<Vec<Save>>,
+    /// The newest definition, until the thread takes it.
+    definition: Unwritten,
     /// One message per batch written.
     pub outcomes: UnboundedReceiver<Outcome>,
     /// Closed when the thread has ended.
     ended: mpsc::Receiver<()>,
 }
+
+type Unwritten = Arc<Mutex<Option<Definition>>>;
 
 /// How long the last records may take at the end. As long as this daemon is there, no other can take its place, and nothing is
 /// fenced.
@@ -50,16 +57,26 @@ impl Store {
     ///
     /// # Errors
     /// If no thread can be started.
-    pub fn start(journal: Result<Journal, String>) -> io::Result<Self> {
+    pub fn start(journal: Result<Journal, String>, state_dir: PathBuf) -> io::Result<Self> {
+        let definition = Unwritten::default();
+        let unwritten = Arc::clone(&definition);
         let (saves, queue) = mpsc::channel();
         let (tell, outcomes) = unbounded_channel();
         let (ends, ended) = mpsc::channel();
         let writer = move || {
-            serve(journal, &queue, &tell);
+            serve(journal, (&unwritten, &state_dir), &queue, &tell);
             drop(ends);
         };
         thread::Builder::new().name("journal".to_owned()).spawn(writer)?;
-        Ok(Self { saves, outcomes, ended })
+        Ok(Self { saves, definition, outcomes, ended })
+    }
+
+    /// Has `definition` stored before any arming that is handed over later.
+    pub(crate) fn define(&self, definition: Definition) {
+        if self.definition.lock().unwrap_or_else(PoisonError::into_inner).replace(definition).is_none() {
+            // An empty batch wakes the thread.
+            let _ = self.saves.send(Vec::new());
+        }
     }
 
     /// Hands over what is to be written.
@@ -81,13 +98,27 @@ impl Store {
 
 fn serve(
     mut journal: Result<Journal, String>,
+    (unwritten, state_dir): (&Unwritten, &Path),
     queue: &mpsc::Receiver<Vec<Save>>,
     tell: &UnboundedSender<Outcome>,
 ) {
+    let mut definition = None;
     while let Ok(mut saves) = queue.recv() {
         // All that has come meanwhile costs one sync.
         saves.extend(queue.try_iter().flatten());
+        definition = unwritten.lock().unwrap_or_else(PoisonError::into_inner).take().or(definition);
+        let defined =
+            definition.as_ref().filter(|_| journal.is_ok()).map_or(Ok(()), |it| it.write(state_dir));
+        match &defined {
+            Ok(()) => definition = None,
+            Err(why) => warn!("cannot store the fence plans in force: {why}"),
+        }
+        if saves.is_empty() {
+            continue;
+        }
         let written = Save::write_all(saves, |saves| match &mut journal {
+            // A receipt does not depend on the definition.
+            Ok(_) if defined.is_err() && saves.iter().any(|save| save.record().open.is_some()) => defined,
             Ok(journal) => journal
                 .append(saves.iter().map(|save| (save.resource(), save.record())))
                 .map_err(|error| with_causes(&error)),
@@ -128,7 +159,7 @@ mod tests {
     async fn tells_of_what_is_durable() {
         let dir = tempfile::tempdir().unwrap();
         let journal = Journal::begin(dir.path(), &Loaded::empty(), "this boot").unwrap();
-        let mut store = Store::start(Ok(journal)).unwrap();
+        let mut store = Store::start(Ok(journal), dir.path().into()).unwrap();
         store.write(save(Token(1)));
         assert!(matches!(store.outcomes.recv().await, Some(Outcome::Saved(saved)) if saved.len() == 1));
         assert_eq!(load(dir.path()).unwrap().records[&Name::new("db").unwrap()].open, Some(Token(1)));
@@ -141,7 +172,7 @@ mod tests {
     fn a_disk_that_hangs_does_not_keep_the_daemon_from_ending() {
         let dir = tempfile::tempdir().unwrap();
         let (journal, _disk) = Journal::on_hanging_disk(dir.path());
-        let store = Store::start(Ok(journal)).unwrap();
+        let store = Store::start(Ok(journal), dir.path().into()).unwrap();
         store.write(save(Token(1)));
         let (ended, ends) = mpsc::channel();
         thread::spawn(move || {
@@ -154,7 +185,7 @@ mod tests {
     #[tokio::test]
     async fn a_failure_is_final() {
         let dir = tempfile::tempdir().unwrap();
-        let mut store = Store::start(Ok(Journal::on_full_disk(dir.path()))).unwrap();
+        let mut store = Store::start(Ok(Journal::on_full_disk(dir.path())), dir.path().into()).unwrap();
         for _ in 0..2 {
             store.write(save(Token(1)));
             let Some(Outcome::Failed { why, unsaved }) = store.outcomes.recv().await else { panic!() };

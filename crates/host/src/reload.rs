@@ -27,6 +27,11 @@ const ANSWER_BYTES_MAX: u64 = 4 * 1024 * 1024;
 pub enum Request {
     /// Read the configuration again, as on SIGHUP.
     Reload {},
+    /// The same, and the new plans of these tickets also stop what their old steps have started, so they need not wait for a fence.
+    ReplacePlans {
+        /// Their names.
+        tickets: Vec<String>,
+    },
     /// Put the deferred fence plans in force that fit these leases. The deputy ignores `leases` and fetches them from the active node.
     Allow {
         /// The leases that the site holds.

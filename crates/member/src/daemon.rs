@@ -26,9 +26,8 @@ mod signals;
 
 pub use exit::Exit;
 use failure::Failure;
-use load::load;
+use load::{load, load_checked};
 pub use program::{Program, nothing_to_check};
-pub use sitegate_config::Strictness;
 
 /// Does what the command line of this process asks for.
 #[must_use]
@@ -71,7 +70,7 @@ fn act(program: &Program, arguments: &Arguments) -> Result<Exit, Failure> {
             outln!("{}", help.to_string().trim_end());
         }
         Some(Action::Check) => {
-            let (configuration, warnings) = load(program, arguments, Strictness::Strict, None)?;
+            let (configuration, warnings) = load_checked(program, arguments, None)?;
             MemberTls::load(&configuration.local.tls, &configuration.formation, &configuration.local.name)?;
             crate::reload::member_list::check(
                 &configuration.local.state_dir,
@@ -84,7 +83,7 @@ fn act(program: &Program, arguments: &Arguments) -> Result<Exit, Failure> {
         }
         Some(Action::Prepare) => prepare(&arguments.directory)?,
         Some(Action::Init) => {
-            let (configuration, _) = load(program, arguments, Strictness::Lenient, None)?;
+            let configuration = load(program, arguments, None)?;
             let done = init::init_once(&configuration).map_err(|error| {
                 Failure::new(
                     Exit::Store,
@@ -95,8 +94,8 @@ fn act(program: &Program, arguments: &Arguments) -> Result<Exit, Failure> {
             outln!("{done}");
         }
         None => {
-            let (configuration, warnings) = load(program, arguments, Strictness::Lenient, None)?;
-            return run::run(program, arguments, configuration, &warnings);
+            // The formation needs this member's vote, so a site reports its errors once it runs.
+            return run::run(program, arguments, load(program, arguments, None)?);
         }
     }
     Ok(Exit::Success)

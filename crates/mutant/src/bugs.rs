@@ -76,6 +76,10 @@ mutants! {
         AttestedClaimKept = "attested-claim-kept": "an attestation of a manual ticket stays in force although its holder is back";
         LoneHolderReadmitted = "lone-holder-readmitted": "the receipt of a reinstalled site ends what its old host runs alone";
         DrillNeverEnds = "drill-never-ends": "a holder waits for ever for a successor in a drill";
+        FailedDrillGoesOn = "failed-drill-goes-on": "another site takes over in a drill although the holder's service has not stopped";
+        StrayReleased = "stray-released": "a site acts on a receipt although `status` has found the service running since";
+        VoidPlanTimed = "void-plan-timed": "other sites take over by the clock from a site whose plan proves nothing";
+        VoidReceiptReleased = "void-receipt-released": "a site releases a ticket with the receipt of a plan that proves nothing";
         AttestsLaterToken = "attests-later-token": "an attestation for one token covers a later tenure";
         RevokesLaterToken = "revokes-later-token": "a revoke for one token ends a later tenure";
         StopAwaited = "stop-awaited": "a revoke without a stop waits for the stop hook that runs already";

@@ -1040,7 +1040,17 @@ impl Member {
                 let (mut site, tickets) = self.site();
                 site.on_receipt(now, &ticket, tickets.or_default(&ticket), token);
             }
-            FenceEvent::Failing(ticket, token) => self.cx.note(Note::FenceFailing(ticket, token)),
+            FenceEvent::Failing(ticket, token) => {
+                self.fail_drills(now, &ticket);
+                self.cx.note(Note::FenceFailing(ticket, token));
+            }
+            FenceEvent::Stray(ticket, runs) => {
+                self.tickets.or_default(&ticket).is_stray = runs;
+                if runs {
+                    self.fail_drills(now, &ticket);
+                }
+                self.cx.drive_soon(now, &ticket);
+            }
             FenceEvent::ArmRefused(ticket, token) => {
                 let (mut site, tickets) = self.site();
                 if let Some(local) = tickets.get_mut(&ticket) {
@@ -1076,11 +1086,22 @@ impl Member {
         }
     }
 
+    /// `ticket` has not stopped, which fails a drill of it or of a ticket that it follows.
+    fn fail_drills(&mut self, now: Now, ticket: &TicketName) {
+        let leaders: Vec<TicketName> = self.cx.settings.dependencies.leaders(ticket).cloned().collect();
+        for name in leaders.iter().chain([ticket]) {
+            if let Some(local) = self.tickets.get_mut(name) {
+                leases::drill::fail(&mut self.cx, now, name, local);
+            }
+        }
+    }
+
     /// A connection to the fence daemon: what it knows against what this process believes.
     fn on_fence_up(&mut self, now: Now, reports: Vec<FenceReport>) {
         self.fence.set_up(true);
         for report in reports {
             let local = self.tickets.or_default(&report.ticket);
+            local.is_stray = report.is_stray();
             local.report = Some(Box::new(report));
         }
         let all = self.tickets.names();

@@ -84,6 +84,8 @@ pub enum FenceEvent {
     Receipt(TicketName, Token),
     /// All levels of the plan failed; it goes on trying.
     Failing(TicketName, Token),
+    /// Whether the service runs although nothing is armed. While it does, it is being fenced again.
+    Stray(TicketName, bool),
 }
 
 /// How one resource of the fence daemon stands.
@@ -97,4 +99,12 @@ pub struct FenceReport {
     pub fencing: Option<Token>,
     /// The token of the last receipt.
     pub receipt: Option<Token>,
+}
+
+impl FenceReport {
+    /// Whether a token is being fenced again after its receipt.
+    #[must_use]
+    pub fn is_stray(&self) -> bool {
+        self.fencing.is_some() && self.fencing <= self.receipt
+    }
 }

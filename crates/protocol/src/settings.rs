@@ -171,6 +171,8 @@ pub struct Plans {
     pub unconfirmed: bool,
     /// Whether they concern only this host, so that no other node of the site can give a receipt.
     pub is_local: bool,
+    /// Whether they prove nothing, so that neither their receipt nor the clock may end a tenure of this site.
+    pub is_void: bool,
 }
 
 impl Settings {
@@ -328,6 +330,7 @@ impl Settings {
         let (configured, plans) = (self.tickets.get(ticket)?, self.plans(ticket));
         let kept = running.filter(|_| plans.unconfirmed && !planted!(DeputyPlanIgnored));
         if configured.takeover == Takeover::Confirmed
+            || (plans.is_void && !planted!(VoidPlanTimed))
             || kept.is_some_and(|t| t.takeover == Takeover::Confirmed)
         {
             return Some((configured.acquire_after, Takeover::Confirmed));

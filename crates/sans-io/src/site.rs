@@ -65,6 +65,8 @@ pub enum Notice {
     Receipt(TicketName, Token),
     /// It fences.
     Fencing(TicketName),
+    /// It has found the service running although nothing is armed, and fences it.
+    Stray(TicketName),
     /// All levels of the plan have failed, so many times in a row.
     Failing(TicketName, Token, u64),
 }
@@ -87,6 +89,8 @@ pub struct SitePump {
     /// The newest receipt that the protocol was told of: the fence daemon may tell of one twice.
     receipts: Table<TicketName, Token>,
     watched: Table<TicketName, Token>,
+    /// What is being fenced again, because it ran after its receipt.
+    strays: Table<TicketName, ()>,
     actions: VecDeque<SiteAction>,
 }
 
@@ -177,6 +181,7 @@ impl SitePump {
                 self.receipts.insert(report.ticket.clone(), receipt);
             }
         }
+        self.strays = reports.iter().filter(|it| it.is_stray()).map(|it| (it.ticket.clone(), ())).collect();
         self.tell(Event::Fence(FenceEvent::Up(reports)));
     }
 
@@ -269,8 +274,18 @@ impl SitePump {
             return;
         }
         match notice {
-            Notice::Receipt(ticket, token) => self.receipt(ticket, token),
+            Notice::Receipt(ticket, token) => {
+                // Not by an answer, which may be that of the fence before.
+                if self.strays.remove(&ticket).is_some() {
+                    self.tell(Event::Fence(FenceEvent::Stray(ticket.clone(), false)));
+                }
+                self.receipt(ticket, token);
+            }
             Notice::Fencing(ticket) => self.unwatch(&ticket),
+            Notice::Stray(ticket) => {
+                self.strays.insert(ticket.clone(), ());
+                self.tell(Event::Fence(FenceEvent::Stray(ticket, true)));
+            }
             // A plan that fails for hours is said ever less often.
             Notice::Failing(ticket, token, rounds) if rounds.is_power_of_two() => {
                 self.tell(Event::Fence(FenceEvent::Failing(ticket, token)));

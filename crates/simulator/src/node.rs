@@ -50,6 +50,8 @@ pub(crate) fn machine_name(i: usize) -> String {
 /// How a machine differs from the formation's plan, because of administrators.
 #[derive(Default)]
 pub(crate) struct Edits {
+    /// In scenes: an error of its configuration voids its receipts.
+    pub(crate) is_void: bool,
     /// The member list in its formation.toml, while that is not the formation's.
     pub(crate) members: Option<BTreeMap<MemberId, Role>>,
     /// Whether the longer fence plan is in force.

@@ -1,70 +1,91 @@
-//! What the configuration of a site has to agree with: the fence daemon's file, where this daemon may read it.
+//! The errors that `sitegate check` finds in a site's files. A reload refuses them. A start only reports them, because the formation
+//! needs this member's vote, and the site keeps what it holds.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::Path;
 
-use sitegate_check::Checked;
-use sitegate_config::{Configuration, FENCED_FILE, FORMATION_FILE};
+use sitegate_api::ProblemId;
+use sitegate_config::{Configuration, FENCED_FILE};
 use sitegate_host::diagnostic::{ConfigError, Diagnostic, Diagnostics};
-use sitegate_member::daemon::Strictness;
+use sitegate_host::text::one_line;
+use sitegate_member::site::Finding;
+use sitegate_protocol::TicketName;
 
-/// Checks that every ticket leaves this site the time to fence (inequality 2). Gives what an operator should know.
+/// Checks `configuration` against the fence daemon's file, if this daemon may read it. Returns warnings.
 ///
 /// # Errors
-/// Every ticket that does not, and everything that is wrong with fenced.toml.
-pub fn check(
-    directory: &Path,
-    configuration: &Configuration,
-    strictness: Strictness,
-) -> Result<Vec<String>, ConfigError> {
-    let fenced = directory.join(FENCED_FILE);
-    if let Err(error) = File::open(&fenced) {
-        return Ok(vec![format!(
-            "{} cannot be read ({error}): skipped the check that acquire-after leaves this site enough time to fence",
-            fenced.display()
-        )]);
+/// Everything that `sitegate check` calls an error in these files.
+pub fn check(directory: &Path, configuration: &Configuration) -> Result<Vec<String>, ConfigError> {
+    if let Some(warning) = unreadable(directory) {
+        return Ok(vec![warning]);
     }
     // The error goes to the log and to callers, and commands in the file may contain passwords.
     let checked =
-        sitegate_check::check_loaded(directory, configuration).map_err(ConfigError::without_text)?;
-    let (mut diagnostics, mut warnings) = (Diagnostics::new(), Vec::new());
-    for (ticket, fencing) in too_short(&checked) {
-        let cause = format!(
-            "ticket {ticket}: acquire-after leaves {} ms to fence after clock drift, but the plan in {FENCED_FILE} takes up to {} ms with \
-             its margin",
-            fencing.available_ms, fencing.needed_ms
-        );
-        let hint = format!(
-            "raise acquire-after to {} ms or more on every member, or shorten the plan's limits",
-            fencing.acquire_after_min_ms
-        );
-        // Earlier releases start with such files, and an upgrade must not cost their tickets.
-        if fencing.only_watchdog_is_late && strictness == Strictness::Lenient {
-            warnings.push(format!("{cause} and the watchdog's timeout; {hint}"));
-        } else if configuration.version() > 0 && strictness == Strictness::Lenient {
-            // The text may have been committed while this site was down. The site votes, and does not acquire the ticket.
-            warnings.push(format!("{cause}; {hint}"));
-        } else {
-            diagnostics.add(Diagnostic::of_file(directory.join(FORMATION_FILE), cause).hint(hint));
-        }
-    }
-    for ticket in checked.tickets.iter().filter(|ticket| ticket.lacks_plan) {
-        let name = &ticket.name;
-        let cause = format!("{FENCED_FILE} has no [resource.{name}]: this site never acquires ticket {name}");
-        let hint = "add the resource, or list this site in the ticket's `never`";
-        match strictness {
-            Strictness::Lenient => warnings.push(cause),
-            Strictness::Strict => diagnostics.add(Diagnostic::of_file(&fenced, cause).hint(hint)),
-        }
-    }
-    checked.untimed_silence.iter().for_each(|cause| diagnostics.add(Diagnostic::of_file(&fenced, cause)));
-    warnings.extend(checked.warnings);
-    diagnostics.finish(Some(warnings))
+        sitegate_check::check_loaded(directory, configuration, true).map_err(ConfigError::without_text)?;
+    let mut diagnostics = Diagnostics::new();
+    checked.problems.iter().for_each(|problem| diagnostics.add(Diagnostic::of_file(directory, problem)));
+    diagnostics.finish(Some(checked.warnings))
 }
 
-/// Tickets that are taken over after E + A although this site may still be fencing then.
-fn too_short(checked: &Checked) -> impl Iterator<Item = (&str, &sitegate_check::CheckedFencing)> {
-    let timed = checked.tickets.iter().filter(|ticket| ticket.takeover == "timed");
-    let with_plan = timed.filter_map(|ticket| Some((ticket.name.as_str(), ticket.fencing.as_ref()?)));
-    with_plan.filter(|(_, fencing)| !fencing.holds)
+fn unreadable(directory: &Path) -> Option<String> {
+    let fenced = directory.join(FENCED_FILE);
+    File::open(&fenced).err().map(|error| {
+        format!(
+            "{} cannot be read ({error}): skipped the check that acquire-after leaves this site enough time to fence",
+            fenced.display()
+        )
+    })
+}
+
+/// The errors that a site runs with.
+#[derive(Debug, Default)]
+pub(crate) struct Errors {
+    /// The tickets for which it gives no proof, each with the error. A leader is freed only after its followers, so it is among them.
+    pub(crate) void: BTreeMap<TicketName, String>,
+    others: Vec<String>,
+}
+
+impl Errors {
+    /// Reads `fenced.toml`, and no other file that the user has named.
+    pub(crate) fn find(directory: &Path, configuration: &Configuration) -> Self {
+        if unreadable(directory).is_some() {
+            return Self::default();
+        }
+        let checked = match sitegate_check::check_loaded(directory, configuration, false) {
+            Ok(checked) => checked,
+            Err(error) => return Self { others: vec![error.without_text().to_string()], ..Self::default() },
+        };
+        let mut void = BTreeMap::new();
+        for (ticket, error) in checked.voiding.iter().rev() {
+            let leaders = configuration.formation.dependencies.leaders(ticket);
+            void.extend(leaders.chain([ticket]).map(|name| (name.clone(), error.clone())));
+        }
+        let mut others = checked.problems;
+        others.retain(|problem| checked.voiding.iter().all(|(_, error)| error != problem));
+        Self { void, others }
+    }
+
+    /// Takes what was found after a reload. The daemons reload one after the other, and their files need not fit in between, so the only
+    /// new errors that count are those that void a proof.
+    pub(crate) fn update(&mut self, mut found: Self) {
+        if self.others.is_empty() {
+            found.others.clear();
+        }
+        *self = found;
+    }
+
+    /// The errors as problems of `site`.
+    pub(crate) fn problems(&self, site: &str) -> impl Iterator<Item = Finding> {
+        let void = self.void.iter().map(move |(ticket, error)| {
+            (
+                Some(ticket.clone()),
+                format!("{site} gives no proof that {ticket} has stopped, because of an error: {error}"),
+            )
+        });
+        let other = self.others.first().map(|error| {
+            (None, format!("{site} runs with an error in its configuration: {}", one_line(error)))
+        });
+        void.chain(other).map(|(ticket, text)| Finding { id: ProblemId::ConfigError, ticket, text })
+    }
 }

@@ -205,6 +205,14 @@ fn problem(kind: Kind, ticket: Option<&TicketName>, site: &str, why: &str) -> Op
                 "{site} is handing its other tickets over, and then resets its host, because {name} did not stop: {why}"
             ),
         ),
+        Kind::ConfigError => (
+            ProblemId::ConfigError,
+            format!("the fence daemon at {site} runs with an error in fenced.toml: {why}"),
+        ),
+        Kind::PlanBroken => (
+            ProblemId::PlanBroken,
+            format!("{site} holds {name} under an old fence plan that can no longer run: {why}"),
+        ),
         Kind::NodeSilent | Kind::RollLost => (
             ProblemId::RollIncomplete,
             format!("{site} cannot prove that its nodes have stopped a ticket: {why}"),

@@ -75,11 +75,12 @@ pub(crate) fn in_force(status: &Status, deputies: &Deputies) -> BTreeMap<Name, F
     let unconfirmed = reports.contains(&None);
     let fencing = |resource: &ResourceStatus| match status.worst_case(resource) {
         within if spans_cluster(&resource) => {
-            Fencing { within: within + excess, unconfirmed, is_local: false }
+            Fencing { within: within + excess, unconfirmed, is_local: false, is_void: false }
         }
         within => Fencing {
             within,
             unconfirmed: false,
+            is_void: false,
             is_local: status.nodes.len() < 2 && !reaches(resource, Reach::Nodes),
         },
     };

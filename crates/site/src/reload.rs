@@ -9,7 +9,6 @@ use axum::{Json, Router};
 use sitegate_config::Configuration;
 use sitegate_config::timing::FENCE_MARGIN;
 use sitegate_host::reload::{Allowance, DEPUTY_SOCKET, Outcome, Request, ask};
-use sitegate_member::daemon::Strictness;
 use sitegate_member::event_loop::Handle;
 use sitegate_member::site::{SitePort, SiteReload};
 use sitegate_member::state::shared::Shared;
@@ -27,7 +26,8 @@ struct Host {
 pub(super) fn router(port: &SitePort) -> Router {
     let (shared, handle) = (Arc::clone(&port.shared), port.handle.clone());
     Router::new()
-        .route("/v1/fence/reload", post(reload_fence_daemon))
+        .route("/v1/fence/reload", post(async |host| reload_fence_daemon(host, Request::Reload {}).await))
+        .route("/v1/fence/replace-plans", post(replace_plans))
         .route("/v1/fence/allow", post(allow))
         .route("/v1/fence/allowances", get(async |State(host): State<Host>| Json(host.allowances().await)))
         .route("/v1/deputy/reload", post(reload_deputy))
@@ -38,17 +38,21 @@ pub(super) fn router(port: &SitePort) -> Router {
 pub(super) async fn load(directory: PathBuf) -> Result<Configuration, String> {
     let loading = spawn_blocking(move || {
         let configuration = Configuration::load(&directory)?;
-        super::budget::check(&directory, &configuration, Strictness::Strict).map(|_| configuration)
+        super::budget::check(&directory, &configuration).map(|_| configuration)
     });
     loading.await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
 }
 
-async fn reload_fence_daemon(State(host): State<Host>) -> Json<Outcome> {
+async fn replace_plans(host: State<Host>, Json(tickets): Json<Vec<String>>) -> Json<Outcome> {
+    reload_fence_daemon(host, Request::ReplacePlans { tickets }).await
+}
+
+async fn reload_fence_daemon(State(host): State<Host>, request: Request) -> Json<Outcome> {
     // A plan that does not fit formation.toml would keep this site from acquiring the ticket.
     if let Err(why) = load(host.directory.clone()).await {
         return Json(Outcome::Refused { why });
     }
-    Json(host.ask_fence_daemon(&Request::Reload {}).await)
+    Json(host.ask_fence_daemon(&request).await)
 }
 
 async fn allow(State(host): State<Host>) -> Json<Outcome> {

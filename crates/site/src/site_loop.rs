@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sitegate_api::ProblemId;
+use sitegate_backend::on_thread;
 use sitegate_config::{Check, Hook, LocalTicket};
 use sitegate_fence_client::findings::Kind;
 use sitegate_fence_client::status::Status;
-use sitegate_fence_client::wire::{Notice, Receipt};
+use sitegate_fence_client::wire::{Notice, Reason, Receipt};
 use sitegate_fence_client::{Client, Event as FencedEvent, Events};
 use sitegate_host::program::Runner;
 use sitegate_member::event_loop::now;
@@ -22,10 +23,11 @@ use sitegate_protocol::{CheckId, CheckResult, Event, Order, TicketName, Token};
 use sitegate_sans_io::SitePump;
 use sitegate_sans_io::site::{Line, Notice as PumpNotice, OrderOutcome, Renewal, Renewed, SiteAction};
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::task::{JoinSet, yield_now};
-use tracing::{info, warn};
+use tokio::task::{JoinSet, spawn_blocking, yield_now};
+use tracing::{error, info, warn};
 
 use super::attributes::{SiteAttributes, forward};
+use super::budget::{self, Errors};
 use super::checks::{Checking, Unhealthy};
 use super::convert::reports;
 use super::departure::is_marked;
@@ -67,6 +69,11 @@ pub(super) struct SiteLoop {
     late: BTreeMap<TicketName, String>,
     /// Why the configuration or the fence daemon keeps this site from acquiring tickets.
     obstacles: Vec<Finding>,
+    /// What is wrong with its files.
+    errors: Errors,
+    /// How often the files have been examined since the start, and the results by number.
+    examinations: u64,
+    examined: Channel<(u64, Errors, oneshot::Sender<()>)>,
     /// The tickets whose stop has reset this host, as of the last status.
     barred: Vec<TicketName>,
     /// Whether the site is handing its tickets over because its host is about to be reset.
@@ -115,6 +122,9 @@ impl SiteLoop {
             checking: BTreeMap::new(),
             late: BTreeMap::new(),
             obstacles: Vec::new(),
+            errors: Errors::default(),
+            examinations: 0,
+            examined: mpsc::channel(1),
             barred: Vec::new(),
             is_reset_due: false,
             findings: FenceFindings::new(),
@@ -136,7 +146,50 @@ impl SiteLoop {
         if let Err(left) = self.runner.kill_left_over().await {
             warn!(%left, "hooks from before the restart are still running");
         }
+        // Before the fence daemon is asked, so that no void receipt is acted on.
+        self.errors = self.find_errors().await;
+        self.log_findings_of_start();
+        self.findings_changed();
         while self.once().await {}
+    }
+
+    fn find_errors(&self) -> impl Future<Output = Errors> + use<> {
+        let (directory, configuration) = (self.port.directory.clone(), self.port.shared.configuration.get());
+        let finding = spawn_blocking(move || Errors::find(&directory, &configuration));
+        async { finding.await.unwrap_or_default() }
+    }
+
+    /// On a thread of its own, because looking for programs and users may hang.
+    fn log_findings_of_start(&self) {
+        let (directory, configuration) = (self.port.directory.clone(), self.port.shared.configuration.get());
+        let logging = on_thread("check", move || match budget::check(&directory, &configuration) {
+            Ok(warnings) => warnings.iter().for_each(|warning| warn!("{warning}")),
+            Err(errors) => {
+                error!("the configuration has errors; correct them, and run `sitegate reload`:\n{errors}")
+            }
+        });
+        if let Err(error) = logging {
+            warn!("the programs of hooks were not checked: cannot start a thread: {error}");
+        }
+    }
+
+    /// Examines the files in the background, and then compares them with the fence daemon.
+    fn examine(&mut self, done: oneshot::Sender<()>) {
+        self.examinations += 1;
+        let (number, errors, examined) = (self.examinations, self.find_errors(), self.examined.0.clone());
+        tokio::spawn(async move { examined.send((number, errors.await, done)).await });
+    }
+
+    fn examined(&mut self, number: u64, errors: Errors, done: oneshot::Sender<()>) {
+        if number == self.examinations {
+            self.errors.update(errors);
+        }
+        if let Some(link) = &self.link {
+            return self.compare(link, done);
+        }
+        self.findings_changed();
+        self.renew_settings();
+        self.reloaded.push(done);
     }
 
     /// Does one thing, and what it leads to; false once there is nobody to do it for.
@@ -169,6 +222,7 @@ impl SiteLoop {
                 self.compared(line, reloads, &status);
                 self.reloaded.push(done);
             }
+            Some((number, errors, done)) = self.examined.1.recv() => self.examined(number, errors, done),
             _ = self.answers.1.recv_many(&mut answers, AT_ONCE) => {
                 answers.into_iter().for_each(|(line, order, answer)| self.answered(line, order, answer));
             }
@@ -269,6 +323,7 @@ impl SiteLoop {
     /// The fence daemon works with another fenced.toml: this site may be able to run more, or less.
     fn fenced_reloaded(&mut self, status: &Status) {
         self.fenced_reloads += 1;
+        self.examine(oneshot::channel().0);
         self.learn(status);
         if let Some(link) = &mut self.link {
             // Another ticket of Pacemaker may belong to a resource.
@@ -312,6 +367,7 @@ impl SiteLoop {
         let configuration = self.port.shared.configuration.get();
         let mut runnable = in_force(status, &self.nodes.deputies);
         self.late = late_plans(&configuration.formation, &runnable);
+        runnable.iter_mut().for_each(|(name, fencing)| fencing.is_void = self.errors.void.contains_key(name));
         let unfenced = status.resources.iter().filter(|r| r.plan.levels.is_empty()).map(|r| r.name.clone());
         let site = &configuration.local.name;
         let wanted = configuration.formation.tickets.iter().filter(|(_, terms)| !terms.never.contains(site));
@@ -336,20 +392,28 @@ impl SiteLoop {
             runnable: Some(runnable),
             nodes: status.nodes.clone(),
             node: status.node.clone().unwrap_or_default(),
-            unprovable: self.findings.tickets_with(Kind::NoReceipt),
+            unprovable: self.unprovable(),
             findings: self.all_findings(),
         });
     }
 
+    fn unprovable(&self) -> Vec<TicketName> {
+        let found =
+            [Kind::NoReceipt, Kind::PlanBroken].into_iter().flat_map(|kind| self.findings.tickets_with(kind));
+        found.chain(self.errors.void.keys().cloned()).collect()
+    }
+
     fn all_findings(&self) -> Vec<Finding> {
-        let mut findings = self.findings.problems(self.port.shared.configuration.get().local.name.as_str());
+        let site = self.port.shared.configuration.get().local.name.to_string();
+        let mut findings = self.findings.problems(&site);
+        findings.extend(self.errors.problems(&site));
         findings.extend_from_slice(&self.obstacles);
         findings
     }
 
     fn findings_changed(&mut self) {
         let (facts, findings) = (self.port.shared.site(), self.all_findings());
-        let unprovable = self.findings.tickets_with(Kind::NoReceipt);
+        let unprovable = self.unprovable();
         if facts.findings != findings || facts.unprovable != unprovable {
             self.port.shared.set_site(SiteFacts { findings, unprovable, ..(*facts).clone() });
         }
@@ -405,6 +469,7 @@ impl SiteLoop {
         self.time_fence(notice);
         let notice = match notice {
             Notice::Receipt(receipt) => PumpNotice::Receipt(name, receipt.token),
+            Notice::Fencing { reason, .. } if *reason == Reason::stray() => PumpNotice::Stray(name),
             Notice::Fencing { .. } => PumpNotice::Fencing(name),
             Notice::FenceFailed { token, rounds, .. } => {
                 PumpNotice::Failing(name, *token, u64::from(*rounds))
@@ -466,10 +531,11 @@ impl SiteLoop {
         Run { ticket: ticket.clone(), token, site, reason, hook }
     }
 
-    /// The check before acquiring, which returns why it has failed. A ticket without one passes. One that could not be fenced in time
-    /// does not.
+    /// The check before acquiring, which returns why it has failed. A ticket without one passes. One that could not be fenced in time,
+    /// or with proof, does not.
     fn before_acquire(&self, ticket: &TicketName) -> impl Future<Output = Option<String>> + use<> {
-        let (late, runner) = (self.late.get(ticket).cloned(), self.runner.clone());
+        let (late, runner) =
+            (self.late.get(ticket).or(self.errors.void.get(ticket)).cloned(), self.runner.clone());
         let hook = self.hooks(ticket).and_then(|hooks| hooks.before_acquire);
         let run = hook.map(|hook| self.run(ticket, None, "before-acquire", hook));
         async move {
@@ -544,13 +610,7 @@ impl SiteLoop {
     /// Checks go on by the new configuration, which may also fit the fence daemon better, or worse: the protocol gets it when that
     /// is known.
     fn reload(&mut self, done: oneshot::Sender<()>) {
-        match &self.link {
-            Some(link) => self.compare(link, done),
-            None => {
-                self.renew_settings();
-                self.reloaded.push(done);
-            }
-        }
+        self.examine(done);
         self.pump.watch_anew();
         info!("reloaded the hooks");
     }

@@ -20,6 +20,17 @@ pub struct Plan {
 pub type Level = Step;
 
 impl Plan {
+    /// The first cause, if every level that does not reset the host lacks a program. Blocks as long as their file systems do.
+    #[must_use]
+    pub fn missing_programs(&self) -> Option<String> {
+        let cause = |level: &Level| {
+            let mut programs = level.parts().iter().flat_map(|part| part.driver.programs());
+            programs.find_map(|program| sitegate_host::spawn::inspect(&program).err())
+        };
+        let gentle = self.levels.iter().filter(|level| !level.driver.descriptor().restarts_machine());
+        gentle.map(cause).collect::<Option<Vec<_>>>()?.first().map(ToString::to_string)
+    }
+
     /// The drivers of the single levels.
     pub fn drivers(&self) -> impl Iterator<Item = &Driver> + Clone {
         self.levels.iter().flat_map(Level::parts).map(|level| &level.driver)

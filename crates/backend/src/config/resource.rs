@@ -86,14 +86,17 @@ impl Resource {
             && checks.any(|check| !known.iter().any(|old| old.driver == check.driver))
     }
 
-    /// Whether `new` must wait until what runs under this definition has been fenced. A node that misses a shorter plan of its seat keeps
-    /// a deadline that assumes the longer one.
+    /// Whether `new` must wait until what runs under this definition has been fenced.
     #[must_use]
     pub fn must_outlast(&self, new: &Self) -> bool {
+        self.orphaned_by(new).is_some() || self.would_fail_status_of(new) || self.binds_nodes(new)
+    }
+
+    /// Whether `new` is too short for the site's nodes: one that misses it keeps a deadline that assumes this plan.
+    #[must_use]
+    pub fn binds_nodes(&self, new: &Self) -> bool {
         let within = |resource: &Self| resource.plan.levels_within(Duration::ZERO);
-        self.orphaned_by(new).is_some()
-            || self.would_fail_status_of(new)
-            || self.plan.waits_for_nodes() && within(new) < within(self)
+        self.plan.waits_for_nodes() && within(new) < within(self)
     }
 
     /// The drivers that start something.

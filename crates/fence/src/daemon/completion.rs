@@ -12,6 +12,7 @@ use tokio::sync::mpsc;
 
 use super::joined::NotJoined;
 use super::requester::Requester;
+use super::review::Reviewed;
 
 /// How many ends of programs and kills may wait for the loop, which takes all that wait in one turn. Whoever comes to a full
 /// queue waits for that turn.
@@ -34,6 +35,8 @@ pub(super) enum Completion {
     Joined(Joining, Result<(), NotJoined>),
     /// The roll is durable, so this client can have its reply.
     Roll(ClientId, roll::Reply),
+    /// The end of a review, unless it could not be done.
+    Reviewed(Option<Reviewed>),
     /// The end of a test.
     Tested(Requester, Vec<TestedResource>),
     /// Answers to these readers are written down.

@@ -1,6 +1,6 @@
 //! The loop's state: the pump, the parts around it, and what each event does to them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -47,6 +47,7 @@ use super::pump::{self, Pump};
 use super::queries::{EACH_MAX, Queries, Question};
 use super::requester::Requester;
 use super::resets::{Resets, is_voluntary};
+use super::review::Review;
 use super::roll::SeatRoll;
 use super::room::Room;
 use super::runs::{Boot, Job, Runs};
@@ -78,6 +79,7 @@ pub(super) struct Core {
     pub(super) resets: Resets,
     pub(super) hand_over: HandOver,
     pub(super) room: Room,
+    pub(super) review: Review,
     pub(super) findings: Findings,
     /// One permit, for the test of plans that runs.
     pub(super) testing: Arc<Semaphore>,
@@ -147,6 +149,7 @@ impl Core {
                 self.send(client, serde_json::to_string(&reply).expect("JSON can hold every reply") + "\n");
                 self.close_if_finished(client);
             }
+            Completion::Reviewed(reviewed) => self.review.end(reviewed, &self.plans, &mut self.findings),
             Completion::Tested(requester, resources) => self.tested(requester, resources),
             Completion::Read(requesters, lines) => self.queries_answered(&requesters, lines),
         }
@@ -213,6 +216,7 @@ impl Core {
 
     /// Does all that is to be done, and waits for none of it.
     pub(super) fn carry_out(&mut self, writers: &Writers) {
+        self.store_definition(writers);
         while let Some(action) = self.pump.next() {
             match action {
                 FenceAction::Aim(changes) => self.runs.programs.containment.aim(&changes),
@@ -233,10 +237,15 @@ impl Core {
         self.history.log();
         if !self.plans.deferred.is_empty() {
             self.take_up_deferred(&Allowed::new());
+            self.store_definition(writers);
         }
         if self.findings.has_changes() {
             self.publish_findings();
         }
+    }
+
+    fn store_definition(&mut self, writers: &Writers) {
+        self.plans.take_definition().into_iter().for_each(|definition| writers.store.define(definition));
     }
 
     fn begin(&mut self, order: Directive) {
@@ -296,7 +305,17 @@ impl Core {
     /// Runs the `status` hooks of the resources that are not armed.
     pub(super) fn check_statuses(&mut self) {
         let launcher = self.runs.launcher(self.site.get());
-        self.status_checks.begin(&self.plans.config, &self.pump, &launcher, &self.runs.done);
+        self.status_checks.begin(self.plans.config.resources.iter(), &self.pump, &launcher, &self.runs.done);
+    }
+
+    /// Asks `status` whether the plan has stopped `name`. The fence of a stray resource has asked it already.
+    fn check_receipt(&mut self, name: &Name) {
+        let resource = self.plans.config.resources.get_key_value(name).filter(|(_, it)| it.status.is_some());
+        if let Some(resource) = resource {
+            self.status_checks.forget(name);
+            let launcher = self.runs.launcher(self.site.get());
+            self.status_checks.begin([resource].into_iter(), &self.pump, &launcher, &self.runs.done);
+        }
     }
 
     /// Tests the plan of one resource or of all. One test at a time: it is for people.
@@ -372,6 +391,9 @@ impl Core {
             self.failed_tests.void(notice.resource());
         }
         if self.machine.role.is_seat {
+            if matches!(notice, Notice::Receipt(receipt) if receipt.reason != Reason::stray()) {
+                self.check_receipt(notice.resource());
+            }
             self.monitor.notice(notice, &self.plans.config, &self.pump, &mut self.findings);
             if matches!(notice, Notice::Armed { .. } | Notice::Started { .. } | Notice::Fencing { .. }) {
                 self.announcer.follow(notice.resource(), &self.plans.config, &self.pump, &mut self.findings);
@@ -449,6 +471,8 @@ impl Core {
 
     /// Brings the monitor, the announcer and the findings in line with the configuration. In a cluster, only the active node monitors.
     pub(super) fn reconcile_findings(&mut self) {
+        self.findings
+            .end_where(|kind, name| kind == Kind::PlanBroken && !self.plans.deferred.contains_key(name));
         self.failed_tests.reconcile(&self.plans.config, &mut self.findings);
         if self.machine.role.is_seat {
             self.monitor.reconcile(&self.plans.config, &self.pump, &mut self.findings);
@@ -476,6 +500,7 @@ impl Core {
                 None => self.findings.end(&[kind], None),
             };
         }
+        self.review.step(&self.plans, &self.pump, &self.runs.done);
         self.roll.review(&self.plans.config, &mut self.findings);
         self.room.review(&self.plans.config.runtime_dir, &mut self.findings);
         self.publish_findings();
@@ -935,8 +960,14 @@ impl Core {
 /// Reloads.
 impl Core {
     /// Puts another configuration in force, and reports the differences. After an error nothing has changed.
-    pub(super) fn reload(&mut self, new: Config) -> Result<Accepted, NeedsRestart> {
-        let changes = self.plans.replace(&mut self.pump, new)?;
+    pub(super) fn reload(
+        &mut self,
+        new: Config,
+        replacing: BTreeSet<Name>,
+    ) -> Result<Accepted, NeedsRestart> {
+        let changes = self.plans.replace(&mut self.pump, new, replacing)?;
+        self.review.reloaded(&mut self.findings);
+        self.review.step(&self.plans, &self.pump, &self.runs.done);
         if let Some(site) = &self.plans.config.site {
             self.site.set(site.clone());
         }
@@ -991,12 +1022,26 @@ impl Core {
             _ if connected.peer.rights != Rights::Everything => Outcome::Forbidden {
                 why: format!("user {} may not reload sitegate-fenced", connected.peer.uid),
             },
-            reload::Request::Reload {} if connected.reloading => {
+            reload::Request::Reload {} | reload::Request::ReplacePlans { .. } if connected.reloading => {
                 Outcome::Refused { why: "a reload is already under way on this connection".to_owned() }
             }
             reload::Request::Reload {} => {
                 connected.reloading = true;
-                return self.plans.reloads_asked.push(client);
+                return self.plans.reloads_asked.push((client, Vec::new()));
+            }
+            reload::Request::ReplacePlans { tickets } => {
+                let known = |ticket: &String| {
+                    let name =
+                        Name::new(ticket).ok().filter(|name| self.plans.config.resources.contains_key(name));
+                    name.ok_or_else(|| format!("error: no fence plan is in force for {ticket:?}"))
+                };
+                match tickets.iter().map(known).collect() {
+                    Ok(names) => {
+                        connected.reloading = true;
+                        return self.plans.reloads_asked.push((client, names));
+                    }
+                    Err(why) => Outcome::Refused { why },
+                }
             }
             reload::Request::Allow { leases } => Outcome::Reloaded(self.allow(leases)),
         };

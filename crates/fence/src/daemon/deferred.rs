@@ -41,21 +41,30 @@ impl Deferred {
     }
 }
 
-/// The configuration that was in force before this start, and the earlier files that some of its plans come from. `None` if
-/// it is the same as `config`, which was read from `path`, or if no daemon has run since the boot.
-pub(super) fn in_force_before(config: &Config, path: &Path) -> Result<Option<(Config, Deferred)>, String> {
-    let read = |name| durable::read(&config.runtime_dir.join(name)).map_err(|error| error.to_string());
-    let parse = |text: &str| {
-        sitegate_backend::config::parse(&Source::new(path, text), &config.backends)
-            .map_err(|error| error.to_string())
-    };
+/// The accepted file and what was deferred, from the runtime directory; `None` if no daemon has run since the boot.
+pub(super) fn of_this_boot(runtime_dir: &Path) -> Result<Option<(String, Deferred)>, String> {
+    let read = |name| durable::read(&runtime_dir.join(name)).map_err(|error| error.to_string());
     let Some(text) = read(crate::accepted::FILE_NAME)? else { return Ok(None) };
     let deferred = read(FILE_NAME)?.map(|text| serde_json::from_slice::<Deferred>(&text)).transpose();
     let deferred = deferred.map_err(|error| format!("{FILE_NAME}: {error}"))?.unwrap_or_default();
-    if text == config.text.as_bytes() && deferred.is_empty() {
+    Ok(Some((String::from_utf8_lossy(&text).into_owned(), deferred)))
+}
+
+/// The configuration that the file `text` and `deferred` make up; `None` if it is the same as `config`, which was read from `path`.
+pub(super) fn in_force_before(
+    config: &Config,
+    path: &Path,
+    text: &str,
+    deferred: &Deferred,
+) -> Result<Option<Config>, String> {
+    let parse = |text: &str| {
+        sitegate_backend::config::parse(&Source::new(path, text), &config.backends)
+            .map_err(|error| error.without_text().to_string())
+    };
+    if text == config.text && deferred.is_empty() {
         return Ok(None);
     }
-    let mut before = parse(&String::from_utf8_lossy(&text))?;
+    let mut before = parse(text)?;
     deferred.limits.iter().for_each(|limits| before.set_limits(limits.clone()));
     deferred.absent.iter().for_each(|name| drop(before.resources.remove(name)));
     for (text, names) in &deferred.earlier {
@@ -63,5 +72,5 @@ pub(super) fn in_force_before(config: &Config, path: &Path) -> Result<Option<(Co
         resources.retain(|name, _| names.contains(name));
         before.resources.append(&mut resources);
     }
-    Ok(Some((before, deferred)))
+    Ok(Some(before))
 }

@@ -32,6 +32,7 @@ use super::plans::Plans;
 use super::queries::Queries;
 use super::requester::Requester;
 use super::resets::Resets;
+use super::review::Review;
 use super::roll::SeatRoll;
 use super::room::Room;
 use super::runs::Runs;
@@ -84,6 +85,7 @@ pub(super) fn core(dir: &Path, text: &str, restarter: Restarter) -> (Core, mpsc:
         hand_over: HandOver::default(),
         resets: Resets::load(dir, "this boot", &mut findings),
         room: Room::default(),
+        review: Review::new(&dir.join("fenced.toml")),
         findings,
         testing: Arc::new(Semaphore::new(1)),
         machine: Machine {
@@ -103,7 +105,7 @@ pub(super) fn core(dir: &Path, text: &str, restarter: Restarter) -> (Core, mpsc:
 
 pub(super) fn writers(dir: &Path, journal: Journal) -> Writers {
     let publisher = Publisher::start(dir.join(leases::FILE_NAME), "this boot".to_owned()).unwrap();
-    Writers { store: Store::start(Ok(journal)).unwrap(), publisher }
+    Writers { store: Store::start(Ok(journal), dir.into()).unwrap(), publisher }
 }
 
 /// Somebody connects who may do everything; gives what he is told.

@@ -24,6 +24,7 @@ use tracing::{info, warn};
 
 use super::bound::{Allowed, Bound};
 use super::deferred::Deferred;
+use super::definition::Definition;
 use super::pump::{Pump, is_unarmed};
 use super::removed::is_removed;
 use crate::accepted;
@@ -39,8 +40,14 @@ pub(super) struct Plans {
     pub(super) deferred_limits: Option<Limits>,
     /// Earlier versions of the file, each with the resources that still have its plan.
     pub(super) earlier: Vec<(String, BTreeSet<Name>)>,
-    /// The clients that have asked for a reload in this turn.
-    pub(super) reloads_asked: Vec<ClientId>,
+    /// The clients that have asked for a reload in this turn, each with the resources whose plans it replaces.
+    pub(super) reloads_asked: Vec<(ClientId, Vec<Name>)>,
+    /// The boots in which the open resources were armed, and this one.
+    pub(super) boots: BTreeSet<String>,
+    /// The resources whose new steps need not wait for a fence, by the operator's word.
+    replacing: BTreeSet<Name>,
+    /// Whether the store has been given what is in force.
+    is_stored: bool,
     /// The number of the last call of `keep`, and a lock for the thread that writes.
     kept: Arc<(AtomicU64, Mutex<()>)>,
 }
@@ -54,15 +61,23 @@ impl Plans {
             deferred_limits: None,
             earlier: Vec::new(),
             reloads_asked: Vec::new(),
+            boots: BTreeSet::new(),
+            replacing: BTreeSet::new(),
+            is_stored: false,
             kept: Arc::default(),
         }
     }
 
-    /// Takes another configuration, and reports the differences.
+    /// Takes another configuration, and reports the differences. The new steps of `replacing` also cover what the old ones have started.
     ///
     /// # Errors
     /// What a running daemon cannot change; then nothing has changed.
-    pub(super) fn replace(&mut self, pump: &mut Pump, new: Config) -> Result<Changes, NeedsRestart> {
+    pub(super) fn replace(
+        &mut self,
+        pump: &mut Pump,
+        new: Config,
+        replacing: BTreeSet<Name>,
+    ) -> Result<Changes, NeedsRestart> {
         let limits = new.limits();
         needs_restart(&self.config, &new, self.deferred_limits.as_ref() == Some(&limits))?;
         self.deferred_limits.take_if(|deferred| *deferred != limits);
@@ -72,6 +87,7 @@ impl Plans {
         let old_text = mem::replace(&mut old.text, new.text);
         (old.level_spans, old.allow_uid, old.join_uid) = (new.level_spans, new.allow_uid, new.join_uid);
         (old.log, old.site, old.monitor_every) = (new.log, new.site, new.monitor_every);
+        self.replacing = replacing;
         self.take_resources(pump, new.resources, &mut changes);
         self.take_up(pump, &Allowed::new(), &mut changes);
         self.note_origins(old_text);
@@ -167,12 +183,13 @@ impl Plans {
             }
             Pending::Steps(mut resource) => {
                 let keeps = bound.admits(&self.config, &resource.plan, 0);
+                let waits = self.waits_for_fence(name, &resource);
                 let Some(current) = self.config.resources.get_mut(name) else { return Ok(()) };
                 let (old, new) = (current.plan.within(kill_within), resource.plan.within(kill_within));
                 let is_no_longer = new <= old || is_removed(&current.plan);
                 let armed_too = is_no_longer || allowed.is_some_and(|allowed| new <= *allowed);
                 // Replacing a plan whose levels have all failed matters more than any time limit.
-                if !is_unarmed(pump, name) && current.must_outlast(&resource)
+                if !is_unarmed(pump, name) && waits
                     || !(keeps || is_no_longer || is_fencing(pump, name))
                     || current.plan != resource.plan
                         && pump.reschedule(name, &resource.plan.schedule(kill_within), armed_too).is_err()
@@ -187,13 +204,21 @@ impl Plans {
         Ok(())
     }
 
+    /// Whether the steps `new` have to wait until what runs of `name` has been fenced.
+    fn waits_for_fence(&self, name: &Name, new: &Resource) -> bool {
+        let waits =
+            if self.replacing.contains(name) { Resource::binds_nodes } else { Resource::must_outlast };
+        self.config.resources.get(name).is_some_and(|old| waits(old, new))
+    }
+
     /// `changes`, and all that is deferred.
     pub(super) fn report(&self, pump: &Pump, changes: Changes) -> Accepted {
         const OWN_LEASE: &str =
             "waits until the running lease ends, or its acquire-after is known to cover the longer plan";
         const OTHER_LEASES: &str =
             "would delay fencing of armed tickets; waits until their acquire-after is known to cover that";
-        const STARTED: &str = "waits until what the old steps have started is fenced: move the ticket, or revoke it and grant it again";
+        const STARTED: &str = "waits until what the old steps have started is fenced: if `sitegate fence test` passes, move the ticket, or \
+                               revoke it and grant it again; otherwise see `sitegate reload --replace-plan`";
         const RESTART: &str =
             "would slow down fencing; restart sitegate-fenced while no ticket is armed here";
         let (config, mut pending) = (&self.config, Changes::default());
@@ -209,7 +234,7 @@ impl Plans {
                     );
                 }
                 (Pending::Steps(new), Some(old)) => {
-                    let why = match (is_unarmed(pump, name), old.must_outlast(new)) {
+                    let why = match (is_unarmed(pump, name), self.waits_for_fence(name, new)) {
                         (true, _) => OTHER_LEASES,
                         (false, true) => STARTED,
                         (false, false) => OWN_LEASE,
@@ -235,9 +260,7 @@ impl Plans {
         let waits_for_leases = self.deferred.iter().any(|(name, deferred)| match deferred {
             Pending::New(_) => true,
             Pending::Steps(new) => {
-                is_unarmed(pump, name)
-                    || is_fencing(pump, name)
-                    || !config.resources.get(name).is_some_and(|old| old.must_outlast(new))
+                is_unarmed(pump, name) || is_fencing(pump, name) || !self.waits_for_fence(name, new)
             }
             Pending::Gone => false,
         });
@@ -261,20 +284,34 @@ impl Plans {
     }
 
     /// Records what is in force for the next start. The runtime directory may hang, so a thread of its own writes.
-    pub(super) fn keep(&self) {
+    fn keep(&mut self) {
+        self.is_stored = false;
         if let Err(error) = on_thread("accepted", self.keeper()) {
             warn!("a restart would find an earlier configuration in force: cannot start a thread: {error}");
         }
     }
 
-    /// The work of [`keep`](Self::keep). It does nothing if a later call has overtaken it.
-    pub(super) fn keeper(&self) -> impl FnOnce() + Send + 'static {
+    /// What is in force, for the store, if that has changed since the last call.
+    pub(super) fn take_definition(&mut self) -> Option<Definition> {
+        (!mem::replace(&mut self.is_stored, true)).then(|| Definition {
+            text: self.config.text.clone(),
+            deferred: self.differences(),
+            boots: self.boots.clone(),
+        })
+    }
+
+    fn differences(&self) -> Deferred {
         let absent = self.deferred.iter().filter(|(_, deferred)| matches!(deferred, Pending::New(_)));
-        let deferred = Deferred {
+        Deferred {
             limits: self.deferred_limits.as_ref().map(|_| self.config.limits()),
             earlier: self.earlier.clone(),
             absent: absent.map(|(name, _)| name.clone()).collect(),
-        };
+        }
+    }
+
+    /// The work of [`keep`](Self::keep). It does nothing if a later call has overtaken it.
+    pub(super) fn keeper(&self) -> impl FnOnce() + Send + 'static {
+        let deferred = self.differences();
         let (directory, text) = (self.config.runtime_dir.clone(), self.config.text.clone());
         let kept = Arc::clone(&self.kept);
         let number = kept.0.fetch_add(1, Ordering::Relaxed) + 1;

@@ -1,11 +1,13 @@
 //! Another `fenced.toml` while the daemon works: all of it or nothing (docs/configuration.md, "Reloading").
 
+use std::collections::BTreeSet;
 use std::future::pending;
 use std::mem;
 use std::path::{Path, PathBuf};
 
 use sitegate_backend::config::Config;
 use sitegate_backend::{Findings, Registry, on_thread};
+use sitegate_fence_client::wire::Name;
 use sitegate_host::causes::with_causes;
 use sitegate_host::diagnostic::{ConfigError, Diagnostic};
 use sitegate_host::log::LogFilter;
@@ -85,9 +87,9 @@ pub(super) struct Reloader {
     pub(super) access: Access,
     pub(super) manager: ServiceManager,
     /// The clients that wait for the file that is being read.
-    pub(super) waiting: Vec<ClientId>,
+    pub(super) waiting: Vec<(ClientId, Vec<Name>)>,
     /// The clients that asked while it was being read, and wait for the next reading.
-    pub(super) next: Vec<ClientId>,
+    pub(super) next: Vec<(ClientId, Vec<Name>)>,
 }
 
 impl Reloader {
@@ -106,8 +108,12 @@ impl Reloader {
 
     /// Takes what was read, if it is right and can be taken; else all stays as it was.
     pub(super) fn reload(&mut self, core: &mut Core, read: Result<Config, ReloadError>) {
-        let outcome = match read.and_then(|new| Ok(core.reload(new)?)) {
+        let replacing: BTreeSet<Name> = self.waiting.iter().flat_map(|(_, names)| names).cloned().collect();
+        let outcome = match read.and_then(|new| Ok(core.reload(new, replacing.clone())?)) {
             Ok(report) => {
+                for name in replacing {
+                    warn!(ticket = %name, "an operator has declared that the new plan stops what the old steps have started");
+                }
                 self.filter.change(&core.plans.config.log);
                 self.access.change(&core.plans.config);
                 log_pending(&report);
@@ -123,7 +129,7 @@ impl Reloader {
                 Outcome::Refused { why: why.to_string() }
             }
         };
-        for client in mem::replace(&mut self.waiting, mem::take(&mut self.next)) {
+        for (client, _) in mem::replace(&mut self.waiting, mem::take(&mut self.next)) {
             if let Some(connected) = core.clients.get_mut(client) {
                 connected.reloading = false;
             }
@@ -151,26 +157,15 @@ fn unquoted(finding: Diagnostic) -> String {
 fn read(path: &Path, backends: &Registry) -> Result<Config, ReloadError> {
     let config = sitegate_backend::config::load(path, backends)
         .map_err(|error| ReloadError::Invalid(error.without_text()))?;
-    let unusable = config.unusable_programs();
-    let mut problems: Vec<String> =
-        unusable.iter().map(|(name, why)| format!("resource {name}: {}", with_causes(why))).collect();
-    let Findings { errors, warnings } = config.findings(path);
-    problems.extend(errors.into_iter().map(unquoted));
-    warnings.into_iter().map(unquoted).for_each(|warning| warn!("{warning}"));
+    let (problems, warnings) = examine(&config, path);
+    warnings.iter().for_each(|warning| warn!("{warning}"));
     if problems.is_empty() { Ok(config) } else { Err(ReloadError::Unusable(problems)) }
 }
 
-/// Looks for what is wrong with the configuration that was started with on a thread of its own: nothing waits for that, and it only warns.
-pub(super) fn look_for_findings(config: &Config, path: &Path) {
-    let (config, path) = (config.clone(), path.to_path_buf());
-    let looking = on_thread("findings", move || {
-        for (resource, problem) in config.unusable_programs() {
-            warn!(ticket = %resource, "{}", with_causes(&problem));
-        }
-        let Findings { errors, warnings } = config.findings(&path);
-        errors.into_iter().chain(warnings).map(unquoted).for_each(|finding| warn!("{finding}"));
-    });
-    if let Err(error) = looking {
-        warn!("the fence levels were not checked: cannot start a thread: {error}");
-    }
+/// The errors and the warnings of `config`, which was read from `path`, on this host. May hang.
+pub(super) fn examine(config: &Config, path: &Path) -> (Vec<String>, Vec<String>) {
+    let unusable = config.unusable_programs();
+    let unusable = unusable.iter().map(|(name, why)| format!("resource {name}: {}", with_causes(why)));
+    let Findings { errors, warnings } = config.findings(path);
+    (unusable.chain(errors.into_iter().map(unquoted)).collect(), warnings.into_iter().map(unquoted).collect())
 }

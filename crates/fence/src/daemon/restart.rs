@@ -9,27 +9,50 @@ use sitegate_backend::config::{Config, Limits};
 use sitegate_fence_client::wire::Name;
 use tracing::{error, warn};
 
-use super::deferred::in_force_before;
+use super::deferred::{in_force_before, of_this_boot};
+use super::definition::Definition;
 use super::plans::{Pending, Plans};
 
-/// The plans to start with. `config` was read from `path`, and `open` are the resources that are armed or being fenced.
-pub(super) fn plans_at_start(config: Config, path: &Path, open: &BTreeSet<Name>) -> Plans {
+/// The plans to start with. `config` was read from `path`. `open` are the resources that are armed or being fenced, since the boots
+/// `armed_in`.
+pub(super) fn plans_at_start(
+    config: Config,
+    path: &Path,
+    open: &BTreeSet<Name>,
+    armed_in: &BTreeSet<String>,
+) -> Plans {
     let mut plans = Plans::new(config);
-    if open.is_empty() {
-        return plans;
-    }
-    match in_force_before(&plans.config, path) {
-        Ok(None) => {}
-        Ok(Some((before, deferred))) => {
-            keep_limits(&mut plans, &before);
-            plans.earlier = deferred.earlier;
-            keep_plans(&mut plans, before, open);
-        }
-        Err(why) => {
-            error!("cannot tell which fence plans were in force; using {} as it is: {why}", path.display());
-        }
+    if !open.is_empty()
+        && let Err(why) = carry_on(&mut plans, path, open, armed_in)
+    {
+        error!("cannot tell which fence plans were in force; using {} as it is: {why}", path.display());
     }
     plans
+}
+
+fn carry_on(
+    plans: &mut Plans,
+    path: &Path,
+    open: &BTreeSet<Name>,
+    armed_in: &BTreeSet<String>,
+) -> Result<(), String> {
+    // The copy in the runtime directory is also kept while the disk fails, and by earlier releases.
+    let (text, deferred, is_same_boot) = match of_this_boot(&plans.config.runtime_dir) {
+        Ok(Some((text, deferred))) => (text, deferred, true),
+        lost => match Definition::read(&plans.config.state_dir)?.filter(|it| it.covers(armed_in)) {
+            Some(stored) => (stored.text, stored.deferred, lost.is_err()),
+            None => return lost.map(drop),
+        },
+    };
+    if let Some(before) = in_force_before(&plans.config, path, &text, &deferred)? {
+        // No deadline outlives a boot.
+        if is_same_boot {
+            keep_limits(plans, &before);
+        }
+        plans.earlier = deferred.earlier;
+        keep_plans(plans, before, open);
+    }
+    Ok(())
 }
 
 fn keep_limits(plans: &mut Plans, before: &Config) {

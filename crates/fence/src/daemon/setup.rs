@@ -37,6 +37,7 @@ use super::open_files::raise_open_files;
 use super::queries::Queries;
 use super::resets::Resets;
 use super::restart::plans_at_start;
+use super::review::Review;
 use super::roll::SeatRoll;
 use super::room::Room;
 use super::runs::{Runs, for_sweeper};
@@ -58,7 +59,7 @@ pub(super) fn set_up(
 ) -> Result<(Locks, Core, Writers, mpsc::Receiver<Completion>), DaemonError> {
     crate::guard::relieve_stand_in(&config.runtime_dir);
     let runtime = take(&config.runtime_dir, PUBLIC_DIRECTORY)?;
-    if let Err(error) = crate::accepted::note_runtime_dir(path, &config.runtime_dir) {
+    if let Err(error) = crate::accepted::note_directories(path, &config) {
         info!(
             "a later change of runtime-dir will not be detected, so make it only while nothing is armed: {error}"
         );
@@ -83,7 +84,10 @@ pub(super) fn set_up(
     let store_failed = journal.as_ref().err().cloned();
     let mut restarted = restarted(&loaded.boots, &boot_id);
     restarted.append(&mut role.restarted);
-    let mut plans = plans_at_start(config, path, &open);
+    let armed_in = open.iter().filter_map(|name| Some(loaded.boots.get(name)?.1.to_string())).collect();
+    let mut plans = plans_at_start(config, path, &open, &armed_in);
+    plans.boots = armed_in;
+    plans.boots.insert(boot_id.clone());
     let (records, forgotten) = known_records(loaded.records, &mut plans.config.resources);
     plans.forgotten = forgotten;
     let config = &plans.config;
@@ -106,7 +110,7 @@ pub(super) fn set_up(
     let programs = Programs { containment, leases: leases_file.clone(), kill_within, places, accounts };
     crate::programs::follow_inherited(programs.containment.clone());
     let thread = || DaemonError::machine("start a thread");
-    let store = Store::start(journal).map_err(thread())?;
+    let store = Store::start(journal, config.state_dir.clone()).map_err(thread())?;
     let publisher = Publisher::start(leases_file.clone(), boot_id.clone()).map_err(thread())?;
     let restarter = Restarter::start(restart_machine).map_err(thread())?;
     let (done, ends) = mpsc::channel(COMPLETIONS_MAX);
@@ -139,6 +143,7 @@ pub(super) fn set_up(
         hand_over: HandOver::default(),
         resets: Resets::load(&config.state_dir, &boot_id, &mut findings),
         room: Room::default(),
+        review: Review::new(path),
         findings,
         testing: Arc::new(Semaphore::new(1)),
         machine: Machine { boot_id, restarted, restarter, role },

@@ -1,11 +1,11 @@
-//! Finds resources that run although nothing is armed: enabled at boot, or started by hand
+//! Finds resources that run although nothing is armed: enabled at boot, started by hand, or missed by their fence plan
 //! (docs/fencing.md, "Resources that run without a ticket").
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sitegate_backend::config::Config;
+use sitegate_backend::config::Resource;
 use sitegate_backend::program::Role;
 use sitegate_backend::{BackendError, Presence, leases};
 use sitegate_deadman::RunId;
@@ -37,15 +37,15 @@ impl StatusChecks {
         Self { room: Arc::new(Semaphore::new(AT_ONCE)), under_way: BTreeMap::new() }
     }
 
-    /// Runs the `status` hook of each resource that is neither armed nor being checked.
-    pub(super) fn begin(
+    /// Runs the `status` hook of each of `resources` that is neither armed nor being checked.
+    pub(super) fn begin<'a>(
         &mut self,
-        config: &Config,
+        resources: impl Iterator<Item = (&'a Name, &'a Resource)>,
         pump: &Pump,
         launcher: &Launcher,
         done: &mpsc::Sender<Completion>,
     ) {
-        for (name, resource) in config.resources.iter().filter(|(_, resource)| resource.status.is_some()) {
+        for (name, resource) in resources.filter(|(_, resource)| resource.status.is_some()) {
             if self.under_way.contains_key(name) || !is_unarmed(pump, name) {
                 continue;
             }
@@ -86,7 +86,7 @@ impl StatusChecks {
         self.under_way.remove(resource);
         match found {
             Ok(Presence::Running) if pump.stray(leases::now(), resource) => {
-                let hint = "is it enabled at boot, or was it started by hand?";
+                let hint = "was it started by hand or at boot, or does its fence plan not stop it?";
                 error!(ticket = %resource, "RUNS HERE WITHOUT ITS TICKET; fencing the service: {hint}");
                 findings.begin(Kind::RunsWithoutTicket, Some(resource), None, hint);
             }

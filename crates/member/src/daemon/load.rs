@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use sitegate_config::{Committed, Configuration, Role, Strictness};
+use sitegate_config::{Committed, Configuration, Role};
 
 use super::exit::Exit;
 use super::failure::Failure;
@@ -16,13 +16,23 @@ pub(super) struct Setup {
     pub(super) arguments: Arc<Arguments>,
 }
 
-/// Loads the configuration, checks it, and whether this is the program for it. A running daemon knows what is `committed`.
+/// Like [`load`], and fails on any error of the host's other files. Returns warnings too.
+pub(super) fn load_checked(
+    program: &Program,
+    arguments: &Arguments,
+    committed: Option<Committed>,
+) -> Result<(Configuration, Vec<String>), Failure> {
+    let configuration = load(program, arguments, committed)?;
+    let warnings = (program.check)(&arguments.directory, &configuration)?;
+    Ok((configuration, warnings))
+}
+
+/// Loads the configuration, and checks that this is the program for it. A running daemon knows what is `committed`.
 pub(super) fn load(
     program: &Program,
     arguments: &Arguments,
-    strictness: Strictness,
     committed: Option<Committed>,
-) -> Result<(Configuration, Vec<String>), Failure> {
+) -> Result<Configuration, Failure> {
     let configuration = match committed {
         Some(committed) => Configuration::load_with(&arguments.directory, committed)?,
         None => Configuration::load(&arguments.directory)?,
@@ -40,8 +50,7 @@ pub(super) fn load(
         );
         return Err(Failure { exit: Exit::Configuration, text });
     }
-    let warnings = (program.check)(&arguments.directory, &configuration, strictness)?;
-    Ok((configuration, warnings))
+    Ok(configuration)
 }
 
 const fn article(role: Role) -> &'static str {

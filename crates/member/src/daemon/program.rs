@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use axum::Router;
-use sitegate_config::{Configuration, HostCheck, Role, Strictness};
+use sitegate_config::{Configuration, HostCheck, Role};
 use sitegate_host::diagnostic::ConfigError;
 
 use crate::site::SitePort;
@@ -29,6 +29,6 @@ pub struct Program {
 ///
 /// # Errors
 /// None.
-pub fn nothing_to_check(_: &Path, _: &Configuration, _: Strictness) -> Result<Vec<String>, ConfigError> {
+pub fn nothing_to_check(_: &Path, _: &Configuration) -> Result<Vec<String>, ConfigError> {
     Ok(Vec::new())
 }

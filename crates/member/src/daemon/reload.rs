@@ -4,16 +4,14 @@ use std::sync::Arc;
 
 use sitegate_api::Reloaded;
 use sitegate_config::keys::{FORMATION, NOTIFY, TLS};
-use sitegate_config::{
-    Configuration, Formation, FormationDigest, Strictness, compare_formations, compare_hooks,
-};
+use sitegate_config::{Configuration, Formation, FormationDigest, compare_formations, compare_hooks};
 use sitegate_host::keys::LOG;
 use sitegate_host::log::LogFilter;
 use sitegate_host::reload::{Change, Changes, list};
 use tokio::sync::mpsc;
 use tracing::{error, info, warn};
 
-use super::load::{Setup, load};
+use super::load::{Setup, load_checked};
 use crate::api::{AttributeSocket, Reload};
 use crate::daemon::service::Service;
 use crate::event_loop::{self, Gone, Handle, Request};
@@ -76,7 +74,7 @@ impl Reloader {
         let (setup, old) = (self.setup.clone(), self.shared.configuration.get());
         let committed = Some(old.committed().clone());
         let read = tokio::task::spawn_blocking(move || {
-            let loaded = load(&setup.program, &setup.arguments, Strictness::Strict, committed);
+            let loaded = load_checked(&setup.program, &setup.arguments, committed);
             let (configuration, mut warnings) = loaded.map_err(|failure| failure.text)?;
             let local = &configuration.local;
             warnings.extend(notify::warnings(&local.notify));

@@ -60,17 +60,15 @@ pub(super) fn run(
     program: &Program,
     arguments: &Arguments,
     configuration: Configuration,
-    warnings: &[String],
 ) -> Result<Exit, Failure> {
     let failed = |error: &dyn std::error::Error, hint: &str| Failure::new(Exit::Failed, error, hint);
     let logging =
         log::start(&configuration.local.log).map_err(|e| failed(&e, "choose another [log] format"))?;
-    let exit =
-        begin(program, arguments, configuration, warnings, logging.filter()).unwrap_or_else(|failure| {
-            // Not to standard error itself: a process that logs before it ends must end even if the log blocks.
-            logging.say(&failure.text);
-            failure.exit
-        });
+    let exit = begin(program, arguments, configuration, logging.filter()).unwrap_or_else(|failure| {
+        // Not to standard error itself: a process that logs before it ends must end even if the log blocks.
+        logging.say(&failure.text);
+        failure.exit
+    });
     logging.flush();
     Ok(exit)
 }
@@ -79,14 +77,13 @@ fn begin(
     program: &Program,
     arguments: &Arguments,
     configuration: Configuration,
-    warnings: &[String],
     filter: LogFilter,
 ) -> Result<Exit, Failure> {
     let failed = |error: &dyn std::error::Error, hint: &str| Failure::new(Exit::Failed, error, hint);
     let (configuration, found) = find(configuration, &arguments.directory)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|e| failed(&e, ""))?;
-    configuration.warnings().iter().chain(warnings).for_each(|warning| warn!("{warning}"));
+    configuration.warnings().iter().for_each(|warning| warn!("{warning}"));
     if configuration.is_retired() {
         warn!("{RETIRED}");
     }

@@ -258,6 +258,8 @@ const OF_MEMBERS: &[(&str, Fault)] = &[
     ("dns-update-fails", |it| it.nodes[PARIS].find(ProblemId::DnsUpdateFails, Some(db()))),
     ("runs-without-ticket", |it| it.nodes[LYON].find(ProblemId::RunsWithoutTicket, Some(db()))),
     ("fence-test-failed", |it| it.nodes[LYON].find(ProblemId::FenceTestFailed, Some(db()))),
+    ("config-error", |it| it.nodes[LYON].find(ProblemId::ConfigError, None)),
+    ("plan-broken", |it| it.nodes[PARIS].find(ProblemId::PlanBroken, Some(db()))),
     ("deputy-silent", |it| it.nodes[LYON].find(ProblemId::DeputySilent, None)),
     ("no-failover-target cannot-acquire", |it| it.nodes[LYON].find(ProblemId::CannotAcquire, None)),
     ("no-failover-target watchdog-fails", |it| it.nodes[LYON].find(ProblemId::WatchdogFails, None)),

@@ -1,6 +1,6 @@
 //! Whether this host could run with a text that somebody wants to commit.
 
-use sitegate_config::{Configuration, FORMATION_FILE, Formation, Local, MEMBER_FILE, Strictness};
+use sitegate_config::{Configuration, FORMATION_FILE, Formation, Local, MEMBER_FILE};
 use sitegate_host::diagnostic::{ConfigError, Source};
 use tokio::task::{JoinError, spawn_blocking};
 
@@ -60,5 +60,5 @@ pub async fn check(shared: &Shared, text: String) -> Result<Vec<String>, Candida
 
 fn check_files(files: &HostFiles, formation: Formation) -> Result<Vec<String>, ConfigError> {
     let local = Local::parse(&Source::read(&files.directory.join(MEMBER_FILE))?, Some(&formation))?;
-    (files.check)(&files.directory, &Configuration::new(formation, local), Strictness::Strict)
+    (files.check)(&files.directory, &Configuration::new(formation, local))
 }

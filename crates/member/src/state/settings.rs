@@ -108,6 +108,8 @@ pub struct Fencing {
     pub unconfirmed: bool,
     /// Whether they concern only this host.
     pub is_local: bool,
+    /// Whether an error of the configuration voids their receipts.
+    pub is_void: bool,
 }
 
 impl Fencing {
@@ -257,17 +259,19 @@ fn local_tickets(
     let of = |name: &TicketName, terms: &Terms| {
         let written = configuration.local.tickets.get(name);
         let check = written.and_then(|ticket| ticket.before_acquire.as_ref()).map(|hook| span(hook.within));
-        // One that could not be fenced in time has a check that fails.
+        // One that could not be fenced in time, or with proof, has a check that fails.
         let fencing = runnable.and_then(|runnable| runnable.get(name));
         let budget = fencing.and_then(|fencing| fencing.budget(terms, &configuration.formation));
         let need = budget.filter(|budget| !budget.holds()).map(|budget| span(budget.acquire_after_min));
+        let is_void = fencing.is_some_and(|fencing| fencing.is_void);
         LocalTicket {
-            check: check.or(need.map(|_| Span::ZERO)),
+            check: check.or((need.is_some() || is_void).then_some(Span::ZERO)),
             check_repeats: written.is_some_and(sitegate_config::LocalTicket::repeats_before_acquire),
             plans: Plans {
                 need: need.unwrap_or_default(),
                 unconfirmed: fencing.is_none_or(|fencing| fencing.unconfirmed),
                 is_local: fencing.is_some_and(|fencing| fencing.is_local),
+                is_void,
             },
             check_hold: span(written.map_or(CHECK_HOLD_DEFAULT, |ticket| ticket.check_hold)),
         }
@@ -303,7 +307,7 @@ mod tests {
             &configuration,
             Some(&BTreeMap::from([(
                 db.clone(),
-                Fencing { within: Duration::ZERO, unconfirmed: false, is_local: true },
+                Fencing { within: Duration::ZERO, unconfirmed: false, is_local: true, is_void: false },
             )])),
         );
         assert_eq!(some.local.keys().collect::<Vec<_>>(), [&db]);
@@ -316,7 +320,7 @@ mod tests {
         let db = TicketName::new("db").unwrap();
         let late = BTreeMap::from([(
             db.clone(),
-            Fencing { within: Duration::from_secs(3600), unconfirmed: false, is_local: true },
+            Fencing { within: Duration::from_secs(3600), unconfirmed: false, is_local: true, is_void: false },
         )]);
         let settings = settings(&configuration("paris", ""), Some(&late));
         assert_eq!(settings.local[&db].check, Some(Span::ZERO));

@@ -126,7 +126,12 @@ impl World {
         let edits = &self.nodes[i].edits;
         let need = if edits.long_plan { self.fenced_within(true) + 100 } else { 0 };
         let unconfirmed = edits.deputy.as_ref().is_some_and(|deputy| deputy.long_plan != edits.long_plan);
-        let plans = Plans { need: Span::from_nanos(need), unconfirmed, is_local: !self.plan.faults.disks };
+        let plans = Plans {
+            need: Span::from_nanos(need),
+            unconfirmed,
+            is_local: !self.plan.faults.disks,
+            is_void: edits.is_void,
+        };
         let local = &mut self.nodes[i].settings.local;
         if local.values().all(|ticket| ticket.plans == plans) {
             return;

@@ -273,3 +273,21 @@ impl Stage {
         s
     }
 }
+
+#[test]
+fn a_site_whose_plan_is_void_keeps_its_ticket_and_gives_no_proof() {
+    let mut s = Stage::held();
+    let token = s.token(PARIS);
+    let declare = |s: &mut Stage, is_void| {
+        s.world.nodes[PARIS].edits.is_void = is_void;
+        s.world.tell_site_pump(PARIS, crate::fence_request::Message::Replanned);
+        s.run(3 * SECOND);
+    };
+    declare(&mut s, true);
+    assert!(s.runs_at(PARIS) && s.token(PARIS) == token);
+    s.isolate(PARIS, 30 * SECOND);
+    s.run(60 * SECOND);
+    assert_eq!(s.ownership(LYON).held().map(|tenancy| tenancy.token), token);
+    declare(&mut s, false);
+    s.wait_for(15 * SECOND, "db runs again", |s| s.runs_at(PARIS) || s.runs_at(LYON));
+}

@@ -1,9 +1,9 @@
 //! A rehearsed failover is a real one, and never leaves the service down.
 
-use sitegate_protocol::{Body, Event, Note};
+use sitegate_protocol::{Body, Event, FenceEvent, Note};
 
-use crate::clock::SECOND;
-use crate::script::{LYON, PARIS, Stage, TIEBREAK, db};
+use crate::clock::{MS, SECOND};
+use crate::script::{LYON, PARIS, Stage, TIEBREAK, db, plan};
 
 impl Stage {
     /// Paris has just stopped renewing db.
@@ -56,4 +56,30 @@ fn the_holder_takes_back_what_no_successor_acquires() {
         s.wait_for(if dies { 5 } else { 30 } * SECOND, "paris takes it back", |s| s.runs_at(PARIS));
         assert_eq!(s.ownership(PARIS).takeovers().count, 0);
     }
+}
+
+#[test]
+fn a_drill_whose_plan_fails_is_cancelled_before_another_site_takes_over() {
+    let mut plan = plan(vec![db()], 5 * MS, MS);
+    plan.fence.levels = vec![30 * SECOND];
+    let mut s = Stage::held_with(plan);
+    let token = s.ownership(PARIS).token();
+    s.drill(true);
+    s.wait_for(30 * SECOND, "paris fences", |s| s.state(PARIS) == "fencing");
+    s.world.deliver(PARIS, Event::Fence(FenceEvent::Failing(db(), token)));
+    s.run(25 * SECOND);
+    assert_eq!((s.ownership(LYON).token(), s.state(PARIS)), (token, "fencing"));
+    s.wait_for(15 * SECOND, "paris takes it back", |s| s.token(PARIS) > Some(token) && s.runs_at(PARIS));
+}
+
+#[test]
+fn a_service_that_runs_after_its_receipt_is_neither_released_nor_taken_over() {
+    let mut s = Stage::in_drill();
+    let token = s.ownership(PARIS).token();
+    s.wait_for(30 * SECOND, "paris has its receipt", |s| s.state(PARIS) == "stopped");
+    s.world.deliver(PARIS, Event::Fence(FenceEvent::Stray(db(), true)));
+    s.run(60 * SECOND);
+    assert!(s.ownership(LYON).held().is_some_and(|tenancy| tenancy.token == token));
+    s.world.deliver(PARIS, Event::Fence(FenceEvent::Stray(db(), false)));
+    s.wait_for(5 * SECOND, "paris takes it back", |s| s.runs_at(PARIS));
 }

@@ -75,7 +75,7 @@ impl Reloader {
         timeout(LINE_WITHIN, BufReader::new((&mut stream).take(REQUEST_BYTES_MAX)).read_line(&mut line))
             .await??;
         let outcome = match serde_json::from_str(&line)? {
-            Request::Reload {} => self.reload().await,
+            Request::Reload {} | Request::ReplacePlans { .. } => self.reload().await,
             Request::Allow { .. } => self.allow().await.unwrap_or_else(|why| Outcome::Unanswered { why }),
         };
         timeout(LINE_WITHIN, stream.write_all((serde_json::to_string(&outcome)? + "\n").as_bytes())).await?

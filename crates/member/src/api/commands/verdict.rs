@@ -139,14 +139,29 @@ fn declined(api: &Api, ticket: &TicketName, why: Refusal, error: Option<&str>) -
 
 fn cannot_finish(api: &Api, ticket: &TicketName) -> Progress {
     let facts = api.shared.site();
-    let why = facts.findings.iter().find(|finding| finding.id == ProblemId::RollIncomplete);
+    let dependencies = &api.shared.settings.get().dependencies;
+    let concerns = |name: &TicketName| name == ticket || dependencies.leaders(name).any(|it| it == ticket);
+    let own = facts.findings.iter().find(|finding| {
+        matches!(finding.id, ProblemId::PlanBroken | ProblemId::ConfigError)
+            && finding.ticket.as_ref().is_some_and(concerns)
+    });
+    let why = own.or_else(|| facts.findings.iter().find(|finding| finding.id == ProblemId::RollIncomplete));
+    let hint = match own.map(|finding| &finding.id) {
+        Some(ProblemId::PlanBroken) => {
+            "put the old programs back, or run `sitegate reload --replace-plan TICKET` at that site"
+        }
+        Some(_) => "correct what `sitegate check` reports at that site, and run `sitegate reload` there",
+        None => {
+            "bring the node back, or make sure that it is off and run `sitegate fence attest-nodes` at that site"
+        }
+    };
     Progress::Refused {
         code: RefusalCode::Unwilling,
         text: format!(
             "a move would stop {ticket} and start it nowhere: {}",
             why.map_or("its holder can give no receipt", |finding| &finding.text)
         ),
-        hint: "bring the node back, or make sure that it is off and run `sitegate fence attest-nodes` at that site".into(),
+        hint: hint.into(),
     }
     .of_ticket(ticket)
 }

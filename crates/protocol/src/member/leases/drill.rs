@@ -72,6 +72,14 @@ pub(crate) fn step(
     soonest.boot(now.boot.plus(timing.heartbeat.divided(2)));
 }
 
+/// Cancels the drill, if there is one, because the service has not stopped.
+pub(crate) fn fail(cx: &mut Context, now: Now, ticket: &TicketName, local: &mut Local) {
+    if let Some((token, _)) = local.drill.filter(|_| !planted!(FailedDrillGoesOn)) {
+        local.failed_drill = Some(token);
+        set(cx, now, ticket, local, token, false);
+    }
+}
+
 /// A tenure that still runs is proposed again; one that has ended is taken back.
 fn cancel(cx: &mut Context, ticket: &TicketName, local: &mut Local) {
     let Some((token, _)) = local.drill.take() else { return };

@@ -105,13 +105,16 @@ impl Site<'_> {
                 }
                 State::Leaving(tenure, why, stage)
             }
-            State::Fencing { .. } => state,
+            State::Fencing { token, .. } => {
+                self.keep_from_others(now, ticket, token, local, soonest);
+                state
+            }
             State::Stopped { .. } if local.drill.is_some() => state,
             State::Stopped { .. } if self.takes_back(now, ticket, local) => {
                 self.end_own_round(ticket);
                 self.step_idle(now, ticket, local, soonest)
             }
-            State::Stopped { token, lost } => self.step_stopped(now, ticket, token, lost, soonest),
+            State::Stopped { token, lost } => self.step_stopped(now, ticket, token, lost, local, soonest),
         }
     }
 
@@ -143,6 +146,7 @@ impl Site<'_> {
         ticket: &TicketName,
         token: Token,
         lost: bool,
+        local: &Local,
         soonest: &mut Soonest,
     ) -> State {
         let me = self.cx.me();
@@ -155,10 +159,36 @@ impl Site<'_> {
             return State::Idle;
         }
         // After the release another site starts the ticket at once.
-        if self.related.followers_stopped || planted!(ReleasedBeforeFollowers) {
+        if !self.trusts_receipt(ticket, local) {
+            self.keep_from_others(now, ticket, token, local, soonest);
+        } else if self.related.followers_stopped || planted!(ReleasedBeforeFollowers) {
             self.begin_or_wait(now, ticket, 0, Aim::Release(token), soonest);
         }
         State::Stopped { token, lost }
+    }
+
+    /// Whether the receipt shows that nothing runs: the plan is sound, and `status` has not found the service since.
+    fn trusts_receipt(&self, ticket: &TicketName, local: &Local) -> bool {
+        (!self.cx.settings.plans(ticket).is_void || planted!(VoidReceiptReleased))
+            && (!local.is_stray || planted!(StrayReleased))
+    }
+
+    /// After a failed drill, proposes the lost tenure as `confirmed`, so that no site takes over by the clock.
+    fn keep_from_others(
+        &mut self,
+        now: Now,
+        ticket: &TicketName,
+        token: Token,
+        local: &Local,
+        soonest: &mut Soonest,
+    ) {
+        if local.failed_drill != Some(token) || self.own_tenure(ticket) != Some(token) {
+            return;
+        }
+        let is_timed = self.cx.ownership(ticket).held().is_some_and(|it| it.takeover == Takeover::Timed);
+        if is_timed || !self.cx.is_chosen(&Key::Ownership(ticket.clone())) {
+            self.begin_or_wait(now, ticket, 0, Aim::Renew, soonest);
+        }
     }
 
     fn leave(&mut self, ticket: &TicketName, mut tenure: Box<Tenure>, why: GiveUp) -> State {
@@ -250,7 +280,7 @@ impl Site<'_> {
             self.unreleased_tenure(ticket, local).filter(|_| !self.takes_back(now, ticket, local))
         {
             self.withdraw(ticket);
-            return self.step_stopped(now, ticket, token, true, soonest);
+            return self.step_stopped(now, ticket, token, true, local, soonest);
         }
         rest::step(self.cx, now, ticket, local, self.fence_up, soonest);
         self.answer_askers(now, ticket, local, soonest);
@@ -299,6 +329,7 @@ impl Site<'_> {
             || self.cx.intent(ticket).is_some_and(|intent| intent.vacate >= self.own_tenure(ticket));
         local.lapsed
             && is_fit
+            && self.trusts_receipt(ticket, local)
             && self.related.followers_stopped
             && !is_vacated()
             && self.would_hold(now, ticket, local).is_some()
@@ -773,6 +804,10 @@ impl Site<'_> {
     fn continuation(&self, ticket: &TicketName, local: &Local, found: &Ownership) -> Option<Ownership> {
         let (token, forgiven) = match &local.state {
             State::Resuming { token, .. } => (*token, false),
+            _ if local.failed_drill == Some(found.token()) && local.state.tenure().is_none() => {
+                let tenancy = found.held().filter(|tenancy| tenancy.site == self.cx.me())?;
+                return Some(Ownership::Held(Tenancy { takeover: Takeover::Confirmed, ..tenancy.clone() }));
+            }
             state => {
                 let tenure = state.tenure()?;
                 (tenure.terms.token, tenure.forgiven_at() <= self.heartbeats.last_beat().boot)
@@ -824,6 +859,9 @@ impl Site<'_> {
             return Some(found.clone()); // others have moved on: committed again, so that this site learns of it
         };
         let State::Stopped { lost, .. } = local.state else { return None };
+        if !self.trusts_receipt(ticket, local) {
+            return None;
+        }
         let takeovers = tenancy.takeovers;
         let version = intent.version.max(self.cx.intent(ticket).map_or(0, |i| i.version));
         Some(Ownership::Free {
@@ -1645,7 +1683,8 @@ impl Site<'_> {
             }
             // A leader is freed by its release alone, which waits for its followers.
             let leads = !self.cx.settings.dependencies.followers(ticket).is_empty();
-            let receipt = local.receipt >= Some(tenancy.token) && !leads;
+            let receipt =
+                local.receipt >= Some(tenancy.token) && !leads && self.trusts_receipt(ticket, local);
             return if receipt { free(FreeReason::Receipt) } else { found };
         }
         if intent.attests(tenancy.token) {

@@ -40,6 +40,10 @@ pub(crate) struct Local {
     pub(crate) lapsed: bool,
     /// The tenure whose loss is rehearsed, and when this site takes the ticket back at the latest.
     pub(crate) drill: Option<(Token, Boot)>,
+    /// The tenure whose drill has shown that its plan does not stop the service.
+    pub(crate) failed_drill: Option<Token>,
+    /// Whether the service was found running after the receipt, and is being fenced again.
+    pub(crate) is_stray: bool,
     /// What the fence daemon said of the resource, until it is acted on.
     pub(crate) report: Option<Box<FenceReport>>,
     /// Whether the check before acquiring passed lately.

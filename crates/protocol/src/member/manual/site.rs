@@ -289,8 +289,10 @@ impl ManualSite<'_> {
 
     /// Says that this site does not hold it any more.
     fn disclaim(&mut self, now: Now, ticket: &TicketName) {
-        let is_own = !lost_hosts::is_predecessors_claim(self.cx, ticket);
-        if let Some(claim) = self.cx.claim(ticket, self.cx.me()).copied().filter(|claim| claim.held && is_own)
+        let has_proof =
+            !lost_hosts::is_predecessors_claim(self.cx, ticket) && !self.cx.settings.plans(ticket).is_void;
+        if let Some(claim) =
+            self.cx.claim(ticket, self.cx.me()).copied().filter(|claim| claim.held && has_proof)
         {
             let ballot = claims::next_ballot(self.cx, ticket, claim.token);
             claims::publish(self.cx, ticket, ballot, Claim { held: false, ..claim });

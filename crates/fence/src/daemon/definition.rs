@@ -1,0 +1,72 @@
+//! The hooks and plans in force, stored beside the journal. After a power cut, what was started must be fenced by the plan that it was
+//! started under, whatever `fenced.toml` says by then.
+//!
+//! Format 1 is a header line and a JSON object. Earlier releases ignore the file.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+use sitegate_host::causes::with_causes;
+use sitegate_host::modes::PRIVATE_FILE;
+use sitegate_host::{durable, format};
+
+use super::deferred::Deferred;
+
+/// Private, because commands may hold passwords.
+const FILE_NAME: &str = "in-force";
+const PREFIX: &str = "sitegate-in-force-";
+const FORMAT: u32 = 1;
+
+/// The configuration in force.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Definition {
+    /// The last accepted file.
+    pub(crate) text: String,
+    pub(super) deferred: Deferred,
+    /// The boots whose armings it covers. After a rollback, an earlier release arms without updating this file.
+    pub(super) boots: BTreeSet<String>,
+}
+
+impl Definition {
+    /// What a daemon has stored in `state_dir`, if one has.
+    pub(crate) fn read(state_dir: &Path) -> Result<Option<Self>, String> {
+        let path = state_dir.join(FILE_NAME);
+        let Some(bytes) = durable::read(&path).map_err(|error| with_causes(&error))? else { return Ok(None) };
+        let wrong = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
+        format::check(&bytes, PREFIX, FORMAT).map_err(|error| wrong(&error))?;
+        let body = bytes.splitn(2, |byte| *byte == b'\n').nth(1).unwrap_or_default();
+        serde_json::from_slice(body).map_err(|error| wrong(&error))
+    }
+
+    /// Stores it, so that it survives a power cut.
+    pub(crate) fn write(&self, state_dir: &Path) -> Result<(), String> {
+        let body = serde_json::to_string(self).map_err(|error| error.to_string())?;
+        let text = format!("{PREFIX}{FORMAT}\n{body}\n");
+        durable::write_with_mode(&state_dir.join(FILE_NAME), text.as_bytes(), PRIVATE_FILE)
+            .map_err(|error| with_causes(&error))
+    }
+
+    /// Whether it was in force for what was armed in the boots `armed_in`.
+    pub(super) fn covers(&self, armed_in: &BTreeSet<String>) -> bool {
+        armed_in.is_empty() || !self.boots.is_disjoint(armed_in)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn format_1_opens_and_a_later_one_is_named() {
+        let dir = tempfile::tempdir().unwrap();
+        assert!(Definition::read(dir.path()).unwrap().is_none());
+        let body = r#"{"text":"new","deferred":{"limits":null,"earlier":[["old",["db"]]],"absent":[]},"boots":["a"]}"#;
+        std::fs::write(dir.path().join(FILE_NAME), format!("sitegate-in-force-1\n{body}\n")).unwrap();
+        let stored = Definition::read(dir.path()).unwrap().unwrap();
+        assert_eq!((stored.text.as_str(), stored.deferred.earlier[0].0.as_str()), ("new", "old"));
+        assert!(stored.covers(&["a".to_owned()].into()) && !stored.covers(&["b".to_owned()].into()));
+        std::fs::write(dir.path().join(FILE_NAME), "sitegate-in-force-2\n").unwrap();
+        assert!(Definition::read(dir.path()).unwrap_err().contains("a later version"));
+    }
+}
