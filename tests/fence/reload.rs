@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
+use sitegate_fence_client::findings::Kind;
 use sitegate_fence_client::status::{ResourceState, Status};
 use sitegate_fence_client::wire::{Incarnation, Notice, Refusal, Token};
 use sitegate_fence_client::{Client, ClientError, Event, Events};
@@ -282,7 +283,9 @@ async fn a_plan_that_is_put_back_fences_what_was_left_without_one() {
     drop(site.running(Token(10)).await);
     assert!(site.terminate().success());
     let mine = site.text("fenced.toml");
-    fs::remove_file(site.path("run/accepted.toml")).unwrap();
+    for record in ["run/accepted.toml", "state/in-force"] {
+        fs::remove_file(site.path(record)).unwrap();
+    }
     site.configure("[resource.other]\nfence = []\nunfenced = true\n");
     let (client, mut events) = site.up().await;
     fs::write(site.path("fenced.toml"), &mine).unwrap();
@@ -293,6 +296,70 @@ async fn a_plan_that_is_put_back_fences_what_was_left_without_one() {
     extend(&client, Token(10), 50).await;
     assert_eq!(receipt(&mut events).await.token, Token(10));
     assert!(!is_alive(site.pid("pid").unwrap()));
+}
+
+/// A resource whose programs lie in the folder `version`. Its level notes that it has run.
+fn configure_version(site: &Site, version: &str) {
+    fs::create_dir(site.path(version)).unwrap();
+    let start = site.script(&format!("{version}/start"), "exit 0");
+    let level = site.script(&format!("{version}/level"), &format!("echo {version} >> $D/fenced"));
+    site.configure(&format!(
+        "[resource.db]\nlast-level-may-fail = true\nstart = {{ command = [\"{start}\"], within = \"60s\" }}\n\
+         fence = [{{ driver = \"command\", command = [\"{level}\"], within = \"60s\" }}]\n"
+    ));
+}
+
+#[tokio::test]
+async fn after_a_power_cut_the_old_plan_fences_what_the_old_step_has_started() {
+    for edit in ["reloaded", "not reloaded", "invalid"] {
+        let mut site = Site::new();
+        configure_version(&site, "old");
+        drop(site.running(Token(1)).await);
+        configure_version(&site, "new");
+        match edit {
+            "reloaded" => drop(site.reload().await),
+            "invalid" => fs::write(site.path("fenced.toml"), "[").unwrap(),
+            _ => {}
+        }
+        site.crash();
+        fs::remove_dir_all(site.path("run")).unwrap();
+        let (client, _events) = site.up().await;
+        client.fence(db(), Token(1), revoked()).await.unwrap();
+        assert_eq!(site.text("fenced"), "old\n", "{edit}");
+    }
+}
+
+#[tokio::test]
+async fn an_old_plan_that_cannot_run_is_reported_and_can_be_replaced() {
+    let mut site = Site::new();
+    configure_version(&site, "old");
+    let (client, _events) = site.running(Token(1)).await;
+    let mut findings = crate::findings::Findings::of(&site).await;
+    configure_version(&site, "new");
+    fs::remove_dir_all(site.path("old")).unwrap();
+    assert!(!report(&site, &Request::Reload {}).await.pending.is_empty());
+    assert!(findings.are(&[Kind::PlanBroken]).await.contains("old/level"));
+    let replace = |ticket: &str| Request::ReplacePlans { tickets: vec![ticket.to_owned()] };
+    assert!(
+        format!("{:?}", ask(&site.socket(), &replace("web")).await).contains("no fence plan is in force")
+    );
+    assert_eq!(report(&site, &replace("db")).await.pending, []);
+    findings.are(&[]).await;
+    client.fence(db(), Token(1), revoked()).await.unwrap();
+    assert_eq!(site.text("fenced"), "new\n");
+}
+
+#[tokio::test]
+async fn a_start_with_a_missing_program_is_a_finding_until_a_reload_passes() {
+    let mut site = Site::new();
+    configure_version(&site, "old");
+    fs::remove_dir_all(site.path("old")).unwrap();
+    let _connected = site.up().await;
+    let mut findings = crate::findings::Findings::of(&site).await;
+    assert!(findings.are(&[Kind::ConfigError]).await.contains("old/start"));
+    configure_version(&site, "new");
+    site.reload().await;
+    findings.are(&[]).await;
 }
 
 #[tokio::test]

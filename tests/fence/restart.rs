@@ -197,7 +197,9 @@ async fn a_resource_taken_out_of_the_configuration_is_not_forgotten() {
     assert!(site.terminate().success());
     let mine = site.text("fenced.toml");
     // Without the record of what was in force, nobody knows its plan.
-    fs::remove_file(site.path("run/accepted.toml")).unwrap();
+    for record in ["run/accepted.toml", "state/in-force"] {
+        fs::remove_file(site.path(record)).unwrap();
+    }
     site.configure("[resource.other]\nfence = []\nunfenced = true\n");
     let (client, mut events) = site.up().await;
     extend(&client, Token(10), 50).await;

@@ -42,6 +42,22 @@ async fn a_level_that_reports_success_and_stops_nothing_is_found_out() {
     site.logged("`status` shows that the resource still runs").await;
 }
 
+#[tokio::test]
+async fn status_is_asked_right_after_a_receipt() {
+    let mut site = Site::new();
+    configure(&site);
+    let stops_nothing = "fence = [{ driver = \"command\", command = [\"/bin/true\"], within = \"60s\" }, ";
+    let text = site.text("fenced.toml").replace("fence = [", stops_nothing);
+    std::fs::write(site.path("fenced.toml"), text.replace("status-every = \"1s\"", "status-every = \"1h\""))
+        .unwrap();
+    let (client, mut events) = site.running(Token(1)).await;
+    std::fs::write(site.path("running"), "").unwrap();
+    client.fence(db(), Token(1), revoked()).await.unwrap();
+    receipt(&mut events).await;
+    assert_eq!(receipt(&mut events).await.reason, Reason::stray());
+    assert!(!site.path("running").exists());
+}
+
 mod slow {
     use super::*;
 

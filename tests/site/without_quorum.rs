@@ -10,11 +10,13 @@ fn too_little_time_to_fence_is_an_error_with_numbers() {
     let (status, said) = fixture.run("paris", &["check"]);
     assert!(status.success(), "{said}");
     fixture.write_fenced("paris", "30s");
-    let (status, said) = fixture.run("paris", &[]);
+    let (status, said) = fixture.run("paris", &["check"]);
     assert_eq!(status.code(), Some(2), "{said}");
-    for part in ["ticket db: acquire-after leaves", "hint: raise acquire-after to"] {
-        assert!(said.contains(part), "{part:?} is not in\n{said}");
-    }
+    let parts = ["ticket db: fencing may take", "raise acquire-after to"];
+    assert!(parts.iter().all(|part| said.contains(part)), "{said}");
+    // The formation needs its vote.
+    let _paris = fixture.start("paris");
+    fixture.wait_for_log("paris", &parts);
     // Where it cannot be read it cannot be checked, which is said.
     fs::remove_file(fixture.of("paris", "fenced.toml")).unwrap();
     let (status, said) = fixture.run("paris", &["check"]);

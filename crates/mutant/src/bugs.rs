@@ -80,6 +80,7 @@ mutants! {
         StrayReleased = "stray-released": "a site acts on a receipt although `status` has found the service running since";
         VoidPlanTimed = "void-plan-timed": "other sites take over by the clock from a site whose plan proves nothing";
         VoidReceiptReleased = "void-receipt-released": "a site releases a ticket with the receipt of a plan that proves nothing";
+        UnseenTenureTrusted = "unseen-tenure-trusted": "a roll from a backup vouches for a tenure that it has never seen";
         AttestsLaterToken = "attests-later-token": "an attestation for one token covers a later tenure";
         RevokesLaterToken = "revokes-later-token": "a revoke for one token ends a later tenure";
         StopAwaited = "stop-awaited": "a revoke without a stop waits for the stop hook that runs already";

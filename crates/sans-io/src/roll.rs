@@ -4,7 +4,7 @@
 //!
 //! An [`Answer`] may be sent only when [`Roll::stored`] is durable in its version or a later one.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use sitegate_mutant::planted;
@@ -16,7 +16,7 @@ pub const SILENT_AFTER: Span = Span::from_secs(5);
 /// How many nodes may be in contact. Kubernetes supports as many.
 pub const NODES_MAX: usize = 5000;
 /// The leases of manual tickets never end, and there is no waiting for that.
-const HORIZON_MAX: Span = Span::from_secs(600);
+pub const HORIZON_MAX: Span = Span::from_secs(600);
 
 /// The enrolments, and what the nodes have said last.
 #[derive(Clone, Debug)]
@@ -28,6 +28,8 @@ pub struct Roll {
     opened: Now,
     /// Whether the roll is known to be the newest, or to be lost.
     is_proven: bool,
+    /// While a tenure could show that the roll is an older copy: the tickets whose earlier tenures are over since it was opened.
+    checked: Option<BTreeSet<Name>>,
 }
 
 #[derive(Clone, Debug)]
@@ -54,8 +56,16 @@ impl Roll {
         let missing = StoredRoll { is_lost: !planted!(LostRollTrusted), ..StoredRoll::default() };
         let stored = stored.unwrap_or(missing);
         let is_proven = proof.is_some() || planted!(UnprovenRollTrusted);
-        let mut roll =
-            Self { stored, contacts: BTreeMap::new(), answered: BTreeMap::new(), opened: now, is_proven };
+        let knows_tokens = stored.newest.is_some() || stored.version == 0;
+        let checked = (proof.is_none() && knows_tokens).then(BTreeSet::new);
+        let mut roll = Self {
+            stored,
+            contacts: BTreeMap::new(),
+            answered: BTreeMap::new(),
+            opened: now,
+            is_proven,
+            checked,
+        };
         roll.compare(proof.unwrap_or(0));
         roll
     }
@@ -85,6 +95,21 @@ impl Roll {
         if seen > self.stored.version && !planted!(OlderRollTrusted) {
             (self.stored.is_lost, self.stored.version) = (true, seen.saturating_add(1));
         }
+    }
+
+    /// The seat arms or fences `ticket` under `token`. Returns whether the roll has changed.
+    ///
+    /// `is_inherited`: the tenure began before this process. If the roll has not seen it, then the roll is an older copy. No wait makes
+    /// up for that, because the tenure may be of a manual ticket.
+    pub fn witness(&mut self, ticket: &Name, token: Token, is_inherited: bool) -> bool {
+        if self.stored.newest.as_ref().and_then(|all| all.get(ticket)).copied().unwrap_or_default() >= token {
+            return false;
+        }
+        let is_first = self.checked.as_mut().is_some_and(|checked| checked.insert(ticket.clone()));
+        self.stored.is_lost |= is_first && is_inherited && !planted!(UnseenTenureTrusted);
+        self.stored.newest.get_or_insert_default().insert(ticket.clone(), token);
+        self.stored.version += 1;
+        true
     }
 
     /// Takes a node's report. `tenures` are those that are armed at the seat, and `is_served` tells the tickets that run on nodes.
@@ -225,6 +250,7 @@ impl Roll {
         }
         self.forget_answers(&dead);
         self.is_proven |= is_whole;
+        self.checked.take_if(|_| is_whole);
         if is_whole && self.stored.is_lost {
             self.stored.is_lost = false;
             self.stored.version += 1;

@@ -65,7 +65,8 @@ async fn report(
     match instance.map_or(Verdict::Accept, hear) {
         Verdict::Accept => {}
         Verdict::Wait => {
-            let why = "this node has just reported from another host or boot".to_owned();
+            let why =
+                "this node has reported from another host or boot, which may still run a ticket".to_owned();
             return Err(ApiError::unavailable(why, "the deputy tries again"));
         }
         Verdict::Twin => {
@@ -77,7 +78,7 @@ async fn report(
             return Err(ApiError::unprocessable(why, "give each host its own name"));
         }
     }
-    let configuration = shared.configuration.get();
+    let (configuration, node) = (shared.configuration.get(), report.node.clone());
     let asked = async {
         let _place = places.acquire().await;
         match roll::ask(&configuration.local.fence_socket, &Request::Report(report)).await? {
@@ -90,5 +91,6 @@ async fn report(
         .await
         .map_err(|_| unavailable("sitegate-fenced does not answer".into()))?;
     let answer = answer.map_err(|error| unavailable(error.to_string()))?;
+    twins.lock().unwrap_or_else(PoisonError::into_inner).answered(Instant::now(), &node, &answer);
     Ok(Json(SeatAnswer { drift_ppm: configuration.formation.max_clock_drift.ppm(), answer }))
 }

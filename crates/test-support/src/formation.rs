@@ -43,6 +43,8 @@ pub struct Setup {
     pub hooks: String,
     /// The end of every fenced.toml.
     pub resources: String,
+    /// The name of that file. `sitegated` checks no plan in a file of another name.
+    pub fenced_file: &'static str,
 }
 
 impl Default for Setup {
@@ -52,6 +54,7 @@ impl Default for Setup {
             member: String::new(),
             hooks: String::new(),
             resources: RESOURCES.to_owned(),
+            fenced_file: "fenced.toml",
         }
     }
 }
@@ -151,7 +154,10 @@ impl Formation {
         let hooks = if role == "site" { self.setup.hooks.as_str() } else { "" };
         self.write(&format!("{host}/member.toml"), &(member + &fill(&self.setup.member) + &fill(hooks)));
         if role == "site" {
-            self.write(&format!("{host}/fenced.toml"), &(FENCED.to_owned() + &fill(&self.setup.resources)));
+            self.write(
+                &format!("{host}/{}", self.setup.fenced_file),
+                &(FENCED.to_owned() + &fill(&self.setup.resources)),
+            );
         }
         self.ok(host, "init");
         self.boot(host);
@@ -159,7 +165,7 @@ impl Formation {
 
     /// Starts the daemons of `host`, and waits until its member answers.
     pub fn boot(&mut self, host: &str) {
-        let is_site = self.path(&format!("{host}/fenced.toml")).exists();
+        let is_site = self.path(host).join(self.setup.fenced_file).exists();
         let names: &[_] = if is_site { &["sitegate-fenced", "sitegated"] } else { &["sitegate-arbitrator"] };
         let log = self.path(&format!("{host}/log"));
         let daemons = names.iter().map(|name| Process::logging(&mut self.daemon(host, name), &log)).collect();
@@ -169,8 +175,11 @@ impl Formation {
 
     /// The daemon `name`, with the configuration of `host`.
     pub fn daemon(&self, host: &str, name: &str) -> Command {
-        let file =
-            if name == "sitegate-fenced" { self.path(host).join("fenced.toml") } else { self.path(host) };
+        let file = if name == "sitegate-fenced" {
+            self.path(host).join(self.setup.fenced_file)
+        } else {
+            self.path(host)
+        };
         let mut command = installed(name);
         command.arg("--config").arg(file).env_remove("NOTIFY_SOCKET");
         command

@@ -81,6 +81,9 @@ pub struct StoredRoll {
     pub horizon: Span,
     /// The enrolled nodes of each ticket.
     pub enrolled: BTreeMap<Name, Vec<Enrolment>>,
+    /// The newest token of each ticket that the seat has armed or fenced. `None` in format 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub newest: Option<BTreeMap<Name, Token>>,
 }
 
 /// Something of a ticket may run on a node.

@@ -4,12 +4,16 @@ use sitegate_test_support::formation::{Formation, Setup, TICKETS};
 use sitegate_test_support::wait::wait_for;
 
 fn formation() -> Formation {
+    formation_with("")
+}
+
+fn formation_with(hooks: &str) -> Formation {
     // With less time, a busy machine fences too late, and the drill fails in another way.
     let resources = "kill-within = \"1500ms\"\n[resource.db]\nlast-level-may-fail = true\n\
                      fence = [{ driver = \"command\", command = [\"/bin/true\"], within = \"2s\" }]\n";
     let tickets = TICKETS.replace("acquire-after = \"2s\"", "acquire-after = \"6s\"");
     let formation =
-        Formation::start_with(Setup { tickets, resources: resources.to_owned(), ..Setup::default() });
+        Formation::start_with(Setup { tickets, resources: resources.to_owned() + hooks, ..Setup::default() });
     formation.wait_until("paris", "all is well", |status| {
         status["problems"].as_array().is_some_and(Vec::is_empty)
     });
@@ -55,4 +59,21 @@ fn a_lost_member_cancels_a_drill_and_bars_the_next() {
     formation.wait_for_warning("paris", "lyon");
     formation.fails("paris", "drill db --yes", 1, &["not healthy"]);
     assert_eq!(formation.db("paris"), before);
+}
+
+#[test]
+fn a_plan_that_stops_nothing_fails_the_drill_and_no_other_site_starts() {
+    let hook = |script| format!("{{ command = [\"/bin/sh\", \"-c\", \"{script}\"], within = \"2s\" }}");
+    let (start, status) = (hook("touch {host}/up"), hook("test -e {host}/up || exit 3"));
+    let formation = formation_with(&format!("start = {start}\nstatus = {status}\n"));
+    let drilled = wait_for("a drill that fences", || {
+        Some(formation.run("paris", "drill db --yes")).filter(|ended| ended.out.contains("lost the lease"))
+    });
+    for words in ["FAILED: ", "`status` show", "paris keeps db"] {
+        assert!(drilled.out.contains(words) && drilled.code != Some(0), "{words}: {drilled:?}");
+    }
+    let token = formation.db("paris").1;
+    std::fs::remove_file(formation.path("paris/up")).unwrap();
+    wait_for("paris to start it again", || formation.path("paris/up").exists().then_some(()));
+    assert!(formation.db("paris").1 > token && !formation.path("lyon/up").exists());
 }

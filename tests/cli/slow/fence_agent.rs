@@ -15,7 +15,14 @@ fn formation(expire: &str) -> Formation {
     let resources = format!("[resource.\"node/{{name}}\"]\n{stop}\nfence = []\nunfenced = true\n");
     let usual = Setup::default();
     let tickets = TICKETS.to_owned() + &NODES.map(table).concat();
-    Formation::start_with(Setup { tickets, resources: usual.resources.clone() + &resources, ..usual })
+    // A sound plan would reset this machine, and a site that can see another one gives no proof.
+    let fenced_file = "unchecked.toml";
+    Formation::start_with(Setup {
+        tickets,
+        resources: usual.resources.clone() + &resources,
+        fenced_file,
+        ..usual
+    })
 }
 
 fn grant(formation: &Formation, node: &str) {

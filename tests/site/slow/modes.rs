@@ -31,7 +31,8 @@ fn assert_modes(fixture: &Fixture) {
             "state" | "fstate" | "state/journal" | "state/events" => 0o700,
             "run" | "frun" | "frun/leases.d" => 0o755,
             "run/sitegate.sock" => 0o660,
-            "run/proof" | "fstate/journal" | "frun/accepted.toml" | "frun/fenced.sock" => 0o600,
+            "run/proof" | "fstate/journal" | "fstate/in-force" | "frun/accepted.toml"
+            | "frun/fenced.sock" => 0o600,
             _ if name.starts_with("state/") || name.ends_with("/lock") => 0o600,
             _ => 0o644,
         };

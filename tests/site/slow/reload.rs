@@ -77,6 +77,20 @@ fn a_reload_refuses_what_check_refuses_and_quotes_no_command() {
 }
 
 #[test]
+fn a_start_reports_what_a_reload_would_refuse() {
+    let (fixture, _fence_daemons, mut sites) = started(&["paris"]);
+    let problems = || fixture.get("paris", "/v1/status").json()["problems"].to_string();
+    sites.remove(0).kill();
+    fixture.write_tickets("[ticket-defaults]\nacquire-after = \"2s\"\n[ticket.db]\n[ticket.web]\n");
+    let _paris = fixture.start("paris");
+    fixture.wait_until_voting("paris");
+    wait_for("the problem", || problems().contains("config-error").then_some(()));
+    fixture.write_acquire_after("2s");
+    assert_eq!(fixture.reload("paris").status, 200);
+    wait_for("its end", || (!problems().contains("config-error")).then_some(()));
+}
+
+#[test]
 fn reloads_do_not_hide_a_failing_check() {
     let (fixture, _fence_daemons, _sites) = started(&["paris"]);
     assert_eq!(fixture.grant("paris")["event"], "done");

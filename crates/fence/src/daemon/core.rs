@@ -386,6 +386,7 @@ impl Core {
         }
         if matches!(notice, Notice::Armed { .. } | Notice::Fencing { .. } | Notice::Receipt(_)) {
             self.watchdog.review_soon();
+            self.roll.witness(notice.resource(), &self.plans.config, &self.pump);
         }
         if matches!(notice, Notice::Fencing { .. } | Notice::Receipt(_)) {
             self.failed_tests.void(notice.resource());

@@ -7,8 +7,8 @@ use sitegate_host::modes::{PRIVATE_FILE, PUBLIC_DIRECTORY, PUBLIC_FILE, correct,
 const PUBLIC_IN_RUNTIME_DIR: [&str; 6] =
     ["leases", "containment-id", "cgroup-parents", "joined", "seat", "restarted"];
 const PUBLIC_IN_STATE_DIR: [&str; 3] = ["containment-id", "site", "deputy"];
-/// Receipts quote the output of fence commands.
-const PRIVATE_IN_STATE_DIR: [&str; 2] = ["journal", "journal.corrupt"];
+/// Receipts quote the output of fence commands, and commands may hold passwords.
+const PRIVATE_IN_STATE_DIR: [&str; 3] = ["journal", "journal.corrupt", "in-force"];
 
 pub(super) fn correct_modes(config: &Config) {
     for (directory, names, mode) in [

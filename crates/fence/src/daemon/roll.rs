@@ -10,7 +10,7 @@ use sitegate_backend::{BoxFuture, leases, on_thread};
 use sitegate_deadman::State;
 use sitegate_fence_client::findings::Kind;
 use sitegate_fence_client::roll::{Reply, Report, Tenure};
-use sitegate_fence_client::wire::{Activity, Name, Now, Span};
+use sitegate_fence_client::wire::{Activity, Name, Now, Reason, Span};
 use sitegate_host::causes::with_causes;
 use sitegate_host::clock::duration_ns;
 use sitegate_sans_io::roll::{NODES_MAX, Roll};
@@ -72,6 +72,21 @@ impl SeatRoll {
             Some(answer) => self.once_durable(Reply::Answer(answer)),
             None => refuse(format!("the seat has {NODES_MAX} nodes already")),
         }
+    }
+
+    /// Shows the roll the tenure of `name`, if that is armed or being fenced, and runs on nodes.
+    pub(super) fn witness(&self, name: &Name, config: &Config, pump: &Pump) {
+        if !config.resources.get(name).is_some_and(|it| it.plan.waits_for_nodes()) {
+            return;
+        }
+        let (token, is_inherited) = match pump.view(name).map(|view| view.state) {
+            Some(State::Armed { token, .. }) => (token, false),
+            Some(State::Fencing { token, reason, .. }) => {
+                (token, reason == Reason::not_receipted() || reason.as_str() == "unknown")
+            }
+            _ => return,
+        };
+        self.roll.send_if_modified(|roll| roll.witness(name, token, is_inherited));
     }
 
     pub(super) fn attest(&self, names: Option<&[String]>) -> BoxFuture<Reply> {

@@ -162,6 +162,7 @@ pub(super) fn set_up(
     core.clusters.set_tickets(&core.plans.config);
     for (name, view) in core.pump.deadman().views() {
         core.clusters.set_token(name, token_of(&view.state));
+        core.roll.witness(name, &core.plans.config, &core.pump);
     }
     Ok((Locks { _state: lock, _runtime: runtime }, core, Writers { store, publisher }, ends))
 }

@@ -117,8 +117,8 @@ impl Outlook {
     }
 
     /// The reachable sites that may be unable to give a receipt.
-    pub(crate) fn sites_that_miss_nodes(&self) -> impl Iterator<Item = MemberId> {
-        self.prospects.members.iter().filter(|it| it.misses_nodes && it.is_reachable).map(|it| it.id)
+    pub(crate) fn sites_that_may_lack_proof(&self) -> impl Iterator<Item = MemberId> {
+        self.prospects.members.iter().filter(|it| it.may_lack_proof && it.is_reachable).map(|it| it.id)
     }
 
     /// Whether the ticket has a problem that its snapshot alone does not show.

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use sitegate_fence_client::roll::Node;
-use sitegate_sans_io::roll::{NODES_MAX, SILENT_AFTER};
+use sitegate_fence_client::roll::{Answer, Node};
+use sitegate_sans_io::roll::{HORIZON_MAX, NODES_MAX, SILENT_AFTER};
 
 /// Carries what tells a node's hosts and boots apart. A header, because reports cannot get more fields.
 pub(crate) const HEADER: &str = "sitegate-instance";
@@ -15,7 +15,7 @@ const LATE_BY: Duration = Duration::from_secs(3);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Accept,
-    /// Another instance has just reported. The host may have rebooted.
+    /// Another instance has just reported, or may still run a ticket. The host may have rebooted.
     Wait,
     /// Another instance keeps reporting.
     Twin,
@@ -27,6 +27,14 @@ struct Contact {
     heard: Instant,
     /// When another instance first reported.
     contested: Option<Instant>,
+    /// By when it has fenced, if it hears no more. Until then, a reboot cannot be told from a copy whose original is cut off.
+    fenced_by: Instant,
+}
+
+impl Contact {
+    fn new(instance: u64, now: Instant) -> Self {
+        Self { instance, heard: now, contested: None, fenced_by: now }
+    }
 }
 
 /// The instance that speaks for each node.
@@ -35,7 +43,9 @@ pub(super) struct Twins(BTreeMap<Node, Contact>);
 
 impl Twins {
     pub(super) fn hear(&mut self, now: Instant, node: &Node, instance: u64) -> Verdict {
-        let is_live = |contact: &Contact| now - contact.heard < Duration::from_nanos(SILENT_AFTER.as_nanos());
+        let is_live = |contact: &Contact| {
+            now - contact.heard < Duration::from_nanos(SILENT_AFTER.as_nanos()) || now < contact.fenced_by
+        };
         if self.0.len() >= NODES_MAX && !self.0.contains_key(node) {
             self.0.retain(|_, contact| is_live(contact));
         }
@@ -50,21 +60,53 @@ impl Twins {
                 contact.contested.get_or_insert(now);
                 return Verdict::Wait;
             }
-            Some(contact) => *contact = Contact { instance, heard: now, contested: None },
+            Some(contact) => *contact = Contact::new(instance, now),
             None if has_room => {
-                self.0.insert(node.clone(), Contact { instance, heard: now, contested: None });
+                self.0.insert(node.clone(), Contact::new(instance, now));
             }
             // The roll refuses it.
             None => {}
         }
         Verdict::Accept
     }
+
+    /// `node` is about to get `answer`. The lease of a manual ticket never ends, and is not waited for.
+    pub(super) fn answered(&mut self, now: Instant, node: &Node, answer: &Answer) {
+        let Some(contact) = self.0.get_mut(node) else { return };
+        let tenures = answer.enrolled.keys().filter_map(|ticket| answer.tenures.get(ticket));
+        let spans = tenures.map(|tenure| tenure.left.plus(tenure.fence_within));
+        let longest = spans.filter(|span| *span < HORIZON_MAX).max().unwrap_or_default();
+        // The margin is for the drift between the clocks of seat and node.
+        let fenced_by = now + Duration::from_nanos(longest.plus(longest.divided(16)).as_nanos());
+        contact.fenced_by = if answer.enrolled.is_empty() { now } else { contact.fenced_by.max(fenced_by) };
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use sitegate_fence_client::roll::Tenure;
+    use sitegate_fence_client::wire::{Name, Span, Token};
+
     use super::Verdict::{Accept, Twin, Wait};
     use super::*;
+
+    #[test]
+    fn a_copy_does_not_speak_for_an_original_that_may_still_run() {
+        let (node, began) = (Node { name: "web".to_owned(), identity: 7 }, Instant::now());
+        let (db, token) = (Name::new("db").unwrap(), Token(1));
+        let tenure =
+            Tenure { token, is_open: true, left: Span::from_secs(40), fence_within: Span::from_secs(8) };
+        let enrolled =
+            Answer { version: 1, tenures: [(db.clone(), tenure)].into(), enrolled: [(db, token)].into() };
+        let closed = Answer { tenures: [].into(), ..enrolled.clone() };
+        for (last, waits) in [(closed, true), (Answer::default(), false)] {
+            let mut twins = Twins::default();
+            twins.hear(began, &node, 1);
+            [&enrolled, &last].into_iter().for_each(|answer| twins.answered(began, &node, answer));
+            assert_eq!(twins.hear(began + Duration::from_secs(48), &node, 2) == Wait, waits);
+            assert_eq!(twins.hear(began + Duration::from_secs(52), &node, 2), Accept);
+        }
+    }
 
     #[test]
     fn a_copy_is_a_twin_and_a_reboot_is_not() {

@@ -12,7 +12,8 @@ use sitegate_types::roll::StoredRoll;
 
 /// The first line is this and the format. JSON follows.
 const HEADER: &str = "sitegate roll ";
-const FORMAT: u32 = 1;
+/// Format 2 has the newest tokens. A roll without any is written in format 1, which 0.2.0 reads.
+const FORMAT: u32 = 2;
 
 /// Where they are.
 #[derive(Clone, Debug)]
@@ -55,7 +56,8 @@ impl RollFiles {
 
     pub(crate) fn write(&self, roll: &StoredRoll) -> Result<(), DurableError> {
         let json = serde_json::to_string(roll).expect("JSON can hold a roll");
-        durable::write_with_mode(&self.roll, format!("{HEADER}{FORMAT}\n{json}\n").as_bytes(), PRIVATE_FILE)
+        let format = if roll.newest.is_some() { FORMAT } else { 1 };
+        durable::write_with_mode(&self.roll, format!("{HEADER}{format}\n{json}\n").as_bytes(), PRIVATE_FILE)
     }
 
     /// The last version that was proven during this boot.

@@ -45,7 +45,7 @@ pub(super) async fn stuck_move(api: &Api, asked: &CommandRequest) -> Option<Prog
     let outlook = api.monitor.outlook().filter(|_| asked.command == Kind::Move)?;
     let new_site = api.shared.names.id(asked.site.as_deref()?);
     let sites: Vec<MemberId> =
-        outlook.sites_that_miss_nodes().filter(|site| Some(*site) != new_site).collect();
+        outlook.sites_that_may_lack_proof().filter(|site| Some(*site) != new_site).collect();
     for site in sites {
         let refusal = || async {
             timeout(HOLDER_WITHIN, verdict_of(api, site, asked)).await.ok()?.ok()?.refusals.into_iter().next()
