@@ -26,6 +26,7 @@ def goals(found, lease_s):
     yield Goal("one grant, against etcd: times", many["etcd_ms"] and many["grant_in_turn_ms"] / many["etcd_ms"], 1)
     yield Goal("grant all, one command: s", many["grant_all_s"], 5)
     yield Goal("failover, beyond the lease: s", many["failover_s"], 1)
+    yield Goal("loss of all, until the last receipt: s", many["fenced_s"], 1)
     yield Goal("restart: s", many["restart_s"], 2)
     yield Goal("idle, the busiest daemon: % of a core", max(many[row] for row in IDLE), 1)
     yield Goal("resident, the largest daemon: MiB", max(many[row] for row in RESIDENT), 64)

@@ -160,8 +160,11 @@ impl Core {
         if let Some(why) = failure {
             self.resets.level_failed(&resource, why);
         }
-        let in_use = self.pump.deadman().views().filter(|(_, view)| view.state != State::Unarmed);
-        let in_use = in_use.map(|(name, _)| name);
+        // Listing all resources is too much for the end of every run.
+        let in_use = || {
+            let views = self.pump.deadman().views();
+            views.filter(|(_, view)| view.state != State::Unarmed).map(|(name, _)| name.clone()).collect()
+        };
         if let Some(handed_over) =
             self.hand_over.run_ends((&resource, run), failure, in_use, &mut self.findings)
         {

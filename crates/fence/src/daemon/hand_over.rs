@@ -33,18 +33,18 @@ impl HandOver {
     }
 
     /// A run for `resource` has ended, perhaps with a `failure`. Returns what to wait for before the deadman is told.
-    pub(super) fn run_ends<'a>(
+    pub(super) fn run_ends(
         &mut self,
         (resource, run): (&Name, RunId),
         failure: Option<&str>,
-        in_use: impl Iterator<Item = &'a Name>,
+        in_use: impl FnOnce() -> BTreeSet<Name>,
         findings: &mut Findings,
     ) -> Option<BoxFuture<()>> {
         let until = self.limits.remove(&run).filter(|until| Instant::now() + RELEASE_TAKES < *until)?;
         let (why, is_first) = (failure?, self.awaited.receiver_count() == 0);
         self.awaited.send_modify(|awaited| {
             if is_first {
-                *awaited = in_use.cloned().collect();
+                *awaited = in_use();
             }
             awaited.remove(resource);
         });
@@ -87,14 +87,23 @@ mod tests {
                 (HandOver::default(), Findings::default(), Instant::now());
             hand_over.level_begins(RunId(1), if waits && !leaves { 3 * RELEASE_TAKES } else { LONG });
             let failure = has_failed.then_some("it fails");
-            let wait =
-                hand_over.run_ends((&names[0], RunId(1)), failure, names[..in_use].iter(), &mut findings);
+            let wait = hand_over.run_ends(
+                (&names[0], RunId(1)),
+                failure,
+                || names[..in_use].iter().cloned().collect(),
+                &mut findings,
+            );
             assert_eq!((wait.is_some(), findings.all().len() == 1), (waits, waits));
             let Some(wait) = wait else { continue };
             hand_over.awaited.send_modify(|awaited| awaited.retain(|_| !leaves));
             timeout_at(began + LONG / 60, wait).await.expect("the wait ends");
             assert!(began.elapsed() >= RELEASE_TAKES * if leaves { 1 } else { 3 });
-            let again = hand_over.run_ends((&names[0], RunId(1)), failure, names.iter(), &mut findings);
+            let again = hand_over.run_ends(
+                (&names[0], RunId(1)),
+                failure,
+                || names.iter().cloned().collect(),
+                &mut findings,
+            );
             assert!(again.is_none(), "a failure is held back once");
         }
     }

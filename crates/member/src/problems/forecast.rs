@@ -41,8 +41,6 @@ pub(super) struct Participant {
     pub(super) reports: bool,
     /// The members that it reports as unreachable.
     unreached: Vec<MemberId>,
-    /// Whether it reports a problem that can keep it from giving a receipt.
-    pub(super) may_lack_proof: bool,
     /// Why it takes no ticket at all.
     pub(super) hindrance: Option<Hindrance>,
     refusals: Runs<Refusal>,
@@ -131,9 +129,6 @@ impl Participant {
                 .map(|other| other.id)
                 .filter(|id| member.reaches(*id) == Some(false))
                 .collect(),
-            may_lack_proof: member.report.iter().flat_map(|it| &it.problems).any(|it| {
-                matches!(it.id, ProblemId::RollIncomplete | ProblemId::PlanBroken | ProblemId::ConfigError)
-            }),
             hindrance: hindrance(member).filter(|why| !is_relayed || *why != Hindrance::Unreachable),
             refusals: member.report.as_ref().map(|report| report.refusals.clone()).unwrap_or_default(),
         }

@@ -116,9 +116,9 @@ impl Outlook {
         self.prospects.settings.is_site(site).then(|| self.prospects.describe_hindered(&[(site, why)]))
     }
 
-    /// The reachable sites that may be unable to give a receipt.
-    pub(crate) fn sites_that_may_lack_proof(&self) -> impl Iterator<Item = MemberId> {
-        self.prospects.members.iter().filter(|it| it.may_lack_proof && it.is_reachable).map(|it| it.id)
+    /// Whether this member reaches `member`.
+    pub(crate) fn is_reachable(&self, member: MemberId) -> bool {
+        self.prospects.member(member).is_some_and(|it| it.is_reachable)
     }
 
     /// Whether the ticket has a problem that its snapshot alone does not show.

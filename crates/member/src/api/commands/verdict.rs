@@ -18,7 +18,7 @@ const CHECKS_MAX: usize = 32;
 /// How long a dry run waits for the checks. The member that has asked waits longer.
 const CHECKS_WITHIN: Duration = Duration::from_secs(30);
 
-/// How long a move waits for the word of a holder that may be unable to give a receipt. Without it, the move goes ahead.
+/// How long a move waits to hear whether a holder can give a receipt. Without it, the move goes ahead.
 const HOLDER_WITHIN: Duration = Duration::from_secs(2);
 /// How far a site's findings may be behind its fence daemon's roll.
 const FINDINGS_TRAIL: Duration = Duration::from_secs(2);
@@ -44,9 +44,11 @@ pub(super) async fn verdict_of(
 pub(super) async fn stuck_move(api: &Api, asked: &CommandRequest) -> Option<Progress> {
     let outlook = api.monitor.outlook().filter(|_| asked.command == Kind::Move)?;
     let new_site = api.shared.names.id(asked.site.as_deref()?);
-    let sites: Vec<MemberId> =
-        outlook.sites_that_may_lack_proof().filter(|site| Some(*site) != new_site).collect();
-    for site in sites {
+    // They are asked now, because their reports are some seconds old.
+    let (selection, observed) = (selection(api, asked).ok()?, api.look().await.ok()?);
+    let tickets = selection.page(&observed.snapshot, None, None).tickets.into_iter();
+    let holders: BTreeSet<MemberId> = tickets.filter_map(|(_, it)| observed.snapshot.holder(it)).collect();
+    for site in holders.into_iter().filter(|site| Some(*site) != new_site && outlook.is_reachable(*site)) {
         let refusal = || async {
             timeout(HOLDER_WITHIN, verdict_of(api, site, asked)).await.ok()?.ok()?.refusals.into_iter().next()
         };
@@ -65,11 +67,15 @@ pub(super) async fn stuck_move(api: &Api, asked: &CommandRequest) -> Option<Prog
     None
 }
 
+fn selection(api: &Api, asked: &CommandRequest) -> Result<Selection, ApiError> {
+    let patterns: Vec<&str> = asked.ticket.iter().chain(&asked.tickets).map(String::as_str).collect();
+    Selection::parse(Some(&patterns.join(",")), None, None, &api.shared.names)
+}
+
 /// What this site knows about `asked`, a grant or a move.
 pub(super) async fn verdict(api: &Api, asked: &CommandRequest) -> Result<SiteVerdict, ApiError> {
     let (names, settings, facts) = (&api.shared.names, api.shared.settings.get(), api.shared.site());
-    let patterns: Vec<&str> = asked.ticket.iter().chain(&asked.tickets).map(String::as_str).collect();
-    let selection = Selection::parse(Some(&patterns.join(",")), None, None, names)?;
+    let selection = selection(api, asked)?;
     let observed = api.look().await?;
     let snapshot = &observed.snapshot;
     let is_new_site = asked.site.as_deref().and_then(|site| names.id(site)) == Some(names.me());
