@@ -78,6 +78,8 @@ def plan(parts: list[str], old: Path, new: Path, libraries: dict[str, builds.Bui
     cases["mixed/configurations"] = in_formation(old, upgrades.configurations, old, new)
     for name, order in ORDERS.items():
         cases[f"rolling/{name}"] = in_formation(old, upgrades.rolling, old, new, order)
+    for name in ("holder-last", "holder-first"):
+        cases[f"rolling/alone-{name}"] = in_formation(old, upgrades.rolling_alone, old, new, ORDERS[name], lease_s=2 * FAILOVER_LEASE_S)
     for name, ours, other in (("old", old, new), ("new", new, old)):
         cases[f"stored/by-{name}"] = in_formation(ours, upgrades.stored, ours, other, new)
         cases[f"surface/{name}"] = in_formation(ours, surface.everything, ours)

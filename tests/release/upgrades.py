@@ -2,6 +2,7 @@
 
 import json
 import signal
+import time
 from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import Any
@@ -28,6 +29,30 @@ def rolling(formation: Formation, old: Path, new: Path, order: Sequence[str]) ->
             expect(after == before, f"the {step} of {daemon} changed the token and process of db from {before} to {after}")
     formation.move_db("lyon")
     expect_proven(formation, new)
+
+
+def rolling_alone(formation: Formation, old: Path, new: Path, order: Sequence[str]) -> None:
+    """The same for a holder that runs alone. After the upgrade it still needs no quorum."""
+    for member in MEMBERS:
+        file = formation.directory / member / "formation.toml"
+        file.write_text(file.read_text().replace('[ticket."db"]\n', '[ticket."db"]\nwithout-quorum = "run-if-alone"\n'))
+    formation.start(dict.fromkeys(DAEMONS, old))
+    formation.grant_db("paris")
+    formation.sitegate("pause db")
+    formation.wait("paris runs db alone", lambda: formation.ticket("db")["takeover"] == "confirmed")
+    before = formation.ticket("db")["token"], formation.workload("paris")
+    for daemon in order:
+        formation.end(daemon)
+        formation.start({daemon: new})
+        await_renewal(formation, f"after the upgrade of {daemon}")
+        formation.expect_same_wire()
+    formation.wait("all know that db has no deadline", lambda: all(formation.ticket("db", member).get("no_deadline") for member in MEMBERS))
+    formation.end("lyon", "tiebreak")
+    alone_until = time.monotonic() + formation.lease_s * 1.2
+    while time.monotonic() < alone_until:
+        await_renewal(formation, "without a quorum")
+    after = formation.ticket("db")["token"], formation.workload("paris")
+    expect(after == before, f"the upgrade changed the token and process of db from {before} to {after}")
 
 
 def await_renewal(formation: Formation, when: str) -> None:
