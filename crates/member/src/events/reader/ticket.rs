@@ -198,8 +198,8 @@ impl Ticket {
         if let Some(renewal) = vote.renewed {
             let cause = self.lease(renewal.token).end.cause;
             // A holder counts its own heartbeats, whether they reached anybody or not. A new process assumes a renewal at its start.
-            let is_heard =
-                !cx.owns(renewal.token) || matches!(cause, Some(Cause::FenceDaemonLost | Cause::DiskStalled));
+            let is_heard = !cx.owns(renewal.token)
+                || matches!(cause, Some(Cause::FenceDaemonLost | Cause::DiskStalled | Cause::Drill));
             if is_heard && cx.started_ns.is_none_or(|started_ns| renewal.boot_ns > started_ns) {
                 self.renewed = Some((renewal.token, renewal.boot_ns));
             }
