@@ -15,7 +15,7 @@ use sitegate_host::input::read_at_most;
 use sitegate_host::instance::default_path;
 use sitegate_host::modes::PRIVATE_FILE;
 
-use crate::daemon::Definition;
+use crate::definition::Definition;
 use crate::journal;
 use crate::watchdog::record::Record;
 

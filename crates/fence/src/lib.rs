@@ -15,6 +15,7 @@ pub mod backends;
 pub mod command_line;
 pub mod containment;
 pub mod daemon;
+mod definition;
 pub mod guard;
 pub mod journal;
 pub mod keeper;

@@ -11,7 +11,7 @@ use sitegate_host::causes::with_causes;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tracing::warn;
 
-use crate::daemon::Definition;
+use crate::definition::Definition;
 use crate::journal::Journal;
 
 /// Takes saves in order and tells what became of them.

@@ -3,10 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{Incarnation, MemberId, Token};
-use crate::value::Intent;
 use sitegate_types::Span;
-
-mod encoding;
 
 /// Who holds a ticket.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -65,7 +62,7 @@ impl Ownership {
 /// The terms of a tenure. They travel in the value, so that members whose files disagree cannot disagree about a
 /// running lease.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(from = "encoding::Tenancy", into = "encoding::Tenancy")]
+#[serde(from = "EncodedTenancy", into = "EncodedTenancy")]
 pub struct Tenancy {
     /// The holder.
     pub site: MemberId,
@@ -92,12 +89,48 @@ impl Tenancy {
     pub const fn lease(&self) -> Span {
         self.expire.plus(self.acquire_after)
     }
+}
 
-    /// Whether the holder's host may run the ticket however long it has been silent. Only that host's receipt or an attestation ends
-    /// this: no wait does, and no receipt of another installation.
-    #[must_use]
-    pub fn may_outlast_silence(&self, intent: Option<&Intent>) -> bool {
-        !self.has_deadline && !intent.is_some_and(|intent| intent.attests(self.token))
+const DEADLINE_MARK_NS: u64 = 1;
+
+/// A tenancy on the wire and in the store (docs/dev/protocol.md, "Holders without a deadline").
+///
+/// The layout has no field for `has_deadline`, and members of 0.2.0 must carry the fact along. Every configured E is a whole number of
+/// milliseconds, so a `Confirmed` lease with a deadline is written with an E that is 1 ns longer. A `Confirmed` lease without this mark
+/// has no deadline, or comes from 0.2.0, whose holders do not record that.
+#[derive(Serialize, Deserialize)]
+struct EncodedTenancy {
+    site: MemberId,
+    incarnation: Incarnation,
+    token: Token,
+    expire: Span,
+    acquire_after: Span,
+    takeover: Takeover,
+    takeovers: Takeovers,
+}
+
+impl From<Tenancy> for EncodedTenancy {
+    fn from(tenancy: Tenancy) -> Self {
+        let Tenancy { site, incarnation, token, expire, acquire_after, takeover, has_deadline, takeovers } =
+            tenancy;
+        let mark = if takeover == Takeover::Confirmed && has_deadline { DEADLINE_MARK_NS } else { 0 };
+        let expire = Span::from_nanos(expire.as_nanos() | mark);
+        Self { site, incarnation, token, expire, acquire_after, takeover, takeovers }
+    }
+}
+
+impl From<EncodedTenancy> for Tenancy {
+    fn from(encoded: EncodedTenancy) -> Self {
+        let EncodedTenancy { site, incarnation, token, expire, acquire_after, takeover, takeovers } = encoded;
+        let (expire, has_deadline) = match takeover {
+            // The tenancy of a manual ticket has no E.
+            Takeover::Timed => (expire, expire != Span::ZERO),
+            Takeover::Confirmed => {
+                let mark = expire.as_nanos() & DEADLINE_MARK_NS;
+                (Span::from_nanos(expire.as_nanos() - mark), mark != 0)
+            }
+        };
+        Self { site, incarnation, token, expire, acquire_after, takeover, has_deadline, takeovers }
     }
 }
 
@@ -147,5 +180,32 @@ impl Takeovers {
     pub const fn another(self, version: u64) -> Self {
         let now = self.under(version);
         Self { count: now.count.saturating_add(1), under: version }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::value::Claim;
+
+    #[test]
+    fn the_deadline_survives_and_only_a_confirmed_lease_with_one_is_marked() {
+        let manual = Claim { token: Token(257), held: true }.tenancy(MemberId::new(1).unwrap());
+        let lease = |takeover, has_deadline| Tenancy {
+            expire: Span::from_secs(6),
+            takeover,
+            has_deadline,
+            ..manual.clone()
+        };
+        for (tenancy, expire_ns) in [
+            (lease(Takeover::Timed, true), 6_000_000_000),
+            (lease(Takeover::Confirmed, false), 6_000_000_000),
+            (lease(Takeover::Confirmed, true), 6_000_000_001),
+            (manual.clone(), 0),
+        ] {
+            let encoded = EncodedTenancy::from(tenancy.clone());
+            assert_eq!(encoded.expire.as_nanos(), expire_ns);
+            assert_eq!(Tenancy::from(encoded), tenancy);
+        }
     }
 }

@@ -182,6 +182,15 @@ pub struct Intent {
     pub request: u64,
 }
 
+impl Tenancy {
+    /// Whether the holder's host may run the ticket however long it has been silent. Only that host's receipt or an attestation ends
+    /// this: no wait does, and no receipt of another installation.
+    #[must_use]
+    pub fn may_outlast_silence(&self, intent: Option<&Intent>) -> bool {
+        !self.has_deadline && !intent.is_some_and(|intent| intent.attests(self.token))
+    }
+}
+
 impl Intent {
     /// Before the first command: nobody asked for anything.
     #[must_use]

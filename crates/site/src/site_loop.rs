@@ -165,7 +165,7 @@ impl SiteLoop {
         let logging = on_thread("check", move || match budget::check(&directory, &configuration) {
             Ok(warnings) => warnings.iter().for_each(|warning| warn!("{warning}")),
             Err(errors) => {
-                error!("the configuration has errors; correct them, and run `sitegate reload`:\n{errors}")
+                error!("the configuration has errors; correct them, and run `sitegate reload`:\n{errors}");
             }
         });
         if let Err(error) = logging {

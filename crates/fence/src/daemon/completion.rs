@@ -12,7 +12,6 @@ use tokio::sync::mpsc;
 
 use super::joined::NotJoined;
 use super::requester::Requester;
-use super::review::Reviewed;
 
 /// How many ends of programs and kills may wait for the loop, which takes all that wait in one turn. Whoever comes to a full
 /// queue waits for that turn.
@@ -41,6 +40,15 @@ pub(super) enum Completion {
     Tested(Requester, Vec<TestedResource>),
     /// Answers to these readers are written down.
     Read(Vec<Requester>, Vec<String>),
+}
+
+/// What a review has found.
+#[derive(Debug, Default)]
+pub(super) struct Reviewed {
+    /// The first error for which a reload would refuse the file.
+    pub(super) error: Option<String>,
+    /// The old plans that cannot stop anything any more, each with the cause.
+    pub(super) broken: Vec<(Name, String)>,
 }
 
 /// A process on its way into a resource.

@@ -1,29 +1,18 @@
 //! Where the configuration in force differs from the accepted file, because a change had to wait. It is kept in the runtime
 //! directory, so that a restart puts nothing in force that a reload would not.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 
-use serde::{Deserialize, Serialize};
-use sitegate_backend::config::{Config, Limits};
-use sitegate_fence_client::wire::Name;
+use sitegate_backend::config::Config;
 use sitegate_host::diagnostic::Source;
 use sitegate_host::durable::{self, DurableError};
 use sitegate_host::modes::PRIVATE_FILE;
 
+use crate::definition::Deferred;
+
 /// Private, like the accepted file: commands may hold passwords.
 const FILE_NAME: &str = "deferred.json";
-
-/// What is in force in place of parts of the accepted file.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Deferred {
-    /// The limits in force, if they are not the file's.
-    pub(super) limits: Option<Limits>,
-    /// Earlier versions of the file, each with the resources that still have its plan.
-    pub(super) earlier: Vec<(String, BTreeSet<Name>)>,
-    /// Resources of the file that are not in force.
-    pub(super) absent: Vec<Name>,
-}
 
 impl Deferred {
     fn is_empty(&self) -> bool {

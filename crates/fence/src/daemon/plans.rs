@@ -23,11 +23,10 @@ use sitegate_sans_io::fence::ClientId;
 use tracing::{info, warn};
 
 use super::bound::{Allowed, Bound};
-use super::deferred::Deferred;
-use super::definition::Definition;
 use super::pump::{Pump, is_unarmed};
 use super::removed::is_removed;
 use crate::accepted;
+use crate::definition::{Deferred, Definition};
 
 #[derive(Debug)]
 pub(super) struct Plans {

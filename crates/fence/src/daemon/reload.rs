@@ -6,10 +6,9 @@ use std::mem;
 use std::path::{Path, PathBuf};
 
 use sitegate_backend::config::Config;
-use sitegate_backend::{Findings, Registry, on_thread};
+use sitegate_backend::{Registry, on_thread};
 use sitegate_fence_client::wire::Name;
-use sitegate_host::causes::with_causes;
-use sitegate_host::diagnostic::{ConfigError, Diagnostic};
+use sitegate_host::diagnostic::ConfigError;
 use sitegate_host::log::LogFilter;
 use sitegate_host::reload::{Accepted, Outcome, list};
 use sitegate_host::service::ServiceManager;
@@ -20,6 +19,7 @@ use tracing::{error, info, warn};
 use super::access::Access;
 use super::core::Core;
 use super::plans::NeedsRestart;
+use super::review::examine;
 
 /// Reads the file again on a thread of its own: it may lie on a file system that hangs, and fencing must not wait for that.
 #[derive(Debug)]
@@ -148,11 +148,6 @@ pub(super) fn log_pending(report: &Accepted) {
     }
 }
 
-/// A finding for the log or a reply, without the quoted line: commands may contain passwords.
-fn unquoted(finding: Diagnostic) -> String {
-    finding.without_text().to_string()
-}
-
 /// A file is taken only if `--check` finds nothing wrong with it. Its warnings are only told.
 fn read(path: &Path, backends: &Registry) -> Result<Config, ReloadError> {
     let config = sitegate_backend::config::load(path, backends)
@@ -160,12 +155,4 @@ fn read(path: &Path, backends: &Registry) -> Result<Config, ReloadError> {
     let (problems, warnings) = examine(&config, path);
     warnings.iter().for_each(|warning| warn!("{warning}"));
     if problems.is_empty() { Ok(config) } else { Err(ReloadError::Unusable(problems)) }
-}
-
-/// The errors and the warnings of `config`, which was read from `path`, on this host. May hang.
-pub(super) fn examine(config: &Config, path: &Path) -> (Vec<String>, Vec<String>) {
-    let unusable = config.unusable_programs();
-    let unusable = unusable.iter().map(|(name, why)| format!("resource {name}: {}", with_causes(why)));
-    let Findings { errors, warnings } = config.findings(path);
-    (unusable.chain(errors.into_iter().map(unquoted)).collect(), warnings.into_iter().map(unquoted).collect())
 }

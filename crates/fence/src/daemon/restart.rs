@@ -10,8 +10,8 @@ use sitegate_fence_client::wire::Name;
 use tracing::{error, warn};
 
 use super::deferred::{in_force_before, of_this_boot};
-use super::definition::Definition;
 use super::plans::{Pending, Plans};
+use crate::definition::Definition;
 
 /// The plans to start with. `config` was read from `path`. `open` are the resources that are armed or being fenced, since the boots
 /// `armed_in`.

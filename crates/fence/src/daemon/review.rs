@@ -8,27 +8,19 @@ use sitegate_backend::config::Config;
 use sitegate_backend::off_loop;
 use sitegate_fence_client::findings::Kind;
 use sitegate_fence_client::wire::Name;
+use sitegate_host::causes::with_causes;
+use sitegate_host::diagnostic::Diagnostic;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tracing::{error, warn};
 
-use super::completion::{Completion, tell};
+use super::completion::{Completion, Reviewed, tell};
 use super::findings::Findings;
 use super::plans::Plans;
 use super::pump::{Pump, is_unarmed};
-use super::reload::examine;
 
 /// How often to look again while something is wrong, or an old plan is in force.
 const AGAIN_AFTER: Duration = Duration::from_secs(10);
-
-/// What a review has found.
-#[derive(Debug, Default)]
-pub(super) struct Reviewed {
-    /// The first error for which a reload would refuse the file.
-    error: Option<String>,
-    /// The old plans that cannot stop anything any more, each with the cause.
-    broken: Vec<(Name, String)>,
-}
 
 #[derive(Debug)]
 pub(super) struct Review {
@@ -108,4 +100,17 @@ fn review(mut config: Config, old: &BTreeSet<Name>, path: Option<&Path>, is_firs
     let (errors, warnings) = path.map(|path| examine(&config, path)).unwrap_or_default();
     errors.iter().chain(&warnings).filter(|_| is_first).for_each(|finding| warn!("{finding}"));
     Reviewed { error: errors.into_iter().next(), broken }
+}
+
+/// The errors and the warnings of `config`, which was read from `path`, on this host. May hang.
+pub(super) fn examine(config: &Config, path: &Path) -> (Vec<String>, Vec<String>) {
+    let unusable = config.unusable_programs();
+    let unusable = unusable.iter().map(|(name, why)| format!("resource {name}: {}", with_causes(why)));
+    let sitegate_backend::Findings { errors, warnings } = config.findings(path);
+    (unusable.chain(errors.into_iter().map(unquoted)).collect(), warnings.into_iter().map(unquoted).collect())
+}
+
+/// A finding for the log or a reply, without the quoted line: commands may contain passwords.
+fn unquoted(finding: Diagnostic) -> String {
+    finding.without_text().to_string()
 }

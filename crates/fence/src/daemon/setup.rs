@@ -156,7 +156,13 @@ pub(super) fn set_up(
     if core.is_idle() {
         core.watchdog.try_out().map_err(DaemonError::Watchdog)?;
     }
-    core.resume_watchdog(&leases);
+    resume(&mut core, &leases);
+    Ok((Locks { _state: lock, _runtime: runtime }, core, Writers { store, publisher }, ends))
+}
+
+/// Brings the parts around the pump in line with what was recovered.
+fn resume(core: &mut Core, leases: &Leases) {
+    core.resume_watchdog(leases);
     core.reconcile_findings();
     core.clusters.set_site(core.site.get().as_ref());
     core.clusters.set_tickets(&core.plans.config);
@@ -164,7 +170,6 @@ pub(super) fn set_up(
         core.clusters.set_token(name, token_of(&view.state));
         core.roll.witness(name, &core.plans.config, &core.pump);
     }
-    Ok((Locks { _state: lock, _runtime: runtime }, core, Writers { store, publisher }, ends))
 }
 
 /// Under which token it is armed or being fenced, if it is.

@@ -17,7 +17,8 @@ use sitegate_host::cgroup::Cgroup;
 use sitegate_host::spawn::why_not_started;
 use sitegate_host::user::User;
 
-use super::{Fate, Invocation, Lease};
+use super::fate::Fate;
+use super::invocation::{Invocation, Lease};
 
 /// The hidden subcommand.
 pub const SUBCOMMAND: &str = "launch";

@@ -112,7 +112,7 @@ impl Accounts {
                 state.wanted.remove(name);
                 match found {
                     Ok(user) => {
-                        state.is_unsaved |= state.known.insert(name.clone(), user.clone()) != Some(user)
+                        state.is_unsaved |= state.known.insert(name.clone(), user.clone()) != Some(user);
                     }
                     Err(error) => drop(state.failed.insert(name.clone(), error)),
                 }

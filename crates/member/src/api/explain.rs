@@ -262,7 +262,7 @@ impl Explainer {
             self.about_this_member(),
             self.about_waits(),
             active.map(|_| self.about_local()).unwrap_or_default(),
-            self.status.no_deadline.then(|| self.about_holder()).unwrap_or_default(),
+            if self.status.no_deadline { self.about_holder() } else { Vec::new() },
             self.about_round(),
             self.about_lease(),
             self.about_preferred(),

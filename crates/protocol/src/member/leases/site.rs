@@ -169,8 +169,9 @@ impl Site<'_> {
 
     /// Whether the receipt shows that nothing runs: the plan is sound, and `status` has not found the service since.
     fn trusts_receipt(&self, ticket: &TicketName, local: &Local) -> bool {
-        (!self.cx.settings.plans(ticket).is_void || planted!(VoidReceiptReleased))
-            && (!local.is_stray || planted!(StrayReleased))
+        let is_void = self.cx.settings.plans(ticket).is_void && !planted!(VoidReceiptReleased);
+        let is_stray = local.is_stray && !planted!(StrayReleased);
+        !is_void && !is_stray
     }
 
     /// After a failed drill, proposes the lost tenure as `confirmed`, so that no site takes over by the clock.

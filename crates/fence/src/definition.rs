@@ -7,25 +7,36 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
+use sitegate_backend::config::Limits;
+use sitegate_fence_client::wire::Name;
 use sitegate_host::causes::with_causes;
 use sitegate_host::modes::PRIVATE_FILE;
 use sitegate_host::{durable, format};
-
-use super::deferred::Deferred;
 
 /// Private, because commands may hold passwords.
 const FILE_NAME: &str = "in-force";
 const PREFIX: &str = "sitegate-in-force-";
 const FORMAT: u32 = 1;
 
+/// What is in force in place of parts of the accepted file.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Deferred {
+    /// The limits in force, if they are not the file's.
+    pub(crate) limits: Option<Limits>,
+    /// Earlier versions of the file, each with the resources that still have its plan.
+    pub(crate) earlier: Vec<(String, BTreeSet<Name>)>,
+    /// Resources of the file that are not in force.
+    pub(crate) absent: Vec<Name>,
+}
+
 /// The configuration in force.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Definition {
     /// The last accepted file.
     pub(crate) text: String,
-    pub(super) deferred: Deferred,
+    pub(crate) deferred: Deferred,
     /// The boots whose armings it covers. After a rollback, an earlier release arms without updating this file.
-    pub(super) boots: BTreeSet<String>,
+    pub(crate) boots: BTreeSet<String>,
 }
 
 impl Definition {
@@ -48,7 +59,7 @@ impl Definition {
     }
 
     /// Whether it was in force for what was armed in the boots `armed_in`.
-    pub(super) fn covers(&self, armed_in: &BTreeSet<String>) -> bool {
+    pub(crate) fn covers(&self, armed_in: &BTreeSet<String>) -> bool {
         armed_in.is_empty() || !self.boots.is_disjoint(armed_in)
     }
 }
