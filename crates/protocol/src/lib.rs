@@ -83,4 +83,7 @@ pub use sitegate_types::{Arming, Boot, Deadline, Drift, Guard, Now, Raw, Span, T
 pub use step::Step;
 pub use turn::{Committing, Turn};
 pub use value::{Claim, Intent, Standby, StandbyMode, Value, Wanted};
-pub use view::{GuardView, LeaseView, LocalView, PeerView, RoundView, StandingView, TicketView, View};
+pub use view::{
+    CheckState, GuardView, LeaseView, LocalState, LocalView, PeerView, RoundAim, RoundView, StandingView,
+    TicketView, View,
+};

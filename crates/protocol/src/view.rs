@@ -167,8 +167,8 @@ pub struct GuardView {
 /// What a site is doing about a ticket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LocalView {
-    /// In one word: `idle`, `resuming`, `arming`, `held`, `stopping`, `fencing`, `stopped`; of a manual ticket `asking`, too.
-    pub state: &'static str,
+    /// How far it is with the ticket.
+    pub state: LocalState,
     /// The token of its tenure, while there is one or its end is not told yet.
     pub token: Option<Token>,
     /// What it gates has not started yet, or is ill.
@@ -187,8 +187,61 @@ pub struct LocalView {
     pub configured: bool,
     /// Whether it rests after a failed health check.
     pub resting: bool,
-    /// The check before acquiring: `none`, `unknown`, `running`, `passed`, `failed`.
-    pub check: &'static str,
+    /// The check before acquiring.
+    pub check: CheckState,
+}
+
+/// Where a site stands with a ticket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LocalState {
+    /// It does not hold it.
+    Idle,
+    /// It asks the other sites whether they hold a manual ticket.
+    Asking,
+    /// It held it before a restart, and has no quorum for that yet.
+    Resuming,
+    /// It has acquired it, and the fence daemon is not armed yet.
+    Arming,
+    /// It holds it.
+    Held,
+    /// It gives it up, and the resources stop.
+    Stopping,
+    /// The fence plan runs.
+    Fencing,
+    /// It has its receipt, and has not released the ticket.
+    Stopped,
+}
+
+/// What is known of the check before acquiring.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CheckState {
+    /// There is none.
+    None,
+    /// Its last result is too old.
+    Unknown,
+    /// It is under way.
+    Running,
+    /// It has passed lately.
+    Passed,
+    /// It has failed lately.
+    Failed,
+}
+
+/// What a round is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RoundAim {
+    /// A new tenure.
+    Acquire,
+    /// Other terms or wider support for a tenure.
+    Renew,
+    /// The tenure of an earlier process.
+    Resume,
+    /// The end of a tenure.
+    Release,
+    /// Whatever an earlier round has left open.
+    Settle,
+    /// A desired state.
+    Wish,
 }
 
 /// A round under way.
@@ -196,8 +249,8 @@ pub struct LocalView {
 pub struct RoundView {
     /// Its ballot.
     pub ballot: Ballot,
-    /// What for: `acquire`, `renew`, `resume`, `release`, `settle`.
-    pub aim: &'static str,
+    /// What for.
+    pub aim: RoundAim,
     /// Who has promised, or voted.
     pub agreed: Vec<MemberId>,
     /// Whether it asks for votes already.

@@ -35,8 +35,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use sitegate_protocol::{
-    Body, Caller, Command, CommandId, Epoch, Event, FenceReason, Frame, Header, Intent, Key, Lsn, MemberId,
-    Order, Ownership, Reply, Role, RoundView, TicketSettings, TicketView, Token,
+    Body, Caller, Command, CommandId, Epoch, Event, FenceReason, Frame, Header, Intent, Key, LocalState, Lsn,
+    MemberId, Order, Ownership, Reply, Role, RoundView, TicketSettings, TicketView, Token,
 };
 use sitegate_sans_io::fence::ClientId;
 use sitegate_types::Reason;
@@ -155,7 +155,7 @@ impl Stage {
         self.ticket(i).round.map(|round| *round)
     }
 
-    fn state(&self, i: usize) -> &'static str {
+    fn state(&self, i: usize) -> LocalState {
         self.ticket(i).local.expect("it is a site").state
     }
 

@@ -23,7 +23,7 @@ use sitegate_member::api::ApiThread;
 use sitegate_member::event_loop::{Handle, now};
 use sitegate_member::peers::port::listen;
 use sitegate_member::state::shared::Shared;
-use sitegate_protocol::{Bar, TicketName, Token};
+use sitegate_protocol::{Bar, LocalState, TicketName, Token};
 use tokio::io::{self, AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, yield_now};
@@ -124,7 +124,7 @@ impl Site {
         let name = TicketName::new(ticket).map_err(|_| "unknown ticket")?;
         let snapshot = self.handle.look().await.map_err(|_| "shutting down")?;
         let local = snapshot.ticket(&name).ok_or("unknown ticket")?.local.as_deref();
-        let local = local.filter(|local| local.state == "held").ok_or("not held here")?;
+        let local = local.filter(|local| local.state == LocalState::Held).ok_or("not held here")?;
         // A loop that hangs publishes nothing, while the fence daemon keeps the deadline.
         if snapshot.view.deadline(local).is_some_and(|deadline| deadline.has_passed(now())) {
             return Err("lease expired");

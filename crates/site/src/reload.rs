@@ -12,7 +12,7 @@ use sitegate_host::reload::{Allowance, DEPUTY_SOCKET, Outcome, Request, ask};
 use sitegate_member::event_loop::Handle;
 use sitegate_member::site::{SitePort, SiteReload};
 use sitegate_member::state::shared::Shared;
-use sitegate_protocol::{Takeover, TicketName, TicketView};
+use sitegate_protocol::{LocalState, Takeover, TicketName, TicketView};
 use tokio::task::spawn_blocking;
 
 #[derive(Clone)]
@@ -91,7 +91,7 @@ impl Host {
     /// The time that both the lease and this member's configuration leave for fencing. `None` unless this site holds the ticket and a
     /// majority has agreed on the lease's terms.
     fn allowance(&self, name: &TicketName, view: &TicketView) -> Option<Allowance> {
-        let token = view.local.as_ref().filter(|local| local.state == "held")?.token?;
+        let token = view.local.as_ref().filter(|local| local.state == LocalState::Held)?.token?;
         let settings = self.shared.settings.get();
         let mut timed = Vec::new();
         if !settings.is_manual(name) {

@@ -2,7 +2,7 @@
 
 use sitegate_api::ServiceState;
 use sitegate_host::few::few;
-use sitegate_protocol::{Dependencies, Settings, StandbyMode, TicketName};
+use sitegate_protocol::{Dependencies, LocalState, Settings, StandbyMode, TicketName};
 
 use super::state::{Api, Observed};
 use crate::problems::Outlook;
@@ -115,7 +115,7 @@ impl<'r> Relations<'r> {
         let Some(tenancy) = ticket.view.ownership.held() else { return false };
         let is_vacated = ticket.view.intent.as_ref().is_some_and(|it| it.vacate >= Some(tenancy.token));
         let is_on_standby = self.snapshot.view.standby.get(&tenancy.site) == Some(&StandbyMode::Vacate);
-        let is_stopping = ticket.view.local.as_ref().is_some_and(|local| local.state == "stopping");
+        let is_stopping = ticket.view.local.as_ref().is_some_and(|local| local.state == LocalState::Stopping);
         let is_reachable = !self.outlook.is_some_and(|outlook| outlook.is_holder_unreachable(ticket));
         is_reachable && (is_vacated || is_on_standby || is_stopping || !ticket.is_granted())
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{Extension, State};
 use sitegate_api::{Starts, StartsQuery};
-use sitegate_protocol::{MemberId, TicketName, TicketView, Token};
+use sitegate_protocol::{LocalState, MemberId, TicketName, TicketView, Token};
 
 use super::error::ApiError;
 use super::query::ApiQuery;
@@ -93,10 +93,10 @@ impl Stage {
         let is_current = |(token, _): &(Token, String)| local.token.is_none_or(|own| own == *token);
         let error = failure.filter(is_current).map(|(_, error)| error);
         match (local.state, error) {
-            ("held", Some(error)) => Self::Failed(error),
-            ("held", None) if !local.starting => Self::Started,
-            ("stopping" | "fencing" | "stopped", error) => Self::GivenUp(error),
-            ("idle", error) if !is_holder => Self::GivenUp(error),
+            (LocalState::Held, Some(error)) => Self::Failed(error),
+            (LocalState::Held, None) if !local.starting => Self::Started,
+            (LocalState::Stopping | LocalState::Fencing | LocalState::Stopped, error) => Self::GivenUp(error),
+            (LocalState::Idle, error) if !is_holder => Self::GivenUp(error),
             _ => Self::Starting,
         }
     }
@@ -117,7 +117,7 @@ impl Stage {
 
 #[cfg(test)]
 mod tests {
-    use sitegate_protocol::{LocalView, Ownership};
+    use sitegate_protocol::{CheckState, LocalView, Ownership};
 
     use super::*;
     use crate::example;
@@ -126,8 +126,8 @@ mod tests {
     fn only_a_failure_under_the_current_token_counts() {
         let tenancy = example::tenancy();
         let stage = |state, starting, failed: Option<u64>| {
-            let token = (state != "idle").then_some(tenancy.token);
-            let (deadline, cohort, configured, resting, check) = (None, None, true, false, "none");
+            let token = (state != LocalState::Idle).then_some(tenancy.token);
+            let (deadline, cohort, configured, resting, check) = (None, None, true, false, CheckState::None);
             let local = LocalView {
                 renews_itself: false,
                 drill: false,
@@ -145,11 +145,11 @@ mod tests {
             let view = TicketView { ownership, local: Some(Box::new(local)), ..example::ticket_view() };
             Stage::of(&view, tenancy.site, failed.map(|token| (Token(token), "no space".into())))
         };
-        assert_eq!(stage("held", false, None), Stage::Started);
-        assert_eq!(stage("arming", true, None), Stage::Starting);
-        assert_eq!(stage("held", true, Some(1)), Stage::Starting);
-        assert_eq!(stage("held", true, Some(257)), Stage::Failed("no space".into()));
-        assert_eq!(stage("fencing", true, None), Stage::GivenUp(None));
-        assert_eq!(stage("idle", false, Some(257)), Stage::GivenUp(Some("no space".into())));
+        assert_eq!(stage(LocalState::Held, false, None), Stage::Started);
+        assert_eq!(stage(LocalState::Arming, true, None), Stage::Starting);
+        assert_eq!(stage(LocalState::Held, true, Some(1)), Stage::Starting);
+        assert_eq!(stage(LocalState::Held, true, Some(257)), Stage::Failed("no space".into()));
+        assert_eq!(stage(LocalState::Fencing, true, None), Stage::GivenUp(None));
+        assert_eq!(stage(LocalState::Idle, false, Some(257)), Stage::GivenUp(Some("no space".into())));
     }
 }

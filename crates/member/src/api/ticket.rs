@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use sitegate_api::{LeasedStatus, LocalStatus, RoundStatus, TicketStatus, Wanted};
-use sitegate_protocol::{FreeReason, Ownership, Settings, Span, Takeover, TicketName};
+use sitegate_protocol::{
+    CheckState, FreeReason, LocalState, Ownership, RoundAim, Settings, Span, Takeover, TicketName,
+};
 
 use super::conditions::attributes;
 use super::refusal::unwilling;
@@ -72,13 +74,13 @@ pub(super) fn ticket_status(name: &TicketName, ticket: &Ticket, context: &Contex
         guard_remaining_ms: view.guard.as_ref().and_then(left).map(Span::as_millis),
         parked: names.list(&view.parked),
         local: view.local.as_ref().map(|local| LocalStatus {
-            state: local.state.into(),
+            state: local_state(local.state),
             token: local.token.map(|token| token.0),
             starting: local.starting,
             remaining_ms: member.deadline(local).map(|deadline| deadline.remaining(observed.now).as_millis()),
             refusal: member.refusal(local).map(|why| unwilling(why).to_owned()),
-            check: local.check.into(),
-            check_failed: context.failed_check.clone().filter(|_| local.check == "failed"),
+            check: check_state(local.check),
+            check_failed: context.failed_check.clone().filter(|_| local.check == CheckState::Failed),
             fence_failing: ticket.failing,
             unfenced: context.unfenced.contains(name),
             drill: local.drill,
@@ -92,7 +94,7 @@ pub(super) fn ticket_status(name: &TicketName, ticket: &Ticket, context: &Contex
             .as_ref()
             .and_then(|outlook| outlook.forecast((name, ticket), &observed.snapshot, observed.now)),
         round: view.round.as_ref().map(|round| RoundStatus {
-            aim: round.aim.into(),
+            aim: aim(round.aim),
             ballot: round.ballot.to_string(),
             accepting: round.accepting,
             agreed: names.list(&round.agreed),
@@ -118,5 +120,39 @@ pub(super) const fn proof(ownership: &Ownership) -> Option<sitegate_api::FreeRea
             FreeReason::Waited => sitegate_api::FreeReason::Waited,
             FreeReason::Attested => sitegate_api::FreeReason::Attested,
         }),
+    }
+}
+
+const fn local_state(state: LocalState) -> sitegate_api::LocalState {
+    match state {
+        LocalState::Idle => sitegate_api::LocalState::Idle,
+        LocalState::Asking => sitegate_api::LocalState::Asking,
+        LocalState::Resuming => sitegate_api::LocalState::Resuming,
+        LocalState::Arming => sitegate_api::LocalState::Arming,
+        LocalState::Held => sitegate_api::LocalState::Held,
+        LocalState::Stopping => sitegate_api::LocalState::Stopping,
+        LocalState::Fencing => sitegate_api::LocalState::Fencing,
+        LocalState::Stopped => sitegate_api::LocalState::Stopped,
+    }
+}
+
+const fn check_state(state: CheckState) -> sitegate_api::CheckState {
+    match state {
+        CheckState::None => sitegate_api::CheckState::None,
+        CheckState::Unknown => sitegate_api::CheckState::Unknown,
+        CheckState::Running => sitegate_api::CheckState::Running,
+        CheckState::Passed => sitegate_api::CheckState::Passed,
+        CheckState::Failed => sitegate_api::CheckState::Failed,
+    }
+}
+
+const fn aim(aim: RoundAim) -> sitegate_api::Aim {
+    match aim {
+        RoundAim::Acquire => sitegate_api::Aim::Acquire,
+        RoundAim::Renew => sitegate_api::Aim::Renew,
+        RoundAim::Resume => sitegate_api::Aim::Resume,
+        RoundAim::Release => sitegate_api::Aim::Release,
+        RoundAim::Settle => sitegate_api::Aim::Settle,
+        RoundAim::Wish => sitegate_api::Aim::Wish,
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use sitegate_api::{Forecast, ProblemId, ServiceState};
-use sitegate_protocol::{MemberId, Now, Occasion, TicketName};
+use sitegate_protocol::{LocalState, MemberId, Now, Occasion, TicketName};
 
 use super::forecast::{Obstacle, Prediction, Prospects};
 use crate::site::facts::Finding;
@@ -60,9 +60,11 @@ impl OwnServices {
         let local = ticket.view.local.as_ref()?;
         match local.state {
             _ if self.down.contains_key(name) => Some(ServiceState::Down),
-            "arming" => Some(ServiceState::Starting),
-            "held" if local.starting || self.manual_starts.contains(name) => Some(ServiceState::Starting),
-            "held" if !self.unknown.contains(name) => Some(ServiceState::Running),
+            LocalState::Arming => Some(ServiceState::Starting),
+            LocalState::Held if local.starting || self.manual_starts.contains(name) => {
+                Some(ServiceState::Starting)
+            }
+            LocalState::Held if !self.unknown.contains(name) => Some(ServiceState::Running),
             _ => None,
         }
     }

@@ -7,7 +7,9 @@ use std::time::Duration;
 use siphasher::sip::SipHasher13;
 use sitegate_api::postgres::Database;
 use sitegate_api::{ProblemId, ServiceState};
-use sitegate_protocol::{Date, MemberId, Now, Occasion, Refusal, Span, Tenancy, TicketName};
+use sitegate_protocol::{
+    CheckState, Date, LocalState, MemberId, Now, Occasion, Refusal, Span, Tenancy, TicketName,
+};
 
 use super::databases;
 use super::forecast::{Hindrance, Obstacle, Prediction, Prospects};
@@ -213,11 +215,11 @@ impl Surveyor<'_> {
         let is_mine = tenancy.site == self.prospects.settings.me && ticket.is_granted();
         let local = ticket.view.local.as_ref().filter(|_| is_mine)?;
         match local.state {
-            "stopped" => Some("has fenced it, and reaches no quorum".to_owned()),
-            "held" if local.stalled && local.check == "failed" => {
+            LocalState::Stopped => Some("has fenced it, and reaches no quorum".to_owned()),
+            LocalState::Held if local.stalled && local.check == CheckState::Failed => {
                 Some("holds it, but its `before-acquire` check fails".to_owned())
             }
-            "held" if local.stalled => {
+            LocalState::Held if local.stalled => {
                 Some(format!("holds it, but waits to start it; run `sitegate explain {name}`"))
             }
             _ => None,

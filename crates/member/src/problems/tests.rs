@@ -9,9 +9,9 @@ use sitegate_api::{
     Standby, Standing,
 };
 use sitegate_protocol::{
-    Asked, Attribute, Attributes, Author, Bar, Claim, Comparison, Conditions, Date, Dependencies, GuardView,
-    Intent, LocalView, MemberId, Needs, Nonce, Ownership, Prerequisite, Settings, Span, StandingView,
-    Takeover, Takeovers, Tenancy, TicketName, TicketView, Token, Twice, Wanted,
+    Asked, Attribute, Attributes, Author, Bar, CheckState, Claim, Comparison, Conditions, Date, Dependencies,
+    GuardView, Intent, LocalState, LocalView, MemberId, Needs, Nonce, Ownership, Prerequisite, Settings,
+    Span, StandingView, Takeover, Takeovers, Tenancy, TicketName, TicketView, Token, Twice, Wanted,
 };
 
 use super::{Host, Inputs, Monitor, Sighting};
@@ -126,7 +126,7 @@ impl Node {
         let local = LocalView {
             renews_itself: false,
             drill: false,
-            state: if is_holder { "held" } else { "idle" },
+            state: if is_holder { LocalState::Held } else { LocalState::Idle },
             token: None,
             starting: false,
             stalled: false,
@@ -134,7 +134,7 @@ impl Node {
             cohort: None,
             configured: true,
             resting: false,
-            check: "none",
+            check: CheckState::None,
         };
         let local = (self.status.role == Role::Site).then(|| Box::new(local));
         self.snapshot.position += 1;
@@ -522,7 +522,9 @@ fn thousands_of_failing_tickets_make_a_short_list_and_a_small_report() {
 
 #[test]
 fn a_lease_whose_service_is_stopped_does_not_count_as_running() {
-    for (state, stalled, why) in [("stopped", false, "has fenced it"), ("held", true, "waits to start it")] {
+    for (state, stalled, why) in
+        [(LocalState::Stopped, false, "has fenced it"), (LocalState::Held, true, "waits to start it")]
+    {
         let mut world = World::new();
         let snapshot = &mut world.nodes[PARIS].snapshot;
         let mut view = snapshot.ticket(&db()).unwrap().clone();

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use immutable_chunkmap::map::Map;
 use sitegate_protocol::{
-    Ballot, FreeReason, Intent, LocalView, MemberId, Now, Ownership, Takeover, TicketName, TicketView, View,
-    Wanted,
+    Ballot, FreeReason, Intent, LocalState, LocalView, MemberId, Now, Ownership, Takeover, TicketName,
+    TicketView, View, Wanted,
 };
 use tokio::sync::watch;
 
@@ -290,7 +290,10 @@ impl Ticket {
     /// Whether it may run here: armed, or not yet fenced.
     #[must_use]
     pub fn may_run_here(&self) -> bool {
-        self.view.local.as_ref().is_some_and(|local| !matches!(local.state, "idle" | "stopped"))
+        self.view
+            .local
+            .as_ref()
+            .is_some_and(|local| !matches!(local.state, LocalState::Idle | LocalState::Stopped))
     }
 
     /// Whether several sites hold it at once: a manual one that was granted without asking them.
@@ -301,7 +304,7 @@ impl Ticket {
 
     /// Whether this site holds it with its fence daemon armed.
     fn is_armed(&self) -> bool {
-        self.view.local.as_ref().is_some_and(|local| local.state == "held")
+        self.view.local.as_ref().is_some_and(|local| local.state == LocalState::Held)
     }
 
     /// Whether nothing is left of it to look after: this member's formation.toml does not have it, nobody holds it, and nothing of
@@ -314,7 +317,7 @@ impl Ticket {
     /// Whether an operator should look at it: unserved, paused, or on its way to be fenced.
     #[must_use]
     pub fn needs_attention(&self) -> bool {
-        let fencing = self.view.local.as_ref().is_some_and(|local| local.state == "fencing");
+        let fencing = self.view.local.as_ref().is_some_and(|local| local.state == LocalState::Fencing);
         self.is_unserved() || self.is_paused() || self.failing || fencing || self.is_held_twice()
     }
 
@@ -404,7 +407,7 @@ mod tests {
         let local = LocalView {
             renews_itself: false,
             drill: false,
-            state: "arming",
+            state: LocalState::Arming,
             token: None,
             starting: false,
             stalled: false,
@@ -412,12 +415,12 @@ mod tests {
             cohort: None,
             configured: true,
             resting: false,
-            check: "none",
+            check: sitegate_protocol::CheckState::None,
         };
-        for (state, armed) in [("arming", 0), ("held", 1), ("resuming", 0)] {
+        for (state, armed) in [(LocalState::Arming, 0), (LocalState::Held, 1), (LocalState::Resuming, 0)] {
             let local = Some(Box::new(LocalView { state, ..local.clone() }));
             assert!(snapshot.put(&name, TicketView { local, ..held.clone() }, false));
-            assert_eq!((snapshot.counts.armed, snapshot.counts.here), (armed, 1), "{state}");
+            assert_eq!((snapshot.counts.armed, snapshot.counts.here), (armed, 1), "{state:?}");
         }
     }
 

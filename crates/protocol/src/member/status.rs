@@ -20,7 +20,9 @@ use crate::key::Key;
 use crate::ownership::Ownership;
 use crate::revision::Revision;
 use crate::value::Claim;
-use crate::view::{LocalView, PeerView, RoundView, StandingView, TicketView};
+use crate::view::{
+    CheckState, LocalState, LocalView, PeerView, RoundAim, RoundView, StandingView, TicketView,
+};
 
 pub(super) fn standing(cx: &Context, tickets: &Locals) -> StandingView {
     match &cx.standing {
@@ -65,7 +67,8 @@ pub(super) fn manual_ticket(cx: &Context, tickets: &Locals, ticket: &TicketName)
     let newest = claims.iter().max_by_key(|(_, claim)| claim.token);
     let ownership = newest.map_or(Ownership::NEVER, |(site, claim)| Ownership::Held(claim.tenancy(*site)));
     let local = cx.is_site().then(|| {
-        let (state, token) = tickets.get(ticket).map_or(("idle", None), |local| local.manual.stage.shown());
+        let (state, token) =
+            tickets.get(ticket).map_or((LocalState::Idle, None), |local| local.manual.stage.shown());
         LocalView { state, token, cohort: None, deadline: None, ..local(cx, tickets, ticket) }
     });
     TicketView {
@@ -86,17 +89,17 @@ pub(super) fn local(cx: &Context, tickets: &Locals, ticket: &TicketName) -> Loca
     let empty = Local::default();
     let local = tickets.get(ticket).unwrap_or(&empty);
     let (state, token) = match &local.state {
-        State::Idle if local.lapsed => ("stopped", local.receipt),
-        State::Idle => ("idle", None),
-        State::Resuming { token, .. } => ("resuming", Some(*token)),
-        State::Arming(tenure) => ("arming", Some(tenure.terms.token)),
-        State::Held(tenure) => ("held", Some(tenure.terms.token)),
+        State::Idle if local.lapsed => (LocalState::Stopped, local.receipt),
+        State::Idle => (LocalState::Idle, None),
+        State::Resuming { token, .. } => (LocalState::Resuming, Some(*token)),
+        State::Arming(tenure) => (LocalState::Arming, Some(tenure.terms.token)),
+        State::Held(tenure) => (LocalState::Held, Some(tenure.terms.token)),
         State::Leaving(tenure, _, Stage::Draining | Stage::Stopping) => {
-            ("stopping", Some(tenure.terms.token))
+            (LocalState::Stopping, Some(tenure.terms.token))
         }
-        State::Leaving(tenure, _, Stage::Fencing) => ("fencing", Some(tenure.terms.token)),
-        State::Fencing { token, .. } => ("fencing", Some(*token)),
-        State::Stopped { token, .. } => ("stopped", Some(*token)),
+        State::Leaving(tenure, _, Stage::Fencing) => (LocalState::Fencing, Some(tenure.terms.token)),
+        State::Fencing { token, .. } => (LocalState::Fencing, Some(*token)),
+        State::Stopped { token, .. } => (LocalState::Stopped, Some(*token)),
     };
     let cohort = local.state.tenure().and_then(|tenure| tenure.cohort);
     let own = local.state.tenure().filter(|_| cohort.is_none());
@@ -115,11 +118,11 @@ pub(super) fn local(cx: &Context, tickets: &Locals, ticket: &TicketName) -> Loca
         configured: cx.is_configured(ticket),
         resting: local.resting.is_some(),
         check: match local.readiness {
-            Readiness::Unknown if cx.check(ticket).is_none() => "none",
-            Readiness::Unknown => "unknown",
-            Readiness::Checking(_) => "running",
-            Readiness::Passed(_) => "passed",
-            Readiness::Failed(_) => "failed",
+            Readiness::Unknown if cx.check(ticket).is_none() => CheckState::None,
+            Readiness::Unknown => CheckState::Unknown,
+            Readiness::Checking(_) => CheckState::Running,
+            Readiness::Passed(_) => CheckState::Passed,
+            Readiness::Failed(_) => CheckState::Failed,
         },
     }
 }
@@ -133,17 +136,17 @@ pub(super) fn round(proposer: &Proposer, ticket: &TicketName) -> Option<RoundVie
     Some(RoundView {
         ballot: round.ballot,
         aim: match round.aim {
-            Aim::Acquire => "acquire",
-            Aim::Renew => "renew",
-            Aim::Resume => "resume",
-            Aim::Release(_) => "release",
-            Aim::Settle => "settle",
+            Aim::Acquire => RoundAim::Acquire,
+            Aim::Renew => RoundAim::Renew,
+            Aim::Resume => RoundAim::Resume,
+            Aim::Release(_) => RoundAim::Release,
+            Aim::Settle => RoundAim::Settle,
             Aim::Command(_)
             | Aim::Grant(_)
             | Aim::Complete
             | Aim::Failback(..)
             | Aim::Members
-            | Aim::PauseAfterRecovery => "wish",
+            | Aim::PauseAfterRecovery => RoundAim::Wish,
         },
         agreed,
         accepting,

@@ -91,7 +91,7 @@ fn a_longer_heartbeat_period_does_not_outlast_a_running_lease() {
     settings.tickets.values_mut().for_each(|ticket| Arc::make_mut(ticket).expire = Span::from_secs(60));
     s.world.reload_with(PARIS, settings);
     s.run(20 * SECOND);
-    assert_eq!(s.state(PARIS), "stopping");
+    assert_eq!(s.state(PARIS), LocalState::Stopping);
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn a_grant_does_not_report_the_lease_that_a_revoke_is_ending() {
     let mut s = Stage::held();
     s.world.plan.faults.stop_max = 10 * SECOND;
     let (old, revoke) = (s.token(PARIS), s.ask(LYON, Command::Revoke(db())));
-    s.wait_for(SECOND, "paris stops it", |s| s.state(PARIS) == "stopping");
+    s.wait_for(SECOND, "paris stops it", |s| s.state(PARIS) == LocalState::Stopping);
     s.world.time_out(revoke);
     let grant = s.ask(TIEBREAK, Command::Grant(db(), id_of(PARIS)));
     s.run(15 * SECOND);
@@ -134,7 +134,7 @@ fn a_revoke_without_a_stop_waits_for_no_stop_hook() {
         s.world.plan.faults.stop_max = 100_000 * SECOND;
         if is_stopping {
             s.ask(LYON, Command::Move(db(), id_of(LYON)));
-            s.wait_for(SECOND, "paris stops it", |s| s.state(PARIS) == "stopping");
+            s.wait_for(SECOND, "paris stops it", |s| s.state(PARIS) == LocalState::Stopping);
         }
         let revoke = s.ask(LYON, revoke_with(None, true));
         s.run(5 * SECOND);
@@ -143,7 +143,7 @@ fn a_revoke_without_a_stop_waits_for_no_stop_hook() {
         s.grant();
         s.ask(LYON, Command::Revoke(db()));
         s.run(5 * SECOND);
-        assert_eq!(s.state(PARIS), "stopping", "the next revoke runs the hook again");
+        assert_eq!(s.state(PARIS), LocalState::Stopping, "the next revoke runs the hook again");
     }
 }
 
@@ -153,7 +153,7 @@ fn a_move_that_has_timed_out_arrives_unless_a_revoke_follows() {
         let mut s = Stage::held_manually();
         s.world.plan.faults.stop_max = 10 * SECOND;
         let moved = s.ask(PARIS, Command::Move(db(), id_of(LYON)));
-        s.wait_for(SECOND, "paris stops it", |s| s.state(PARIS) == "stopping");
+        s.wait_for(SECOND, "paris stops it", |s| s.state(PARIS) == LocalState::Stopping);
         s.run(5 * MS);
         s.world.time_out(moved);
         s.run(MS);

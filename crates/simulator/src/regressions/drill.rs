@@ -1,6 +1,6 @@
 //! A rehearsed failover is a real one, and never leaves the service down.
 
-use sitegate_protocol::{Body, Event, FenceEvent, Note};
+use sitegate_protocol::{Body, Event, FenceEvent, LocalState, Note};
 
 use crate::clock::{MS, SECOND};
 use crate::script::{LYON, PARIS, Stage, TIEBREAK, db, plan};
@@ -65,10 +65,10 @@ fn a_drill_whose_plan_fails_is_cancelled_before_another_site_takes_over() {
     let mut s = Stage::held_with(plan);
     let token = s.ownership(PARIS).token();
     s.drill(true);
-    s.wait_for(30 * SECOND, "paris fences", |s| s.state(PARIS) == "fencing");
+    s.wait_for(30 * SECOND, "paris fences", |s| s.state(PARIS) == LocalState::Fencing);
     s.world.deliver(PARIS, Event::Fence(FenceEvent::Failing(db(), token)));
     s.run(25 * SECOND);
-    assert_eq!((s.ownership(LYON).token(), s.state(PARIS)), (token, "fencing"));
+    assert_eq!((s.ownership(LYON).token(), s.state(PARIS)), (token, LocalState::Fencing));
     s.wait_for(15 * SECOND, "paris takes it back", |s| s.token(PARIS) > Some(token) && s.runs_at(PARIS));
 }
 
@@ -76,7 +76,7 @@ fn a_drill_whose_plan_fails_is_cancelled_before_another_site_takes_over() {
 fn a_service_that_runs_after_its_receipt_is_neither_released_nor_taken_over() {
     let mut s = Stage::in_drill();
     let token = s.ownership(PARIS).token();
-    s.wait_for(30 * SECOND, "paris has its receipt", |s| s.state(PARIS) == "stopped");
+    s.wait_for(30 * SECOND, "paris has its receipt", |s| s.state(PARIS) == LocalState::Stopped);
     s.world.deliver(PARIS, Event::Fence(FenceEvent::Stray(db(), true)));
     s.run(60 * SECOND);
     assert!(s.ownership(LYON).held().is_some_and(|tenancy| tenancy.token == token));

@@ -18,7 +18,7 @@ fn support_that_a_site_counts_on_no_more_is_forgone() {
     s.world.lost = None;
     // Paris beats again, as its fence daemon answers; that must not renew what it has lost.
     s.wait_for(10 * SECOND, "lyon takes over", |s| s.holder() == Some(LYON));
-    assert_eq!(s.state(PARIS), "fencing");
+    assert_eq!(s.state(PARIS), LocalState::Fencing);
 }
 
 /// It was deaf, not silent, and goes on beating while it fences. Whoever waits for its silence all the same waits until it has fenced.
@@ -30,9 +30,9 @@ fn a_site_that_has_lost_its_ticket_and_beats_is_failed_over() {
     s.run(10 * SECOND); // by now lyon has seen that heartbeats renew it
     [LYON, TIEBREAK].into_iter().for_each(|i| s.cut(i, PARIS, 6 * SECOND));
     s.run(6 * SECOND);
-    assert_eq!((s.state(PARIS), s.round(LYON)), ("fencing", None));
+    assert_eq!((s.state(PARIS), s.round(LYON)), (LocalState::Fencing, None));
     s.wait_for(10 * SECOND, "lyon takes over", |s| s.holder() == Some(LYON));
-    assert_eq!(s.state(PARIS), "fencing");
+    assert_eq!(s.state(PARIS), LocalState::Fencing);
 }
 
 #[test]
@@ -45,7 +45,7 @@ fn a_holder_that_was_stopped_past_its_deadline_holds_no_more() {
     let later = s.token(LYON);
     assert!(later > token);
     s.run(10 * SECOND);
-    assert_eq!((s.state(PARIS), s.token(LYON)), ("idle", later));
+    assert_eq!((s.state(PARIS), s.token(LYON)), (LocalState::Idle, later));
 }
 
 #[test]
@@ -55,7 +55,7 @@ fn a_holder_that_was_suspended_past_its_deadline_holds_no_more() {
     s.wait_for(8 * SECOND, "lyon takes over", |s| s.holder() == Some(LYON));
     let later = s.token(LYON);
     s.run(10 * SECOND);
-    assert_eq!((s.state(PARIS), s.token(LYON)), ("idle", later));
+    assert_eq!((s.state(PARIS), s.token(LYON)), (LocalState::Idle, later));
     assert!(!s.runs_at(PARIS));
     assert!(s.noted(PARIS, |note| matches!(note, sitegate_protocol::Note::Lost(..))));
 }

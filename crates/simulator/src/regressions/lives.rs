@@ -1,6 +1,6 @@
 //! Lives of a member that are over, and what was told in them.
 
-use sitegate_protocol::{Body, Command, Duty, Identity, Lsn, Note};
+use sitegate_protocol::{Body, CheckState, Command, Duty, Identity, Lsn, Note};
 
 use super::*;
 use crate::node::Disk;
@@ -16,7 +16,9 @@ fn a_promise_of_an_earlier_life_is_asked_for_again() {
     s.world.power_off(PARIS);
     s.world.power_off(fifth);
     s.ask(third, Command::Grant(db(), id_of(LYON)));
-    s.wait_for(SECOND, "the wish is known", |s| s.ticket(LYON).local.is_some_and(|l| l.check == "running"));
+    s.wait_for(SECOND, "the wish is known", |s| {
+        s.ticket(LYON).local.is_some_and(|l| l.check == CheckState::Running)
+    });
     s.cut(LYON, fourth, 2 * SECOND);
     s.wait_for(SECOND, "one has promised", |s| {
         s.round(LYON).is_some_and(|round| round.agreed.contains(&id_of(third)))

@@ -356,10 +356,10 @@ fn a_stop_that_was_killed_does_not_stop_the_next_tenure() {
     s.world.plan.faults.stop_max = 3600 * SECOND;
     s.ask(PARIS, Command::RevokeAt(db(), id_of(PARIS)));
     s.run(SECOND);
-    assert!(s.runs_at(PARIS) && s.state(PARIS) == "stopping");
+    assert!(s.runs_at(PARIS) && s.state(PARIS) == LocalState::Stopping);
     let token = s.ticket(PARIS).ownership.token();
     fence_token(&mut s, token);
-    s.wait_for(5 * SECOND, "the fence has ended the tenure", |s| s.state(PARIS) == "idle");
+    s.wait_for(5 * SECOND, "the fence has ended the tenure", |s| s.state(PARIS) == LocalState::Idle);
     s.finish(PARIS, takes(PARIS));
     s.run(SECOND);
     let generation = s.world.nodes[PARIS].fence.generation;

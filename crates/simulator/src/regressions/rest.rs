@@ -66,7 +66,7 @@ fn a_resting_site_takes_over_from_a_lost_holder() {
 fn a_resting_site_leaves_its_successor_time() {
     let mut s = Stage::held();
     fall_ill(&mut s, PARIS);
-    s.wait_for(SECOND, "lyon has agreed", |s| s.state(PARIS) == "stopping");
+    s.wait_for(SECOND, "lyon has agreed", |s| s.state(PARIS) == LocalState::Stopping);
     s.isolate(LYON, 2 * SECOND);
     s.run(10 * SECOND);
     assert_eq!(s.holder(), Some(LYON));
@@ -78,7 +78,7 @@ fn a_resting_site_takes_back_what_nobody_else_takes() {
     plan.settings.local.values_mut().for_each(|local| local.check_hold = Span::from_secs(600));
     let mut s = Stage::held_with(plan);
     fall_ill(&mut s, PARIS);
-    s.wait_for(SECOND, "lyon has agreed", |s| s.state(PARIS) == "stopping");
+    s.wait_for(SECOND, "lyon has agreed", |s| s.state(PARIS) == LocalState::Stopping);
     s.world.power_off(LYON);
     s.wait_for(SECOND, "paris stops", |s| !s.runs_at(PARIS));
     s.wait_for(8 * SECOND, "paris takes it back", |s| s.runs_at(PARIS));

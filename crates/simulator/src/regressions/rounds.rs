@@ -1,6 +1,6 @@
 //! Proposals of which only some know.
 
-use sitegate_protocol::{Body, Command, Done, Event, Reply, RequestId, Role, Takeover};
+use sitegate_protocol::{Body, Command, Done, Event, Reply, RequestId, Role, RoundAim, Takeover};
 
 use super::*;
 
@@ -35,12 +35,12 @@ fn a_proposal_that_only_others_accepted_is_fenced() {
 fn a_release_that_only_others_accepted_is_finished() {
     let mut s = Stage::held();
     let revoke = s.ask(TIEBREAK, Command::Revoke(db()));
-    s.wait_for(2 * SECOND, "nothing runs", |s| s.state(PARIS) == "stopped");
+    s.wait_for(2 * SECOND, "nothing runs", |s| s.state(PARIS) == LocalState::Stopped);
     die_while_proposing(&mut s);
     assert!(s.written(PARIS).is_some() && s.ownership(LYON).held().is_none());
     s.world.start_member(PARIS);
     s.wait_for(3 * SECOND, "paris knows", |s| {
-        s.ownership(PARIS).held().is_none() && s.state(PARIS) == "idle"
+        s.ownership(PARIS).held().is_none() && s.state(PARIS) == LocalState::Idle
     });
     s.wait_for(SECOND, "the revoke is answered", |s| s.answer(revoke).is_some());
     assert!(matches!(s.answer(revoke), Some(Reply::Done(Done::Free(_)))));
@@ -203,7 +203,7 @@ fn who_has_gone_waits_for_no_round() {
     s.world.arrive(LYON, TIEBREAK, s.frame_of(TIEBREAK, LYON, ask));
     s.restart_member(TIEBREAK);
     s.wait_for(WITHOUT_DUEL, "lyon holds", |s| {
-        assert!(s.round(LYON).is_none_or(|round| round.aim != "settle"));
+        assert!(s.round(LYON).is_none_or(|round| round.aim != RoundAim::Settle));
         s.holder() == Some(LYON)
     });
 }

@@ -8,7 +8,7 @@ use super::*;
 fn a_member_that_dies_while_its_fence_runs_releases_when_it_is_back() {
     let mut s = Stage::held();
     let revoke = s.ask(TIEBREAK, Command::Revoke(db()));
-    s.wait_for(2 * SECOND, "the fence plan runs", |s| s.state(PARIS) == "fencing");
+    s.wait_for(2 * SECOND, "the fence plan runs", |s| s.state(PARIS) == LocalState::Fencing);
     s.restart_member(PARIS);
     s.wait_for(3 * SECOND, "the revoke is done", |s| s.answer(revoke).is_some());
     let Some(Reply::Done(Done::Free(Ownership::Free { proof, .. }))) = s.answer(revoke) else {
@@ -25,7 +25,7 @@ fn a_fence_that_fails_for_long_keeps_the_ticket_until_it_succeeds() {
     let mut s = Stage::held_with(plan);
     let moved = s.ask(TIEBREAK, Command::Move(db(), id_of(LYON)));
     s.run(10 * SECOND);
-    assert_eq!((s.holder(), s.state(PARIS)), (Some(PARIS), "fencing"));
+    assert_eq!((s.holder(), s.state(PARIS)), (Some(PARIS), LocalState::Fencing));
     s.wait_for(5 * SECOND, "lyon holds", |s| s.holder() == Some(LYON));
     s.run(SECOND);
     assert!(matches!(s.answer(moved), Some(Reply::Done(Done::Held(site, _))) if *site == id_of(LYON)));
@@ -76,7 +76,9 @@ fn an_arming_that_a_fence_has_overtaken_is_not_waited_for() {
     let slow_line = Slow { until: s.world.time + 2 * SECOND, takes: 50 * MS };
     s.world.nodes[PARIS].fence.slow_line = slow_line;
     s.ask(TIEBREAK, Command::Grant(db(), id_of(PARIS)));
-    s.wait_for(SECOND, "it is being armed", |s| s.ticket(PARIS).local.is_some_and(|l| l.state == "arming"));
+    s.wait_for(SECOND, "it is being armed", |s| {
+        s.ticket(PARIS).local.is_some_and(|l| l.state == LocalState::Arming)
+    });
     s.slow_disk(PARIS, 6 * SECOND); // longer than E: what is armed too late is fenced
     s.wait_for(30 * SECOND, "paris holds", |s| s.holder() == Some(PARIS));
     s.run(3 * SECOND);

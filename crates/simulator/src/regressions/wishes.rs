@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use sitegate_protocol::{
     Ballot, Body, Command, CommandRefusal, Comparison, Conditions, Done, Key, Note, Prerequisite, Register,
-    Reply, RequestId, Wanted,
+    Reply, RequestId, RoundAim, Wanted,
 };
 
 use super::*;
@@ -216,7 +216,7 @@ fn a_round_that_began_before_the_wish_does_not_confirm_it() {
     let (kept, alone): (Kept, _) = (Rc::default(), Rc::new(Cell::new(false)));
     let (keep, lyon_is_alone) = (Rc::clone(&kept), Rc::clone(&alone));
     s.ask(TIEBREAK, Command::Move(db(), id_of(LYON)));
-    s.wait_for(SECOND, "nothing runs at paris", |s| s.state(PARIS) == "stopped");
+    s.wait_for(SECOND, "nothing runs at paris", |s| s.state(PARIS) == LocalState::Stopped);
     s.world.lost = Some(Box::new(move |from, to, frame| {
         let says = |is: fn(&Body) -> bool| frame.bodies.iter().any(is);
         let vote = says(|body| matches!(body, Body::Accepted { key: Key::Ownership(_), .. }));
@@ -250,7 +250,7 @@ fn a_round_that_began_before_the_wish_does_not_confirm_it() {
         s.world.arrive(whom, TIEBREAK, frame.expect("tiebreak has voted"));
     };
     assert!(
-        s.round(PARIS).is_some_and(|round| round.aim == "settle" && round.accepting),
+        s.round(PARIS).is_some_and(|round| round.aim == RoundAim::Settle && round.accepting),
         "of before the wish"
     );
     deliver(&mut s, PARIS);

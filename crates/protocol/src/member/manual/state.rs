@@ -9,6 +9,7 @@ use sitegate_types::Boot;
 use crate::command::Reply;
 use crate::ids::{MemberId, Nonce, Token};
 use crate::message::RequestId;
+use crate::view::LocalState;
 
 /// What a site is doing about a manual ticket.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -60,15 +61,15 @@ pub(crate) enum ManualStage {
 }
 
 impl ManualStage {
-    /// In one word, and the tenure that it is about.
-    pub(crate) const fn shown(&self) -> (&'static str, Option<Token>) {
+    /// As views show it, and the tenure that it is about.
+    pub(crate) const fn shown(&self) -> (LocalState, Option<Token>) {
         match self {
-            Self::Idle => ("idle", None),
-            Self::Asking { .. } => ("asking", None),
-            Self::Arming(token) => ("arming", Some(*token)),
-            Self::Held(token) | Self::Restarting(token) => ("held", Some(*token)),
-            Self::Stopping(token) => ("stopping", Some(*token)),
-            Self::Fencing(token, _) => ("fencing", Some(*token)),
+            Self::Idle => (LocalState::Idle, None),
+            Self::Asking { .. } => (LocalState::Asking, None),
+            Self::Arming(token) => (LocalState::Arming, Some(*token)),
+            Self::Held(token) | Self::Restarting(token) => (LocalState::Held, Some(*token)),
+            Self::Stopping(token) => (LocalState::Stopping, Some(*token)),
+            Self::Fencing(token, _) => (LocalState::Fencing, Some(*token)),
         }
     }
 }
