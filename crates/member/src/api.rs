@@ -30,7 +30,6 @@ mod explain;
 mod history;
 mod http;
 mod limits;
-mod majority;
 mod members;
 mod metrics;
 mod peer;

@@ -16,6 +16,7 @@ mod members;
 mod monitor;
 mod outlook;
 mod own;
+mod quorum;
 mod survey;
 mod symptom;
 #[cfg(test)]
@@ -28,3 +29,4 @@ pub use monitor::Monitor;
 pub(crate) use monitor::{ASSESS_EVERY, Inputs};
 pub(crate) use outlook::Outlook;
 pub(crate) use own::Host;
+pub(crate) use quorum::{Quorum, Voter};

@@ -17,6 +17,7 @@ use super::error::ApiError;
 use super::refusal::unwilling;
 use super::state::{Api, Observed};
 use crate::journal::barred;
+use crate::problems::{Quorum, Voter};
 
 #[cfg(test)]
 mod tests;
@@ -103,7 +104,7 @@ impl Explainer {
             status: api.ticket(ticket, known, observed),
             me: api.shared.names.name(api.shared.names.me()),
             members: api
-                .members(observed)
+                .members_as_believed(observed)
                 .into_iter()
                 .filter(|member| member.membership != Vote::Joining)
                 .collect(),
@@ -169,7 +170,7 @@ impl Explainer {
     }
 
     fn has_quorum(&self) -> bool {
-        self.members.iter().filter(|member| member.reachable && !member.quarantined).count() >= self.quorum
+        Quorum::count(self.quorum, self.members.iter().map(Voter::of)).spare().is_some()
     }
 
     fn headline(&self) -> String {

@@ -17,7 +17,6 @@ use sitegate_protocol::{
 };
 
 use super::error::ApiError;
-use super::majority::lacks_majority;
 use super::members::obstacles::survives;
 use super::query::ApiQuery;
 use super::selection::Selection;
@@ -25,6 +24,7 @@ use super::standing::{bar, standing};
 use super::state::{Api, Observed};
 use super::ticket::{Context, ticket_status};
 use crate::peers::{LinkState, Version};
+use crate::problems::{Quorum, Voter};
 use crate::state::settings::Names;
 use crate::state::snapshot::{Counts, Snapshot, Ticket};
 use crate::tls::Validity;
@@ -158,7 +158,22 @@ impl Api {
 
     /// Who is missing, if that is too many for a quorum.
     pub(super) fn lacks_majority(&self, observed: &Observed) -> Option<String> {
-        lacks_majority(&self.members(observed), self.shared.settings.get().majority())
+        let members = self.members_as_believed(observed);
+        Quorum::count(self.shared.settings.get().majority(), members.iter().map(Voter::of)).why_lost()
+    }
+
+    /// The members, without any standing that may be out of date. Reports trail a bootstrap or a short recovery.
+    pub(super) fn members_as_believed(&self, observed: &Observed) -> Vec<MemberStatus> {
+        let (mut members, view, outlook) =
+            (self.members(observed), &observed.snapshot.view, self.monitor.outlook());
+        for member in &mut members {
+            let (Some(id), Some(report)) = (MemberId::new(member.id), &mut member.report) else { continue };
+            let is_believed = outlook.as_ref().is_some_and(|outlook| outlook.lacks_vote_of(id));
+            let reported =
+                report.standing.take().filter(|it| is_believed && *it != sitegate_api::Standing::Unborn);
+            report.standing = if id == view.me { Some(standing(&view.standing)) } else { reported };
+        }
+        members
     }
 
     /// How long a member counts as reachable after its last message.

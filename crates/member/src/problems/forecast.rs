@@ -21,6 +21,8 @@ const AWAITED_MAX: usize = 64;
 pub(super) struct Prospects {
     pub(super) settings: Arc<Settings>,
     pub(super) members: Vec<Participant>,
+    /// Whether this member reaches a quorum.
+    pub(super) has_quorum: bool,
     /// The time at which the ages of attributes are judged. It advances whenever one of them gets too old.
     pub(super) today: Date,
 }
@@ -36,7 +38,7 @@ pub(super) struct Participant {
     /// Whether it cannot renew its leases.
     pub(super) is_silent: bool,
     /// Whether its vote can be had.
-    votes: bool,
+    pub(super) votes: bool,
     /// Whether its report is current.
     pub(super) reports: bool,
     /// The members that it reports as unreachable.
@@ -122,7 +124,7 @@ impl Participant {
             is_reachable: member.is_reachable,
             is_relayed,
             is_silent: (member.is_absent() && !is_relayed) || is_suspended,
-            votes: member.is_voter() && member.is_reachable && member.votes(),
+            votes: member.is_voter() && member.voter().lack().is_none(),
             reports: member.report.is_some(),
             unreached: all
                 .iter()
@@ -160,11 +162,6 @@ impl Prospects {
 
     pub(super) fn name(&self, id: MemberId) -> &str {
         self.member(id).map_or("a removed member", |member| &member.name)
-    }
-
-    /// Whether this member reaches a quorum.
-    pub(super) fn has_quorum(&self) -> bool {
-        self.members.iter().filter(|member| member.votes).count() >= self.settings.majority()
     }
 
     /// Why `site` would not take the ticket on this `occasion`.
@@ -272,7 +269,7 @@ impl Prospects {
                 Obstacle::TooFewVoters,
             ),
             (self.member(holder).is_some_and(|holder| holder.is_relayed), Obstacle::Relayed),
-            (!self.has_quorum(), Obstacle::Isolated),
+            (!self.has_quorum, Obstacle::Isolated),
         ];
         if let Some((_, obstacle)) = obstacles.into_iter().find(|(holds, _)| *holds) {
             return Err(obstacle);

@@ -2,11 +2,12 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use sitegate_api::{ProblemId, Standing, Vote};
+use sitegate_api::{MemberStatus, ProblemId, Standing, Vote};
 use sitegate_host::clock::length;
 use sitegate_protocol::{Settings, View};
 
 use super::members::Seen;
+use super::quorum::{Lack, Quorum, Voter};
 use super::survey::Survey;
 use super::symptom::Symptom;
 use crate::wire::VERSION_NEWEST;
@@ -118,26 +119,31 @@ impl Formation<'_> {
 
     fn quorum(&self) -> Option<Symptom> {
         let is_bootstrapping = self.me.report.as_ref().is_some_and(|own| own.standing == Standing::Unborn);
-        let voters = self.members.iter().filter(|member| member.is_voter());
-        let missing: Vec<&Seen<'_>> =
-            voters.clone().filter(|it| it.is_absent() || !(it.votes() || is_bootstrapping)).collect();
-        let (all, majority) = (voters.count(), self.settings.majority());
-        let working = all - missing.len();
-        if missing.is_empty() || working > majority {
+        let voters = self.members.iter().map(|member| {
+            let voter = member.voter();
+            Voter {
+                is_reachable: !member.is_absent(),
+                standing: voter.standing.filter(|_| !is_bootstrapping),
+                ..voter
+            }
+        });
+        let quorum = Quorum::count(self.settings.majority(), voters);
+        let Quorum { needed: majority, voters: all, missing } = &quorum;
+        if missing.is_empty() || quorum.spare() > Some(0) {
             return None;
         }
-        let clause = |member: &&Seen<'_>| {
+        let clause = |(member, lack): &(&MemberStatus, Lack)| {
             format!(
                 "{} {}",
-                member.name(),
-                if member.is_absent() { "is unreachable" } else { "does not vote" }
+                member.name,
+                if *lack == Lack::Unreachable { "is unreachable" } else { "does not vote" }
             )
         };
         let why = missing.iter().map(clause).collect::<Vec<_>>().join(", ");
         // A member that restarts does not vote for a moment.
-        let is_certain = missing.iter().all(|it| it.is_absent() || it.sighting.status.quarantined);
+        let is_certain = missing.iter().all(|(_, lack)| *lack != Lack::NotVoting);
         let grace = if is_certain { Duration::ZERO } else { CHANGE_GRACE };
-        if working < majority {
+        if quorum.spare().is_none() {
             let text =
                 format!("{} has lost quorum, which needs {majority} of {all} voters: {why}", self.me.name());
             let symptom = Symptom::new(ProblemId::QuorumLost, text).of_member(self.me.id);
@@ -145,7 +151,9 @@ impl Formation<'_> {
         }
         let text =
             format!("one more failure costs the quorum, which needs {majority} of {all} voters: {why}");
-        let facts: Option<String> = missing.iter().map(|it| Some(format!("{} ", it.presence?))).collect();
+        let missing =
+            self.members.iter().filter(|it| missing.iter().any(|(member, _)| member.id == it.id.get()));
+        let facts: Option<String> = missing.map(|it| Some(format!("{} ", it.presence?))).collect();
         Some(Symptom::new(ProblemId::QuorumAtRisk, text).common(facts).after(grace))
     }
 

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use sitegate_api::{MemberStatus, Standing, Vote};
 use sitegate_protocol::MemberId;
 
+use super::quorum::Voter;
 use super::tracker::Moment;
 use crate::peers::LinkState;
 use crate::tls::Validity;
@@ -59,8 +60,12 @@ impl Seen<'_> {
 
     /// Whether it votes, as far as is known.
     pub(super) fn votes(&self) -> bool {
-        !self.sighting.status.quarantined
-            && self.report.as_ref().is_none_or(|report| report.standing == Standing::Voting)
+        Voter { is_reachable: true, ..self.voter() }.lack().is_none()
+    }
+
+    pub(super) fn voter(&self) -> Voter<'_> {
+        let standing = self.report.as_ref().map(|report| &report.standing);
+        Voter { status: &self.sighting.status, is_reachable: self.is_reachable, standing }
     }
 
     /// Whether it reports that it reaches `member`; `None` without a current report.

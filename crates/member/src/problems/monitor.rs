@@ -17,6 +17,7 @@ use super::formation::{Formation, timestamp};
 use super::members::{Attendance, Seen, Sighting};
 use super::outlook::{Outlook, OwnServices, ReportedServices};
 use super::own::{Host, Lately, Own, fence_daemon_down, of_findings};
+use super::quorum::Quorum;
 use super::survey::{Survey, Surveyor};
 use super::symptom::{Scope, Symptom, digest};
 use super::tracker::{Moment, Tracker};
@@ -328,6 +329,7 @@ impl Memory {
         let prospects = Prospects {
             settings: Arc::clone(&inputs.settings),
             members: members.iter().map(|member| Participant::of(member, members, majority)).collect(),
+            has_quorum: Quorum::count(majority, members.iter().map(Seen::voter)).spare().is_some(),
             today: today.unwrap_or(Date(inputs.unix_ms)),
         };
         // Equal settings at another address would be compared ticket by ticket, each time.

@@ -118,6 +118,11 @@ impl Outlook {
         self.prospects.settings.is_site(site).then(|| self.prospects.describe_hindered(&[(site, why)]))
     }
 
+    /// Whether `member` has been back for long enough that its report is believed, and its vote cannot be had.
+    pub(crate) fn lacks_vote_of(&self, member: MemberId) -> bool {
+        self.prospects.member(member).is_some_and(|it| it.reports && !it.votes)
+    }
+
     /// Whether this member reaches `member`.
     pub(crate) fn is_reachable(&self, member: MemberId) -> bool {
         self.prospects.member(member).is_some_and(|it| it.is_reachable)

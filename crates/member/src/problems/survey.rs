@@ -229,7 +229,7 @@ impl Surveyor<'_> {
     /// Whether the lease has certainly ended. A member without quorum cannot tell: the holder may be renewing with the others.
     fn has_expired(&self, ticket: &Ticket, tenancy: &Tenancy, survey: &mut Survey) -> bool {
         let is_silent = self.prospects.member(tenancy.site).is_some_and(|holder| holder.is_silent);
-        if !is_silent || !ticket.is_granted() || !self.prospects.has_quorum() {
+        if !is_silent || !ticket.is_granted() || !self.prospects.has_quorum {
             return false;
         }
         let guard =
@@ -261,7 +261,7 @@ impl Surveyor<'_> {
         if let Some(tenancy) = expired {
             return format!("the lease of {} has expired", self.prospects.name(tenancy.site));
         }
-        if !self.prospects.has_quorum() {
+        if !self.prospects.has_quorum {
             return self.prospects.describe(&Obstacle::Isolated, self.prospects.settings.me);
         }
         let hindered =
