@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
-use super::call::Call;
+use super::call::{Call, POLL};
 use super::error::SystemdError;
 use super::groups::populated;
 use super::ledger::Ledger;
@@ -22,7 +22,7 @@ pub(super) async fn running(
     until: Instant,
 ) -> Result<Option<String>, SystemdError> {
     let mut ledger = Ledger::load(tickets, &call.resource)?;
-    let snapshot = snapshot(call, &ledger, until).await?;
+    let snapshot = settled(call, &ledger, until).await?;
     let Snapshot { found, table, .. } = &snapshot;
     for name in &found.all {
         let unit = &table[name];
@@ -35,6 +35,23 @@ pub(super) async fn running(
     unknown.extend(skipped.map(defects::skipped));
     unknown.extend(unproven(&snapshot, &mut ledger, false));
     if unknown.is_empty() { Ok(None) } else { Err(SystemdError::Units(unknown)) }
+}
+
+/// Waits up to three quarters of the limit while all that runs is on its way down. A shutdown stops units by itself, and one that ends
+/// just after the receipt must not cost a reset.
+async fn settled(call: &Call, ledger: &Ledger, until: Instant) -> Result<Snapshot, SystemdError> {
+    let patience = Instant::now() + call.within * 3 / 4;
+    loop {
+        let snapshot = snapshot(call, ledger, until).await?;
+        let units = snapshot.found.all.iter().map(|name| &snapshot.table[name]);
+        let up: Vec<&Unit> = units.filter(|unit| !unit.is_down()).collect();
+        let is_leaving =
+            |unit: &&Unit| unit.active == "deactivating" || unit.active == "active" && unit.job != 0;
+        if up.is_empty() || !up.iter().all(is_leaving) || Instant::now() >= patience {
+            return Ok(snapshot);
+        }
+        sleep(POLL).await;
+    }
 }
 
 fn runs(unit: &Unit) -> Result<bool, SystemdError> {
