@@ -42,13 +42,15 @@ fn hooks(gate: &Gate<'_>) -> String {
     let unit = quoted(gate.subject);
     // At a shutdown, systemd would stop Pacemaker only after the hand-over, which waits for this hook.
     let mode = if gate.subject == "pacemaker.service" { " --job-mode=ignore-dependencies" } else { "" };
+    // `status` counts what the unit has started, and would have the host reset for it.
+    let rest = if mode.is_empty() { "" } else { "\n  systemctl stop corosync.service" };
     format!(
         r#"# Leaves a marker ($0), and starts the cluster software ($1).
 start = {{ within = "5m", command = ["/bin/sh", "-ec", ': >"$0"; systemctl start "$1"', "{MARKER}", {unit}] }}
 # Before a revoke, a standby or a shutdown. It removes the marker only if the node has left the cluster cleanly.
 stop = {{ within = "30m", command = ["/bin/sh", "-ec", '''
   systemctl stop{mode} "$1"
-  {HAS_LEFT}
+  {HAS_LEFT}{rest}
   rm -f "$0"
 ''', "{MARKER}", {unit}] }}
 # Also finds the cluster software if it runs without the ticket.

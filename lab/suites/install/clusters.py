@@ -49,7 +49,7 @@ def set_up(lab: InstallLab) -> list[Host]:
 
 
 def node_tickets(lab: InstallLab) -> None:
-    """The link between the nodes is cut, and the loser comes back. Then the survivor shuts down."""
+    """The link between the nodes is cut, and the loser comes back, leaves cleanly, and joins again. Then the survivor shuts down."""
     a, b = nodes = set_up(lab)
     lab.network.drop("link", Network.one_way(a.place, b.place) + Network.one_way(b.place, a.place))
     cut_at = time.monotonic()
@@ -63,6 +63,10 @@ def node_tickets(lab: InstallLab) -> None:
     loser.boot()
     both_online(survivor)
     lab.expect_healthy()
+    loser.run("sitegate", "revoke", f"node/{loser.name}")
+    expect(loser.run("systemctl", "is-active", "corosync", check=False).returncode != 0, "a revoke stops corosync too")
+    survivor.run("sitegate", "grant", f"node/{loser.name}", "--site", loser.name)
+    both_online(survivor)
     survivor.shut_down()
     survivor.expect_off()
     lab.expect_at("cluster")

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use sitegate_backend::drivers::systemd::kind;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::call::{Call, POLL};
@@ -24,10 +25,9 @@ pub(super) async fn running(
     let mut ledger = Ledger::load(tickets, &call.resource)?;
     let snapshot = settled(call, &ledger, until).await?;
     let Snapshot { found, table, .. } = &snapshot;
-    for name in &found.all {
-        let unit = &table[name];
+    for unit in workload(&snapshot) {
         if runs(unit)? {
-            return Ok(Some(format!("{name} is {} ({})", unit.active, unit.sub)));
+            return Ok(Some(format!("{} is {} ({})", unit.id, unit.active, unit.sub)));
         }
     }
     let mut unknown = defects::unknown(&snapshot, ledger.has_workload());
@@ -43,8 +43,7 @@ async fn settled(call: &Call, ledger: &Ledger, until: Instant) -> Result<Snapsho
     let patience = Instant::now() + call.within * 3 / 4;
     loop {
         let snapshot = snapshot(call, ledger, until).await?;
-        let units = snapshot.found.all.iter().map(|name| &snapshot.table[name]);
-        let up: Vec<&Unit> = units.filter(|unit| !unit.is_down()).collect();
+        let up: Vec<&Unit> = workload(&snapshot).filter(|unit| !unit.is_down()).collect();
         let is_leaving =
             |unit: &&Unit| unit.active == "deactivating" || unit.active == "active" && unit.job != 0;
         if up.is_empty() || !up.iter().all(is_leaving) || Instant::now() >= patience {
@@ -52,6 +51,11 @@ async fn settled(call: &Call, ledger: &Ledger, until: Instant) -> Result<Snapsho
         }
         sleep(POLL).await;
     }
+}
+
+/// The units that count as running. A target that was pulled in stays active after `systemctl stop`, and runs nothing.
+fn workload(Snapshot { root, found, table }: &Snapshot) -> impl Iterator<Item = &Unit> {
+    found.all.iter().filter(move |name| *name == root || kind(name) != "target").map(|name| &table[name])
 }
 
 fn runs(unit: &Unit) -> Result<bool, SystemdError> {
