@@ -211,7 +211,9 @@ fn problem(kind: Kind, ticket: Option<&TicketName>, site: &str, why: &str) -> Op
         ),
         Kind::PlanBroken => (
             ProblemId::PlanBroken,
-            format!("{site} holds {name} under an old fence plan that can no longer run: {why}"),
+            format!(
+                "{site} holds {name} under an old fence plan that can no longer run: {why}; restore it, or see --replace-plan in `sitegate reload --help`"
+            ),
         ),
         Kind::NodeSilent | Kind::RollLost => (
             ProblemId::RollIncomplete,

@@ -25,10 +25,14 @@ impl Plan {
     pub fn missing_programs(&self) -> Option<String> {
         let cause = |level: &Level| {
             let mut programs = level.parts().iter().flat_map(|part| part.driver.programs());
-            programs.find_map(|program| sitegate_host::spawn::inspect(&program).err())
+            programs.find(|program| sitegate_host::spawn::inspect(program).is_err())
         };
         let gentle = self.levels.iter().filter(|level| !level.driver.descriptor().restarts_machine());
-        gentle.map(cause).collect::<Option<Vec<_>>>()?.first().map(ToString::to_string)
+        gentle
+            .map(cause)
+            .collect::<Option<Vec<_>>>()?
+            .first()
+            .map(|program| format!("{} is missing or not executable", program.display()))
     }
 
     /// The drivers of the single levels.

@@ -64,7 +64,7 @@ pub enum Abort {
     /// It could not be executed; the keeper's report.
     #[error("{0}")]
     NotStarted(String),
-    /// Its keeper was killed, usually by a fence.
+    /// Its keeper was killed before it could report.
     #[error("was killed")]
     Killed,
     /// It exceeded this limit.
