@@ -94,6 +94,8 @@ def obstacles(lab: InstallLab) -> None:
     lab.do(PARIS, "systemctl disable app.target && rm /etc/systemd/system/app.target && systemctl daemon-reload")
     stop = "printf '[Service]\\nExecStop=/bin/kill $MAINPID\\n'"
     lab.do(PARIS, f"mkdir {unit}.d && {stop} >{unit}.d/stop.conf && systemctl daemon-reload && {join}", says="with --kill-is-enough UNIT")
+    private = f"echo PrivateTmp=yes >>{unit}.d/stop.conf && systemctl daemon-reload"
+    lab.do(PARIS, f"{private} && {join}", says="cannot reproduce PrivateTmp=")
     if "resets this host" in lab.do(PARIS, f"{join} --kill-is-enough mydb", says="reloaded"):
         raise RuntimeError("join warns of a reset although the choice was made")
     lab.follow(INSTALL, GRANT)
