@@ -23,7 +23,7 @@ COMMENT = re.compile(r"(?:^|[^:])//.*")
 SOURCE = re.compile(r"`([\w./-]+\.(?:rs|py|sql))`|(?<![\w./-])((?:[\w-]+/)+[\w-]+\.rs)\b")
 STATIC = re.compile(r"^\s*(?:pub(?:\([^)]*\))? )?static (?:mut )?[A-Z_]+", re.MULTILINE)
 CLOCK = re.compile(r"\b(?:Instant|SystemTime|Utc|Local)::now\b|\bclock_gettime\b")
-CLOCKLESS = ("crates/protocol/src", "crates/sans-io/src", "crates/deadman/src", "crates/types/src")
+CLOCKLESS = ("crates/assess/src", "crates/protocol/src", "crates/sans-io/src", "crates/deadman/src", "crates/types/src")
 PATH = re.compile(r"`([\w.-]+(?:/[\w.-]*)*(?:/|\.rs))`")
 
 

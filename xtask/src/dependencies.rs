@@ -7,7 +7,7 @@ use crate::error::Error;
 
 /// What must not end up in a package, by the beginning of its name. None of them may depend on the command line either.
 const NOT_IN: [(&str, &[&str]); 6] = [
-    // The simulator touches no machine.
+    // The simulator touches no machine, and neither does `assess`, which it links.
     ("sitegate-simulator", &["tokio", "zbus", "roxmltree", "rustix", "sitegate-fence", "sitegate-host"]),
     // Daemons issue no certificates and contain no test code. Only the fence daemon talks to systemd and Pacemaker.
     (

@@ -1,6 +1,6 @@
 //! A [`Forecast`] in words.
 
-use sitegate_host::clock::length;
+use sitegate_types::words::length;
 
 use crate::status::Forecast;
 

@@ -148,6 +148,7 @@ pub struct Verdict {
 }
 
 /// `POST /v1/reload`, if it went well.
+#[cfg(feature = "client")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReloadAnswer {
     /// What has changed.
@@ -159,6 +160,7 @@ pub struct ReloadAnswer {
 }
 
 /// What a reload has changed.
+#[cfg(feature = "client")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reloaded {
     /// What has changed, a phrase each; empty if nothing.

@@ -4,6 +4,7 @@
 //! replies may have fields that these types lack, and every enum keeps a value that it does not know as `Other`.
 
 mod attributes;
+#[cfg(feature = "client")]
 mod client;
 mod command;
 mod event;
@@ -18,14 +19,17 @@ mod site;
 mod status;
 
 pub use attributes::{AttributeWrite, AttributesQuery, SiteAttributes, TicketAttributes, WriteOutcome};
+#[cfg(feature = "client")]
 pub use client::{BoxError, Call, Client, Connect, Connecting, Connection, Error, Lines};
 pub use command::{Command, CommandRequest, Progress, RefusalCode, SiteVerdict, Starts, StartsQuery};
 pub use event::*;
 pub use forecast::at_most;
 pub use formation::{
     ApplyRequest, CheckRequest, ConfigHistory, ConfigText, ConfigVersion, MembersChange, MembersRequest,
-    Outcome, ReloadAnswer, Reloaded, Verdict,
+    Outcome, Verdict,
 };
+#[cfg(feature = "client")]
+pub use formation::{ReloadAnswer, Reloaded};
 pub use http::{ErrorBody, KEEP_ALIVE_HEADER, MEMBER_DNS_NAME, ROLL_PATH, SUDO_HEADER};
 pub use problem::*;
 pub use query::{
@@ -34,5 +38,6 @@ pub use query::{
 #[cfg(feature = "fence")]
 pub use site::FenceHistory;
 pub use site::{Departure, DrillReply, DrillRequest, DrillStep, SiteIdentity};
+#[cfg(feature = "client")]
 pub use sitegate_journal::History;
 pub use status::*;

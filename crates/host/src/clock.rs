@@ -196,16 +196,7 @@ const fn sleep_for(rest: u64) -> u64 {
     if rest > RAW_AIM_NS { rest - rest / RAW_EARLY_SHARE } else { rest }
 }
 
-/// A length of time for people: `0.3 s`, `12 s`, `5 min`, `3 h`.
-#[must_use]
-pub fn length(ms: u64) -> String {
-    match ms {
-        0..10_000 => format!("{}.{} s", ms / 1000, ms % 1000 / 100),
-        10_000..120_000 => format!("{} s", ms / 1000),
-        120_000..7_200_000 => format!("{} min", ms / 60_000),
-        _ => format!("{} h", ms / 3_600_000),
-    }
-}
+pub use sitegate_types::words::length;
 
 #[cfg(test)]
 mod tests {

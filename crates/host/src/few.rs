@@ -2,20 +2,10 @@
 
 use std::fmt::Display;
 
+pub use sitegate_types::words::few;
+
 /// So many resources have a line each in a log if the same happens to them at one moment; more of them share one.
 pub const ONE_BY_ONE_MAX: usize = 3;
-
-/// How many are named.
-const NAMED_MAX: usize = 3;
-
-/// The first of `names`, and how many more there are: `a, b, c and 7 more`.
-pub fn few(mut names: impl Iterator<Item = impl Display>) -> String {
-    let first: Vec<String> = names.by_ref().take(NAMED_MAX).map(|name| name.to_string()).collect();
-    match names.count() {
-        0 => first.join(", "),
-        more => format!("{} and {more} more", first.join(", ")),
-    }
-}
 
 /// What a line about one says of all others that it stands for: `; the same for 4 others: b, c, d and 1 more`.
 pub fn same_for(others: &[impl Display]) -> String {

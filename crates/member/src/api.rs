@@ -59,9 +59,6 @@ pub(crate) use problems::keep_assessing;
 pub use query::ApiQuery;
 pub use serve::{AttributeSocket, Server, serve_socket};
 pub use state::{Api, Observed, Reload, observe};
-#[cfg(test)]
-pub(crate) use status::nothing_known;
-
 pub use thread::ApiThread;
 pub use who::Who;
 

@@ -14,7 +14,8 @@ use crate::state::shared::Shared;
 
 pub(crate) mod facts;
 
-pub use facts::{Finding, SiteFacts, SiteNodes};
+pub use facts::{SiteFacts, SiteNodes};
+pub use sitegate_assess::Finding;
 
 /// Events of a site that wait for the loop.
 const EVENTS_WAITING_MAX: usize = 256;

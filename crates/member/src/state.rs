@@ -4,4 +4,3 @@ pub mod live;
 pub mod metrics;
 pub mod settings;
 pub mod shared;
-pub mod snapshot;

@@ -1,6 +1,6 @@
 //! What goes over a peer connection, as bytes: a length of four bytes, big endian, then that many bytes of postcard.
 //!
-//! The caller sends a [`Hello`], the other side answers with an [`HelloReply`], then the caller sends [`Packet`]s and [`Report`]s for as long
+//! The caller sends a [`Hello`], the other side answers with an [`HelloReply`], then the caller sends [`Packet`]s and reports for as long
 //! as the connection lasts and the other side only answers a [`probe()`]. If the ranks of their [`Sender`]s differ,
 //! the side with the newer membership sends it right after the answer. `tests/golden` holds the bytes of every version.
 
@@ -19,8 +19,7 @@ pub use hello::{
 pub use message::{WireError, decode, encode, read_length, read_message, read_rest, write_message};
 pub use probe::{ECHO, PADDING_BYTES_MAX, VERSION_PROBES, padding_of, probe};
 pub use report::{
-    REPORT_BYTES_MAX, REPORTED_MAX, Report, ReportedLink, ReportedProblem, Runs, VERSION_REPORTS,
-    printable_text, report_length,
+    REPORT_BYTES_MAX, VERSION_REPORTS, decode_report, printable_text, report_length, report_message,
 };
 
 use message::with_length;

@@ -16,6 +16,7 @@ mod table;
 mod time;
 mod timers;
 mod token;
+pub mod words;
 
 pub use arming::Arming;
 pub use attribute::is_foreign;

@@ -10,6 +10,7 @@ use axum::extract::{Extension, State};
 use axum::http::HeaderMap;
 use axum::response::Response;
 use sitegate_api::{Command as Kind, CommandRequest, Progress, SiteVerdict};
+use sitegate_assess::Ticket;
 use sitegate_config::{check_assignment, parse_attribute, parse_ticket};
 use sitegate_host::clock::unix_ms;
 use sitegate_host::diagnostic::Rejected;
@@ -30,7 +31,6 @@ use super::who::Who;
 use crate::event_loop::{Handle, Request};
 use crate::reload::outdated;
 use crate::state::settings::Names;
-use crate::state::snapshot::Ticket;
 
 mod conditional;
 mod many;

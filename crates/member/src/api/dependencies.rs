@@ -1,13 +1,12 @@
 //! What a ticket depends on and what it waits for, for explanations and dry runs.
 
 use sitegate_api::ServiceState;
+use sitegate_assess::{Outlook, Snapshot, Ticket};
 use sitegate_host::few::few;
 use sitegate_protocol::{Dependencies, LocalState, Settings, StandbyMode, TicketName};
 
 use super::state::{Api, Observed};
-use crate::problems::Outlook;
 use crate::state::settings::Names;
-use crate::state::snapshot::{Snapshot, Ticket};
 
 /// The most followers that an explanation names as still running.
 const FOLLOWERS_SHOWN_MAX: usize = 3;

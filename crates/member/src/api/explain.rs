@@ -8,6 +8,7 @@ use sitegate_api::{
     Aim, CheckState, Explanation, Forecast, FreeReason, LocalState, MemberStatus, NextStep, Problem,
     ProblemId, Role, ServiceState, Severity, Standby, Takeover, TicketStatus, Vote, Wanted,
 };
+use sitegate_assess::{Quorum, Voter};
 use sitegate_host::clock::length;
 use sitegate_protocol::{Refusal, StandingView, TicketName};
 
@@ -17,7 +18,6 @@ use super::error::ApiError;
 use super::refusal::unwilling;
 use super::state::{Api, Observed};
 use crate::journal::barred;
-use crate::problems::{Quorum, Voter};
 
 #[cfg(test)]
 mod tests;

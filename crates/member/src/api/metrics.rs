@@ -21,6 +21,7 @@ use sitegate_api::{
     FenceDaemon, MemberStatus, MetricsQuery, Problem, ProblemId, Severity, Standing, Status, Summary,
     TicketMetricsQuery, TicketStatus, Vote, Wanted,
 };
+use sitegate_assess::Transfers;
 
 use super::error::ApiError;
 use super::query::ApiQuery;
@@ -28,7 +29,6 @@ use super::selection::Selection;
 use super::state::{Api, Observed};
 use crate::state::metrics::{Counter, Metrics, RoundTripScale, Scale, Times, Traffic};
 use crate::state::shared::Shared;
-use crate::state::snapshot::Transfers;
 use crate::wire::Lane;
 
 pub(super) async fn metrics(

@@ -3,13 +3,12 @@
 use std::sync::Arc;
 
 use sitegate_api::TicketFilter;
+use sitegate_assess::{Outlook, Snapshot, Ticket};
 use sitegate_protocol::{MemberId, TicketName};
 use wildmatch::WildMatch;
 
 use super::error::ApiError;
-use crate::problems::Outlook;
 use crate::state::settings::Names;
-use crate::state::snapshot::{Snapshot, Ticket};
 
 /// A choice of tickets. Without any condition it is all of them.
 #[derive(Debug, Default)]

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use sitegate_assess::Snapshot;
 use sitegate_config::profiles;
 use sitegate_protocol::{CommandId, Identities, Membership, Now, Span};
 use tokio::sync::{mpsc, oneshot};
@@ -17,7 +18,6 @@ use crate::journal::Journal;
 use crate::peers::Peers;
 use crate::problems::Monitor;
 use crate::state::shared::Shared;
-use crate::state::snapshot::Snapshot;
 
 /// How long the first commit of a process may take: a disk that takes longer hangs.
 const LOOK_WITHIN: Duration = Duration::from_secs(2);

@@ -10,6 +10,7 @@ use sitegate_api::{
     FenceDaemon, LinkReport, MemberReport, MemberStatus, Members, Problems, RetiredMember, Standby, Status,
     StatusQuery, Summary, TicketStatus, Vote,
 };
+use sitegate_assess::{Counts, Quorum, Snapshot, Ticket, Voter, nothing_known};
 use sitegate_config::parse_ticket;
 use sitegate_host::clock::{boot_ns, unix_ms};
 use sitegate_protocol::{
@@ -24,9 +25,7 @@ use super::standing::{bar, standing};
 use super::state::{Api, Observed};
 use super::ticket::{Context, ticket_status};
 use crate::peers::{LinkState, Version};
-use crate::problems::{Quorum, Voter};
 use crate::state::settings::Names;
-use crate::state::snapshot::{Counts, Snapshot, Ticket};
 use crate::tls::Validity;
 use crate::wire::{Extras, VERSION_NEWEST};
 
@@ -90,22 +89,6 @@ pub(super) async fn healthz(State(api): State<Arc<Api>>) -> Result<&'static str,
         return Err(ApiError::unavailable(why, "run `sitegate status` for details"));
     }
     Ok("ok\n")
-}
-
-/// Of a ticket that nobody has heard of.
-pub(crate) fn nothing_known() -> TicketView {
-    TicketView {
-        listed: false,
-        ownership: Ownership::NEVER,
-        chosen: false,
-        intent: None,
-        attributes: Vec::new(),
-        guard: None,
-        parked: Vec::new(),
-        local: None,
-        round: None,
-        claims: Vec::new(),
-    }
 }
 
 impl Api {

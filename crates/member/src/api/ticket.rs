@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use sitegate_api::{LeasedStatus, LocalStatus, RoundStatus, TicketStatus, Wanted};
+use sitegate_assess::{Outlook, Ticket};
 use sitegate_protocol::{
     CheckState, FreeReason, LocalState, Ownership, RoundAim, Settings, Span, Takeover, TicketName,
 };
@@ -11,9 +12,7 @@ use sitegate_protocol::{
 use super::conditions::attributes;
 use super::refusal::unwilling;
 use super::state::Observed;
-use crate::problems::Outlook;
 use crate::state::settings::Names;
-use crate::state::snapshot::Ticket;
 
 /// What a ticket's status is made with.
 pub(super) struct Context<'c> {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use axum::extract::{Extension, State};
 use axum::response::Response;
 use sitegate_api::{Changes, WatchQuery};
+use sitegate_assess::{Outlook, Snapshot, Ticket};
 use sitegate_protocol::TicketName;
 use tokio::time::sleep;
 
@@ -16,8 +17,6 @@ use super::state::{Api, Observed};
 use super::stream::{Lines, lines};
 use super::who::Who;
 use crate::event_loop::now;
-use crate::problems::Outlook;
-use crate::state::snapshot::{Snapshot, Ticket};
 
 /// Changes are gathered for so long: a takeover of thousands is a few lines.
 const GATHER: Duration = Duration::from_millis(100);

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use sitegate_assess::Snapshot;
 use sitegate_host::few::few;
 use sitegate_protocol::{Deadline, Now, StandingView, TicketName};
 use tokio::time::timeout;
@@ -11,7 +12,6 @@ use tracing::{info, warn};
 use crate::daemon::service::Service;
 use crate::event_loop::{Handle, now};
 use crate::state::shared::Shared;
-use crate::state::snapshot::Snapshot;
 
 /// How long the loop may take to say how it stands.
 const LOOK_WITHIN: Duration = Duration::from_secs(2);

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use sitegate_assess::Snapshot;
 use sitegate_protocol::{Caller, Command, CommandId, Reply};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
-use crate::state::snapshot::{Published, Snapshot};
+/// Where readers find the latest snapshot; there is none before the first commit.
+pub(super) type Published = tokio::sync::watch::Receiver<Option<Arc<Snapshot>>>;
 
 /// Requests that wait for the loop.
 const REQUESTS_WAITING_MAX: usize = 64;

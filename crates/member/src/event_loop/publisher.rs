@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use sitegate_assess::Snapshot;
 use sitegate_protocol::{Attributes, Member, MemberId, Now, Table, TicketName, TicketView};
 use tokio::sync::watch;
 
 use super::burst::Burst;
-use crate::state::snapshot::{Published, Snapshot};
+use super::handle::Published;
 
 /// See the module.
 #[derive(Debug)]

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use sitegate_api::Event;
+use sitegate_assess::Snapshot;
 use sitegate_protocol::{
     Ballot, Intent, MemberId, MemberStatus, Now, StandbyMode, StandingView, Tenancy, TicketName, TicketView,
     Token, View, Wanted,
@@ -10,7 +11,6 @@ use sitegate_protocol::{
 
 use super::account::{Begin, Cause, End, Gap, Lease, Request, author};
 use super::transfer::{self, HANDOVER_MS_MAX, SiteOf};
-use crate::state::snapshot::Snapshot;
 
 /// The last lease of a ticket that a quorum is known to have chosen.
 #[derive(Clone, Copy, Debug, Default)]

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use sitegate_assess::Report;
 use sitegate_config::MemberName;
 use sitegate_protocol::{Body, MemberId};
 use tokio::sync::{Notify, watch};
@@ -15,7 +16,7 @@ use super::round_trips::{RoundTrips, Slowness};
 use crate::net::PACKET_BYTES_SMALL;
 use crate::peers::repeats::Repeats;
 use crate::state::metrics::{RoundTripScale, Times};
-use crate::wire::{Extras, Lane, Report, VERSION_REPORTS};
+use crate::wire::{Extras, Lane, VERSION_REPORTS};
 
 /// What may take the pulse lane while the bulk lane is down, in bytes: votes and commands, no lists.
 const DETOUR_BYTES_MAX: usize = 4096;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use sitegate_assess::Report;
 use sitegate_protocol::{Boot, Frame, MemberId};
 use tokio::sync::watch;
 
@@ -14,7 +15,7 @@ use crate::net::Resolver;
 use crate::state::live::Live;
 use crate::state::metrics::{RoundTripScale, Times};
 use crate::state::shared::Shared;
-use crate::wire::{self, Lane, Report, VERSION_CHANGES, VERSION_CONDITIONS};
+use crate::wire::{self, Lane, VERSION_CHANGES, VERSION_CONDITIONS};
 
 /// The file in the state directory with the last known addresses of the other members.
 const ADDRESSES_FILE: &str = "addresses.json";

@@ -4,13 +4,13 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
+use sitegate_assess::Report;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 use super::mesh::Peers;
 use super::tcp::time_to_send;
 use crate::state::metrics::Counter;
-use crate::wire::Report;
 
 /// The pause after a report is so many times what the slowest line needs for it, within [`PAUSE`].
 const PAUSE_FACTOR: u32 = 4;
@@ -41,7 +41,8 @@ impl<'p> Reports<'p> {
             self.is_owed = true;
             sleep_until(self.not_before).await;
             self.is_owed = false;
-            if let Some(message) = self.latest.borrow_and_update().as_deref().map(Report::message) {
+            if let Some(message) = self.latest.borrow_and_update().as_deref().map(crate::wire::report_message)
+            {
                 self.not_before =
                     Instant::now() + (time_to_send(message.len()) * PAUSE_FACTOR).clamp(PAUSE.0, PAUSE.1);
                 self.sent.add(1);

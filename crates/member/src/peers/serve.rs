@@ -24,8 +24,8 @@ use crate::peers::repeats::Tally;
 use crate::tls::{Peer, Principal, Standing, explain};
 use crate::wire::{
     ECHO, Extras, HELLO_BYTES_MAX, Hello, HelloReply, Lane, PACKET_BYTES_MAX, PADDING_BYTES_MAX, Packet,
-    REPORT_BYTES_MAX, Refused, Report, Sender, VERSION_PROBES, VERSION_REPORTS, WireError, decode,
-    encode_greeting, padding_of, read_length, read_message, read_rest, report_length, write_message,
+    REPORT_BYTES_MAX, Refused, Sender, VERSION_PROBES, VERSION_REPORTS, WireError, decode, encode_greeting,
+    padding_of, read_length, read_message, read_rest, report_length, write_message,
 };
 
 /// How often the caller gets an echo while the driver has no room for its frames, so that it does not replace the connection.
@@ -289,7 +289,7 @@ impl<'p> Served<'p> {
 
     /// A bad report does not end the connection, which also carries votes.
     fn take_report(&self, message: &[u8]) {
-        match Report::decode(message) {
+        match crate::wire::decode_report(message) {
             Ok(report) => self.link.reported(report, self.number, self.greeted.boot),
             Err(error) => self
                 .peers

@@ -3,16 +3,15 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use sitegate_api::{MemberStatus, Standing, Vote};
+use sitegate_api::{MemberStatus, Standing};
+use sitegate_assess::{Report, Seen};
 use sitegate_protocol::MemberId;
 
-use super::quorum::Voter;
 use super::tracker::Moment;
 use crate::peers::LinkState;
 use crate::tls::Validity;
-use crate::wire::Report;
 
 /// How long a member is unreachable until it counts as absent. By then the other members have reported whether they reach it.
 const ABSENT_AFTER: Duration = Duration::from_millis(1500);
@@ -31,46 +30,11 @@ pub(crate) struct Sighting {
     pub(crate) certificate: Option<Validity>,
 }
 
-/// One member, with its recent past taken into account.
-#[derive(Clone, Debug)]
-pub(super) struct Seen<'s> {
-    pub(super) id: MemberId,
-    pub(super) sighting: &'s Sighting,
-    pub(super) is_reachable: bool,
-    /// The Unix time in ms of the last contact, if the member has been unreachable for longer than the grace.
-    pub(super) absent_since_ms: Option<u64>,
-    /// Its report, if that is current.
-    pub(super) report: Option<Arc<Report>>,
-    /// See [`Report::presence`].
-    pub(super) presence: Option<u64>,
-}
-
-impl Seen<'_> {
-    pub(super) fn name(&self) -> &str {
-        &self.sighting.status.name
-    }
-
-    pub(super) const fn is_absent(&self) -> bool {
-        self.absent_since_ms.is_some()
-    }
-
-    pub(super) fn is_voter(&self) -> bool {
-        self.sighting.status.membership == Vote::Voter
-    }
-
-    /// Whether it votes, as far as is known.
-    pub(super) fn votes(&self) -> bool {
-        Voter { is_reachable: true, ..self.voter() }.lack().is_none()
-    }
-
-    pub(super) fn voter(&self) -> Voter<'_> {
-        let standing = self.report.as_ref().map(|report| &report.standing);
-        Voter { status: &self.sighting.status, is_reachable: self.is_reachable, standing }
-    }
-
-    /// Whether it reports that it reaches `member`; `None` without a current report.
-    pub(super) fn reaches(&self, member: MemberId) -> Option<bool> {
-        Some(self.report.as_ref()?.link(member)?.reachable)
+impl Sighting {
+    /// When the member's certificate expires, if it is due for renewal.
+    pub(super) fn certificate_due(&self, now: Moment) -> Option<SystemTime> {
+        let now = UNIX_EPOCH + Duration::from_millis(now.unix_ms);
+        self.certificate.filter(|validity| validity.is_due(now)).map(|validity| validity.not_after)
     }
 }
 
@@ -126,7 +90,8 @@ impl Attendance {
             !member.is_absent && member.back_since.is_some_and(|since| now.at - since >= SETTLED_AFTER);
         Seen {
             id: *id,
-            sighting,
+            status,
+            certificate_due: sighting.certificate_due(now),
             is_reachable,
             absent_since_ms: member.unreachable.filter(|_| member.is_absent).map(|(_, ms)| ms),
             report: link.report.clone().filter(|_| is_settled),

@@ -6,24 +6,21 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use sitegate_api::postgres::Database;
 use sitegate_api::{Bar, Problem, ProblemId, Severity, Standing};
+use sitegate_assess::{
+    Formation, Outlook, OwnServices, Prospects, REPORTED_MAX, Report, ReportedLink, ReportedProblem,
+    ReportedServices, Scope, Seen, Snapshot, Survey, Surveyor, Symptom, digest, timestamp,
+};
 use sitegate_config::Configuration;
 use sitegate_host::handover;
 use sitegate_protocol::{Date, MemberId, Now, Settings, StandingView, TicketName};
 use tokio::sync::watch;
 
 use super::disk_probe::DiskProbe;
-use super::forecast::{Participant, Prospects};
-use super::formation::{Formation, timestamp};
-use super::members::{Attendance, Seen, Sighting};
-use super::outlook::{Outlook, OwnServices, ReportedServices};
+use super::members::{Attendance, Sighting};
 use super::own::{Host, Lately, Own, fence_daemon_down, of_findings};
-use super::quorum::Quorum;
-use super::survey::{Survey, Surveyor};
-use super::symptom::{Scope, Symptom, digest};
 use super::tracker::{Moment, Tracker};
 use crate::site::facts::SiteFacts;
-use crate::state::snapshot::Snapshot;
-use crate::wire::{REPORTED_MAX, Report, ReportedLink, ReportedProblem};
+use crate::wire::VERSION_NEWEST;
 
 /// The pause between two assessments that no request has asked for.
 pub(crate) const ASSESS_EVERY: Duration = Duration::from_millis(500);
@@ -190,7 +187,8 @@ impl Monitor {
         let report = memory.report_of_member(inputs, sighting, &members);
         let me = Seen {
             id: view.me,
-            sighting,
+            status: &sighting.status,
+            certificate_due: sighting.certificate_due(now),
             is_reachable: true,
             absent_since_ms: None,
             presence: Some(report.presence),
@@ -200,7 +198,11 @@ impl Monitor {
         members.sort_by_key(|member| member.id);
 
         let prospects = memory.survey_if_due(inputs, &members);
-        self.publish(memory, prospects, &members, now.at);
+        let reachable =
+            members.iter().zip(&inputs.members).filter(|(seen, _)| seen.id != view.me && seen.is_reachable);
+        let elsewhere =
+            reachable.filter_map(|(_, site)| Some((site.id, memory.services_at(site)?))).collect();
+        self.publish(memory, prospects, elsewhere, now.at);
         let symptoms = memory.symptoms(inputs, &members, &me, &lately);
         let mut tracked = memory.tracker.update(symptoms.into_iter(), now, view.life.nonce.0);
         tracked.sort_by_key(|(problem, _)| urgency(problem));
@@ -219,10 +221,13 @@ impl Monitor {
     }
 
     /// Replaces the outlook if it has changed.
-    fn publish(&self, memory: &mut Memory, prospects: Arc<Prospects>, members: &[Seen<'_>], now: Instant) {
-        let others =
-            members.iter().filter(|member| member.id != prospects.settings.me && member.is_reachable);
-        let elsewhere = others.filter_map(|member| Some((member.id, memory.services_at(member)?))).collect();
+    fn publish(
+        &self,
+        memory: &mut Memory,
+        prospects: Arc<Prospects>,
+        elsewhere: BTreeMap<MemberId, ReportedServices>,
+        now: Instant,
+    ) {
         let before = self.outlook();
         let generation = before.as_ref().map_or(0, |before| before.generation);
         let outlook = Outlook { generation, prospects, here: Arc::clone(&memory.site.1), elsewhere };
@@ -272,10 +277,10 @@ impl Memory {
     fn report_of_member(&self, inputs: &Inputs<'_>, me: &Sighting, others: &[Seen<'_>]) -> Report {
         let (view, before) = (&inputs.snapshot.view, self.report.as_deref());
         let boot_began_ms = inputs.unix_ms.saturating_sub(inputs.now.boot.0 / 1_000_000);
-        let link = |other: &Seen<'_>| {
+        let link = |(other, sighting): (&Seen<'_>, &Sighting)| {
             let earlier = before.and_then(|before| before.link(other.id)?.round_trip_us);
             let measured =
-                other.sighting.link.round_trip.map(|it| u32::try_from(it.as_micros()).unwrap_or(u32::MAX));
+                sighting.link.round_trip.map(|it| u32::try_from(it.as_micros()).unwrap_or(u32::MAX));
             let is_close = |earlier: &u32| {
                 measured
                     .is_some_and(|us| us.abs_diff(*earlier) <= ROUND_TRIP_STEP_US.max(us.min(*earlier) / 3))
@@ -300,7 +305,7 @@ impl Memory {
             bar: inputs.bar.clone(),
             departing: view.departing,
             fence_failing: inputs.snapshot.counts.failing,
-            links: others.iter().map(link).collect(),
+            links: others.iter().zip(inputs.members.iter().filter(|it| it.id != me.id)).map(link).collect(),
             holdings: before.map_or(0, |before| before.holdings),
             services: before.map(|before| before.services.clone()).unwrap_or_default(),
             refusals: before.map(|before| before.refusals.clone()).unwrap_or_default(),
@@ -325,13 +330,8 @@ impl Memory {
             .as_ref()
             .map(|before| before.today)
             .filter(|it| !has_expired && it.0 <= inputs.unix_ms);
-        let majority = inputs.settings.majority();
-        let prospects = Prospects {
-            settings: Arc::clone(&inputs.settings),
-            members: members.iter().map(|member| Participant::of(member, members, majority)).collect(),
-            has_quorum: Quorum::count(majority, members.iter().map(Seen::voter)).spare().is_some(),
-            today: today.unwrap_or(Date(inputs.unix_ms)),
-        };
+        let prospects =
+            Prospects::new(Arc::clone(&inputs.settings), members, today.unwrap_or(Date(inputs.unix_ms)));
         // Equal settings at another address would be compared ticket by ticket, each time.
         let is_same =
             |it: &Arc<Prospects>| Arc::ptr_eq(&it.settings, &prospects.settings) && **it == prospects;
@@ -370,8 +370,8 @@ impl Memory {
     }
 
     /// The services that another site reports. They need no time to settle: an outage does not change them.
-    fn services_at(&mut self, site: &Seen<'_>) -> Option<ReportedServices> {
-        let report = site.sighting.link.report.as_ref()?;
+    fn services_at(&mut self, site: &Sighting) -> Option<ReportedServices> {
+        let report = site.link.report.as_ref()?;
         let known = self.survey.held.get(&site.id).map_or(0, |held| held.digest);
         if known == report.holdings && self.agreed.get(&site.id).is_none_or(|(agreed, _)| *agreed != known) {
             self.agreed.insert(site.id, (known, self.surveyed.as_ref()?.position));
@@ -398,6 +398,7 @@ impl Memory {
         let own = Own {
             me,
             members,
+            sightings: &inputs.members,
             view,
             host: &inputs.host,
             lately,
@@ -410,8 +411,16 @@ impl Memory {
             return own.standing().into_iter().collect();
         }
         let change_waits_for = inputs.change_waits_for.as_deref();
-        let formation =
-            Formation { members, me, view, settings: &inputs.settings, survey, change_waits_for, now };
+        let formation = Formation {
+            members,
+            me,
+            view,
+            settings: &inputs.settings,
+            survey,
+            change_waits_for,
+            wire_newest: VERSION_NEWEST,
+            now,
+        };
         // The site notices a fence daemon that hangs before the protocol does. Both are one problem.
         let of_site = self.site.2.iter().map(|symptom| match symptom.id {
             ProblemId::FenceDaemonDown => fence_daemon_down(me, &survey.here),

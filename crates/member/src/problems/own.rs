@@ -6,13 +6,11 @@ use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
 
 use sitegate_api::{ProblemId, Role};
+use sitegate_assess::{Finding, Folded, Seen, Symptom, TicketSample, expiry, unix_seconds};
 use sitegate_protocol::{ATTRIBUTE_REGISTERS_MAX, Bar, MemberId, REGISTERS_MAX, StandingView, View};
 
-use super::formation::{expiry, unix_seconds};
-use super::members::Seen;
-use super::symptom::{Folded, Symptom, TicketSample};
-use crate::peers::Slowness;
-use crate::site::facts::Finding;
+use super::members::Sighting;
+use crate::peers::{LinkState, Slowness};
 
 /// How long a member may not vote: it bootstraps or recovers its state after most starts.
 const STANDING_GRACE: Duration = Duration::from_secs(5);
@@ -64,6 +62,8 @@ pub(super) struct Lately {
 pub(super) struct Own<'o> {
     pub(super) me: &'o Seen<'o>,
     pub(super) members: &'o [Seen<'o>],
+    /// The same members, in the same order.
+    pub(super) sightings: &'o [Sighting],
     pub(super) view: &'o View,
     pub(super) host: &'o Host,
     pub(super) lately: &'o Lately,
@@ -83,9 +83,10 @@ impl Own<'_> {
         symptoms.extend(self.process());
         symptoms.extend(self.configuration());
         symptoms.extend(of_findings(&self.host.node_findings, self.me.id));
-        for other in self.members.iter().filter(|member| member.id != self.me.id) {
-            symptoms.extend(self.connections(other));
-            symptoms.extend(self.path(other).into_iter().filter(|_| !other.is_absent()));
+        let members = self.members.iter().zip(self.sightings);
+        for (other, Sighting { link, .. }) in members.filter(|(member, _)| member.id != self.me.id) {
+            symptoms.extend(self.connections(other, link));
+            symptoms.extend(self.path(other, link).into_iter().filter(|_| !other.is_absent()));
         }
         symptoms
     }
@@ -107,7 +108,7 @@ impl Own<'_> {
 
     fn fencing(&self) -> Option<Symptom> {
         let is_down = !self.view.fence_up || self.view.bar == Some(Bar::Fence);
-        (is_down && self.me.sighting.status.role == Role::Site)
+        (is_down && self.me.status.role == Role::Site)
             .then(|| fence_daemon_down(self.me, self.here).after(DAEMON_GRACE))
     }
 
@@ -194,8 +195,8 @@ impl Own<'_> {
         symptoms
     }
 
-    fn connections(&self, other: &Seen<'_>) -> Option<Symptom> {
-        let (me, peer, link) = (self.me.name(), other.name(), &other.sighting.link);
+    fn connections(&self, other: &Seen<'_>, link: &LinkState) -> Option<Symptom> {
+        let (me, peer) = (self.me.name(), other.name());
         let (text, grace) = if let Some(why) = &link.refused {
             // A new member is refused until the others have learnt of it.
             (format!("{peer} and {me} refuse each other: {why}"), DAEMON_GRACE)
@@ -222,8 +223,8 @@ impl Own<'_> {
         )
     }
 
-    fn path(&self, other: &Seen<'_>) -> Vec<Symptom> {
-        let (me, peer, link) = (self.me.name(), other.name(), &other.sighting.link);
+    fn path(&self, other: &Seen<'_>, link: &LinkState) -> Vec<Symptom> {
+        let (me, peer) = (self.me.name(), other.name());
         let mut symptoms = Vec::new();
         if let Some(slowness) = link.slowness {
             let how = match slowness {
@@ -243,7 +244,7 @@ impl Own<'_> {
             symptoms
                 .push(Symptom::new(ProblemId::MtuBlackHole, format!("{me}: {}", black_hole.warning(peer))));
         }
-        if other.sighting.status.clock_off {
+        if other.status.clock_off {
             let text =
                 format!("the clock of {peer} drifts from the clock of {me} by more than `max-clock-drift`");
             symptoms.push(Symptom::new(ProblemId::ClockDiffers, text).with_detail("drift"));

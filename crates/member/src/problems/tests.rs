@@ -8,6 +8,7 @@ use sitegate_api::{
     FenceDaemon, Forecast, MemberReport, MemberStatus, Problem, ProblemId, Role, ServiceState, Severity,
     Standby, Standing,
 };
+use sitegate_assess::{Report, Snapshot};
 use sitegate_protocol::{
     Asked, Attribute, Attributes, Author, Bar, CheckState, Claim, Comparison, Conditions, Date, Dependencies,
     GuardView, Intent, LocalState, LocalView, MemberId, Needs, Nonce, Ownership, Prerequisite, Settings,
@@ -17,10 +18,9 @@ use sitegate_protocol::{
 use super::{Host, Inputs, Monitor, Sighting};
 use crate::example;
 use crate::peers::{BlackHole, LinkState, Slowness};
-use crate::site::facts::{Finding, SiteFacts};
-use crate::state::snapshot::Snapshot;
+use crate::site::{Finding, SiteFacts};
 use crate::tls::Validity;
-use crate::wire::{Report, VERSION_NEWEST};
+use crate::wire::{VERSION_NEWEST, report_message};
 
 const NAMES: [&str; 3] = ["paris", "lyon", "tiebreak"];
 const PARIS: usize = 0;
@@ -517,7 +517,7 @@ fn thousands_of_failing_tickets_make_a_short_list_and_a_small_report() {
         summary.text.starts_with("2995 more of this kind, starting with: fencing of t0005"),
         "{summary:?}"
     );
-    assert!(world.nodes[PARIS].report.as_ref().unwrap().message().len() < 2000);
+    assert!(report_message(world.nodes[PARIS].report.as_ref().unwrap()).len() < 2000);
 }
 
 #[test]

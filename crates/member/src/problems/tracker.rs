@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
+use sitegate_assess::{ReportedProblem, Scope, Symptom, digest};
 use sitegate_protocol::{MemberId, TicketName};
 
-use super::symptom::{Scope, Symptom, digest};
-use crate::wire::{ReportedProblem, printable_text};
+use crate::wire::printable_text;
 
 /// The symptoms of the last assessments.
 #[derive(Debug, Default)]

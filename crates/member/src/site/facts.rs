@@ -5,7 +5,8 @@ use std::fmt::Debug;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use sitegate_api::{NodeStatus, ProblemId};
+use sitegate_api::NodeStatus;
+use sitegate_assess::Finding;
 use sitegate_config::Configuration;
 use sitegate_protocol::TicketName;
 
@@ -28,17 +29,6 @@ pub struct SiteFacts {
     pub unprovable: Vec<TicketName>,
     /// The problems that only the site can see.
     pub findings: Vec<Finding>,
-}
-
-/// A problem that a site has found in itself.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Finding {
-    /// The kind of problem.
-    pub id: ProblemId,
-    /// The ticket, if it is about one.
-    pub ticket: Option<TicketName>,
-    /// One sentence that names the site, because other members show it too.
-    pub text: String,
 }
 
 /// The nodes of a site's cluster. `sitegated` keeps track of them.

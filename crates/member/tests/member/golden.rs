@@ -9,9 +9,10 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 use sitegate_api::{Bar, ProblemId, ServiceState, Severity};
+use sitegate_assess::{ReportedLink, ReportedProblem, Runs};
 use sitegate_member::wire::{
-    self, ECHO, Extras, Hello, HelloReply, Lane, Packet, Refused, ReportedLink, ReportedProblem, Runs,
-    Sender, decode, encode, encode_greeting, probe,
+    self, ECHO, Extras, Hello, HelloReply, Lane, Packet, Refused, Sender, decode, encode, encode_greeting,
+    probe,
 };
 use sitegate_protocol::{
     Accepted, Author, Ballot, Body, Boot, Claim, Done, Epoch, Errand, Frame, FreeReason, Header, Identities,
@@ -420,7 +421,7 @@ fn version_4_is_written_and_read_as_ever() {
     let (mut services, mut refusals) = (Runs::default(), Runs::default());
     services.push(&ticket("db"), Some(ServiceState::Down));
     refusals.push(&ticket("web"), Some(sitegate_protocol::Refusal::Resting));
-    let report = wire::Report {
+    let report = sitegate_assess::Report {
         presence: 7,
         boot_began_ms: 1_800_000_000_000,
         standing: sitegate_api::Standing::Voting,
@@ -449,11 +450,11 @@ fn version_4_is_written_and_read_as_ever() {
         }],
     };
     if std::env::var_os("SITEGATE_WRITE_GOLDEN").is_some() {
-        return write_anew("version-4.txt", VERSION_4, &[("report".into(), report.message())]);
+        return write_anew("version-4.txt", VERSION_4, &[("report".into(), wire::report_message(&report))]);
     }
     let golden = &lines(VERSION_4)["report"];
-    assert_eq!(hex(golden), hex(&report.message()));
-    assert_eq!(wire::Report::decode(&[&golden[4..], b"a later field"].concat()).unwrap(), report);
+    assert_eq!(hex(golden), hex(&wire::report_message(&report)));
+    assert_eq!(wire::decode_report(&[&golden[4..], b"a later field"].concat()).unwrap(), report);
 }
 
 fn bodies_of_version_5() -> Vec<(&'static str, Body)> {

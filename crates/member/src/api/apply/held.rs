@@ -1,6 +1,7 @@
 //! What a new configuration does to the tickets that are held.
 
 use sitegate_api::RefusalCode;
+use sitegate_assess::{Outlook, Snapshot, Ticket};
 use sitegate_config::{Formation, Member};
 use sitegate_host::clock::unix_ms;
 use sitegate_host::few::few;
@@ -9,8 +10,6 @@ use sitegate_protocol::{Date, Occasion, StandbyMode, TicketName};
 use super::Candidate;
 use crate::api::series::{Series, Stop};
 use crate::api::state::Observed;
-use crate::problems::Outlook;
-use crate::state::snapshot::{Snapshot, Ticket};
 
 /// Why a holder would stop a ticket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sitegate_api::{MemberStatus, Progress, RefusalCode, Role};
+use sitegate_assess::{Ticket, Tickets};
 use sitegate_host::few::few;
 use sitegate_protocol::{Change, Command, Done, MemberId, StandbyMode, TicketName};
 
@@ -12,7 +13,6 @@ use crate::api::explain;
 use crate::api::state::{Api, Observed};
 use crate::api::ticket::proof;
 use crate::state::settings::Names;
-use crate::state::snapshot::{Ticket, Tickets};
 
 /// The interval between checks of what a command waits for.
 pub(in crate::api) const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -305,8 +305,8 @@ mod tests {
     use sitegate_protocol::{FreeReason, Intent, Ownership, Takeovers, Tenancy, TicketView, Token};
 
     use super::*;
-    use crate::api::status::nothing_known;
     use crate::example;
+    use sitegate_assess::nothing_known;
 
     const REQUEST: u64 = 7;
 

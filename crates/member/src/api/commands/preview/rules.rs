@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use sitegate_assess::Snapshot;
 use sitegate_protocol::{
     Applicant, Command, CommandRefusal, Dependencies, Intent, MemberId, Occasion, Settings, StandbyMode,
     StandingView, Takeover, TicketName, TicketView, Wanted,
 };
 
 use crate::api::conditions::applicant;
-use crate::state::snapshot::Snapshot;
 
 /// How a ticket would get to its new site.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -8,7 +8,6 @@ use sitegate_protocol::{
     Ballot, FreeReason, Intent, LocalState, LocalView, MemberId, Now, Ownership, Takeover, TicketName,
     TicketView, View, Wanted,
 };
-use tokio::sync::watch;
 
 /// One moment, all of it durable. A clone shares everything with what it is a clone of, so that the next one costs what has changed.
 #[derive(Clone, Debug)]
@@ -28,9 +27,6 @@ pub struct Snapshot {
     /// What was put in last. Tickets that change together mostly stand alike, and share their memory.
     last: Option<Arc<Ticket>>,
 }
-
-/// Where readers find the latest; nothing before the first commit.
-pub type Published = watch::Receiver<Option<Arc<Snapshot>>>;
 
 /// Tickets by name, in chunks: a change copies one of those.
 pub type Tickets = Map<TicketName, Arc<Ticket>, 32>;
@@ -181,6 +177,23 @@ impl Snapshot {
         self.tickets.insert_cow(name.clone(), Arc::clone(&ticket));
         self.last = Some(ticket);
         news
+    }
+}
+
+/// The view of a ticket that nobody has heard of.
+#[must_use]
+pub fn nothing_known() -> TicketView {
+    TicketView {
+        listed: false,
+        ownership: Ownership::NEVER,
+        chosen: false,
+        intent: None,
+        attributes: Vec::new(),
+        guard: None,
+        parked: Vec::new(),
+        local: None,
+        round: None,
+        claims: Vec::new(),
     }
 }
 

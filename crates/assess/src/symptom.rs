@@ -6,38 +6,53 @@ use std::time::Duration;
 
 use siphasher::sip::SipHasher13;
 use sitegate_api::{ProblemId, Severity};
-use sitegate_host::few::few;
 use sitegate_protocol::{MemberId, TicketName};
+use sitegate_types::words::{NAMED_MAX, few};
 
 /// How many symptoms of one kind get an entry each. The rest share one.
 const LISTED_MAX: usize = 5;
-/// How many tickets a sentence names, as [`few`] does.
-const NAMED_MAX: usize = 3;
 
 /// Something that is wrong now.
 #[derive(Clone, Debug)]
-pub(super) struct Symptom {
-    pub(super) id: ProblemId,
-    pub(super) severity: Severity,
-    pub(super) ticket: Option<TicketName>,
-    pub(super) member: Option<MemberId>,
+pub struct Symptom {
+    /// The kind of problem that it becomes.
+    pub id: ProblemId,
+    /// How urgent it is.
+    pub severity: Severity,
+    /// The ticket, if it is about one.
+    pub ticket: Option<TicketName>,
+    /// The member, if it is about one.
+    pub member: Option<MemberId>,
     /// Tells apart symptoms that have the same id, ticket and member.
-    pub(super) detail: String,
+    pub detail: String,
     /// Whether it stands for several that are not listed.
-    pub(super) is_summary: bool,
-    pub(super) text: String,
+    pub is_summary: bool,
+    /// One sentence.
+    pub text: String,
     /// How long the symptom must last to be a problem.
-    pub(super) grace: Duration,
+    pub grace: Duration,
     /// How long the problem outlasts the symptom, so that one that comes and goes is a single problem.
-    pub(super) linger: Duration,
+    pub linger: Duration,
     /// The Unix time in ms at which it began, if that is known better than by its first sighting.
-    pub(super) since_ms: Option<u64>,
-    pub(super) scope: Scope,
+    pub since_ms: Option<u64>,
+    /// Which members see it.
+    pub scope: Scope,
+}
+
+/// A problem that a site has found in itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Finding {
+    /// The kind of problem.
+    pub id: ProblemId,
+    /// The ticket, if it is about one.
+    pub ticket: Option<TicketName>,
+    /// One sentence that names the site, because other members show it too.
+    pub text: String,
 }
 
 /// Which members see a symptom.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Scope {
+pub enum Scope {
     /// Only this one, which reports it to the others.
     Reported,
     /// Only this one, and it is not reported.
@@ -48,7 +63,7 @@ pub(super) enum Scope {
 
 impl Symptom {
     /// A symptom that this member reports, without any grace.
-    pub(super) fn new(id: ProblemId, text: String) -> Self {
+    pub fn new(id: ProblemId, text: String) -> Self {
         Self {
             severity: id.severity(),
             id,
@@ -64,42 +79,47 @@ impl Symptom {
         }
     }
 
-    pub(super) fn of_member(self, member: MemberId) -> Self {
+    /// Sets [`Self::member`].
+    pub fn of_member(self, member: MemberId) -> Self {
         Self { member: Some(member), ..self }
     }
 
-    pub(super) fn of_ticket(self, ticket: &TicketName) -> Self {
+    pub(crate) fn of_ticket(self, ticket: &TicketName) -> Self {
         Self { ticket: Some(ticket.clone()), ..self }
     }
 
-    pub(super) fn with_detail(self, detail: impl Display) -> Self {
+    /// Sets [`Self::detail`].
+    pub fn with_detail(self, detail: impl Display) -> Self {
         Self { detail: detail.to_string(), ..self }
     }
 
-    pub(super) fn after(self, grace: Duration) -> Self {
+    /// Sets [`Self::grace`].
+    pub fn after(self, grace: Duration) -> Self {
         Self { grace, ..self }
     }
 
-    pub(super) fn lingering(self, linger: Duration) -> Self {
+    /// Sets [`Self::linger`].
+    pub fn lingering(self, linger: Duration) -> Self {
         Self { linger, ..self }
     }
 
-    pub(super) fn critical_if(self, is_critical: bool) -> Self {
+    /// Makes the symptom critical, or else a warning.
+    pub fn critical_if(self, is_critical: bool) -> Self {
         Self { severity: if is_critical { Severity::Critical } else { Severity::Warning }, ..self }
     }
 
     /// All members see the symptom. Without `facts` that they share, each has an occurrence of its own.
-    pub(super) fn common(self, facts: Option<impl Display>) -> Self {
+    pub fn common(self, facts: Option<impl Display>) -> Self {
         Self { scope: facts.map_or(Scope::Local, |facts| Scope::Common(digest(facts))), ..self }
     }
 
-    pub(super) fn local(self) -> Self {
+    pub(crate) fn local(self) -> Self {
         Self { scope: Scope::Local, ..self }
     }
 }
 
 /// A digest of a text that is the same on all machines.
-pub(super) fn digest(text: impl Display) -> u64 {
+pub fn digest(text: impl Display) -> u64 {
     let mut hasher = SipHasher13::new();
     hasher.write(text.to_string().as_bytes());
     hasher.finish()
@@ -107,13 +127,14 @@ pub(super) fn digest(text: impl Display) -> u64 {
 
 /// The first few of many tickets, and their number.
 #[derive(Clone, Debug, Default)]
-pub(super) struct TicketSample {
+pub struct TicketSample {
     first: Vec<TicketName>,
-    pub(super) count: usize,
+    /// How many tickets there are in all.
+    pub count: usize,
 }
 
 impl TicketSample {
-    pub(super) fn add(&mut self, ticket: &TicketName) {
+    pub(crate) fn add(&mut self, ticket: &TicketName) {
         if self.first.len() < NAMED_MAX {
             self.first.push(ticket.clone());
         }
@@ -130,7 +151,7 @@ impl Display for TicketSample {
 
 /// Symptoms of one kind. However many there are, the list stays short.
 #[derive(Debug, Default)]
-pub(super) struct Folded {
+pub struct Folded {
     listed: Vec<Symptom>,
     /// The first symptom that is not listed, and how many others are not.
     rest: Option<(Symptom, usize)>,
@@ -138,7 +159,7 @@ pub(super) struct Folded {
 
 impl Folded {
     /// Adds a symptom, which is only put into words if it is shown.
-    pub(super) fn add(&mut self, symptom: impl FnOnce() -> Symptom) {
+    pub fn add(&mut self, symptom: impl FnOnce() -> Symptom) {
         match &mut self.rest {
             Some((_, others)) => *others += 1,
             None if self.listed.len() < LISTED_MAX => self.listed.push(symptom()),
@@ -146,7 +167,8 @@ impl Folded {
         }
     }
 
-    pub(super) fn into_symptoms(self) -> impl Iterator<Item = Symptom> {
+    /// The listed symptoms, and one for the rest.
+    pub fn into_symptoms(self) -> impl Iterator<Item = Symptom> {
         let rest = self.rest.map(|(first, others)| match others {
             0 => first,
             _ => {

@@ -9,48 +9,50 @@ use sitegate_protocol::{
     Unfit,
 };
 
-use super::members::Seen;
-use crate::state::snapshot::{Snapshot, Ticket};
-use crate::wire::Runs;
+use crate::quorum::Quorum;
+use crate::report::Runs;
+use crate::seen::Seen;
+use crate::snapshot::{Snapshot, Ticket};
 
 /// How many tickets of `after` one forecast looks at, so that long chains cost little.
 const AWAITED_MAX: usize = 64;
 
 /// All that a forecast depends on, apart from the ticket. It changes seldom.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Prospects {
-    pub(super) settings: Arc<Settings>,
-    pub(super) members: Vec<Participant>,
+pub struct Prospects {
+    /// The configuration in force.
+    pub settings: Arc<Settings>,
+    members: Vec<Participant>,
     /// Whether this member reaches a quorum.
-    pub(super) has_quorum: bool,
+    pub(crate) has_quorum: bool,
     /// The time at which the ages of attributes are judged. It advances whenever one of them gets too old.
-    pub(super) today: Date,
+    pub today: Date,
 }
 
 /// The part of one member in failovers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Participant {
-    pub(super) id: MemberId,
-    pub(super) name: String,
-    pub(super) is_reachable: bool,
+pub(crate) struct Participant {
+    pub(crate) id: MemberId,
+    pub(crate) name: String,
+    pub(crate) is_reachable: bool,
     /// Whether it is absent here, but reaches a quorum of other members.
     is_relayed: bool,
     /// Whether it cannot renew its leases.
-    pub(super) is_silent: bool,
+    pub(crate) is_silent: bool,
     /// Whether its vote can be had.
-    pub(super) votes: bool,
+    pub(crate) votes: bool,
     /// Whether its report is current.
-    pub(super) reports: bool,
+    pub(crate) reports: bool,
     /// The members that it reports as unreachable.
     unreached: Vec<MemberId>,
     /// Why it takes no ticket at all.
-    pub(super) hindrance: Option<Hindrance>,
+    pub(crate) hindrance: Option<Hindrance>,
     refusals: Runs<Refusal>,
 }
 
 /// Why a site does not take a ticket.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Hindrance {
+pub(crate) enum Hindrance {
     #[error("is not a site")]
     NotASite,
     #[error("is excluded by `never` in formation.toml")]
@@ -79,7 +81,7 @@ pub(super) enum Hindrance {
 
 /// What happens if the holder fails.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Prediction {
+pub(crate) enum Prediction {
     /// This site takes over, with this rank.
     Successor(MemberId, u8),
     Blocked(Obstacle),
@@ -87,7 +89,7 @@ pub(super) enum Prediction {
 
 /// Why no site takes over by itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Obstacle {
+pub(crate) enum Obstacle {
     Revoked,
     Paused,
     /// The holder is unreachable from here only.
@@ -112,7 +114,7 @@ pub(super) enum Obstacle {
 
 impl Participant {
     /// The part of `member`, one of `all`.
-    pub(super) fn of(member: &Seen<'_>, all: &[Seen<'_>], majority: usize) -> Self {
+    pub(crate) fn of(member: &Seen<'_>, all: &[Seen<'_>], majority: usize) -> Self {
         let reached_by =
             all.iter().filter(|other| other.is_voter() && other.reaches(member.id) == Some(true));
         let is_relayed =
@@ -138,7 +140,7 @@ impl Participant {
 }
 
 fn hindrance(member: &Seen<'_>) -> Option<Hindrance> {
-    let (status, report) = (&member.sighting.status, member.report.as_deref());
+    let (status, report) = (member.status, member.report.as_deref());
     let reports = |ids: &[ProblemId]| {
         let mut problems = report.into_iter().flat_map(|report| &report.problems);
         problems.any(|it| ids.contains(&it.id) && it.ticket.is_none() && !it.is_summary)
@@ -156,16 +158,28 @@ fn hindrance(member: &Seen<'_>) -> Option<Hindrance> {
 }
 
 impl Prospects {
-    pub(super) fn member(&self, id: MemberId) -> Option<&Participant> {
+    /// The prospects with these `members`, which include the one that assesses.
+    #[must_use]
+    pub fn new(settings: Arc<Settings>, members: &[Seen<'_>], today: Date) -> Self {
+        let majority = settings.majority();
+        Self {
+            settings,
+            members: members.iter().map(|member| Participant::of(member, members, majority)).collect(),
+            has_quorum: Quorum::count(majority, members.iter().map(Seen::voter)).spare().is_some(),
+            today,
+        }
+    }
+
+    pub(crate) fn member(&self, id: MemberId) -> Option<&Participant> {
         self.members.iter().find(|member| member.id == id)
     }
 
-    pub(super) fn name(&self, id: MemberId) -> &str {
+    pub(crate) fn name(&self, id: MemberId) -> &str {
         self.member(id).map_or("a removed member", |member| &member.name)
     }
 
     /// Why `site` would not take the ticket on this `occasion`.
-    pub(super) fn hindrance(
+    pub(crate) fn hindrance(
         &self,
         site: MemberId,
         (name, ticket): (&TicketName, &Ticket),
@@ -206,7 +220,7 @@ impl Prospects {
     }
 
     /// What happens if the holder fails; `None` unless a site holds a leased ticket.
-    pub(super) fn predict(&self, name: &TicketName, ticket: &Ticket) -> Option<Prediction> {
+    pub(crate) fn predict(&self, name: &TicketName, ticket: &Ticket) -> Option<Prediction> {
         let (tenancy, terms) = self.lease(name, ticket)?;
         Some(match self.successor((name, ticket), tenancy, terms) {
             Ok((site, rank)) => Prediction::Successor(site, rank),
@@ -215,7 +229,7 @@ impl Prospects {
     }
 
     /// The same, counting the tickets that a new holder would wait for.
-    pub(super) fn predict_in(
+    pub(crate) fn predict_in(
         &self,
         snapshot: &Snapshot,
         name: &TicketName,
@@ -310,7 +324,7 @@ impl Prospects {
     }
 
     /// The forecast for people. A follower goes where its first leader goes, if it can.
-    pub(super) fn forecast(
+    pub(crate) fn forecast(
         &self,
         (name, ticket): (&TicketName, &Ticket),
         snapshot: &Snapshot,
@@ -382,7 +396,7 @@ impl Prospects {
     }
 
     /// `obstacle` as a clause.
-    pub(super) fn describe(&self, obstacle: &Obstacle, holder: MemberId) -> String {
+    pub(crate) fn describe(&self, obstacle: &Obstacle, holder: MemberId) -> String {
         let holder = self.name(holder);
         match obstacle {
             Obstacle::Revoked => "the ticket is revoked".into(),
@@ -414,7 +428,7 @@ impl Prospects {
         }
     }
 
-    pub(super) fn describe_hindered(&self, sites: &[(MemberId, Hindrance)]) -> String {
+    pub(crate) fn describe_hindered(&self, sites: &[(MemberId, Hindrance)]) -> String {
         let clauses: Vec<String> =
             sites.iter().map(|(site, why)| format!("{} {why}", self.name(*site))).collect();
         clauses.join("; ")

@@ -4,15 +4,15 @@ use sitegate_api::ProblemId;
 use sitegate_api::postgres::{Database, IN_SYNC, InSync, LAG, MODE, Mode, PROBLEM, REPLAY_LAG, ROLE, Server};
 use sitegate_protocol::{Attributes, TicketName};
 
-use super::forecast::Prospects;
-use super::symptom::{Folded, Symptom};
-use crate::state::snapshot::Ticket;
+use crate::forecast::Prospects;
+use crate::snapshot::Ticket;
+use crate::symptom::{Folded, Symptom};
 
 /// How many a status lists. Problems are found in all of them.
 const LISTED_MAX: usize = 100;
 
 /// Adds the ticket's database, if it has one, and its agents' problems.
-pub(super) fn survey(
+pub(crate) fn survey(
     name: &TicketName,
     ticket: &Ticket,
     prospects: &Prospects,

@@ -11,12 +11,12 @@ use sitegate_protocol::{
     CheckState, Date, LocalState, MemberId, Now, Occasion, Refusal, Span, Tenancy, TicketName,
 };
 
-use super::databases;
-use super::forecast::{Hindrance, Obstacle, Prediction, Prospects};
-use super::outlook::OwnServices;
-use super::symptom::{Folded, Scope, Symptom, TicketSample};
-use crate::state::snapshot::{Snapshot, Ticket};
-use crate::wire::Runs;
+use crate::databases;
+use crate::forecast::{Hindrance, Obstacle, Prediction, Prospects};
+use crate::outlook::OwnServices;
+use crate::report::Runs;
+use crate::snapshot::{Snapshot, Ticket};
+use crate::symptom::{Folded, Scope, Symptom, TicketSample};
 
 /// How long a granted ticket may be free: it is during every grant and every move.
 const FREE_GRACE: Duration = Duration::from_secs(5);
@@ -27,43 +27,51 @@ const TWICE_GRACE: Duration = Duration::from_secs(1);
 
 /// The result of one pass.
 #[derive(Debug, Default)]
-pub(super) struct Survey {
-    pub(super) symptoms: Vec<Symptom>,
+pub struct Survey {
+    /// What is wrong with tickets.
+    pub symptoms: Vec<Symptom>,
     /// What each site holds.
-    pub(super) held: BTreeMap<MemberId, Holdings>,
+    pub held: BTreeMap<MemberId, Holdings>,
     /// The tickets that may run at this site.
-    pub(super) here: TicketSample,
+    pub here: TicketSample,
     /// Those of them that are not manual.
-    pub(super) leased: TicketSample,
+    pub leased: TicketSample,
     /// Those leases that this site does not renew by itself.
-    pub(super) needs_quorum: TicketSample,
-    pub(super) services: Runs<ServiceState>,
-    pub(super) refusals: Runs<Refusal>,
-    pub(super) databases: Vec<Database>,
+    pub needs_quorum: TicketSample,
+    /// See [`Report::services`](crate::Report::services).
+    pub services: Runs<ServiceState>,
+    /// See [`Report::refusals`](crate::Report::refusals).
+    pub refusals: Runs<Refusal>,
+    /// The PostgreSQL pairs.
+    pub databases: Vec<Database>,
     /// Whether there are tickets, and all of them are manual.
-    pub(super) is_manual_only: bool,
+    pub(crate) is_manual_only: bool,
     /// When the next lease of a silent holder passes a limit.
-    pub(super) repeat_in: Option<Span>,
+    pub repeat_in: Option<Span>,
     /// When the next attribute gets too old for a prerequisite.
-    pub(super) next_expiry: Option<Date>,
+    pub next_expiry: Option<Date>,
 }
 
 /// The tickets of one site.
 #[derive(Debug, Default)]
-pub(super) struct Holdings {
-    pub(super) tickets: TicketSample,
-    /// See [`Report::holdings`](crate::wire::Report::holdings).
-    pub(super) digest: u64,
+pub struct Holdings {
+    pub(crate) tickets: TicketSample,
+    /// See [`Report::holdings`](crate::Report::holdings).
+    pub digest: u64,
 }
 
 /// What a pass reads.
-pub(super) struct Surveyor<'s> {
-    pub(super) snapshot: &'s Snapshot,
-    pub(super) now: Now,
-    pub(super) prospects: &'s Prospects,
-    pub(super) services: &'s OwnServices,
+pub struct Surveyor<'s> {
+    /// This member's state.
+    pub snapshot: &'s Snapshot,
+    /// The time at which leases are judged.
+    pub now: Now,
+    /// The members and the configuration.
+    pub prospects: &'s Prospects,
+    /// The services at this site.
+    pub services: &'s OwnServices,
     /// The tickets whose `before-acquire` check has recently failed here.
-    pub(super) failed_checks: &'s BTreeSet<TicketName>,
+    pub failed_checks: &'s BTreeSet<TicketName>,
 }
 
 /// The symptoms so far, by kind.
@@ -80,7 +88,8 @@ struct Found {
 }
 
 impl Surveyor<'_> {
-    pub(super) fn run(&self) -> Survey {
+    /// Visits every ticket once.
+    pub fn run(&self) -> Survey {
         let (mut survey, mut found) = (Survey::default(), Found::default());
         let terms = &self.prospects.settings.tickets;
         survey.is_manual_only = !terms.is_empty() && terms.values().all(|terms| terms.manual.is_some());

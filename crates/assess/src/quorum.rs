@@ -4,7 +4,7 @@ use sitegate_api::{MemberStatus, Standing, Vote};
 
 /// A member, with what its caller believes of it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Voter<'a> {
+pub struct Voter<'a> {
     pub(crate) status: &'a MemberStatus,
     pub(crate) is_reachable: bool,
     /// `None` if it is not known.
@@ -21,7 +21,7 @@ pub(crate) enum Lack {
 
 impl<'a> Voter<'a> {
     /// The member as its status shows it.
-    pub(crate) fn of(status: &'a MemberStatus) -> Self {
+    pub fn of(status: &'a MemberStatus) -> Self {
         let standing = status.report.as_ref().and_then(|report| report.standing.as_ref());
         Self { status, is_reachable: status.reachable, standing }
     }
@@ -38,7 +38,7 @@ impl<'a> Voter<'a> {
 
 /// How many votes there are, and whose are missing.
 #[derive(Debug)]
-pub(crate) struct Quorum<'a> {
+pub struct Quorum<'a> {
     pub(crate) needed: usize,
     pub(crate) voters: usize,
     pub(crate) missing: Vec<(&'a MemberStatus, Lack)>,
@@ -46,7 +46,7 @@ pub(crate) struct Quorum<'a> {
 
 impl<'a> Quorum<'a> {
     /// Members that are joining or leaving do not count.
-    pub(crate) fn count(needed: usize, members: impl IntoIterator<Item = Voter<'a>>) -> Self {
+    pub fn count(needed: usize, members: impl IntoIterator<Item = Voter<'a>>) -> Self {
         let voters: Vec<Voter<'a>> =
             members.into_iter().filter(|it| it.status.membership == Vote::Voter).collect();
         let missing = voters.iter().filter_map(|voter| Some((voter.status, voter.lack()?))).collect();
@@ -54,12 +54,12 @@ impl<'a> Quorum<'a> {
     }
 
     /// How many more votes may be lost; `None` without a quorum.
-    pub(crate) const fn spare(&self) -> Option<usize> {
+    pub const fn spare(&self) -> Option<usize> {
         (self.voters - self.missing.len()).checked_sub(self.needed)
     }
 
     /// Who is missing, if that is too many.
-    pub(crate) fn why_lost(&self) -> Option<String> {
+    pub fn why_lost(&self) -> Option<String> {
         let clause = |(lack, words): (Lack, &str)| {
             let missing = self.missing.iter().filter(|(_, own)| *own == lack);
             let names: Vec<&str> = missing.map(|(member, _)| member.name.as_str()).collect();

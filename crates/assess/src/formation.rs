@@ -3,14 +3,13 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use sitegate_api::{MemberStatus, ProblemId, Standing, Vote};
-use sitegate_host::clock::length;
 use sitegate_protocol::{Settings, View};
+use sitegate_types::words::length;
 
-use super::members::Seen;
-use super::quorum::{Lack, Quorum, Voter};
-use super::survey::Survey;
-use super::symptom::Symptom;
-use crate::wire::VERSION_NEWEST;
+use crate::quorum::{Lack, Quorum, Voter};
+use crate::seen::Seen;
+use crate::survey::Survey;
+use crate::symptom::Symptom;
 
 /// How long members may differ: they restart, reload and join one after the other.
 const CHANGE_GRACE: Duration = Duration::from_secs(5);
@@ -20,19 +19,28 @@ const LINK_GRACE: Duration = Duration::from_secs(3);
 const CLOCK_OFF_MS_MAX: u64 = 5000;
 
 /// The formation as this member sees it.
-pub(super) struct Formation<'f> {
+pub struct Formation<'f> {
     /// All members by number, this one included.
-    pub(super) members: &'f [Seen<'f>],
-    pub(super) me: &'f Seen<'f>,
-    pub(super) view: &'f View,
-    pub(super) settings: &'f Settings,
-    pub(super) survey: &'f Survey,
-    pub(super) change_waits_for: Option<&'f str>,
-    pub(super) now: SystemTime,
+    pub members: &'f [Seen<'f>],
+    /// This member.
+    pub me: &'f Seen<'f>,
+    /// This member's state.
+    pub view: &'f View,
+    /// The configuration in force.
+    pub settings: &'f Settings,
+    /// The last pass over the tickets.
+    pub survey: &'f Survey,
+    /// What a change of members waits for.
+    pub change_waits_for: Option<&'f str>,
+    /// The newest version of the wire that this build speaks.
+    pub wire_newest: u16,
+    /// The time of day.
+    pub now: SystemTime,
 }
 
 impl Formation<'_> {
-    pub(super) fn symptoms(&self) -> Vec<Symptom> {
+    /// All symptoms of the formation.
+    pub fn symptoms(&self) -> Vec<Symptom> {
         let mut symptoms = Vec::new();
         for member in self.members {
             symptoms.extend(self.absence(member));
@@ -60,8 +68,7 @@ impl Formation<'_> {
 
     /// The host of a joining member is often not set up yet, and the change of members says so.
     fn absence(&self, member: &Seen<'_>) -> Option<Symptom> {
-        let since_ms =
-            member.absent_since_ms.filter(|_| member.sighting.status.membership != Vote::Joining)?;
+        let since_ms = member.absent_since_ms.filter(|_| member.status.membership != Vote::Joining)?;
         let (name, since) = (member.name(), time_of_day(since_ms));
         let symptom = match self.survey.held.get(&member.id) {
             Some(held) => Symptom::new(
@@ -77,7 +84,7 @@ impl Formation<'_> {
     }
 
     fn quarantine(&self, member: &Seen<'_>) -> Option<Symptom> {
-        member.sighting.status.quarantined.then(|| {
+        member.status.quarantined.then(|| {
             let text = format!(
                 "{0} is in quarantine and does not vote: it has an unknown identity; if it was reinstalled, run \
                  `sitegate member readmit {0}` on another member",
@@ -88,14 +95,14 @@ impl Formation<'_> {
     }
 
     fn certificate(&self, member: &Seen<'_>) -> Option<Symptom> {
-        let validity = member.sighting.certificate.filter(|validity| validity.is_due(self.now))?;
+        let not_after = member.certificate_due?;
         let text = format!(
             "the certificate of {} {}; run `sitegate pki renew`",
             member.name(),
-            expiry(validity.not_after, self.now)
+            expiry(not_after, self.now)
         );
         let symptom = Symptom::new(ProblemId::CertificateExpiring, text).of_member(member.id);
-        Some(symptom.common(Some(unix_seconds(validity.not_after))))
+        Some(symptom.common(Some(unix_seconds(not_after))))
     }
 
     /// Two members that do not reach each other, although both are up.
@@ -171,7 +178,7 @@ impl Formation<'_> {
 
     /// The members whose configuration is not the most common one.
     fn configurations(&self) -> impl Iterator<Item = Symptom> {
-        let known = self.present().filter_map(|it| Some((it, it.sighting.status.config_digest.as_deref()?)));
+        let known = self.present().filter_map(|it| Some((it, it.status.config_digest.as_deref()?)));
         let share = |digest: &str| known.clone().filter(|(_, other)| *other == digest).count();
         let usual = known.clone().min_by_key(|(_, digest)| std::cmp::Reverse(share(digest)));
         known.filter_map(move |(member, digest)| {
@@ -193,10 +200,10 @@ impl Formation<'_> {
 
     fn versions(&self) -> Option<Symptom> {
         let version = |member: &Seen<'_>| {
-            let status = &member.sighting.status;
+            let status = member.status;
             let (release, wire) =
                 (status.version.as_deref().unwrap_or("an older release"), status.protocol_version?);
-            Some(if wire < VERSION_NEWEST {
+            Some(if wire < self.wire_newest {
                 format!("{release} (protocol {wire})")
             } else {
                 release.to_owned()
@@ -217,7 +224,7 @@ impl Formation<'_> {
 
     /// The members whose time of day is far from the median.
     fn clocks(&self) -> impl Iterator<Item = Symptom> {
-        let ahead_ms = |member: &Seen<'_>| member.sighting.status.report.as_ref()?.clock_ahead_ms;
+        let ahead_ms = |member: &Seen<'_>| member.status.report.as_ref()?.clock_ahead_ms;
         let known = self.present().filter_map(move |member| Some((member, ahead_ms(member)?)));
         let mut sorted: Vec<i64> = known.clone().map(|(_, ms)| ms).collect();
         sorted.sort_unstable();
@@ -237,16 +244,18 @@ impl Formation<'_> {
 }
 
 /// When a certificate expires, as a predicate.
-pub(super) fn expiry(not_after: SystemTime, now: SystemTime) -> String {
+pub fn expiry(not_after: SystemTime, now: SystemTime) -> String {
     let day = jiff::Timestamp::try_from(not_after).unwrap_or(jiff::Timestamp::MAX).strftime("%Y-%m-%d");
     if not_after < now { format!("expired on {day}") } else { format!("expires on {day}") }
 }
 
-pub(super) fn unix_seconds(time: SystemTime) -> u64 {
+/// `time` in seconds since 1970.
+pub fn unix_seconds(time: SystemTime) -> u64 {
     time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
 }
 
-pub(super) fn timestamp(unix_ms: u64) -> jiff::Timestamp {
+/// A Unix time in ms as a timestamp.
+pub fn timestamp(unix_ms: u64) -> jiff::Timestamp {
     let time = i64::try_from(unix_ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
     time.unwrap_or(jiff::Timestamp::MAX)
 }

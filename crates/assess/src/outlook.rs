@@ -6,44 +6,49 @@ use std::sync::Arc;
 use sitegate_api::{Forecast, ProblemId, ServiceState};
 use sitegate_protocol::{LocalState, MemberId, Now, Occasion, TicketName};
 
-use super::forecast::{Obstacle, Prediction, Prospects};
-use crate::site::facts::Finding;
-use crate::state::snapshot::{Snapshot, Ticket};
-use crate::wire::Runs;
+use crate::forecast::{Obstacle, Prediction, Prospects};
+use crate::report::Runs;
+use crate::snapshot::{Snapshot, Ticket};
+use crate::symptom::Finding;
 
 /// One state of the members. With it, a ticket's service and forecast follow from the ticket alone.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Outlook {
+pub struct Outlook {
     /// Counts the outlooks of this process.
-    pub(crate) generation: u64,
-    pub(super) prospects: Arc<Prospects>,
-    pub(super) here: Arc<OwnServices>,
-    pub(super) elsewhere: BTreeMap<MemberId, ReportedServices>,
+    pub generation: u64,
+    /// The members and the configuration.
+    pub prospects: Arc<Prospects>,
+    /// The services at this site.
+    pub here: Arc<OwnServices>,
+    /// The services at the other sites.
+    pub elsewhere: BTreeMap<MemberId, ReportedServices>,
 }
 
 /// What this site has found out about its services.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct OwnServices {
+pub struct OwnServices {
     /// Each with the reason.
     down: BTreeMap<TicketName, String>,
     unknown: BTreeSet<TicketName>,
     /// The manual tickets that are starting. The protocol tracks that only for leased ones.
-    pub(super) manual_starts: BTreeSet<TicketName>,
+    pub manual_starts: BTreeSet<TicketName>,
 }
 
 /// The services at another site.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct ReportedServices {
-    pub(super) states: Runs<ServiceState>,
+pub struct ReportedServices {
+    /// The state of each ticket's service.
+    pub states: Runs<ServiceState>,
     /// The reasons that the site's report had room for.
-    pub(super) reasons: BTreeMap<TicketName, String>,
+    pub reasons: BTreeMap<TicketName, String>,
     /// The snapshot position at which the site and this member last agreed on what the site holds. The report may be older than
     /// any lease that began later.
-    pub(super) agreed_at: u64,
+    pub agreed_at: u64,
 }
 
 impl OwnServices {
-    pub(super) fn of(findings: &[Finding], manual_starts: BTreeSet<TicketName>) -> Self {
+    /// The services according to the site's `findings`.
+    pub fn of(findings: &[Finding], manual_starts: BTreeSet<TicketName>) -> Self {
         let with = |id: ProblemId| {
             let found = findings.iter().filter(move |finding| finding.id == id);
             found.filter_map(|finding| Some((finding.ticket.clone()?, &finding.text)))
@@ -56,7 +61,7 @@ impl OwnServices {
     }
 
     /// The state of a ticket that this site holds.
-    pub(super) fn state(&self, name: &TicketName, ticket: &Ticket) -> Option<ServiceState> {
+    pub(crate) fn state(&self, name: &TicketName, ticket: &Ticket) -> Option<ServiceState> {
         let local = ticket.view.local.as_ref()?;
         match local.state {
             _ if self.down.contains_key(name) => Some(ServiceState::Down),
@@ -71,7 +76,8 @@ impl OwnServices {
 }
 
 impl Outlook {
-    pub(crate) fn service(&self, name: &TicketName, ticket: &Ticket) -> Option<ServiceState> {
+    /// The state of the ticket's service at its holder, if that is known.
+    pub fn service(&self, name: &TicketName, ticket: &Ticket) -> Option<ServiceState> {
         let holder = ticket.view.ownership.held()?.site;
         if holder == self.prospects.settings.me {
             return self.here.state(name, ticket);
@@ -80,8 +86,8 @@ impl Outlook {
         reported.states.get(name).cloned()
     }
 
-    /// A holder of a release without reports gets the benefit of the doubt.
-    pub(super) fn runs(&self, name: &TicketName, ticket: &Ticket) -> bool {
+    /// Whether the ticket's service runs. A holder of a release without reports gets the benefit of the doubt.
+    pub fn runs(&self, name: &TicketName, ticket: &Ticket) -> bool {
         let holder = ticket.view.ownership.held().and_then(|tenancy| self.prospects.member(tenancy.site));
         holder.is_some_and(|it| {
             it.is_reachable && (!it.reports || self.service(name, ticket) == Some(ServiceState::Running))
@@ -89,7 +95,7 @@ impl Outlook {
     }
 
     /// Why the service is down at the holder, if it is.
-    pub(crate) fn why_service_down(&self, name: &TicketName, ticket: &Ticket) -> Option<String> {
+    pub fn why_service_down(&self, name: &TicketName, ticket: &Ticket) -> Option<String> {
         let holder = ticket.view.ownership.held()?.site;
         self.service(name, ticket).filter(|state| *state == ServiceState::Down)?;
         let reasons = self.elsewhere.get(&holder).map_or(&self.here.down, |reported| &reported.reasons);
@@ -97,7 +103,8 @@ impl Outlook {
         Some(reasons.get(name).cloned().unwrap_or_else(unlisted))
     }
 
-    pub(crate) fn forecast(
+    /// What happens to the ticket if its holder fails.
+    pub fn forecast(
         &self,
         ticket: (&TicketName, &Ticket),
         snapshot: &Snapshot,
@@ -107,29 +114,29 @@ impl Outlook {
     }
 
     /// Why `site` would refuse the ticket if an operator gave it there, as a clause that names the site.
-    pub(crate) fn why_refused(&self, site: MemberId, ticket: (&TicketName, &Ticket)) -> Option<String> {
+    pub fn why_refused(&self, site: MemberId, ticket: (&TicketName, &Ticket)) -> Option<String> {
         let why = self.prospects.hindrance(site, ticket, Occasion::Granted)?;
         Some(self.prospects.describe_hindered(&[(site, why)]))
     }
 
     /// Why `site` would refuse every ticket, as a clause that names the site.
-    pub(crate) fn why_all_refused(&self, site: MemberId) -> Option<String> {
+    pub fn why_all_refused(&self, site: MemberId) -> Option<String> {
         let why = self.prospects.member(site)?.hindrance.clone()?;
         self.prospects.settings.is_site(site).then(|| self.prospects.describe_hindered(&[(site, why)]))
     }
 
     /// Whether `member` has been back for long enough that its report is believed, and its vote cannot be had.
-    pub(crate) fn lacks_vote_of(&self, member: MemberId) -> bool {
+    pub fn lacks_vote_of(&self, member: MemberId) -> bool {
         self.prospects.member(member).is_some_and(|it| it.reports && !it.votes)
     }
 
     /// Whether this member reaches `member`.
-    pub(crate) fn is_reachable(&self, member: MemberId) -> bool {
+    pub fn is_reachable(&self, member: MemberId) -> bool {
         self.prospects.member(member).is_some_and(|it| it.is_reachable)
     }
 
     /// Whether the ticket has a problem that its snapshot alone does not show.
-    pub(crate) fn needs_attention(&self, name: &TicketName, ticket: &Ticket) -> bool {
+    pub fn needs_attention(&self, name: &TicketName, ticket: &Ticket) -> bool {
         let is_blocked = matches!(
             self.prospects.predict(name, ticket),
             Some(Prediction::Blocked(
@@ -142,13 +149,14 @@ impl Outlook {
     }
 
     /// Whether a reader who saw the ticket under `earlier` would see it differently now, countdowns aside.
-    pub(crate) fn changes(&self, earlier: &Self, name: &TicketName, ticket: &Ticket) -> bool {
+    pub fn changes(&self, earlier: &Self, name: &TicketName, ticket: &Ticket) -> bool {
         let failover = |it: &Self| (it.is_holder_unreachable(ticket), it.prospects.predict(name, ticket));
         self.service(name, ticket) != earlier.service(name, ticket)
             || (!Arc::ptr_eq(&self.prospects, &earlier.prospects) && failover(self) != failover(earlier))
     }
 
-    pub(crate) fn is_holder_unreachable(&self, ticket: &Ticket) -> bool {
+    /// Whether the ticket has a holder that this member does not reach.
+    pub fn is_holder_unreachable(&self, ticket: &Ticket) -> bool {
         let holder = ticket.view.ownership.held().and_then(|tenancy| self.prospects.member(tenancy.site));
         holder.is_some_and(|holder| !holder.is_reachable)
     }

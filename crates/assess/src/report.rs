@@ -1,0 +1,155 @@
+//! What a member reports about itself to the others. The protocol never sees it.
+
+use serde::{Deserialize, Serialize};
+use sitegate_api::{Bar, ProblemId, ServiceState, Severity, Standing};
+use sitegate_protocol::{MemberId, Refusal, TicketName};
+
+/// The most problems in a report.
+pub const REPORTED_MAX: usize = 32;
+/// The most runs in [`Runs`].
+const RUNS_MAX: usize = 64;
+/// The longest id, severity or state, in bytes.
+const WORD_BYTES_MAX: usize = 40;
+
+/// The state of one member. Later versions may add fields at the end, which are ignored here.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Report {
+    /// Changes whenever the member has been away, or has changed its configuration. It tells one outage from the next.
+    pub presence: u64,
+    /// The Unix time in ms at which the member's boot clock was zero.
+    pub boot_began_ms: u64,
+    /// Whether the member votes.
+    pub standing: Standing,
+    /// Whether its fence daemon answers.
+    pub fence_up: bool,
+    /// Why it has suspended renewals.
+    pub bar: Option<Bar>,
+    /// Whether it has handed its tickets over.
+    pub departing: bool,
+    /// For how many tickets its fencing fails.
+    pub fence_failing: usize,
+    /// Its links to the other members.
+    pub links: Vec<ReportedLink>,
+    /// A digest of the names and tokens of the tickets that it holds. `services` is about exactly those.
+    pub holdings: u64,
+    /// The services of the tickets that it holds.
+    pub services: Runs<ServiceState>,
+    /// Why it would refuse single tickets.
+    pub refusals: Runs<Refusal>,
+    /// The problems that only this member can see, the most urgent first.
+    pub problems: Vec<ReportedProblem>,
+}
+
+/// A member's link to another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReportedLink {
+    /// The other member.
+    pub member: MemberId,
+    /// Whether that member is reachable.
+    pub reachable: bool,
+    /// The round trip in microseconds, updated only when it changes much.
+    pub round_trip_us: Option<u32>,
+    /// The last known [`Report::presence`] of an unreachable member, for members that have started since.
+    pub presence: Option<u64>,
+}
+
+/// A problem, with members by number.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReportedProblem {
+    /// The kind of problem.
+    pub id: ProblemId,
+    /// How urgent it is.
+    pub severity: Severity,
+    /// The ticket, if it is about one.
+    pub ticket: Option<TicketName>,
+    /// The member, if it is about one.
+    pub member: Option<MemberId>,
+    /// The Unix time in ms at which it began.
+    pub started_ms: u64,
+    /// Identifies this occurrence.
+    pub occurrence: u64,
+    /// Whether it stands for several problems that did not get an entry each.
+    pub is_summary: bool,
+    /// One sentence.
+    pub text: String,
+}
+
+/// A value for each ticket, as runs of equal values in the order of the names. Ten thousand tickets that are alike take one entry.
+/// Tickets beyond the last run that fits have no value.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Runs<T>(Vec<(TicketName, Option<T>)>);
+
+impl<T> Default for Runs<T> {
+    fn default() -> Self {
+        Self(Vec::new())
+    }
+}
+
+impl<T: PartialEq> Runs<T> {
+    /// Adds a ticket whose name sorts after all that were added.
+    pub fn push(&mut self, ticket: &TicketName, value: Option<T>) {
+        let last = self.0.last().and_then(|(_, value)| value.as_ref());
+        if last != value.as_ref() && self.0.len() < RUNS_MAX {
+            let has_room = self.0.len() + 1 < RUNS_MAX;
+            self.0.push((ticket.clone(), value.filter(|_| has_room)));
+        }
+    }
+
+    /// The value of `ticket`, which is only meaningful if the ticket was added.
+    #[must_use]
+    pub fn get(&self, ticket: &TicketName) -> Option<&T> {
+        let run = self.0.partition_point(|(first, _)| first <= ticket).checked_sub(1)?;
+        self.0[run].1.as_ref()
+    }
+}
+
+impl Report {
+    /// A report from another member, with its lists cut to their bounds. `None` if an id or a state in it is not a plain word.
+    #[must_use]
+    pub fn bounded(mut self) -> Option<Self> {
+        self.problems.truncate(REPORTED_MAX);
+        self.links.truncate(u8::MAX.into());
+        self.services.0.truncate(RUNS_MAX);
+        self.refusals.0.truncate(RUNS_MAX);
+        let is_plain = self.words().all(is_word);
+        is_plain.then_some(self)
+    }
+
+    /// The values of its open enums. They end up in labels of metrics and in links.
+    fn words(&self) -> impl Iterator<Item = &str> {
+        let problems = self.problems.iter().flat_map(|it| [it.id.as_str(), it.severity.as_str()]);
+        let services = self.services.0.iter().filter_map(|(_, state)| Some(state.as_ref()?.as_str()));
+        problems.chain(services).chain([self.standing.as_str()]).chain(self.bar.as_ref().map(Bar::as_str))
+    }
+
+    /// The reporter's link to `member`.
+    #[must_use]
+    pub fn link(&self, member: MemberId) -> Option<&ReportedLink> {
+        self.links.iter().find(|link| link.member == member)
+    }
+}
+
+fn is_word(word: &str) -> bool {
+    word.len() <= WORD_BYTES_MAX
+        && word.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn name(number: usize) -> TicketName {
+        TicketName::new(&format!("{number:064}")).unwrap()
+    }
+
+    #[test]
+    fn tickets_that_are_alike_take_one_run() {
+        let mut runs = Runs::default();
+        (0..10_000).for_each(|number| runs.push(&name(number), Some(number == 70)));
+        assert_eq!(runs.0.len(), 3);
+        assert_eq!(
+            [69, 70, 9999].map(|number| runs.get(&name(number)).copied()),
+            [false, true, false].map(Some)
+        );
+    }
+}

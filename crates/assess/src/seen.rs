@@ -1,0 +1,60 @@
+//! A member as an assessment sees it.
+
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use sitegate_api::{MemberStatus, Vote};
+use sitegate_protocol::MemberId;
+
+use crate::quorum::Voter;
+use crate::report::Report;
+
+/// One member, with its recent past taken into account.
+#[derive(Clone, Debug)]
+pub struct Seen<'s> {
+    /// Its number.
+    pub id: MemberId,
+    /// Its status.
+    pub status: &'s MemberStatus,
+    /// When its certificate expires, if it is due for renewal.
+    pub certificate_due: Option<SystemTime>,
+    /// Whether the assessing member reaches it.
+    pub is_reachable: bool,
+    /// The Unix time in ms of the last contact, if the member has been unreachable for longer than the grace.
+    pub absent_since_ms: Option<u64>,
+    /// Its report, if that is current.
+    pub report: Option<Arc<Report>>,
+    /// See [`Report::presence`].
+    pub presence: Option<u64>,
+}
+
+impl Seen<'_> {
+    /// Its name.
+    pub fn name(&self) -> &str {
+        &self.status.name
+    }
+
+    /// Whether it has been unreachable for longer than the grace.
+    pub const fn is_absent(&self) -> bool {
+        self.absent_since_ms.is_some()
+    }
+
+    pub(crate) fn is_voter(&self) -> bool {
+        self.status.membership == Vote::Voter
+    }
+
+    /// Whether it votes, as far as is known.
+    pub(crate) fn votes(&self) -> bool {
+        Voter { is_reachable: true, ..self.voter() }.lack().is_none()
+    }
+
+    pub(crate) fn voter(&self) -> Voter<'_> {
+        let standing = self.report.as_ref().map(|report| &report.standing);
+        Voter { status: self.status, is_reachable: self.is_reachable, standing }
+    }
+
+    /// Whether it reports that it reaches `member`; `None` without a current report.
+    pub(crate) fn reaches(&self, member: MemberId) -> Option<bool> {
+        Some(self.report.as_ref()?.link(member)?.reachable)
+    }
+}
