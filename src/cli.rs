@@ -146,7 +146,7 @@ async fn control(command: &ControlCommand) -> Result<(), Failure> {
         }
         ControlCommand::Move(args) => {
             let (request, wait) = about_ticket(Kind::Move, &args.ticket, Some(&args.to));
-            return give::run(request, &args.give, wait).await;
+            return give::run(CommandRequest { force: args.force, ..request }, &args.give, wait).await;
         }
         ControlCommand::Revoke(args) => {
             let (request, wait) = about_ticket(Kind::Revoke, &args.ticket, args.site.as_ref());

@@ -236,6 +236,9 @@ pub(crate) struct MoveArgs {
     /// The site to move the ticket to; with two sites, `other` means the other one
     #[arg(long, value_name = "SITE")]
     pub(crate) to: MemberName,
+    /// Go ahead even if the holder can give no receipt, or a dependent ticket would not start again
+    #[arg(long)]
+    pub(crate) force: bool,
     #[command(flatten)]
     pub(crate) give: GiveArgs,
     #[command(flatten)]

@@ -29,7 +29,8 @@ pub struct CommandRequest {
     /// For `standby`: keep the tickets that the site holds.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keep: bool,
-    /// For `grant` of a manual ticket: do not ask the other sites whether they hold the ticket.
+    /// For `grant` of a manual ticket: do not ask the other sites whether they hold the ticket. For `move`: go ahead even if a ticket
+    /// would not start again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
     /// For `revoke`: the holder fences without its `stop` hook. An older member refuses the request.

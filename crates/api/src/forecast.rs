@@ -18,15 +18,16 @@ impl Forecast {
                 }
             };
         }
+        let awaits = self.awaits.as_ref().map(|it| format!(", plus the start of {it}")).unwrap_or_default();
         let Some(silent_ms) = self.holder_unreachable_ms else {
             let within = self.within_ms.map(|ms| format!(" within {}", at_most(ms))).unwrap_or_default();
             return match &self.successor {
-                Some(site) => format!("if {holder} fails now, {site} takes over{within}"),
+                Some(site) => format!("if {holder} fails now, {site} takes over{within}{awaits}"),
                 None => format!("if {holder} fails now, no site takes over{obstacle}"),
             };
         };
         let failover = match (&self.successor, self.within_ms) {
-            (Some(site), Some(ms @ 1..)) => format!("failover to {site} in {}", at_most(ms)),
+            (Some(site), Some(ms @ 1..)) => format!("failover to {site} in {}{awaits}", at_most(ms)),
             (Some(site), _) => format!("failover to {site} is due"),
             (None, _) => format!("NO FAILOVER{obstacle}"),
         };
@@ -64,7 +65,7 @@ mod tests {
             let obstacle = successor.is_none().then(|| "lyon is on standby".to_owned());
             let successor = successor.map(str::to_owned);
             let forecast =
-                Forecast { holder_unreachable_ms, successor, within_ms, obstacle, running_alone: false };
+                Forecast { holder_unreachable_ms, successor, within_ms, obstacle, ..Forecast::default() };
             assert_eq!(forecast.describe("paris"), expected);
         }
     }

@@ -269,7 +269,7 @@ pub struct TicketStatus {
 }
 
 /// The next failover of a ticket, from live state.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Forecast {
     /// How long the holder has been unreachable; null while it is reachable.
     pub holder_unreachable_ms: Option<u64>,
@@ -277,6 +277,9 @@ pub struct Forecast {
     pub successor: Option<String>,
     /// The longest time until the successor has the ticket, counted from now.
     pub within_ms: Option<u64>,
+    /// A ticket that has to start first. The time of that start comes on top of `within_ms`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub awaits: Option<String>,
     /// Why no site would take over by itself.
     pub obstacle: Option<String>,
     /// Whether the holder keeps running without a quorum, so that a failover needs an attestation.

@@ -4,7 +4,7 @@ use sitegate_api::ProblemId;
 use sitegate_api::postgres::{Database, IN_SYNC, InSync, LAG, MODE, Mode, PROBLEM, REPLAY_LAG, ROLE, Server};
 use sitegate_protocol::{Attributes, TicketName};
 
-use crate::forecast::Prospects;
+use crate::prospects::Prospects;
 use crate::snapshot::Ticket;
 use crate::symptom::{Folded, Symptom};
 

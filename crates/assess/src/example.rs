@@ -46,6 +46,7 @@ pub fn report() -> Report {
         services: Runs::default(),
         refusals: Runs::default(),
         problems: Vec::new(),
+        readiness: Default::default(),
     }
 }
 
@@ -64,6 +65,7 @@ pub fn view() -> View {
         standing: StandingView::Voting,
         bar: None,
         fence_up: true,
+        reviews: Default::default(),
         peers: Default::default(),
         standby: Default::default(),
         heartbeats: Default::default(),

@@ -1,25 +1,36 @@
 //! Where each ticket will run, and what is wrong with the formation, from the state of one member and the reports of the others.
 //!
+//! [`Facts::settle`] is the one answer to where a ticket runs. Health settles the facts as they are, a forecast first loses the holder,
+//! a dry run adds its command, and `config apply` its settings. The rules themselves are the protocol's.
+//!
 //! Nothing here does I/O or reads a clock, so the simulator checks the same code that the daemons run.
 
+mod commands;
 mod databases;
 pub mod example;
+mod facts;
 mod forecast;
 mod formation;
 mod outlook;
+mod prospects;
 mod quorum;
 mod report;
 mod seen;
+mod settle;
 mod snapshot;
 mod survey;
 mod symptom;
+mod words;
 
-pub use forecast::Prospects;
+pub use commands::{Objection, Stop};
+pub use facts::{Change, Facts};
 pub use formation::{Formation, expiry, timestamp, unix_seconds};
 pub use outlook::{Outlook, OwnServices, ReportedServices};
+pub use prospects::Prospects;
 pub use quorum::{Quorum, Voter};
-pub use report::{REPORTED_MAX, Report, ReportedLink, ReportedProblem, Runs};
+pub use report::{REPORTED_MAX, Readiness, Report, ReportedLink, ReportedProblem, Runs};
 pub use seen::Seen;
+pub use settle::{Obstacle, Outcome, Route, Start};
 pub use snapshot::{Counts, Snapshot, Ticket, Tickets, Transfers, nothing_known};
 pub use survey::{Holdings, Survey, Surveyor};
 pub use symptom::{Finding, Folded, Scope, Symptom, TicketSample, digest};

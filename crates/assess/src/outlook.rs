@@ -3,11 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use sitegate_api::{Forecast, ProblemId, ServiceState};
-use sitegate_protocol::{LocalState, MemberId, Now, Occasion, TicketName};
+use sitegate_api::{ProblemId, ServiceState};
+use sitegate_protocol::{LocalState, MemberId, TicketName};
 
-use crate::forecast::{Obstacle, Prediction, Prospects};
+use crate::facts::Facts;
+use crate::prospects::Prospects;
 use crate::report::Runs;
+use crate::settle::{Obstacle, Outcome};
 use crate::snapshot::{Snapshot, Ticket};
 use crate::symptom::Finding;
 
@@ -103,26 +105,17 @@ impl Outlook {
         Some(reasons.get(name).cloned().unwrap_or_else(unlisted))
     }
 
-    /// What happens to the ticket if its holder fails.
-    pub fn forecast(
-        &self,
-        ticket: (&TicketName, &Ticket),
-        snapshot: &Snapshot,
-        now: Now,
-    ) -> Option<Forecast> {
-        self.prospects.forecast(ticket, snapshot, now)
-    }
-
-    /// Why `site` would refuse the ticket if an operator gave it there, as a clause that names the site.
-    pub fn why_refused(&self, site: MemberId, ticket: (&TicketName, &Ticket)) -> Option<String> {
-        let why = self.prospects.hindrance(site, ticket, Occasion::Granted)?;
-        Some(self.prospects.describe_hindered(&[(site, why)]))
+    /// The facts of this outlook and `snapshot`.
+    #[must_use]
+    pub fn facts<'f>(&'f self, snapshot: &'f Snapshot) -> Facts<'f> {
+        Facts::new(&self.prospects, snapshot)
     }
 
     /// Why `site` would refuse every ticket, as a clause that names the site.
-    pub fn why_all_refused(&self, site: MemberId) -> Option<String> {
-        let why = self.prospects.member(site)?.hindrance.clone()?;
-        self.prospects.settings.is_site(site).then(|| self.prospects.describe_hindered(&[(site, why)]))
+    pub fn why_all_refused(&self, site: MemberId, snapshot: &Snapshot) -> Option<String> {
+        let state = self.prospects.member(site).filter(|_| self.prospects.settings.is_site(site))?.state;
+        let why = self.facts(snapshot).rules().site_hindrance(site, state)?;
+        Some(self.prospects.describe_hindrance(site, &why))
     }
 
     /// Whether `member` has been back for long enough that its report is believed, and its vote cannot be had.
@@ -130,27 +123,19 @@ impl Outlook {
         self.prospects.member(member).is_some_and(|it| it.reports && !it.votes)
     }
 
-    /// Whether this member reaches `member`.
-    pub fn is_reachable(&self, member: MemberId) -> bool {
-        self.prospects.member(member).is_some_and(|it| it.is_reachable)
-    }
-
     /// Whether the ticket has a problem that its snapshot alone does not show.
-    pub fn needs_attention(&self, name: &TicketName, ticket: &Ticket) -> bool {
-        let is_blocked = matches!(
-            self.prospects.predict(name, ticket),
-            Some(Prediction::Blocked(
-                Obstacle::Hindered(_) | Obstacle::NoQuorum(..) | Obstacle::TakeoverLimit
-            ))
-        );
+    pub fn needs_attention(&self, name: &TicketName, ticket: &Ticket, snapshot: &Snapshot) -> bool {
+        let facts = self.facts(snapshot);
+        let is_blocked = facts.failover_fault(name).is_some()
+            || matches!(facts.failover(name), Some((_, Outcome::Nowhere(Obstacle::TakeoverLimit))));
         is_blocked
             || self.is_holder_unreachable(ticket)
             || self.service(name, ticket) == Some(ServiceState::Down)
     }
 
     /// Whether a reader who saw the ticket under `earlier` would see it differently now, countdowns aside.
-    pub fn changes(&self, earlier: &Self, name: &TicketName, ticket: &Ticket) -> bool {
-        let failover = |it: &Self| (it.is_holder_unreachable(ticket), it.prospects.predict(name, ticket));
+    pub fn changes(&self, earlier: &Self, name: &TicketName, ticket: &Ticket, snapshot: &Snapshot) -> bool {
+        let failover = |it: &Self| (it.is_holder_unreachable(ticket), it.facts(snapshot).failover(name));
         self.service(name, ticket) != earlier.service(name, ticket)
             || (!Arc::ptr_eq(&self.prospects, &earlier.prospects) && failover(self) != failover(earlier))
     }

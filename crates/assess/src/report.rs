@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use sitegate_api::{Bar, ProblemId, ServiceState, Severity, Standing};
-use sitegate_protocol::{MemberId, Refusal, TicketName};
+use sitegate_protocol::{MemberId, NoReceipt, Refusal, TicketName};
 
 /// The most problems in a report.
 pub const REPORTED_MAX: usize = 32;
@@ -38,6 +38,22 @@ pub struct Report {
     pub refusals: Runs<Refusal>,
     /// The problems that only this member can see, the most urgent first.
     pub problems: Vec<ReportedProblem>,
+    /// Since version 6 of the wire, which sends it after the other fields.
+    #[serde(skip)]
+    pub readiness: Readiness,
+}
+
+/// A member's tests of itself. The default has no findings.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Readiness {
+    /// Whether a commit hangs or has failed.
+    pub cannot_commit: bool,
+    /// The members whose votes it refuses, because it does not know their identities.
+    pub quarantined: Vec<MemberId>,
+    /// The tickets that it could not start.
+    pub unready: Runs<()>,
+    /// The tickets for which its fence plans would give no valid receipt.
+    pub plan_faults: Runs<NoReceipt>,
 }
 
 /// A member's link to another.
@@ -111,6 +127,9 @@ impl Report {
         self.links.truncate(u8::MAX.into());
         self.services.0.truncate(RUNS_MAX);
         self.refusals.0.truncate(RUNS_MAX);
+        self.readiness.quarantined.truncate(u8::MAX.into());
+        self.readiness.unready.0.truncate(RUNS_MAX);
+        self.readiness.plan_faults.0.truncate(RUNS_MAX);
         let is_plain = self.words().all(is_word);
         is_plain.then_some(self)
     }

@@ -7,7 +7,7 @@ use sitegate_api::{MemberStatus, Vote};
 use sitegate_protocol::MemberId;
 
 use crate::quorum::Voter;
-use crate::report::Report;
+use crate::report::{Readiness, Report};
 
 /// One member, with its recent past taken into account.
 #[derive(Clone, Debug)]
@@ -24,6 +24,8 @@ pub struct Seen<'s> {
     pub absent_since_ms: Option<u64>,
     /// Its report, if that is current.
     pub report: Option<Arc<Report>>,
+    /// Its last report, also if the member has only just returned.
+    pub last_report: Option<Arc<Report>>,
     /// See [`Report::presence`].
     pub presence: Option<u64>,
 }
@@ -37,6 +39,11 @@ impl Seen<'_> {
     /// Whether it has been unreachable for longer than the grace.
     pub const fn is_absent(&self) -> bool {
         self.absent_since_ms.is_some()
+    }
+
+    /// Its tests of itself. They need no time to settle: an outage of the network does not change them.
+    pub(crate) fn readiness(&self) -> Option<&Readiness> {
+        self.last_report.as_ref().filter(|_| self.is_reachable).map(|report| &report.readiness)
     }
 
     pub(crate) fn is_voter(&self) -> bool {

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use immutable_chunkmap::map::Map;
 use sitegate_protocol::{
-    Ballot, FreeReason, Intent, LocalState, LocalView, MemberId, Now, Ownership, Takeover, TicketName,
-    TicketView, View, Wanted,
+    Ballot, FreeReason, Intent, LocalState, LocalView, MemberId, Now, Ownership, TicketName, TicketView,
+    View, Wanted,
 };
 
 /// One moment, all of it durable. A clone shares everything with what it is a clone of, so that the next one costs what has changed.
@@ -112,15 +112,6 @@ impl Snapshot {
     #[must_use]
     pub fn lost_holder(&self, ticket: &Ticket) -> Option<MemberId> {
         ticket.view.ownership.held().map(|tenancy| tenancy.site).filter(|site| self.is_retired(*site))
-    }
-
-    /// Whether no site is going to start `ticket` unless an operator acts.
-    #[must_use]
-    pub fn is_out(&self, ticket: &TicketName, is_manual: bool) -> bool {
-        self.tickets.get(ticket).is_none_or(|it| {
-            let is_free = it.view.ownership.held().is_none();
-            if is_manual { is_free } else { !it.is_granted() || is_free && it.is_paused() }
-        })
     }
 
     /// Whether `member` was removed from the formation.
@@ -267,11 +258,7 @@ impl Ticket {
     /// Whether a takeover would wait for a receipt or an attestation.
     #[must_use]
     pub fn needs_confirmation(&self) -> bool {
-        let is_attested = |token| self.view.intent.as_ref().is_some_and(|intent| intent.attests(token));
-        self.view
-            .ownership
-            .held()
-            .is_some_and(|it| it.takeover == Takeover::Confirmed && !is_attested(it.token))
+        self.view.ownership.held().is_some_and(|it| it.needs_confirmation(self.view.intent.as_deref()))
     }
 
     /// The sites that may keep running it without a quorum, however long they are silent.
@@ -426,7 +413,7 @@ mod tests {
             stalled: false,
             deadline: None,
             cohort: None,
-            configured: true,
+            evicted: false,
             resting: false,
             check: sitegate_protocol::CheckState::None,
         };

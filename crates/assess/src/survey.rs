@@ -8,13 +8,15 @@ use siphasher::sip::SipHasher13;
 use sitegate_api::postgres::Database;
 use sitegate_api::{ProblemId, ServiceState};
 use sitegate_protocol::{
-    CheckState, Date, LocalState, MemberId, Now, Occasion, Refusal, Span, Tenancy, TicketName,
+    CheckState, Date, LocalState, MemberId, NoReceipt, Now, Refusal, SiteState, Span, Tenancy, TicketName,
 };
 
 use crate::databases;
-use crate::forecast::{Hindrance, Obstacle, Prediction, Prospects};
+use crate::facts::Facts;
 use crate::outlook::OwnServices;
+use crate::prospects::Prospects;
 use crate::report::Runs;
+use crate::settle::{Obstacle, Outcome};
 use crate::snapshot::{Snapshot, Ticket};
 use crate::symptom::{Folded, Scope, Symptom, TicketSample};
 
@@ -42,6 +44,10 @@ pub struct Survey {
     pub services: Runs<ServiceState>,
     /// See [`Report::refusals`](crate::Report::refusals).
     pub refusals: Runs<Refusal>,
+    /// See [`Readiness::unready`](crate::Readiness::unready).
+    pub unready: Runs<()>,
+    /// See [`Readiness::plan_faults`](crate::Readiness::plan_faults).
+    pub plan_faults: Runs<NoReceipt>,
     /// The PostgreSQL pairs.
     pub databases: Vec<Database>,
     /// Whether there are tickets, and all of them are manual.
@@ -107,6 +113,10 @@ impl Surveyor<'_> {
         survey
     }
 
+    fn facts(&self) -> Facts<'_> {
+        Facts::new(self.prospects, self.snapshot)
+    }
+
     fn count(&self, name: &TicketName, ticket: &Ticket, survey: &mut Survey) {
         let settings = &self.prospects.settings;
         if let Some(tenancy) = ticket.view.ownership.held() {
@@ -129,8 +139,11 @@ impl Surveyor<'_> {
             }
         }
         if let Some(local) = ticket.view.local.as_ref().filter(|_| !settings.excludes(name, settings.me)) {
+            let state = SiteState::reviewed(settings, &self.snapshot.view.reviews, name);
+            survey.unready.push(name, state.is_unready.then_some(()));
+            survey.plan_faults.push(name, state.plan_fault);
             let refusals = [
-                (!local.configured, Refusal::NotConfigured),
+                (state.lacks_plan, Refusal::NotConfigured),
                 (self.failed_checks.contains(name), Refusal::CheckFailed),
                 (local.resting, Refusal::Resting),
             ];
@@ -184,12 +197,12 @@ impl Surveyor<'_> {
             });
         }
         match tenancy {
-            Some(tenancy) if let Some(why) = self.why_stopped_here(name, ticket, tenancy) => {
+            _ if let Some((why, grace)) = self.why_stopped_here(name, ticket) => {
+                let me = self.prospects.settings.me;
                 found.not_running.add(|| {
-                    let text = format!("{name} is not running: {} {why}", self.prospects.name(tenancy.site));
-                    let symptom =
-                        of_lease(ProblemId::TicketNotRunning, text, name, ticket).of_member(tenancy.site);
-                    Symptom { scope: Scope::Reported, ..symptom.after(FREE_GRACE) }
+                    let text = format!("{name} is not running: {} {why}", self.prospects.name(me));
+                    let symptom = of_lease(ProblemId::TicketNotRunning, text, name, ticket).of_member(me);
+                    Symptom { scope: Scope::Reported, ..symptom.after(grace) }
                 });
             }
             _ if !is_stopped => {}
@@ -219,20 +232,40 @@ impl Surveyor<'_> {
         }
     }
 
-    /// Why the service of a granted ticket does not run, although the register names this site. Only the holder knows.
-    fn why_stopped_here(&self, name: &TicketName, ticket: &Ticket, tenancy: &Tenancy) -> Option<String> {
-        let is_mine = tenancy.site == self.prospects.settings.me && ticket.is_granted();
-        let local = ticket.view.local.as_ref().filter(|_| is_mine)?;
-        match local.state {
-            LocalState::Stopped => Some("has fenced it, and reaches no quorum".to_owned()),
-            LocalState::Held if local.stalled && local.check == CheckState::Failed => {
-                Some("holds it, but its `before-acquire` check fails".to_owned())
-            }
-            LocalState::Held if local.stalled => {
-                Some(format!("holds it, but waits to start it; run `sitegate explain {name}`"))
-            }
-            _ => None,
+    /// Why a ticket does not run that this site should run or pass on, and how long that may last. No other member can see this.
+    fn why_stopped_here(&self, name: &TicketName, ticket: &Ticket) -> Option<(String, Duration)> {
+        let local = ticket.view.local.as_ref()?;
+        let Some(tenancy) = ticket.view.ownership.held() else {
+            let why = || {
+                format!(
+                    "has given it up because of a prerequisite or a reload; grant it again, or run `sitegate revoke {name}`"
+                )
+            };
+            return local.evicted.then(|| (why(), FREE_GRACE));
+        };
+        if tenancy.site != self.prospects.settings.me || !ticket.is_granted() {
+            return None;
         }
+        // A hand-over is an outage once it takes longer than a failover would.
+        let failover = FREE_GRACE + Duration::from_nanos(tenancy.lease().as_nanos());
+        let (why, grace) = match local.state {
+            LocalState::Held if local.stalled && local.check == CheckState::Failed => {
+                return Some(("holds it, but its `before-acquire` check fails".to_owned(), FREE_GRACE));
+            }
+            LocalState::Held if local.stalled => ("holds it, but waits to start it", FREE_GRACE),
+            LocalState::Held | LocalState::Resuming => return None,
+            _ if local.drill => ("has stopped it in a drill", failover),
+            LocalState::Stopped if !self.prospects.has_quorum => {
+                return Some(("has fenced it, and reaches no quorum".to_owned(), FREE_GRACE));
+            }
+            LocalState::Stopping | LocalState::Fencing | LocalState::Stopped => {
+                ("is still giving it up", failover)
+            }
+            LocalState::Idle | LocalState::Asking | LocalState::Arming => {
+                ("has its lease, but has not started it", failover)
+            }
+        };
+        Some((format!("{why}; run `sitegate explain {name}`"), grace))
     }
 
     /// Whether the lease has certainly ended. A member without quorum cannot tell: the holder may be renewing with the others.
@@ -251,32 +284,24 @@ impl Surveyor<'_> {
     }
 
     fn why_not_running(&self, name: &TicketName, ticket: &Ticket, expired: Option<&Tenancy>) -> String {
-        if ticket.is_paused() {
-            return format!("it is paused; run `sitegate resume {name}`");
-        }
-        let is_free = |needed: &&TicketName| {
-            self.snapshot.ticket(needed).is_none_or(|it| it.ownership.held().is_none())
+        let waits = |until| {
+            format!("it has reached its `takeover-limit`, and waits {until}; run `sitegate resume {name}`")
         };
-        if let Some(needed) = self.prospects.settings.dependencies.needs(name).all().find(is_free) {
-            return format!("it waits for {needed}, which no site holds");
-        }
-        let limit = self.prospects.settings.tickets.get(name).map_or(u32::MAX, |terms| terms.takeover_limit);
-        if ticket.takeovers().saturating_add(expired.is_some().into()) > limit {
-            let until = if expired.is_some() { "for its last holder" } else { "before its next start" };
-            return format!(
-                "it has reached its `takeover-limit`, and waits {until}; run `sitegate resume {name}`"
-            );
-        }
-        if let Some(tenancy) = expired {
-            return format!("the lease of {} has expired", self.prospects.name(tenancy.site));
-        }
-        if !self.prospects.has_quorum {
-            return self.prospects.describe(&Obstacle::Isolated, self.prospects.settings.me);
-        }
-        let hindered =
-            |site| Some((site, self.prospects.hindrance(site, (name, ticket), Occasion::Takeover)?));
-        match self.prospects.settings.sites().map(hindered).collect::<Option<Vec<(MemberId, Hindrance)>>>() {
-            Some(sites) if !sites.is_empty() => self.prospects.describe_hindered(&sites),
+        let takeovers = ticket.view.ownership.takeovers().under(ticket.intent_version());
+        match (self.facts().settle(name), expired) {
+            (Outcome::Nowhere(Obstacle::Paused), _) => format!("it is paused; run `sitegate resume {name}`"),
+            (Outcome::Nowhere(Obstacle::TakeoverLimit), _) => waits("for its last holder"),
+            (Outcome::Nowhere(obstacle), None) => self.prospects.describe(&obstacle),
+            (outcome, Some(tenancy)) => {
+                format!(
+                    "the lease of {} has expired; {}",
+                    self.prospects.name(tenancy.site),
+                    self.prospects.describe_outcome(&outcome)
+                )
+            }
+            _ if self.prospects.settings.takeover_delay(name, takeovers).is_some() => {
+                waits("before its next start")
+            }
             _ => format!("no site has acquired it; run `sitegate explain {name}`"),
         }
     }
@@ -286,12 +311,10 @@ impl Surveyor<'_> {
         // No fact that all members share tells one standby of a site from the next. So the holder raises the problem for all, if it can.
         let is_mine = holder == self.prospects.settings.me;
         if (is_mine || self.prospects.member(holder).is_some_and(|holder| !holder.reports))
-            && let Some(Prediction::Blocked(
-                obstacle @ (Obstacle::Hindered(_) | Obstacle::NoQuorum(..) | Obstacle::Awaits(_)),
-            )) = self.prospects.predict_in(self.snapshot, name, ticket)
+            && let Some(obstacle) = self.facts().failover_fault(name)
         {
             found.no_target.add(|| {
-                let (why, holder) = (self.prospects.describe(&obstacle, holder), self.prospects.name(holder));
+                let (why, holder) = (self.prospects.describe(&obstacle), self.prospects.name(holder));
                 let text = format!("no site could take {name} over from {holder} now: {why}");
                 let symptom = of_lease(ProblemId::NoFailoverTarget, text, name, ticket).after(TARGET_GRACE);
                 if is_mine { Symptom { scope: Scope::Reported, ..symptom } } else { symptom }

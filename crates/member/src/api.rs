@@ -27,6 +27,7 @@ mod dependencies;
 mod drill;
 mod error;
 mod explain;
+mod gate;
 mod history;
 mod http;
 mod limits;
@@ -47,6 +48,7 @@ mod status;
 mod stream;
 mod thread;
 mod ticket;
+mod verdict;
 mod watch;
 mod who;
 

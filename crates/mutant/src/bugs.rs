@@ -76,6 +76,9 @@ mutants! {
         AttestedClaimKept = "attested-claim-kept": "an attestation of a manual ticket stays in force although its holder is back";
         LoneHolderReadmitted = "lone-holder-readmitted": "the receipt of a reinstalled site ends what its old host runs alone";
         DrillNeverEnds = "drill-never-ends": "a holder waits for ever for a successor in a drill";
+        ForecastCountsLostVote = "forecast-counts-lost-vote": "a forecast counts the vote of the member that is lost";
+        ForecastAwaitsAttestation = "forecast-awaits-attestation": "a forecast says that no site takes a timed ticket over";
+        DryRunOverlooksPause = "dry-run-overlooks-pause": "a dry run accepts a grant or move of a paused ticket";
         FailedDrillGoesOn = "failed-drill-goes-on": "another site takes over in a drill although the holder's service has not stopped";
         StrayReleased = "stray-released": "a site acts on a receipt although `status` has found the service running since";
         VoidPlanTimed = "void-plan-timed": "other sites take over by the clock from a site whose plan proves nothing";

@@ -137,45 +137,7 @@ pub struct Conditions {
     pub prerequisites: Vec<Prerequisite>,
 }
 
-/// A site that might have a ticket.
-#[derive(Clone, Copy, Debug)]
-pub struct Applicant<'a> {
-    /// Which one.
-    pub site: MemberId,
-    /// Whether it is on standby, or kept from new tickets by the membership.
-    pub stands_by: bool,
-    /// The ticket's attributes there.
-    pub attributes: Option<&'a Attributes>,
-    /// When their ages are judged. Without it, none is young enough.
-    pub today: Option<Date>,
-}
-
-/// Why a site may not have a ticket.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unfit<'a> {
-    /// The ticket's `never` lists it.
-    Excluded,
-    /// It takes no new tickets.
-    OnStandby,
-    /// It does not meet this prerequisite, which tests this attribute.
-    Unmet(&'a Prerequisite, Option<&'a Attribute>),
-}
-
 impl Conditions {
-    /// Decides whether a site may have the ticket. Commands, dry runs, forecasts, problems and explanations all ask here.
-    #[must_use]
-    pub fn unfit<'a>(&'a self, applicant: Applicant<'a>, occasion: Occasion) -> Option<Unfit<'a>> {
-        let Applicant { site, stands_by, attributes, today } = applicant;
-        if self.never.contains(&site) {
-            return Some(Unfit::Excluded);
-        }
-        if stands_by {
-            return Some(Unfit::OnStandby);
-        }
-        let (prerequisite, attribute) = self.unmet(occasion, attributes, today)?;
-        Some(Unfit::Unmet(prerequisite, attribute))
-    }
-
     /// The first prerequisite that these `attributes` do not meet, and the attribute that it tests.
     pub(crate) fn unmet<'a>(
         &'a self,

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use crate::attributes::{Attribute, Attributes, Change, Prerequisite, Unfit};
+use crate::attributes::{Attribute, Attributes, Change, Prerequisite};
 use crate::ids::{Epoch, MemberId, TicketName, Token};
 use crate::membership::{MemberRequest, Membership, Obstacle};
 use crate::ownership::Ownership;
@@ -234,18 +234,4 @@ pub enum CommandRefusal {
     Follows(TicketName, MemberId),
     /// The previous installation of this member may still run this ticket without a quorum.
     RunsAlone(TicketName, MemberId),
-}
-
-impl Unfit<'_> {
-    /// The refusal of a command that would give the ticket to `site`.
-    #[must_use]
-    pub fn refusal(self, site: MemberId) -> CommandRefusal {
-        match self {
-            Self::Excluded => CommandRefusal::Excluded(site),
-            Self::OnStandby => CommandRefusal::OnStandby(site),
-            Self::Unmet(prerequisite, attribute) => {
-                CommandRefusal::Unmet(site, prerequisite.clone(), attribute.cloned())
-            }
-        }
-    }
 }

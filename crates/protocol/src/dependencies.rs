@@ -4,9 +4,7 @@ use alloc::vec::Vec;
 
 use sitegate_types::Table;
 
-use crate::ids::{MemberId, TicketName};
-use crate::ownership::Ownership;
-use crate::value::Intent;
+use crate::ids::TicketName;
 
 /// The dependencies of a formation's tickets, in both directions. They have no cycle.
 ///
@@ -138,6 +136,16 @@ impl Dependencies {
         self.of.get(ticket).map_or(&[], |links| &links.followers)
     }
 
+    /// `ticket`, its followers, their followers, and so on: all that stop when it does.
+    pub fn with_followers<'d>(&'d self, ticket: &'d TicketName) -> impl Iterator<Item = &'d TicketName> {
+        let (mut first, mut open) = (Some(ticket), Vec::new());
+        core::iter::from_fn(move || {
+            let next = first.take().or_else(|| open.pop())?;
+            open.extend(self.followers(next).iter().rev());
+            Some(next)
+        })
+    }
+
     /// The tickets that name `ticket` in `with` or `after`.
     #[must_use]
     pub fn dependents(&self, ticket: &TicketName) -> &[TicketName] {
@@ -148,21 +156,6 @@ impl Dependencies {
     #[must_use]
     pub fn depth(&self, ticket: &TicketName) -> usize {
         self.of.get(ticket).map_or(0, |links| links.depth)
-    }
-
-    /// The site that keeps a leader with this `ownership` and `intent`, and so keeps its followers from `site`.
-    #[must_use]
-    pub fn kept_elsewhere(
-        ownership: &Ownership,
-        intent: Option<&Intent>,
-        site: MemberId,
-    ) -> Option<MemberId> {
-        let tenancy = ownership.held().filter(|tenancy| tenancy.site != site)?;
-        let is_under_way = intent.is_some_and(|intent| {
-            let is_ending = intent.vacate >= Some(tenancy.token) || intent.attests(tenancy.token);
-            is_ending && intent.wanted.preferred() == Some(Some(site))
-        });
-        (!is_under_way).then_some(tenancy.site)
     }
 }
 

@@ -12,6 +12,7 @@ use crate::ids::{MemberId, TicketName, Token};
 use crate::membership::Membership;
 use crate::note::Note;
 use crate::order::{FenceEvent, Order};
+use crate::review::Reviews;
 use crate::settings::Settings;
 
 /// What happened.
@@ -31,6 +32,8 @@ pub enum Event {
     Unhealthy(TicketName, Token),
     /// The fence daemon said something.
     Fence(FenceEvent),
+    /// This site's tests of itself have other results.
+    Reviewed(Arc<Reviews>),
     /// What time of day it was when the boot clock began, as this machine's clock has it; said again when somebody sets that.
     Dated(Date),
     /// The configuration was read again.

@@ -10,7 +10,8 @@
 //! holder has stopped, and fenced, before a majority can agree on anybody else. Why that is enough, under loss, delay,
 //! duplication, reordering, crashes and clocks that are off by ρ, is proved in `docs/dev/protocol.md`.
 //!
-//! Where to look: [`Register`] is the acceptor in forty lines; `member.rs` hands each event to the parts that it
+//! Where to look: [`Register`] is the acceptor in forty lines; [`Rules`] decides where a ticket runs;
+//! `member.rs` hands each event to the parts that it
 //! concerns. Those lie under `member/` by subject: `consensus`, `leases`, `membership`, `manual` and `commands`.
 
 #![no_std]
@@ -39,8 +40,10 @@ mod ownership;
 mod quorum;
 mod refusal;
 mod register;
+mod review;
 mod revision;
 mod rng;
+mod rules;
 mod settings;
 mod step;
 mod support;
@@ -51,8 +54,8 @@ mod value;
 mod view;
 
 pub use attributes::{
-    Applicant, Asked, Attribute, Attributes, Change, Comparison, Conditions, Date, Occasion, OnlyIf,
-    Prerequisite, Unfit, Writers,
+    Asked, Attribute, Attributes, Change, Comparison, Conditions, Date, Occasion, OnlyIf, Prerequisite,
+    Writers,
 };
 pub use author::Author;
 pub use command::{Caller, Command, CommandId, CommandRefusal, Done, Errand, Reply, Revocation};
@@ -77,7 +80,9 @@ pub use ownership::{FreeReason, Ownership, Takeover, Takeovers, Tenancy};
 pub use quorum::{majority, readmitters, witnesses};
 pub use refusal::Refusal;
 pub use register::{Accepted, Outbid, Register, Vote};
+pub use review::{NoReceipt, Review, Reviews};
 pub use revision::{Draft, Revision};
+pub use rules::{Hindrance, Registers, Rules, SiteState};
 pub use settings::{LocalTicket, Plans, Settings, TicketSettings, Timing, Twice, WithoutQuorum};
 pub use sitegate_types::{Arming, Boot, Deadline, Drift, Guard, Now, Raw, Span, Table, Timeouts, is_foreign};
 pub use step::Step;

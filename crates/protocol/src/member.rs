@@ -73,6 +73,7 @@ use crate::order::{FenceEvent, FenceReason, FenceReport, Order, Tickets};
 use crate::ownership::{Ownership, Tenancy};
 use crate::refusal::Refusal;
 use crate::register::{Accepted, Register};
+use crate::review::Reviews;
 use crate::rng::Rng;
 use crate::settings::{SLICE, Settings};
 use crate::step::Step;
@@ -161,6 +162,7 @@ impl Member {
             out: Outbox::default(),
             boot_began: None,
             departing: false,
+            reviews: Arc::default(),
         };
         cx.write_own(|own| own.incarnation = incarnation);
         let mut member = Self {
@@ -228,6 +230,7 @@ impl Member {
             Event::Checked(ticket, check, result) => self.on_checked(now, &ticket, check, result),
             Event::Unhealthy(ticket, token) => self.on_unhealthy(now, &ticket, token),
             Event::Fence(event) => self.on_fence(now, event),
+            Event::Reviewed(reviews) => self.on_reviewed(now, &reviews),
             Event::Dated(boot_began) => {
                 self.cx.boot_began = Some(boot_began);
                 self.cx.drive_conditioned_soon(now); // what was said may be too old now, or young enough
@@ -857,6 +860,18 @@ impl Member {
         }
     }
 
+    fn on_reviewed(&mut self, now: Now, reviews: &Arc<Reviews>) {
+        let before = core::mem::replace(&mut self.cx.reviews, Arc::clone(reviews));
+        if before.cannot_arm != reviews.cannot_arm {
+            return self.cx.drive_all_soon(now);
+        }
+        for ticket in before.tickets.keys().chain(reviews.tickets.keys()) {
+            if before.of(ticket) != reviews.of(ticket) && self.cx.knows_ticket(ticket) {
+                self.cx.drive_soon(now, ticket);
+            }
+        }
+    }
+
     fn drive_all(&mut self, now: Now) {
         self.drive_each(now, &self.cx.known_tickets());
     }
@@ -1481,6 +1496,7 @@ impl Member {
             standing: status::standing(&self.cx, &self.tickets),
             bar: self.heartbeats.bar(),
             fence_up: self.fence.is_up(),
+            reviews: Arc::clone(&self.cx.reviews),
             peers: status::peers(&self.cx),
             standby,
             registers: self.cx.memory.durable().registers.len(),
@@ -1551,6 +1567,12 @@ impl Member {
     }
 
     // What the checkers of invariants read. The protocol itself uses none of it.
+
+    /// The settings that it works with.
+    #[must_use]
+    pub const fn settings(&self) -> &Arc<Settings> {
+        &self.cx.settings
+    }
 
     /// The life of this very process.
     #[must_use]

@@ -22,23 +22,3 @@ pub enum Refusal {
     /// A ticket that this one depends on has not started, or is held elsewhere. Since version 5 of the wire.
     Dependency,
 }
-
-impl Refusal {
-    /// The first reason of all that there are, as a site knows itself.
-    pub(crate) const fn of(
-        votes: bool,
-        configured: bool,
-        online: bool,
-        resting: bool,
-        fence_up: bool,
-    ) -> Option<Self> {
-        match (votes, configured, online, resting, fence_up) {
-            (false, ..) => Some(Self::NotVoting),
-            (_, false, ..) => Some(Self::NotConfigured),
-            (_, _, false, ..) => Some(Self::Standby),
-            (.., true, _) => Some(Self::Resting),
-            (.., false) => Some(Self::NoFence),
-            _ => None,
-        }
-    }
-}

@@ -11,7 +11,7 @@ use crate::dependencies::Dependencies;
 use crate::durable::Durable;
 use crate::ids::{MemberId, TicketName};
 use crate::membership::{MemberStatus, Membership, Role};
-use crate::ownership::{Takeover, Tenancy};
+use crate::ownership::{Takeover, Takeovers, Tenancy};
 use crate::quorum::majority;
 use sitegate_types::{Drift, Span, Table};
 
@@ -216,6 +216,11 @@ impl Settings {
             .map_or(MemberStatus::Voter, |all| all.status(member).unwrap_or(MemberStatus::Leaving))
     }
 
+    /// Whether the membership lets `site` begin a tenure.
+    pub(crate) fn lets_acquire(&self, site: MemberId) -> bool {
+        self.membership.as_ref().is_none_or(|membership| membership.lets_acquire(site))
+    }
+
     /// The round that all new ballots are above.
     pub(crate) fn floor(&self) -> u64 {
         self.membership.as_ref().map_or(0, |membership| membership.floor)
@@ -305,6 +310,24 @@ impl Settings {
     ) -> u8 {
         let behind = if resting { u8::try_from(self.sites().count()).unwrap_or(u8::MAX) } else { 0 };
         self.rank(ticket, preferred, site).saturating_add(behind)
+    }
+
+    /// The `takeover-limit` of `ticket`.
+    pub(crate) fn takeover_limit(&self, ticket: &TicketName) -> u32 {
+        self.tickets
+            .get(ticket)
+            .filter(|_| !planted!(FlapsForEver))
+            .map_or(u32::MAX, |terms| terms.takeover_limit)
+    }
+
+    /// How long an acquisition waits that would bring the count to `takeovers`; `None` within the limit. Beyond the limit, no site takes
+    /// over from a lost holder.
+    #[must_use]
+    pub fn takeover_delay(&self, ticket: &TicketName, takeovers: Takeovers) -> Option<Span> {
+        /// The wait of the first acquisition beyond the limit, which doubles with each further one, and the longest.
+        const DELAYS: (Span, Span) = (Span::from_secs(10), Span::from_secs(600));
+        let doublings = takeovers.count.checked_sub(self.takeover_limit(ticket))?.checked_sub(1)?;
+        Some(DELAYS.0.times(1 << doublings.min(8)).min(DELAYS.1))
     }
 
     /// What this site's fence plans for `ticket` need.

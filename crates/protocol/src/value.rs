@@ -183,6 +183,12 @@ pub struct Intent {
 }
 
 impl Tenancy {
+    /// Whether another site may take the ticket over only after a receipt or an attestation.
+    #[must_use]
+    pub fn needs_confirmation(&self, intent: Option<&Intent>) -> bool {
+        self.takeover == Takeover::Confirmed && !intent.is_some_and(|intent| intent.attests(self.token))
+    }
+
     /// Whether the holder's host may run the ticket however long it has been silent. Only that host's receipt or an attestation ends
     /// this: no wait does, and no receipt of another installation.
     #[must_use]

@@ -11,7 +11,7 @@ use crate::ids::{Ballot, CohortId, Epoch, Life, Lsn, MemberId, TicketName, Token
 use crate::membership::{Membership, Obstacle};
 use crate::note::Bar;
 use crate::ownership::Ownership;
-use crate::refusal::Refusal;
+use crate::review::Reviews;
 use crate::revision::Revision;
 use crate::value::{Claim, Intent, StandbyMode};
 use sitegate_types::{Boot, Deadline, Guard, Now, Span};
@@ -34,6 +34,8 @@ pub struct View {
     pub bar: Option<Bar>,
     /// Whether its fence daemon answers.
     pub fence_up: bool,
+    /// What this site has found out about itself.
+    pub reviews: Arc<Reviews>,
     /// The others.
     pub peers: LiteMap<MemberId, PeerView>,
     /// What sites do about tickets.
@@ -69,15 +71,6 @@ impl View {
     #[must_use]
     pub fn deadline(&self, local: &LocalView) -> Option<Deadline> {
         local.cohort.map_or(local.deadline, |cohort| self.cohorts.get(&cohort).copied())
-    }
-
-    /// Why this site would not take the ticket.
-    #[must_use]
-    pub fn refusal(&self, local: &LocalView) -> Option<Refusal> {
-        let online = self.standby.get(&self.me).is_none_or(|mode| *mode == StandbyMode::Online);
-        let voting = self.standing == StandingView::Voting;
-        let online = online && self.membership.as_ref().is_none_or(|members| members.lets_acquire(self.me));
-        Refusal::of(voting, local.configured, online && !self.departing, local.resting, self.fence_up)
     }
 }
 
@@ -183,8 +176,8 @@ pub struct LocalView {
     pub deadline: Option<Deadline>,
     /// The cohort whose deadline it shares.
     pub cohort: Option<CohortId>,
-    /// Whether this site can run it.
-    pub configured: bool,
+    /// Whether this site has given the manual ticket up without a command, and no command has followed.
+    pub evicted: bool,
     /// Whether it rests after a failed health check.
     pub resting: bool,
     /// The check before acquiring.

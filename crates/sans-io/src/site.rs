@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 
 use sitegate_mutant::planted;
 use sitegate_protocol::{
-    Arming, CheckId, CheckResult, Deadline, Event, FenceEvent, FenceReport, Order, Settings, Table,
+    Arming, CheckId, CheckResult, Deadline, Event, FenceEvent, FenceReport, Order, Reviews, Settings, Table,
     TicketName, Token,
 };
 
@@ -91,6 +91,8 @@ pub struct SitePump {
     watched: Table<TicketName, Token>,
     /// What is being fenced again, because it ran after its receipt.
     strays: Table<TicketName, ()>,
+    /// The results of the site's tests of itself that the protocol has.
+    reviews: Arc<Reviews>,
     actions: VecDeque<SiteAction>,
 }
 
@@ -168,6 +170,14 @@ impl SitePump {
     /// What this site can run has changed. To be told before whatever rests on it.
     pub fn reconfigured(&mut self, settings: Arc<Settings>) {
         self.tell(Event::Reload(settings));
+    }
+
+    /// The site has tested itself. The protocol is told of results that differ from the last ones.
+    pub fn reviewed(&mut self, reviews: Reviews) {
+        if *self.reviews != reviews {
+            self.reviews = Arc::new(reviews);
+            self.tell(Event::Reviewed(Arc::clone(&self.reviews)));
+        }
     }
 
     /// The fence daemon answers on `line`, and says how everything stands.

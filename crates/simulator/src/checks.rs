@@ -14,7 +14,7 @@ mod events;
 mod holds;
 mod looks;
 mod places;
-mod progress;
+pub(crate) mod progress;
 mod renewals;
 mod reports;
 mod shown;

@@ -25,6 +25,7 @@ pub mod mutants;
 mod network;
 mod node;
 mod plan;
+mod predictions;
 mod process;
 mod programs;
 #[cfg(test)]

@@ -134,7 +134,7 @@ impl World {
     }
 
     /// Whatever is down comes back, but for who is dead for good.
-    fn start_all(&mut self) {
+    pub(crate) fn start_all(&mut self) {
         let dead = self.dead;
         for i in (0..self.nodes.len()).filter(|&i| dead != Some(i)) {
             self.schedule(self.time, Happening::Boot { node: i });
@@ -188,6 +188,7 @@ impl World {
             self.expect_unchanged(&before, "when a member was replaced");
         }
         self.lose_holder();
+        self.test_predictions();
         if self.plan.faults.reshapes && self.rng.percent(15) && !self.checks.is_violated() {
             self.lose_majority();
             self.command_all();
@@ -294,7 +295,7 @@ impl World {
         true
     }
 
-    fn command_all(&mut self) {
+    pub(crate) fn command_all(&mut self) {
         let sites: Vec<_> = self.plan.settings.sites().collect();
         for (k, site) in sites.iter().enumerate() {
             self.command(k, Command::Standby(*site, StandbyMode::Online));

@@ -1,7 +1,7 @@
 //! The commands that administrators have given, as far as nobody has answered them.
 
 mod attributes;
-mod commands;
+pub(crate) mod commands;
 
 use std::collections::BTreeMap;
 

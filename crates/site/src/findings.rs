@@ -10,7 +10,7 @@ use sitegate_api::ProblemId;
 use sitegate_fence_client::ClientError;
 use sitegate_fence_client::findings::{self as fenced, Change, Kind, Subscription};
 use sitegate_member::site::Finding;
-use sitegate_protocol::{TicketName, Token};
+use sitegate_protocol::{NoReceipt, Reviews, TicketName, Token};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -113,6 +113,24 @@ impl FenceFindings {
             .iter()
             .filter_map(|((kind, ticket), found)| problem(*kind, ticket.as_ref(), site, &found.why));
         silence.into_iter().chain(found).collect()
+    }
+
+    /// The findings that the protocol acts on.
+    pub(super) fn reviews(&self) -> Reviews {
+        let mut reviews = Reviews::default();
+        for (kind, ticket) in self.current.borrow().found.keys() {
+            match (kind, ticket.clone()) {
+                (Kind::CannotPublish | Kind::WatchdogFails, _) => reviews.cannot_arm = true,
+                (Kind::NoReceipt, Some(ticket)) => {
+                    reviews.tickets.or_default(ticket).no_receipt = Some(NoReceipt::Nodes);
+                }
+                (Kind::PlanBroken, Some(ticket)) => {
+                    reviews.tickets.or_default(ticket).no_receipt = Some(NoReceipt::BrokenPlan);
+                }
+                _ => {}
+            }
+        }
+        reviews
     }
 
     /// The tickets that have a finding of this kind.

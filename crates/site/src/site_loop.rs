@@ -69,6 +69,8 @@ pub(super) struct SiteLoop {
     late: BTreeMap<TicketName, String>,
     /// Why the configuration or the fence daemon keeps this site from acquiring tickets.
     obstacles: Vec<Finding>,
+    /// Whether the fence daemon cannot write its state.
+    is_store_failed: bool,
     /// What is wrong with its files.
     errors: Errors,
     /// How often the files have been examined since the start, and the results by number.
@@ -122,6 +124,7 @@ impl SiteLoop {
             checking: BTreeMap::new(),
             late: BTreeMap::new(),
             obstacles: Vec::new(),
+            is_store_failed: false,
             errors: Errors::default(),
             examinations: 0,
             examined: mpsc::channel(1),
@@ -392,15 +395,18 @@ impl SiteLoop {
             runnable: Some(runnable),
             nodes: status.nodes.clone(),
             node: status.node.clone().unwrap_or_default(),
-            unprovable: self.unprovable(),
             findings: self.all_findings(),
         });
+        self.is_store_failed = status.store_failed.is_some();
+        self.review();
     }
 
-    fn unprovable(&self) -> Vec<TicketName> {
-        let found =
-            [Kind::NoReceipt, Kind::PlanBroken].into_iter().flat_map(|kind| self.findings.tickets_with(kind));
-        found.chain(self.errors.void.keys().cloned()).collect()
+    /// Passes the site's findings about itself on to the protocol.
+    fn review(&mut self) {
+        let mut reviews = self.findings.reviews();
+        reviews.cannot_arm |= self.is_store_failed;
+        self.late.keys().for_each(|ticket| reviews.tickets.or_default(ticket.clone()).is_unready = true);
+        self.pump.reviewed(reviews);
     }
 
     fn all_findings(&self) -> Vec<Finding> {
@@ -413,10 +419,10 @@ impl SiteLoop {
 
     fn findings_changed(&mut self) {
         let (facts, findings) = (self.port.shared.site(), self.all_findings());
-        let unprovable = self.unprovable();
-        if facts.findings != findings || facts.unprovable != unprovable {
-            self.port.shared.set_site(SiteFacts { findings, unprovable, ..(*facts).clone() });
+        if facts.findings != findings {
+            self.port.shared.set_site(SiteFacts { findings, ..(*facts).clone() });
         }
+        self.review();
         if let Some(link) =
             self.link.as_ref().filter(|_| self.barred != self.findings.tickets_with(Kind::ResetHost))
         {

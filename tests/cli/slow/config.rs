@@ -191,8 +191,8 @@ fn a_text_that_leaves_a_held_ticket_no_site_is_refused_and_one_that_moves_it_say
     let formation = Formation::start();
     let (first, held) = (formation.ok("paris", "config show"), formation.db("paris"));
     for (terms, cause) in [
-        ("with = \"web\"\n[ticket.web]\norder = [\"paris\", \"lyon\"]", "`with`"),
-        ("never = \"paris\"\nafter = \"web\"\n[ticket.web]", "would wait for web"),
+        ("with = \"web\"\n[ticket.web]\norder = [\"paris\", \"lyon\"]", "waits for web"),
+        ("never = \"paris\"\nafter = \"web\"\n[ticket.web]", "waits for web"),
         ("prerequisites = [\"always state eq ok\"]", "prerequisite"),
         ("never = \"paris\"\nprerequisites = [\"auto replica eq ok\"]", "`never`"),
     ] {

@@ -99,11 +99,5 @@ fn no_takeover_is_forecast_for_a_ticket_that_would_wait_for_one_that_stays_behin
     formation.ok("paris", "grant web --site paris");
     wait_for_output(&formation, "lyon", "status web", 0, &["lyon takes over"]);
     formation.ok("paris", "pause db");
-    wait_for_output(
-        &formation,
-        "lyon",
-        "status web",
-        0,
-        &["starts only after db, which would not fail over"],
-    );
+    wait_for_output(&formation, "lyon", "status web", 0, &["it waits for db, which is paused"]);
 }

@@ -111,7 +111,7 @@ fn the_site_gives_its_receipt_only_with_those_of_all_nodes() {
             || run(&fixture, &format!("move db --to lyon --dry-run --socket {member}/run/sitegate.sock")).1;
         wait_for("the refusal", || dry_run().contains("two may still run a ticket").then_some(()));
         let (code, said) = run(&fixture, &format!("move db --to lyon --socket {member}/run/sitegate.sock"));
-        assert!(code == Some(1) && said.contains("start it nowhere"), "{said}");
+        assert!(code == Some(1) && said.contains("with no start in sight"), "{said}");
     }
     assert!(runs("one"), "a refused move stops nothing");
     fixture.shown("paris", &["revoke", "db", "--no-wait"]);

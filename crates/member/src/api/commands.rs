@@ -27,6 +27,7 @@ use super::error::ApiError;
 use super::refusal::refused;
 use super::state::Api;
 use super::stream::{Lines, lines};
+use super::verdict;
 use super::who::Who;
 use crate::event_loop::{Handle, Request};
 use crate::reload::outdated;
@@ -38,7 +39,7 @@ mod messages;
 mod preview;
 mod purge;
 mod repeated;
-mod verdict;
+mod stops;
 
 use many::Many;
 pub(super) use messages::{APPLIED_POLL, LOOK_EVERY};
@@ -95,29 +96,38 @@ pub(super) async fn give(
     let (request, until) = (caller.request, deadline(asked.timeout_ms));
     let (lines, response) = lines();
     lines.keep_alive_if_asked(&headers);
-    if let Some(refusal) = verdict::stuck_move(&api, &asked).await {
-        tokio::spawn(async move { lines.write(&refusal).await });
-    } else if asked.dry_run {
+    let all: Vec<&Command> =
+        if many.is_empty() { vec![&command] } else { many.iter().map(|(_, it)| it).collect() };
+    let notes = match stops::judge(&api, &asked, &all).await? {
+        Ok(notes) => notes,
+        Err(refusal) => {
+            lines.write(&refusal).await;
+            return Ok(response);
+        }
+    };
+    if asked.dry_run {
         let one = command.ticket().map(|ticket| (ticket.clone(), command.clone()));
         let commands = if many.is_empty() { Vec::from_iter(one) } else { many };
         let site = site(asked.site.as_deref().unwrap_or_default(), names)?;
         let observed = api.look().await?;
+        let outlook = api.outlook(&observed)?;
         tokio::spawn(async move {
-            let previewed = timeout_at(until, preview::preview(&api, &observed, &asked, site, &commands));
+            let previewed =
+                timeout_at(until, preview::preview(&api, (&observed, &outlook), &asked, site, &commands));
             let timed_out = || {
                 vec![Progress::Timeout { text: "the sites have not answered. Nothing was changed".into() }]
             };
-            for line in previewed.await.unwrap_or_else(|_elapsed| timed_out()) {
+            for line in notes.into_iter().chain(previewed.await.unwrap_or_else(|_elapsed| timed_out())) {
                 lines.write(&line).await;
             }
         });
     } else if let Some(refusal) = conditional::needs_upgrade(&api, &asked).await? {
         tokio::spawn(async move { lines.write(&refusal).await });
     } else if many.len() > 1 {
-        tokio::spawn(Many::new(api, lines, many, until).follow(caller));
+        tokio::spawn(Many::new(api, lines, many, until).follow(caller, notes));
     } else {
         let (id, replies) = api.begin(command.clone(), caller).await?;
-        tokio::spawn(Watched { api, lines, id, command, request, until }.follow(replies));
+        tokio::spawn(Watched { api, lines, id, command, request, notes, until }.follow(replies));
     }
     Ok(response)
 }
@@ -394,6 +404,8 @@ struct Watched {
     id: CommandId,
     command: Command,
     request: u64,
+    /// They follow the first line.
+    notes: Vec<Progress>,
     until: Instant,
 }
 
@@ -429,7 +441,7 @@ impl Watched {
                 },
             };
             if !accepted {
-                accepted = self.lines.write(&Progress::Accepted { request: self.request }).await;
+                accepted = self.lines.accept(self.request, &self.notes).await;
             }
             self.lines.write(&progress).await;
         }
@@ -437,7 +449,7 @@ impl Watched {
 
     async fn end(&self, accepted: bool, progress: Progress) {
         if !accepted && !matches!(progress, Progress::Refused { .. }) {
-            self.lines.write(&Progress::Accepted { request: self.request }).await;
+            self.lines.accept(self.request, &self.notes).await;
         }
         // The reader may be gone.
         self.lines.write(&progress).await;

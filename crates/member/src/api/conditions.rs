@@ -3,8 +3,8 @@
 use sitegate_api::AttributeStatus;
 use sitegate_host::clock::{length, unix_ms};
 use sitegate_protocol::{
-    Applicant, Attribute, Attributes, Comparison, Date, MemberId, Occasion, Prerequisite, Settings,
-    TicketName, TicketView, Unfit,
+    Attribute, Attributes, Comparison, Date, Hindrance, MemberId, Occasion, Prerequisite, Rules, SiteState,
+    TicketName, TicketView,
 };
 
 use crate::state::settings::Names;
@@ -44,14 +44,9 @@ pub(super) fn moment(Date(ms): Date) -> String {
     moment.unwrap_or(jiff::Timestamp::MAX).to_string()
 }
 
-/// The sites that the ticket's conditions exclude, each with the reason in a sentence.
-pub(super) fn kept_away(
-    ticket: &TicketName,
-    view: &TicketView,
-    settings: &Settings,
-    names: &Names,
-) -> Vec<(String, String)> {
-    let holder = view.ownership.held().map(|tenancy| tenancy.site);
+/// The sites that the ticket's `never` or its prerequisites keep away, each with the reason in a sentence.
+pub(super) fn kept_away(ticket: &TicketName, rules: Rules<'_>, names: &Names) -> Vec<(String, String)> {
+    let holder = rules.registers.ownership(ticket).held().map(|tenancy| tenancy.site);
     let why = |site: MemberId| {
         let name = names.name(site);
         let (occasion, verb) = if holder == Some(site) {
@@ -59,21 +54,16 @@ pub(super) fn kept_away(
         } else {
             (Occasion::Takeover, "cannot take over")
         };
-        let why = match settings.conditions(ticket).unfit(applicant(view, site), occasion)? {
-            Unfit::Excluded => format!("{name} never holds {ticket}: formation.toml excludes the site."),
-            Unfit::OnStandby => return None,
-            Unfit::Unmet(prerequisite, attribute) => {
-                format!("{name} {verb} {ticket}: {}.", lack(prerequisite, attribute))
+        let why = match rules.hindrance(ticket, site, SiteState::default(), occasion)? {
+            Hindrance::Excluded => format!("{name} never holds {ticket}: formation.toml excludes the site."),
+            Hindrance::Unmet(prerequisite, attribute) => {
+                format!("{name} {verb} {ticket}: {}.", lack(&prerequisite, attribute.as_ref()))
             }
+            _ => return None,
         };
         Some((name, why))
     };
-    settings.sites().filter_map(why).collect()
-}
-
-/// `site` with its attributes as of now, whether or not it is on standby.
-pub(super) fn applicant(view: &TicketView, site: MemberId) -> Applicant<'_> {
-    Applicant { site, stands_by: false, attributes: view.attributes_at(site), today: Some(Date(unix_ms())) }
+    rules.registers.settings().sites().filter_map(why).collect()
 }
 
 /// What an attribute is, and what it has to be.
@@ -135,7 +125,12 @@ mod tests {
             Conditions { never: vec![MemberId::new(1).unwrap()], prerequisites: vec![lag.clone()] };
         Arc::make_mut(settings.tickets.get_mut(&db).unwrap()).conditions = Some(Arc::new(conditions));
         let view = example::ticket_view();
-        let kept = |view: &TicketView| kept_away(&db, view, &settings, &names);
+        let prospects = sitegate_assess::Prospects::new(Arc::new(settings), &[], Date(unix_ms()));
+        let kept = |view: &TicketView| {
+            let mut snapshot = example::snapshot(&[]);
+            snapshot.put(&db, view.clone(), false);
+            kept_away(&db, sitegate_assess::Facts::new(&prospects, &snapshot).rules(), &names)
+        };
         assert_eq!(
             kept(&view),
             [

@@ -3,7 +3,7 @@
 use sitegate_api::ServiceState;
 use sitegate_assess::{Outlook, Snapshot, Ticket};
 use sitegate_host::few::few;
-use sitegate_protocol::{Dependencies, LocalState, Settings, StandbyMode, TicketName};
+use sitegate_protocol::{Dependencies, LocalState, TicketName};
 
 use super::state::{Api, Observed};
 use crate::state::settings::Names;
@@ -14,9 +14,8 @@ const FOLLOWERS_SHOWN_MAX: usize = 3;
 /// All that this member knows about related tickets.
 pub(super) struct Relations<'r> {
     snapshot: &'r Snapshot,
-    settings: &'r Settings,
     names: &'r Names,
-    outlook: Option<&'r Outlook>,
+    outlook: &'r Outlook,
 }
 
 /// Another ticket that one waits for.
@@ -28,13 +27,8 @@ pub(super) struct Wait {
 }
 
 impl<'r> Relations<'r> {
-    pub(super) fn of(
-        api: &'r Api,
-        observed: &'r Observed,
-        settings: &'r Settings,
-        outlook: Option<&'r Outlook>,
-    ) -> Self {
-        Self { snapshot: &observed.snapshot, settings, names: &api.shared.names, outlook }
+    pub(super) fn of(api: &'r Api, observed: &'r Observed, outlook: &'r Outlook) -> Self {
+        Self { snapshot: &observed.snapshot, names: &api.shared.names, outlook }
     }
 
     /// The configured dependencies of `name`, a sentence each.
@@ -52,7 +46,7 @@ impl<'r> Relations<'r> {
     /// What keeps `name` from starting, or from stopping.
     pub(super) fn waits(&self, name: &TicketName) -> Vec<Wait> {
         let Some(ticket) = self.snapshot.tickets.get(name) else { return Vec::new() };
-        if self.is_ending(ticket) {
+        if self.is_ending(name, ticket) {
             return self.running_followers(name, ticket);
         }
         // The state of a service at an unreachable site is unknown, and its takeover would wait.
@@ -82,10 +76,10 @@ impl<'r> Relations<'r> {
         };
         let site = self.names.name(holder);
         match self.service(name, ticket) {
-            _ if self.outlook.is_some_and(|outlook| outlook.is_holder_unreachable(ticket)) => {
+            _ if self.outlook.is_holder_unreachable(ticket) => {
                 Some(format!("is held by {site}, and {site} is unreachable"))
             }
-            _ if self.is_ending(ticket) => Some(format!("{site} is giving up")),
+            _ if self.is_ending(name, ticket) => Some(format!("{site} is giving up")),
             Some(ServiceState::Starting) => Some(format!("has not started yet at {site}")),
             _ => None,
         }
@@ -110,20 +104,18 @@ impl<'r> Relations<'r> {
     }
 
     /// Whether a reachable holder is giving the ticket up.
-    fn is_ending(&self, ticket: &Ticket) -> bool {
-        let Some(tenancy) = ticket.view.ownership.held() else { return false };
-        let is_vacated = ticket.view.intent.as_ref().is_some_and(|it| it.vacate >= Some(tenancy.token));
-        let is_on_standby = self.snapshot.view.standby.get(&tenancy.site) == Some(&StandbyMode::Vacate);
+    fn is_ending(&self, name: &TicketName, ticket: &Ticket) -> bool {
         let is_stopping = ticket.view.local.as_ref().is_some_and(|local| local.state == LocalState::Stopping);
-        let is_reachable = !self.outlook.is_some_and(|outlook| outlook.is_holder_unreachable(ticket));
-        is_reachable && (is_vacated || is_on_standby || is_stopping || !ticket.is_granted())
+        let is_leaving = ticket.view.claims.is_empty()
+            && self.outlook.facts(self.snapshot).reason_to_leave(name).is_some();
+        !self.outlook.is_holder_unreachable(ticket) && (is_stopping || is_leaving)
     }
 
     fn service(&self, name: &TicketName, ticket: &Ticket) -> Option<ServiceState> {
-        self.outlook?.service(name, ticket)
+        self.outlook.service(name, ticket)
     }
 
     fn dependencies(&self) -> &Dependencies {
-        &self.settings.dependencies
+        &self.outlook.prospects.settings.dependencies
     }
 }

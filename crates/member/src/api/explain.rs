@@ -8,14 +8,13 @@ use sitegate_api::{
     Aim, CheckState, Explanation, Forecast, FreeReason, LocalState, MemberStatus, NextStep, Problem,
     ProblemId, Role, ServiceState, Severity, Standby, Takeover, TicketStatus, Vote, Wanted,
 };
-use sitegate_assess::{Quorum, Voter};
+use sitegate_assess::{Outcome, Quorum, Voter};
 use sitegate_host::clock::length;
 use sitegate_protocol::{Refusal, StandingView, TicketName};
 
 use super::conditions::kept_away;
 use super::dependencies::{Relations, Wait};
 use super::error::ApiError;
-use super::refusal::unwilling;
 use super::state::{Api, Observed};
 use crate::journal::barred;
 
@@ -82,6 +81,10 @@ struct Explainer {
     fence_up: bool,
     /// The sites that the ticket's conditions exclude, and why.
     kept_away: Vec<(String, String)>,
+    /// Whether this site rests after a failure of the ticket.
+    is_resting: bool,
+    /// Which site acquires the ticket, or why none does; `None` if its holder keeps it.
+    destination: Option<String>,
     /// The ticket's dependencies, a sentence each.
     dependencies: Vec<String>,
     /// The tickets that it waits for.
@@ -96,8 +99,8 @@ impl Explainer {
         let known = observed.snapshot.tickets.get(ticket)?;
         let settings = api.shared.settings.get();
         let votes = observed.snapshot.view.standing == StandingView::Voting;
-        let outlook = api.monitor.outlook();
-        let relations = Relations::of(api, observed, &settings, outlook.as_deref());
+        let outlook = api.outlook(observed).ok()?;
+        let (relations, facts) = (Relations::of(api, observed, &outlook), outlook.facts(&observed.snapshot));
         Some(Self {
             dependencies: relations.rules(ticket),
             waits: relations.waits(ticket),
@@ -113,7 +116,17 @@ impl Explainer {
             not_voting: (!votes).then(|| api.standing_detail(observed)),
             bar: observed.snapshot.view.bar.map(barred),
             fence_up: observed.snapshot.view.fence_up,
-            kept_away: kept_away(ticket, &known.view, &settings, &api.shared.names),
+            kept_away: kept_away(ticket, facts.rules(), &api.shared.names),
+            is_resting: facts.own_refusal(ticket) == Some(Refusal::Resting),
+            destination: match facts.settle(ticket) {
+                Outcome::Runs(_) => None,
+                outcome @ Outcome::Starts(_) => {
+                    Some(format!("{}.", outlook.prospects.describe_outcome(&outcome)))
+                }
+                Outcome::Nowhere(why) => {
+                    Some(format!("No site starts {ticket}: {}.", outlook.prospects.describe(&why)))
+                }
+            },
             problems: Vec::new(),
         })
     }
@@ -386,7 +399,7 @@ impl Explainer {
             ));
         }
         if let Some(refusal) = &local.refusal {
-            sentences.push(if refusal == unwilling(Refusal::Resting) {
+            sentences.push(if self.is_resting {
                 format!("{me} takes {ticket} only if no other site can: {refusal}.")
             } else {
                 format!("{me} cannot take {ticket}: {refusal}.")
@@ -455,6 +468,11 @@ impl Explainer {
                 format!("{holder} may keep running {ticket} until it is reachable again.")
             }
             (Some(holder), Wanted::Revoked) => format!("{holder} fences {ticket} when its lease expires."),
+            (Some(holder), _)
+                if let Some(destination) = self.destination.clone().filter(|_| self.is_reachable(holder)) =>
+            {
+                destination
+            }
             (Some(_), _) if self.ending().is_some() => {
                 format!("Another site can acquire {ticket} once {} has released it.", self.me)
             }
@@ -465,13 +483,9 @@ impl Explainer {
                 format!("Nothing, until you run `sitegate resume {ticket}`.")
             }
             (None, Wanted::Unset) if self.not_voting.is_some() => return Vec::new(),
-            (None, Wanted::Managed) if let Some(leader) = &self.status.with => {
-                format!("The site that holds {leader} acquires {ticket} once {leader} has started.")
+            (None, Wanted::Managed) => {
+                return Vec::from_iter(self.destination.clone().map(|what| NextStep { what, in_ms: None }));
             }
-            (None, Wanted::Managed) if let Some(wait) = self.waits.first() => {
-                format!("A site acquires {ticket} once {} has started.", wait.ticket)
-            }
-            (None, Wanted::Managed) => format!("The first site that can run {ticket} acquires it."),
             (None, _) => format!("Nothing, until you run `sitegate grant {ticket} --site SITE`."),
         };
         vec![NextStep { what, in_ms: None }]

@@ -5,9 +5,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use sitegate_api::Problem;
+use sitegate_assess::Outlook;
 use sitegate_host::clock::unix_ms;
 use tokio::time::sleep;
 
+use super::error::ApiError;
 use super::standing::{bar, standing};
 use super::state::{Api, Observed};
 use crate::event_loop::now;
@@ -33,6 +35,13 @@ impl Api {
             self.assess(observed);
         }
         self.shared.problems.borrow().clone().unwrap_or_default()
+    }
+
+    /// The current outlook, from which the place of every ticket follows.
+    pub(super) fn outlook(&self, observed: &Observed) -> Result<Arc<Outlook>, ApiError> {
+        self.problems(observed);
+        let unknown = || ApiError::unavailable("this member is starting".into(), "try again in a moment");
+        self.monitor.outlook().ok_or_else(unknown)
     }
 
     fn assess(&self, observed: &Observed) {

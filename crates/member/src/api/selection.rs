@@ -68,7 +68,10 @@ impl Selection {
             Some(TicketFilter::Attention) => {
                 ticket.needs_attention()
                     || snapshot.lost_holder(ticket).is_some()
-                    || self.outlook.as_ref().is_some_and(|outlook| outlook.needs_attention(name, ticket))
+                    || self
+                        .outlook
+                        .as_ref()
+                        .is_some_and(|outlook| outlook.needs_attention(name, ticket, snapshot))
             }
         };
         stands

@@ -127,7 +127,7 @@ mod tests {
         let tenancy = example::tenancy();
         let stage = |state, starting, failed: Option<u64>| {
             let token = (state != LocalState::Idle).then_some(tenancy.token);
-            let (deadline, cohort, configured, resting, check) = (None, None, true, false, CheckState::None);
+            let (deadline, cohort, evicted, resting, check) = (None, None, false, false, CheckState::None);
             let local = LocalView {
                 renews_itself: false,
                 drill: false,
@@ -137,7 +137,7 @@ mod tests {
                 stalled: false,
                 deadline,
                 cohort,
-                configured,
+                evicted,
                 resting,
                 check,
             };

@@ -217,11 +217,11 @@ impl Api {
             protocol_version: version.as_ref().map(|version| version.wire),
             version: version.and_then(|version| version.release),
             addresses: listed.iter().flat_map(|member| &member.addresses).map(ToString::to_string).collect(),
-            report: self.report(id, link),
+            report: self.report(id, link, observed),
         }
     }
 
-    fn report(&self, id: MemberId, link: Option<&LinkState>) -> Option<MemberReport> {
+    fn report(&self, id: MemberId, link: Option<&LinkState>, observed: &Observed) -> Option<MemberReport> {
         let names = &self.shared.names;
         let (report, clock_ahead_ms) = match link {
             None => (self.monitor.report().filter(|_| id == names.me())?, Some(0)),
@@ -246,7 +246,10 @@ impl Api {
             standing: Some(report.standing.clone()),
             bar: report.bar.clone(),
             fence_failing: report.fence_failing,
-            refusal: self.monitor.outlook().and_then(|outlook| outlook.why_all_refused(id)),
+            refusal: self
+                .monitor
+                .outlook()
+                .and_then(|outlook| outlook.why_all_refused(id, &observed.snapshot)),
             clock_ahead_ms,
         })
     }
@@ -269,14 +272,6 @@ impl Api {
             observed,
         };
         ticket_status(name, ticket, &context)
-    }
-
-    /// Why `site` would refuse `ticket` if an operator gave it there now, as a clause that names the site. `None` if it would take it, as
-    /// far as its last report tells.
-    #[must_use]
-    pub fn why_refused(&self, site: MemberId, ticket: &TicketName, observed: &Observed) -> Option<String> {
-        self.problems(observed);
-        self.monitor.outlook()?.why_refused(site, (ticket, observed.snapshot.tickets.get(ticket)?))
     }
 
     /// Why the service of `ticket` is down at the holder, in a sentence; `None` unless it is down.

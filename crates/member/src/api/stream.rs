@@ -11,7 +11,7 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use hyper::body::Frame;
 use serde::Serialize;
-use sitegate_api::KEEP_ALIVE_HEADER;
+use sitegate_api::{KEEP_ALIVE_HEADER, Progress};
 use tokio::sync::mpsc;
 
 /// How often an empty line is sent.
@@ -30,6 +30,15 @@ impl Lines {
             serde_json::to_vec(value).expect("what the API says has nothing that JSON cannot hold");
         line.push(b'\n');
         self.write_bytes(line).await
+    }
+
+    /// Writes the first line of an accepted command, and its `notes`. False once nobody reads any more.
+    pub(super) async fn accept(&self, request: u64, notes: &[Progress]) -> bool {
+        let mut is_read = self.write(&Progress::Accepted { request }).await;
+        for note in notes {
+            is_read = self.write(note).await;
+        }
+        is_read
     }
 
     /// Writes a line that ends with its line feed. False once nobody reads any more.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use sitegate_api::{LeasedStatus, LocalStatus, RoundStatus, TicketStatus, Wanted};
-use sitegate_assess::{Outlook, Ticket};
+use sitegate_assess::{Change, Outlook, Ticket};
 use sitegate_protocol::{
     CheckState, FreeReason, LocalState, Ownership, RoundAim, Settings, Span, Takeover, TicketName,
 };
@@ -46,6 +46,8 @@ pub(super) fn ticket_status(name: &TicketName, ticket: &Ticket, context: &Contex
     let expire = held.map(|t| t.expire).or(configured.map(|t| t.expire)).unwrap_or_default();
     let acquire_after =
         held.map(|t| t.acquire_after).or(configured.map(|t| t.acquire_after)).unwrap_or_default();
+    let facts =
+        context.outlook.as_ref().map(|it| it.facts(&observed.snapshot).with(Change::Read(name, ticket)));
     TicketStatus {
         ticket: name.to_string(),
         listed: view.listed,
@@ -77,7 +79,10 @@ pub(super) fn ticket_status(name: &TicketName, ticket: &Ticket, context: &Contex
             token: local.token.map(|token| token.0),
             starting: local.starting,
             remaining_ms: member.deadline(local).map(|deadline| deadline.remaining(observed.now).as_millis()),
-            refusal: member.refusal(local).map(|why| unwilling(why).to_owned()),
+            refusal: facts
+                .as_ref()
+                .and_then(|facts| facts.own_refusal(name))
+                .map(|why| unwilling(why).to_owned()),
             check: check_state(local.check),
             check_failed: context.failed_check.clone().filter(|_| local.check == CheckState::Failed),
             fence_failing: ticket.failing,
@@ -88,10 +93,7 @@ pub(super) fn ticket_status(name: &TicketName, ticket: &Ticket, context: &Contex
         with: needs.with.as_ref().map(ToString::to_string),
         after: needs.after.iter().map(ToString::to_string).collect(),
         service: context.outlook.as_ref().and_then(|outlook| outlook.service(name, ticket)),
-        forecast: context
-            .outlook
-            .as_ref()
-            .and_then(|outlook| outlook.forecast((name, ticket), &observed.snapshot, observed.now)),
+        forecast: facts.and_then(|facts| facts.forecast(name, observed.now)),
         round: view.round.as_ref().map(|round| RoundStatus {
             aim: aim(round.aim),
             ballot: round.ballot.to_string(),

@@ -107,7 +107,7 @@ async fn follow(
                 Some((seen, _)) if ticket.position > seen.count => true,
                 Some((seen, _)) if seen.outlook == position.outlook => false,
                 Some((_, earlier)) => match outlook.as_ref().zip(earlier.as_ref()) {
-                    Some((outlook, earlier)) => outlook.changes(earlier, name, ticket),
+                    Some((outlook, earlier)) => outlook.changes(earlier, name, ticket, &observed.snapshot),
                     None => ticket.view.ownership.held().is_some(),
                 },
             };

@@ -95,6 +95,7 @@ impl Attendance {
             is_reachable,
             absent_since_ms: member.unreachable.filter(|_| member.is_absent).map(|(_, ms)| ms),
             report: link.report.clone().filter(|_| is_settled),
+            last_report: link.report.clone(),
             presence: link.report.as_ref().map(|report| report.presence),
         }
     }

@@ -7,12 +7,12 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use sitegate_api::postgres::Database;
 use sitegate_api::{Bar, Problem, ProblemId, Severity, Standing};
 use sitegate_assess::{
-    Formation, Outlook, OwnServices, Prospects, REPORTED_MAX, Report, ReportedLink, ReportedProblem,
-    ReportedServices, Scope, Seen, Snapshot, Survey, Surveyor, Symptom, digest, timestamp,
+    Formation, Outlook, OwnServices, Prospects, REPORTED_MAX, Readiness, Report, ReportedLink,
+    ReportedProblem, ReportedServices, Scope, Seen, Snapshot, Survey, Surveyor, Symptom, digest, timestamp,
 };
 use sitegate_config::Configuration;
 use sitegate_host::handover;
-use sitegate_protocol::{Date, MemberId, Now, Settings, StandingView, TicketName};
+use sitegate_protocol::{Date, MemberId, Now, Reviews, Settings, StandingView, TicketName};
 use tokio::sync::watch;
 
 use super::disk_probe::DiskProbe;
@@ -117,6 +117,7 @@ struct Surveyed {
     position: u64,
     prospects: Arc<Prospects>,
     services: Arc<OwnServices>,
+    reviews: Arc<Reviews>,
     failed_checks: BTreeSet<TicketName>,
     not_before: Instant,
     repeat_at: Option<Instant>,
@@ -185,6 +186,7 @@ impl Monitor {
         let mut members = memory.attendance.see(&others, view.standing == StandingView::Voting, now);
         let sighting = *own.first()?;
         let report = memory.report_of_member(inputs, sighting, &members);
+        let own_report = Arc::new(report.clone());
         let me = Seen {
             id: view.me,
             status: &sighting.status,
@@ -192,7 +194,8 @@ impl Monitor {
             is_reachable: true,
             absent_since_ms: None,
             presence: Some(report.presence),
-            report: Some(Arc::new(report.clone())),
+            report: Some(Arc::clone(&own_report)),
+            last_report: Some(own_report),
         };
         members.push(me.clone());
         members.sort_by_key(|member| member.id);
@@ -213,6 +216,11 @@ impl Monitor {
             services: memory.survey.services.clone(),
             refusals: memory.survey.refusals.clone(),
             problems: reported.map(|(problem, _)| problem.clone()).take(REPORTED_MAX).collect(),
+            readiness: Readiness {
+                unready: memory.survey.unready.clone(),
+                plan_faults: memory.survey.plan_faults.clone(),
+                ..report.readiness
+            },
             ..report
         });
         memory.report = Some(Arc::clone(&report));
@@ -310,6 +318,11 @@ impl Memory {
             services: before.map(|before| before.services.clone()).unwrap_or_default(),
             refusals: before.map(|before| before.refusals.clone()).unwrap_or_default(),
             problems: before.map(|before| before.problems.clone()).unwrap_or_default(),
+            readiness: Readiness {
+                cannot_commit: inputs.host.is_commit_stuck,
+                quarantined: others.iter().filter(|it| it.status.quarantined).map(|it| it.id).collect(),
+                ..before.map(|before| before.readiness.clone()).unwrap_or_default()
+            },
         }
     }
 
@@ -342,6 +355,7 @@ impl Memory {
             let is_same = last.position == inputs.snapshot.position
                 && Arc::ptr_eq(&last.prospects, &prospects)
                 && Arc::ptr_eq(&last.services, &self.site.1)
+                && Arc::ptr_eq(&last.reviews, &inputs.snapshot.view.reviews)
                 && last.failed_checks == inputs.failed_checks;
             inputs.at >= last.not_before && (!is_same || last.repeat_at.is_some_and(|at| inputs.at >= at))
         });
@@ -362,6 +376,7 @@ impl Memory {
             position: snapshot.position,
             prospects,
             services,
+            reviews: Arc::clone(&snapshot.view.reviews),
             failed_checks: failed_checks.clone(),
             not_before: inputs.at
                 + if is_free { Duration::ZERO } else { SURVEY_PAUSE_MAX.min(took * SURVEY_PAUSE_FACTOR) },

@@ -95,6 +95,7 @@ impl Node {
         (snapshot.view.me, snapshot.view.life.nonce) = (id(node), Nonce(node as u64));
         let is_site = node != TIEBREAK;
         let status = MemberStatus {
+            id: id(node).get(),
             role: if is_site { Role::Site } else { Role::Arbitrator },
             standby: is_site.then_some(Standby::Online),
             config_digest: Some("a".into()),
@@ -132,7 +133,7 @@ impl Node {
             stalled: false,
             deadline: None,
             cohort: None,
-            configured: true,
+            evicted: false,
             resting: false,
             check: CheckState::None,
         };
@@ -235,7 +236,7 @@ impl World {
     fn forecast(&self, node: usize) -> Forecast {
         let Node { monitor, snapshot, .. } = &self.nodes[node];
         let now = example::now(self.second);
-        monitor.outlook().unwrap().forecast((&db(), &snapshot.tickets[&db()]), snapshot, now).unwrap()
+        monitor.outlook().unwrap().facts(snapshot).forecast(&db(), now).unwrap()
     }
 
     fn service(&self, node: usize) -> Option<ServiceState> {
@@ -277,7 +278,7 @@ const OF_MEMBERS: &[(&str, Fault)] = &[
         it.nodes[LYON].certificate = Some(Validity { not_before: UNIX_EPOCH, not_after });
     }),
     ("notifications-fail", |it| it.nodes[LYON].host.notify_failure = Some("refused".into())),
-    ("disk-fails", |it| it.nodes[TIEBREAK].host.is_commit_stuck = true),
+    ("no-failover-target disk-fails", |it| it.nodes[TIEBREAK].host.is_commit_stuck = true),
     ("member-restarted", |it| it.nodes[LYON].host.fence_losses = 1),
     ("log-blocked", |it| it.nodes[LYON].host.is_log_blocked = true),
     ("dns-fails", |it| it.nodes[LYON].host.dns = vec![("paris.example.net".into(), "timed out".into())]),
@@ -465,7 +466,7 @@ fn a_service_is_only_known_from_a_report_about_its_lease() {
     let Node { monitor, snapshot, .. } = &world.nodes[TIEBREAK];
     let outlook = monitor.outlook().unwrap();
     assert_eq!(outlook.why_service_down(&db(), &snapshot.tickets[&db()]).as_deref(), Some("a reason"));
-    assert!(outlook.needs_attention(&db(), &snapshot.tickets[&db()]));
+    assert!(outlook.needs_attention(&db(), &snapshot.tickets[&db()], snapshot));
 }
 
 #[test]
@@ -522,9 +523,12 @@ fn thousands_of_failing_tickets_make_a_short_list_and_a_small_report() {
 
 #[test]
 fn a_lease_whose_service_is_stopped_does_not_count_as_running() {
-    for (state, stalled, why) in
-        [(LocalState::Stopped, false, "has fenced it"), (LocalState::Held, true, "waits to start it")]
-    {
+    for (state, stalled, lease, why) in [
+        (LocalState::Stopped, false, 105, "is still giving it up"),
+        (LocalState::Stopping, false, 105, "is still giving it up"),
+        (LocalState::Arming, false, 105, "has not started it"),
+        (LocalState::Held, true, 0, "waits to start it"),
+    ] {
         let mut world = World::new();
         let snapshot = &mut world.nodes[PARIS].snapshot;
         let mut view = snapshot.ticket(&db()).unwrap().clone();
@@ -532,7 +536,7 @@ fn a_lease_whose_service_is_stopped_does_not_count_as_running() {
         (local.state, local.stalled) = (state, stalled);
         snapshot.position += 1;
         snapshot.put(&db(), view, false);
-        assert_eq!(world.after(3), [""; 3]);
+        assert_eq!(world.after(lease + 3), [""; 3]);
         assert_eq!(world.after(5), ["ticket-not-running"; 3]);
         let problem = world.problem(TIEBREAK, &ProblemId::TicketNotRunning);
         assert!(problem.text.contains(why) && problem.member.as_deref() == Some("paris"), "{problem:?}");
@@ -549,7 +553,7 @@ fn a_ticket_that_starts_after_a_revoked_one_has_no_successor() {
     }
     assert_eq!(world.after(8), ["no-failover-target"; 3]);
     let Forecast { successor, obstacle, .. } = world.forecast(LYON);
-    assert!(successor.is_none() && obstacle.unwrap().contains("only after disk"));
+    assert!(successor.is_none() && obstacle.unwrap().contains("waits for disk"));
 }
 
 #[test]

@@ -25,8 +25,6 @@ pub struct SiteFacts {
     pub nodes: Vec<String>,
     /// This one.
     pub node: String,
-    /// The tickets for which it could give no receipt now.
-    pub unprovable: Vec<TicketName>,
     /// The problems that only the site can see.
     pub findings: Vec<Finding>,
 }

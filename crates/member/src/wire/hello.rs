@@ -10,7 +10,7 @@ use super::message::{WireError, encode};
 /// The oldest version of frames that this one understands.
 pub const VERSION_OLDEST: u16 = 1;
 /// The newest version of frames that this one understands.
-pub const VERSION_NEWEST: u16 = 5;
+pub const VERSION_NEWEST: u16 = 6;
 /// The first version in which members and configuration can change. Once they have, no earlier one is spoken.
 pub const VERSION_CHANGES: u16 = 3;
 /// The first version that carries conditional writes of attributes.

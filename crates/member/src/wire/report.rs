@@ -20,7 +20,7 @@ const REPORT_BIT: u32 = 1 << 30;
 /// The message with `report`, with its length in front.
 #[must_use]
 pub fn report_message(report: &Report) -> Vec<u8> {
-    let bytes = encode(report);
+    let bytes = encode(&(report, &report.readiness));
     let length = u32::try_from(bytes.len()).expect("every list in a report is bounded");
     [(REPORT_BIT | length).to_be_bytes().as_slice(), &bytes].concat()
 }
@@ -30,7 +30,9 @@ pub fn report_message(report: &Report) -> Vec<u8> {
 /// # Errors
 /// [`WireError::Garbage`].
 pub fn decode_report(message: &[u8]) -> Result<Report, WireError> {
-    let (report, _later) = postcard::take_from_bytes::<Report>(message)?;
+    let (mut report, later) = postcard::take_from_bytes::<Report>(message)?;
+    // Before version 6, a report ends here.
+    report.readiness = postcard::take_from_bytes(later).map(|(readiness, _)| readiness).unwrap_or_default();
     let mut report = report.bounded().ok_or(postcard::Error::DeserializeBadEnum)?;
     for problem in &mut report.problems {
         problem.text = printable_text(&problem.text);

@@ -9,7 +9,7 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 use sitegate_api::{Bar, ProblemId, ServiceState, Severity};
-use sitegate_assess::{ReportedLink, ReportedProblem, Runs};
+use sitegate_assess::{Readiness, ReportedLink, ReportedProblem, Runs};
 use sitegate_member::wire::{
     self, ECHO, Extras, Hello, HelloReply, Lane, Packet, Refused, Sender, decode, encode, encode_greeting,
     probe,
@@ -30,6 +30,7 @@ const VERSION_2: &str = include_str!("../golden/version-2.txt");
 const VERSION_3: &str = include_str!("../golden/version-3.txt");
 const VERSION_4: &str = include_str!("../golden/version-4.txt");
 const VERSION_5: &str = include_str!("../golden/version-5.txt");
+const VERSION_6: &str = include_str!("../golden/version-6.txt");
 
 fn member(id: u8) -> MemberId {
     MemberId::new(id).unwrap()
@@ -416,12 +417,11 @@ fn version_3_is_written_and_read_as_ever() {
     }
 }
 
-#[test]
-fn version_4_is_written_and_read_as_ever() {
+fn report_of_version_4() -> sitegate_assess::Report {
     let (mut services, mut refusals) = (Runs::default(), Runs::default());
     services.push(&ticket("db"), Some(ServiceState::Down));
     refusals.push(&ticket("web"), Some(sitegate_protocol::Refusal::Resting));
-    let report = sitegate_assess::Report {
+    sitegate_assess::Report {
         presence: 7,
         boot_began_ms: 1_800_000_000_000,
         standing: sitegate_api::Standing::Voting,
@@ -448,11 +448,28 @@ fn version_4_is_written_and_read_as_ever() {
             is_summary: false,
             text: "db is down at lyon".into(),
         }],
-    };
-    if std::env::var_os("SITEGATE_WRITE_GOLDEN").is_some() {
-        return write_anew("version-4.txt", VERSION_4, &[("report".into(), wire::report_message(&report))]);
+        readiness: Readiness::default(),
     }
-    let golden = &lines(VERSION_4)["report"];
+}
+
+#[test]
+fn version_4_is_read_as_ever_and_begins_every_later_report() {
+    let (golden, report) = (&lines(VERSION_4)["report"][4..], report_of_version_4());
+    assert!(wire::report_message(&report)[4..].starts_with(golden));
+    assert_eq!(wire::decode_report(golden).unwrap(), report);
+}
+
+#[test]
+fn version_6_is_written_and_read_as_ever() {
+    let mut readiness =
+        Readiness { cannot_commit: true, quarantined: vec![member(3)], ..Readiness::default() };
+    readiness.unready.push(&ticket("web"), Some(()));
+    readiness.plan_faults.push(&ticket("db"), Some(sitegate_protocol::NoReceipt::Nodes));
+    let report = sitegate_assess::Report { readiness, ..report_of_version_4() };
+    if std::env::var_os("SITEGATE_WRITE_GOLDEN").is_some() {
+        return write_anew("version-6.txt", VERSION_6, &[("report".into(), wire::report_message(&report))]);
+    }
+    let golden = &lines(VERSION_6)["report"];
     assert_eq!(hex(golden), hex(&wire::report_message(&report)));
     assert_eq!(wire::decode_report(&[&golden[4..], b"a later field"].concat()).unwrap(), report);
 }

@@ -17,7 +17,6 @@ use self::pending::{Pending, Question, Stage};
 use super::consensus::proposer::Proposer;
 use super::consensus::round::{Aim, Found};
 use super::context::Context;
-use super::leases::related;
 use super::leases::ticket::{Locals, State};
 use super::membership::identity::{self, Readmission};
 use crate::author::Author;
@@ -170,10 +169,8 @@ impl Commands {
         if let Some(site) = site.filter(|&site| !cx.settings.is_site(site)) {
             return Err(CommandRefusal::NotASite(site));
         }
-        if let Command::Grant(ticket, site) | Command::Move(ticket, site) = command
-            && let Some((leader, holder)) = related::led_elsewhere(cx, ticket, *site)
-        {
-            return Err(CommandRefusal::Follows(leader, holder));
+        if let Command::Grant(ticket, site) | Command::Move(ticket, site) = command {
+            cx.rules(now).check_leader(ticket, *site)?;
         }
         match ticket {
             Some(ticket) if !cx.knows_ticket(ticket) => Err(CommandRefusal::NoSuchTicket),

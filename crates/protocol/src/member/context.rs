@@ -12,7 +12,7 @@ use super::memory::Memory;
 use super::outbox::Outbox;
 use super::peers::{Peer, Peers};
 use super::standing::Standing;
-use crate::attributes::{Attributes, Date};
+use crate::attributes::{Attributes, Date, Occasion};
 use crate::durable::{Own, Record};
 use crate::frame::Header;
 use crate::ids::{Ballot, Epoch, Life, Lsn, MemberId, Nonce, TicketName};
@@ -21,9 +21,10 @@ use crate::message::{Body, RequestId};
 use crate::note::Note;
 use crate::order::Order;
 use crate::ownership::Ownership;
-use crate::refusal::Refusal;
+use crate::review::Reviews;
 use crate::revision::Revision;
 use crate::rng::Rng;
+use crate::rules::{Hindrance, Registers, Rules, SiteState};
 use crate::settings::Settings;
 use crate::step::{Address, Send, Urgency};
 use crate::timer::Timer;
@@ -57,6 +58,29 @@ pub(super) struct Context {
     pub(super) boot_began: Option<Date>,
     /// Whether this site is about to go down in order.
     pub(super) departing: bool,
+    pub(super) reviews: Arc<Reviews>,
+}
+
+impl Registers for Context {
+    fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
+    fn ownership(&self, ticket: &TicketName) -> &Ownership {
+        self.ownership(ticket)
+    }
+
+    fn intent(&self, ticket: &TicketName) -> Option<&Intent> {
+        self.intent(ticket)
+    }
+
+    fn attributes_at(&self, ticket: &TicketName, site: MemberId) -> Option<&Attributes> {
+        self.attributes(ticket, site).map(Arc::as_ref)
+    }
+
+    fn standby_mode(&self, site: MemberId) -> StandbyMode {
+        self.standby_mode(site)
+    }
 }
 
 impl Context {
@@ -120,14 +144,9 @@ impl Context {
             .is_some_and(|membership| membership.status(self.me()).is_none())
     }
 
-    /// Whether the membership lets `site` begin a tenure.
-    pub(super) fn lets_acquire(&self, site: MemberId) -> bool {
-        self.settings.membership.as_ref().is_none_or(|membership| membership.lets_acquire(site))
-    }
-
     /// Whether this site is neither about to go down, nor kept from tickets by the membership.
     pub(super) fn takes_tickets(&self) -> bool {
-        !self.departing && self.lets_acquire(self.me())
+        !self.departing && self.settings.lets_acquire(self.me())
     }
 
     /// The configuration in force, if this member knows which that is.
@@ -225,17 +244,43 @@ impl Context {
         self.check(ticket).unwrap_or_default()
     }
 
-    /// Whether this site can run the ticket, and the formation knows it and lets this site have it.
-    pub(super) fn is_configured(&self, ticket: &TicketName) -> bool {
-        self.settings.local.contains_key(ticket)
-            && self.settings.tickets.contains_key(ticket)
-            && !self.settings.excludes(ticket, self.me())
+    /// The rules, by this member's registers and its time of day.
+    pub(super) fn rules(&self, now: Now) -> Rules<'_> {
+        let today = self.boot_began.map(|Date(began)| Date(began.saturating_add(now.boot.0 / 1_000_000)));
+        Rules { registers: self, today }
     }
 
-    /// Why this site would not take the ticket, whatever the wishes for it are.
-    pub(super) fn refusal(&self, ticket: &TicketName, rests: bool, fence_up: bool) -> Option<Refusal> {
-        let online = self.standby_mode(self.me()) == StandbyMode::Online && self.takes_tickets();
-        Refusal::of(self.votes(), self.is_configured(ticket), online, rests, fence_up)
+    /// The state of this site, as far as it matters for `ticket`. The `before-acquire` check is run separately.
+    pub(super) fn own_state(&self, ticket: &TicketName, fence_up: bool) -> SiteState {
+        SiteState {
+            lacks_vote: !self.votes(),
+            has_departed: self.departing,
+            lacks_fence: !fence_up,
+            ..SiteState::reviewed(&self.settings, &self.reviews, ticket)
+        }
+    }
+
+    /// Why this site could not start `ticket` now.
+    pub(super) fn hindrance(
+        &self,
+        now: Now,
+        ticket: &TicketName,
+        fence_up: bool,
+        occasion: Occasion,
+    ) -> Option<Hindrance> {
+        self.rules(now).hindrance(ticket, self.me(), self.own_state(ticket, fence_up), occasion)
+    }
+
+    /// Why this site would not even try to start `ticket`. A site that is not ready tries after all others: its test of itself may be
+    /// wrong, and a failed start is no worse than none.
+    pub(super) fn firm_hindrance(
+        &self,
+        now: Now,
+        ticket: &TicketName,
+        fence_up: bool,
+        occasion: Occasion,
+    ) -> Option<Hindrance> {
+        self.hindrance(now, ticket, fence_up, occasion).filter(|why| *why != Hindrance::NotReady)
     }
 
     /// Whether `ballot` is so far above all that this register has seen that its proposer must have run wild.

@@ -115,7 +115,7 @@ pub(super) fn local(cx: &Context, tickets: &Locals, ticket: &TicketName) -> Loca
         drill: local.drill.is_some(),
         deadline: own.and_then(|tenure| tenure.countdown.acknowledged()),
         cohort,
-        configured: cx.is_configured(ticket),
+        evicted: local.manual.is_evicted,
         resting: local.resting.is_some(),
         check: match local.readiness {
             Readiness::Unknown if cx.check(ticket).is_none() => CheckState::None,

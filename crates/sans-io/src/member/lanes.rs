@@ -40,6 +40,7 @@ impl Lane {
             | Event::Suspect
             | Event::Dated(_)
             | Event::Departing(_)
+            | Event::Reviewed(_)
             | Event::Drill(..)
             | Event::Pulse
             | Event::Tick => Self::Requests,

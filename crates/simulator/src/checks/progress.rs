@@ -12,7 +12,7 @@ use crate::world::World;
 /// How often the observer looks whether something has come true.
 const LOOK: Time = 50 * MS;
 /// What lies between being granted and holding: the fence daemon's record, and messages to it and back.
-const ARMING: Time = 10 * MS;
+pub(crate) const ARMING: Time = 10 * MS;
 /// The longest pause after a lost round, in times of `Timing::retry`.
 const PAUSE_MAX: u64 = 16;
 /// That, and the twelve times that a nacked proposal is repeated before it is given up.
@@ -77,7 +77,17 @@ impl World {
     /// fast as configured: a round, for a command that nobody but its member knows of any more.
     /// Elsewhere two may have a part of the votes each: one repeats its proposal until it gives up, pauses, and waits for
     /// the end of the guards that the other's proposal has left.
-    fn others_within(&self, expire: Span, acquire_after: Span) -> Time {
+    pub(crate) fn others_within(&self, expire: Span, acquire_after: Span) -> Time {
+        let retry = self.plan.settings.timing.retry().as_nanos().max(2 * self.plan.network.delay_max);
+        if self.do_ranks_decide(expire, acquire_after) && self.workload.open.is_empty() {
+            return 2 * retry;
+        }
+        let repeated = REPEATED_MAX * retry;
+        DUELS_MAX * (self.failover_within(expire, acquire_after, false) + repeated)
+    }
+
+    /// Whether the best candidate for such a lease wins without a duel.
+    pub(crate) fn do_ranks_decide(&self, expire: Span, acquire_after: Span) -> bool {
         let timing = &self.plan.settings.timing;
         let rivals = self.plan.settings.sites().count().saturating_sub(2);
         let lease = expire.plus(acquire_after).as_nanos();
@@ -86,14 +96,7 @@ impl World {
         let round_trip = 2 * self.plan.network.delay_max;
         let apart_within_step = apart + round_trip <= self.plan.settings.step().as_nanos();
         let votes_left = self.nodes.len() - 1 - rivals >= sitegate_protocol::majority(self.nodes.len());
-        let as_configured = round_trip <= timing.rtt_max.as_nanos();
-        let alone = rivals == 0 || (votes_left && apart_within_step && as_configured);
-        let retry = timing.retry().as_nanos().max(round_trip);
-        if alone && self.workload.open.is_empty() {
-            return 2 * retry;
-        }
-        let repeated = REPEATED_MAX * retry;
-        DUELS_MAX * (self.failover_within(expire, acquire_after, false) + repeated)
+        rivals == 0 || (votes_left && apart_within_step && round_trip <= timing.rtt_max.as_nanos())
     }
 
     /// How long a revoke takes at most where nothing is lost: the wish, the stop hook, the fence plan, the release; each
@@ -298,7 +301,7 @@ impl World {
         Some((view.intent.map(|intent| intent.wanted), view.ownership))
     }
 
-    fn describe_all(&self, ticket: &TicketName) -> String {
+    pub(crate) fn describe_all(&self, ticket: &TicketName) -> String {
         let states: Vec<String> = self
             .nodes
             .iter()

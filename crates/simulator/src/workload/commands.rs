@@ -267,7 +267,7 @@ impl World {
     }
 }
 
-fn state(ticket: TicketName, site: MemberId, value: Option<&str>) -> Command {
+pub(crate) fn state(ticket: TicketName, site: MemberId, value: Option<&str>) -> Command {
     Command::Attribute(
         ticket,
         site,

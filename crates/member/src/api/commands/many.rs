@@ -63,8 +63,8 @@ impl Many {
         }
     }
 
-    pub(super) async fn follow(mut self, caller: Caller) {
-        if !self.lines.write(&Progress::Accepted { request: caller.request }).await {
+    pub(super) async fn follow(mut self, caller: Caller, notes: Vec<Progress>) {
+        if !self.lines.accept(caller.request, &notes).await {
             return;
         }
         // Whoever is under way when this is dropped abandons its command.

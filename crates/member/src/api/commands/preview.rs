@@ -4,28 +4,28 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use sitegate_api::{CommandRequest, Progress, RefusalCode, SiteVerdict, at_most};
+use sitegate_assess::{Change, Facts, Objection, Obstacle, Outlook, Route};
 use sitegate_host::few::few;
-use sitegate_protocol::{Command, CommandRefusal, MemberId, Refusal, TicketName};
+use sitegate_protocol::{Command, MemberId, TicketName};
 
 use super::messages;
-use super::verdict::verdict_of;
+use super::stops::is_starting;
 use crate::api::dependencies::Relations;
 use crate::api::refusal::refused;
 use crate::api::state::{Api, Observed};
-
-mod rules;
-
-use rules::{Route, Rules};
+use crate::api::verdict::verdict_of;
 
 /// The lines of the answer to `asked`, which stands for `commands`. All of them give a ticket to `site`.
 pub(super) async fn preview(
     api: &Api,
-    observed: &Observed,
+    (observed, outlook): (&Observed, &Outlook),
     asked: &CommandRequest,
     site: MemberId,
     commands: &[(TicketName, Command)],
 ) -> Vec<Progress> {
-    let (mut routes, mut refusals) = predict(api, observed, commands);
+    // The site runs its checks below.
+    let mut facts = outlook.facts(&observed.snapshot).with(Change::Checked(BTreeSet::new()));
+    let (mut routes, mut refusals) = predict(api, (observed, outlook), &mut facts, commands);
     let mut preview = Preview { api, site, notes: Vec::new() };
     let asked = CommandRequest { site: Some(api.shared.names.name(site)), ..asked.clone() };
 
@@ -43,67 +43,46 @@ pub(super) async fn preview(
     for (route, tickets) in by_route(&routes) {
         preview.describe(route, &tickets, observed, &asked).await;
     }
-    preview.note_dependencies(&routes, observed);
+    preview.note_dependencies(&routes, (observed, outlook), &facts);
     preview.lines(&routes, refusals)
 }
 
 /// The route of each ticket that this member would not refuse, and a [`Progress::TicketRefused`] for each of the rest.
 fn predict(
     api: &Api,
-    observed: &Observed,
+    (observed, outlook): (&Observed, &Outlook),
+    facts: &mut Facts<'_>,
     commands: &[(TicketName, Command)],
 ) -> (BTreeMap<TicketName, Route>, Vec<Progress>) {
-    let settings = api.shared.settings.get();
-    let members = api.members(observed);
-    let absent = members.iter().filter(|member| !member.reachable || member.quarantined);
-    let mut rules = Rules {
-        arriving: BTreeSet::new(),
-        snapshot: &observed.snapshot,
-        settings: &settings,
-        unreachable: absent.filter_map(|member| MemberId::new(member.id)).collect(),
+    let no_quorum =
+        api.lacks_majority(observed).map(|who| format!("the command would wait for a quorum: {who}"));
+    let blocked = |code, text| Progress::Refused {
+        code,
+        text,
+        hint: "`sitegate status` shows the members and their problems".into(),
     };
-    let no_quorum = api.lacks_majority(observed).map(|who| Progress::Refused {
-        code: RefusalCode::NoQuorum,
-        text: format!("the command would wait for a quorum: {who}"),
-        hint: "`sitegate status` shows which members are unreachable".into(),
-    });
     let (mut routes, mut refusals) = (BTreeMap::new(), Vec::new());
-    let outlook = api.monitor.outlook();
-    let relations = Relations::of(api, observed, &settings, outlook.as_deref());
-    let requested: BTreeSet<&TicketName> = commands.iter().map(|(ticket, _)| ticket).collect();
-    // No ticket depends on a manual one.
-    let is_out = |needed| !requested.contains(needed) && observed.snapshot.is_out(needed, false);
     for (ticket, command) in commands {
-        let needs = settings.dependencies.needs(ticket);
-        let route = rules.route(command).and_then(|route| match command {
-            // The new site declines a move that would stop the service with no start in sight.
-            Command::Move(_, site) if route != Route::Stays && awaits_start(&relations, &rules, ticket) => {
-                Err(CommandRefusal::Unwilling(*site, Refusal::Dependency))
+        let no_quorum = no_quorum.clone().filter(|_| !outlook.prospects.settings.is_manual(ticket));
+        let refusal = match (facts.give(command, is_starting(outlook, &observed.snapshot)), no_quorum) {
+            (Err(Objection::Refused(why)), _) => refused(command, &why, &api.shared.names),
+            (_, Some(text)) => blocked(RefusalCode::NoQuorum, text),
+            (Err(Objection::Blocked(why)), None) => {
+                let code = if matches!(why, Obstacle::Hindered(_)) {
+                    RefusalCode::Unwilling
+                } else {
+                    RefusalCode::NoQuorum
+                };
+                blocked(code, outlook.prospects.describe(&why))
             }
-            Command::Grant(_, site) if route != Route::Stays && needs.all().any(is_out) => {
-                Err(CommandRefusal::Unwilling(*site, Refusal::Dependency))
+            (Ok(route), None) => {
+                routes.insert(ticket.clone(), route);
+                continue;
             }
-            _ => Ok(route),
-        });
-        if route.is_ok() {
-            rules.arriving.insert(ticket.clone());
-        }
-        match (route, no_quorum.as_ref().filter(|_| !settings.is_manual(ticket))) {
-            (Err(why), _) => refusals.push(refused(command, &why, &api.shared.names).of_ticket(ticket)),
-            (Ok(_), Some(refusal)) => refusals.push(refusal.clone().of_ticket(ticket)),
-            (Ok(route), None) => drop(routes.insert(ticket.clone(), route)),
-        }
+        };
+        refusals.push(refusal.of_ticket(ticket));
     }
     (routes, refusals)
-}
-
-/// Whether a ticket of `after` has not started, and is not part of the request.
-fn awaits_start(relations: &Relations<'_>, rules: &Rules<'_>, ticket: &TicketName) -> bool {
-    let after = &rules.settings.dependencies.needs(ticket).after;
-    relations
-        .unstarted(ticket)
-        .iter()
-        .any(|wait| after.contains(&wait.ticket) && !rules.arriving.contains(&wait.ticket))
 }
 
 fn by_route(routes: &BTreeMap<TicketName, Route>) -> BTreeMap<Route, Vec<&TicketName>> {
@@ -139,20 +118,24 @@ impl Preview<'_> {
     }
 
     /// Notes the followers that would move too, and the first ticket that a start would wait for.
-    fn note_dependencies(&mut self, routes: &BTreeMap<TicketName, Route>, observed: &Observed) {
-        let (settings, outlook) = (self.api.shared.settings.get(), self.api.monitor.outlook());
+    fn note_dependencies(
+        &mut self,
+        routes: &BTreeMap<TicketName, Route>,
+        (observed, outlook): (&Observed, &Outlook),
+        after: &Facts<'_>,
+    ) {
         let moves = |ticket: &TicketName| routes.get(ticket).is_some_and(|route| *route != Route::Stays);
-        let followers = (&observed.snapshot.tickets).into_iter().filter(|(name, ticket)| {
-            ticket.is_granted()
-                && !routes.contains_key(*name)
-                && settings.dependencies.leaders(name).any(moves)
-        });
-        let followers = few(followers.map(|(name, _)| name));
+        let dependencies = &outlook.prospects.settings.dependencies;
+        let followers: BTreeSet<&TicketName> = (routes.keys().filter(|ticket| moves(ticket)))
+            .flat_map(|ticket| dependencies.with_followers(ticket))
+            .filter(|name| !routes.contains_key(*name) && after.settle(name).site() == Some(self.site))
+            .collect();
+        let followers = few(followers.iter());
         if !followers.is_empty() {
             let site = self.api.shared.names.name(self.site);
             self.notes.push(format!("{followers} would follow to {site}: stopped first, and started last."));
         }
-        let relations = Relations::of(self.api, observed, &settings, outlook.as_deref());
+        let relations = Relations::of(self.api, observed, outlook);
         let mut waits =
             routes.keys().filter(|ticket| moves(ticket)).flat_map(|ticket| relations.unstarted(ticket));
         self.notes.extend(waits.find(|wait| !routes.contains_key(&wait.ticket)).map(|wait| wait.text));
@@ -181,7 +164,7 @@ impl Preview<'_> {
                 ),
                 "none".into(),
             ),
-            Route::From(from) => {
+            Route::Receipt(from) => {
                 let verdict = self.ask(from, asked).await.unwrap_or_default();
                 let bound = verdict
                     .fence_within_ms
@@ -198,7 +181,17 @@ impl Preview<'_> {
                     format!("the time to stop at {from}, to fence{bound}, and to start at {site}"),
                 )
             }
-            Route::AfterLease(from) => (
+            Route::Unproven(from) => (
+                format!(
+                    "{} would stop {what} without a receipt, and {site} would take over once the lease has expired.",
+                    names.name(from)
+                ),
+                format!(
+                    "the time to stop, {} more, and the time to start at {site}",
+                    at_most(lease_left_ms(tickets, observed))
+                ),
+            ),
+            Route::Lease(from) => (
                 format!(
                     "{} is unreachable, so {site} would take {what} over once the lease has expired.",
                     names.name(from)
@@ -208,7 +201,7 @@ impl Preview<'_> {
                     at_most(lease_left_ms(tickets, observed))
                 ),
             ),
-            Route::AfterReceipt(from) => (
+            Route::Attestation(from) => (
                 format!(
                     "{} is unreachable, so {site} would wait for proof that {what} has stopped.",
                     names.name(from)

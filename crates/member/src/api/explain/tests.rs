@@ -9,8 +9,7 @@ fn explainer() -> Explainer {
         holder_unreachable_ms: None,
         successor: Some("lyon".into()),
         within_ms: Some(91_000),
-        obstacle: None,
-        running_alone: false,
+        ..Forecast::default()
     };
     Explainer {
         status: TicketStatus {
@@ -26,6 +25,8 @@ fn explainer() -> Explainer {
         bar: None,
         fence_up: true,
         kept_away: Vec::new(),
+        is_resting: false,
+        destination: None,
         dependencies: Vec::new(),
         waits: Vec::new(),
         problems: Vec::new(),

@@ -15,9 +15,9 @@ use crate::member::conditions;
 use crate::member::context::Context;
 use crate::message::{Body, RequestId};
 use crate::ownership::{Takeover, Tenancy};
+use crate::rules::SiteState;
 use crate::settings::WithoutQuorum;
 use crate::timer::Soonest;
-use crate::value::StandbyMode;
 
 /// With each heartbeat: asks the others about the sites that this one has not heard lately. Without a quorum, it learns nothing.
 pub(crate) fn watch_sites(cx: &mut Context, now: Now, has_quorum: bool) {
@@ -100,10 +100,9 @@ fn alone_from(
     }
     let mut is_alone = true;
     for site in cx.settings.sites().filter(|site| *site != cx.me()) {
-        let stands_by = cx.standby_mode(site) != StandbyMode::Online || !cx.lets_acquire(site);
         let is_silent = cx.absences.0.get(&site).is_some_and(|absence| absence.is_silent);
-        is_alone &=
-            is_silent || conditions::unfit(cx, now, ticket, site, stands_by, Occasion::Takeover).is_some();
+        let state = SiteState { is_unreachable: is_silent, ..SiteState::default() };
+        is_alone &= cx.rules(now).hindrance(ticket, site, state, Occasion::Takeover).is_some();
         conditions::ages_at(cx, now, ticket, site, Occasion::Takeover)
             .into_iter()
             .for_each(|at| soonest.boot(at));

@@ -11,7 +11,6 @@ use super::awaited::{Awaited, Inquiry, Presence};
 use super::deadlines;
 use super::tenure::Progress;
 use super::ticket::{Local, Locals, Stage, State};
-use crate::dependencies::Dependencies;
 use crate::ids::{MemberId, Nonce, TicketName, Token};
 use crate::member::context::Context;
 use crate::message::Body;
@@ -146,17 +145,6 @@ pub(crate) fn within_leaders(
         let raw = Raw(end.raw.0.saturating_sub(longer.as_nanos()));
         Some(deadline.earlier(Deadline { boot: end.boot.minus(longer), raw }))
     })
-}
-
-/// The ticket that decides where `ticket` is held, and the site that keeps it, if that is another than `site`.
-pub(crate) fn led_elsewhere(
-    cx: &Context,
-    ticket: &TicketName,
-    site: MemberId,
-) -> Option<(TicketName, MemberId)> {
-    let leader = cx.settings.dependencies.leaders(ticket).last()?;
-    let holder = Dependencies::kept_elsewhere(cx.ownership(leader), cx.intent(leader), site)?;
-    Some((leader.clone(), holder))
 }
 
 fn presence(cx: &Context, tickets: &Locals, now: Now, ticket: &TicketName) -> Presence {

@@ -5,6 +5,7 @@ use sitegate_types::{Guard, Now, Span};
 
 use super::readiness::{self, CHECK_AGAIN};
 use super::ticket::{Local, Readiness};
+use crate::attributes::Occasion;
 use crate::durable::Record;
 use crate::ids::{Ballot, TicketName};
 use crate::member::context::Context;
@@ -51,7 +52,8 @@ pub(crate) fn step(
     let hold = if local.rests_briefly { cx.settings.timing.heartbeat.times(BRIEF_HEARTBEATS) } else { hold };
     let began_under = cx.memory.durable().resting.get(ticket);
     let is_commanded = began_under.is_some_and(|&version| version != intent_version(cx, ticket));
-    let checks = may_end_early(cx, ticket) && cx.refusal(ticket, false, fence_up).is_none();
+    let checks =
+        may_end_early(cx, now, ticket) && cx.hindrance(now, ticket, fence_up, Occasion::Held).is_none();
     if is_commanded
         || now.certainly_past(since, hold)
         || (checks && passes_again(cx, now, ticket, local, since, soonest))
@@ -62,17 +64,9 @@ pub(crate) fn step(
     }
 }
 
-/// Whether a passed check ends the rest. The check may test something else than what has failed, so it counts only where the
-/// ticket cannot bounce: once another site has taken it, not for a failback, and while one takeover remains for the loss of a site.
-pub(crate) fn may_end_early(cx: &Context, ticket: &TicketName) -> bool {
-    let (Some(terms), Some(intent)) = (cx.settings.tickets.get(ticket), cx.intent(ticket)) else {
-        return false;
-    };
-    let fails_back = terms.failback && intent.wanted.preferred() == Some(Some(cx.me()));
-    let takeovers = cx.ownership(ticket).takeovers().under(intent.version).count;
-    let may_bounce = fails_back || takeovers.saturating_add(1) >= terms.takeover_limit;
-    let is_harmless = !was_last_holder(cx, ticket) && (!may_bounce || planted!(RestBounces));
-    is_harmless && cx.check(ticket).is_some() && !planted!(RestOutlastsCheck)
+/// Whether this site has a check, and passing it ends the rest.
+pub(crate) fn may_end_early(cx: &Context, now: Now, ticket: &TicketName) -> bool {
+    cx.rules(now).may_end_rest(ticket, cx.me()) && cx.check(ticket).is_some() && !planted!(RestOutlastsCheck)
 }
 
 /// Whether the newest token of `ticket` is this site's.

@@ -14,11 +14,11 @@ use super::drill;
 use super::flapping;
 use super::heartbeats::Heartbeats;
 use super::readiness::{self, CHECK_AGAIN};
-use super::related::{self, Related, Started};
+use super::related::{Related, Started};
 use super::rest;
 use super::tenure::{FORGIVEN_AFTER, Progress, START_AGAIN, Tenure};
 use super::ticket::{Delay, Local, Readiness, Stage, State, Waiter};
-use crate::attributes::{Attributes, Occasion};
+use crate::attributes::Occasion;
 use crate::ids::{Ballot, MemberId, TicketName, Token};
 use crate::key::Key;
 use crate::member::conditions;
@@ -360,36 +360,28 @@ impl Site<'_> {
         // A resting site is a candidate too, behind all others.
         let declines = local.resting.is_some() && planted!(RestingNeverTakes);
         let is_led = self.related.has_leader_started() || planted!(FollowerAcquiresAnywhere);
-        let willing = !paused && is_led && self.cx.refusal(ticket, declines, self.fence_up).is_none();
-        let willing = willing && !self.cx.awaits_settings();
+        let is_wanted = !paused && !declines && is_led && self.cx.settings.tickets.contains_key(ticket);
         // It may run where it was held as a manual ticket.
         let is_free = self.cx.claimants(ticket).next().is_none();
-        (willing && is_free && !self.knows_to_be_kept_away(now, ticket, local)).then_some(preferred)
-    }
-
-    /// Whether this site may not acquire the ticket by what is said about it here. `last` is the last tenure.
-    fn is_kept_away(
-        &self,
-        now: Now,
-        ticket: &TicketName,
-        intent: &Intent,
-        last: Token,
-        said: Option<&Attributes>,
-    ) -> bool {
-        if self.cx.settings.prerequisites(ticket).is_empty() {
-            return false;
-        }
-        let granted = self.proposer.grants(ticket) || intent.gives(self.cx.me(), last);
-        let occasion = if granted { Occasion::Granted } else { Occasion::Takeover };
-        conditions::lacking(self.cx, now, ticket, said, occasion).is_some()
-    }
-
-    /// The same by what this site knows.
-    fn knows_to_be_kept_away(&self, now: Now, ticket: &TicketName, local: &Local) -> bool {
         let token = self.cx.ownership(ticket).token();
-        let last = local.last_tenure(token).unwrap_or(token);
-        let said = self.cx.attributes(ticket, self.cx.me()).map(|said| &**said);
-        self.cx.intent(ticket).is_some_and(|intent| self.is_kept_away(now, ticket, intent, last, said))
+        let occasion = self.occasion(ticket, intent, local.last_tenure(token).unwrap_or(token));
+        let is_able = || self.cx.firm_hindrance(now, ticket, self.fence_up, occasion).is_none();
+        (is_wanted && is_free && !self.cx.awaits_settings() && is_able()).then_some(preferred)
+    }
+
+    /// Why this site would acquire the ticket, whose last lease had the token `last`.
+    fn occasion(&self, ticket: &TicketName, intent: Option<&Intent>, last: Token) -> Occasion {
+        match intent.filter(|_| !self.proposer.grants(ticket)) {
+            Some(intent) => Occasion::of(intent, self.cx.me(), last),
+            // The quorum's attributes are tested when the grant is written.
+            None => {
+                if intent.is_some() {
+                    Occasion::Granted
+                } else {
+                    Occasion::Held
+                }
+            }
+        }
     }
 
     fn withdraw(&mut self, ticket: &TicketName) {
@@ -407,7 +399,8 @@ impl Site<'_> {
         preferred: Option<MemberId>,
         soonest: &mut Soonest,
     ) {
-        let rank = self.cx.settings.candidate_rank(ticket, preferred, self.cx.me(), local.resting.is_some());
+        let is_behind = local.resting.is_some() || self.cx.own_state(ticket, self.fence_up).is_unready;
+        let rank = self.cx.settings.candidate_rank(ticket, preferred, self.cx.me(), is_behind);
         // A follower has no other candidate than the site of its leader.
         let rank = if self.related.leader.is_some() || local.lapsed { 0 } else { rank };
         // All ranks begin to look at `after` together, so that all of them wait for it, or none.
@@ -602,13 +595,14 @@ impl Site<'_> {
         if local.askers.is_empty() || self.cx.awaits_settings() {
             return;
         }
-        let unmet =
-            conditions::unmet(self.cx, now, ticket, self.cx.me(), Occasion::Held).map(|_| Refusal::Unmet);
-        let rests = local.resting.is_some() && !rest::may_end_early(self.cx, ticket);
+        let is_listed = self.cx.settings.tickets.contains_key(ticket);
+        let hindrance = self.cx.hindrance(now, ticket, self.fence_up, Occasion::Held);
+        let rests = local.resting.is_some() && !rest::may_end_early(self.cx, now, ticket);
         let after = self.related.consult(soonest);
-        let depends = after == Started::No || related::led_elsewhere(self.cx, ticket, self.cx.me()).is_some();
-        let refusal = self.cx.refusal(ticket, rests, self.fence_up).or(unmet);
-        let refusal = refusal.or(depends.then_some(Refusal::Dependency));
+        let depends = after == Started::No || self.cx.rules(now).check_leader(ticket, self.cx.me()).is_err();
+        let refusal = (!is_listed).then_some(Refusal::NotConfigured).or(hindrance.map(|why| why.refusal()));
+        let refusal =
+            refusal.or(rests.then_some(Refusal::Resting)).or(depends.then_some(Refusal::Dependency));
         let failed = |at: Now| now.since_at_most(at) < CHECK_AGAIN;
         let answer = match (refusal, local.readiness) {
             (Some(refusal), _) => Some(refusal),
@@ -681,7 +675,14 @@ impl Site<'_> {
                     .last_tenure(found.token())
                     .filter(|_| !planted!(GrantUsedUp))
                     .unwrap_or(found.token());
-                if self.is_kept_away(now, ticket, &wish, last, said.map(|said| &**said)) {
+                let (occasion, today) = (self.occasion(ticket, Some(&wish), last), self.cx.rules(now).today);
+                if self
+                    .cx
+                    .settings
+                    .conditions(ticket)
+                    .unmet(occasion, said.map(|said| &**said), today)
+                    .is_some()
+                {
                     // By what this site may not know yet: then it has to, or it would go on trying.
                     self.begin_round(now, &Key::Attributes(ticket.clone(), self.cx.me()), 0, Aim::Complete);
                     return None;
@@ -734,7 +735,7 @@ impl Site<'_> {
         };
         let settings = self.cx.settings.tickets.get(ticket)?;
         let is_barred = found.held().map_or_else(|| found != self.cx.ownership(ticket), |t| t.site != me);
-        if is_barred && flapping::delay(self.cx, ticket, takeovers).is_some() {
+        if is_barred && self.cx.settings.takeover_delay(ticket, takeovers).is_some() {
             return Some(found.clone()); // committed again, so that this site knows it too and waits
         }
         if local.receipt >= Some(ballot.token()) && !planted!(ReceiptsIgnored) {
@@ -763,8 +764,7 @@ impl Site<'_> {
     /// Whether `tenancy` of another site may not be taken over before a receipt or an attestation.
     fn waits_for_confirmation(&self, tenancy: &Tenancy, intent: &Intent) -> bool {
         tenancy.site != self.cx.me()
-            && tenancy.takeover == Takeover::Confirmed
-            && !intent.attests(tenancy.token)
+            && tenancy.needs_confirmation(Some(intent))
             && !planted!(ConfirmedNotAwaited)
     }
 
@@ -794,11 +794,9 @@ impl Site<'_> {
     /// How long this site has to wait because of `takeover-limit`, by what it knows.
     fn flap_delay(&self, ticket: &TicketName, local: &Local) -> Option<Span> {
         let version = self.cx.intent(ticket).map_or(0, |intent| intent.version);
-        flapping::delay(
-            self.cx,
-            ticket,
-            self.takeovers_after(ticket, local, self.cx.ownership(ticket), version)?,
-        )
+        self.cx
+            .settings
+            .takeover_delay(ticket, self.takeovers_after(ticket, local, self.cx.ownership(ticket), version)?)
     }
 
     /// The tenure of this site that is renewed or resumed, under today's terms.
@@ -1141,35 +1139,23 @@ impl Site<'_> {
         State::Held(tenure)
     }
 
-    /// Why the holder should give the ticket up, by the wishes it knows.
+    /// Why the holder should give the ticket up, and the register that has to be chosen first.
     fn reason_to_leave(
         &self,
         now: Now,
         ticket: &TicketName,
         tenure: &Tenure,
     ) -> Option<(GiveUp, Option<Key>)> {
-        let me = self.cx.me();
-        if let Some(intent) = self.cx.intent(ticket) {
-            let key = Some(Key::Intent(ticket.clone()));
-            if intent.wanted == Wanted::Revoked {
-                return Some((GiveUp::Revoked, key));
-            }
-            if intent.vacate.is_some_and(|vacate| tenure.terms.token <= vacate) {
-                return Some((GiveUp::Vacate, key));
-            }
-        }
-        if self.cx.departing || self.cx.settings.status(me) == MemberStatus::Leaving {
-            return Some((GiveUp::Standby, None));
-        }
-        if self.cx.standby_mode(me) == StandbyMode::Vacate {
-            return Some((GiveUp::Standby, Some(Key::Standby(me))));
-        }
-        if conditions::unmet(self.cx, now, ticket, me, Occasion::Held).is_some() {
-            let said = self.cx.attributes(ticket, me).is_some();
-            return Some((GiveUp::Unmet, said.then(|| Key::Attributes(ticket.clone(), me))));
-        }
-        let is_leased = !self.cx.settings.is_manual(ticket) && self.cx.is_configured(ticket);
-        (!is_leased).then_some((GiveUp::Unconfigured, None))
+        let (me, state) = (self.cx.me(), self.cx.own_state(ticket, self.fence_up));
+        let why = self.cx.rules(now).reason_to_leave(ticket, me, tenure.terms.token, state)?;
+        let is_ordered = !self.cx.departing && self.cx.settings.status(me) != MemberStatus::Leaving;
+        let key = match why {
+            GiveUp::Revoked | GiveUp::Vacate => Some(Key::Intent(ticket.clone())),
+            GiveUp::Standby => is_ordered.then_some(Key::Standby(me)),
+            GiveUp::Unmet => self.cx.attributes(ticket, me).map(|_| Key::Attributes(ticket.clone(), me)),
+            _ => None,
+        };
+        Some((why, key))
     }
 
     /// Whether a wish is chosen, so that it cannot get lost any more. Whoever proposed it may have died half way: then

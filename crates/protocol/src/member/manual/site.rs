@@ -37,9 +37,8 @@ pub(crate) struct ManualSite<'a> {
 }
 
 impl ManualSite<'_> {
-    /// Whether this site may hold it as a manual ticket.
-    fn may_hold(&self, ticket: &TicketName) -> bool {
-        self.cx.settings.is_manual(ticket) && self.cx.is_configured(ticket)
+    fn reason_to_disclaim(&self, now: Now, ticket: &TicketName) -> Option<GiveUp> {
+        self.cx.rules(now).reason_to_disclaim(ticket, self.cx.me(), self.cx.own_state(ticket, self.fence_up))
     }
 
     /// Does whatever is to be done about the ticket now, and says when to look at it next. Idempotent.
@@ -57,10 +56,9 @@ impl ManualSite<'_> {
                 let token = *token;
                 let other =
                     self.cx.claimants(ticket).find(|(site, claim)| *site != me && claim.token > token);
-                if !self.may_hold(ticket) {
-                    self.leave(ticket, local, token, GiveUp::Unconfigured);
-                } else if conditions::unmet(self.cx, now, ticket, me, Occasion::Held).is_some() {
-                    self.leave(ticket, local, token, GiveUp::Unmet);
+                if let Some(why) = self.reason_to_disclaim(now, ticket) {
+                    local.manual.is_evicted = true;
+                    self.leave(ticket, local, token, why);
                 } else if let Some((site, _)) = other
                     && self.cx.settings.granted_twice(ticket) == Some(Twice::Fence)
                 {
@@ -117,6 +115,7 @@ impl ManualSite<'_> {
 
     /// Takes up what an earlier process of this site held, or has it fenced.
     fn step_idle(&mut self, now: Now, ticket: &TicketName, local: &mut Local, soonest: &mut Soonest) {
+        local.manual.is_evicted &= self.cx.claimants(ticket).next().is_none();
         if !self.fence_up {
             return; // it will report
         }
@@ -127,7 +126,7 @@ impl ManualSite<'_> {
             let open = |token: &Token| local.receipt < Some(*token);
             (armed.map(|(token, _)| token).filter(open), fencing.filter(open))
         });
-        let may_hold = claim.is_some() && self.may_hold(ticket);
+        let may_hold = claim.is_some() && self.reason_to_disclaim(now, ticket) != Some(GiveUp::Unconfigured);
         // The release of a claim may have been lost with the store, before any other member saw it.
         let again = may_hold && (claims::is_of_this_store(self.cx, ticket) || planted!(LostClaimRevived));
         if let Some(token) = fencing {
@@ -254,6 +253,7 @@ impl ManualSite<'_> {
 
     fn take(&mut self, now: Now, ticket: &TicketName, local: &mut Local) {
         let token = self.claim_anew(ticket, local);
+        local.manual.is_evicted = false;
         self.cx.note(Note::Taken(ticket.clone(), token));
         self.arm(now, ticket, local, token);
     }
@@ -392,18 +392,17 @@ impl ManualSite<'_> {
     /// Why this site would not take it.
     fn refusal(&self, now: Now, ticket: &TicketName, local: &Local) -> Option<CommandRefusal> {
         let me = self.cx.me();
-        if let Some(why) = self.cx.refusal(ticket, local.resting.is_some(), self.fence_up) {
-            return Some(CommandRefusal::Unwilling(me, why));
+        match self.cx.firm_hindrance(now, ticket, self.fence_up, Occasion::Granted) {
+            Some(why) => Some(why.of_manual(me)),
+            None if local.resting.is_some() => Some(CommandRefusal::Unwilling(me, Refusal::Resting)),
+            // It is being given up as a leased ticket.
+            None => (local.state != State::Idle).then_some(CommandRefusal::Busy),
         }
-        if local.state != State::Idle {
-            return Some(CommandRefusal::Busy); // it is given up as a ticket of another kind
-        }
-        let (prerequisite, found) = conditions::unmet(self.cx, now, ticket, me, Occasion::Granted)?;
-        Some(CommandRefusal::Unmet(me, prerequisite.clone(), found.cloned()))
     }
 
     /// Gives the ticket up.
     fn revoke(&mut self, now: Now, ticket: &TicketName, local: &mut Local, caller: Requester) {
+        local.manual.is_evicted = false;
         if let Some(refusal) = self.lost_host(ticket) {
             return self.answer_caller(local, caller, Reply::Refused(refusal));
         }
@@ -505,7 +504,7 @@ impl ManualSite<'_> {
             }
             return soonest.boot(now.boot.plus(self.cx.asks_again()));
         }
-        if !self.cx.lets_acquire(me) && !claims::is_claimed_here(self.cx, ticket) {
+        if !self.cx.settings.lets_acquire(me) && !claims::is_claimed_here(self.cx, ticket) {
             self.stop_asking(now, ticket, local, &CommandRefusal::Unwilling(me, Refusal::Standby));
         } else if !readiness::is_ready(self.cx, now, ticket, local, soonest) {
             if matches!(local.readiness, Readiness::Failed(_)) && !local.manual.callers.is_empty() {

@@ -17,6 +17,8 @@ pub(crate) struct Manual {
     pub(crate) stage: ManualStage,
     /// Its start has failed: when to try again.
     pub(crate) again: Option<Boot>,
+    /// Whether this site has given the ticket up because of a prerequisite or a reload, and no command has followed.
+    pub(crate) is_evicted: bool,
     /// Those who wait for the end of it.
     pub(crate) callers: Vec<Requester>,
     /// Whose turn it is to be entrusted with something: another with each errand.

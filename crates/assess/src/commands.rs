@@ -1,0 +1,189 @@
+//! What a grant or a move would do, and which running tickets a change would stop.
+
+use sitegate_mutant::planted;
+use sitegate_protocol::{
+    Command, CommandRefusal, Hindrance, Intent, MemberId, Occasion, Refusal, Registers, StandingView,
+    TicketName,
+};
+
+use crate::facts::Facts;
+use crate::settle::{Obstacle, Outcome, Route, Start};
+
+/// Why a grant or a move would not bring its ticket to its site.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Objection {
+    /// The protocol would refuse the command.
+    Refused(CommandRefusal),
+    /// The command would have no effect for this reason.
+    Blocked(Obstacle),
+}
+
+/// A running ticket that a change would stop.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Stop {
+    /// The ticket.
+    pub ticket: TicketName,
+    /// The site that runs it now.
+    pub holder: MemberId,
+    /// Where it would run after the change.
+    pub then: Outcome,
+}
+
+impl From<CommandRefusal> for Objection {
+    fn from(refusal: CommandRefusal) -> Self {
+        Self::Refused(refusal)
+    }
+}
+
+impl Stop {
+    /// The gate before every voluntary stop: whether the holder can give a receipt, and a site can start the ticket.
+    #[must_use]
+    pub const fn is_safe(&self) -> bool {
+        matches!(self.then, Outcome::Starts(Start { route: Route::Receipt(_) | Route::Lease(_), .. }))
+    }
+}
+
+impl Facts<'_> {
+    /// Those of `tickets` that run by these facts, and not by the facts `after` a change.
+    pub fn stops<'t>(&self, after: &Facts<'_>, tickets: impl Iterator<Item = &'t TicketName>) -> Vec<Stop> {
+        let stop = |ticket: &TicketName| {
+            let Outcome::Runs(holder) = self.settle(ticket) else { return None };
+            let then = Some(after.settle(ticket)).filter(|then| *then != Outcome::Runs(holder))?;
+            Some(Stop { ticket: ticket.clone(), holder, then })
+        };
+        tickets.filter_map(stop).collect()
+    }
+
+    /// Tries a grant or a move, which is part of these facts from then on unless it fails. `is_starting` tells the tickets whose
+    /// services have not started yet.
+    ///
+    /// # Errors
+    /// Why the site would not get the ticket.
+    pub fn give(
+        &mut self,
+        command: &Command,
+        is_starting: impl Fn(&TicketName) -> bool,
+    ) -> Result<Route, Objection> {
+        let (Command::Grant(ticket, site)
+        | Command::GrantUnasked(ticket, site)
+        | Command::Move(ticket, site)) = command
+        else {
+            return Ok(Route::Stays);
+        };
+        if self.snapshot.view.standing != StandingView::Voting {
+            return Err(CommandRefusal::NotVoting.into());
+        }
+        let is_manual = self.settings.is_manual(ticket);
+        if matches!(command, Command::GrantUnasked(..)) && !is_manual {
+            return Err(CommandRefusal::NotManual.into());
+        }
+        if !self.settings.is_site(*site) {
+            return Err(CommandRefusal::NotASite(*site).into());
+        }
+        self.rules().check_leader(ticket, *site)?;
+        self.ticket(ticket).ok_or(CommandRefusal::NoSuchTicket)?;
+        if is_manual {
+            let route = self.give_manual(command, ticket, *site)?;
+            self.claims.insert(ticket.clone(), *site);
+            return Ok(route);
+        }
+        if matches!(command, Command::Move(..)) {
+            self.ask(ticket, *site, is_starting)?;
+        }
+        let mut current = self.intent(ticket).cloned().unwrap_or_else(Intent::initial);
+        current.paused &= !planted!(DryRunOverlooksPause);
+        let intent = self.rules().give(command, &current, self.ownership(ticket))?;
+        self.intents.insert(ticket.clone(), Intent { version: current.version + 1, ..intent });
+        self.route_to(ticket, *site).inspect_err(|_| drop(self.intents.remove(ticket)))
+    }
+
+    /// The answer of `site` to the question with which a move begins.
+    fn ask(
+        &self,
+        ticket: &TicketName,
+        site: MemberId,
+        is_starting: impl Fn(&TicketName) -> bool,
+    ) -> Result<(), Objection> {
+        let state = self.state(site, ticket);
+        if state.is_unreachable || state.lacks_vote || state.cannot_commit {
+            return Err(CommandRefusal::Unreachable(site).into());
+        }
+        if self.settle(ticket) == Outcome::Runs(site) {
+            return Ok(());
+        }
+        // A request for several tickets waits for those that it has moved before.
+        let has_started = |needed: &TicketName| {
+            self.intents.contains_key(needed)
+                || (matches!(self.settle(needed), Outcome::Runs(_)) && !is_starting(needed))
+        };
+        let refusal = match self.hindrance(ticket, site, Occasion::Held) {
+            Some(why @ Hindrance::NotReady) => return Err(hindered(site, why)),
+            Some(why) => why.refusal(),
+            None if self.rests(site, ticket) && !self.rules().may_end_rest(ticket, site) => Refusal::Resting,
+            None if !self.settings.dependencies.needs(ticket).after.iter().all(has_started) => {
+                Refusal::Dependency
+            }
+            None => return Ok(()),
+        };
+        Err(CommandRefusal::Unwilling(site, refusal).into())
+    }
+
+    /// How `site` gets a ticket whose desired state gives it there. Whether the holder can give a receipt is left to [`Self::stops`].
+    fn route_to(&self, ticket: &TicketName, site: MemberId) -> Result<Route, Objection> {
+        let outcome = self.settle(ticket);
+        if outcome == Outcome::Runs(site) {
+            return Ok(Route::Stays);
+        }
+        match (self.hindrance(ticket, site, Occasion::Granted), outcome) {
+            (Some(why @ Hindrance::NotReady), _) => Err(hindered(site, why)),
+            (Some(why), _) => Err(why.of_command(site).into()),
+            (None, Outcome::Starts(start)) if start.site == site => Ok(start.route),
+            (None, Outcome::Runs(other) | Outcome::Starts(Start { site: other, .. })) => {
+                Err(CommandRefusal::WentTo(other).into())
+            }
+            (None, Outcome::Nowhere(obstacle)) => match obstacle {
+                Obstacle::NoReceipt(holder, _) => Ok(Route::Receipt(holder)),
+                Obstacle::Unconfirmed { holder, .. } => Ok(Route::Attestation(holder)),
+                Obstacle::Waits(_, why) => match *why {
+                    Obstacle::NoReceipt(holder, _) => Ok(Route::Receipt(holder)),
+                    Obstacle::Unconfirmed { holder, .. } => Ok(Route::Attestation(holder)),
+                    _ => Err(CommandRefusal::Unwilling(site, Refusal::Dependency).into()),
+                },
+                obstacle => Err(Objection::Blocked(obstacle)),
+            },
+        }
+    }
+
+    /// The sites settle a command about a manual ticket among themselves, so this follows the order of their messages.
+    fn give_manual(
+        &self,
+        command: &Command,
+        ticket: &TicketName,
+        site: MemberId,
+    ) -> Result<Route, Objection> {
+        let claims = self.ticket(ticket).into_iter().flat_map(|it| &it.view.claims);
+        let other_holder = claims.map(|(holder, _)| *holder).find(|holder| *holder != site);
+        let holder = self.ownership(ticket).held().map(|tenancy| tenancy.site);
+        let silent = self.settings.sites().find(|site| {
+            let state = self.state(*site, ticket);
+            state.is_unreachable || state.lacks_vote || state.cannot_commit
+        });
+        let hindrance =
+            self.hindrance(ticket, site, Occasion::Granted).filter(|why| *why != Hindrance::NotReady);
+        Ok(match (command, other_holder, silent) {
+            (Command::Move(..), ..) if holder.is_none() => Err(CommandRefusal::NotHeld),
+            _ if let Some(why) = hindrance => Err(why.of_manual(site)),
+            (_, None, _) if holder == Some(site) => Ok(Route::Stays),
+            (Command::GrantUnasked(..), other, _) => Ok(other.map_or(Route::Free, Route::Forced)),
+            (Command::Move(..), _, Some(silent)) => Err(CommandRefusal::Unreachable(silent)),
+            (Command::Move(..), Some(other), None) if holder != Some(site) => Ok(Route::Receipt(other)),
+            (_, Some(other), _) => Err(CommandRefusal::ClaimedBy(other)),
+            (_, None, Some(silent)) => Err(CommandRefusal::Unanswered(silent)),
+            (_, None, None) => Ok(Route::Free),
+        }?)
+    }
+}
+
+fn hindered(site: MemberId, why: Hindrance) -> Objection {
+    Objection::Blocked(Obstacle::Hindered(vec![(site, why)]))
+}

@@ -1,0 +1,156 @@
+//! The members and the configuration: all that decides where a ticket runs, apart from the ticket itself.
+
+use std::sync::Arc;
+
+use sitegate_api::{ProblemId, Standby};
+use sitegate_mutant::planted;
+use sitegate_protocol::{Date, MemberId, Refusal, Settings, SiteState, StandbyMode, TicketName};
+
+use crate::quorum::{Quorum, Voter};
+use crate::report::{Readiness, Runs};
+use crate::seen::Seen;
+
+/// The members and the configuration. They change seldom.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Prospects {
+    /// The configuration in force.
+    pub settings: Arc<Settings>,
+    members: Vec<Participant>,
+    /// Whether this member reaches a quorum.
+    pub(crate) has_quorum: bool,
+    /// The time at which the ages of attributes are judged. It advances whenever one of them gets too old.
+    pub today: Date,
+}
+
+/// The part of one member in failovers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Participant {
+    pub(crate) id: MemberId,
+    pub(crate) name: String,
+    pub(crate) is_reachable: bool,
+    /// Whether it is absent here, but reaches a quorum of other members.
+    pub(crate) is_relayed: bool,
+    /// Whether it cannot renew its leases.
+    pub(crate) is_silent: bool,
+    /// Whether its vote can be had.
+    pub(crate) votes: bool,
+    /// Whether its report is current.
+    pub(crate) reports: bool,
+    /// How many of the votes that it can get are more than a quorum needs; `None` without a quorum.
+    spare_votes: Option<usize>,
+    /// The voters whose votes it cannot get.
+    pub(crate) missing_votes: Vec<MemberId>,
+    pub(crate) standby: StandbyMode,
+    /// Its state for every ticket.
+    pub(crate) state: SiteState,
+    refusals: Runs<Refusal>,
+    readiness: Readiness,
+    /// The text of its problem `roll-incomplete`, which names the silent nodes.
+    pub(crate) roll_problem: Option<String>,
+}
+
+impl Prospects {
+    /// The prospects with these `members`, which include the one that assesses.
+    #[must_use]
+    pub fn new(settings: Arc<Settings>, members: &[Seen<'_>], today: Date) -> Self {
+        let majority = settings.majority();
+        Self {
+            settings,
+            members: members.iter().map(|member| Participant::of(member, members, majority)).collect(),
+            has_quorum: Quorum::count(majority, members.iter().map(Seen::voter)).spare().is_some(),
+            today,
+        }
+    }
+
+    pub(crate) fn member(&self, id: MemberId) -> Option<&Participant> {
+        self.members.iter().find(|member| member.id == id)
+    }
+
+    pub(crate) fn name(&self, id: MemberId) -> &str {
+        self.member(id).map_or("a removed member", |member| &member.name)
+    }
+}
+
+impl Participant {
+    /// The part of `member`, one of `all`.
+    fn of(member: &Seen<'_>, all: &[Seen<'_>], majority: usize) -> Self {
+        let relays = |absent: &Seen<'_>| {
+            let is_reached =
+                |other: &Seen<'_>| other.id == absent.id || other.reaches(absent.id) == Some(true);
+            let witnesses = all.iter().map(|other| Voter {
+                is_reachable: is_reached(other),
+                standing: None,
+                status: other.status,
+            });
+            absent.is_absent() && Quorum::count(majority, witnesses).spare().is_some()
+        };
+        let (is_relayed, report) = (relays(member), member.report.as_deref());
+        let is_offered = |other: &Seen<'_>| {
+            let is_stuck = other.readiness().is_some_and(|it| it.cannot_commit);
+            let is_refused = member.reaches(other.id) == Some(false)
+                || report.is_some_and(|it| it.readiness.quarantined.contains(&other.id));
+            (other.is_reachable || relays(other)) && !is_stuck && !is_refused
+        };
+        let quorum = Quorum::count(
+            majority,
+            all.iter().map(|other| Voter { is_reachable: is_offered(other), ..other.voter() }),
+        );
+        let problem = |ids: &[ProblemId]| {
+            let mut problems = report.into_iter().flat_map(|report| &report.problems);
+            problems.find(|it| ids.contains(&it.id) && it.ticket.is_none() && !it.is_summary)
+        };
+        let reports = |ids: &[ProblemId]| problem(ids).is_some();
+        let readiness = member.readiness().cloned().unwrap_or_default();
+        Self {
+            id: member.id,
+            name: member.name().to_owned(),
+            is_reachable: member.is_reachable,
+            is_relayed,
+            is_silent: (member.is_absent() && !is_relayed) || report.is_some_and(|it| it.bar.is_some()),
+            votes: member.is_voter() && member.voter().lack().is_none(),
+            reports: report.is_some(),
+            spare_votes: quorum.spare(),
+            missing_votes: quorum.missing.iter().filter_map(|(it, _)| MemberId::new(it.id)).collect(),
+            standby: match member.status.standby {
+                Some(Standby::Keep) => StandbyMode::Keep,
+                Some(Standby::Vacate) => StandbyMode::Vacate,
+                _ => StandbyMode::Online,
+            },
+            state: SiteState {
+                is_unreachable: !member.is_reachable && !is_relayed,
+                lacks_vote: !member.votes(),
+                cannot_commit: readiness.cannot_commit,
+                has_departed: report.is_some_and(|it| it.departing),
+                lacks_fence: report.is_some_and(|it| !it.fence_up) || reports(&[ProblemId::FenceDaemonDown]),
+                is_unready: reports(&[ProblemId::CannotAcquire, ProblemId::WatchdogFails]),
+                ..SiteState::default()
+            },
+            refusals: report.map(|report| report.refusals.clone()).unwrap_or_default(),
+            readiness,
+            roll_problem: problem(&[ProblemId::RollIncomplete]).map(|it| it.text.clone()),
+        }
+    }
+
+    /// Its state for one ticket.
+    pub(crate) fn state_for(&self, ticket: &TicketName) -> SiteState {
+        let refusal = self.refusals.get(ticket);
+        SiteState {
+            lacks_plan: refusal == Some(&Refusal::NotConfigured),
+            fails_check: refusal == Some(&Refusal::CheckFailed),
+            is_unready: self.state.is_unready || self.readiness.unready.get(ticket).is_some(),
+            plan_fault: self.readiness.plan_faults.get(ticket).copied(),
+            ..self.state
+        }
+    }
+
+    /// Whether it rests after a failure of `ticket`.
+    pub(crate) fn rests(&self, ticket: &TicketName) -> bool {
+        self.refusals.get(ticket) == Some(&Refusal::Resting)
+    }
+
+    /// Whether it has a quorum, also without the vote of `lost`.
+    pub(crate) fn has_quorum(&self, lost: Option<MemberId>) -> bool {
+        let is_counted = lost.is_some_and(|voter| !self.missing_votes.contains(&voter));
+        self.spare_votes >= Some((is_counted && !planted!(ForecastCountsLostVote)).into())
+    }
+}

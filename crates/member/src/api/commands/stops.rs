@@ -1,0 +1,102 @@
+//! The running tickets that a command stops. A move is refused if one of them would not start again. A revoke and a standby are meant
+//! to stop services, so they only say which.
+
+use std::collections::BTreeSet;
+
+use sitegate_api::{CommandRequest, Progress, RefusalCode, ServiceState};
+use sitegate_assess::{Change, Objection, Obstacle, Outlook, Snapshot, Stop};
+use sitegate_protocol::{Command, StandbyMode, TicketName};
+use tokio::time::{Instant, sleep};
+
+use crate::api::error::ApiError;
+use crate::api::gate::{self, REPORTS_TRAIL};
+use crate::api::state::Api;
+
+/// The notes about `commands`, or their refusal.
+pub(super) async fn judge(
+    api: &Api,
+    asked: &CommandRequest,
+    commands: &[&Command],
+) -> Result<Result<Vec<Progress>, Progress>, ApiError> {
+    if !matches!(
+        commands[0],
+        Command::Move(..)
+            | Command::Standby(_, StandbyMode::Vacate)
+            | Command::Revoke(_)
+            | Command::RevokeWith(..)
+    ) {
+        return Ok(Ok(Vec::new()));
+    }
+    let until = Instant::now() + REPORTS_TRAIL;
+    loop {
+        let observed = api.look().await?;
+        let (outlook, snapshot) = (api.outlook(&observed)?, &*observed.snapshot);
+        let is_move = matches!(commands[0], Command::Move(..));
+        let stops = if is_move {
+            of_move(api, &outlook, snapshot, commands).await
+        } else {
+            Ok(of_stop(&outlook, snapshot, commands))
+        };
+        let (text, hint) = match stops {
+            Ok(stops) => {
+                let stranded = || stops.iter().filter(|stop| !stop.is_safe());
+                let Some(first) = stranded().next() else { return Ok(Ok(Vec::new())) };
+                let what = gate::describe(api, &outlook, stranded());
+                if !is_move || asked.force {
+                    return Ok(Ok(vec![Progress::Note {
+                        text: format!("This stops, with no start in sight: {what}."),
+                    }]));
+                }
+                let hint = format!("{}; --force moves the ticket anyway", gate::remedy(api, first));
+                (format!("a move would stop, with no start in sight: {what}"), hint)
+            }
+            Err(obstacle) => (outlook.prospects.describe(&obstacle), "nothing was changed".to_owned()),
+        };
+        if Instant::now() >= until {
+            let text = if asked.dry_run { format!("dry run: {text}") } else { text };
+            return Ok(Err(Progress::Refused { code: RefusalCode::Unwilling, text, hint }));
+        }
+        sleep(REPORTS_TRAIL / 4).await;
+    }
+}
+
+/// Whether the service of a ticket has not started yet.
+pub(super) fn is_starting(outlook: &Outlook, snapshot: &Snapshot) -> impl Fn(&TicketName) -> bool + Copy {
+    |name| {
+        snapshot.tickets.get(name).is_some_and(|it| outlook.service(name, it) == Some(ServiceState::Starting))
+    }
+}
+
+/// The stops of moves, or why the site of a single move is not ready. Other refusals are left to the protocol, which asks a quorum.
+async fn of_move(
+    api: &Api,
+    outlook: &Outlook,
+    snapshot: &Snapshot,
+    moves: &[&Command],
+) -> Result<Vec<Stop>, Obstacle> {
+    let before = outlook.facts(snapshot).with(Change::Checked(BTreeSet::new()));
+    let (mut after, mut moved) = (before.clone(), BTreeSet::new());
+    for command in moves {
+        match after.give(command, |_| false) {
+            Ok(_) => moved.extend(command.ticket()),
+            Err(Objection::Blocked(why @ Obstacle::Hindered(_))) if moves.len() == 1 => return Err(why),
+            Err(_) => {}
+        }
+    }
+    let dependencies = &outlook.prospects.settings.dependencies;
+    let stopped = moved.iter().flat_map(|ticket| dependencies.with_followers(ticket)).collect();
+    Ok(gate::stops(api, (&before, &after), &stopped, |ticket| moved.contains(ticket)).await)
+}
+
+/// The stops of a standby, or those of revokes beyond the revoked tickets themselves.
+fn of_stop(outlook: &Outlook, snapshot: &Snapshot, commands: &[&Command]) -> Vec<Stop> {
+    let (before, settings) = (outlook.facts(snapshot), &outlook.prospects.settings);
+    if let Command::Standby(site, mode) = *commands[0] {
+        return before.stops(&before.clone().with(Change::Standby(site, mode)), settings.tickets.keys());
+    }
+    let revoked: BTreeSet<&TicketName> = commands.iter().filter_map(|command| command.ticket()).collect();
+    let after = revoked.iter().fold(before.clone(), |facts, ticket| facts.with(Change::Revoked(ticket)));
+    let followers: BTreeSet<_> =
+        revoked.iter().flat_map(|ticket| settings.dependencies.with_followers(ticket)).collect();
+    before.stops(&after, followers.difference(&revoked).copied())
+}

@@ -1,0 +1,49 @@
+//! What a site has found out about its own ability to start tickets, and to prove that they have stopped.
+
+use serde::{Deserialize, Serialize};
+use sitegate_types::Table;
+
+use crate::ids::{TicketName, Token};
+
+/// The results of a site's tests of itself. The default has no findings.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Reviews {
+    /// Whether the fence daemon could not arm any ticket.
+    pub cannot_arm: bool,
+    /// The tickets that have a finding.
+    pub tickets: Table<TicketName, Review>,
+}
+
+/// The findings about one ticket.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Review {
+    /// Whether a start would fail, for instance for lack of a node or a program.
+    pub is_unready: bool,
+    /// Why a fence would end without a receipt.
+    pub no_receipt: Option<NoReceipt>,
+    /// The token whose fence waits only for nodes that do not contact the seat.
+    pub awaits_silent_nodes: Option<Token>,
+}
+
+/// Why a holder could not prove that it has stopped a ticket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum NoReceipt {
+    /// Its fence daemon does not answer.
+    NoFence,
+    /// It cannot commit, so it can neither learn of a command nor release a ticket.
+    Disk,
+    /// An error in its configuration voids its receipts.
+    VoidPlan,
+    /// The fence plan in force can no longer run.
+    BrokenPlan,
+    /// A node that may run the ticket does not contact the seat, or the seat does not trust its roll.
+    Nodes,
+}
+
+impl Reviews {
+    /// The findings about `ticket`.
+    #[must_use]
+    pub fn of(&self, ticket: &TicketName) -> Review {
+        self.tickets.get(ticket).copied().unwrap_or_default()
+    }
+}

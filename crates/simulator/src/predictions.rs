@@ -1,0 +1,319 @@
+//! P1, P2, P3: a member says where each ticket will run after a change, the change is made, and the two are compared
+//! (docs/dev/protocol.md, "Invariants").
+
+mod observe;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use sitegate_assess::{Change, Facts, Objection, Obstacle, Outcome, Route};
+use sitegate_protocol::{
+    Command, Done, Event, MemberId, Registers, Reply, Settings, StandbyMode, TicketName, Token,
+};
+
+use crate::checks::progress::ARMING;
+use crate::clock::{MS, SECOND, Time};
+use crate::plan::{KINDS_MAX, OFF};
+use crate::workload::commands::state;
+use crate::world::World;
+
+/// How often the holders are noted.
+const LOOK: Time = 50 * MS;
+
+/// A change, as the simulator makes it.
+#[derive(Clone, Debug)]
+enum Trial {
+    Nothing,
+    Lose(usize),
+    Command(Command),
+    /// A reload adds the site to the ticket's `never`.
+    Exclude(TicketName, MemberId),
+}
+
+impl Trial {
+    /// `settings` after this change.
+    fn edit(&self, mut settings: Settings) -> Settings {
+        if let Self::Exclude(ticket, site) = self {
+            let mut conditions = settings.conditions(ticket).clone();
+            conditions.never.push(*site);
+            if let Some(terms) = settings.tickets.get_mut(ticket) {
+                Arc::make_mut(terms).conditions = Some(Arc::new(conditions));
+            }
+        }
+        settings
+    }
+}
+
+/// The prediction for one ticket.
+#[derive(Debug)]
+struct Prediction {
+    ticket: TicketName,
+    outcome: Outcome,
+    /// How long a start may take.
+    within: Time,
+    /// The lease before the change.
+    before: Option<(usize, Token)>,
+}
+
+impl World {
+    /// Begins and ends with a calm formation in which every ticket is held.
+    pub(crate) fn test_predictions(&mut self) {
+        let is_sound = self.nodes.iter().all(|node| node.votes() && !node.disk.suspect);
+        if !is_sound
+            || self.plan.tickets.len() > KINDS_MAX
+            || self.checks.is_violated()
+            || self.rng.percent(50)
+        {
+            return;
+        }
+        for _ in 0..self.rng.range(0, 4) {
+            self.add_obstacle();
+            self.wait(5 * SECOND);
+        }
+        self.wait(self.aftermath_within() + 2 * self.longest_lease());
+        let trial = self.draw_trial();
+        self.compare_with_prediction(&Trial::Nothing);
+        self.compare_with_prediction(&trial);
+
+        self.dead = None;
+        for i in 0..self.nodes.len() {
+            self.nodes[i].unready_until = 0;
+            if matches!(trial, Trial::Exclude(..)) {
+                self.deliver(i, Event::Reload(Arc::new(self.settings_in_use(i))));
+            }
+        }
+        self.start_all();
+        self.wait(30 * SECOND);
+        self.expect_all_vote(20 * SECOND + 4 * self.longest_lease());
+        self.command_all();
+        self.expect_all_held(self.aftermath_within());
+    }
+
+    fn draw_live(&mut self) -> usize {
+        let live: Vec<usize> = (0..self.nodes.len()).filter(|i| self.nodes[*i].process.is_some()).collect();
+        *self.rng.pick(&live)
+    }
+
+    fn draw_site(&mut self) -> (usize, MemberId) {
+        let sites: Vec<usize> = (0..self.nodes.len()).filter(|i| self.nodes[*i].is_site()).collect();
+        let i = *self.rng.pick(&sites);
+        (i, self.nodes[i].id)
+    }
+
+    /// Adds something that may keep a site from a ticket.
+    fn add_obstacle(&mut self) {
+        let (via, (i, site)) = (self.draw_live(), self.draw_site());
+        let ticket = self.rng.pick(&self.plan.tickets).clone();
+        match self.rng.range(0, 7) {
+            0 => drop(self.command(via, Command::Standby(site, StandbyMode::Keep))),
+            1 => drop(self.command(via, Command::Pause(ticket))),
+            2 => drop(self.command(via, Command::Revoke(ticket))),
+            3 if self.plan.settings.prerequisites(&ticket).is_empty() => {}
+            3 => drop(self.command(via, state(ticket, site, Some(OFF)))),
+            4 => self.nodes[i].unready_until = Time::MAX,
+            _ if self.dead.is_none() && self.nodes.len() > 2 => {
+                self.power_off(via);
+                self.dead = Some(via);
+            }
+            _ => {}
+        }
+    }
+
+    fn draw_trial(&mut self) -> Trial {
+        let (live, (_, site)) = (self.draw_live(), self.draw_site());
+        let ticket = self.rng.pick(&self.plan.tickets).clone();
+        let manual = self.plan.manual.as_ref().map(|manual| manual.ticket.clone());
+        let given = manual.filter(|_| self.rng.percent(30)).unwrap_or_else(|| ticket.clone());
+        match self.rng.range(0, 10) {
+            0..3 => Trial::Lose(self.holder(&ticket).map_or(live, |(holder, _)| holder)),
+            3 => Trial::Lose(live),
+            4..7 => Trial::Command(Command::Move(given, site)),
+            7 => Trial::Command(Command::Grant(given, site)),
+            8 => Trial::Command(Command::Standby(site, StandbyMode::Vacate)),
+            _ => Trial::Exclude(ticket, site),
+        }
+    }
+
+    fn compare_with_prediction(&mut self, trial: &Trial) {
+        let via = self.draw_live();
+        let Some((prospects, snapshot)) = self.observe(via).filter(|_| !self.checks.is_violated()) else {
+            return;
+        };
+        let facts = Facts::new(&prospects, &snapshot);
+        let settings = trial.edit((*prospects.settings).clone());
+        let (mut after, mut dry_run) = (facts.clone(), None);
+        match trial {
+            Trial::Nothing => {}
+            Trial::Lose(i) => after = after.with(Change::Lost(self.nodes[*i].id)),
+            Trial::Exclude(..) => after = after.with(Change::Settings(&settings)),
+            Trial::Command(Command::Standby(site, mode)) => after = after.with(Change::Standby(*site, *mode)),
+            Trial::Command(command) => dry_run = Some(after.give(command, |_| false)),
+        }
+        let mut predictions: Vec<Prediction> =
+            self.plan.tickets.iter().map(|it| self.predict(it, &facts, &after, trial)).collect();
+        predictions.sort_by_key(|it| self.plan.settings.dependencies.depth(&it.ticket));
+        self.trace(via, || format!("predicts after {trial:?}: {dry_run:?} {predictions:?}"));
+
+        let began = self.time;
+        let reply = self.make(via, trial);
+        // A grant that has no effect yet is recorded all the same.
+        let is_predicted = dry_run
+            .as_ref()
+            .is_none_or(|it| it.is_ok() || matches!(trial, Trial::Command(Command::Move(..))));
+        let starts = self.watch_starts(&predictions, trial);
+        if let (Some(dry_run), Trial::Command(command)) = (&dry_run, trial) {
+            let reply =
+                self.answers.iter().rev().find(|(id, _)| Some(*id) == reply).map(|(_, reply)| reply.clone());
+            self.compare_dry_run(command, dry_run, reply.as_ref());
+        }
+        self.noted = None;
+        for prediction in predictions.iter().filter(|_| is_predicted) {
+            if !self.compare(
+                prediction,
+                starts.get(&prediction.ticket).map(|(site, at)| (*site, at - began)),
+                trial,
+            ) {
+                break;
+            }
+        }
+    }
+
+    fn predict(
+        &self,
+        ticket: &TicketName,
+        facts: &Facts<'_>,
+        after: &Facts<'_>,
+        trial: &Trial,
+    ) -> Prediction {
+        let (outcome, before) = (after.settle(ticket), self.holder(ticket));
+        let is_failover =
+            matches!(trial, Trial::Lose(lost) if before.is_some_and(|(holder, _)| holder == *lost));
+        let forecast = facts
+            .forecast(ticket, self.nodes[0].now(self.time))
+            .filter(|it| is_failover && it.awaits.is_none());
+        let lease =
+            facts.ownership(ticket).held().filter(|_| self.plan.settings.dependencies.depth(ticket) == 0);
+        let within = match (forecast.and_then(|it| it.within_ms), lease) {
+            (Some(ms), Some(lease)) => {
+                (ms + 1) * MS + ARMING + self.others_within(lease.expire, lease.acquire_after)
+            }
+            _ => self.aftermath_within(),
+        };
+        Prediction { ticket: ticket.clone(), outcome, within, before }
+    }
+
+    fn make(&mut self, via: usize, trial: &Trial) -> Option<sitegate_protocol::CommandId> {
+        match trial {
+            Trial::Nothing => {}
+            Trial::Lose(i) => self.power_off(*i),
+            Trial::Exclude(..) => {
+                for i in 0..self.nodes.len() {
+                    self.deliver(i, Event::Reload(Arc::new(trial.edit(self.settings_in_use(i)))));
+                }
+            }
+            Trial::Command(command) => {
+                self.noted = Some(Vec::new());
+                return self.command(via, command.clone());
+            }
+        }
+        None
+    }
+
+    /// Lets the formation come to rest. Returns the first new holder of each ticket, and when it had the ticket.
+    fn watch_starts(
+        &mut self,
+        predictions: &[Prediction],
+        trial: &Trial,
+    ) -> BTreeMap<TicketName, (usize, Time)> {
+        let (began, mut starts) = (self.time, BTreeMap::new());
+        let least = if matches!(trial, Trial::Nothing) { LOOK } else { self.aftermath_within() };
+        loop {
+            self.wait(LOOK);
+            for Prediction { ticket, before, .. } in predictions {
+                if let Some((site, _)) = self.holder(ticket).filter(|now| Some(*now) != *before) {
+                    starts.entry(ticket.clone()).or_insert((site, self.time - LOOK));
+                }
+            }
+            let is_open = |it: &Prediction| {
+                matches!(it.outcome, Outcome::Starts(_))
+                    && !starts.contains_key(&it.ticket)
+                    && self.time <= began + it.within
+            };
+            if self.checks.is_violated() || (self.time >= began + least && !predictions.iter().any(is_open)) {
+                return starts;
+            }
+        }
+    }
+
+    /// Compares one prediction with the ticket's first `start`. False if chance has had a part, so that dependent tickets may differ.
+    fn compare(&mut self, prediction: &Prediction, start: Option<(usize, Time)>, trial: &Trial) -> bool {
+        let Prediction { ticket, outcome, within, before } = prediction;
+        // A failback comes when it is due, and a ticket may get ahead of one that it waits for while that still runs.
+        let is_open = match outcome {
+            Outcome::Nowhere(Obstacle::Isolated) => true,
+            Outcome::Nowhere(Obstacle::Waits(..)) => !matches!(trial, Trial::Lose(_) | Trial::Nothing),
+            _ => false,
+        };
+        if is_open || (self.fails_back(ticket) && self.may_fail_back(prediction)) {
+            return false;
+        }
+        let (invariant, holds) = match (outcome, start) {
+            (Outcome::Runs(site), _) => (
+                "P1",
+                self.holder(ticket) == *before && before.is_some_and(|(i, _)| self.nodes[i].id == *site),
+            ),
+            (Outcome::Starts(predicted), Some((i, took))) if self.nodes[i].id == predicted.site => {
+                ("P1", took <= *within)
+            }
+            (Outcome::Starts(_), Some(_)) => {
+                let terms = &self.plan.settings.tickets[ticket];
+                let is_failover = matches!(trial, Trial::Lose(_));
+                if !is_failover || !self.do_ranks_decide(terms.expire, terms.acquire_after) {
+                    return false;
+                }
+                ("P1", false)
+            }
+            (Outcome::Starts(_), None) => ("P1", false),
+            (Outcome::Nowhere(_), _) => ("P2", start.is_none() && self.holder(ticket).is_none()),
+        };
+        if !holds {
+            let what = format!(
+                "after {trial:?}: {prediction:?}, but the start is {start:?}: {}",
+                self.describe_all(ticket)
+            );
+            self.checks.violate(invariant, self.time, what);
+        }
+        holds
+    }
+
+    /// Whether the preferred site is another than the one that has the ticket, or had it.
+    fn may_fail_back(&self, prediction: &Prediction) -> bool {
+        let wanted = (0..self.nodes.len()).find_map(|i| self.sees(i, &prediction.ticket)?.0);
+        let preferred = wanted.and_then(|wanted| wanted.preferred()).flatten();
+        prediction.before.is_none_or(|(holder, _)| Some(self.nodes[holder].id) != preferred)
+    }
+
+    /// A dry run that succeeds is a command that does. A move that is refused is refused for the reason that its dry run gives.
+    fn compare_dry_run(
+        &mut self,
+        command: &Command,
+        dry_run: &Result<Route, Objection>,
+        reply: Option<&Reply>,
+    ) {
+        let is_done = matches!(reply, Some(Reply::Done(Done::Held(..))));
+        let agrees = match (dry_run, reply) {
+            (Ok(Route::Attestation(_)), _) => reply == Some(&Reply::Recorded),
+            (Ok(_), _) => is_done,
+            (Err(Objection::Refused(predicted)), Some(Reply::Refused(real)))
+                if matches!(command, Command::Move(..)) =>
+            {
+                predicted == real
+            }
+            (Err(_), _) => !is_done,
+        };
+        if !agrees {
+            let what = format!("the dry run of {command:?} is {dry_run:?}, and the reply {reply:?}");
+            self.checks.violate("P3", self.time, what);
+        }
+    }
+}

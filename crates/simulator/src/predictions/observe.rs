@@ -1,0 +1,103 @@
+//! The inputs of the model, gathered from the simulated members as a daemon gathers them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use sitegate_api::{Bar, MemberStatus, Standby};
+use sitegate_assess::{
+    OwnServices, Prospects, Readiness, Report, ReportedLink, Seen, Snapshot, Surveyor, example,
+};
+use sitegate_protocol::{Date, MemberId, StandbyMode, View};
+
+use crate::world::World;
+
+impl World {
+    /// What the member at `i` knows, with the reports of those that run. All of them must have been at rest for a while.
+    pub(crate) fn observe(&self, i: usize) -> Option<(Prospects, Snapshot)> {
+        let snapshot = self.snapshot(i)?;
+        let status = |j: usize| MemberStatus {
+            id: self.nodes[j].id.get(),
+            reachable: self.reaches(i, &snapshot.view, self.nodes[j].id),
+            standby: snapshot.view.standby.get(&self.nodes[j].id).map(|mode| match mode {
+                StandbyMode::Online => Standby::Online,
+                StandbyMode::Keep => Standby::Keep,
+                StandbyMode::Vacate => Standby::Vacate,
+            }),
+            ..example::member_status(&format!("{:?}", self.nodes[j].id))
+        };
+        let statuses: Vec<MemberStatus> = (0..self.nodes.len()).map(status).collect();
+        let members = statuses.iter().enumerate().map(|(j, status)| {
+            let report = self.report(j).filter(|_| status.reachable).map(Arc::new);
+            Seen {
+                id: self.nodes[j].id,
+                status,
+                certificate_due: None,
+                is_reachable: status.reachable,
+                absent_since_ms: (!status.reachable).then_some(0),
+                last_report: report.clone(),
+                report,
+                presence: None,
+            }
+        });
+        Some((self.prospects(i, &members.collect::<Vec<_>>())?, snapshot))
+    }
+
+    fn prospects(&self, i: usize, members: &[Seen<'_>]) -> Option<Prospects> {
+        let settings = self.nodes[i].process.as_ref()?.member().settings();
+        Some(Prospects::new(Arc::clone(settings), members, Date(0)))
+    }
+
+    fn snapshot(&self, i: usize) -> Option<Snapshot> {
+        let member = self.nodes[i].process.as_ref()?.member();
+        let mut snapshot = Snapshot::new(member.view(), self.nodes[i].now(self.time));
+        for ticket in member.tickets() {
+            snapshot.put(&ticket, member.ticket_view(&ticket), false);
+        }
+        Some(snapshot)
+    }
+
+    /// Two arbitrators exchange nothing, and go by their connections.
+    fn reaches(&self, i: usize, view: &View, other: MemberId) -> bool {
+        let patience = self.plan.settings.timing.heartbeat.times(3);
+        let heard = view.peers.get(&other).and_then(|peer| peer.heard);
+        let is_connected = |it: &crate::node::Node| it.id == other && it.process.is_some() && !it.is_site();
+        other == view.me
+            || heard.is_some_and(|at| self.nodes[i].now(self.time).boot.since(at) <= patience)
+            || (!self.nodes[i].is_site() && self.nodes.iter().any(is_connected))
+    }
+
+    fn report(&self, i: usize) -> Option<Report> {
+        let (snapshot, prospects) = (self.snapshot(i)?, self.prospects(i, &[])?);
+        let checked = prospects.settings.local.iter().filter(|(_, local)| local.check.is_some());
+        let fails = self.nodes[i].unready_until > self.time;
+        let failed_checks: BTreeSet<_> = checked.filter(|_| fails).map(|(name, _)| name.clone()).collect();
+        let survey = Surveyor {
+            snapshot: &snapshot,
+            now: snapshot.at,
+            prospects: &prospects,
+            services: &OwnServices::default(),
+            failed_checks: &failed_checks,
+        }
+        .run();
+        let view = &snapshot.view;
+        let link = |member: &MemberId| ReportedLink {
+            member: *member,
+            reachable: self.reaches(i, view, *member),
+            round_trip_us: None,
+            presence: None,
+        };
+        Some(Report {
+            fence_up: view.fence_up,
+            bar: view.bar.map(|_| Bar::Unheard),
+            departing: view.departing,
+            links: view.peers.keys().map(link).collect(),
+            refusals: survey.refusals,
+            readiness: Readiness {
+                unready: survey.unready,
+                plan_faults: survey.plan_faults,
+                ..Readiness::default()
+            },
+            ..example::report()
+        })
+    }
+}
